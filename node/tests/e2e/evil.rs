@@ -250,7 +250,7 @@ async fn s_2_1_a_signer_says_no_to_each_lie_of_a_leader_and_signs_the_request_af
     assert!(!cluster.client("payouts-1").sign(&intent).await.unwrap().signature.is_empty());
 }
 
-/// Two signatures under one id would take a limit twice, with one compromised node of four: see `sim/tests/forgotten_votes.rs`, which
+/// Two signatures under one id would take a limit twice, with one compromised node of four: see `sim/tests/it/forgotten_votes.rs`, which
 /// plays the schedule to its end.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_voter_is_not_made_to_forget_which_intent_a_request_id_stands_for() {

@@ -1,14 +1,7 @@
 //! Persons in a hostile world: nothing is voted for or released that too few of them have approved, who asks never counts,
 //! and a rejection is final. `SIM_SEED=n` plays one schedule again, `SIM_RUNS=n` plays so many.
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    clippy::print_stdout,
-    reason = "tests fail loudly"
-)]
 
+use crate::{THREE_OF_FIVE, TWO_OF_THREE, fail_if_broken, seeds};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use std::collections::BTreeMap;
@@ -21,24 +14,9 @@ use tally_sim::{Cluster, Faults, Genesis, Lie, World};
 
 const LIMIT: Limit = Limit { max: 80, window_ms: 60_000 };
 
-static TWO_OF_THREE: LazyLock<Genesis> = LazyLock::new(|| Genesis::new(Scheme::Ed25519, 2, 3, 1));
-static THREE_OF_FIVE: LazyLock<Genesis> = LazyLock::new(|| Genesis::new(Scheme::Ed25519, 3, 5, 2));
 /// Two of three and two witnesses, four of whom vote where the limit applies.
 static WITNESSED: LazyLock<Genesis> =
     LazyLock::new(|| Genesis::of(World::new(3, 2, Some(LIMIT)), Scheme::Ed25519, 2, 7));
-
-fn seeds(runs: u64) -> Box<dyn Iterator<Item = u64>> {
-    let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect("a number"));
-    match number("SIM_SEED") {
-        Some(seed) => Box::new(std::iter::once(seed)),
-        None => Box::new(0..number("SIM_RUNS").unwrap_or(runs)),
-    }
-}
-
-fn fail_if_broken(cluster: &Cluster, seed: u64) {
-    let broken = &cluster.history.violations;
-    assert!(broken.is_empty(), "SIM_SEED={seed}:\n{}\n{:#?}", broken.join("\n"), cluster.history.failures);
-}
 
 fn says(genesis: &Genesis, request: &Envelope, person: &str, verdict: Verdict) -> Envelope {
     genesis.world.says(&genesis.created.record, request, (person, verdict), person)

@@ -1,22 +1,10 @@
 //! One member cheats: nothing that must hold breaks, no honest member is named, and the cheat is where it can be.
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "tests fail loudly"
-)]
 
-use std::sync::LazyLock;
+use crate::{ECDSA, TAPROOT, THREE_OF_FIVE, TWO_OF_THREE};
 use tally_domain::dsse::Envelope;
 use tally_domain::{Attempt, NodeName, Reason, RequestId, Scheme, Tenant};
 use tally_sim::byzantine::Stage;
 use tally_sim::{Behaviour, Cluster, Faults, Genesis};
-
-static TWO_OF_THREE: LazyLock<Genesis> = LazyLock::new(|| Genesis::new(Scheme::Ed25519, 2, 3, 1));
-static THREE_OF_FIVE: LazyLock<Genesis> = LazyLock::new(|| Genesis::new(Scheme::Ed25519, 3, 5, 2));
-static ECDSA: LazyLock<Genesis> = LazyLock::new(|| Genesis::new(Scheme::EcdsaSecp256k1, 2, 3, 3));
-static TAPROOT: LazyLock<Genesis> = LazyLock::new(|| Genesis::new(Scheme::Taproot, 2, 3, 4));
 
 /// What honest members can say afterwards.
 #[derive(Debug, Clone, Copy, PartialEq)]

@@ -1,13 +1,6 @@
 //! A leader lies, with up to f - 1 others in league with it and one voter that forgets: nothing that must hold breaks, no
 //! honest node is named, and honest nodes say what the table says. `SIM_SEED=n` plays one schedule of each again,
 //! `SIM_RUNS=n` plays so many.
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "tests fail loudly"
-)]
 
 use std::sync::LazyLock;
 use tally_audit::event::{Event, Origin, Verdict, What};

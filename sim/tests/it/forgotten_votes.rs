@@ -1,12 +1,5 @@
 //! A voter that is made to forget that it has voted: two intents under one request id, one compromised leader, a client in league
 //! with it. The schedule is played as it was written down when the fault was found.
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "tests fail loudly"
-)]
 
 use tally_domain::dsse::Envelope;
 use tally_domain::{NodeName, Reason, Refusal, Scheme};

@@ -1,41 +1,17 @@
 //! Freezes in a hostile world: whoever knows of one releases nothing, and after a majority has lifted it all goes on.
 //! `SIM_SEED=n` plays one schedule again, `SIM_RUNS=n` plays so many.
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    clippy::print_stdout,
-    reason = "tests fail loudly"
-)]
 
+use crate::{THREE_OF_FIVE, TWO_OF_THREE, fail_if_broken, seeds};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::LazyLock;
 use tally_domain::freeze::UnfreezeCertificate;
-use tally_domain::{FreezeName, KeyName, NodeName, Reason, Scheme, Scope};
+use tally_domain::{FreezeName, KeyName, NodeName, Reason, Scope};
 use tally_sim::world::{HOT, NOTES};
 use tally_sim::{Cluster, Faults, Genesis};
 
-static TWO_OF_THREE: LazyLock<Genesis> = LazyLock::new(|| Genesis::new(Scheme::Ed25519, 2, 3, 1));
-static THREE_OF_FIVE: LazyLock<Genesis> = LazyLock::new(|| Genesis::new(Scheme::Ed25519, 3, 5, 2));
-
-fn seeds(runs: u64) -> Box<dyn Iterator<Item = u64>> {
-    let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect("a number"));
-    match number("SIM_SEED") {
-        Some(seed) => Box::new(std::iter::once(seed)),
-        None => Box::new(0..number("SIM_RUNS").unwrap_or(runs)),
-    }
-}
-
 fn key(name: &str) -> Scope {
     Scope::Key(KeyName::parse(name).unwrap())
-}
-
-fn fail_if_broken(cluster: &Cluster, seed: u64) {
-    let broken = &cluster.history.violations;
-    assert!(broken.is_empty(), "SIM_SEED={seed}:\n{}", broken.join("\n"));
 }
 
 /// Lifts all that is in force, scope by scope, with the words of a majority drawn for each.

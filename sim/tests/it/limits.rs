@@ -1,14 +1,7 @@
 //! A limit, several leaders at once, a hostile world: no unit is certified twice within a horizon (I4), no window holds
 //! more than the limit (I5), and what nobody took can be had. `SIM_SEED=n` plays one schedule again, `SIM_RUNS=n` so many.
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    clippy::print_stdout,
-    reason = "tests fail loudly"
-)]
 
+use crate::seeds;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use std::collections::BTreeMap;
@@ -28,14 +21,6 @@ static WITNESSED: LazyLock<Genesis> = LazyLock::new(|| genesis(3, 2, 2));
 
 fn genesis(signers: u8, witnesses: u8, t: u32) -> Genesis {
     Genesis::of(World::new(signers, witnesses, Some(LIMIT)), Scheme::Ed25519, t, 7)
-}
-
-fn seeds(runs: u64) -> Box<dyn Iterator<Item = u64>> {
-    let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect("a number"));
-    match number("SIM_SEED") {
-        Some(seed) => Box::new(std::iter::once(seed)),
-        None => Box::new(0..number("SIM_RUNS").unwrap_or(runs)),
-    }
 }
 
 /// Who is not to be believed in a run.

@@ -1,11 +1,8 @@
 //! A node that was put back to an older copy of its disk, has written on, and meets those who knew more of it.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "tests fail loudly")]
 
-use std::sync::LazyLock;
-use tally_domain::{NodeName, Scheme};
-use tally_sim::{Cluster, Faults, Genesis};
-
-static TWO_OF_THREE: LazyLock<Genesis> = LazyLock::new(|| Genesis::new(Scheme::Ed25519, 2, 3, 1));
+use crate::TWO_OF_THREE;
+use tally_domain::NodeName;
+use tally_sim::{Cluster, Faults};
 
 /// Schedules of each kind: in every second one the leader asks the restored node first.
 const RUNS: u64 = 12;

@@ -1,18 +1,10 @@
 //! Honest nodes, a hostile world: seeded schedules with crashes, lost and repeated packets, partitions and races.
 //! `SIM_SEED=n` plays one schedule again, `SIM_RUNS=n` plays so many of each kind.
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    clippy::print_stdout,
-    reason = "tests fail loudly"
-)]
 
+use crate::{ECDSA, TAPROOT, THREE_OF_FIVE, TWO_OF_THREE, fail_if_broken, seeds};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use std::collections::BTreeMap;
-use std::sync::LazyLock;
 use tally_domain::dsse::Envelope;
 use tally_domain::key::KeyState;
 use tally_domain::vote::VoteBody;
@@ -21,11 +13,6 @@ use tally_signer::admit;
 use tally_signer::release::sign_input;
 use tally_sim::world::NIGHT;
 use tally_sim::{Cluster, Faults, Genesis};
-
-static TWO_OF_THREE: LazyLock<Genesis> = LazyLock::new(|| Genesis::new(Scheme::Ed25519, 2, 3, 1));
-static THREE_OF_FIVE: LazyLock<Genesis> = LazyLock::new(|| Genesis::new(Scheme::Ed25519, 3, 5, 2));
-static ECDSA: LazyLock<Genesis> = LazyLock::new(|| Genesis::new(Scheme::EcdsaSecp256k1, 2, 3, 3));
-static TAPROOT: LazyLock<Genesis> = LazyLock::new(|| Genesis::new(Scheme::Taproot, 2, 3, 4));
 
 /// S-3.11: what re-randomises a presignature must not be known before the digest, or signatures can be forged (RUSTSEC-2025-0127).
 /// Here all else is the same, randomness too: material that was made ahead would give both digests the same.
@@ -49,15 +36,6 @@ fn what_re_randomises_a_signature_is_fixed_only_after_its_digest() {
     assert!(one.0 != other.0 && one.1 != other.1);
 }
 
-/// The seeds of a kind of schedule.
-fn seeds(runs: u64) -> Box<dyn Iterator<Item = u64>> {
-    let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect("a number"));
-    match number("SIM_SEED") {
-        Some(seed) => Box::new(std::iter::once(seed)),
-        None => Box::new(0..number("SIM_RUNS").unwrap_or(runs)),
-    }
-}
-
 fn request(genesis: &Genesis, id: u8) -> Envelope {
     match genesis.created.record.scheme {
         Scheme::Ed25519 | Scheme::Taproot => genesis.world.note(id, &format!("note {id}")),
@@ -68,11 +46,6 @@ fn request(genesis: &Genesis, id: u8) -> Envelope {
 fn any_node(genesis: &Genesis, rng: &mut StdRng) -> NodeName {
     let names = &genesis.world.names;
     names[rng.random_range(0..names.len())].clone()
-}
-
-fn fail_if_broken(cluster: &Cluster, seed: u64) {
-    let broken = &cluster.history.violations;
-    assert!(broken.is_empty(), "SIM_SEED={seed}:\n{}\n{:#?}", broken.join("\n"), cluster.history.failures);
 }
 
 /// Honest clocks differ, and a rule of the bundle looks at them.

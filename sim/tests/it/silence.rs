@@ -1,12 +1,5 @@
 //! A member that falls silent, in each round of each protocol: the others say who and where, and it is nobody's fault; what
 //! is asked next gets its answer, from other signers or when the member is back.
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "tests fail loudly"
-)]
 
 use prost::Message as _;
 use std::collections::BTreeSet;

@@ -1,0 +1,42 @@
+//! The simulator's tests, in one program. `SIM_SEED=n` plays one schedule again, `SIM_RUNS=n` so many of each kind.
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    clippy::indexing_slicing,
+    clippy::print_stdout,
+    reason = "tests fail loudly"
+)]
+
+mod approvals;
+mod byzantine;
+mod evil;
+mod forgotten_votes;
+mod freezes;
+mod limits;
+mod restored;
+mod schedules;
+mod silence;
+
+use std::sync::LazyLock;
+use tally_domain::Scheme;
+use tally_sim::{Cluster, Genesis};
+
+static TWO_OF_THREE: LazyLock<Genesis> = LazyLock::new(|| Genesis::new(Scheme::Ed25519, 2, 3, 1));
+static THREE_OF_FIVE: LazyLock<Genesis> = LazyLock::new(|| Genesis::new(Scheme::Ed25519, 3, 5, 2));
+static ECDSA: LazyLock<Genesis> = LazyLock::new(|| Genesis::new(Scheme::EcdsaSecp256k1, 2, 3, 3));
+static TAPROOT: LazyLock<Genesis> = LazyLock::new(|| Genesis::new(Scheme::Taproot, 2, 3, 4));
+
+/// The seeds of a kind of schedule.
+fn seeds(runs: u64) -> Box<dyn Iterator<Item = u64>> {
+    let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect("a number"));
+    match number("SIM_SEED") {
+        Some(seed) => Box::new(std::iter::once(seed)),
+        None => Box::new(0..number("SIM_RUNS").unwrap_or(runs)),
+    }
+}
+
+fn fail_if_broken(cluster: &Cluster, seed: u64) {
+    let broken = &cluster.history.violations;
+    assert!(broken.is_empty(), "SIM_SEED={seed}:\n{}\n{:#?}", broken.join("\n"), cluster.history.failures);
+}
