@@ -1,6 +1,9 @@
 //! Reasons why a call is refused or fails: each has a stable word, and a sentence that tells people what to do.
 
-use std::collections::BTreeMap;
+mod refusal;
+mod store;
+
+pub use refusal::{Cause, Refusal};
 
 /// `ErrorInfo.domain` of every error.
 pub const ERROR_DOMAIN: &str = "tally";
@@ -295,49 +298,6 @@ reasons! {
     Tampered = "TAMPERED", DataLoss, "Stored data does not check against its seal; the node refuses to use it. Restore the node from a good copy.";
     /// A bug of ours.
     Bug = "INTERNAL", Internal, "The node hit an error of its own; the metadata has an id to look up in its log.";
-}
-
-/// A refusal or failure on its way to the caller: the reason, with facts about it. It never has secrets or the text of
-/// a source error.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{}: {}", .reason.as_str(), .reason.sentence())]
-pub struct Refusal {
-    /// The reason.
-    pub reason: Reason,
-    /// Facts that the caller may see: `rule`, `condition`, `node`, `ours`, `theirs`...
-    pub metadata: BTreeMap<String, String>,
-}
-
-impl Refusal {
-    /// A refusal without further facts.
-    pub fn new(reason: Reason) -> Self {
-        Self { reason, metadata: BTreeMap::new() }
-    }
-
-    /// Adds a fact.
-    #[must_use]
-    pub fn with(mut self, name: &str, value: impl Into<String>) -> Self {
-        self.metadata.insert(name.into(), value.into());
-        self
-    }
-}
-
-impl From<Reason> for Refusal {
-    fn from(reason: Reason) -> Self {
-        Self::new(reason)
-    }
-}
-
-impl From<crate::intent::BadIntent> for Refusal {
-    fn from(e: crate::intent::BadIntent) -> Self {
-        use crate::intent::BadIntent;
-        match e {
-            BadIntent::Oversized => Reason::Oversized.into(),
-            BadIntent::Signature => Reason::IntentSignature.into(),
-            BadIntent::NotCanonical => Reason::Malformed.into(),
-            BadIntent::Field { field } => Self::new(Reason::Malformed).with("field", field),
-        }
-    }
 }
 
 #[cfg(test)]

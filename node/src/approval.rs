@@ -16,7 +16,6 @@ use crate::disk::commit;
 use crate::node::{Node, now};
 use crate::request::decisions;
 use crate::request::tenants;
-use crate::wire::reply;
 use prost::Message as _;
 use std::sync::Arc;
 use tally_audit::event::{Origin, What};
@@ -106,7 +105,7 @@ pub async fn decode_row(node: &Arc<Node>, row: &WaitingRow) -> Result<DecodedReq
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
 pub fn stored_approvals(node: &Node, tenant: &Tenant, request: RequestId) -> Result<Vec<ApprovalRow>, Refusal> {
-    node.store.approvals(tenant, &request).map_err(|e| reply::of_store(&e))
+    Ok(node.store.approvals(tenant, &request)?)
 }
 
 /// Runs `decide`. If the request needs approvals, runs it again with those that this node has.
@@ -193,7 +192,7 @@ async fn store_waiting(
     let known = waiting(node, &intent.tenant, intent.request_id)?;
     let news = known.is_none_or(|row| row.bundle != node.bundle().digest());
     let step = if news {
-        let all = node.store.all_waiting().map_err(|e| reply::of_store(&e))?;
+        let all = node.store.all_waiting()?;
         let tenants = tenants::of(node.bundle().roster());
         if !tenants::may_take(WAITING_MAX, all.iter().map(|row| &row.tenant), &intent.tenant, &tenants) {
             let detail = format!(
@@ -222,7 +221,7 @@ pub fn is_known(node: &Node, row: &RequestRow) -> bool {
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
 pub fn waiting(node: &Node, tenant: &Tenant, request: RequestId) -> Result<Option<WaitingRow>, Refusal> {
-    node.store.waiting(tenant, &request).map_err(|e| reply::of_store(&e))
+    Ok(node.store.waiting(tenant, &request)?)
 }
 
 /// Whether a waiting request has expired. It stays in the store a little longer, for nodes whose clocks are behind.
@@ -239,7 +238,7 @@ pub fn find_waiting(node: &Node, tenant: &Tenant, request: RequestId) -> Result<
     if let Some(row) = waiting(node, tenant, request)? {
         return if is_past(&row, now()) { Err(Reason::Expired.into()) } else { Ok(row) };
     }
-    let row = node.store.request(tenant, &request).map_err(|e| reply::of_store(&e))?.ok_or(Reason::RequestNotFound)?;
+    let row = node.store.request(tenant, &request)?.ok_or(Reason::RequestNotFound)?;
     check_not_rejected(&stored_approvals(node, tenant, request)?)?;
     Err(match row.state {
         RequestState::Refused(word) if word == Reason::Expired.as_str() => Reason::Expired.into(),
@@ -288,7 +287,7 @@ async fn learn_approval(node: &Arc<Node>, row: &WaitingRow, envelope: &Envelope)
 
 /// Logs the refusal of an approval or rejection.
 async fn log_refused(node: &Arc<Node>, request: RequestId, refusal: Refusal) -> Refusal {
-    tracing::info!(reason = refusal.reason.as_str(), facts = ?refusal.metadata, "an approval is refused");
+    tracing::info!(reason = refusal.reason.as_str(), facts = ?refusal.to_metadata(), "an approval is refused");
     let what = What::SessionFailed {
         request_id: Some(request),
         what: refusal.reason.as_str().into(),

@@ -10,7 +10,6 @@ pub mod same;
 
 use crate::node::bundles::AnnouncedState;
 use crate::node::{Node, now};
-use crate::wire::reply;
 use std::sync::Arc;
 use tally_domain::activation::BundleName;
 use tally_domain::ports::store::{BundleRow, VetoRow};
@@ -80,8 +79,8 @@ impl KnownBundle {
 /// `STORAGE`, `TAMPERED`.
 pub fn all(node: &Node) -> Result<Vec<KnownBundle>, Refusal> {
     let active = node.bundle();
-    let rows = node.store.bundles().map_err(|e| reply::of_store(&e))?;
-    let mut vetoes = node.store.vetoes().map_err(|e| reply::of_store(&e))?;
+    let rows = node.store.bundles()?;
+    let mut vetoes = node.store.vetoes()?;
     let known = rows.into_iter().map(|row| {
         let (own, others) = std::mem::take(&mut vetoes).into_iter().partition(|v| v.bundle == row.bundle);
         vetoes = others;
@@ -129,7 +128,7 @@ pub fn find(node: &Node, name: BundleName) -> Result<Option<KnownBundle>, Refusa
 /// # Errors
 /// `BUNDLE_NOT_FOUND`, `STORAGE`.
 pub fn bytes(node: &Node, digest: &Digest) -> Result<Vec<u8>, Refusal> {
-    let bytes = node.store.bundle(digest).map_err(|e| reply::of_store(&e))?;
+    let bytes = node.store.bundle(digest)?;
     bytes.ok_or_else(|| Refusal::new(Reason::BundleNotFound).with("digest", digest.to_string()))
 }
 

@@ -6,7 +6,6 @@ pub mod failpoint;
 use crate::node::Node;
 use crate::node::lines::Taking;
 use crate::watch::metrics::names;
-use crate::wire::reply;
 use failpoint::{Failpoint, Moment};
 use std::time::Instant;
 use tally_audit::merkle::leaf_hash;
@@ -28,7 +27,15 @@ impl From<CommitError> for Refusal {
     fn from(error: CommitError) -> Self {
         match error {
             CommitError::Recovering => Reason::Recovering.into(),
-            CommitError::Store(error) => reply::of_store(&error),
+            CommitError::Store(error) => {
+                let refusal = Self::from(error.clone());
+                match refusal.reason {
+                    Reason::Storage | Reason::Tampered => tracing::error!(%error, "the store does not write"),
+                    Reason::Bug => tracing::error!(%error, "a step does not fit the store"),
+                    _ => {}
+                }
+                refusal
+            }
         }
     }
 }

@@ -20,6 +20,7 @@ use tally_audit::event::Origin;
 use tally_domain::boot::Statement;
 use tally_domain::dsse::Envelope;
 use tally_domain::freeze::{IN_FORCE_MAX, Unfreeze, UnfreezeCertificate, UnfreezeSpec};
+use tally_domain::reason::Cause;
 use tally_domain::{Action, ClientId, FreezeId, NodeName, Reason, Refusal, Scope, Tenant};
 use tally_proto::v1;
 use tally_signer::admit::Opened;
@@ -160,9 +161,7 @@ async fn majority(
     if statements.len() >= needed {
         return Ok(statements);
     }
-    let refusal = Refusal::new(Reason::Participants)
-        .with("needed", needed.to_string())
-        .with("available", statements.len().to_string());
+    let refusal = Refusal::new(Reason::Participants).because(Cause::TooFew { needed, available: statements.len() });
     Err(match refused {
         Some((peer, reason)) => refusal.with("refused_by", peer.as_str()).with("refused", reason.as_str()),
         None => refusal,

@@ -77,7 +77,7 @@ async fn lead(node: &Arc<Node>, opened: Opened, origin: Origin) -> Result<Vec<u8
 
 /// Copies a version to the standby token. If the check values differ, that token holds another key under its id.
 async fn replicated(node: &Arc<Node>, kek: &KeyName, version: &KekVersion) -> Result<(), Refusal> {
-    let rows = node.store.kek_versions(Some(kek)).map_err(|e| reply::of_store(&e))?;
+    let rows = node.store.kek_versions(Some(kek))?;
     let transfer = rows.into_iter().find(|row| row.version.number == version.number).and_then(|row| row.transfer);
     let transfer = transfer.ok_or(Reason::KekNotReplicable)?;
     match node.hsm.replicate_kek(version.id, transfer).await {

@@ -18,7 +18,6 @@ use crate::wire;
 use crate::node::keys::Held;
 use crate::node::sessions::{Seat, SessionKey};
 use crate::node::{Node, fresh_rng, now};
-use crate::wire::reply;
 use futures_util::future::join_all;
 use prost::Message as _;
 use rand::Rng as _;
@@ -217,7 +216,7 @@ pub fn certificate_for(node: &Node, opened: &Opened, held: &Held) -> Result<v1::
     if (&held.record.tenant, held.record.request_id) != (&intent.tenant, intent.request_id) {
         return Err(Reason::KeyExists.into());
     }
-    let row = node.store.key(&held.record.name).map_err(|e| reply::of_store(&e))?.ok_or(Reason::KeyNotFound)?;
+    let row = node.store.key(&held.record.name)?.ok_or(Reason::KeyNotFound)?;
     let certificate =
         KeyCertificate::decode(row.certificate.unwrap_or_default().as_slice()).map_err(|_| Reason::Tampered)?;
     Ok(v1::ProposeKeyResponse { certificate: certificate.statements.iter().map(wire::statement_out).collect() })
@@ -227,7 +226,7 @@ pub fn certificate_for(node: &Node, opened: &Opened, held: &Held) -> Result<v1::
 async fn adopt(node: &Arc<Node>, name: &KeyName, certificate: KeyCertificate) -> Result<Held, Refusal> {
     let bad = || Refusal::new(Reason::ProtocolViolation).with("round", "certify");
     let record: KeyRecord = certificate.open(node.bundle().roster()).map_err(|_| bad())?;
-    let row = node.store.key(name).map_err(|e| reply::of_store(&e))?.ok_or(Reason::KeyNotFound)?;
+    let row = node.store.key(name)?.ok_or(Reason::KeyNotFound)?;
     if record.name != *name || row.record != record.to_bytes() {
         return Err(bad());
     }

@@ -22,6 +22,7 @@ use tally_audit::event::Origin;
 use tally_domain::claim::{Claimant, LineMemory};
 use tally_domain::dsse::Envelope;
 use tally_domain::ports::store::Write;
+use tally_domain::reason::Cause;
 use tally_domain::vote::VoteBody;
 use tally_domain::{Charge, Claims, Digest, Interval, LineId, NodeName, Reason, Refusal};
 use tally_policy::{Bundle, DecisionRequest, PolicyAction};
@@ -40,9 +41,8 @@ pub fn charges(bundle: &Bundle, subject: &Subject) -> Result<Vec<Charge>, Refusa
     let intent = subject.intent();
     let action = PolicyAction::Sign(subject.facts());
     let request = DecisionRequest { client: &intent.client, key: &intent.key, action };
-    tally_policy::charges(bundle, &request).map_err(|over| {
-        Refusal::new(Reason::VelocityLimit).with("limit", over.limit().as_str()).with("detail", over.to_string())
-    })
+    tally_policy::charges(bundle, &request)
+        .map_err(|over| Refusal::over_limit(over.limit().clone(), None).with("detail", over.to_string()))
 }
 
 /// Writes that store the names of the lines that a request is charged on, except those stored since this start.
@@ -170,9 +170,8 @@ pub fn refuse_full(node: &Node, by: &Claimant, charges: &[Charge], full: NoRoom)
         room_at = room_at.max(when);
     }
     let seconds = room_at.0.saturating_sub(at.0).div_ceil(1_000);
-    let refusal = Refusal::from(full);
     // If there is room by this node's memory, others know of more claims, and this node cannot tell when those end.
-    Ok(if seconds == 0 { refusal } else { refusal.with("room_in_s", seconds.to_string()) })
+    Ok(Refusal::over_limit(full.limit, (seconds > 0).then_some(seconds)))
 }
 
 /// The claims in this node's memory that conflict with the given ones.
@@ -229,7 +228,7 @@ fn answered(voter: NodeName, answer: Result<v1::VoteResponse, Refusal>) -> Inbou
             Inbound::NoVote(voter, Reason::Contention.into(), in_the_way_in(&in_the_way))
         }
         Err(refusal) if refusal.reason.is_of_the_node() => {
-            let why = Refusal::new(Reason::Voters).with("node", voter.as_str()).with("detail", refusal.reason.as_str());
+            let why = Refusal::new(Reason::Voters).with("node", voter.as_str()).because(Cause::Voter(refusal.reason));
             Inbound::NoVote(voter, why, Vec::new())
         }
         Err(refusal) => Inbound::NoVote(voter, refusal, Vec::new()),

@@ -16,7 +16,6 @@ use crate::log::checkpoint;
 use crate::net::links::{LastGreeting, offset};
 use crate::node::{Node, now};
 use crate::wire;
-use crate::wire::reply;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -229,9 +228,8 @@ struct CheckedGreeting<'a> {
 /// Stores what a peer has shown, or fences the peer.
 async fn store_greeting(node: &Arc<Node>, peer: &NodeName, checked: &CheckedGreeting<'_>) -> Result<(), Refusal> {
     let CheckedGreeting { cert, envelope, log, greeting } = checked;
-    let store = |e| reply::of_store(&e);
-    let last_start = node.store.peer_incarnation(peer).map_err(store)?;
-    let head = node.store.peer_head(peer).map_err(store)?;
+    let last_start = node.store.peer_incarnation(peer)?;
+    let head = node.store.peer_head(peer)?;
     if head.is_some_and(|h| h.fenced) {
         return Err(fenced(node, peer));
     }
@@ -287,5 +285,5 @@ async fn fence(node: &Node, peer: &NodeName, why: &str) -> Result<(), Refusal> {
 
 /// The longest log that a peer has shown, as this node has stored it.
 fn head(node: &Node, peer: &NodeName) -> Result<Option<PeerHead>, Refusal> {
-    node.store.peer_head(peer).map_err(|e| reply::of_store(&e))
+    Ok(node.store.peer_head(peer)?)
 }

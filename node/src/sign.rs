@@ -288,7 +288,7 @@ fn in_doubt(attempt: Attempt, missing: &[NodeName]) -> Refusal {
 /// so the call ends, and the client can ask again with the same request id. A voter that answers but cannot vote yet
 /// (`unready`) does not count: it may be able to a moment later.
 fn voters_are_away(refusal: &Refusal) -> bool {
-    let said = refusal.metadata.get("detail").and_then(|word| Reason::parse(word));
+    let said = refusal.voter_reason();
     let unready = [Reason::KeyNotFound, Reason::KeyNotActive, Reason::BundleMismatch, Reason::Overloaded];
     refusal.reason == Reason::Voters && !said.is_some_and(|reason| unready.contains(&reason))
 }

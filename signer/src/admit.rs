@@ -18,6 +18,7 @@ use tally_domain::claim::Claimant;
 use tally_domain::dsse::{self, Envelope};
 use tally_domain::facts::Facts;
 use tally_domain::key::{KeyRecord, KeyState};
+use tally_domain::reason::Cause;
 use tally_domain::{Action, Charge, Digest, Edition, Intent, Reason, Refusal, UnixMillis};
 use tally_mpc::derive;
 use tally_policy::{Bundle, Decision, NEAR_MISSES_MAX, Need};
@@ -321,8 +322,8 @@ pub(crate) fn decided(decision: Decision) -> Result<String, Refusal> {
             if let Some(person) = denied.rejected_by.first() {
                 refusal = refusal.with("rejected_by", person.as_str());
             }
-            if let Some(limit) = denied.limit {
-                refusal = refusal.with("limit", limit.as_str());
+            if let Some(id) = denied.limit {
+                refusal = refusal.because(Cause::Limit { id, room_in_s: None });
             }
             if let Some(error) = denied.errors.first() {
                 refusal = refusal.with("rule_error", error);

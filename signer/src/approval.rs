@@ -258,7 +258,7 @@ pub fn digests(approvals: &[Envelope]) -> Vec<Digest> {
 
 /// The refusal that the caller gets after a person's rejection.
 pub fn rejected_by(person: &PersonName) -> Refusal {
-    Refusal::new(Reason::Rejected).with("rejected_by", person.as_str())
+    Refusal::rejected_by(person)
 }
 
 fn void_refusal(void: &VoidApproval) -> Refusal {

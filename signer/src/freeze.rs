@@ -31,15 +31,7 @@ pub fn unless_frozen(mut step: Step, key: &KeyName) -> Step {
 
 /// The refusal that a caller gets because of a freeze.
 pub fn refusal(name: &FreezeName, scope: &Scope) -> Refusal {
-    // Not `node`, which names the refusing node.
-    let refusal = Refusal::new(Reason::Frozen)
-        .with("scope", scope.as_str())
-        .with("frozen_by", name.by.as_str())
-        .with("freeze", name.id.to_string());
-    match scope.key() {
-        Some(key) => refusal.with("key", key.as_str()),
-        None => refusal,
-    }
+    Refusal::frozen(name, scope)
 }
 
 /// This node's permission for a freeze, with the rule that gave it. Only [`admit_freeze`] mints it.

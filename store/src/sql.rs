@@ -60,6 +60,8 @@ pub fn empty_log(c: &Connection) -> Result<(), StoreError> {
 
 /// What an engine error means: no room, a damaged file, or a disk or engine that does not work.
 pub fn engine(e: Error) -> StoreError {
+    // Callers are told only a reason; the operator finds the text here.
+    tracing::error!(error = %e, "the database fails");
     match &e {
         Error::SqliteFailure(f, _) if f.code == ErrorCode::DiskFull => {
             StoreError::Unavailable { what: format!("full: {e}; make room on the disk or raise the quota") }
@@ -77,5 +79,7 @@ pub fn engine(e: Error) -> StoreError {
 
 /// A stored value that this program could not have written.
 pub fn damaged(what: impl Into<String>) -> StoreError {
-    StoreError::Damaged { what: what.into() }
+    let what = what.into();
+    tracing::error!(what, "stored data is damaged");
+    StoreError::Damaged { what }
 }

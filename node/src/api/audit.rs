@@ -5,7 +5,6 @@ use crate::log::checkpoint;
 use crate::net::caller::Caller;
 use crate::node::Node;
 use crate::request::auditors::{is_auditor, still_auditor};
-use crate::wire::reply;
 use crate::wire::reply::status;
 use std::sync::Arc;
 use tally_domain::Reason;
@@ -46,7 +45,7 @@ impl AuditService for Audit {
         auditor(&self.0, &request)?;
         let caller = request.extensions().get::<Caller>().cloned().unwrap_or_else(Caller::unknown);
         let wanted = *request.get_ref();
-        let size = self.0.store.log_size().map_err(|e| status(&reply::of_store(&e)))?;
+        let size = self.0.store.log_size().map_err(|e| status(&e.into()))?;
         let end = match wanted.limit {
             0 => size,
             n => size.min(wanted.from.saturating_add(n)),
@@ -81,7 +80,7 @@ impl AuditService for Audit {
 /// Leaves from `first`, before `end`, as many as fit into one message.
 fn read(node: &Node, first: u64, end: u64) -> Result<v1::ReadEntriesResponse, Status> {
     let limit = u32::try_from(end - first).unwrap_or(READ_BATCH).min(READ_BATCH);
-    let leaves = node.store.leaves(first, limit).map_err(|e| status(&reply::of_store(&e)))?;
+    let leaves = node.store.leaves(first, limit).map_err(|e| status(&e.into()))?;
     let mut room = MESSAGE_MAX_BYTES;
     let fitting = leaves.into_iter().enumerate().take_while(|(i, leaf)| {
         let fits = leaf.len() <= room || *i == 0;

@@ -14,7 +14,6 @@ use crate::node::hsm_keys::HsmHeld;
 use crate::node::{Node, now};
 use crate::peers::shares::key_signers;
 use crate::wire;
-use crate::wire::reply;
 use crate::wire::reply::status;
 use prost::Message as _;
 use std::sync::Arc;
@@ -101,7 +100,7 @@ impl SigningService for Clients {
         // In a task of its own: a cancellation that is on the disk is announced even if the caller hangs up.
         let work = async move {
             let (tenant, id) = cancel::cancel(&node, &caller, envelope).await?;
-            let row = node.store.request(&tenant, &id).map_err(|e| reply::of_store(&e))?;
+            let row = node.store.request(&tenant, &id)?;
             let row = row.ok_or(Reason::RequestNotFound)?;
             approval::with_approvals(&node, wire::request_out(row), &tenant).await
         };
@@ -152,7 +151,7 @@ impl KeyService for Clients {
             }));
         }
         let held = held(&self.0, &visibility, &request.get_ref().name)?;
-        let row = self.0.store.key(&held.record.name).map_err(|e| status(&reply::of_store(&e)))?;
+        let row = self.0.store.key(&held.record.name).map_err(|e| status(&e.into()))?;
         let certificate = row
             .and_then(|r| r.certificate)
             .map(|bytes| KeyCertificate::decode(bytes.as_slice()))
@@ -222,7 +221,7 @@ impl NodeService for Clients {
             bundle_version: node.bundle().version(),
             time_ms: now().0,
             started_at_ms: node.started_at.0,
-            log_size: node.store.log_size().map_err(|e| status(&reply::of_store(&e)))?,
+            log_size: node.store.log_size().map_err(|e| status(&e.into()))?,
             sessions: u32::try_from(node.sessions.count()).unwrap_or(u32::MAX),
             keys: u32::try_from(node.keys.all().len() + node.hsm_keys.all().len()).unwrap_or(u32::MAX),
             hsm: Some(hsm),
@@ -237,8 +236,7 @@ impl NodeService for Clients {
             reload: node.reload.get().map(|last| load::reload(last, &visibility)),
             stages: load::stages(node),
             heard_bans: suspicion::heard_bans(node, &visibility),
-            interrupted_checks: suspicion::interrupted_checks(node, &visibility)
-                .map_err(|e| status(&reply::of_store(&e)))?,
+            interrupted_checks: suspicion::interrupted_checks(node, &visibility).map_err(|e| status(&e.into()))?,
             bundle_not_after_ms: node.bundle().header().validity.map_or(0, |v| v.not_after.0),
             key_signers: key_signers(node, |tenant| visibility.owned_by(Some(tenant))),
             certificates: certificates::ends(node, &visibility),

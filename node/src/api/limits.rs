@@ -2,7 +2,6 @@
 
 use super::visibility::{owner_of, visibility};
 use crate::node::{Node, now};
-use crate::wire::reply;
 use crate::wire::reply::status;
 use std::sync::Arc;
 use tally_domain::claim::{LineMemory, Voted, horizon_ms};
@@ -35,7 +34,7 @@ impl LimitService for Limits {
     ) -> Result<Response<v1::GetLimitsResponse>, Status> {
         let visibility = visibility(&self.0, &request)?;
         let (node, now) = (&self.0, now());
-        let named = node.store.named_lines(LINES_MAX).map_err(|e| status(&reply::of_store(&e)))?;
+        let named = node.store.named_lines(LINES_MAX).map_err(|e| status(&e.into()))?;
         let mut limits = Vec::new();
         let owner = |field: &str, value: &str| owner_of(node, field, value);
         let all = node.bundle().limits_shown();
@@ -43,7 +42,7 @@ impl LimitService for Limits {
             let mut lines = Vec::new();
             let of_it = named.iter().filter(|named| named.limit == shown.id);
             for named in of_it.filter(|named| visibility.line(&shown, &named.by, owner)) {
-                let memory = node.store.line(&named.line).map_err(|e| status(&reply::of_store(&e)))?;
+                let memory = node.store.line(&named.line).map_err(|e| status(&e.into()))?;
                 lines.push(line(named, &memory, &shown, now));
             }
             limits.push(limit(shown, lines));

@@ -3,7 +3,6 @@
 use crate::approval;
 use crate::node::Node;
 use crate::wire;
-use crate::wire::reply;
 use std::sync::Arc;
 use tally_domain::ports::store::{RequestRow, RequestState};
 use tally_domain::{ClientId, KeyName, Purpose, Reason, Refusal, RequestId, Tenant};
@@ -48,7 +47,7 @@ pub async fn one(
     tenant: &Tenant,
     id: RequestId,
 ) -> Result<Option<v1::Request>, Refusal> {
-    let row = node.store.request(tenant, &id).map_err(|e| reply::of_store(&e))?;
+    let row = node.store.request(tenant, &id)?;
     match row.filter(|row| is_reported_here(node, row) || approval::is_known(node, row)) {
         Some(row) => approval::with_approvals(node, shown_to(client, node, row), tenant).await.map(Some),
         None => Ok(None),
@@ -74,7 +73,7 @@ pub fn page(
         "" => None,
         token => Some(page_start(node, tenant, token)?),
     };
-    let rows = node.store.requests(tenant, before, size).map_err(|e| reply::of_store(&e))?;
+    let rows = node.store.requests(tenant, before, size)?;
     let full = rows.len() == usize::try_from(size).unwrap_or(usize::MAX);
     let next_page_token = rows.last().filter(|_| full).map(|row| row.claim.request.to_string()).unwrap_or_default();
     let told = rows.into_iter().filter(|row| is_reported_here(node, row));
@@ -84,7 +83,7 @@ pub fn page(
 
 fn page_start(node: &Node, tenant: &Tenant, token: &str) -> Result<u64, Refusal> {
     let last = RequestId::from_hex(token).map(|id| node.store.request(tenant, &id)).transpose();
-    let last = last.map_err(|e| reply::of_store(&e))?.flatten();
+    let last = last?.flatten();
     last.map(|row| row.place).ok_or_else(|| {
         let detail = "the page before was not this node's; begin with the first page again";
         Refusal::new(Reason::Malformed).with("field", "page_token").with("detail", detail)

@@ -110,7 +110,7 @@ impl Tokens {
             fill(&mut out, &loaded);
             let going = rotations(node, &domain).map_err(|r| status(&r))?;
             out.rotations = going.iter().map(rotation_out).collect();
-            let doomed = node.vaults.store.doomed_keys().map_err(|e| status(&crate::wire::reply::of_store(&e)))?;
+            let doomed = node.vaults.store.doomed_keys().map_err(|e| status(&e.into()))?;
             out.doomed_keys = u32::try_from(doomed.len()).unwrap_or(u32::MAX);
         } else if held.state() == KeyState::Active {
             out.state = AT_ITS_HOME.into();

@@ -7,7 +7,6 @@ use crate::net::stop_signal;
 use crate::node::Node;
 use crate::request::tenants;
 use crate::request::tenants::may_take;
-use crate::wire::reply;
 use crate::wire::reply::status;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -72,7 +71,7 @@ pub fn watch(node: Arc<Node>, caller: Caller, tenant: Tenant, cursor: &str) -> R
 }
 
 fn begin(node: &Node, cursor: &str) -> Result<u64, Refusal> {
-    let size = node.store.log_size().map_err(|e| reply::of_store(&e))?;
+    let size = node.store.log_size()?;
     parse_cursor(node.name().as_str(), cursor, size).ok_or_else(|| {
         let detail = format!(
             "the cursor is none that {0} has given; ask the node that it names, or begin anew without one or with {0}/0",
@@ -139,7 +138,7 @@ impl Watcher {
         let bundle = self.node.bundle();
         let client = self.caller.client(bundle.roster()).filter(|client| client.tenant == self.tenant);
         let client = client.ok_or_else(|| self.caller.stranger(Reason::UnknownClient))?.id.clone();
-        let leaves = self.node.store.leaves(self.next, LEAVES_MAX).map_err(|e| reply::of_store(&e))?;
+        let leaves = self.node.store.leaves(self.next, LEAVES_MAX)?;
         let end = self.next.saturating_add(leaves.len() as u64);
         let mut named = Vec::new();
         for (at, leaf) in (self.next..).zip(&leaves) {

@@ -9,7 +9,6 @@ use crate::net::deadline;
 use crate::node::Node;
 use crate::node::hsm_keys::HsmHeld;
 use crate::wire;
-use crate::wire::reply;
 use crate::wire::reply::status;
 use prost::Message as _;
 use std::sync::Arc;
@@ -153,7 +152,7 @@ impl Wrapping {
     /// A KEK as clients see it, with its versions if this node is its home.
     fn kek_out(&self, held: &HsmHeld) -> Result<v1::Kek, Status> {
         let versions = if held.record.home == *self.0.name() {
-            self.0.store.kek_versions(Some(&held.record.name)).map_err(|e| status(&reply::of_store(&e)))?
+            self.0.store.kek_versions(Some(&held.record.name)).map_err(|e| status(&e.into()))?
         } else {
             Vec::new()
         };

@@ -7,7 +7,6 @@ use crate::node::approvals::RequestName;
 use crate::node::{Node, now};
 use crate::request;
 use crate::wire;
-use crate::wire::reply;
 use futures_util::future::join_all;
 use prost::Message as _;
 use std::sync::Arc;
@@ -111,7 +110,7 @@ pub async fn on_cancellation(node: &Arc<Node>, envelope: &Envelope) -> Result<v1
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
 pub fn announcement(node: &Node, name: &RequestName) -> Result<Option<v1::AnnounceApprovalRequest>, Refusal> {
-    let known = node.store.cancellation(&name.0, &name.1).map_err(|e| reply::of_store(&e))?;
+    let known = node.store.cancellation(&name.0, &name.1)?;
     let Some(row) = known else { return Ok(None) };
     let envelope = Envelope::decode(row.envelope.as_slice()).map_err(|_| Reason::Tampered)?;
     Ok(Some(tells(&envelope)))
@@ -122,7 +121,7 @@ pub fn announcement(node: &Node, name: &RequestName) -> Result<Option<v1::Announ
 /// # Errors
 /// `CANCELLED`; `STORAGE`, `TAMPERED`.
 pub fn check_not_cancelled(node: &Node, tenant: &Tenant, request: RequestId) -> Result<(), Refusal> {
-    match node.store.cancellation(tenant, &request).map_err(|e| reply::of_store(&e))? {
+    match node.store.cancellation(tenant, &request)? {
         Some(_) => Err(Reason::Cancelled.into()),
         None => Ok(()),
     }
@@ -158,11 +157,11 @@ fn open(node: &Node, envelope: &Envelope) -> Result<Cancellation, Refusal> {
 async fn learn(node: &Arc<Node>, envelope: &Envelope, asked: &Cancellation) -> Result<CancelAnswer, Refusal> {
     let (tenant, request) = (&asked.tenant, asked.request_id);
     let _learning = node.approvals.learning().await;
-    let row = node.store.request(tenant, &request).map_err(|e| reply::of_store(&e))?;
+    let row = node.store.request(tenant, &request)?;
     if row.as_ref().is_some_and(|row| row.claim.client != asked.client) {
         return Err(Reason::Acl.into());
     }
-    if node.store.cancellation(tenant, &request).map_err(|e| reply::of_store(&e))?.is_none() {
+    if node.store.cancellation(tenant, &request)?.is_none() {
         let step = step(node, envelope, asked);
         match write(node, step).await {
             Ok(()) => node.approvals.changed(&(tenant.clone(), request)),
@@ -170,11 +169,11 @@ async fn learn(node: &Arc<Node>, envelope: &Envelope, asked: &Cancellation) -> R
             Err(unwritten) => return Err(unwritten.into()),
         }
     }
-    let row = node.store.request(tenant, &request).map_err(|e| reply::of_store(&e))?;
+    let row = node.store.request(tenant, &request)?;
     if let Some(RequestState::Completed(result)) = row.map(|row| row.state) {
         return Ok(CancelAnswer::Done(result));
     }
-    let attempts = node.store.attempts(tenant, &request).map_err(|e| reply::of_store(&e))?;
+    let attempts = node.store.attempts(tenant, &request)?;
     let released = attempts.iter().any(|attempt| matches!(attempt.state, AttemptState::Released { .. }));
     Ok(if released { CancelAnswer::Released } else { CancelAnswer::Never })
 }

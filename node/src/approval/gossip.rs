@@ -164,7 +164,7 @@ async fn taken(node: &Arc<Node>, read: &DecodedRequest, from: &NodeName, owner: 
     if waiting(node, &intent.tenant, intent.request_id)?.is_some() {
         return Ok(false);
     }
-    let known = node.store.request(&intent.tenant, &intent.request_id).map_err(|e| crate::wire::reply::of_store(&e))?;
+    let known = node.store.request(&intent.tenant, &intent.request_id)?;
     let over = [Reason::Rejected, Reason::Cancelled].map(|reason| RequestState::Refused(reason.as_str().into()));
     if known.is_some_and(|row| over.contains(&row.state)) {
         return Ok(false);

@@ -3,7 +3,6 @@
 use super::{DecodedRequest, decode_row, stored_approvals};
 use crate::node::approvals::WhyNot;
 use crate::node::{Node, now};
-use crate::wire::reply;
 use std::sync::Arc;
 use tally_domain::approval::Verdict;
 use tally_domain::ports::store::{ApprovalRow, WaitingRow};
@@ -31,7 +30,7 @@ pub async fn view(node: &Arc<Node>, row: &WaitingRow) -> Result<v1::PendingReque
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
 pub async fn list_waiting(node: &Arc<Node>, tenant: &Tenant) -> Result<Vec<v1::PendingRequest>, Refusal> {
-    let rows = node.store.all_waiting().map_err(|e| reply::of_store(&e))?;
+    let rows = node.store.all_waiting()?;
     let mut all = Vec::new();
     let at = now();
     let open = |row: &&WaitingRow| {
@@ -58,14 +57,14 @@ pub async fn list_waiting(node: &Arc<Node>, tenant: &Tenant) -> Result<Vec<v1::P
 /// `STORAGE`, `TAMPERED`.
 pub fn list_ended(node: &Node, tenant: &Tenant) -> Result<Vec<v1::PendingRequest>, Refusal> {
     // In this order, a request that ends between the two reads is in both lists, not in neither.
-    let (mut past, at) = (node.store.all_waiting().map_err(|e| reply::of_store(&e))?, now());
-    let mut rows = node.store.ended_waiting(tenant).map_err(|e| reply::of_store(&e))?;
+    let (mut past, at) = (node.store.all_waiting()?, now());
+    let mut rows = node.store.ended_waiting(tenant)?;
     past.retain(|row| row.tenant == *tenant && super::is_past(row, at));
     past.retain(|row| !rows.iter().any(|ended| ended.request == row.request));
     rows.extend(past);
     let mut all = Vec::new();
     for row in rows {
-        let request = node.store.request(&row.tenant, &row.request).map_err(|e| reply::of_store(&e))?;
+        let request = node.store.request(&row.tenant, &row.request)?;
         let approvals = stored_approvals(node, &row.tenant, row.request)?;
         let over = super::check_open(node, &row.tenant, row.request, &approvals).err().map(|refusal| refusal.reason);
         let state = match over {

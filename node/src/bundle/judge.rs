@@ -89,9 +89,9 @@ pub fn simulated(
 
 /// The refusal's details as a real request would get them, with the fault in the content first.
 fn refusal_details(refused: &Refusal) -> Vec<String> {
-    let (detail, others): (Vec<_>, Vec<_>) = refused.metadata.iter().partition(|(name, _)| *name == "detail");
+    let (detail, others): (Vec<_>, Vec<_>) = refused.to_metadata().into_iter().partition(|(name, _)| *name == "detail");
     let others = others.into_iter().map(|(name, value)| format!("{name}: {value}"));
-    detail.into_iter().map(|(_, detail)| detail.clone()).chain(others).collect()
+    detail.into_iter().map(|(_, detail)| detail).chain(others).collect()
 }
 
 /// Refuses what a freeze would stop, in the order of a real request: the use of a key before the rules decide, the

@@ -16,6 +16,7 @@ use tally_domain::activation::{BundleCertificate, BundleName, BundleVote, enough
 use tally_domain::boot::Statement;
 use tally_domain::dsse::Envelope;
 use tally_domain::ports::store::{BundleWrite, Step, Write};
+use tally_domain::reason::Cause;
 use tally_domain::{Action, ClientId, Digest, Quorum, Reason, Refusal};
 use tally_policy::{
     Bundle, OpenError, SignedBundle, Trust, changes, takes_only_from, tightened_for_0_1, tightens_only,
@@ -39,8 +40,9 @@ pub async fn propose(node: &Arc<Node>, bytes: &[u8]) -> Result<v1::ProposeRespon
         // Without a quorum now, the nodes collect votes again in the background.
         if let Err(refusal) = collect(node, name).await {
             tracing::warn!(bundle = %name, reason = refusal.reason.as_str(), "the bundle is not active yet");
-            let number = |name: &str| refusal.metadata.get(name).and_then(|n| n.parse().ok()).unwrap_or_default();
-            (answer.votes_needed, answer.votes) = (number("needed"), number("available"));
+            if let Some(&Cause::TooFew { needed, available }) = refusal.cause.as_deref() {
+                [answer.votes_needed, answer.votes] = [needed, available].map(|n| n.try_into().unwrap_or_default());
+            }
             refusal.reason.as_str().clone_into(&mut answer.reason);
         }
     }
@@ -276,8 +278,8 @@ async fn collected(node: &Arc<Node>, name: BundleName) -> Result<(), Refusal> {
     }
     let voters = votes.keys().cloned().collect();
     if !enough(&voters, roster) {
-        let (needed, available) = (Quorum::of(roster).votes().to_string(), votes.len().to_string());
-        return Err(Refusal::new(Reason::Participants).with("needed", needed).with("available", available));
+        let too_few = Cause::TooFew { needed: Quorum::of(roster).votes(), available: votes.len() };
+        return Err(Refusal::new(Reason::Participants).because(too_few));
     }
     let certificate = BundleCertificate { votes: votes.into_values().collect() };
     activate_certified(node, &bundle::bytes(node, &name.digest)?, &certificate).await?;

@@ -22,6 +22,7 @@ use tally_domain::hsm_key::HsmKeyCertificate;
 use tally_domain::ports::hsm::{HsmError, ObjectId};
 use tally_domain::ports::store::Write;
 use tally_domain::ports::store::tokens::VaultWrite;
+use tally_domain::reason::Cause;
 use tally_domain::{HsmKeyRecord, HsmScheme, KekNumber, Material, PublicKey, Reason, Refusal};
 use tally_signer::admit::Opened;
 use tally_signer::freeze::unless_frozen;
@@ -168,8 +169,8 @@ async fn certified(node: &Arc<Node>, opened: &Opened, record: &HsmKeyRecord) -> 
     match (statements.len() >= needed, refused) {
         (true, _) => Ok(HsmKeyCertificate { statements }),
         (false, Some(taken)) => Err(taken),
-        (false, None) => Err(Refusal::new(Reason::Participants)
-            .with("needed", needed.to_string())
-            .with("available", statements.len().to_string())),
+        (false, None) => {
+            Err(Refusal::new(Reason::Participants).because(Cause::TooFew { needed, available: statements.len() }))
+        }
     }
 }

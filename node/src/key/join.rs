@@ -5,7 +5,7 @@ use crate::key;
 use crate::net::deadline;
 use crate::node::Node;
 use crate::request;
-use crate::wire::{self, reply};
+use crate::wire;
 use prost::Message as _;
 use std::sync::Arc;
 use tally_audit::event::Origin;
@@ -58,7 +58,7 @@ pub async fn propose_key(
 /// `KEY_NOT_FOUND`, `KEY_NOT_ACTIVE`, `STORAGE`, `TAMPERED`.
 pub fn fetch_key(node: &Node, request: &v1::FetchKeyRequest) -> Result<v1::FetchKeyResponse, Refusal> {
     let name = tally_domain::KeyName::parse(&request.name).map_err(|_| Reason::KeyNotFound)?;
-    let row = node.store.key(&name).map_err(|e| reply::of_store(&e))?.ok_or(Reason::KeyNotFound)?;
+    let row = node.store.key(&name)?.ok_or(Reason::KeyNotFound)?;
     let active = node.keys.get(&name).is_some_and(|held| held.state == KeyState::Active);
     let bytes = row.certificate.filter(|_| active).ok_or(Reason::KeyNotActive)?;
     let certificate =

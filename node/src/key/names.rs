@@ -7,7 +7,6 @@ use crate::node::{Node, now};
 use crate::request;
 use crate::request::decisions;
 use crate::wire;
-use crate::wire::reply;
 use prost::Message as _;
 use std::sync::Arc;
 use tally_audit::event::Origin;
@@ -138,6 +137,6 @@ fn home_first(node: &Node, held: &HsmHeld, certificate: &HsmKeyCertificate) -> V
 }
 
 fn stored_intent(node: &Node, held: &HsmHeld) -> Result<Envelope, Refusal> {
-    let row = node.store.hsm_key(&held.record.name).map_err(|e| reply::of_store(&e))?.ok_or(Reason::Tampered)?;
+    let row = node.store.hsm_key(&held.record.name)?.ok_or(Reason::Tampered)?;
     Envelope::decode(row.intent.as_slice()).map_err(|_| Reason::Tampered.into())
 }

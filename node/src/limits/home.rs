@@ -10,13 +10,13 @@ use crate::node::sessions::Inbound;
 use crate::node::{Node, fresh_rng, now};
 use crate::request::decisions;
 use crate::wire;
-use crate::wire::reply;
 use rand::RngExt as _;
 use std::sync::Arc;
 use std::time::Duration;
 use tally_audit::event::Origin;
 use tally_domain::boot::Statement;
 use tally_domain::dsse::Envelope;
+use tally_domain::reason::Cause;
 use tally_domain::token::DomainState;
 use tally_domain::vote::VoteBody;
 use tally_domain::wrap::WrapKind;
@@ -156,7 +156,7 @@ async fn claimed(
         Err(full) => return Err(limits::refuse_full(node, &by, work.charges(), full)?),
     };
     limits::in_the_way_of(node, &by, &claims)?;
-    let attempts = node.store.attempts(&work.task().tenant, &by.request).map_err(|e| reply::of_store(&e))?;
+    let attempts = node.store.attempts(&work.task().tenant, &by.request)?;
     let attempt = Attempt(attempts.iter().map(|row| row.attempt.0).max().unwrap_or(0).saturating_add(1));
     let claim = work.claim(attempt, claims, now())?;
     let (vote, mut step) = claim.vote(&node.boot, now());
@@ -190,7 +190,7 @@ async fn collect_votes(
     drop(sender);
     let mut refused = Refusals::default();
     for voter in fenced {
-        let why = Refusal::new(Reason::Voters).with("node", voter.as_str()).with("detail", Reason::RolledBack.as_str());
+        let why = Refusal::new(Reason::Voters).with("node", voter.as_str()).because(Cause::Voter(Reason::RolledBack));
         refused.add(&mut ballot, voter, why, Vec::new());
     }
     while !ballot.is_complete() && refused.possible {
@@ -232,10 +232,10 @@ impl Refusals {
         match why.reason {
             Reason::Voters => {
                 // The voter may not have heard yet of a key that was made a moment ago.
-                let said = why.metadata.get("detail").map(String::as_str);
-                self.unready |= [Reason::KeyNotFound, Reason::DomainNotFound, Reason::KeyNotActive]
-                    .iter()
-                    .any(|r| said == Some(r.as_str()));
+                self.unready |= matches!(
+                    why.voter_reason(),
+                    Some(Reason::KeyNotFound | Reason::DomainNotFound | Reason::KeyNotActive)
+                );
                 self.away.push(voter);
             }
             // Prefer a reason about the request to "another node is busy with it".

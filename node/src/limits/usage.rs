@@ -5,7 +5,7 @@ use crate::limits::look;
 use crate::node::{Node, now};
 use tally_audit::event::LineStood;
 use tally_domain::claim::{Claimant, LineMemory};
-use tally_domain::{Charge, Interval, Reason, Refusal, UnixMillis};
+use tally_domain::{Charge, Interval, Refusal, UnixMillis};
 use tally_signer::claims::{self, Room, RoomSearch};
 
 /// The usage of the lines that a permitted request is charged on. A line that cannot be read is left out: the usage
@@ -50,9 +50,8 @@ pub fn after_own_refusal(node: &Node, by: &Claimant, charges: &[Charge], why: &R
 
 /// Marks the limit that the refusal names as full, even if this node remembers room: others may know of more claims.
 fn without_room(mut all: Vec<LineStood>, why: &Refusal, at: UnixMillis) -> Vec<LineStood> {
-    let named = why.metadata.get("limit").filter(|_| why.reason == Reason::VelocityLimit);
     if all.iter().all(|line| line.room_at.is_none()) {
-        all.iter_mut().filter(|line| named.is_some_and(|limit| line.limit.as_str() == limit)).for_each(|line| {
+        all.iter_mut().filter(|line| why.limit() == Some(&line.limit)).for_each(|line| {
             line.room_at = Some(at);
         });
     }

@@ -38,7 +38,7 @@ pub async fn numbered(node: &Node) -> Result<(u64, String, u64), Refusal> {
 }
 
 fn load(node: &Node) -> Result<Signed, Refusal> {
-    match node.store.checkpoint().map_err(|e| reply::of_store(&e))? {
+    match node.store.checkpoint()? {
         None => Ok(Signed { frontier: Frontier::default(), note: None, shown: 0 }),
         Some(CheckpointRow { size, note, frontier }) => {
             let frontier = Frontier::from_bytes(&frontier).map_err(|_| Reason::Tampered)?;
@@ -48,9 +48,9 @@ fn load(node: &Node) -> Result<Signed, Refusal> {
 }
 
 async fn advance(last: &mut Signed, node: &Node) -> Result<(u64, String), Refusal> {
-    let target = node.store.log_size().map_err(|e| reply::of_store(&e))?;
+    let target = node.store.log_size()?;
     while last.frontier.size() < target {
-        let leaves = node.store.leaves(last.frontier.size(), READ_BATCH).map_err(|e| reply::of_store(&e))?;
+        let leaves = node.store.leaves(last.frontier.size(), READ_BATCH)?;
         if leaves.is_empty() {
             return Err(Reason::Tampered.into());
         }

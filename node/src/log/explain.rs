@@ -5,7 +5,6 @@ use crate::bundle::judge::{Sight, judged, judgement_out, lines_out};
 use crate::log::history;
 use crate::log::history::{Logged, RequestEntry, RequestEvent, scan_requests};
 use crate::node::{Node, now};
-use crate::wire::reply;
 use std::sync::Arc;
 use tally_audit::event::{Origin, Verdict};
 use tally_domain::approval;
@@ -147,7 +146,7 @@ fn heard_out(statement: &Statement, void: String) -> v1::Heard {
 /// # Errors
 /// `REQUEST_NOT_FOUND`, `STORAGE`, `TAMPERED`.
 pub fn asked_about(node: &Node, tenant: &Tenant, request: RequestId) -> Result<RequestRow, Refusal> {
-    let row = node.store.request(tenant, &request).map_err(|e| reply::of_store(&e))?;
+    let row = node.store.request(tenant, &request)?;
     row.ok_or_else(|| Reason::RequestNotFound.into())
 }
 

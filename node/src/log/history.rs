@@ -2,7 +2,6 @@
 
 use crate::net::deadline;
 use crate::node::Node;
-use crate::wire::reply;
 use tally_audit::event::{Event, LineStood, Origin, Verdict, What};
 use tally_domain::dsse::{Envelope, content_digest};
 use tally_domain::{Approval, Digest, Intent, Reason, Refusal, RequestId, Tenant, UnixMillis};
@@ -74,7 +73,7 @@ pub fn scan_requests(
     let mut last: Option<Brought> = None;
     while next < end {
         let wanted = u32::try_from(end - next).unwrap_or(BATCH).min(BATCH);
-        let leaves = node.store.leaves(next, wanted).map_err(|e| reply::of_store(&e))?;
+        let leaves = node.store.leaves(next, wanted)?;
         if leaves.is_empty() {
             return Ok(());
         }
@@ -96,7 +95,7 @@ pub fn scan_requests(
 /// # Errors
 /// `STORAGE`.
 pub fn size(node: &Node) -> Result<u64, Refusal> {
-    node.store.log_size().map_err(|e| reply::of_store(&e))
+    Ok(node.store.log_size()?)
 }
 
 fn to_entry(leaf: u64, event: Event, last: &mut Option<Brought>) -> Option<RequestEntry> {
@@ -136,7 +135,7 @@ fn to_entry(leaf: u64, event: Event, last: &mut Option<Brought>) -> Option<Reque
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
 pub fn rule_of(node: &Node, tenant: &Tenant, request: RequestId) -> Result<String, Refusal> {
-    let row = node.store.request(tenant, &request).map_err(|e| reply::of_store(&e))?.ok_or(Reason::Tampered)?;
+    let row = node.store.request(tenant, &request)?.ok_or(Reason::Tampered)?;
     let mut last = String::new();
     let longest_ms = u64::try_from(deadline::CALL_MAX.as_millis()).unwrap_or(u64::MAX);
     let since = row.claim.at.max(row.updated_at.minus(longest_ms));
@@ -160,7 +159,7 @@ fn first_since(node: &Node, since: UnixMillis) -> Result<u64, Refusal> {
     let (mut low, mut high) = (0, size(node)?);
     while low < high {
         let middle = low + (high - low) / 2;
-        let leaves = node.store.leaves(middle, 1).map_err(|e| reply::of_store(&e))?;
+        let leaves = node.store.leaves(middle, 1)?;
         let leaf = leaves.first().ok_or(Reason::Tampered)?;
         let time = Event::from_leaf(leaf).map_err(|_| Reason::Tampered)?.time;
         if time < since { low = middle + 1 } else { high = middle }

@@ -1,7 +1,6 @@
 //! Proofs of this node's own log: the root over any number of its first leaves, and that the whole log continues them.
 
 use crate::node::Node;
-use crate::wire::reply;
 use std::ops::Range;
 use tally_audit::merkle::{Frontier, consistency_ranges, leaf_hash};
 use tally_domain::{Digest, Reason, Refusal};
@@ -30,7 +29,7 @@ pub async fn root(node: &Node, size: u64) -> Result<Digest, Refusal> {
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
 pub fn leaf(node: &Node, index: u64) -> Result<Option<Digest>, Refusal> {
-    let leaves = node.store.leaves(index, 1).map_err(|e| reply::of_store(&e))?;
+    let leaves = node.store.leaves(index, 1)?;
     Ok(leaves.first().map(|leaf| leaf_hash(leaf)))
 }
 
@@ -68,9 +67,9 @@ pub async fn proof(node: &Node, from: u64, size: u64) -> Result<Option<v1::LogPr
 /// The longest stored frontier over at most `size` leaves.
 fn nearest(node: &Node, size: u64) -> Result<Frontier, Refusal> {
     let read = |bytes: &[u8]| Frontier::from_bytes(bytes).map_err(|_| Refusal::from(Reason::Tampered));
-    let old = node.store.old_frontier(size).map_err(|e| reply::of_store(&e))?;
+    let old = node.store.old_frontier(size)?;
     let old = old.map_or(Ok(Frontier::new()), |bytes| read(&bytes))?;
-    let last = node.store.checkpoint().map_err(|e| reply::of_store(&e))?;
+    let last = node.store.checkpoint()?;
     let last = last.map_or(Ok(Frontier::new()), |row| read(&row.frontier))?.before(size);
     Ok(if last.size() > old.size() { last } else { old })
 }
@@ -79,7 +78,7 @@ async fn append(node: &Node, frontier: &mut Frontier, leaves: Range<u64>) -> Res
     let mut next = leaves.start;
     while next < leaves.end {
         let limit = u32::try_from(leaves.end - next).unwrap_or(READ_BATCH).min(READ_BATCH);
-        let read = node.store.leaves(next, limit).map_err(|e| reply::of_store(&e))?;
+        let read = node.store.leaves(next, limit)?;
         if read.is_empty() {
             return Err(Reason::Tampered.into());
         }

@@ -53,11 +53,10 @@ pub struct WhyNot {
 impl WhyNot {
     /// Takes the reason out of a refusal; its wait in seconds counts from `now`.
     pub fn of(refusal: &Refusal, now: UnixMillis) -> Self {
-        let seconds = refusal.metadata.get("room_in_s").and_then(|s| s.parse::<u64>().ok());
         Self {
             reason: refusal.reason.as_str().into(),
-            limit: refusal.metadata.get("limit").cloned().unwrap_or_default(),
-            room_at: seconds.map(|s| now.plus(s.saturating_mul(1_000))),
+            limit: refusal.limit().map(ToString::to_string).unwrap_or_default(),
+            room_at: refusal.room_in_s().map(|s| now.plus(s.saturating_mul(1_000))),
         }
     }
 }

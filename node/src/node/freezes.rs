@@ -1,6 +1,5 @@
 //! Freezes and their liftings as this node knows them, and which peers have been told of each.
 
-use crate::wire::reply;
 use prost::Message as _;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
@@ -47,7 +46,7 @@ impl Freezes {
     /// When a stored row does not read.
     pub fn load(store: &dyn Store) -> Result<Self, Refusal> {
         let mut ledger = Ledger::default();
-        for row in store.freezes().map_err(|e| reply::of_store(&e))? {
+        for row in store.freezes()? {
             match row.state {
                 FreezeState::Lifted => ledger.note_lifted(row.name),
                 FreezeState::InForce { scope, statement } => {
@@ -60,7 +59,7 @@ impl Freezes {
             }
         }
         let mut lifts = BTreeMap::new();
-        for row in store.unfreezes().map_err(|e| reply::of_store(&e))? {
+        for row in store.unfreezes()? {
             let certificate = UnfreezeCertificate::decode(row.certificate.as_slice()).map_err(|_| Reason::Tampered)?;
             lifts.insert(row.intent, Arc::new(certificate));
         }

@@ -1,6 +1,5 @@
 //! Keys in HSMs as this node knows them: its own, and those that other nodes have announced.
 
-use crate::wire::reply;
 use prost::Message as _;
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
@@ -45,7 +44,7 @@ impl HsmKeys {
     /// When a stored record or certificate does not read.
     pub fn load(store: &dyn Store) -> Result<Self, Refusal> {
         let keys = Self::default();
-        for row in store.hsm_keys().map_err(|e| reply::of_store(&e))? {
+        for row in store.hsm_keys()? {
             let record = HsmKeyRecord::from_bytes(&row.record).map_err(|_| Reason::Tampered)?;
             let certificate = row.certificate.map(|bytes| HsmKeyCertificate::decode(bytes.as_slice())).transpose();
             keys.put(record, certificate.map_err(|_| Reason::Tampered)?);

@@ -1,6 +1,5 @@
 //! Versions of this node's own KEKs (key-encryption keys), in memory as they are on the disk.
 
-use crate::wire::reply;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use tally_domain::ports::hsm::KekId;
@@ -34,7 +33,7 @@ impl Keks {
     /// When they cannot be read.
     pub fn load(store: &dyn Store) -> Result<Self, Refusal> {
         let keks = Self::default();
-        for row in store.kek_versions(None).map_err(|e| reply::of_store(&e))? {
+        for row in store.kek_versions(None)? {
             keks.put(&row.kek, row.version, row.transfer);
         }
         Ok(keks)

@@ -32,7 +32,7 @@ impl Keys {
     /// When a stored record does not read.
     pub fn load(store: &dyn Store) -> Result<Self, Refusal> {
         let keys = Self::default();
-        for row in store.keys().map_err(|e| reply::of_store(&e))? {
+        for row in store.keys()? {
             let record = KeyRecord::from_bytes(&row.record).map_err(|_| Reason::Tampered)?;
             keys.put(record, row.state);
         }
@@ -87,7 +87,7 @@ impl Keys {
         store: &dyn Store,
         hsm: &dyn Hsm,
     ) -> Result<KeyShare, NoShare> {
-        let row = store.key(&record.name).map_err(|e| NoShare::Store(reply::of_store(&e)))?;
+        let row = store.key(&record.name).map_err(|e| NoShare::Store(e.into()))?;
         let row = row.ok_or(NoShare::Store(Reason::KeyNotFound.into()))?;
         let id = SealingKeyId::of(&record.name, record.epoch, &record.request_id);
         let aad = record.share_aad(me).0.to_vec();

@@ -3,7 +3,6 @@
 
 use crate::node::data_keys::DataKeys;
 use crate::node::{fresh_rng, now};
-use crate::wire::reply;
 use rand::Rng as _;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
@@ -128,16 +127,15 @@ impl Vaults {
     }
 
     fn read(&self, domain: &TokenDomain) -> Result<Loaded, Refusal> {
-        let of_store = |e| reply::of_store(&e);
-        let row = self.store.token_domain(domain).map_err(of_store)?.ok_or(Reason::DomainNotFound)?;
+        let row = self.store.token_domain(domain)?.ok_or(Reason::DomainNotFound)?;
         let spec = DomainSpec::from_bytes(&row.record).map_err(|_| Reason::Tampered)?;
         Ok(Loaded {
             domain: domain.clone(),
             checked: spec.check().map_err(|_| Reason::Tampered)?,
             doing: row.state,
-            keks: self.store.domain_keks(domain).map_err(of_store)?,
-            data_keys: self.store.data_keys(domain).map_err(of_store)?,
-            index_keys: self.store.index_keys(domain).map_err(of_store)?,
+            keks: self.store.domain_keks(domain)?,
+            data_keys: self.store.data_keys(domain)?,
+            index_keys: self.store.index_keys(domain)?,
         })
     }
 

@@ -7,7 +7,6 @@ use crate::log;
 use crate::node::Node;
 use crate::node::fences;
 use crate::wire;
-use crate::wire::reply;
 use std::sync::Arc;
 use tally_audit::event::What;
 use tally_domain::ports::store::Step;
@@ -36,7 +35,7 @@ pub fn signatures_for(node: &Node, peer: &NodeName) -> Result<v1::SignedByNode, 
 pub async fn check_own_signatures(node: &Node, peer: &NodeName, signed: v1::SignedByNode) -> Result<(), Refusal> {
     let (size, signed) = (signed.size, wire::signed_in(signed));
     let opened = signed.open(node.name(), node.bundle().roster());
-    let own_size = node.store.log_size().map_err(|e| reply::of_store(&e))?;
+    let own_size = node.store.log_size()?;
     let leaf = opened.leaf.as_ref().map(|(_, leaf)| log::proof::leaf(node, leaf.index)).transpose()?.flatten();
     let mut own = CurrentState { start: node.boot.start(), size: own_size, leaf, root: None };
     // Starts and leaf are compared first, at no cost; for the root a part of the log must be read.

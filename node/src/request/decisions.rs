@@ -182,7 +182,7 @@ pub async fn log_refusal_with_usage(
 ) -> Refusal {
     let refusal = clocks::explained(node, refusal, &from);
     let intent = opened.intent();
-    tracing::info!(reason = refusal.reason.as_str(), facts = ?refusal.metadata, "refused");
+    tracing::info!(reason = refusal.reason.as_str(), facts = ?refusal.to_metadata(), "refused");
     count(node, &refusal, &from);
     let refuse = Write::Refuse {
         tenant: intent.tenant.clone(),
@@ -210,9 +210,8 @@ pub async fn log_refusal_with_usage(
 /// may name anything.
 fn count(node: &Node, refusal: &Refusal, from: &Origin) {
     let bundle = node.bundle();
-    let said = |fact: &str| refusal.metadata.get(fact).map(String::as_str).unwrap_or_default();
-    let rule = || bundle.rules().map(|(id, _)| id).find(|id| *id == said("rule"));
-    let limit = bundle.limit_ids().map(LimitId::as_str).find(|id| *id == said("limit"));
+    let rule = || bundle.rules().map(|(id, _)| id).find(|id| refusal.metadata.get("rule").is_some_and(|r| r == id));
+    let limit = bundle.limit_ids().find(|id| refusal.limit() == Some(id)).map(LimitId::as_str);
     let decided = limit.or_else(rule).unwrap_or_default();
     let from = if matches!(from, Origin::Client(_)) { "client" } else { "peer" };
     node.metrics.count(&REFUSALS, &[refusal.reason.as_str(), decided, from]);

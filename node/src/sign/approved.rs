@@ -131,7 +131,7 @@ async fn lead(node: Arc<Node>, read: DecodedRequest, name: RequestName, owner: N
             tracing::info!(request = %name.1, "signed what was approved");
         }
         Err(refusal) if node.approvals.end_leading(&name, Some(WhyNot::of(&refusal, now()))) => {
-            tracing::warn!(request = %name.1, reason = refusal.reason.as_str(), facts = ?refusal.metadata, "what is approved is not signed");
+            tracing::warn!(request = %name.1, reason = refusal.reason.as_str(), facts = ?refusal.to_metadata(), "what is approved is not signed");
         }
         Err(_) => {}
     }

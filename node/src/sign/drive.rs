@@ -274,7 +274,7 @@ impl<M: Machine> Drive<M> {
             node.bans.put(ban.clone());
         }
         let Failure { refusal, culprits, missing, .. } = &failure;
-        tracing::warn!(reason = refusal.reason.as_str(), facts = ?refusal.metadata, ?culprits, ?missing, "session failed");
+        tracing::warn!(reason = refusal.reason.as_str(), facts = ?refusal.to_metadata(), ?culprits, ?missing, "session failed");
         node.metrics.count(&names::SESSION_FAILURES, &[M::NAME, refusal.reason.as_str()]);
         culprits.iter().for_each(|peer| node.metrics.count(&names::BLAME, &[peer.as_str()]));
         missing.iter().for_each(|peer| node.metrics.count(&names::MISSING, &[peer.as_str()]));

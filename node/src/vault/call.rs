@@ -12,7 +12,6 @@ use crate::node::{Node, now};
 use crate::vault;
 use crate::vault::OpenedRow;
 use crate::vault::issue::{Issue, IssueOutcome, card, subject};
-use crate::wire::reply;
 use prost::Message as _;
 use std::sync::Arc;
 use std::time::Duration;
@@ -146,7 +145,7 @@ pub fn usable(node: &Node, loaded: &Loaded, token: &Token, again: bool) -> Resul
 
 /// The row of a token, whatever its state.
 pub fn find(node: &Node, loaded: &Loaded, token: &Token) -> Result<TokenRow, Refusal> {
-    let row = node.vaults.store.token(&loaded.domain, token).map_err(|e| reply::of_store(&e))?;
+    let row = node.vaults.store.token(&loaded.domain, token)?;
     row.ok_or(Reason::TokenNotFound.into())
 }
 
@@ -204,8 +203,8 @@ pub async fn search(
     // Whether or not tokens are found, the HSM and the store are asked once each, and one step is written.
     let prints = vault::fingerprints(node, loaded, key, &[&card.pan]).await?;
     let print = prints.first().copied().ok_or(Reason::Hsm)?;
-    let found = node.vaults.store.tokens_of_card(&loaded.domain, (key.number, print), card.subject.as_ref(), FOUND_MAX);
-    let found = found.map_err(|e| reply::of_store(&e))?;
+    let found =
+        node.vaults.store.tokens_of_card(&loaded.domain, (key.number, print), card.subject.as_ref(), FOUND_MAX)?;
     let (rule, home) = cleared.answer(node);
     // The stored answer leaves the tokens out: they may be shredded, and the same intent finds them again.
     let stored = v1::SearchResponse { rule, home, tokens: Vec::new() };
@@ -294,8 +293,7 @@ async fn of_subject(node: &Arc<Node>, cleared: &ClearedCall, whose: &Subject) ->
     let mut deleted = 0;
     loop {
         let store = &node.vaults.store;
-        let tokens = store.tokens_of_subject(&cleared.loaded.domain, whose, None, SHREDDED_MAX);
-        let tokens = tokens.map_err(|e| reply::of_store(&e))?;
+        let tokens = store.tokens_of_subject(&cleared.loaded.domain, whose, None, SHREDDED_MAX)?;
         let last = tokens.len() < SHREDDED_MAX as usize;
         deleted = shredded(node, cleared, tokens, deleted, last).await?;
         if last {

@@ -5,7 +5,6 @@ use super::{fingerprints, seal};
 use crate::disk::{CommitError, write};
 use crate::node::vaults::Loaded;
 use crate::node::{Node, fresh_rng, now};
-use crate::wire::reply;
 use std::sync::Arc;
 use tally_domain::ports::store::tokens::{CardFacts, NewToken, TokenConflict, VaultConflict, VaultWrite};
 use tally_domain::ports::store::{Step, StoreError, Write};
@@ -204,7 +203,7 @@ impl Issue {
                     keys_changed = true;
                     None
                 }
-                other => Some(IssueOutcome::Refused(reply::of_token(&other))),
+                other => Some(IssueOutcome::Refused(other.into())),
             };
             if given.is_none() {
                 again.push(place);

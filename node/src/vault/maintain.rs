@@ -58,7 +58,7 @@ pub async fn run_maintenance(node: Arc<Node>) {
 
 async fn round(node: &Arc<Node>) -> Result<(), Refusal> {
     destroy_doomed(node).await?;
-    for row in node.vaults.store.token_domains().map_err(|e| reply::of_store(&e))? {
+    for row in node.vaults.store.token_domains()? {
         let Some(held) = held(node, &row.domain) else { continue };
         if node.freezes.known().check(&held).is_err() {
             continue;
@@ -89,7 +89,7 @@ fn held(node: &Node, domain: &TokenDomain) -> Option<KeyName> {
 /// # Errors
 /// `HSM`, `STORAGE`.
 pub async fn destroy_doomed(node: &Arc<Node>) -> Result<(), Refusal> {
-    let doomed = node.vaults.store.doomed_keys().map_err(|e| reply::of_store(&e))?;
+    let doomed = node.vaults.store.doomed_keys()?;
     if doomed.is_empty() {
         return Ok(());
     }
@@ -108,9 +108,9 @@ pub async fn destroy_doomed(node: &Arc<Node>) -> Result<(), Refusal> {
 }
 
 async fn purge(node: &Arc<Node>, domain: &TokenDomain) -> Result<(), Refusal> {
-    while node.vaults.store.has_rows(domain).map_err(|e| reply::of_store(&e))? {
+    while node.vaults.store.has_rows(domain)? {
         commit(node, vault_step(VaultWrite::PurgeDomain { domain: domain.clone(), tokens_max: PURGED_MAX })).await?;
-        if !node.vaults.store.has_rows(domain).map_err(|e| reply::of_store(&e))? {
+        if !node.vaults.store.has_rows(domain)? {
             forget_log(node).await;
         }
     }
@@ -123,7 +123,7 @@ async fn purge(node: &Arc<Node>, domain: &TokenDomain) -> Result<(), Refusal> {
 /// `HSM`, `STORAGE`, `TAMPERED`.
 pub async fn rewrap(node: &Arc<Node>, loaded: &Loaded) -> Result<(), Refusal> {
     let Some(current) = loaded.current_kek() else { return Ok(()) };
-    let rotation = node.vaults.store.rotation(&loaded.domain, Rotated::DataKey).map_err(|e| reply::of_store(&e))?;
+    let rotation = node.vaults.store.rotation(&loaded.domain, Rotated::DataKey)?;
     let shreds = rotation.is_some_and(|rotation| rotation.shred);
     for key in &loaded.data_keys {
         let Some(from) = key.wrapped.as_ref().filter(|from| from.kek_version != current.number) else { continue };
@@ -153,7 +153,7 @@ pub async fn rewrap(node: &Arc<Node>, loaded: &Loaded) -> Result<(), Refusal> {
 
 async fn rotate(node: &Arc<Node>, domain: &TokenDomain, what: Rotated) -> Result<(), Refusal> {
     for _ in 0..PAGES_MAX {
-        let row = node.vaults.store.rotation(domain, what).map_err(|e| reply::of_store(&e))?;
+        let row = node.vaults.store.rotation(domain, what)?;
         let Some(row) = row else { return Ok(()) };
         let shred = row.shred;
         match Rotation::of(domain.clone(), row) {
@@ -175,7 +175,7 @@ async fn rotate(node: &Arc<Node>, domain: &TokenDomain, what: Rotated) -> Result
 async fn page(node: &Arc<Node>, domain: &TokenDomain, what: Rotated, running: Running) -> Result<(), Refusal> {
     let loaded = node.vaults.load(domain)?;
     let name = loaded.name()?;
-    let rows = node.vaults.store.tokens(domain, running.after(), PAGE_TOKENS).map_err(|e| reply::of_store(&e))?;
+    let rows = node.vaults.store.tokens(domain, running.after(), PAGE_TOKENS)?;
     let Some(last) = rows.last().map(|row| row.token.clone()) else {
         let (_finished, write) = running.finish(now());
         let mut writes = vec![Write::Vault(VaultWrite::Cursor(write))];
@@ -299,7 +299,7 @@ pub async fn retire_index(node: &Arc<Node>, loaded: &Loaded, number: IndexKeyNum
         if !retire(node, loaded, write).await? {
             return Ok(false);
         }
-        let keys = node.vaults.store.index_keys(&loaded.domain).map_err(|e| reply::of_store(&e))?;
+        let keys = node.vaults.store.index_keys(&loaded.domain)?;
         if keys.iter().any(|key| key.number == number && key.state == VersionState::Destroyed) {
             return Ok(true);
         }
@@ -312,6 +312,6 @@ fn vault_step(write: VaultWrite) -> Step {
 
 /// How far the rotations of a domain are.
 pub fn rotations(node: &Node, domain: &TokenDomain) -> Result<Vec<RotationRow>, Refusal> {
-    let of = |what| node.vaults.store.rotation(domain, what).map_err(|e| reply::of_store(&e));
+    let of = |what| node.vaults.store.rotation(domain, what).map_err(Refusal::from);
     Ok([of(Rotated::DataKey)?, of(Rotated::IndexKey)?].into_iter().flatten().collect())
 }

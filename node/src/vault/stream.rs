@@ -7,7 +7,6 @@ use crate::vault;
 use crate::vault::OpenedRow;
 use crate::vault::call::{ClearedCall, admit_call, usable};
 use crate::vault::issue::{Issue, IssueOutcome, card};
-use crate::wire::reply;
 use std::sync::Arc;
 use tally_audit::event::digest_of;
 use tally_domain::dsse::Envelope;
@@ -50,7 +49,7 @@ impl Batch {
         let cleared = admit_call(node, client.clone(), action, envelope).await?.open(node).await?;
         let before = match &cleared.used.call().call {
             Call::TokenizeMany { import: Some(import), .. } => {
-                node.vaults.store.import(&cleared.loaded.domain, &import.id).map_err(|e| reply::of_store(&e))?
+                node.vaults.store.import(&cleared.loaded.domain, &import.id)?
             }
             _ => None,
         };

@@ -4,8 +4,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 use tally_domain::ports::hsm::HsmError;
-use tally_domain::ports::store::tokens::{TokenConflict, VaultConflict};
-use tally_domain::ports::store::{Conflict, StoreError};
+use tally_domain::ports::store::StoreError;
 use tally_domain::reason::{Class, ERROR_DOMAIN};
 use tally_domain::{Reason, Refusal};
 use tonic::{Code, Status};
@@ -16,7 +15,7 @@ pub const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// The status of a refusal.
 pub fn status(refusal: &Refusal) -> Status {
-    let mut metadata: HashMap<String, String> = refusal.metadata.clone().into_iter().collect();
+    let mut metadata: HashMap<String, String> = refusal.to_metadata().into_iter().collect();
     if refusal.reason == Reason::Bug {
         let id = format!("{:016x}", rand::random::<u64>());
         tracing::error!(id, facts = ?refusal.metadata, "an error of this node's own");
@@ -40,7 +39,7 @@ pub fn refusal_of(status: &Status) -> Refusal {
     let info = status.get_details_error_info();
     let known = info.as_ref().and_then(|i| Reason::parse(&i.reason));
     match (known, info) {
-        (Some(reason), Some(info)) => Refusal { reason, metadata: info.metadata.into_iter().collect() },
+        (Some(reason), Some(info)) => Refusal::from_metadata(reason, info.metadata.into_iter().collect()),
         _ if status.code() == Code::Internal => Reason::Bug.into(),
         _ => Reason::Signers.into(),
     }
@@ -63,79 +62,9 @@ fn code(class: Class) -> Code {
     }
 }
 
-/// What a caller is told of a store's error. Details for the operator go to the node's own log.
+/// What a caller is told of a store's error.
 pub fn of_store(error: &StoreError) -> Refusal {
-    match error {
-        StoreError::Conflict(Conflict::RequestDigest) => Reason::RequestIdConflict.into(),
-        StoreError::Conflict(Conflict::KeyExists) => Reason::KeyExists.into(),
-        StoreError::Conflict(Conflict::Rejected(person)) => tally_signer::approval::rejected_by(person),
-        StoreError::Conflict(Conflict::Cancelled) => Reason::Cancelled.into(),
-        // The bundle changed between the decision and the step; if the client asks again, the new bundle decides.
-        StoreError::Conflict(Conflict::OtherBundle) => Reason::BundleMismatch.into(),
-        StoreError::Conflict(Conflict::BundleForked) => Reason::BundleForked.into(),
-        StoreError::Conflict(Conflict::BundleVetoed) => Reason::BundleVetoed.into(),
-        StoreError::Conflict(Conflict::Frozen(name, scope)) => tally_signer::freeze::refusal(name, scope),
-        // The request, KEK version or claim changed between the decision and the step; if the client asks again, the
-        // answer fits the new state.
-        StoreError::Conflict(
-            Conflict::Voted
-            | Conflict::Released
-            | Conflict::Abandoned
-            | Conflict::Completed
-            | Conflict::KekState
-            | Conflict::Claim { .. },
-        ) => Reason::Contention.into(),
-        StoreError::Conflict(
-            Conflict::NoRequest | Conflict::NotVoted | Conflict::NoKey | Conflict::Backwards | Conflict::KekVersion,
-        ) => {
-            tracing::error!(%error, "a step does not fit the store");
-            Reason::Bug.into()
-        }
-        StoreError::Vault(conflict) => of_vault(conflict),
-        StoreError::Damaged { .. } => {
-            tracing::error!(%error, "stored data is damaged");
-            Reason::Tampered.into()
-        }
-        error => {
-            tracing::error!(%error, "the store does not write");
-            Reason::Storage.into()
-        }
-    }
-}
-
-/// What a caller is told when the vault's state does not permit the call.
-fn of_vault(conflict: &VaultConflict) -> Refusal {
-    match conflict {
-        VaultConflict::DomainExists => Reason::KeyExists.into(),
-        VaultConflict::NoDomain => Reason::DomainNotFound.into(),
-        VaultConflict::Deleted => Reason::DomainDeleted.into(),
-        VaultConflict::Suspended => Reason::DomainSuspended.into(),
-        VaultConflict::Token(conflict) => of_token(conflict),
-        VaultConflict::Tokens(conflicts) => conflicts.first().map_or(Reason::Bug.into(), |(_, first)| of_token(first)),
-        VaultConflict::Key => Reason::VersionState.into(),
-        VaultConflict::Needed { tokens } => Refusal::new(Reason::VersionNeeded).with("dependents", tokens.to_string()),
-        VaultConflict::Rotating | VaultConflict::Cursor => Reason::RotationState.into(),
-        VaultConflict::Import => Reason::ImportState.into(),
-        VaultConflict::NotDeleted => {
-            tracing::error!(error = %conflict, "a step does not fit the vault");
-            Reason::Bug.into()
-        }
-    }
-}
-
-/// What a caller is told when a card's token does not permit the call.
-pub fn of_token(conflict: &TokenConflict) -> Refusal {
-    match conflict {
-        // The keys, or the card's token, changed between the read and the step; the same call succeeds when repeated.
-        TokenConflict::Fingerprint(_) | TokenConflict::Taken | TokenConflict::Keys => Reason::Contention.into(),
-        TokenConflict::BucketFull => Reason::TokensExhausted.into(),
-        TokenConflict::Spent => Reason::DataKeySpent.into(),
-        TokenConflict::Unknown => Reason::TokenNotFound.into(),
-        TokenConflict::Suspended => Reason::TokenSuspended.into(),
-        TokenConflict::UsedUp => Reason::TokenUsedUp.into(),
-        TokenConflict::Expired => Reason::TokenExpired.into(),
-        TokenConflict::Shredded => Reason::TokenShredded.into(),
-    }
+    error.clone().into()
 }
 
 /// What a caller is told of an error of the PKCS#11 token.

@@ -75,9 +75,8 @@ fn charged(
     bundle: &Bundle,
 ) -> Result<HomeWork, Refusal> {
     let intent = opened.intent();
-    let charges = charges(bundle, request).map_err(|over| {
-        Refusal::new(Reason::VelocityLimit).with("limit", over.limit().as_str()).with("detail", over.to_string())
-    })?;
+    let charges = charges(bundle, request)
+        .map_err(|over| Refusal::over_limit(over.limit().clone(), None).with("detail", over.to_string()))?;
     let task = HomeTask {
         tenant: intent.tenant.clone(),
         request_id: intent.request_id,

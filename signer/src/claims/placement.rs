@@ -10,7 +10,7 @@ use crate::claims::room::{LineSearch, LineView, joined, without};
 use crate::claims::voter::ClaimConflict;
 use rand_core::Rng;
 use tally_domain::claim::{BadClaim, INTERVALS_MAX};
-use tally_domain::{Charge, Claims, Interval, LimitId, LineClaim, LineId, Reason, Refusal, UnixMillis};
+use tally_domain::{Charge, Claims, Interval, LimitId, LineClaim, LineId, Refusal, UnixMillis};
 
 /// Most occupied pieces of a line that a leader keeps from voters in one call: a bad voter must not fill its memory.
 pub const HINTS_MAX: usize = 4096;
@@ -132,7 +132,7 @@ impl RoomSearch {
 
 impl From<NoRoom> for Refusal {
     fn from(why: NoRoom) -> Self {
-        Self::new(Reason::VelocityLimit).with("limit", why.limit.as_str())
+        Self::over_limit(why.limit, None)
     }
 }
 

@@ -160,7 +160,7 @@ fn a_retry_keeps_its_pieces_until_somebody_is_in_the_way() {
 fn a_full_line_is_a_limit_and_says_which() {
     let full = memory(&[piece(0, 995)], None);
     let refused: Refusal = placed_beside(&room_search(), &full, &[], 1).unwrap_err().into();
-    assert_eq!((refused.reason, refused.metadata["limit"].as_str()), (Reason::VelocityLimit, "hot-day"));
+    assert_eq!((refused.reason, refused.to_metadata()["limit"].as_str()), (Reason::VelocityLimit, "hot-day"));
     let own = memory(&[piece(0, 990)], Some(&[piece(990, 995)]));
     assert_eq!(placed(&room_search(), &own, 1), [piece(990, 1_000)], "what the request itself holds is free to it");
     let nothing = placed_beside(&RoomSearch::new(&[]), &full, &[], 1);

@@ -1,0 +1,193 @@
+//! A refusal: its reason, a typed cause for programs, and texts for people.
+
+use super::Reason;
+use crate::{FreezeName, LimitId, PersonName, Scope};
+use std::collections::BTreeMap;
+
+/// A refusal or failure on its way to the caller: the reason, with facts about it. It never has secrets or the text of
+/// a source error.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{}: {}", .reason.as_str(), .reason.sentence())]
+pub struct Refusal {
+    /// The reason.
+    pub reason: Reason,
+    /// The facts that code acts on. Boxed, because most refusals have none and every `Result` carries their size.
+    pub cause: Option<Box<Cause>>,
+    /// Texts for people: `rule`, `condition`, `node`, `ours`, `theirs`... Code shows them and never acts on them.
+    pub metadata: BTreeMap<String, String>,
+}
+
+/// The facts of a refusal that steer retries and waits. On the wire they are entries of the metadata.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Cause {
+    /// `VELOCITY_LIMIT`: a limit does not allow the request.
+    Limit {
+        /// The limit.
+        id: LimitId,
+        /// In how many seconds it has room for the request, if that is known.
+        room_in_s: Option<u64>,
+    },
+    /// `VOTERS`: a voter has answered, but cannot vote for this reason.
+    Voter(Reason),
+    /// Too few nodes take part.
+    TooFew {
+        /// How many it takes.
+        needed: usize,
+        /// How many there are.
+        available: usize,
+    },
+}
+
+impl Refusal {
+    /// A refusal without further facts.
+    pub fn new(reason: Reason) -> Self {
+        Self { reason, cause: None, metadata: BTreeMap::new() }
+    }
+
+    /// `MALFORMED`, with the field that is at fault.
+    pub fn malformed(field: &str) -> Self {
+        Self::new(Reason::Malformed).with("field", field)
+    }
+
+    /// `VELOCITY_LIMIT`, with the limit, and the seconds until it has room if they are known.
+    pub fn over_limit(id: LimitId, room_in_s: Option<u64>) -> Self {
+        Self::new(Reason::VelocityLimit).because(Cause::Limit { id, room_in_s })
+    }
+
+    /// `REJECTED`, with the person.
+    pub fn rejected_by(person: &PersonName) -> Self {
+        Self::new(Reason::Rejected).with("rejected_by", person.as_str())
+    }
+
+    /// `FROZEN`, with the freeze.
+    pub fn frozen(name: &FreezeName, scope: &Scope) -> Self {
+        // Not `node`, which names the refusing node.
+        let refusal = Self::new(Reason::Frozen)
+            .with("scope", scope.as_str())
+            .with("frozen_by", name.by.as_str())
+            .with("freeze", name.id.to_string());
+        match scope.key() {
+            Some(key) => refusal.with("key", key.as_str()),
+            None => refusal,
+        }
+    }
+
+    /// Adds a text for people.
+    #[must_use]
+    pub fn with(mut self, name: &str, value: impl Into<String>) -> Self {
+        self.metadata.insert(name.into(), value.into());
+        self
+    }
+
+    /// Sets the cause.
+    #[must_use]
+    pub fn because(self, cause: Cause) -> Self {
+        Self { cause: Some(Box::new(cause)), ..self }
+    }
+
+    /// The limit that does not allow the request.
+    pub fn limit(&self) -> Option<&LimitId> {
+        if let Cause::Limit { id, .. } = self.cause.as_deref()? { Some(id) } else { None }
+    }
+
+    /// In how many seconds that limit has room for the request.
+    pub fn room_in_s(&self) -> Option<u64> {
+        if let Cause::Limit { room_in_s, .. } = self.cause.as_deref()? { *room_in_s } else { None }
+    }
+
+    /// Why a voter that has answered cannot vote.
+    pub fn voter_reason(&self) -> Option<Reason> {
+        if let Cause::Voter(reason) = self.cause.as_deref()? { Some(*reason) } else { None }
+    }
+
+    /// All facts as texts, the cause included: for the wire and for the operator's log.
+    pub fn to_metadata(&self) -> BTreeMap<String, String> {
+        let mut all = self.metadata.clone();
+        let mut add = |name: &str, value: &dyn ToString| drop(all.insert(name.into(), value.to_string()));
+        match self.cause.as_deref() {
+            None => {}
+            Some(Cause::Limit { id, room_in_s }) => {
+                add("limit", id);
+                room_in_s.inspect(|seconds| add("room_in_s", seconds));
+            }
+            Some(Cause::Voter(reason)) => add("detail", &reason.as_str()),
+            Some(Cause::TooFew { needed, available }) => {
+                add("needed", needed);
+                add("available", available);
+            }
+        }
+        all
+    }
+
+    /// Reads a refusal from the wire. Entries that do not parse give no cause.
+    pub fn from_metadata(reason: Reason, metadata: BTreeMap<String, String>) -> Self {
+        let limit = || {
+            let room_in_s = metadata.get("room_in_s").and_then(|seconds| seconds.parse().ok());
+            Some(Cause::Limit { id: LimitId::parse(metadata.get("limit")?).ok()?, room_in_s })
+        };
+        let count = |name: &str| metadata.get(name)?.parse().ok();
+        let too_few = || Some(Cause::TooFew { needed: count("needed")?, available: count("available")? });
+        let voter = || Reason::parse(metadata.get("detail")?).map(Cause::Voter);
+        let cause = match reason {
+            Reason::VelocityLimit => limit(),
+            Reason::Voters => voter().or_else(too_few),
+            _ => too_few(),
+        };
+        Self { reason, cause: cause.map(Box::new), metadata }
+    }
+}
+
+impl From<Reason> for Refusal {
+    fn from(reason: Reason) -> Self {
+        Self::new(reason)
+    }
+}
+
+impl From<crate::intent::BadIntent> for Refusal {
+    fn from(e: crate::intent::BadIntent) -> Self {
+        use crate::intent::BadIntent;
+        match e {
+            BadIntent::Oversized => Reason::Oversized.into(),
+            BadIntent::Signature => Reason::IntentSignature.into(),
+            BadIntent::NotCanonical => Reason::Malformed.into(),
+            BadIntent::Field { field } => Self::malformed(field),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn texts(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
+        pairs.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect()
+    }
+
+    #[test]
+    fn a_cause_crosses_the_wire_as_the_released_entries() {
+        let limit = |room_in_s| Cause::Limit { id: LimitId::parse("hot-day").unwrap(), room_in_s };
+        let too_few = Cause::TooFew { needed: 3, available: 1 };
+        for (reason, cause, wire) in [
+            (Reason::VelocityLimit, limit(None), texts(&[("limit", "hot-day")])),
+            (Reason::VelocityLimit, limit(Some(7)), texts(&[("limit", "hot-day"), ("room_in_s", "7")])),
+            (Reason::Voters, Cause::Voter(Reason::Overloaded), texts(&[("detail", "OVERLOADED")])),
+            (Reason::Participants, too_few, texts(&[("needed", "3"), ("available", "1")])),
+        ] {
+            assert_eq!(Refusal::new(reason).because(cause.clone()).to_metadata(), wire);
+            let read = Refusal::from_metadata(reason, wire.clone());
+            assert_eq!((read.cause.as_deref(), read.to_metadata()), (Some(&cause), wire));
+        }
+    }
+
+    #[test]
+    fn texts_that_only_look_like_a_cause_are_passed_on_and_steer_nothing() {
+        for (reason, wire) in [
+            (Reason::Oversized, texts(&[("limit", "hot-day")])),
+            (Reason::SessionAborted, texts(&[("detail", "OVERLOADED")])),
+            (Reason::Participants, texts(&[("needed", "3"), ("available", "-1")])),
+        ] {
+            let read = Refusal::from_metadata(reason, wire.clone());
+            assert_eq!((read.cause.as_deref(), read.to_metadata()), (None, wire));
+        }
+    }
+}

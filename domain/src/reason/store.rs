@@ -1,0 +1,77 @@
+//! The refusal that a caller gets for an error of the store. The error's text is for the operator's log and stays out.
+
+use super::{Reason, Refusal};
+use crate::ports::store::tokens::{TokenConflict, VaultConflict};
+use crate::ports::store::{Conflict, StoreError};
+
+impl From<StoreError> for Refusal {
+    fn from(error: StoreError) -> Self {
+        match error {
+            StoreError::Conflict(conflict) => conflict.into(),
+            StoreError::Vault(conflict) => conflict.into(),
+            StoreError::Damaged { .. } => Reason::Tampered.into(),
+            StoreError::Unavailable { .. } => Reason::Storage.into(),
+        }
+    }
+}
+
+impl From<Conflict> for Refusal {
+    fn from(conflict: Conflict) -> Self {
+        match conflict {
+            Conflict::RequestDigest => Reason::RequestIdConflict.into(),
+            Conflict::KeyExists => Reason::KeyExists.into(),
+            Conflict::Rejected(person) => Self::rejected_by(&person),
+            Conflict::Cancelled => Reason::Cancelled.into(),
+            // The bundle changed between the decision and the step; if the client asks again, the new bundle decides.
+            Conflict::OtherBundle => Reason::BundleMismatch.into(),
+            Conflict::BundleForked => Reason::BundleForked.into(),
+            Conflict::BundleVetoed => Reason::BundleVetoed.into(),
+            Conflict::Frozen(name, scope) => Self::frozen(&name, &scope),
+            // The request, KEK version or claim changed between the decision and the step; if the client asks again,
+            // the answer fits the new state.
+            Conflict::Voted
+            | Conflict::Released
+            | Conflict::Abandoned
+            | Conflict::Completed
+            | Conflict::KekState
+            | Conflict::Claim { .. } => Reason::Contention.into(),
+            Conflict::NoRequest | Conflict::NotVoted | Conflict::NoKey | Conflict::Backwards | Conflict::KekVersion => {
+                Reason::Bug.into()
+            }
+        }
+    }
+}
+
+impl From<VaultConflict> for Refusal {
+    fn from(conflict: VaultConflict) -> Self {
+        match conflict {
+            VaultConflict::DomainExists => Reason::KeyExists.into(),
+            VaultConflict::NoDomain => Reason::DomainNotFound.into(),
+            VaultConflict::Deleted => Reason::DomainDeleted.into(),
+            VaultConflict::Suspended => Reason::DomainSuspended.into(),
+            VaultConflict::Token(conflict) => conflict.into(),
+            VaultConflict::Tokens(all) => all.into_iter().next().map_or(Reason::Bug.into(), |(_, first)| first.into()),
+            VaultConflict::Key => Reason::VersionState.into(),
+            VaultConflict::Needed { tokens } => Self::new(Reason::VersionNeeded).with("dependents", tokens.to_string()),
+            VaultConflict::Rotating | VaultConflict::Cursor => Reason::RotationState.into(),
+            VaultConflict::Import => Reason::ImportState.into(),
+            VaultConflict::NotDeleted => Reason::Bug.into(),
+        }
+    }
+}
+
+impl From<TokenConflict> for Refusal {
+    fn from(conflict: TokenConflict) -> Self {
+        match conflict {
+            // The keys, or the card's token, changed between the read and the step; a repeated call succeeds.
+            TokenConflict::Fingerprint(_) | TokenConflict::Taken | TokenConflict::Keys => Reason::Contention.into(),
+            TokenConflict::BucketFull => Reason::TokensExhausted.into(),
+            TokenConflict::Spent => Reason::DataKeySpent.into(),
+            TokenConflict::Unknown => Reason::TokenNotFound.into(),
+            TokenConflict::Suspended => Reason::TokenSuspended.into(),
+            TokenConflict::UsedUp => Reason::TokenUsedUp.into(),
+            TokenConflict::Expired => Reason::TokenExpired.into(),
+            TokenConflict::Shredded => Reason::TokenShredded.into(),
+        }
+    }
+}
