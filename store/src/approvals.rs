@@ -1,14 +1,13 @@
 //! Requests that wait for persons, and the persons' statements.
 
-use crate::read::{self, name, number};
+use crate::read::{name, number, parse};
 use crate::sql::{all, column, damaged, first, run};
 use rusqlite::{Connection, Row, params};
 use tally_domain::approval::Verdict;
-use tally_domain::ports::store::{
-    ApprovalRow, ApprovalWrite, CancellationRow, Conflict, ENDED_MAX, RequestState, StoreError, WaitingRow,
-};
+use tally_domain::ports::store::rules::Objections;
+use tally_domain::ports::store::{ApprovalRow, ApprovalWrite, CancellationRow, ENDED_MAX, StoreError, WaitingRow};
 use tally_domain::time::CLOCK_TOLERANCE_MS;
-use tally_domain::{Digest, PersonName, Reason, RequestId, Tenant, UnixMillis};
+use tally_domain::{Digest, RequestId, Tenant, UnixMillis};
 
 const WAITING_COLUMNS: &str =
     "SELECT tenant, request, intent, owner, bundle, summary, expires_at, updated_at FROM waiting";
@@ -18,23 +17,18 @@ const WAITING_COLUMNS: &str =
 const ENDED: &str = "updated_at > expires_at + 1000";
 const _: () = assert!(CLOCK_TOLERANCE_MS == 1_000, "as in ENDED");
 
-/// Applies one write, or refuses it.
-pub fn apply(c: &Connection, write: &ApprovalWrite) -> Result<(), StoreError> {
+/// Stores the rows of a write that the rules have allowed.
+pub fn store(c: &Connection, write: &ApprovalWrite) -> Result<(), StoreError> {
     match write {
         ApprovalWrite::Await(row) => wait(c, row),
         ApprovalWrite::Put(row) => put(c, row),
         ApprovalWrite::End { tenant, request, at } => end(c, tenant, request, *at),
         ApprovalWrite::Cancel(row) => cancel(c, row),
-        ApprovalWrite::NotRejected { tenant, request } => not_rejected(c, tenant, request),
+        ApprovalWrite::NotRejected { .. } => Ok(()),
     }
 }
 
 fn wait(c: &Connection, w: &WaitingRow) -> Result<(), StoreError> {
-    let request = read::request(c, &w.tenant, &w.request)?.ok_or(Conflict::NoRequest)?;
-    if let RequestState::Completed(_) = request.state {
-        return Ok(());
-    }
-    not_rejected(c, &w.tenant, &w.request)?;
     let at = w.at.0.cast_signed();
     run(
         c,
@@ -51,28 +45,16 @@ fn wait(c: &Connection, w: &WaitingRow) -> Result<(), StoreError> {
             w.expires_at.0.cast_signed(),
             at,
         ],
-    )?;
-    let sql = "UPDATE request SET refused = NULL, updated_at = ?3 WHERE tenant = ?1 AND request = ?2";
-    run(c, sql, params![w.tenant.as_str(), w.request.0, at]).map(|_| ())
+    ).map(|_| ())
 }
 
 fn put(c: &Connection, w: &ApprovalRow) -> Result<(), StoreError> {
-    read::request(c, &w.tenant, &w.request)?.ok_or(Conflict::NoRequest)?;
-    if w.verdict == Verdict::Approve {
-        not_rejected(c, &w.tenant, &w.request)?;
-    }
     let at = w.at.0.cast_signed();
-    // The first rejection stays, because other nodes may have been told of it.
     let sql =
         "INSERT INTO approval (tenant, request, person, verdict, envelope, updated_at) VALUES (?1, ?2, ?3, ?4, ?5, ?6)
-               ON CONFLICT DO UPDATE SET envelope = excluded.envelope, updated_at = excluded.updated_at
-               WHERE verdict = 1";
-    run(c, sql, params![w.tenant.as_str(), w.request.0, w.person.as_str(), w.verdict.number(), w.envelope, at])?;
-    if w.verdict == Verdict::Approve {
-        return Ok(());
-    }
-    let sql = "UPDATE request SET refused = ?3, updated_at = ?4 WHERE tenant = ?1 AND request = ?2 AND result IS NULL";
-    run(c, sql, params![w.tenant.as_str(), w.request.0, Reason::Rejected.as_str(), at]).map(|_| ())
+               ON CONFLICT DO UPDATE SET envelope = excluded.envelope, updated_at = excluded.updated_at";
+    run(c, sql, params![w.tenant.as_str(), w.request.0, w.person.as_str(), w.verdict.number(), w.envelope, at])
+        .map(|_| ())
 }
 
 /// Marks a waiting request as ended, by the time of its row. Of the tenant's ended requests the last [`ENDED_MAX`]
@@ -88,19 +70,9 @@ fn end(c: &Connection, tenant: &Tenant, request: &RequestId, at: UnixMillis) -> 
 }
 
 fn cancel(c: &Connection, w: &CancellationRow) -> Result<(), StoreError> {
-    let request = read::request(c, &w.tenant, &w.request)?.ok_or(Conflict::NoRequest)?;
-    if let RequestState::Completed(_) = request.state {
-        return Err(Conflict::Completed.into());
-    }
     let at = w.at.0.cast_signed();
-    let sql = "INSERT INTO cancellation (tenant, request, envelope, updated_at) VALUES (?1, ?2, ?3, ?4)
-               ON CONFLICT DO NOTHING";
-    run(c, sql, params![w.tenant.as_str(), w.request.0, w.envelope, at])?;
-    if rejected_by(c, &w.tenant, &w.request)?.is_some() {
-        return Ok(());
-    }
-    let sql = "UPDATE request SET refused = ?3, updated_at = ?4 WHERE tenant = ?1 AND request = ?2";
-    run(c, sql, params![w.tenant.as_str(), w.request.0, Reason::Cancelled.as_str(), at]).map(|_| ())
+    let sql = "INSERT INTO cancellation (tenant, request, envelope, updated_at) VALUES (?1, ?2, ?3, ?4)";
+    run(c, sql, params![w.tenant.as_str(), w.request.0, w.envelope, at]).map(|_| ())
 }
 
 /// Deletes a waiting request; the persons' statements stay.
@@ -109,19 +81,15 @@ pub fn forget(c: &Connection, tenant: &Tenant, request: &RequestId) -> Result<()
     run(c, sql, params![tenant.as_str(), request.0]).map(|_| ())
 }
 
-/// Refuses if a person has rejected the request, or its client has cancelled it.
-pub fn not_rejected(c: &Connection, tenant: &Tenant, request: &RequestId) -> Result<(), StoreError> {
-    match rejected_by(c, tenant, request)? {
-        Some(person) => Err(Conflict::Rejected(person).into()),
-        None if cancellation(c, tenant, request)?.is_some() => Err(Conflict::Cancelled.into()),
-        None => Ok(()),
-    }
-}
-
-/// Who has rejected a request, if somebody has.
-pub fn rejected_by(c: &Connection, tenant: &Tenant, request: &RequestId) -> Result<Option<PersonName>, StoreError> {
-    let sql = "SELECT person FROM approval WHERE tenant = ?1 AND request = ?2 AND verdict = 2 LIMIT 1";
-    first(c, sql, params![tenant.as_str(), request.0], |row| name(row, 0))
+/// A request's rejection and cancellation, in one statement: every vote and release asks for both.
+pub fn objections(c: &Connection, tenant: &Tenant, request: &RequestId) -> Result<Objections, StoreError> {
+    let sql = "SELECT (SELECT MIN(person) FROM approval WHERE tenant = ?1 AND request = ?2 AND verdict = 2),
+                      EXISTS (SELECT 1 FROM cancellation WHERE tenant = ?1 AND request = ?2)";
+    let found = first(c, sql, params![tenant.as_str(), request.0], |row| {
+        let person: Option<String> = column(row, 0)?;
+        Ok(Objections { rejected_by: person.as_deref().map(parse).transpose()?, cancelled: column(row, 1)? })
+    })?;
+    found.ok_or_else(|| damaged("table approval gives no answer"))
 }
 
 /// The client's statement that cancels a request, if there is one.

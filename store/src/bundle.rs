@@ -4,23 +4,19 @@ use crate::read::name;
 use crate::sql::{all, column, first, run};
 use rusqlite::{Connection, Row, params};
 use tally_domain::activation::BundleName;
-use tally_domain::ports::store::{BundleRow, BundleWrite, Conflict, StoreError, VetoRow};
+use tally_domain::ports::store::rules::ActiveBundle;
+use tally_domain::ports::store::{BundleRow, BundleWrite, StoreError, VetoRow};
 use tally_domain::{Digest, UnixMillis};
 
-/// Applies one write, or refuses it.
-pub fn apply(c: &Connection, write: &BundleWrite) -> Result<(), StoreError> {
+/// Stores the rows of a write that the rules have allowed.
+pub fn store(c: &Connection, write: &BundleWrite) -> Result<(), StoreError> {
     match write {
         BundleWrite::Begin { bundle, envelope, at } => begin(c, *bundle, envelope.as_deref(), *at),
         BundleWrite::Propose { bundle, previous, envelope, tightens, at, due } => {
             let sql = "INSERT INTO bundle (version, digest, previous, envelope, tightens, first_seen, due)
-                       VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7) ON CONFLICT DO NOTHING";
+                       VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7)";
             let (version, at, due) = (bundle.version.cast_signed(), at.0.cast_signed(), due.0.cast_signed());
-            run(c, sql, params![version, bundle.digest.0, previous.0, envelope, tightens, at, due])?;
-            let sql = "SELECT digest FROM bundle WHERE version = ?1";
-            match first(c, sql, [version], |row| column(row, 0).map(Digest))? {
-                Some(known) if known == bundle.digest => Ok(()),
-                _ => Err(Conflict::BundleForked.into()),
-            }
+            run(c, sql, params![version, bundle.digest.0, previous.0, envelope, tightens, at, due]).map(|_| ())
         }
         BundleWrite::Vote { previous, bundle, statement } => vote(c, *previous, *bundle, statement),
         BundleWrite::Veto { bundle, by, statement, at } => {
@@ -30,10 +26,6 @@ pub fn apply(c: &Connection, write: &BundleWrite) -> Result<(), StoreError> {
             run(c, sql, params![bundle.digest.0, by.as_str(), version, statement, at]).map(|_| ())
         }
         BundleWrite::Activate { bundle, previous, envelope, certificate, at } => {
-            must_be_active(c, *previous)?;
-            if active(c)?.is_some_and(|now| bundle.version <= now.version) {
-                return Err(Conflict::Backwards.into());
-            }
             // The quorum's bundle replaces another one with the same version that this node saw first.
             let (version, at) = (bundle.version.cast_signed(), at.0.cast_signed());
             run(c, "DELETE FROM bundle WHERE version = ?1 AND digest <> ?2", params![version, bundle.digest.0])?;
@@ -44,15 +36,11 @@ pub fn apply(c: &Connection, write: &BundleWrite) -> Result<(), StoreError> {
             run(c, sql, params![version, bundle.digest.0, previous.0, envelope, certificate, at])?;
             set_active(c, *bundle, true)
         }
-        BundleWrite::StillActive { digest } => must_be_active(c, *digest),
+        BundleWrite::StillActive { .. } => Ok(()),
     }
 }
 
 fn begin(c: &Connection, bundle: BundleName, envelope: Option<&[u8]>, at: UnixMillis) -> Result<(), StoreError> {
-    let sql = "SELECT digest FROM bundle_active WHERE signed = 1";
-    if let Some(signed) = first(c, sql, [], |row| column(row, 0).map(Digest))? {
-        return if signed == bundle.digest { Ok(()) } else { Err(Conflict::OtherBundle.into()) };
-    }
     if let Some(envelope) = envelope {
         let sql = "INSERT INTO bundle (version, digest, envelope, tightens, first_seen, due)
                    VALUES (?1, ?2, ?3, 0, ?4, ?4)
@@ -63,27 +51,8 @@ fn begin(c: &Connection, bundle: BundleName, envelope: Option<&[u8]>, at: UnixMi
 }
 
 fn vote(c: &Connection, previous: Digest, bundle: BundleName, statement: &[u8]) -> Result<(), StoreError> {
-    must_be_active(c, previous)?;
-    let sql = "SELECT digest FROM bundle_vote WHERE previous = ?1";
-    match first(c, sql, [previous.0], |row| column(row, 0).map(Digest))? {
-        Some(voted) if voted == bundle.digest => return Ok(()),
-        Some(_) => return Err(Conflict::Voted.into()),
-        None => {}
-    }
-    let sql = "SELECT 1 FROM bundle_veto WHERE digest = ?1 LIMIT 1";
-    if first(c, sql, [bundle.digest.0], |_| Ok(()))?.is_some() {
-        return Err(Conflict::BundleVetoed.into());
-    }
     let sql = "INSERT INTO bundle_vote (previous, version, digest, statement) VALUES (?1, ?2, ?3, ?4)";
     run(c, sql, params![previous.0, bundle.version.cast_signed(), bundle.digest.0, statement]).map(|_| ())
-}
-
-fn must_be_active(c: &Connection, digest: Digest) -> Result<(), StoreError> {
-    // Only tests of other things have a store without an active bundle.
-    match active(c)? {
-        Some(now) if now.digest != digest => Err(Conflict::OtherBundle.into()),
-        _ => Ok(()),
-    }
 }
 
 fn set_active(c: &Connection, bundle: BundleName, signed: bool) -> Result<(), StoreError> {
@@ -93,8 +62,15 @@ fn set_active(c: &Connection, bundle: BundleName, signed: bool) -> Result<(), St
 }
 
 /// The active bundle.
-pub fn active(c: &Connection) -> Result<Option<BundleName>, StoreError> {
-    first(c, "SELECT version, digest FROM bundle_active", [], |row| bundle_name(row, 0))
+pub fn active(c: &Connection) -> Result<Option<ActiveBundle>, StoreError> {
+    first(c, "SELECT version, digest, signed FROM bundle_active", [], |row| {
+        Ok(ActiveBundle { name: bundle_name(row, 0)?, signed: column(row, 2)? })
+    })
+}
+
+/// The names of all signed bundles.
+pub fn names(c: &Connection) -> Result<Vec<BundleName>, StoreError> {
+    all(c, "SELECT version, digest FROM bundle", [], |row| bundle_name(row, 0))
 }
 
 /// All signed bundles, by number.

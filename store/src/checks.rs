@@ -3,7 +3,7 @@
 use crate::read::{name, number, parse};
 use crate::sql::{all, column, run};
 use rusqlite::{Connection, params};
-use tally_domain::ports::store::{BanRow, INTERRUPTED_REMEMBERED_MS, InterruptedCheck, PendingCheck, StoreError};
+use tally_domain::ports::store::{BanRow, InterruptedCheck, PendingCheck, StoreError};
 use tally_domain::{Digest, Epoch, KeyName, NodeName, UnixMillis};
 
 pub fn ban(c: &Connection, key: &KeyName, epoch: Epoch, peer: &NodeName, what: &str) -> Result<(), StoreError> {
@@ -36,16 +36,9 @@ pub fn pending(
     .map(|_| ())
 }
 
-/// Counts an interrupted check. After a long pause the count begins anew.
-pub fn interrupted(c: &Connection, key: &KeyName, peer: &NodeName, at: UnixMillis) -> Result<(), StoreError> {
-    run(
-        c,
-        "INSERT INTO interrupted_check (key, peer, times, last_at) VALUES (?1, ?2, 1, ?3)
-         ON CONFLICT (key, peer) DO UPDATE SET
-             times = CASE WHEN excluded.last_at - last_at > ?4 THEN 1 ELSE times + 1 END, last_at = excluded.last_at",
-        params![key.as_str(), peer.as_str(), at.0.cast_signed(), INTERRUPTED_REMEMBERED_MS.cast_signed()],
-    )
-    .map(|_| ())
+pub fn interrupted(c: &Connection, row: &InterruptedCheck) -> Result<(), StoreError> {
+    let sql = "INSERT OR REPLACE INTO interrupted_check (key, peer, times, last_at) VALUES (?1, ?2, ?3, ?4)";
+    run(c, sql, params![row.key.as_str(), row.peer.as_str(), row.times, row.last_at.0.cast_signed()]).map(|_| ())
 }
 
 /// All bans.

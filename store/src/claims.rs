@@ -7,7 +7,7 @@ use crate::sql::{all, column, damaged, first, run};
 use rusqlite::{Connection, Row, params};
 use std::collections::BTreeMap;
 use tally_domain::claim::{Claimant, LineMemory, Units, Voted, horizon_ms, most};
-use tally_domain::ports::store::{Conflict, StoreError};
+use tally_domain::ports::store::{StoreError, rules};
 use tally_domain::{Claims, Digest, Interval, LineClaim, LineId, RequestId, UnixMillis};
 
 const COLUMNS: &str = "SELECT once, request, nth, from_unit, to_unit, first, last FROM claim";
@@ -40,7 +40,7 @@ fn take(c: &Connection, by: &Claimant, claim: &LineClaim, issued_at: UnixMillis)
     pieces.extend(beyond);
     let part = together(pieces).into_iter().chain(own.iter().cloned()).collect();
     let mut memory = LineMemory::part(line_totals.forgotten, part, sum);
-    let voted = memory.consider(by, claim, issued_at).map_err(|why| Conflict::Claim { line, why })?;
+    let voted = rules::claim(&memory, by, claim, issued_at)?;
     put(c, &line, by, &voted)?;
     let held = line_totals.held.less(most(&own)).and(most(&own).max(voted.units()));
     let sizes = claim.intervals().iter().fold(line_totals.sizes, |sizes, piece| sizes | 1 << size(*piece));

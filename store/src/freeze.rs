@@ -1,17 +1,16 @@
 //! Freezes: their writes and their rows.
 
 use crate::read::name;
-use crate::sql::{all, column, first, run};
+use crate::sql::{all, column, run};
 use rusqlite::{Connection, Row, params};
-use tally_domain::ports::store::{Conflict, FreezeRow, FreezeState, FreezeWrite, StoreError, UnfreezeRow};
+use tally_domain::ports::store::{FreezeRow, FreezeState, FreezeWrite, StoreError, UnfreezeRow};
 use tally_domain::{Digest, FreezeId, FreezeName, KeyName, Scope};
 
-/// Applies one write, or refuses it.
-pub fn apply(c: &Connection, write: &FreezeWrite) -> Result<(), StoreError> {
+/// Stores the rows of a write that the rules have allowed.
+pub fn store(c: &Connection, write: &FreezeWrite) -> Result<(), StoreError> {
     match write {
         FreezeWrite::Put { name, scope, statement, at } => {
-            let sql = "INSERT INTO freeze (node, id, key, statement, updated_at) VALUES (?1, ?2, ?3, ?4, ?5)
-                       ON CONFLICT DO NOTHING";
+            let sql = "INSERT INTO freeze (node, id, key, statement, updated_at) VALUES (?1, ?2, ?3, ?4, ?5)";
             let key = scope.key().map(KeyName::as_str);
             run(c, sql, params![name.by.as_str(), name.id.0, key, statement, at.0.cast_signed()]).map(|_| ())
         }
@@ -28,17 +27,14 @@ pub fn apply(c: &Connection, write: &FreezeWrite) -> Result<(), StoreError> {
                        ON CONFLICT DO NOTHING";
             run(c, sql, params![intent.0, certificate, at]).map(|_| ())
         }
-        FreezeWrite::Unfrozen { key } => unfrozen(c, key),
+        FreezeWrite::Unfrozen { .. } => Ok(()),
     }
 }
 
-/// Refuses if a freeze in force covers the key.
-fn unfrozen(c: &Connection, key: &KeyName) -> Result<(), StoreError> {
-    let sql = "SELECT node, id, key FROM freeze WHERE lifted_by IS NULL AND (key IS NULL OR key = ?1) LIMIT 1";
-    match first(c, sql, [key.as_str()], |row| Ok((freeze_name(row)?, scope(row, 2)?)))? {
-        Some((name, scope)) => Err(Conflict::Frozen(name, scope).into()),
-        None => Ok(()),
-    }
+/// The freezes in force of this key and of everything.
+pub fn in_force(c: &Connection, key: &KeyName) -> Result<Vec<(FreezeName, Scope)>, StoreError> {
+    let sql = "SELECT node, id, key FROM freeze WHERE lifted_by IS NULL AND (key IS NULL OR key = ?1)";
+    all(c, sql, [key.as_str()], |row| Ok((freeze_name(row)?, scope(row, 2)?)))
 }
 
 /// All freezes, by who made them and their ids.

@@ -1,10 +1,10 @@
 //! Versions of KEKs: their writes and their rows.
 
 use crate::read::{name, number};
-use crate::sql::{all, column, damaged, first, run};
+use crate::sql::{all, column, damaged, run};
 use rusqlite::{Connection, Row, params};
 use tally_domain::ports::hsm::{KekId, KeyCheckValue};
-use tally_domain::ports::store::{Conflict, KekVersionRow, KekWrite, StoreError};
+use tally_domain::ports::store::{KekVersionRow, KekWrite, StoreError};
 use tally_domain::{KekNumber, KekState, KekVersion, KeyName, UnixMillis};
 
 const COLUMNS: &str =
@@ -18,27 +18,23 @@ pub fn versions(c: &Connection, kek: Option<&KeyName>) -> Result<Vec<KekVersionR
     }
 }
 
-/// Applies one write, or refuses it.
-pub fn apply(c: &Connection, write: &KekWrite) -> Result<(), StoreError> {
+/// Stores the rows of a write that the rules have allowed.
+pub fn store(c: &Connection, write: &KekWrite) -> Result<(), StoreError> {
     match write {
         KekWrite::Put { kek, version, transfer } => put(c, kek, version, transfer.as_deref()),
-        KekWrite::Change { kek, number, from, to, at } => change(c, kek, *number, (*from, *to), *at),
-        KekWrite::Use { kek, number, wrapped } => {
-            let sql = "UPDATE kek_version SET wraps = wraps + ?3 WHERE kek = ?1 AND number = ?2 AND state = 'enabled'";
-            one(run(c, sql, params![kek.as_str(), number.0, i64::from(*wrapped)])?)
+        KekWrite::Change { kek, number, to, at, .. } => {
+            let sql = "UPDATE kek_version SET state = ?3, destroy_at = ?4, updated_at = ?5
+                       WHERE kek = ?1 AND number = ?2";
+            run(c, sql, params![kek.as_str(), number.0, to.as_str(), destroy_at(*to), at.0.cast_signed()]).map(|_| ())
+        }
+        KekWrite::Use { kek, number, .. } => {
+            let sql = "UPDATE kek_version SET wraps = wraps + 1 WHERE kek = ?1 AND number = ?2";
+            run(c, sql, params![kek.as_str(), number.0]).map(|_| ())
         }
     }
 }
 
 fn put(c: &Connection, kek: &KeyName, v: &KekVersion, transfer: Option<&[u8]>) -> Result<(), StoreError> {
-    let last = first(c, "SELECT MAX(number) FROM kek_version WHERE kek = ?1", [kek.as_str()], |row| {
-        column::<Option<u32>>(row, 0)
-    })?;
-    let next = last.flatten().map_or(KekNumber::FIRST, |n| KekNumber(n).next());
-    let taken = first(c, "SELECT 1 FROM kek_version WHERE id = ?1", [v.id.0], |_| Ok(()))?;
-    if v.number != next || taken.is_some() {
-        return Err(Conflict::KekVersion.into());
-    }
     let sql = "INSERT INTO kek_version (kek, number, id, check_value, transfer, state, destroy_at, made_at, updated_at)
                VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?8)";
     let row = params![
@@ -54,32 +50,6 @@ fn put(c: &Connection, kek: &KeyName, v: &KekVersion, transfer: Option<&[u8]>) -
     run(c, sql, row).map(|_| ())
 }
 
-fn change(
-    c: &Connection,
-    kek: &KeyName,
-    number: KekNumber,
-    (from, to): (KekState, KekState),
-    at: UnixMillis,
-) -> Result<(), StoreError> {
-    let sql = "UPDATE kek_version SET state = ?5, destroy_at = ?6, updated_at = ?7
-               WHERE kek = ?1 AND number = ?2 AND state = ?3 AND destroy_at IS ?4";
-    let row = params![
-        kek.as_str(),
-        number.0,
-        from.as_str(),
-        destroy_at(from),
-        to.as_str(),
-        destroy_at(to),
-        at.0.cast_signed(),
-    ];
-    one(run(c, sql, row)?)
-}
-
-/// Refuses a write if no row had the state that it expects.
-fn one(changed: usize) -> Result<(), StoreError> {
-    if changed == 1 { Ok(()) } else { Err(Conflict::KekState.into()) }
-}
-
 fn destroy_at(state: KekState) -> Option<i64> {
     match state {
         KekState::PendingDestruction { at } => Some(at.0.cast_signed()),
@@ -88,25 +58,29 @@ fn destroy_at(state: KekState) -> Option<i64> {
 }
 
 fn version_row(row: &Row<'_>) -> Result<KekVersionRow, StoreError> {
-    let (word, at): (String, Option<i64>) = (column(row, 5)?, column(row, 6)?);
-    let state = match (word.as_str(), at) {
-        ("enabled", None) => KekState::Enabled,
-        ("disabled", None) => KekState::Disabled,
-        ("pending-destruction", Some(at)) => KekState::PendingDestruction { at: UnixMillis(at.cast_unsigned()) },
-        ("destroying", None) => KekState::Destroying,
-        ("destroyed", None) => KekState::Destroyed,
-        _ => return Err(damaged(format!("table kek_version: state `{word}`"))),
-    };
     Ok(KekVersionRow {
         kek: name(row, 0)?,
         version: KekVersion {
             number: KekNumber(column(row, 1)?),
             id: KekId(column(row, 2)?),
             check_value: KeyCheckValue(column(row, 3)?),
-            state,
+            state: state(row, 5)?,
             made_at: UnixMillis(number(row, 7)?),
         },
         transfer: column(row, 4)?,
         wraps: number(row, 8)?,
+    })
+}
+
+/// A state out of the columns (state, destroy_at).
+pub fn state(row: &Row<'_>, index: usize) -> Result<KekState, StoreError> {
+    let (word, at): (String, Option<i64>) = (column(row, index)?, column(row, index + 1)?);
+    Ok(match (word.as_str(), at) {
+        ("enabled", None) => KekState::Enabled,
+        ("disabled", None) => KekState::Disabled,
+        ("pending-destruction", Some(at)) => KekState::PendingDestruction { at: UnixMillis(at.cast_unsigned()) },
+        ("destroying", None) => KekState::Destroying,
+        ("destroyed", None) => KekState::Destroyed,
+        _ => return Err(damaged(format!("table kek_version: state `{word}`"))),
     })
 }

@@ -1,6 +1,6 @@
 //! Durable state of one node in one SQLite file, behind [`tally_domain::ports::store::Store`].
 //!
-//! Does: applies a step all or not at all, with the conditions of its writes; groups the steps of many callers into one
+//! Does: applies a step all or not at all, as the port's rules allow; groups the steps of many callers into one
 //! transaction and one fsync; keeps the log append-only and dense; refuses a file that another node has open, that a
 //! newer program made, or that is not ours.
 //! Does not: seal or check what it is given (callers seal shares and verify signatures), know the time, or need an
@@ -23,6 +23,7 @@ mod migrate;
 mod open;
 mod read;
 mod sql;
+mod tables;
 #[cfg(feature = "testing")]
 pub mod testing;
 mod vault;
@@ -209,7 +210,7 @@ impl Freezes for SqliteStore {
 
 impl Bundles for SqliteStore {
     fn active_bundle(&self) -> Result<Option<BundleName>, StoreError> {
-        bundle::active(&self.reader())
+        Ok(bundle::active(&self.reader())?.map(|active| active.name))
     }
 
     fn bundles(&self) -> Result<Vec<BundleRow>, StoreError> {

@@ -21,7 +21,7 @@ const SQLITE_VERSION_MIN: i32 = 3_051_003;
 const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Statements kept compiled by each connection: more than the crate has, so that none is compiled twice.
-const STATEMENTS_KEPT: usize = 64;
+const STATEMENTS_KEPT: usize = 256;
 
 /// Only the node's own user may read the file: it holds sealed shares and clients' requests.
 const FILE_MODE: u32 = 0o600;

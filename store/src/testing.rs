@@ -194,7 +194,7 @@ fn everything(c: &Connection, names: &Names) -> Result<String, StoreError> {
     for request in &names.requests {
         add!(read::request(c, tenant, request), read::attempts(c, tenant, request));
         add!(approvals::waiting(c, tenant, request), approvals::approvals(c, tenant, request));
-        add!(approvals::cancellation(c, tenant, request), approvals::rejected_by(c, tenant, request));
+        add!(approvals::cancellation(c, tenant, request), approvals::objections(c, tenant, request));
     }
     for line in &names.lines {
         add!(claims::line(c, line));

@@ -1,4 +1,4 @@
-//! The vault's tables: writes with the conditions that refuse them, and reads.
+//! The vault's tables: writes, which ask the vault's [rules], and reads.
 
 mod cursors;
 mod domains;
@@ -12,6 +12,7 @@ use crate::sql::{column, damaged, first};
 use crate::{SqliteStore, sql};
 use rusqlite::{Connection, Row, params};
 use tally_domain::ports::store::StoreError;
+use tally_domain::ports::store::rules::vault::{self as rules, Needs};
 use tally_domain::ports::store::tokens::{
     DataKeyRow, DomainKekRow, DomainRow, DoomedKey, ImportRow, IndexKeyRow, Rotated, RotationRow, TokenRow, Vault,
     VaultConflict, VaultWrite,
@@ -45,19 +46,18 @@ struct Domain {
 
 /// A domain that is not deleted.
 fn alive(c: &Connection, domain: &TokenDomain) -> Result<Domain, StoreError> {
-    match find(c, domain)? {
-        Some(Domain { state: DomainState::Deleted, .. }) => Err(VaultConflict::Deleted.into()),
-        Some(found) => Ok(found),
-        None => Err(VaultConflict::NoDomain.into()),
-    }
+    in_state(c, domain, Needs::Alive)
 }
 
 /// A domain in which tokens are issued and used.
 fn active(c: &Connection, domain: &TokenDomain) -> Result<Domain, StoreError> {
-    match alive(c, domain)? {
-        Domain { state: DomainState::Suspended, .. } => Err(VaultConflict::Suspended.into()),
-        found => Ok(found),
-    }
+    in_state(c, domain, Needs::Active)
+}
+
+fn in_state(c: &Connection, domain: &TokenDomain, needs: Needs) -> Result<Domain, StoreError> {
+    let found = find(c, domain)?.ok_or(VaultConflict::NoDomain)?;
+    rules::check_domain(found.state, needs)?;
+    Ok(found)
 }
 
 fn find(c: &Connection, domain: &TokenDomain) -> Result<Option<Domain>, StoreError> {

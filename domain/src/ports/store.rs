@@ -8,6 +8,7 @@ mod freeze;
 mod kek;
 mod lines;
 mod rows;
+pub mod rules;
 pub mod tokens;
 
 pub use approvals::*;

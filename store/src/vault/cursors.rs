@@ -5,13 +5,18 @@ use crate::sql::{column, damaged, first, run};
 use rusqlite::{Connection, params};
 use tally_domain::UnixMillis;
 use tally_domain::ports::store::StoreError;
+use tally_domain::ports::store::rules::vault as rules;
 use tally_domain::ports::store::tokens::{CursorWrite, ImportRow, Rotated, RotationState, VaultConflict};
-use tally_domain::token::Token;
 
 pub fn apply(c: &Connection, write: &CursorWrite) -> Result<(), StoreError> {
     match write {
         CursorWrite::Rotated { domain, what, after, tokens, at } => {
-            rotated(c, alive(c, domain)?.id, *what, (after, *tokens), *at)
+            let id = alive(c, domain)?.id;
+            let cursor = super::read::rotation(c, domain, *what)?;
+            rules::check_rotation_advances(cursor.map(|row| (row.state, row.after)), after)?;
+            let sql = "UPDATE rotation SET after = ?3, done = done + ?4, updated_at = ?5
+                       WHERE domain = ?1 AND what = ?2";
+            run(c, sql, params![id, what_number(*what), after.as_str(), tokens, at.0.cast_signed()]).map(|_| ())
         }
         CursorWrite::SetRotation { domain, what, state, at } => set_state(c, alive(c, domain)?.id, *what, *state, *at),
         CursorWrite::Imported(row) => imported(c, row),
@@ -26,9 +31,7 @@ pub fn start(
     (target, shred): (u32, bool),
     at: UnixMillis,
 ) -> Result<(), StoreError> {
-    if state(c, domain, what)?.is_some_and(|state| state != RotationState::Finished) {
-        return Err(VaultConflict::Rotating.into());
-    }
+    rules::check_rotation_begins(state(c, domain, what)?)?;
     let sql = "INSERT OR REPLACE INTO rotation (domain, what, target, state, after, done, updated_at, shred)
                VALUES (?1, ?2, ?3, 1, NULL, 0, ?4, ?5)";
     run(c, sql, params![domain, what_number(what), target, at.0.cast_signed(), shred]).map(|_| ())
@@ -56,26 +59,15 @@ pub fn state_of(number: u8) -> Result<RotationState, StoreError> {
     }
 }
 
-fn rotated(
-    c: &Connection,
-    domain: i64,
-    what: Rotated,
-    (after, tokens): (&Token, u32),
-    at: UnixMillis,
-) -> Result<(), StoreError> {
-    let sql = "UPDATE rotation SET after = ?3, done = done + ?4, updated_at = ?5
-               WHERE domain = ?1 AND what = ?2 AND state = 1 AND (after IS NULL OR after < ?3)";
-    one(run(c, sql, params![domain, what_number(what), after.as_str(), tokens, at.0.cast_signed()])?)
-}
-
 fn set_state(c: &Connection, domain: i64, what: Rotated, to: RotationState, at: UnixMillis) -> Result<(), StoreError> {
-    let (from, to) = match to {
-        RotationState::Running => (2, 1),
-        RotationState::Paused => (1, 2),
-        RotationState::Finished => (1, 3),
+    rules::check_rotation_turns(state(c, domain, what)?, to)?;
+    let to = match to {
+        RotationState::Running => 1,
+        RotationState::Paused => 2,
+        RotationState::Finished => 3,
     };
-    let sql = "UPDATE rotation SET state = ?4, updated_at = ?5 WHERE domain = ?1 AND what = ?2 AND state = ?3";
-    one(run(c, sql, params![domain, what_number(what), from, to, at.0.cast_signed()])?)
+    let sql = "UPDATE rotation SET state = ?3, updated_at = ?4 WHERE domain = ?1 AND what = ?2";
+    run(c, sql, params![domain, what_number(what), to, at.0.cast_signed()]).map(|_| ())
 }
 
 fn imported(c: &Connection, row: &ImportRow) -> Result<(), StoreError> {
@@ -97,8 +89,4 @@ fn imported(c: &Connection, row: &ImportRow) -> Result<(), StoreError> {
         ],
     )?;
     if changed == 1 { Ok(()) } else { Err(VaultConflict::Import.into()) }
-}
-
-fn one(changed: usize) -> Result<(), StoreError> {
-    if changed == 1 { Ok(()) } else { Err(VaultConflict::Cursor.into()) }
 }

@@ -1,9 +1,10 @@
 //! Making, suspending and deleting domains.
 
-use super::{alive, find};
+use super::{alive, find, in_state};
 use crate::sql::{column, first, run};
 use rusqlite::{Connection, params};
 use tally_domain::ports::store::StoreError;
+use tally_domain::ports::store::rules::vault::{self as rules, Needs};
 use tally_domain::ports::store::tokens::{NewDomain, VaultConflict};
 use tally_domain::token::{DomainState, TokenDomain};
 use tally_domain::{KekNumber, UnixMillis};
@@ -11,9 +12,7 @@ use tally_domain::{KekNumber, UnixMillis};
 pub fn put(c: &Connection, new: &NewDomain) -> Result<(), StoreError> {
     let known = super::read::domain(c, &new.domain)?;
     if let Some(known) = known {
-        let same = known.record == new.record && known.home == new.home && known.reuse == new.reuse;
-        let alive = known.state != DomainState::Deleted;
-        return if same && alive { Ok(()) } else { Err(VaultConflict::DomainExists.into()) };
+        return Ok(rules::check_same_domain(&known, new)?);
     }
     let at = new.at.0.cast_signed();
     run(
@@ -71,11 +70,7 @@ pub fn delete(c: &Connection, domain: &TokenDomain, at: UnixMillis) -> Result<()
 /// Deletes tokens first, so that the remaining ones show that there is more to purge. The other rows go with the last
 /// token.
 pub fn purge(c: &Connection, domain: &TokenDomain, tokens_max: u32) -> Result<(), StoreError> {
-    let id = match find(c, domain)? {
-        None => return Err(VaultConflict::NoDomain.into()),
-        Some(found) if found.state != DomainState::Deleted => return Err(VaultConflict::NotDeleted.into()),
-        Some(found) => found.id,
-    };
+    let id = in_state(c, domain, Needs::Deleted)?.id;
     for sql in [
         "DELETE FROM fingerprint WHERE domain = ?1 AND token IN
          (SELECT token FROM token WHERE domain = ?1 ORDER BY token LIMIT ?2)",

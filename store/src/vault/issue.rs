@@ -4,7 +4,8 @@ use super::{Domain, active};
 use crate::sql::{all, column, first, run};
 use rusqlite::{Connection, params};
 use tally_domain::ports::store::StoreError;
-use tally_domain::ports::store::tokens::{DATA_KEY_SEALS_MAX, NewToken, TokenConflict, VaultConflict};
+use tally_domain::ports::store::rules::vault::{self as rules, CurrentDataKey};
+use tally_domain::ports::store::tokens::{NewToken, TokenConflict, VaultConflict};
 use tally_domain::token::{Fingerprint, IndexKeyNumber, Reuse, StoredState, Token, TokenDomain};
 use tally_domain::{Subject, UnixMillis};
 
@@ -12,9 +13,9 @@ use tally_domain::{Subject, UnixMillis};
 struct Fit {
     domain: Domain,
     /// The current data key and its encryptions so far, if card numbers are kept.
-    data_key: Option<(u32, u64)>,
+    data_key: Option<CurrentDataKey>,
     /// The index key that is current, then the one that is being filled.
-    index_keys: Vec<u32>,
+    index_keys: Vec<IndexKeyNumber>,
     at: UnixMillis,
 }
 
@@ -31,10 +32,9 @@ pub fn put(c: &Connection, domain: &TokenDomain, new: &[NewToken], at: UnixMilli
 }
 
 fn fit(c: &Connection, domain: Domain, at: UnixMillis) -> Result<Fit, StoreError> {
-    let sql = "SELECT number, sealed FROM data_key WHERE domain = ?1 AND state = 2";
-    let data_key = first(c, sql, [domain.id], |row| Ok((column(row, 0)?, column::<i64>(row, 1)?.cast_unsigned())))?;
+    let data_key = super::keys::current_data_key(c, domain.id)?;
     let sql = "SELECT number FROM index_key WHERE domain = ?1 AND state IN (1, 2) ORDER BY state DESC";
-    let index_keys = all(c, sql, [domain.id], |row| column(row, 0))?;
+    let index_keys = all(c, sql, [domain.id], |row| column(row, 0).map(IndexKeyNumber))?;
     Ok(Fit { domain, data_key, index_keys, at })
 }
 
@@ -44,13 +44,12 @@ fn put_one(
     new: &NewToken,
     sealed_before: u64,
 ) -> Result<Result<(), TokenConflict>, StoreError> {
-    if let Err(conflict) = fits_keys(fit, new, sealed_before) {
+    if let Err(conflict) = rules::check_new_token(new, fit.data_key, &fit.index_keys, sealed_before) {
         return Ok(Err(conflict));
     }
     let subject = subject_id(c, fit.domain.id, new.subject.as_ref())?;
     let scope = if fit.domain.reuse == Reuse::PerSubject { subject.unwrap_or(0) } else { 0 };
-    let draw = match (fit.domain.reuse, new.fingerprints.iter().find(|(key, _)| fit.index_keys.first() == Some(&key.0)))
-    {
+    let draw = match (fit.domain.reuse, new.fingerprints.iter().find(|(key, _)| fit.index_keys.first() == Some(key))) {
         (_, None) => return Ok(Err(TokenConflict::Keys)),
         (Reuse::Random, Some(fingerprint)) => next_draw(c, fit.domain.id, *fingerprint)?,
         (Reuse::PerDomain | Reuse::PerSubject, Some(fingerprint)) => {
@@ -74,20 +73,6 @@ fn put_one(
     Ok(Ok(()))
 }
 
-fn fits_keys(fit: &Fit, new: &NewToken, sealed_before: u64) -> Result<(), TokenConflict> {
-    let mut keys: Vec<u32> = new.fingerprints.iter().map(|(key, _)| key.0).collect();
-    let mut expected = fit.index_keys.clone();
-    keys.sort_unstable();
-    expected.sort_unstable();
-    if new.sealed.as_ref().map(|sealed| sealed.key.0) != fit.data_key.map(|(number, _)| number) || keys != expected {
-        return Err(TokenConflict::Keys);
-    }
-    match fit.data_key {
-        Some((_, sealed)) if sealed.saturating_add(sealed_before) >= DATA_KEY_SEALS_MAX => Err(TokenConflict::Spent),
-        Some(_) | None => Ok(()),
-    }
-}
-
 /// The token that the card number has in this scope. An expired token loses its fingerprints: it stays, but is not
 /// found any more.
 fn holder(
@@ -105,7 +90,7 @@ fn holder(
         Ok((crate::read::name::<Token>(row, 0)?, expires.map(|e| UnixMillis(e.cast_unsigned()))))
     })?;
     match found {
-        Some((token, Some(expires))) if fit.at >= expires => {
+        Some((token, expires_at)) if rules::is_expired(expires_at, fit.at) => {
             run(c, "DELETE FROM fingerprint WHERE domain = ?1 AND token = ?2", params![id, token.as_str()])?;
             Ok(None)
         }

@@ -6,6 +6,7 @@ use crate::sql::{all, column, damaged, first, run};
 use rusqlite::{Connection, params};
 use tally_domain::ports::hsm::{IndexKeyId, KekId};
 use tally_domain::ports::store::StoreError;
+use tally_domain::ports::store::rules::vault as rules;
 use tally_domain::ports::store::tokens::{DomainKek, DomainKekRow, DoomedKey, KekKind, VaultConflict};
 use tally_domain::token::{IndexKeyNumber, TokenDomain, VersionState};
 use tally_domain::{KekNumber, UnixMillis};
@@ -28,24 +29,19 @@ pub fn insert(
     run(c, sql, row).map(|_| ())
 }
 
-/// Adds a KEK. It must be of the same kind as the domain's last one: a strict domain stays strict.
 pub fn add(c: &Connection, domain: i64, kek: DomainKek, at: UnixMillis) -> Result<(), StoreError> {
     let sql = "SELECT number, kind FROM domain_kek WHERE domain = ?1 ORDER BY number DESC";
-    let last = first(c, sql, [domain], |row| Ok((KekNumber(column(row, 0)?), column::<u8>(row, 1)?)))?;
-    let Some((last, _)) = last.filter(|(_, kind)| *kind == kind_number(kek.kind)) else {
-        return Err(VaultConflict::Key.into());
-    };
+    let last = first(c, sql, [domain], |row| Ok((KekNumber(column(row, 0)?), kind_of(column(row, 1)?)?)))?;
+    let next = rules::next_kek(last, kek.kind)?;
     let sql = "UPDATE domain_kek SET state = 3, updated_at = ?2 WHERE domain = ?1 AND state = 2";
     run(c, sql, params![domain, at.0.cast_signed()])?;
-    insert(c, domain, last.next(), kek, at)
+    insert(c, domain, next, kek, at)
 }
 
 pub fn retire(c: &Connection, domain: i64, number: KekNumber, at: UnixMillis) -> Result<(), StoreError> {
     let sql = "SELECT COUNT(*) FROM data_key WHERE domain = ?1 AND kek_version = ?2";
     let under = first(c, sql, params![domain, number.0], |row| column::<i64>(row, 0))?.unwrap_or(0).cast_unsigned();
-    if under > 0 {
-        return Err(VaultConflict::Needed { tokens: under }.into());
-    }
+    rules::check_unneeded(under)?;
     let sql = "INSERT OR IGNORE INTO doomed_key (object, kind, since)
                SELECT object, kind, ?3 FROM domain_kek WHERE domain = ?1 AND number = ?2 AND state = 3";
     let row = params![domain, number.0, at.0.cast_signed()];

@@ -5,9 +5,8 @@ use crate::sql::{column, first, run};
 use rusqlite::{Connection, params};
 use tally_domain::UnixMillis;
 use tally_domain::ports::store::StoreError;
-use tally_domain::ports::store::tokens::{
-    DATA_KEY_SEALS_MAX, KeyWrite, Resealed, Rotated, RotationState, TokenConflict, VaultConflict, WrappedKey,
-};
+use tally_domain::ports::store::rules::vault::{self as rules, CurrentDataKey};
+use tally_domain::ports::store::tokens::{KeyWrite, Resealed, Rotated, VaultConflict, WrappedKey};
 use tally_domain::token::{DataKeyNumber, Fingerprint, IndexKeyNumber, Token};
 
 pub fn apply(c: &Connection, write: &KeyWrite) -> Result<(), StoreError> {
@@ -74,16 +73,14 @@ fn rewrap(
     one(run(c, sql, row)?)
 }
 
+pub fn current_data_key(c: &Connection, domain: i64) -> Result<Option<CurrentDataKey>, StoreError> {
+    first(c, "SELECT number, sealed FROM data_key WHERE domain = ?1 AND state = 2", [domain], |row| {
+        Ok(CurrentDataKey { number: DataKeyNumber(column(row, 0)?), sealed: crate::read::number(row, 1)? })
+    })
+}
+
 fn reseal(c: &Connection, domain: i64, rows: &[Resealed]) -> Result<(), StoreError> {
-    let sql = "SELECT number, sealed FROM data_key WHERE domain = ?1 AND state = 2";
-    let current = first(c, sql, [domain], |row| Ok((column::<u32>(row, 0)?, column::<i64>(row, 1)?.cast_unsigned())))?;
-    let Some((current, sealed)) = current else { return Err(VaultConflict::Key.into()) };
-    if rows.iter().any(|row| row.sealed.key.0 != current) {
-        return Err(VaultConflict::Key.into());
-    }
-    if sealed.saturating_add(rows.len() as u64) > DATA_KEY_SEALS_MAX {
-        return Err(VaultConflict::Token(TokenConflict::Spent).into());
-    }
+    rules::check_reseal(current_data_key(c, domain)?, rows)?;
     for row in rows {
         let sql = "UPDATE token SET data_key = ?5, iv = ?6, sealed = ?7
                    WHERE domain = ?1 AND token = ?2 AND data_key = ?3 AND iv = ?4";
@@ -95,15 +92,11 @@ fn reseal(c: &Connection, domain: i64, rows: &[Resealed]) -> Result<(), StoreErr
 
 fn retire_data_key(c: &Connection, domain: i64, number: DataKeyNumber, at: UnixMillis) -> Result<(), StoreError> {
     let sql = "SELECT tokens FROM data_key WHERE domain = ?1 AND number = ?2 AND state = 3";
-    match first(c, sql, params![domain, number.0], |row| Ok(column::<i64>(row, 0)?.cast_unsigned()))? {
-        None => Err(VaultConflict::Key.into()),
-        Some(tokens @ 1..) => Err(VaultConflict::Needed { tokens }.into()),
-        Some(0) => {
-            let sql = "UPDATE data_key SET state = 4, kek = NULL, kek_version = NULL, wrapped = NULL, updated_at = ?3
-                       WHERE domain = ?1 AND number = ?2";
-            run(c, sql, params![domain, number.0, at.0.cast_signed()]).map(|_| ())
-        }
-    }
+    let tokens = first(c, sql, params![domain, number.0], |row| crate::read::number(row, 0))?;
+    rules::check_unneeded(tokens.ok_or(VaultConflict::Key)?)?;
+    let sql = "UPDATE data_key SET state = 4, kek = NULL, kek_version = NULL, wrapped = NULL, updated_at = ?3
+               WHERE domain = ?1 AND number = ?2";
+    run(c, sql, params![domain, number.0, at.0.cast_signed()]).map(|_| ())
 }
 
 /// Refuses a domain without data keys: its card numbers cannot be decrypted, so they cannot get fingerprints under
@@ -149,13 +142,9 @@ fn switch_index_key(c: &Connection, domain: i64, at: UnixMillis) -> Result<(), S
     let (Some(current), Some(filling)) = (index_key(c, domain, 2)?, index_key(c, domain, 1)?) else {
         return Err(VaultConflict::Key.into());
     };
-    if cursors::state(c, domain, Rotated::IndexKey)? != Some(RotationState::Finished) {
-        return Err(VaultConflict::Cursor.into());
-    }
+    rules::check_rotation_finished(cursors::state(c, domain, Rotated::IndexKey)?)?;
     let (old, new) = (fingerprints(c, domain, current)?, fingerprints(c, domain, filling)?);
-    if new < old {
-        return Err(VaultConflict::Needed { tokens: old.saturating_sub(new) }.into());
-    }
+    rules::check_unneeded(old.saturating_sub(new))?;
     let sql = "UPDATE index_key SET state = ?3, updated_at = ?4 WHERE domain = ?1 AND number = ?2";
     for (number, state) in [(current, 3), (filling, 2)] {
         run(c, sql, params![domain, number, state, at.0.cast_signed()])?;

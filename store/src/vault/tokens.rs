@@ -5,53 +5,31 @@ use crate::sql::{column, first, run};
 use rusqlite::{Connection, params};
 use tally_domain::UnixMillis;
 use tally_domain::ports::store::StoreError;
+use tally_domain::ports::store::rules::vault::{self as rules, TokenState};
 use tally_domain::ports::store::tokens::{TokenConflict, VaultConflict};
 use tally_domain::token::{StoredState, Token, TokenDomain};
 
-/// The columns that decide whether a token may be used.
-struct TokenState {
-    state: StoredState,
-    expires_at: Option<UnixMillis>,
-    uses_left: Option<u32>,
-    subject: Option<i64>,
-}
-
 pub fn spend(c: &Connection, domain: &TokenDomain, token: &Token, at: UnixMillis) -> Result<(), StoreError> {
     let id = active(c, domain)?.id;
-    let conflict = match token_state(c, id, token)? {
-        None => TokenConflict::Unknown,
-        Some(TokenState { state: StoredState::Shredded, .. }) => TokenConflict::Shredded,
-        Some(TokenState { expires_at: Some(expires), .. }) if at >= expires => TokenConflict::Expired,
-        Some(TokenState { uses_left: Some(0), .. }) => TokenConflict::UsedUp,
-        Some(TokenState { state: StoredState::Suspended, .. }) => TokenConflict::Suspended,
-        Some(TokenState { state: StoredState::Active, uses_left: None, .. }) => return Ok(()),
-        Some(TokenState { state: StoredState::Active, uses_left: Some(_), .. }) => {
-            let sql = "UPDATE token SET uses_left = uses_left - 1 WHERE domain = ?1 AND token = ?2";
-            return run(c, sql, params![id, token.as_str()]).map(|_| ());
-        }
-    };
-    Err(VaultConflict::Token(conflict).into())
+    let (known, _) = token_state(c, id, token)?;
+    let Some(left) = rules::spend(known, at).map_err(VaultConflict::Token)? else { return Ok(()) };
+    let sql = "UPDATE token SET uses_left = ?3 WHERE domain = ?1 AND token = ?2";
+    run(c, sql, params![id, token.as_str(), left]).map(|_| ())
 }
 
 pub fn suspend(c: &Connection, domain: &TokenDomain, token: &Token, suspended: bool) -> Result<(), StoreError> {
     let id = alive(c, domain)?.id;
-    match token_state(c, id, token)?.map(|s| s.state) {
-        None => Err(VaultConflict::Token(TokenConflict::Unknown).into()),
-        Some(StoredState::Shredded) => Err(VaultConflict::Token(TokenConflict::Shredded).into()),
-        Some(StoredState::Active | StoredState::Suspended) => {
-            let state = if suspended { StoredState::Suspended } else { StoredState::Active };
-            let sql = "UPDATE token SET state = ?3 WHERE domain = ?1 AND token = ?2";
-            run(c, sql, params![id, token.as_str(), state.number()]).map(|_| ())
-        }
-    }
+    let (known, _) = token_state(c, id, token)?;
+    rules::check_not_shredded(known).map_err(VaultConflict::Token)?;
+    let state = if suspended { StoredState::Suspended } else { StoredState::Active };
+    let sql = "UPDATE token SET state = ?3 WHERE domain = ?1 AND token = ?2";
+    run(c, sql, params![id, token.as_str(), state.number()]).map(|_| ())
 }
 
 pub fn shred(c: &Connection, domain: &TokenDomain, tokens: &[Token]) -> Result<(), StoreError> {
     let id = alive(c, domain)?.id;
     for token in tokens {
-        let Some(known) = token_state(c, id, token)? else {
-            return Err(VaultConflict::Token(TokenConflict::Unknown).into());
-        };
+        let (known, subject) = token_state(c, id, token)?;
         if known.state == StoredState::Shredded {
             continue;
         }
@@ -68,20 +46,22 @@ pub fn shred(c: &Connection, domain: &TokenDomain, tokens: &[Token]) -> Result<(
             c,
             "DELETE FROM token_subject WHERE id = ?2
              AND NOT EXISTS (SELECT 1 FROM token WHERE domain = ?1 AND subject = ?2)",
-            params![id, known.subject],
+            params![id, subject],
         )?;
     }
     Ok(())
 }
 
-fn token_state(c: &Connection, domain: i64, token: &Token) -> Result<Option<TokenState>, StoreError> {
+/// The state of a token that must exist, and its subject's number.
+fn token_state(c: &Connection, domain: i64, token: &Token) -> Result<(TokenState, Option<i64>), StoreError> {
     let sql = "SELECT state, expires_at, uses_left, subject FROM token WHERE domain = ?1 AND token = ?2";
-    first(c, sql, params![domain, token.as_str()], |row| {
-        Ok(TokenState {
+    let found = first(c, sql, params![domain, token.as_str()], |row| {
+        let state = TokenState {
             state: super::word(row, 0, StoredState::from_number, "token: state")?,
             expires_at: column::<Option<i64>>(row, 1)?.map(|at| UnixMillis(at.cast_unsigned())),
             uses_left: column(row, 2)?,
-            subject: column(row, 3)?,
-        })
-    })
+        };
+        Ok((state, column(row, 3)?))
+    })?;
+    Ok(found.ok_or(VaultConflict::Token(TokenConflict::Unknown))?)
 }

@@ -1,0 +1,111 @@
+//! The store's rules: which write may follow which rows, and what it changes. They are pure functions. SQLite and the
+//! simulator's journal ask them inside a step's transaction, and themselves only read and write rows.
+//!
+//! [`edits`] decides a write from what [`Tables`] reads. Lines of limits and the vault are too large to hand over: an
+//! engine selects the rows that matter while it stores such a write, and asks [`claim`] or [`vault`] about them.
+
+mod approvals;
+mod attempts;
+mod bundles;
+mod counters;
+mod freezes;
+mod keys;
+mod requests;
+mod tables;
+pub mod vault;
+
+pub use tables::*;
+
+use super::{ClaimRequest, Conflict, InterruptedCheck, StoreError, Write};
+use crate::claim::{Claimant, LineClaim, LineMemory, Voted};
+use crate::ids::{RequestId, Tenant};
+use crate::time::UnixMillis;
+
+/// One frontier is kept for so many leaves: they are read again in a tenth of a second.
+pub const FRONTIER_EVERY: u64 = 1 << 14;
+
+/// A change of rows that the rules have allowed.
+#[derive(Debug)]
+pub enum Edit<'a> {
+    /// Store the rows that the write itself carries, or delete those that it names.
+    Store,
+    /// Give a reserved id to another intent, and clear its refusal. The request keeps its place.
+    ReplaceIntent(&'a ClaimRequest),
+    /// Set or clear the reason for which a request is refused.
+    SetRefusal {
+        /// The request.
+        request: RequestRef<'a>,
+        /// The reason's word.
+        reason: Option<&'a str>,
+        /// When.
+        at: UnixMillis,
+    },
+    /// Delete the row of a request that waits, if there is one. Persons' verdicts stay.
+    StopWaiting(RequestRef<'a>),
+    /// Store the new count of a peer's interrupted checks.
+    CountInterrupted(InterruptedCheck),
+}
+
+/// Names a request.
+pub type RequestRef<'a> = (&'a Tenant, &'a RequestId);
+
+type Edits<'a> = Result<Vec<Edit<'a>>, StoreError>;
+
+/// Decides a write, and gives the edits to make in order: none if the write repeats what is stored or is only a condition.
+///
+/// # Errors
+/// The [`Conflict`] that refuses the write, or the error of a read.
+pub fn edits<'a>(tables: &dyn Tables, write: &'a Write) -> Result<Vec<Edit<'a>>, StoreError> {
+    match write {
+        Write::ClaimRequest(claim) => requests::reserve(tables, claim),
+        Write::Unclaim { tenant, request } => requests::free(tables, (tenant, request)),
+        Write::Refuse { tenant, request, reason, at } => requests::refuse(tables, (tenant, request), reason, *at),
+        Write::Complete { tenant, request, result, .. } => requests::complete(tables, (tenant, request), result),
+        Write::Vote { attempt, statement, .. } => attempts::vote(tables, attempt, statement),
+        Write::Release { attempt, partial, .. } => attempts::release(tables, attempt, partial),
+        Write::Abandon { attempt, .. } => attempts::abandon(tables, attempt),
+        Write::PutPendingKey { name, request, .. } => keys::put_pending(tables, name, request),
+        Write::ActivateKey { name, record, .. } => keys::activate(tables, name, record),
+        Write::PutHsmKey { name, record, .. } => keys::put_in_hsm(tables, name, record),
+        Write::ActivateHsmKey { name, record, .. } => keys::activate_in_hsm(tables, name, record),
+        Write::Kek(write) => keys::kek(tables, write),
+        Write::Freeze(write) => freezes::edits(tables, write),
+        Write::Approval(write) => approvals::edits(tables, write),
+        Write::Bundle(write) => bundles::edits(tables, write),
+        Write::CheckInterrupted { key, peer, at } => counters::interrupted(tables, key, peer, *at),
+        Write::Incarnation(next) => counters::own_start(tables, *next),
+        Write::PeerIncarnation { node, incarnation } => counters::peer_start(tables, node, *incarnation),
+        Write::PeerHead { node, size, root } => counters::peer_head(tables, node, *size, root),
+        Write::Checkpoint { size, .. } => counters::checkpoint(tables, *size),
+        // The engine asks `claim` and `vault` row by row.
+        Write::Claim { .. } | Write::Vault(_) => store(),
+        Write::NameLine(_)
+        | Write::Ban { .. }
+        | Write::LiftBan { .. }
+        | Write::CheckPending { .. }
+        | Write::CheckDone { .. }
+        | Write::PeerKept { .. }
+        | Write::FencePeer { .. }
+        | Write::AcceptPeer { .. } => store(),
+    }
+}
+
+/// Decides a [`Write::Claim`] on one line, and gives the record to keep. `memory` may be a [part](LineMemory::part).
+///
+/// # Errors
+/// [`Conflict::Claim`].
+pub fn claim(memory: &LineMemory, by: &Claimant, claim: &LineClaim, issued_at: UnixMillis) -> Result<Voted, Conflict> {
+    memory.consider(by, claim, issued_at).map_err(|why| Conflict::Claim { line: claim.line(), why })
+}
+
+fn store<'a>() -> Edits<'a> {
+    Ok(vec![Edit::Store])
+}
+
+fn unchanged<'a>() -> Edits<'a> {
+    Ok(Vec::new())
+}
+
+fn require<E>(holds: bool, otherwise: E) -> Result<(), E> {
+    if holds { Ok(()) } else { Err(otherwise) }
+}

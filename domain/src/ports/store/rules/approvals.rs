@@ -1,0 +1,64 @@
+//! A rejection and a cancellation are final, and neither undoes a result.
+
+use super::{Edit, Edits, Read, RequestRef, Tables, requests, require, store, unchanged};
+use crate::approval::Verdict;
+use crate::ports::store::{ApprovalRow, ApprovalWrite, CancellationRow, Conflict, RequestState, WaitingRow};
+use crate::reason::Reason;
+
+pub fn edits<'a>(tables: &dyn Tables, write: &'a ApprovalWrite) -> Edits<'a> {
+    match write {
+        ApprovalWrite::Await(row) => wait(tables, row),
+        ApprovalWrite::Put(row) => judge(tables, row),
+        ApprovalWrite::Cancel(row) => cancel(tables, row),
+        ApprovalWrite::End { .. } => store(),
+        ApprovalWrite::NotRejected { tenant, request } => {
+            tables.objections((tenant, request))?.require_none()?;
+            unchanged()
+        }
+    }
+}
+
+fn wait<'a>(tables: &dyn Tables, row: &'a WaitingRow) -> Edits<'a> {
+    let request = (&row.tenant, &row.request);
+    if is_completed(tables, request)? {
+        return unchanged();
+    }
+    tables.objections(request)?.require_none()?;
+    Ok(vec![Edit::Store, Edit::SetRefusal { request, reason: None, at: row.at }])
+}
+
+fn judge<'a>(tables: &dyn Tables, row: &'a ApprovalRow) -> Edits<'a> {
+    let request = (&row.tenant, &row.request);
+    let completed = is_completed(tables, request)?;
+    if row.verdict == Verdict::Approve {
+        tables.objections(request)?.require_none()?;
+        return store();
+    }
+    let mut edits = Vec::new();
+    // A person's first rejection stays, because other nodes may have been told of it.
+    if !tables.verdicts(request)?.iter().any(|known| known.person == row.person && known.verdict == row.verdict) {
+        edits.push(Edit::Store);
+    }
+    if !completed {
+        edits.push(Edit::SetRefusal { request, reason: Some(Reason::Rejected.as_str()), at: row.at });
+    }
+    Ok(edits)
+}
+
+fn cancel<'a>(tables: &dyn Tables, row: &'a CancellationRow) -> Edits<'a> {
+    let request = (&row.tenant, &row.request);
+    require(!is_completed(tables, request)?, Conflict::Completed)?;
+    let before = tables.objections(request)?;
+    let mut edits = Vec::new();
+    if !before.cancelled {
+        edits.push(Edit::Store);
+    }
+    if before.rejected_by.is_none() {
+        edits.push(Edit::SetRefusal { request, reason: Some(Reason::Cancelled.as_str()), at: row.at });
+    }
+    Ok(edits)
+}
+
+fn is_completed(tables: &dyn Tables, request: RequestRef<'_>) -> Read<bool> {
+    Ok(matches!(requests::state(tables, request)?, RequestState::Completed(_)))
+}

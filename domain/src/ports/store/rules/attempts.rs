@@ -1,0 +1,32 @@
+//! A node votes once in an attempt, and then releases one partial signature or promises never to.
+
+use super::{Edits, Tables, store, unchanged};
+use crate::ports::store::{AttemptId, AttemptState, Conflict};
+
+pub fn vote(tables: &dyn Tables, attempt: &AttemptId, statement: &[u8]) -> Edits<'static> {
+    tables.objections((&attempt.tenant, &attempt.request))?.require_none()?;
+    match tables.attempt(attempt)? {
+        None => store(),
+        Some(known) if matches!(known.row.state, AttemptState::Abandoned(_)) => Err(Conflict::Abandoned.into()),
+        Some(known) if known.statement.as_deref() == Some(statement) => unchanged(),
+        Some(_) => Err(Conflict::Voted.into()),
+    }
+}
+
+pub fn release(tables: &dyn Tables, attempt: &AttemptId, partial: &[u8]) -> Edits<'static> {
+    tables.objections((&attempt.tenant, &attempt.request))?.require_none()?;
+    match tables.attempt(attempt)?.ok_or(Conflict::NotVoted)?.row.state {
+        AttemptState::Voted(_) => store(),
+        AttemptState::Abandoned(_) => Err(Conflict::Abandoned.into()),
+        AttemptState::Released { partial: released, .. } if released == partial => unchanged(),
+        AttemptState::Released { .. } => Err(Conflict::Released.into()),
+    }
+}
+
+pub fn abandon(tables: &dyn Tables, attempt: &AttemptId) -> Edits<'static> {
+    match tables.attempt(attempt)?.map(|known| known.row.state) {
+        None | Some(AttemptState::Voted(_)) => store(),
+        Some(AttemptState::Abandoned(_)) => unchanged(),
+        Some(AttemptState::Released { .. }) => Err(Conflict::Released.into()),
+    }
+}

@@ -1,0 +1,50 @@
+//! Bundles form one chain, and a node votes once for what follows a bundle.
+
+use super::{Edits, Read, Tables, require, store, unchanged};
+use crate::activation::BundleName;
+use crate::digest::Digest;
+use crate::ports::store::{BundleWrite, Conflict};
+
+pub fn edits(tables: &dyn Tables, write: &BundleWrite) -> Edits<'static> {
+    match write {
+        BundleWrite::Begin { bundle, .. } => match tables.active_bundle()?.filter(|active| active.signed) {
+            None => store(),
+            Some(signed) if signed.name.digest == bundle.digest => unchanged(),
+            Some(_) => Err(Conflict::OtherBundle.into()),
+        },
+        BundleWrite::Propose { bundle, .. } => {
+            let rival = |known: &BundleName| known.version == bundle.version || known.digest == bundle.digest;
+            match tables.bundle_names()?.into_iter().find(rival) {
+                None => store(),
+                Some(known) if known == *bundle => unchanged(),
+                Some(_) => Err(Conflict::BundleForked.into()),
+            }
+        }
+        BundleWrite::Vote { previous, bundle, .. } => {
+            require_active(tables, previous)?;
+            match tables.bundle_vote(previous)? {
+                Some(voted) if voted == bundle.digest => unchanged(),
+                Some(_) => Err(Conflict::Voted.into()),
+                None if tables.has_veto(&bundle.digest)? => Err(Conflict::BundleVetoed.into()),
+                None => store(),
+            }
+        }
+        BundleWrite::Veto { .. } => store(),
+        BundleWrite::Activate { bundle, previous, .. } => {
+            let active = require_active(tables, previous)?;
+            require(active.is_none_or(|active| active.version < bundle.version), Conflict::Backwards)?;
+            store()
+        }
+        BundleWrite::StillActive { digest } => {
+            require_active(tables, digest)?;
+            unchanged()
+        }
+    }
+}
+
+/// A store without an active bundle passes: a node begins with one, so only tests of other things have none.
+fn require_active(tables: &dyn Tables, digest: &Digest) -> Read<Option<BundleName>> {
+    let active = tables.active_bundle()?.map(|active| active.name);
+    require(active.is_none_or(|active| active.digest == *digest), Conflict::OtherBundle)?;
+    Ok(active)
+}

@@ -1,0 +1,34 @@
+//! Starts, peers' logs and checkpoints never go back; interrupted checks are counted.
+
+use super::{Edit, Edits, Tables, require, store};
+use crate::ports::store::{Conflict, INTERRUPTED_REMEMBERED_MS, InterruptedCheck};
+use crate::{Digest, Incarnation, KeyName, NodeName, UnixMillis};
+
+pub fn own_start(tables: &dyn Tables, next: Incarnation) -> Edits<'static> {
+    let last = tables.incarnation(None)?.unwrap_or(Incarnation(0));
+    advance(last.0.checked_add(1) == Some(next.0))
+}
+
+pub fn peer_start(tables: &dyn Tables, peer: &NodeName, seen: Incarnation) -> Edits<'static> {
+    advance(tables.incarnation(Some(peer))?.is_none_or(|highest| highest <= seen))
+}
+
+pub fn peer_head(tables: &dyn Tables, peer: &NodeName, size: u64, root: &Digest) -> Edits<'static> {
+    advance(tables.peer_head(peer)?.is_none_or(|last| last.size < size || (last.size == size && last.root == *root)))
+}
+
+pub fn checkpoint(tables: &dyn Tables, size: u64) -> Edits<'static> {
+    advance(tables.checkpoint_size()?.is_none_or(|last| last <= size))
+}
+
+/// After a long pause the count begins anew.
+pub fn interrupted(tables: &dyn Tables, key: &KeyName, peer: &NodeName, at: UnixMillis) -> Edits<'static> {
+    let recent = tables.interrupted_check(key, peer)?.filter(|last| at <= last.last_at.plus(INTERRUPTED_REMEMBERED_MS));
+    let times = recent.map_or(1, |last| last.times.saturating_add(1));
+    Ok(vec![Edit::CountInterrupted(InterruptedCheck { key: key.clone(), peer: peer.clone(), times, last_at: at })])
+}
+
+fn advance(forward: bool) -> Edits<'static> {
+    require(forward, Conflict::Backwards)?;
+    store()
+}

@@ -1,0 +1,52 @@
+//! A name belongs to one key for ever, and a KEK's versions only go forward.
+
+use super::{Edits, Tables, require, store, unchanged};
+use crate::key::KeyState;
+use crate::ports::store::{Conflict, KekWrite};
+use crate::{KekNumber, KekState, KeyName, RequestId};
+
+pub fn put_pending(tables: &dyn Tables, name: &KeyName, request: &RequestId) -> Edits<'static> {
+    let free = tables.key(name)?.is_none_or(|key| key.state == KeyState::Pending && key.request == *request);
+    require(free && tables.hsm_key(name)?.is_none(), Conflict::KeyExists)?;
+    store()
+}
+
+pub fn activate(tables: &dyn Tables, name: &KeyName, record: &[u8]) -> Edits<'static> {
+    let key = tables.key(name)?.filter(|key| key.record == record).ok_or(Conflict::NoKey)?;
+    if key.state == KeyState::Pending { store() } else { unchanged() }
+}
+
+pub fn put_in_hsm(tables: &dyn Tables, name: &KeyName, record: &[u8]) -> Edits<'static> {
+    match tables.hsm_key(name)? {
+        Some(known) if known.record == record => unchanged(),
+        None if tables.key(name)?.is_none() => store(),
+        Some(_) | None => Err(Conflict::KeyExists.into()),
+    }
+}
+
+/// The first certificate stays: any majority proves the same.
+pub fn activate_in_hsm(tables: &dyn Tables, name: &KeyName, record: &[u8]) -> Edits<'static> {
+    let key = tables.hsm_key(name)?.filter(|key| key.record == record).ok_or(Conflict::NoKey)?;
+    if key.certificate.is_none() { store() } else { unchanged() }
+}
+
+pub fn kek(tables: &dyn Tables, write: &KekWrite) -> Edits<'static> {
+    match write {
+        KekWrite::Put { kek, version, .. } => {
+            let next = tables.last_kek_number(kek)?.map_or(KekNumber::FIRST, KekNumber::next);
+            require(version.number == next && !tables.has_kek_id(version.id)?, Conflict::KekVersion)?;
+            require(tables.hsm_key(kek)?.is_some(), Conflict::NoKey)?;
+            store()
+        }
+        KekWrite::Change { kek, number, from, to, .. } => {
+            let begun = matches!(from, KekState::Destroying | KekState::Destroyed);
+            let revives = begun && to != from && *to != KekState::Destroyed;
+            require(tables.kek_state(kek, *number)? == Some(*from) && !revives, Conflict::KekState)?;
+            store()
+        }
+        KekWrite::Use { kek, number, wrapped } => {
+            require(tables.kek_state(kek, *number)? == Some(KekState::Enabled), Conflict::KekState)?;
+            if *wrapped { store() } else { unchanged() }
+        }
+    }
+}

@@ -1,0 +1,139 @@
+//! The vault's rules. Each takes the rows that decide one write, and fails with the conflict that refuses it.
+//!
+//! The engine keeps what an index or a compare-and-set decides, because a read before the write would cost a statement for
+//! each card: a token or fingerprint that is taken, a full bucket, a wrapping or an import's cursor that has moved on.
+
+use super::require;
+use crate::ports::store::tokens::{
+    DATA_KEY_SEALS_MAX, DomainRow, KekKind, NewDomain, NewToken, Resealed, RotationState, TokenConflict, VaultConflict,
+};
+use crate::token::{DataKeyNumber, DomainState, IndexKeyNumber, StoredState, Token};
+use crate::{KekNumber, UnixMillis};
+
+/// The states of its domain that a write allows.
+#[derive(Debug, Clone, Copy)]
+pub enum Needs {
+    /// Tokens are issued and used in an active domain.
+    Active,
+    /// Tokens and keys are looked after in a suspended domain too.
+    Alive,
+    /// Rows are purged from a deleted domain.
+    Deleted,
+}
+
+/// Checks the state of a write's domain.
+pub fn check_domain(state: DomainState, needs: Needs) -> Result<(), VaultConflict> {
+    match (needs, state) {
+        (Needs::Active | Needs::Alive, DomainState::Deleted) => Err(VaultConflict::Deleted),
+        (Needs::Active, DomainState::Suspended) => Err(VaultConflict::Suspended),
+        (Needs::Deleted, DomainState::Active | DomainState::Suspended) => Err(VaultConflict::NotDeleted),
+        (Needs::Active, DomainState::Active)
+        | (Needs::Alive, DomainState::Active | DomainState::Suspended)
+        | (Needs::Deleted, DomainState::Deleted) => Ok(()),
+    }
+}
+
+/// A domain whose name is taken is written again only as it is, and never after its deletion.
+pub fn check_same_domain(known: &DomainRow, new: &NewDomain) -> Result<(), VaultConflict> {
+    let same = known.record == new.record && known.home == new.home && known.reuse == new.reuse;
+    require(same && known.state != DomainState::Deleted, VaultConflict::DomainExists)
+}
+
+/// A domain's current data key.
+#[derive(Debug, Clone, Copy)]
+pub struct CurrentDataKey {
+    /// Its number.
+    pub number: DataKeyNumber,
+    /// How often it has encrypted.
+    pub sealed: u64,
+}
+
+/// A new token is sealed under the current data key, and has a fingerprint under each index key in use. `earlier` tokens of
+/// the same write have used the data key too.
+pub fn check_new_token(
+    new: &NewToken,
+    data_key: Option<CurrentDataKey>,
+    index_keys: &[IndexKeyNumber],
+    earlier: u64,
+) -> Result<(), TokenConflict> {
+    let sealed = new.sealed.as_ref().map(|sealed| sealed.key) == data_key.map(|key| key.number);
+    let indexed = new.fingerprints.len() == index_keys.len()
+        && index_keys.iter().all(|key| new.fingerprints.iter().any(|(under, _)| under == key));
+    require(sealed && indexed, TokenConflict::Keys)?;
+    require(data_key.is_none_or(|key| key.sealed.saturating_add(earlier) < DATA_KEY_SEALS_MAX), TokenConflict::Spent)
+}
+
+/// Rows are sealed anew under the current data key, as far as it may still encrypt.
+pub fn check_reseal(data_key: Option<CurrentDataKey>, rows: &[Resealed]) -> Result<(), VaultConflict> {
+    let key = data_key.filter(|key| rows.iter().all(|row| row.sealed.key == key.number)).ok_or(VaultConflict::Key)?;
+    let fits = key.sealed.saturating_add(rows.len() as u64) <= DATA_KEY_SEALS_MAX;
+    require(fits, VaultConflict::Token(TokenConflict::Spent))
+}
+
+/// The columns that decide whether a token may be used.
+#[derive(Debug, Clone, Copy)]
+pub struct TokenState {
+    /// Its stored state.
+    pub state: StoredState,
+    /// The moment from which it is expired.
+    pub expires_at: Option<UnixMillis>,
+    /// Reveals that are left, if they are counted.
+    pub uses_left: Option<u32>,
+}
+
+/// Whether a token has expired. Then it reveals nothing, and its card number gets a new token.
+pub fn is_expired(expires_at: Option<UnixMillis>, at: UnixMillis) -> bool {
+    expires_at.is_some_and(|expires| at >= expires)
+}
+
+/// A shredded token never changes again.
+pub fn check_not_shredded(token: TokenState) -> Result<(), TokenConflict> {
+    require(token.state != StoredState::Shredded, TokenConflict::Shredded)
+}
+
+/// Decides a reveal, and gives the uses that are left after it if they are counted. A lasting reason comes before a suspension.
+pub fn spend(token: TokenState, at: UnixMillis) -> Result<Option<u32>, TokenConflict> {
+    check_not_shredded(token)?;
+    require(!is_expired(token.expires_at, at), TokenConflict::Expired)?;
+    let left = token.uses_left.map(|left| left.checked_sub(1).ok_or(TokenConflict::UsedUp)).transpose()?;
+    require(token.state == StoredState::Active, TokenConflict::Suspended)?;
+    Ok(left)
+}
+
+/// The number of a new KEK, which must be of the last one's kind: a strict domain stays strict.
+pub fn next_kek(last: Option<(KekNumber, KekKind)>, kind: KekKind) -> Result<KekNumber, VaultConflict> {
+    last.filter(|(_, last)| *last == kind).map(|(number, _)| number.next()).ok_or(VaultConflict::Key)
+}
+
+/// A key's version ends only when no token or data key depends on it.
+pub fn check_unneeded(dependents: u64) -> Result<(), VaultConflict> {
+    require(dependents == 0, VaultConflict::Needed { tokens: dependents })
+}
+
+/// A rotation begins only after the last one has finished.
+pub fn check_rotation_begins(last: Option<RotationState>) -> Result<(), VaultConflict> {
+    require(last.is_none_or(|state| state == RotationState::Finished), VaultConflict::Rotating)
+}
+
+/// A running rotation is paused or finishes; a paused one is resumed.
+pub fn check_rotation_turns(from: Option<RotationState>, to: RotationState) -> Result<(), VaultConflict> {
+    let needed = match to {
+        RotationState::Running => RotationState::Paused,
+        RotationState::Paused | RotationState::Finished => RotationState::Running,
+    };
+    require(from == Some(needed), VaultConflict::Cursor)
+}
+
+/// A running rotation goes on behind the last token that it has done.
+pub fn check_rotation_advances(
+    cursor: Option<(RotationState, Option<Token>)>,
+    to: &Token,
+) -> Result<(), VaultConflict> {
+    let Some((RotationState::Running, done)) = cursor else { return Err(VaultConflict::Cursor) };
+    require(done.is_none_or(|done| done.as_str() < to.as_str()), VaultConflict::Cursor)
+}
+
+/// A new index key becomes the current one only after its rotation has finished.
+pub fn check_rotation_finished(state: Option<RotationState>) -> Result<(), VaultConflict> {
+    require(state == Some(RotationState::Finished), VaultConflict::Cursor)
+}

@@ -1,0 +1,131 @@
+//! The reads that the store's rules ask for, inside the writer's transaction. Each is one statement.
+
+use crate::read::{self, number};
+use crate::sql::{column, first};
+use crate::{approvals, bundle, checks, freeze, kek};
+use rusqlite::{Connection, Params, params};
+use tally_domain::activation::BundleName;
+use tally_domain::ports::hsm::KekId;
+use tally_domain::ports::store::rules::{
+    ActiveBundle, Activity, Objections, Progress, Read, RequestRef, StoredAttempt, Tables,
+};
+use tally_domain::ports::store::{ApprovalRow, AttemptId, HsmKeyRow, InterruptedCheck, KeyRow, PeerHead, RequestRow};
+use tally_domain::{Digest, FreezeName, Incarnation, KekNumber, KekState, KeyName, NodeName, Scope};
+
+pub struct SqlTables<'a>(pub &'a Connection);
+
+impl SqlTables<'_> {
+    fn exists(&self, sql: &str, params: impl Params) -> Read<bool> {
+        Ok(first(self.0, sql, params, |_| Ok(()))?.is_some())
+    }
+}
+
+impl Tables for SqlTables<'_> {
+    fn request(&self, (tenant, request): RequestRef<'_>) -> Read<Option<RequestRow>> {
+        read::request(self.0, tenant, request)
+    }
+
+    fn progress(&self, (tenant, request): RequestRef<'_>) -> Read<Option<Progress>> {
+        let sql = "SELECT result, EXISTS (SELECT 1 FROM waiting WHERE tenant = ?1 AND request = ?2)
+                   FROM request WHERE tenant = ?1 AND request = ?2";
+        first(self.0, sql, params![tenant.as_str(), request.0], |row| {
+            Ok(Progress { result: column(row, 0)?, waited: column(row, 1)? })
+        })
+    }
+
+    fn activity(&self, (tenant, request): RequestRef<'_>) -> Read<Activity> {
+        let sql = "SELECT voted IS NOT 0,
+                   EXISTS (SELECT 1 FROM attempt INDEXED BY attempt_by_request WHERE tenant = ?1 AND request = ?2),
+                   EXISTS (SELECT 1 FROM waiting WHERE tenant = ?1 AND request = ?2),
+                   EXISTS (SELECT 1 FROM approval WHERE tenant = ?1 AND request = ?2)
+                   FROM request WHERE tenant = ?1 AND request = ?2";
+        let found = first(self.0, sql, params![tenant.as_str(), request.0], |row| {
+            Ok(Activity {
+                voted: column(row, 0)?,
+                attempted: column(row, 1)?,
+                waited: column(row, 2)?,
+                judged: column(row, 3)?,
+            })
+        })?;
+        Ok(found.unwrap_or_default())
+    }
+
+    fn objections(&self, (tenant, request): RequestRef<'_>) -> Read<Objections> {
+        approvals::objections(self.0, tenant, request)
+    }
+
+    fn verdicts(&self, (tenant, request): RequestRef<'_>) -> Read<Vec<ApprovalRow>> {
+        approvals::approvals(self.0, tenant, request)
+    }
+
+    fn attempt(&self, a: &AttemptId) -> Read<Option<StoredAttempt>> {
+        let sql = "SELECT attempt, statement, body, partial, certificate, abandoned
+                   FROM attempt INDEXED BY attempt_by_request WHERE tenant = ?1 AND request = ?2 AND attempt = ?3";
+        first(self.0, sql, params![a.tenant.as_str(), a.request.0, a.attempt.0], |row| {
+            Ok(StoredAttempt { statement: column(row, 1)?, row: read::attempt_row(row)? })
+        })
+    }
+
+    fn key(&self, name: &KeyName) -> Read<Option<KeyRow>> {
+        read::key(self.0, name)
+    }
+
+    fn hsm_key(&self, name: &KeyName) -> Read<Option<HsmKeyRow>> {
+        read::hsm_key(self.0, name)
+    }
+
+    fn kek_state(&self, kek: &KeyName, number: KekNumber) -> Read<Option<KekState>> {
+        let sql = "SELECT state, destroy_at FROM kek_version WHERE kek = ?1 AND number = ?2";
+        first(self.0, sql, params![kek.as_str(), number.0], |row| kek::state(row, 0))
+    }
+
+    fn last_kek_number(&self, kek: &KeyName) -> Read<Option<KekNumber>> {
+        let sql = "SELECT number FROM kek_version WHERE kek = ?1 ORDER BY number DESC";
+        first(self.0, sql, [kek.as_str()], |row| column(row, 0).map(KekNumber))
+    }
+
+    fn has_kek_id(&self, id: KekId) -> Read<bool> {
+        self.exists("SELECT 1 FROM kek_version WHERE id = ?1", [id.0])
+    }
+
+    fn has_freeze(&self, name: &FreezeName) -> Read<bool> {
+        self.exists("SELECT 1 FROM freeze WHERE node = ?1 AND id = ?2", params![name.by.as_str(), name.id.0])
+    }
+
+    fn freezes_in_force(&self, key: &KeyName) -> Read<Vec<(FreezeName, Scope)>> {
+        freeze::in_force(self.0, key)
+    }
+
+    fn active_bundle(&self) -> Read<Option<ActiveBundle>> {
+        bundle::active(self.0)
+    }
+
+    fn bundle_names(&self) -> Read<Vec<BundleName>> {
+        bundle::names(self.0)
+    }
+
+    fn bundle_vote(&self, previous: &Digest) -> Read<Option<Digest>> {
+        let sql = "SELECT digest FROM bundle_vote WHERE previous = ?1";
+        first(self.0, sql, [previous.0], |row| column(row, 0).map(Digest))
+    }
+
+    fn has_veto(&self, bundle: &Digest) -> Read<bool> {
+        self.exists("SELECT 1 FROM bundle_veto WHERE digest = ?1", [bundle.0])
+    }
+
+    fn incarnation(&self, peer: Option<&NodeName>) -> Read<Option<Incarnation>> {
+        read::incarnation(self.0, peer)
+    }
+
+    fn peer_head(&self, peer: &NodeName) -> Read<Option<PeerHead>> {
+        read::peer_head(self.0, peer)
+    }
+
+    fn checkpoint_size(&self) -> Read<Option<u64>> {
+        first(self.0, "SELECT size FROM checkpoint", [], |row| number(row, 0))
+    }
+
+    fn interrupted_check(&self, key: &KeyName, peer: &NodeName) -> Read<Option<InterruptedCheck>> {
+        Ok(checks::all_interrupted(self.0)?.into_iter().find(|row| row.key == *key && row.peer == *peer))
+    }
+}
