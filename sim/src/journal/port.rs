@@ -1,0 +1,182 @@
+//! The journal's rows behind the store port, so that the port's contract suite runs against them as against SQLite.
+
+use super::rows::{Rows, has_ended, request_key};
+use std::sync::{Mutex, MutexGuard};
+use tally_domain::activation::BundleName;
+use tally_domain::claim::LineMemory;
+use tally_domain::ports::Pending;
+use tally_domain::ports::store::rules::Tables as _;
+use tally_domain::ports::store::{
+    ApprovalRow, Approvals, AttemptRow, BanRow, BundleRow, Bundles, CancellationRow, CheckpointRow, Committed,
+    FreezeRow, Freezes, HsmKeyRow, InterruptedCheck, KekVersionRow, KeyRow, NamedLine, PeerHead, PendingCheck,
+    RequestRow, Step, Store, StoreError, UnfreezeRow, VetoRow, WaitingRow,
+};
+use tally_domain::{Digest, Incarnation, KeyName, LineId, NodeName, RequestId, Tenant};
+
+/// The rows of a [`Journal`](super::Journal) as a [`Store`].
+#[derive(Default)]
+pub struct JournalStore(Mutex<Rows>);
+
+impl JournalStore {
+    fn rows(&self) -> MutexGuard<'_, Rows> {
+        self.0.lock().expect("no step has panicked")
+    }
+}
+
+impl Store for JournalStore {
+    fn commit(&self, step: Step) -> Pending<Result<Committed, StoreError>> {
+        Box::pin(std::future::ready(self.rows().commit(step)))
+    }
+
+    fn request(&self, tenant: &Tenant, request: &RequestId) -> Result<Option<RequestRow>, StoreError> {
+        self.rows().request((tenant, request))
+    }
+
+    fn requests(&self, tenant: &Tenant, before: Option<u64>, limit: u32) -> Result<Vec<RequestRow>, StoreError> {
+        let wanted = |row: &&RequestRow| row.claim.tenant == *tenant && before.is_none_or(|place| row.place < place);
+        let mut found: Vec<_> = self.rows().requests.values().filter(wanted).cloned().collect();
+        found.sort_by_key(|row| std::cmp::Reverse(row.place));
+        found.truncate(limit as usize);
+        Ok(found)
+    }
+
+    fn attempts(&self, tenant: &Tenant, request: &RequestId) -> Result<Vec<AttemptRow>, StoreError> {
+        Ok(self.rows().attempts_at(&request_key((tenant, request))).cloned().collect())
+    }
+
+    fn line(&self, line: &LineId) -> Result<LineMemory, StoreError> {
+        Ok(self.rows().lines.get(line).cloned().unwrap_or_default())
+    }
+
+    fn named_lines(&self, limit: u32) -> Result<Vec<NamedLine>, StoreError> {
+        let rows = self.rows();
+        let claimed = |named: &&NamedLine| rows.lines.get(&named.line).is_some_and(|memory| !memory.is_empty());
+        let mut found: Vec<_> = rows.line_names.values().filter(claimed).cloned().collect();
+        found.sort_by(|a, b| a.limit.cmp(&b.limit));
+        found.truncate(limit as usize);
+        found.sort_by_key(|named| named.line);
+        Ok(found)
+    }
+
+    fn key(&self, name: &KeyName) -> Result<Option<KeyRow>, StoreError> {
+        self.rows().key(name)
+    }
+
+    fn keys(&self) -> Result<Vec<KeyRow>, StoreError> {
+        Ok(self.rows().keys.values().cloned().collect())
+    }
+
+    fn hsm_keys(&self) -> Result<Vec<HsmKeyRow>, StoreError> {
+        Ok(self.rows().hsm_keys.values().cloned().collect())
+    }
+
+    fn hsm_key(&self, name: &KeyName) -> Result<Option<HsmKeyRow>, StoreError> {
+        self.rows().hsm_key(name)
+    }
+
+    fn kek_versions(&self, kek: Option<&KeyName>) -> Result<Vec<KekVersionRow>, StoreError> {
+        Ok(self.rows().keks.values().filter(|row| kek.is_none_or(|kek| row.kek == *kek)).cloned().collect())
+    }
+
+    fn bans(&self) -> Result<Vec<BanRow>, StoreError> {
+        Ok(self.rows().bans.values().cloned().collect())
+    }
+
+    fn pending_checks(&self) -> Result<Vec<PendingCheck>, StoreError> {
+        Ok(self.rows().checks.values().cloned().collect())
+    }
+
+    fn interrupted_checks(&self) -> Result<Vec<InterruptedCheck>, StoreError> {
+        Ok(self.rows().interrupted.values().cloned().collect())
+    }
+
+    fn incarnation(&self) -> Result<Incarnation, StoreError> {
+        Ok(self.rows().incarnation(None)?.unwrap_or(Incarnation(0)))
+    }
+
+    fn peer_incarnation(&self, node: &NodeName) -> Result<Option<Incarnation>, StoreError> {
+        self.rows().incarnation(Some(node))
+    }
+
+    fn peer_head(&self, node: &NodeName) -> Result<Option<PeerHead>, StoreError> {
+        self.rows().peer_head(node)
+    }
+
+    fn peer_kept(&self, node: &NodeName) -> Result<Option<Vec<u8>>, StoreError> {
+        Ok(self.rows().peers_kept.get(node).cloned())
+    }
+
+    fn log_size(&self) -> Result<u64, StoreError> {
+        Ok(self.rows().leaves.len() as u64)
+    }
+
+    fn leaves(&self, from: u64, limit: u32) -> Result<Vec<Vec<u8>>, StoreError> {
+        let from = usize::try_from(from).unwrap_or(usize::MAX);
+        Ok(self.rows().leaves.iter().skip(from).take(limit as usize).cloned().collect())
+    }
+
+    fn old_frontier(&self, size: u64) -> Result<Option<Vec<u8>>, StoreError> {
+        Ok(self.rows().old_checkpoints.values().rfind(|old| old.size <= size).map(|old| old.frontier.clone()))
+    }
+
+    fn checkpoint(&self) -> Result<Option<CheckpointRow>, StoreError> {
+        Ok(self.rows().checkpoint.clone())
+    }
+}
+
+impl Approvals for JournalStore {
+    fn waiting(&self, tenant: &Tenant, request: &RequestId) -> Result<Option<WaitingRow>, StoreError> {
+        Ok(self.rows().still_waiting(&request_key((tenant, request))).cloned())
+    }
+
+    fn all_waiting(&self) -> Result<Vec<WaitingRow>, StoreError> {
+        let mut found: Vec<_> = self.rows().waiting.values().filter(|row| !has_ended(row)).cloned().collect();
+        found.sort_by_key(|row| row.expires_at);
+        Ok(found)
+    }
+
+    fn ended_waiting(&self, tenant: &Tenant) -> Result<Vec<WaitingRow>, StoreError> {
+        Ok(self.rows().ended(tenant).into_iter().cloned().collect())
+    }
+
+    fn approvals(&self, tenant: &Tenant, request: &RequestId) -> Result<Vec<ApprovalRow>, StoreError> {
+        self.rows().verdicts((tenant, request))
+    }
+
+    fn cancellation(&self, tenant: &Tenant, request: &RequestId) -> Result<Option<CancellationRow>, StoreError> {
+        Ok(self.rows().cancellations.get(&request_key((tenant, request))).cloned())
+    }
+}
+
+impl Freezes for JournalStore {
+    fn freezes(&self) -> Result<Vec<FreezeRow>, StoreError> {
+        Ok(self.rows().freezes.clone().into_iter().map(|(name, state)| FreezeRow { name, state }).collect())
+    }
+
+    fn unfreezes(&self) -> Result<Vec<UnfreezeRow>, StoreError> {
+        Ok(self.rows().unfreezes.values().cloned().collect())
+    }
+}
+
+impl Bundles for JournalStore {
+    fn active_bundle(&self) -> Result<Option<BundleName>, StoreError> {
+        Ok(self.rows().active_bundle.map(|active| active.name))
+    }
+
+    fn bundles(&self) -> Result<Vec<BundleRow>, StoreError> {
+        let rows = self.rows();
+        let with_votes = rows.bundles.values().map(|(row, _)| {
+            let vote = rows.bundle_votes.values().find(|(successor, _)| *successor == row.bundle.digest);
+            BundleRow { vote: vote.map(|(_, statement)| statement.clone()), ..row.clone() }
+        });
+        Ok(with_votes.collect())
+    }
+
+    fn bundle(&self, digest: &Digest) -> Result<Option<Vec<u8>>, StoreError> {
+        Ok(self.rows().bundles.values().find(|(row, _)| row.bundle.digest == *digest).map(|(_, bytes)| bytes.clone()))
+    }
+
+    fn vetoes(&self) -> Result<Vec<VetoRow>, StoreError> {
+        Ok(self.rows().vetoes.values().cloned().collect())
+    }
+}

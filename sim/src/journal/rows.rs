@@ -1,0 +1,197 @@
+//! The journal's rows, and the reads that the store's rules ask for.
+
+use super::RequestKey;
+use std::collections::{BTreeMap, BTreeSet};
+use tally_domain::activation::BundleName;
+use tally_domain::approval::Verdict;
+use tally_domain::claim::LineMemory;
+use tally_domain::ports::hsm::KekId;
+use tally_domain::ports::store::rules::{
+    ActiveBundle, Activity, Objections, Progress, Read, RequestRef, StoredAttempt, Tables,
+};
+use tally_domain::ports::store::{
+    ApprovalRow, AttemptId, AttemptRow, BanRow, BundleRow, CancellationRow, CheckpointRow, FreezeState, HsmKeyRow,
+    InterruptedCheck, KekVersionRow, KeyRow, NamedLine, PeerHead, PendingCheck, RequestRow, RequestState, UnfreezeRow,
+    VetoRow, WaitingRow,
+};
+use tally_domain::time::CLOCK_TOLERANCE_MS;
+use tally_domain::{
+    Attempt, Digest, Epoch, FreezeName, Incarnation, KekNumber, KekState, KeyName, LineId, NodeName, PersonName, Scope,
+    Tenant,
+};
+
+/// SQLite's tables as maps, without the vault.
+#[derive(Clone, Default)]
+pub(super) struct Rows {
+    pub requests: BTreeMap<RequestKey, RequestRow>,
+    pub attempts: BTreeMap<(RequestKey, Attempt), StoredAttempt>,
+    /// Requests whose claims on limits this node has voted for.
+    pub voted: BTreeSet<RequestKey>,
+    /// Hides `voted` from the rules: a fault that the simulation must find.
+    pub careless: bool,
+    pub waiting: BTreeMap<RequestKey, WaitingRow>,
+    pub verdicts: BTreeMap<RequestKey, BTreeMap<(PersonName, u32), ApprovalRow>>,
+    pub cancellations: BTreeMap<RequestKey, CancellationRow>,
+    pub lines: BTreeMap<LineId, LineMemory>,
+    pub line_names: BTreeMap<LineId, NamedLine>,
+    pub keys: BTreeMap<KeyName, KeyRow>,
+    pub hsm_keys: BTreeMap<KeyName, HsmKeyRow>,
+    pub keks: BTreeMap<(KeyName, KekNumber), KekVersionRow>,
+    pub freezes: BTreeMap<FreezeName, FreezeState>,
+    pub unfreezes: BTreeMap<Digest, UnfreezeRow>,
+    pub active_bundle: Option<ActiveBundle>,
+    /// Bundles with their envelopes, by number.
+    pub bundles: BTreeMap<u64, (BundleRow, Vec<u8>)>,
+    /// The successor and the statement of each vote, by the bundle before it.
+    pub bundle_votes: BTreeMap<Digest, (Digest, Vec<u8>)>,
+    pub vetoes: BTreeMap<(Digest, NodeName), VetoRow>,
+    pub bans: BTreeMap<(KeyName, Epoch, NodeName), BanRow>,
+    pub checks: BTreeMap<Digest, PendingCheck>,
+    pub interrupted: BTreeMap<(KeyName, NodeName), InterruptedCheck>,
+    /// Last starts; this node's own has no name.
+    pub incarnations: BTreeMap<Option<NodeName>, Incarnation>,
+    pub peer_heads: BTreeMap<NodeName, PeerHead>,
+    pub peers_kept: BTreeMap<NodeName, Vec<u8>>,
+    pub checkpoint: Option<CheckpointRow>,
+    /// The first checkpoint in each part of the log.
+    pub old_checkpoints: BTreeMap<u64, CheckpointRow>,
+    pub leaves: Vec<Vec<u8>>,
+}
+
+pub(super) fn request_key((tenant, request): RequestRef<'_>) -> RequestKey {
+    (tenant.clone(), *request)
+}
+
+pub(super) fn attempt_key(id: &AttemptId) -> (RequestKey, Attempt) {
+    ((id.tenant.clone(), id.request), id.attempt)
+}
+
+pub(super) fn has_ended(row: &WaitingRow) -> bool {
+    row.at > row.expires_at.plus(CLOCK_TOLERANCE_MS)
+}
+
+impl Rows {
+    pub fn attempts_at(&self, key: &RequestKey) -> impl Iterator<Item = &AttemptRow> {
+        self.attempts.iter().filter(move |((of, _), _)| of == key).map(|(_, stored)| &stored.row)
+    }
+
+    pub fn verdicts_on(&self, key: &RequestKey) -> impl Iterator<Item = &ApprovalRow> {
+        self.verdicts.get(key).into_iter().flat_map(BTreeMap::values)
+    }
+
+    pub fn rejected_by(&self, key: &RequestKey) -> Option<PersonName> {
+        self.verdicts_on(key).find(|row| row.verdict == Verdict::Reject).map(|row| row.person.clone())
+    }
+
+    pub fn still_waiting(&self, key: &RequestKey) -> Option<&WaitingRow> {
+        self.waiting.get(key).filter(|row| !has_ended(row))
+    }
+
+    /// A tenant's requests that have ended, the last one first.
+    pub fn ended(&self, tenant: &Tenant) -> Vec<&WaitingRow> {
+        let mut ended: Vec<_> = self.waiting.values().filter(|row| has_ended(row) && row.tenant == *tenant).collect();
+        ended.sort_by_key(|row| std::cmp::Reverse(row.at));
+        ended
+    }
+}
+
+impl Tables for Rows {
+    fn request(&self, request: RequestRef<'_>) -> Read<Option<RequestRow>> {
+        Ok(self.requests.get(&request_key(request)).cloned())
+    }
+
+    fn progress(&self, request: RequestRef<'_>) -> Read<Option<Progress>> {
+        let key = request_key(request);
+        Ok(self.requests.get(&key).map(|row| {
+            let result = if let RequestState::Completed(result) = &row.state { Some(result.clone()) } else { None };
+            Progress { result, waited: self.waiting.contains_key(&key) }
+        }))
+    }
+
+    fn activity(&self, request: RequestRef<'_>) -> Read<Activity> {
+        let key = request_key(request);
+        Ok(Activity {
+            voted: self.voted.contains(&key) && !self.careless,
+            attempted: self.attempts_at(&key).next().is_some(),
+            waited: self.waiting.contains_key(&key),
+            judged: self.verdicts.contains_key(&key),
+        })
+    }
+
+    fn objections(&self, request: RequestRef<'_>) -> Read<Objections> {
+        let key = request_key(request);
+        Ok(Objections { rejected_by: self.rejected_by(&key), cancelled: self.cancellations.contains_key(&key) })
+    }
+
+    fn verdicts(&self, request: RequestRef<'_>) -> Read<Vec<ApprovalRow>> {
+        Ok(self.verdicts_on(&request_key(request)).cloned().collect())
+    }
+
+    fn attempt(&self, attempt: &AttemptId) -> Read<Option<StoredAttempt>> {
+        Ok(self.attempts.get(&attempt_key(attempt)).cloned())
+    }
+
+    fn key(&self, name: &KeyName) -> Read<Option<KeyRow>> {
+        Ok(self.keys.get(name).cloned())
+    }
+
+    fn hsm_key(&self, name: &KeyName) -> Read<Option<HsmKeyRow>> {
+        Ok(self.hsm_keys.get(name).cloned())
+    }
+
+    fn kek_state(&self, kek: &KeyName, number: KekNumber) -> Read<Option<KekState>> {
+        Ok(self.keks.get(&(kek.clone(), number)).map(|row| row.version.state))
+    }
+
+    fn last_kek_number(&self, kek: &KeyName) -> Read<Option<KekNumber>> {
+        Ok(self.keks.keys().filter(|(of, _)| of == kek).map(|(_, number)| *number).max())
+    }
+
+    fn has_kek_id(&self, id: KekId) -> Read<bool> {
+        Ok(self.keks.values().any(|row| row.version.id == id))
+    }
+
+    fn has_freeze(&self, name: &FreezeName) -> Read<bool> {
+        Ok(self.freezes.contains_key(name))
+    }
+
+    fn freezes_in_force(&self, _: &KeyName) -> Read<Vec<(FreezeName, Scope)>> {
+        let in_force = self.freezes.iter().filter_map(|(name, state)| match state {
+            FreezeState::InForce { scope, .. } => Some((name.clone(), scope.clone())),
+            FreezeState::Lifted => None,
+        });
+        Ok(in_force.collect())
+    }
+
+    fn active_bundle(&self) -> Read<Option<ActiveBundle>> {
+        Ok(self.active_bundle)
+    }
+
+    fn bundle_names(&self) -> Read<Vec<BundleName>> {
+        Ok(self.bundles.values().map(|(row, _)| row.bundle).collect())
+    }
+
+    fn bundle_vote(&self, previous: &Digest) -> Read<Option<Digest>> {
+        Ok(self.bundle_votes.get(previous).map(|(successor, _)| *successor))
+    }
+
+    fn has_veto(&self, bundle: &Digest) -> Read<bool> {
+        Ok(self.vetoes.keys().any(|(of, _)| of == bundle))
+    }
+
+    fn incarnation(&self, peer: Option<&NodeName>) -> Read<Option<Incarnation>> {
+        Ok(self.incarnations.get(&peer.cloned()).copied())
+    }
+
+    fn peer_head(&self, peer: &NodeName) -> Read<Option<PeerHead>> {
+        Ok(self.peer_heads.get(peer).copied())
+    }
+
+    fn checkpoint_size(&self) -> Read<Option<u64>> {
+        Ok(self.checkpoint.as_ref().map(|last| last.size))
+    }
+
+    fn interrupted_check(&self, key: &KeyName, peer: &NodeName) -> Read<Option<InterruptedCheck>> {
+        Ok(self.interrupted.get(&(key.clone(), peer.clone())).cloned())
+    }
+}
