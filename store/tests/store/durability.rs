@@ -1,19 +1,6 @@
 //! What is answered is on the disk: groups, reopening, a killed process, a full disk, and files that are refused.
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    clippy::print_stdout,
-    missing_docs,
-    dead_code,
-    reason = "tests fail loudly"
-)]
 
-#[path = "support/helpers.rs"]
-mod helpers;
-
-use helpers::*;
+use crate::helpers::*;
 use rusqlite::Connection;
 use std::io::{BufRead as _, BufReader};
 use std::os::unix::fs::PermissionsExt as _;
@@ -157,7 +144,7 @@ fn write_until_killed(path: &Path) -> ! {
 
 fn run_and_kill(path: &Path, first: u64, after_acks: usize) -> Vec<u64> {
     let mut child = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "a_killed_process_has_kept_every_step_it_acknowledged", "--nocapture"])
+        .args(["--exact", "durability::a_killed_process_has_kept_every_step_it_acknowledged", "--nocapture"])
         .env(CHILD_FILE, path)
         .env(CHILD_FIRST, first.to_string())
         .stdout(Stdio::piped())

@@ -1,18 +1,6 @@
 //! A store of an older program is brought up to this one's schema, and says the same as before.
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    missing_docs,
-    dead_code,
-    reason = "tests fail loudly"
-)]
 
-#[path = "support/helpers.rs"]
-mod helpers;
-
-use helpers::*;
+use crate::helpers::*;
 use rusqlite::{Connection, params};
 use tally_domain::Incarnation;
 use tally_domain::approval::Verdict;
@@ -23,18 +11,18 @@ use tally_store::SqliteStore;
 
 /// What a program of schema 12 made its file with.
 const SCHEMA: [&str; 12] = [
-    include_str!("../migrations/0001_first.sql"),
-    include_str!("../migrations/0002_hsm_keys.sql"),
-    include_str!("../migrations/0003_keks.sql"),
-    include_str!("../migrations/0004_tokens.sql"),
-    include_str!("../migrations/0005_freezes.sql"),
-    include_str!("../migrations/0006_claims.sql"),
-    include_str!("../migrations/0007_approvals.sql"),
-    include_str!("../migrations/0008_bundles.sql"),
-    include_str!("../migrations/0009_line_names.sql"),
-    include_str!("../migrations/0010_domain_keys.sql"),
-    include_str!("../migrations/0011_claim_sizes.sql"),
-    include_str!("../migrations/0012_cancellations.sql"),
+    include_str!("../../migrations/0001_first.sql"),
+    include_str!("../../migrations/0002_hsm_keys.sql"),
+    include_str!("../../migrations/0003_keks.sql"),
+    include_str!("../../migrations/0004_tokens.sql"),
+    include_str!("../../migrations/0005_freezes.sql"),
+    include_str!("../../migrations/0006_claims.sql"),
+    include_str!("../../migrations/0007_approvals.sql"),
+    include_str!("../../migrations/0008_bundles.sql"),
+    include_str!("../../migrations/0009_line_names.sql"),
+    include_str!("../../migrations/0010_domain_keys.sql"),
+    include_str!("../../migrations/0011_claim_sizes.sql"),
+    include_str!("../../migrations/0012_cancellations.sql"),
 ];
 
 const ROWS: &str = "
@@ -66,7 +54,7 @@ fn claims_of_an_older_program_are_in_everybodys_way_and_their_requests_stay_take
     let path = dir.path().join("node.db");
     let file = Connection::open(&path).unwrap();
     SCHEMA.iter().for_each(|script| file.execute_batch(script).unwrap());
-    file.execute_batch(include_str!("../migrations/0013_rows_in_order.sql")).unwrap();
+    file.execute_batch(include_str!("../../migrations/0013_rows_in_order.sql")).unwrap();
     file.execute_batch("PRAGMA application_id = 0x746c6c79; PRAGMA user_version = 13").unwrap();
     insert(&file, CLAIMS);
     drop(file);

@@ -8,7 +8,6 @@ use std::thread::Thread;
 use tally_domain::ports::Pending;
 use tally_domain::ports::store::{AttemptId, ClaimRequest, Committed, Conflict, Step, Store, StoreError, Write};
 use tally_domain::{Action, Attempt, ClientId, Digest, KeyName, NodeName, RequestId, Tenant, UnixMillis};
-use tally_store::SqliteStore;
 
 struct Unpark(Thread);
 
@@ -30,17 +29,17 @@ pub fn wait<T>(mut future: Pending<T>) -> T {
 }
 
 /// Commits writes without leaves.
-pub fn commit(s: &SqliteStore, writes: Vec<Write>) -> Result<Committed, StoreError> {
+pub fn commit(s: &dyn Store, writes: Vec<Write>) -> Result<Committed, StoreError> {
     wait(s.commit(Step { writes, leaves: vec![] }))
 }
 
 /// Commits one write and demands success.
-pub fn fits(s: &SqliteStore, write: Write) {
+pub fn fits(s: &dyn Store, write: Write) {
     commit(s, vec![write]).unwrap();
 }
 
 /// Commits one write and demands a conflict.
-pub fn clashes(s: &SqliteStore, write: Write, conflict: Conflict) {
+pub fn clashes(s: &dyn Store, write: Write, conflict: Conflict) {
     assert_eq!(commit(s, vec![write]), Err(StoreError::Conflict(conflict)));
 }
 

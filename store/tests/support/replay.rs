@@ -13,8 +13,9 @@ pub struct Replayed(TempDir);
 
 impl Replayed {
     pub fn new() -> Self {
-        journal::keep();
-        Self(TempDir::new().unwrap())
+        let dir = TempDir::new().unwrap();
+        journal::keep(dir.path().canonicalize().unwrap());
+        Self(dir)
     }
 
     pub fn path(&self) -> &Path {

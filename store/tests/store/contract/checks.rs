@@ -1,76 +1,77 @@
 //! Checks of peers' messages: who failed one, what is pending, and what was cut off.
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    missing_docs,
-    dead_code,
-    reason = "tests fail loudly"
-)]
 
-#[path = "support/helpers.rs"]
-mod helpers;
-
-use helpers::replay::store;
-use helpers::*;
-use tally_domain::ports::store::{BanRow, INTERRUPTED_REMEMBERED_MS, InterruptedCheck, PendingCheck, Store, Write};
+use super::engines;
+use crate::helpers::*;
+use tally_domain::ports::store::{BanRow, INTERRUPTED_REMEMBERED_MS, InterruptedCheck, PendingCheck, Write};
 use tally_domain::{Digest, Epoch, UnixMillis};
 
 #[test]
 fn a_ban_stays_with_what_it_was_first_given_for() {
-    let (_dir, s) = store();
-    let ban = |what: &str| Write::Ban { key: key("hot"), epoch: Epoch(1), peer: node("n2"), what: what.into() };
-    fits(&s, ban("consistency check"));
-    fits(&s, ban("another"));
-    let row = BanRow { key: key("hot"), epoch: Epoch(1), peer: node("n2"), what: "consistency check".into() };
-    assert_eq!(s.bans().unwrap(), [row]);
+    for engine in engines() {
+        let s = engine.store();
+        let ban = |what: &str| Write::Ban { key: key("hot"), epoch: Epoch(1), peer: node("n2"), what: what.into() };
+        fits(s, ban("consistency check"));
+        fits(s, ban("another"));
+        let row = BanRow { key: key("hot"), epoch: Epoch(1), peer: node("n2"), what: "consistency check".into() };
+        assert_eq!(s.bans().unwrap(), [row]);
+    }
 }
 
 #[test]
 fn a_lifted_ban_is_gone_for_that_key_and_peer_whatever_its_epoch() {
-    let (_dir, s) = store();
-    let ban = |of: &str, epoch, peer: &str| Write::Ban { key: key(of), epoch, peer: node(peer), what: "check".into() };
-    for (of, epoch, peer) in [("hot", 1, "n2"), ("hot", 2, "n2"), ("hot", 1, "n3"), ("cold", 1, "n2")] {
-        fits(&s, ban(of, Epoch(epoch), peer));
+    for engine in engines() {
+        let s = engine.store();
+        let ban =
+            |of: &str, epoch, peer: &str| Write::Ban { key: key(of), epoch, peer: node(peer), what: "check".into() };
+        for (of, epoch, peer) in [("hot", 1, "n2"), ("hot", 2, "n2"), ("hot", 1, "n3"), ("cold", 1, "n2")] {
+            fits(s, ban(of, Epoch(epoch), peer));
+        }
+        fits(s, Write::LiftBan { key: key("hot"), peer: node("n2") });
+        let left: Vec<_> = s.bans().unwrap().into_iter().map(|ban| (ban.key, ban.peer)).collect();
+        assert_eq!(left, [(key("cold"), node("n2")), (key("hot"), node("n3"))]);
     }
-    fits(&s, Write::LiftBan { key: key("hot"), peer: node("n2") });
-    let left: Vec<_> = s.bans().unwrap().into_iter().map(|ban| (ban.key, ban.peer)).collect();
-    assert_eq!(left, [(key("cold"), node("n2")), (key("hot"), node("n3"))]);
 }
 
 #[test]
 fn cut_off_checks_are_counted_by_key_and_peer_until_there_is_a_long_pause() {
-    let (_dir, s) = store();
-    let cut = |peer: &str, at| Write::CheckInterrupted { key: key("hot"), peer: node(peer), at: UnixMillis(at) };
-    let later = 5 + INTERRUPTED_REMEMBERED_MS;
-    for (peer, at) in [("n2", 5), ("n3", 5), ("n2", later)] {
-        fits(&s, cut(peer, at));
+    for engine in engines() {
+        let s = engine.store();
+        let cut = |peer: &str, at| Write::CheckInterrupted { key: key("hot"), peer: node(peer), at: UnixMillis(at) };
+        let later = 5 + INTERRUPTED_REMEMBERED_MS;
+        for (peer, at) in [("n2", 5), ("n3", 5), ("n2", later)] {
+            fits(s, cut(peer, at));
+        }
+        let row = |peer: &str, times, at| InterruptedCheck {
+            key: key("hot"),
+            peer: node(peer),
+            times,
+            last_at: UnixMillis(at),
+        };
+        assert_eq!(s.interrupted_checks().unwrap(), [row("n2", 2, later), row("n3", 1, 5)]);
+        let much_later = later + INTERRUPTED_REMEMBERED_MS + 1;
+        fits(s, cut("n2", much_later));
+        assert_eq!(s.interrupted_checks().unwrap(), [row("n2", 1, much_later), row("n3", 1, 5)]);
     }
-    let row =
-        |peer: &str, times, at| InterruptedCheck { key: key("hot"), peer: node(peer), times, last_at: UnixMillis(at) };
-    assert_eq!(s.interrupted_checks().unwrap(), [row("n2", 2, later), row("n3", 1, 5)]);
-    let much_later = later + INTERRUPTED_REMEMBERED_MS + 1;
-    fits(&s, cut("n2", much_later));
-    assert_eq!(s.interrupted_checks().unwrap(), [row("n2", 1, much_later), row("n3", 1, 5)]);
 }
 
 #[test]
 fn s_3_16_a_check_is_pending_until_it_is_done() {
-    let (_dir, s) = store();
-    let session = |n: u8| Digest([n; 32]);
-    let check = |n, peers: &[&str]| PendingCheck {
-        session: session(n),
-        key: key("hot"),
-        epoch: Epoch(2),
-        peers: peers.iter().map(|p| node(p)).collect(),
-    };
-    for row in [check(1, &["n2", "n3"]), check(2, &[])] {
-        let PendingCheck { session, key, epoch, peers } = row;
-        fits(&s, Write::CheckPending { session, key, epoch, peers });
+    for engine in engines() {
+        let s = engine.store();
+        let session = |n: u8| Digest([n; 32]);
+        let check = |n, peers: &[&str]| PendingCheck {
+            session: session(n),
+            key: key("hot"),
+            epoch: Epoch(2),
+            peers: peers.iter().map(|p| node(p)).collect(),
+        };
+        for row in [check(1, &["n2", "n3"]), check(2, &[])] {
+            let PendingCheck { session, key, epoch, peers } = row;
+            fits(s, Write::CheckPending { session, key, epoch, peers });
+        }
+        assert_eq!(s.pending_checks().unwrap(), [check(1, &["n2", "n3"]), check(2, &[])]);
+        fits(s, Write::CheckDone { session: session(1) });
+        fits(s, Write::CheckDone { session: session(1) });
+        assert_eq!(s.pending_checks().unwrap(), [check(2, &[])]);
     }
-    assert_eq!(s.pending_checks().unwrap(), [check(1, &["n2", "n3"]), check(2, &[])]);
-    fits(&s, Write::CheckDone { session: session(1) });
-    fits(&s, Write::CheckDone { session: session(1) });
-    assert_eq!(s.pending_checks().unwrap(), [check(2, &[])]);
 }

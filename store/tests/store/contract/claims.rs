@@ -1,19 +1,8 @@
 //! Claims on lines: the rule holds inside the transaction, all lines of a request or none, and across a restart.
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    missing_docs,
-    dead_code,
-    reason = "tests fail loudly"
-)]
 
-#[path = "support/helpers.rs"]
-mod helpers;
-
-use helpers::replay::Replayed;
-use helpers::*;
+use super::engines;
+use crate::helpers::replay::Replayed;
+use crate::helpers::*;
 use proptest::prelude::*;
 use std::path::Path;
 use tally_domain::claim::{Claimant, Excluded, LineMemory, horizon_ms};
@@ -64,141 +53,147 @@ fn of_limit(max: u128, from: u128, to: u128) -> LineClaim {
 
 #[test]
 fn i5_a_lowered_limit_counts_what_was_taken_beyond_its_end() {
-    let dir = Replayed::new();
-    let s = open(dir.path());
-    let take = |n, claim| {
-        let step = Step { writes: vec![claims(n, NOW, vec![claim])], leaves: Vec::new() };
-        wait(s.commit(step)).map(|_| ())
-    };
-    take(1, of_limit(5_000, 0, 500)).unwrap();
-    take(2, of_limit(5_000, 1_700, 2_000)).unwrap();
-    take(3, of_limit(5_000, 3_400, 3_700)).unwrap();
-    take(4, of_limit(1_200, 500, 600)).unwrap();
-    let lowered = StoreError::Conflict(Conflict::Claim { line: line(1), why: Excluded::Lowered });
-    assert_eq!(take(5, of_limit(1_200, 600, 601)), Err(lowered));
-    take(5, of_limit(1_201, 600, 601)).unwrap();
+    for engine in engines() {
+        let s = engine.store();
+        let take = |n, claim| {
+            let step = Step { writes: vec![claims(n, NOW, vec![claim])], leaves: Vec::new() };
+            wait(s.commit(step)).map(|_| ())
+        };
+        take(1, of_limit(5_000, 0, 500)).unwrap();
+        take(2, of_limit(5_000, 1_700, 2_000)).unwrap();
+        take(3, of_limit(5_000, 3_400, 3_700)).unwrap();
+        take(4, of_limit(1_200, 500, 600)).unwrap();
+        let lowered = StoreError::Conflict(Conflict::Claim { line: line(1), why: Excluded::Lowered });
+        assert_eq!(take(5, of_limit(1_200, 600, 601)), Err(lowered));
+        take(5, of_limit(1_201, 600, 601)).unwrap();
+    }
 }
 
 /// Two intents under one id, signed with the help of a voter that was made to forget the first, would take the limit twice.
 #[test]
 fn a_request_id_stays_taken_after_a_vote_outside_an_attempt_also_when_the_claim_is_forgotten() {
-    let dir = Replayed::new();
-    let s = open(dir.path());
-    let unclaim = || Write::Unclaim { tenant: tenant(), request: request(1) };
-    fits(&s, claim(1));
-    fits(&s, claims(1, NOW, vec![of_line(1, &[(0, 10)])]));
-    fits(&s, unclaim());
-    clashes(&s, Write::ClaimRequest(claim_of(1, b"another")), Conflict::RequestDigest);
-    let late = NOW.plus(3 * horizon_ms(WINDOW));
-    fits(&s, claims(2, late, vec![of_line(1, &[(0, 10)])]));
-    assert_eq!(s.line(&line(1)).unwrap().len(), 1, "the first claim is forgotten");
-    fits(&s, unclaim());
-    clashes(&s, Write::ClaimRequest(claim_of(1, b"another")), Conflict::RequestDigest);
+    for engine in engines() {
+        let s = engine.store();
+        let unclaim = || Write::Unclaim { tenant: tenant(), request: request(1) };
+        fits(s, claim(1));
+        fits(s, claims(1, NOW, vec![of_line(1, &[(0, 10)])]));
+        fits(s, unclaim());
+        clashes(s, Write::ClaimRequest(claim_of(1, b"another")), Conflict::RequestDigest);
+        let late = NOW.plus(3 * horizon_ms(WINDOW));
+        fits(s, claims(2, late, vec![of_line(1, &[(0, 10)])]));
+        assert_eq!(s.line(&line(1)).unwrap().len(), 1, "the first claim is forgotten");
+        fits(s, unclaim());
+        clashes(s, Write::ClaimRequest(claim_of(1, b"another")), Conflict::RequestDigest);
+    }
 }
 
 #[test]
 fn what_happens_once_is_claimed_again_by_another_request_and_not_with_another_intent() {
-    let dir = Replayed::new();
-    let s = open(dir.path());
-    let write = |by, pieces: &[(u128, u128)]| {
-        let claims = Claims::new(NOW, vec![of_length(10, 1, pieces)]).unwrap();
-        Write::Claim { tenant: tenant(), by, claims }
-    };
-    fits(&s, write(by(1), &[(0, 6)]));
-    let twin = Claimant::of_intent(&tenant(), request(1), &Digest([9; 32]));
-    clashes(&s, write(twin, &[(0, 6)]), taken(line(1), 0, 6));
-    let again = Claimant { request: request(2), ..by(1) };
-    fits(&s, write(again.clone(), &[(0, 8)]));
-    clashes(&s, write(by(3), &[(7, 9)]), taken(line(1), 0, 8));
-    let memory = s.line(&line(1)).unwrap();
-    assert_eq!((memory.held(&by(3), NOW, WINDOW), memory.held(&again, NOW, WINDOW)), (8, 0));
+    for engine in engines() {
+        let s = engine.store();
+        let write = |by, pieces: &[(u128, u128)]| {
+            let claims = Claims::new(NOW, vec![of_length(10, 1, pieces)]).unwrap();
+            Write::Claim { tenant: tenant(), by, claims }
+        };
+        fits(s, write(by(1), &[(0, 6)]));
+        let twin = Claimant::of_intent(&tenant(), request(1), &Digest([9; 32]));
+        clashes(s, write(twin, &[(0, 6)]), taken(line(1), 0, 6));
+        let again = Claimant { request: request(2), ..by(1) };
+        fits(s, write(again.clone(), &[(0, 8)]));
+        clashes(s, write(by(3), &[(7, 9)]), taken(line(1), 0, 8));
+        let memory = s.line(&line(1)).unwrap();
+        assert_eq!((memory.held(&by(3), NOW, WINDOW), memory.held(&again, NOW, WINDOW)), (8, 0));
+    }
 }
 
 #[test]
 fn i4_two_votes_at_once_for_one_unit_cannot_both_be_written() {
-    let dir = Replayed::new();
-    let s = open(dir.path());
-    for round in 0..50 {
-        let steps = [2 * round, 2 * round + 1].map(|n| {
-            let from = 100 * u128::from(round) + 5 * u128::from(n % 2);
-            Step {
-                writes: vec![claims(n, NOW, vec![of_line(1, &[(from, from + 10)])]), vote(n, b"yes")],
-                leaves: vec![],
-            }
-        });
-        let outcomes: Vec<_> = std::thread::scope(|scope| {
-            let running = steps.map(|step| scope.spawn(|| wait(s.commit(step))));
-            running.map(|r| r.join().unwrap()).into()
-        });
-        assert_eq!(outcomes.iter().filter(|o| o.is_ok()).count(), 1, "{outcomes:?}");
-        assert!(outcomes.iter().any(|o| matches!(o, Err(StoreError::Conflict(Conflict::Claim { .. })))));
-        let votes = [2 * round, 2 * round + 1].map(|n| s.attempts(&tenant(), &request(n)).unwrap().len());
-        assert_eq!(votes.iter().sum::<usize>(), 1, "a vote is written with its claim or not at all");
+    for engine in engines() {
+        let s = engine.store();
+        for round in 0..50 {
+            let steps = [2 * round, 2 * round + 1].map(|n| {
+                let from = 100 * u128::from(round) + 5 * u128::from(n % 2);
+                Step {
+                    writes: vec![claims(n, NOW, vec![of_line(1, &[(from, from + 10)])]), vote(n, b"yes")],
+                    leaves: vec![],
+                }
+            });
+            let outcomes: Vec<_> = std::thread::scope(|scope| {
+                let running = steps.map(|step| scope.spawn(|| wait(s.commit(step))));
+                running.map(|r| r.join().unwrap()).into()
+            });
+            assert_eq!(outcomes.iter().filter(|o| o.is_ok()).count(), 1, "{outcomes:?}");
+            assert!(outcomes.iter().any(|o| matches!(o, Err(StoreError::Conflict(Conflict::Claim { .. })))));
+            let votes = [2 * round, 2 * round + 1].map(|n| s.attempts(&tenant(), &request(n)).unwrap().len());
+            assert_eq!(votes.iter().sum::<usize>(), 1, "a vote is written with its claim or not at all");
+        }
     }
 }
 
 #[test]
 fn a_claim_is_kept_on_all_its_lines_or_on_none() {
-    let dir = Replayed::new();
-    let s = open(dir.path());
-    fits(&s, claims(1, NOW, vec![of_line(2, &[(0, 10)])]));
-    clashes(&s, claims(2, NOW, vec![of_line(1, &[(0, 5)]), of_line(2, &[(9, 12)])]), taken(line(2), 0, 10));
-    assert_eq!(s.line(&line(1)).unwrap(), LineMemory::default());
-    fits(&s, claims(2, NOW, vec![of_line(1, &[(0, 5)]), of_line(2, &[(10, 13)])]));
-    assert_eq!(s.line(&line(2)).unwrap().len(), 2);
+    for engine in engines() {
+        let s = engine.store();
+        fits(s, claims(1, NOW, vec![of_line(2, &[(0, 10)])]));
+        clashes(s, claims(2, NOW, vec![of_line(1, &[(0, 5)]), of_line(2, &[(9, 12)])]), taken(line(2), 0, 10));
+        assert_eq!(s.line(&line(1)).unwrap(), LineMemory::default());
+        fits(s, claims(2, NOW, vec![of_line(1, &[(0, 5)]), of_line(2, &[(10, 13)])]));
+        assert_eq!(s.line(&line(2)).unwrap().len(), 2);
+    }
 }
 
 #[test]
 fn s_3_4_what_was_voted_for_is_known_after_a_restart() {
-    let dir = Replayed::new();
-    let before = {
-        let s = open(dir.path());
-        fits(&s, claims(1, NOW, vec![of_line(1, &[(0, 10), (20, 30)])]));
-        fits(&s, claims(2, NOW.plus(5), vec![of_line(1, &[(30, u128::MAX)])]));
-        s.line(&line(1)).unwrap()
-    };
-    let s = open(dir.path());
-    assert_eq!(s.line(&line(1)).unwrap(), before);
-    clashes(&s, claims(3, NOW, vec![of_line(1, &[(25, 26)])]), taken(line(1), 20, 30));
+    for mut engine in engines() {
+        let s = engine.store();
+        fits(s, claims(1, NOW, vec![of_line(1, &[(0, 10), (20, 30)])]));
+        fits(s, claims(2, NOW.plus(5), vec![of_line(1, &[(30, u128::MAX)])]));
+        let before = s.line(&line(1)).unwrap();
+        let s = engine.restart();
+        assert_eq!(s.line(&line(1)).unwrap(), before);
+        clashes(s, claims(3, NOW, vec![of_line(1, &[(25, 26)])]), taken(line(1), 20, 30));
+    }
 }
 
 #[test]
 fn the_longest_piece_is_seen_from_its_last_unit() {
-    let dir = Replayed::new();
-    let s = open(dir.path());
-    fits(&s, claims(1, NOW, vec![of_line(1, &[(0, u128::MAX - 1)])]));
-    clashes(&s, claims(2, NOW, vec![of_line(1, &[(u128::MAX - 2, u128::MAX)])]), taken(line(1), 0, u128::MAX - 1));
-    fits(&s, claims(2, NOW, vec![of_line(1, &[(u128::MAX - 1, u128::MAX)])]));
+    for engine in engines() {
+        let s = engine.store();
+        fits(s, claims(1, NOW, vec![of_line(1, &[(0, u128::MAX - 1)])]));
+        clashes(s, claims(2, NOW, vec![of_line(1, &[(u128::MAX - 2, u128::MAX)])]), taken(line(1), 0, u128::MAX - 1));
+        fits(s, claims(2, NOW, vec![of_line(1, &[(u128::MAX - 1, u128::MAX)])]));
+    }
 }
 
 #[test]
 fn old_claims_leave_the_table() {
-    let dir = Replayed::new();
-    let s = open(dir.path());
-    for round in 0..20 {
-        let at = NOW.plus(round * 2 * horizon_ms(WINDOW));
-        fits(&s, claims(round, at, vec![of_line(1, &[(0, 10)]), of_line(2, &[(0, 10)])]));
-        assert_eq!(s.line(&line(1)).unwrap().len(), 1);
+    for engine in engines() {
+        let s = engine.store();
+        for round in 0..20 {
+            let at = NOW.plus(round * 2 * horizon_ms(WINDOW));
+            fits(s, claims(round, at, vec![of_line(1, &[(0, 10)]), of_line(2, &[(0, 10)])]));
+            assert_eq!(s.line(&line(1)).unwrap().len(), 1);
+        }
+        clashes(
+            s,
+            claims(99, NOW, vec![of_line(1, &[(50, 60)])]),
+            Conflict::Claim { line: line(1), why: Excluded::Forgotten },
+        );
     }
-    clashes(
-        &s,
-        claims(99, NOW, vec![of_line(1, &[(50, 60)])]),
-        Conflict::Claim { line: line(1), why: Excluded::Forgotten },
-    );
 }
 
 /// What programs made their file with before pieces had sizes and lines had sums.
 const SCHEMA_10: [&str; 10] = [
-    include_str!("../migrations/0001_first.sql"),
-    include_str!("../migrations/0002_hsm_keys.sql"),
-    include_str!("../migrations/0003_keks.sql"),
-    include_str!("../migrations/0004_tokens.sql"),
-    include_str!("../migrations/0005_freezes.sql"),
-    include_str!("../migrations/0006_claims.sql"),
-    include_str!("../migrations/0007_approvals.sql"),
-    include_str!("../migrations/0008_bundles.sql"),
-    include_str!("../migrations/0009_line_names.sql"),
-    include_str!("../migrations/0010_domain_keys.sql"),
+    include_str!("../../../migrations/0001_first.sql"),
+    include_str!("../../../migrations/0002_hsm_keys.sql"),
+    include_str!("../../../migrations/0003_keks.sql"),
+    include_str!("../../../migrations/0004_tokens.sql"),
+    include_str!("../../../migrations/0005_freezes.sql"),
+    include_str!("../../../migrations/0006_claims.sql"),
+    include_str!("../../../migrations/0007_approvals.sql"),
+    include_str!("../../../migrations/0008_bundles.sql"),
+    include_str!("../../../migrations/0009_line_names.sql"),
+    include_str!("../../../migrations/0010_domain_keys.sql"),
 ];
 
 #[test]
@@ -249,19 +244,24 @@ fn s_3_4_claims_of_an_older_program_are_in_the_way_and_counted() {
 fn pieces_of_all_lengths_meet_pieces_of_all_lengths() {
     let lengths: Vec<u128> = (0..128).step_by(3).map(|bits| 1 << bits).collect();
     for (n, first) in (0_u64..).zip(&lengths) {
-        let dir = Replayed::new();
-        let s = open(dir.path());
-        let from = 1 << 126;
-        fits(&s, claims(n, NOW, vec![of_line(1, &[(from, from + first)])]));
-        for second in &lengths {
-            let within = from + first - 1;
-            clashes(
-                &s,
-                claims(99, NOW, vec![of_line(1, &[(within, within + second)])]),
-                taken(line(1), from, from + first),
-            );
-            let before = (from + 1).saturating_sub(*second);
-            clashes(&s, claims(99, NOW, vec![of_line(1, &[(before, from + 1)])]), taken(line(1), from, from + first));
+        for engine in engines() {
+            let s = engine.store();
+            let from = 1 << 126;
+            fits(s, claims(n, NOW, vec![of_line(1, &[(from, from + first)])]));
+            for second in &lengths {
+                let within = from + first - 1;
+                clashes(
+                    s,
+                    claims(99, NOW, vec![of_line(1, &[(within, within + second)])]),
+                    taken(line(1), from, from + first),
+                );
+                let before = (from + 1).saturating_sub(*second);
+                clashes(
+                    s,
+                    claims(99, NOW, vec![of_line(1, &[(before, from + 1)])]),
+                    taken(line(1), from, from + first),
+                );
+            }
         }
     }
 }

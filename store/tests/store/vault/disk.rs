@@ -1,25 +1,10 @@
 //! The vault on the disk: what is gone is in no file, and a token takes little room.
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    clippy::print_stdout,
-    missing_docs,
-    dead_code,
-    reason = "tests fail loudly"
-)]
 
-#[path = "support/helpers.rs"]
-mod helpers;
-#[path = "support/vault.rs"]
-mod vault;
-
+use crate::vault_helpers::*;
 use std::path::Path;
 use tally_domain::ports::store::tokens::{KeyWrite, NewToken, Resealed, Vault as _, VaultWrite};
 use tally_domain::token::{DataKeyNumber, Reuse};
 use tally_store::SqliteStore;
-use vault::*;
 
 /// Which of these byte strings are in a file of the directory.
 fn found(dir: &Path, needles: &[Vec<u8>]) -> Vec<usize> {
@@ -74,7 +59,7 @@ fn old_ciphertexts_and_destroyed_keys_are_in_no_file() {
     fits(&s, VaultWrite::DeleteDomain { domain: reusing(), at: AT });
     s.forget().unwrap();
     let old: Vec<Vec<u8>> = (0..500).map(|n| sealed(n, 1).ciphertext).chain([wrapped(1).wrapped]).collect();
-    assert_eq!(found(dir.path(), &old), []);
+    assert_eq!(found(dir.path(), &old), [0; 0]);
     assert_eq!(found(dir.path(), &[sealed(10_007, 2).ciphertext, wrapped(2).wrapped]), [0, 1]);
 }
 

@@ -1,21 +1,7 @@
 //! Keys of token domains: versions, rotations that can stop anywhere, retirement, and the end of a domain.
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    clippy::print_stdout,
-    missing_docs,
-    dead_code,
-    reason = "tests fail loudly"
-)]
 
-#[path = "support/helpers.rs"]
-mod helpers;
-#[path = "support/vault.rs"]
-mod vault;
-
-use helpers::replay::store;
+use crate::helpers::replay::store;
+use crate::vault_helpers::*;
 use rusqlite::Connection;
 use tally_domain::ports::hsm::IndexKeyId;
 use tally_domain::ports::store::StoreError;
@@ -27,7 +13,6 @@ use tally_domain::token::{DataKeyNumber, IndexKeyNumber, Reuse, StoredState, Tok
 use tally_domain::{KekNumber, RequestId, UnixMillis};
 use tally_store::SqliteStore;
 use tally_tokenization::rotation::{Rotation, Running};
-use vault::*;
 
 fn add_data_key(n: u8) -> VaultWrite {
     key(KeyWrite::AddDataKey { domain: random(), key: wrapped(n), shred: false, at: AT })

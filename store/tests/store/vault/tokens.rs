@@ -1,23 +1,9 @@
 //! Token domains and tokens: every write's condition, both ways, and who wins when many write at once.
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    clippy::print_stdout,
-    missing_docs,
-    dead_code,
-    reason = "tests fail loudly"
-)]
 
-#[path = "support/helpers.rs"]
-mod helpers;
-#[path = "support/vault.rs"]
-mod vault;
-
+use crate::helpers::replay::store;
+use crate::helpers::wait;
+use crate::vault_helpers::*;
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
-use helpers::replay::store;
-use helpers::wait;
 use rusqlite::{Connection, params};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -29,7 +15,6 @@ use tally_domain::token::{DataKeyNumber, DomainState, IndexKeyNumber, Reuse, Sto
 use tally_domain::{Tenant, UnixMillis};
 use tally_store::SqliteStore;
 use tally_tokenization::bind::row_aad;
-use vault::*;
 
 fn place(at: usize, conflict: TokenConflict) -> VaultConflict {
     VaultConflict::Tokens(vec![(at, conflict)])
@@ -48,7 +33,7 @@ fn a_domain_is_what_it_was_made_and_its_name_is_taken_for_ever() {
     for other in [
         NewDomain { record: b"other format".to_vec(), ..new() },
         NewDomain { reuse: Reuse::PerDomain, ..new() },
-        NewDomain { home: helpers::node("node-2"), ..new() },
+        NewDomain { home: crate::helpers::node("node-2"), ..new() },
     ] {
         clashes(&s, VaultWrite::PutDomain(other), VaultConflict::DomainExists);
     }

@@ -1,0 +1,53 @@
+//! The contract of the store port. A test is written once and runs against each of the [`engines`].
+
+mod approvals;
+mod bundles;
+mod checks;
+mod claims;
+mod freezes;
+mod keks;
+mod random_steps;
+mod writes;
+
+use crate::helpers::replay::{self, Replayed};
+use std::path::PathBuf;
+use tally_domain::ports::store::Store;
+use tally_sim::journal::JournalStore;
+use tally_store::SqliteStore;
+
+struct Engine {
+    /// None only during a restart.
+    store: Option<Box<dyn Store>>,
+    /// None for the simulator's journal.
+    dir: Option<Replayed>,
+}
+
+/// Empty stores: SQLite, and the simulator's journal.
+fn engines() -> [Engine; 2] {
+    let (dir, sqlite) = replay::store();
+    [
+        Engine { store: Some(Box::new(sqlite)), dir: Some(dir) },
+        Engine { store: Some(Box::new(JournalStore::default())), dir: None },
+    ]
+}
+
+impl Engine {
+    fn store(&self) -> &dyn Store {
+        // The last of these lines in a failed test's output names the engine at fault.
+        println!("against {}", if self.dir.is_some() { "SQLite" } else { "the simulator's journal" });
+        self.store.as_deref().unwrap()
+    }
+
+    fn file(&self) -> Option<PathBuf> {
+        self.dir.as_ref().map(|dir| dir.path().join("node.db"))
+    }
+
+    /// Closes the store and opens it again. The journal outlives a simulated process as it is.
+    fn restart(&mut self) -> &dyn Store {
+        if let Some(file) = self.file() {
+            self.store = None;
+            self.store = Some(Box::new(SqliteStore::open(&file).unwrap()));
+        }
+        self.store()
+    }
+}

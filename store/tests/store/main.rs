@@ -1,0 +1,24 @@
+//! The store's tests, as one program: the port's contract, and what only SQLite has.
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    clippy::indexing_slicing,
+    clippy::print_stdout,
+    missing_docs,
+    reason = "tests fail loudly"
+)]
+
+#[path = "../support/helpers.rs"]
+mod helpers;
+#[path = "../support/vault.rs"]
+mod vault_helpers;
+
+mod contract;
+mod durability;
+mod older;
+mod vault {
+    mod disk;
+    mod keys;
+    mod tokens;
+}
