@@ -116,7 +116,7 @@ pub enum What {
         /// The promise.
         statement: Statement,
     },
-    /// A signature was combined and has verified.
+    /// The signatures of a request were made and have verified.
     Completed {
         /// Tenant of the request.
         tenant: Tenant,
@@ -126,15 +126,8 @@ pub enum What {
         intent_digest: Digest,
         /// The key.
         key: KeyName,
-        /// Which child of the key signed.
-        path: DerivationPath,
-        /// ECDSA: r and s, 64 bytes, low s, no recovery id. Ed25519: 64 bytes. RSA: PSS, 384 bytes.
-        signature: Vec<u8>,
-        /// Public key of the child: secp256k1 33 bytes compressed, Ed25519 32 bytes. Of a key in an HSM, whatever its
-        /// scheme: SubjectPublicKeyInfo, which is longer than either.
-        public_key: Vec<u8>,
-        /// ECDSA and RSA: the 32-byte digest. Ed25519: the message.
-        to_sign: Vec<u8>,
+        /// At least one, in the order of the request.
+        signatures: Vec<LoggedSignature>,
     },
     /// This node's share of a new key is durable, and it has signed the record.
     KeyPending {
@@ -229,6 +222,20 @@ pub enum What {
         /// Who was not heard in time, or has said that it cannot go on: that may be nobody's fault.
         missing: Vec<NodeName>,
     },
+}
+
+/// One signature of a completed request.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LoggedSignature {
+    /// Which child of the key signed.
+    pub path: DerivationPath,
+    /// ECDSA: r and s, 64 bytes, low s, no recovery id. Ed25519: 64 bytes. RSA: PSS, 384 bytes.
+    pub signature: Vec<u8>,
+    /// Public key of the child: secp256k1 33 bytes compressed, Ed25519 32 bytes. Of a key in an HSM, whatever its
+    /// scheme: SubjectPublicKeyInfo, which is longer than either.
+    pub public_key: Vec<u8>,
+    /// ECDSA and RSA: the 32-byte digest. Ed25519: the message.
+    pub to_sign: Vec<u8>,
 }
 
 /// Who brought an intent to this node.

@@ -15,7 +15,7 @@ use curve25519_dalek::{EdwardsPoint, Scalar};
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use k256::elliptic_curve::PrimeField as _;
 use sha2::{Digest as _, Sha256, Sha512};
-use tally_audit::event::What;
+use tally_audit::event::{LoggedSignature, What};
 use tally_audit::verify::{Problem, verify_log};
 use tally_domain::key::KeyRecord;
 use tally_domain::*;
@@ -45,10 +45,12 @@ fn completed(intent: &Intent, signature: Vec<u8>, public_key: Vec<u8>, to_sign: 
         request_id: intent.request_id,
         intent_digest: intent.digest(),
         key: intent.key.clone(),
-        path: intent.path.clone(),
-        signature,
-        public_key,
-        to_sign: to_sign.to_vec(),
+        signatures: vec![LoggedSignature {
+            path: intent.path.clone(),
+            signature,
+            public_key,
+            to_sign: to_sign.to_vec(),
+        }],
     }
 }
 

@@ -83,13 +83,9 @@ fn a_signature_needs_a_permit_its_key_and_its_home() {
     let elsewhere = [known(&w, 1), signed(&w, 1)].concat();
     assert_eq!(problems(&w, 1, elsewhere), [Problem::NotHome { request: request(1), key, home: node_name(0) }]);
 
-    let What::Completed { tenant, request_id, intent_digest, key, path, mut signature, public_key, to_sign } =
-        w.hsm_completed(&intent, 7)
-    else {
-        panic!("another leaf")
-    };
-    signature[5] ^= 1;
-    let damaged = What::Completed { tenant, request_id, intent_digest, key, path, signature, public_key, to_sign };
+    let mut damaged = w.hsm_completed(&intent, 7);
+    let What::Completed { signatures, .. } = &mut damaged else { panic!("another leaf") };
+    signatures[0].signature[5] ^= 1;
     let damaged = [known(&w, 0), vec![w.received(&intent), w.permitted(&intent), damaged]].concat();
     assert_eq!(problems(&w, 0, damaged), [Problem::Signature { request: request(1) }]);
 }

@@ -5,7 +5,7 @@
 mod world;
 
 use k256::elliptic_curve::ops::Reduce;
-use tally_audit::event::{Event, Verdict, What};
+use tally_audit::event::{Event, LoggedSignature, Verdict, What};
 use tally_audit::export::{encode_entries, parse_entries};
 use tally_audit::verify::{ExportedLog, Finding, Oddity, Problem, verify_log};
 use tally_domain::boot::BadStatement;
@@ -76,7 +76,8 @@ fn a_node_that_signs_its_forged_signature_leaf_is_found() {
     let honest = w.export(0, w.honest(0));
     let at = 8;
     let event = Event::from_leaf(&honest.entries[at]).unwrap();
-    let What::Completed { signature, public_key, to_sign, intent_digest, .. } = event.what else { panic!("completed") };
+    let What::Completed { signatures, intent_digest, .. } = event.what else { panic!("completed") };
+    let LoggedSignature { signature, public_key, to_sign, .. } = signatures[0].clone();
     for part in [&signature, &public_key, &to_sign, &intent_digest.0.to_vec()] {
         let leaf = &honest.entries[at];
         let from = leaf.windows(part.len()).position(|p| p == part.as_slice()).unwrap();
@@ -258,11 +259,10 @@ fn signatures_verify_are_certified_and_are_one_for_a_request() {
         ]
     );
     // The same signature in its high-s form.
-    let What::Completed { tenant, request_id, intent_digest, key, path, signature, public_key, to_sign } =
-        w.completed(&intent)
-    else {
+    let What::Completed { tenant, request_id, intent_digest, key, signatures } = w.completed(&intent) else {
         panic!("completed")
     };
+    let LoggedSignature { path, signature, public_key, to_sign } = signatures[0].clone();
     let low = k256::ecdsa::Signature::from_slice(&signature).unwrap();
     let high = k256::ecdsa::Signature::from_scalars(low.r(), -low.s()).unwrap().to_vec();
     let leaf = |signature: Vec<u8>, public_key: Vec<u8>, path| What::Completed {
@@ -270,10 +270,7 @@ fn signatures_verify_are_certified_and_are_one_for_a_request() {
         request_id,
         intent_digest,
         key: key.clone(),
-        path,
-        signature,
-        public_key,
-        to_sign: to_sign.clone(),
+        signatures: vec![LoggedSignature { path, signature, public_key, to_sign: to_sign.clone() }],
     };
     assert_eq!(with(vec![leaf(high, public_key.clone(), path.clone())]), [Problem::Signature { request: request(1) }]);
     // Another path than the intent's, and so not the child that signed.
@@ -308,7 +305,8 @@ fn s_3_13_one_nonce_point_for_two_requests_of_a_key_is_found() {
 fn s_3_13_two_signatures_of_one_request_with_one_nonce_are_found() {
     let w = World::new();
     let intent = w.intent(1, HOT);
-    let What::Completed { signature, to_sign, .. } = w.completed(&intent) else { panic!("completed") };
+    let What::Completed { signatures, .. } = w.completed(&intent) else { panic!("completed") };
+    let LoggedSignature { signature, to_sign, .. } = signatures[0].clone();
     let other = Digest::of(b"other").0;
     let mut second = w.completed_over(&intent, other.to_vec());
     // Whoever has the private key can solve for the nonce and use it again: k = (z + r d) / s.
@@ -320,8 +318,8 @@ fn s_3_13_two_signatures_of_one_request_with_one_nonce_are_found() {
     let k = (scalar(&to_sign) + r * d) * s.invert().unwrap();
     let again = (scalar(&other) + r * d) * k.invert().unwrap();
     let reused = k256::ecdsa::Signature::from_scalars(r, again).unwrap().normalize_s();
-    let What::Completed { signature, .. } = &mut second else { panic!("completed") };
-    *signature = reused.to_vec();
+    let What::Completed { signatures, .. } = &mut second else { panic!("completed") };
+    signatures[0].signature = reused.to_vec();
     let found = problems(&w, w.honest(0).into_iter().chain([second]).collect());
     assert_eq!(found[0], Problem::SameNonce { key: key_name(HOT), request: request(1), other: request(1) });
     assert_eq!(found[1], Problem::TwoSignatures { request: request(1), other: node_name(0) });

@@ -1,11 +1,10 @@
 //! What Taproot keys sign, and their addresses. Transactions of Bitcoin are not decoded: a key signs their digest, and
 //! their content is not known here.
 
-use crate::{ChainError, Decoded, ToSign};
+use crate::{ChainError, ToSign};
 use bech32::{Fe32, Hrp, hrp, segwit};
 use sha2::{Digest as _, Sha256};
 use tally_domain::Digest;
-use tally_domain::facts::{Facts, RawFacts};
 
 /// What messages are hashed under. BIP-340 asks for a tag of one's own, so that no message is a transaction's digest.
 const MESSAGE_TAG: &str = "tally/message";
@@ -39,13 +38,12 @@ pub(crate) fn message_digest(content: &[u8]) -> Digest {
 }
 
 /// Reads a digest, or one and the Merkle root of the scripts that the output commits to.
-pub(crate) fn raw(content: &[u8]) -> Result<Decoded, ChainError> {
+pub(crate) fn raw(content: &[u8]) -> Result<ToSign, ChainError> {
     let (digest, root) = content.split_at_checked(32).ok_or(ChainError::RawOutput)?;
     let digest = Digest::from_slice(digest).filter(|d| d.0 != [0; 32]).ok_or(ChainError::RawOutput)?;
-    let to_sign = match Digest::from_slice(root) {
-        Some(merkle_root) => ToSign::Output { digest, merkle_root },
-        None if root.is_empty() => ToSign::Digest(digest),
-        None => return Err(ChainError::RawOutput),
-    };
-    Ok(Decoded { facts: Facts::Raw(RawFacts { bytes: content.len() as u64 }), to_sign, account_nonce: None })
+    match Digest::from_slice(root) {
+        Some(merkle_root) => Ok(ToSign::Output { digest, merkle_root }),
+        None if root.is_empty() => Ok(ToSign::Digest(digest)),
+        None => Err(ChainError::RawOutput),
+    }
 }

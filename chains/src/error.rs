@@ -3,7 +3,9 @@
 use crate::address::BadAddress;
 use crate::iso20022::BadPayment;
 use crate::typed_data::BadTypedData;
-use tally_domain::{HsmScheme, Reason, Scheme};
+use tally_domain::intent::BadIntent;
+use tally_domain::signatures::SIGNATURES_MAX;
+use tally_domain::{DerivationPath, HsmScheme, Reason, Scheme};
 
 /// Why content cannot be signed, or a signature not be put into it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -65,6 +67,9 @@ pub enum ChainError {
         /// The key's scheme.
         scheme: HsmScheme,
     },
+    /// A child of a key in an HSM.
+    #[error("derivation is not available for keys in an HSM; use path m")]
+    HsmPath,
     /// A raw digest for a threshold key: no node could tell what it would sign.
     #[error(
         "a raw digest is signed only with a key that has the purpose `raw` and lives in an HSM or is of scheme \
@@ -80,6 +85,34 @@ pub enum ChainError {
     /// Not 32 bytes, or all of them zero.
     #[error("a raw digest is 32 bytes, not all zero")]
     RawDigest,
+    /// Not a list of raw digests in its one encoding.
+    #[error("the content is no RawDigestList: {0}")]
+    RawList(BadIntent),
+    /// A list under a bundle of the first edition, where nodes may run that do not read lists.
+    #[error("several digests in one request need a policy bundle with `edition = 2`; until then send one a request")]
+    ListNeedsEdition,
+    /// One entry of a list is refused.
+    #[error("digest {number}: {why}")]
+    Entry {
+        /// Which, from 1.
+        number: usize,
+        /// What is wrong with it.
+        why: Box<ChainError>,
+    },
+    /// More signatures than one request makes.
+    #[error("the request asks for {count} signatures, and {SIGNATURES_MAX} fit into one; send several requests")]
+    TooManySignatures {
+        /// How many it asks for.
+        count: usize,
+    },
+    /// The payload names a child that does not descend from the intent's.
+    #[error("path {path} does not begin with the request's path {account}")]
+    OutsideAccount {
+        /// The path in the payload.
+        path: DerivationPath,
+        /// The path of the intent.
+        account: DerivationPath,
+    },
     /// A message whose intent names a chain: a message is for none.
     #[error("the intent names a chain, but its content is a message; leave the chain empty")]
     MessageForChain,
@@ -98,9 +131,6 @@ pub enum ChainError {
     /// Not typed data that every wallet reads alike.
     #[error("typed data: {0}")]
     TypedData(#[from] BadTypedData),
-    /// The content is of a kind that is not signed.
-    #[error("the content is a key specification, which is not signed with a key")]
-    NothingToSign,
     /// Text that is no EVM address.
     #[error("`{given}` is not an EVM address: {why}")]
     Address {
@@ -127,13 +157,17 @@ impl ChainError {
             Self::ChainMismatch { .. } => Reason::ChainMismatch,
             Self::KeyScheme { .. } | Self::HsmKeyScheme { .. } => Reason::KeyScheme,
             Self::RawNeedsHsm => Reason::KeyPurpose,
-            Self::RawDigest | Self::RawOutput => Reason::ParameterRange,
+            Self::RawDigest
+            | Self::RawOutput
+            | Self::HsmPath
+            | Self::ListNeedsEdition
+            | Self::TooManySignatures { .. }
+            | Self::OutsideAccount { .. } => Reason::ParameterRange,
+            Self::Entry { why, .. } => why.reason(),
             Self::Payment(_) => Reason::PaymentInvalid,
-            Self::Empty
-            | Self::MessageForChain
-            | Self::PaymentForChain
-            | Self::NothingToSign
-            | Self::Address { .. } => Reason::Malformed,
+            Self::Empty | Self::RawList(_) | Self::MessageForChain | Self::PaymentForChain | Self::Address { .. } => {
+                Reason::Malformed
+            }
             Self::PublicKey | Self::Signature => Reason::Bug,
         }
     }

@@ -42,7 +42,11 @@ pub(crate) fn decode(edition: Edition, chain: &str, content: &[u8]) -> Result<De
         return Err(ChainError::ChainMismatch { chain_id: chain_id.to_string(), intent: chain.into() });
     }
     let to_sign = ToSign::Digest(Digest(tx.signature_hash().0));
-    Ok(Decoded { facts: facts(edition, chain, &tx.parts()), to_sign, account_nonce: Some(tx.parts().nonce) })
+    Ok(Decoded {
+        facts: facts(edition, chain, &tx.parts()),
+        jobs: to_sign.into(),
+        account_nonce: Some(tx.parts().nonce),
+    })
 }
 
 /// What a call of a contract does, like that of a transaction. The contract itself pays no fee.

@@ -2,16 +2,16 @@
 //! payments, a raw digest, or what is for an EVM chain exactly as a threshold key would. ECDSA and RSA sign SHA-256 of a
 //! message, which is hashed here and not by the token.
 
-use crate::{ChainError, Decoded, ToSign, evm, iso20022, solana, typed_data};
-use tally_domain::facts::{Facts, RawFacts};
-use tally_domain::{ContentKind, Digest, Edition, HsmScheme, Scheme};
+use crate::{ChainError, Decoded, ToSign, evm, iso20022, raw, solana, typed_data};
+use tally_domain::facts::Facts;
+use tally_domain::{Digest, Edition, HsmScheme, PayloadKind, Scheme};
 
 /// Reads the content of an intent for a key in an HSM, as [`crate::decode`] does for a threshold key.
 ///
 /// # Errors
 /// [`ChainError`] when the content is not of that kind, names a chain where there is none, or cannot be signed with that
 /// scheme.
-pub fn decode_hsm(kind: ContentKind, scheme: HsmScheme, chain: &str, content: &[u8]) -> Result<Decoded, ChainError> {
+pub fn decode_hsm(kind: PayloadKind, scheme: HsmScheme, chain: &str, content: &[u8]) -> Result<Decoded, ChainError> {
     decode_hsm_as(Edition::NEWEST, kind, scheme, chain, content)
 }
 
@@ -21,7 +21,7 @@ pub fn decode_hsm(kind: ContentKind, scheme: HsmScheme, chain: &str, content: &[
 /// As [`decode_hsm`].
 pub fn decode_hsm_as(
     edition: Edition,
-    kind: ContentKind,
+    kind: PayloadKind,
     scheme: HsmScheme,
     chain: &str,
     content: &[u8],
@@ -31,40 +31,34 @@ pub fn decode_hsm_as(
 
 fn read(
     edition: Edition,
-    kind: ContentKind,
+    kind: PayloadKind,
     scheme: HsmScheme,
     chain: &str,
     content: &[u8],
 ) -> Result<Decoded, ChainError> {
     match (kind, scheme) {
-        (ContentKind::EvmTransaction, HsmScheme::EcdsaSecp256k1) => evm::decode(edition, chain, content),
-        (ContentKind::TypedData, HsmScheme::EcdsaSecp256k1) => typed_data::decode(edition, chain, content),
-        (ContentKind::Message | ContentKind::PersonalMessage | ContentKind::RawDigest, _) if !chain.is_empty() => {
+        (PayloadKind::EvmTransaction, HsmScheme::EcdsaSecp256k1) => evm::decode(edition, chain, content),
+        (PayloadKind::TypedData, HsmScheme::EcdsaSecp256k1) => typed_data::decode(edition, chain, content),
+        (PayloadKind::Message | PayloadKind::PersonalMessage | PayloadKind::RawDigest | PayloadKind::RawDigests, _)
+            if !chain.is_empty() =>
+        {
             Err(ChainError::MessageForChain)
         }
-        (ContentKind::Iso20022, _) if !chain.is_empty() => Err(ChainError::PaymentForChain),
-        (ContentKind::PersonalMessage, HsmScheme::EcdsaSecp256k1) => {
+        (PayloadKind::Iso20022, _) if !chain.is_empty() => Err(ChainError::PaymentForChain),
+        (PayloadKind::PersonalMessage, HsmScheme::EcdsaSecp256k1) => {
             crate::message::decode(edition, Scheme::EcdsaSecp256k1, content)
         }
-        (ContentKind::EvmTransaction | ContentKind::TypedData | ContentKind::PersonalMessage, _) => {
+        (PayloadKind::EvmTransaction | PayloadKind::TypedData | PayloadKind::PersonalMessage, _) => {
             Err(ChainError::HsmKeyScheme { scheme })
         }
-        (ContentKind::Message, _) => message(edition, scheme, content),
-        (ContentKind::Iso20022, _) => payment(edition, scheme, content),
-        (ContentKind::RawDigest, _) => raw(scheme, content),
-        (
-            ContentKind::KeySpec
-            | ContentKind::HsmKeySpec
-            | ContentKind::WrapSpec
-            | ContentKind::KekSpec
-            | ContentKind::FreezeSpec
-            | ContentKind::UnfreezeSpec
-            | ContentKind::VetoSpec
-            | ContentKind::DomainSpec
-            | ContentKind::DomainChange
-            | ContentKind::TokenCall,
-            _,
-        ) => Err(ChainError::NothingToSign),
+        (PayloadKind::Message, _) => message(edition, scheme, content),
+        (PayloadKind::Iso20022, _) => payment(edition, scheme, content),
+        (PayloadKind::RawDigest, _) => raw::one(content, |digest| raw_digest(scheme, digest)),
+        (PayloadKind::RawDigests, _) => {
+            let decoded = raw::list(edition, content, |digest| raw_digest(scheme, digest))?;
+            let derives = decoded.jobs.iter().any(|job| !job.path.is_root());
+            if derives { Err(ChainError::HsmPath) } else { Ok(decoded) }
+        }
     }
 }
 
@@ -74,7 +68,7 @@ fn message(edition: Edition, scheme: HsmScheme, content: &[u8]) -> Result<Decode
     }
     Ok(Decoded {
         facts: Facts::Message(crate::message::facts(edition, content)),
-        to_sign: bytes(scheme, content),
+        jobs: bytes(scheme, content).into(),
         account_nonce: None,
     })
 }
@@ -82,7 +76,7 @@ fn message(edition: Edition, scheme: HsmScheme, content: &[u8]) -> Result<Decode
 fn payment(edition: Edition, scheme: HsmScheme, content: &[u8]) -> Result<Decoded, ChainError> {
     Ok(Decoded {
         facts: Facts::Payment(iso20022::payment_as(edition, content)?),
-        to_sign: bytes(scheme, content),
+        jobs: bytes(scheme, content).into(),
         account_nonce: None,
     })
 }
@@ -95,12 +89,11 @@ fn bytes(scheme: HsmScheme, content: &[u8]) -> ToSign {
     }
 }
 
-fn raw(scheme: HsmScheme, content: &[u8]) -> Result<Decoded, ChainError> {
+fn raw_digest(scheme: HsmScheme, content: &[u8]) -> Result<ToSign, ChainError> {
     // For ECDSA a digest of zero leaves r and s related by the key alone; nothing hashes to it, so nobody needs it.
     let digest = Digest::from_slice(content).filter(|d| d.0 != [0; 32]).ok_or(ChainError::RawDigest)?;
-    let to_sign = match scheme {
+    Ok(match scheme {
         HsmScheme::Ed25519 => ToSign::Message(content.to_vec()),
         HsmScheme::EcdsaP256 | HsmScheme::EcdsaSecp256k1 | HsmScheme::Rsa3072 => ToSign::Digest(digest),
-    };
-    Ok(Decoded { facts: Facts::Raw(RawFacts { bytes: content.len() as u64 }), to_sign, account_nonce: None })
+    })
 }

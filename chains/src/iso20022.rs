@@ -68,5 +68,5 @@ pub(crate) fn decode(edition: Edition, scheme: Scheme, content: &[u8]) -> Result
         Scheme::EcdsaSecp256k1 | Scheme::Taproot => ToSign::Digest(Digest(Sha256::digest(content).into())),
         Scheme::Ed25519 => ToSign::Message(content.to_vec()),
     };
-    Ok(Decoded { facts, to_sign, account_nonce: None })
+    Ok(Decoded { facts, jobs: to_sign.into(), account_nonce: None })
 }

@@ -21,8 +21,10 @@ mod error;
 mod evm;
 mod hsm;
 pub mod iso20022;
+mod jobs;
 mod json;
 mod message;
+mod raw;
 mod sender;
 mod shown;
 mod solana;
@@ -36,12 +38,13 @@ pub use evm::{
     eip1559_unsigned, erc20_transfer_input, evm_unsigned, signed_transaction,
 };
 pub use hsm::{decode_hsm, decode_hsm_as};
+pub use jobs::{Job, Jobs, ToSign};
 pub use json::{NotJson, OtherDocument, read_json};
 pub use message::{NotReadable, not_readable};
 pub use typed_data::{BadTypedData, SHOWN_MAX_BYTES, VALUES_MAX};
 
 use tally_domain::facts::Facts;
-use tally_domain::{ContentKind, Digest, Edition, Scheme};
+use tally_domain::{Edition, PayloadKind, Scheme};
 
 /// What a payload says, and what a key signs for it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -49,62 +52,9 @@ pub struct Decoded {
     /// What the payload says: for policy and for people.
     pub facts: Facts,
     /// What the key signs.
-    pub to_sign: ToSign,
+    pub jobs: Jobs,
     /// The nonce of an EVM transaction. Of all transactions that an account signs with one nonce, the chain takes one.
     pub account_nonce: Option<u64>,
-}
-
-/// What goes into the signature scheme.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ToSign {
-    /// ECDSA, Taproot keys and RSA sign this digest.
-    Digest(Digest),
-    /// A Taproot key signs this digest with the key of an output that commits to scripts.
-    Output {
-        /// The digest that is signed.
-        digest: Digest,
-        /// The Merkle root of the scripts.
-        merkle_root: Digest,
-    },
-    /// Ed25519 signs these bytes; it hashes them itself.
-    Message(Vec<u8>),
-}
-
-impl ToSign {
-    /// All of it as bytes: a digest, or the message. For an output that commits to scripts their Merkle root follows
-    /// the digest and says with which key it is signed.
-    pub fn to_bytes(&self) -> Vec<u8> {
-        match self {
-            Self::Digest(digest) => digest.0.to_vec(),
-            Self::Output { digest, merkle_root } => [digest.0, merkle_root.0].concat(),
-            Self::Message(message) => message.clone(),
-        }
-    }
-
-    /// One digest that stands for it all.
-    pub fn digest(&self) -> Digest {
-        match self {
-            Self::Digest(digest) => *digest,
-            Self::Output { .. } => Digest::of(&self.to_bytes()),
-            Self::Message(message) => Digest::of(message),
-        }
-    }
-
-    /// What goes into the signing equation.
-    pub fn message(&self) -> &[u8] {
-        match self {
-            Self::Digest(digest) | Self::Output { digest, .. } => &digest.0,
-            Self::Message(message) => message,
-        }
-    }
-
-    /// The scripts that the output commits to, if it is one that does.
-    pub fn merkle_root(&self) -> Option<Digest> {
-        match self {
-            Self::Output { merkle_root, .. } => Some(*merkle_root),
-            Self::Digest(_) | Self::Message(_) => None,
-        }
-    }
 }
 
 /// Reads the content of an intent: what it says, and what is to be signed, from one parsed value. This is by the newest
@@ -115,7 +65,7 @@ impl ToSign {
 ///
 /// # Errors
 /// [`ChainError`] when the content is not of that kind, is for another chain, or cannot be signed with that scheme.
-pub fn decode(kind: ContentKind, scheme: Scheme, chain: &str, content: &[u8]) -> Result<Decoded, ChainError> {
+pub fn decode(kind: PayloadKind, scheme: Scheme, chain: &str, content: &[u8]) -> Result<Decoded, ChainError> {
     decode_as(Edition::NEWEST, kind, scheme, chain, content)
 }
 
@@ -125,7 +75,7 @@ pub fn decode(kind: ContentKind, scheme: Scheme, chain: &str, content: &[u8]) ->
 /// As [`decode`].
 pub fn decode_as(
     edition: Edition,
-    kind: ContentKind,
+    kind: PayloadKind,
     scheme: Scheme,
     chain: &str,
     content: &[u8],
@@ -135,40 +85,30 @@ pub fn decode_as(
 
 fn read(
     edition: Edition,
-    kind: ContentKind,
+    kind: PayloadKind,
     scheme: Scheme,
     chain: &str,
     content: &[u8],
 ) -> Result<Decoded, ChainError> {
     match (kind, scheme) {
-        (ContentKind::EvmTransaction, Scheme::EcdsaSecp256k1) => evm::decode(edition, chain, content),
-        (ContentKind::TypedData, Scheme::EcdsaSecp256k1) => typed_data::decode(edition, chain, content),
+        (PayloadKind::EvmTransaction, Scheme::EcdsaSecp256k1) => evm::decode(edition, chain, content),
+        (PayloadKind::TypedData, Scheme::EcdsaSecp256k1) => typed_data::decode(edition, chain, content),
         (
-            ContentKind::EvmTransaction | ContentKind::TypedData | ContentKind::PersonalMessage,
+            PayloadKind::EvmTransaction | PayloadKind::TypedData | PayloadKind::PersonalMessage,
             Scheme::Ed25519 | Scheme::Taproot,
         ) => Err(ChainError::KeyScheme { scheme }),
-        (ContentKind::Message | ContentKind::PersonalMessage, _) if !chain.is_empty() => {
+        (PayloadKind::Message | PayloadKind::PersonalMessage, _) if !chain.is_empty() => {
             Err(ChainError::MessageForChain)
         }
-        (ContentKind::Message | ContentKind::PersonalMessage, _) => message::decode(edition, scheme, content),
-        (ContentKind::Iso20022, _) if !chain.is_empty() => Err(ChainError::PaymentForChain),
-        (ContentKind::Iso20022, _) => iso20022::decode(edition, scheme, content),
-        (ContentKind::RawDigest, Scheme::Taproot) if !chain.is_empty() => Err(ChainError::MessageForChain),
-        (ContentKind::RawDigest, Scheme::Taproot) => bitcoin::raw(content),
-        (ContentKind::RawDigest, _) => Err(ChainError::RawNeedsHsm),
-        (
-            ContentKind::KeySpec
-            | ContentKind::HsmKeySpec
-            | ContentKind::WrapSpec
-            | ContentKind::KekSpec
-            | ContentKind::FreezeSpec
-            | ContentKind::UnfreezeSpec
-            | ContentKind::VetoSpec
-            | ContentKind::DomainSpec
-            | ContentKind::DomainChange
-            | ContentKind::TokenCall,
-            _,
-        ) => Err(ChainError::NothingToSign),
+        (PayloadKind::Message | PayloadKind::PersonalMessage, _) => message::decode(edition, scheme, content),
+        (PayloadKind::Iso20022, _) if !chain.is_empty() => Err(ChainError::PaymentForChain),
+        (PayloadKind::Iso20022, _) => iso20022::decode(edition, scheme, content),
+        (PayloadKind::RawDigest | PayloadKind::RawDigests, Scheme::Taproot) if !chain.is_empty() => {
+            Err(ChainError::MessageForChain)
+        }
+        (PayloadKind::RawDigest, Scheme::Taproot) => raw::one(content, bitcoin::raw),
+        (PayloadKind::RawDigests, Scheme::Taproot) => raw::list(edition, content, bitcoin::raw),
+        (PayloadKind::RawDigest | PayloadKind::RawDigests, _) => Err(ChainError::RawNeedsHsm),
     }
 }
 
@@ -176,7 +116,7 @@ fn read(
 ///
 /// # Errors
 /// [`ChainError`] when [`decode`] refuses the content whatever the intent says.
-pub fn chain_of(kind: ContentKind, content: &[u8]) -> Result<String, ChainError> {
+pub fn chain_of(kind: PayloadKind, content: &[u8]) -> Result<String, ChainError> {
     let scheme = Scheme::EcdsaSecp256k1;
     // With an empty chain, the decoder's error names the chain that the content is for.
     let chain = match decode(kind, scheme, "", content) {

@@ -18,7 +18,7 @@ pub(crate) fn decode(edition: Edition, scheme: Scheme, content: &[u8]) -> Result
         Scheme::Ed25519 => ToSign::Message(content.to_vec()),
         Scheme::Taproot => ToSign::Digest(crate::bitcoin::message_digest(content)),
     };
-    Ok(Decoded { facts: Facts::Message(facts(edition, content)), to_sign, account_nonce: None })
+    Ok(Decoded { facts: Facts::Message(facts(edition, content)), jobs: to_sign.into(), account_nonce: None })
 }
 
 /// The end of the first line of a login (EIP-4361, "Sign-In with Ethereum"). The account is alone on the second.

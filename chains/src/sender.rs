@@ -33,7 +33,7 @@ impl Decoded {
             Facts::Message(facts) => {
                 facts.on_behalf = message::login(content).and_then(|account| on_behalf(account, signer));
             }
-            Facts::Raw(_) | Facts::Opaque(_) | Facts::Payment(_) => {}
+            Facts::Raw(_) | Facts::RawList(_) | Facts::Opaque(_) | Facts::Payment(_) => {}
         }
         self
     }

@@ -17,10 +17,8 @@ const KEY_BYTES: usize = 32;
 /// Refuses to have a transaction of Solana signed by Ed25519. The same in every edition: no node should ever have
 /// signed one.
 pub(crate) fn is_none(decoded: Decoded) -> Result<Decoded, ChainError> {
-    match &decoded.to_sign {
-        ToSign::Message(content) if is_transaction(content) => Err(ChainError::SolanaTransaction),
-        ToSign::Message(_) | ToSign::Digest(_) | ToSign::Output { .. } => Ok(decoded),
-    }
+    let sends = decoded.jobs.iter().any(|job| matches!(&job.to_sign, ToSign::Message(bytes) if is_transaction(bytes)));
+    if sends { Err(ChainError::SolanaTransaction) } else { Ok(decoded) }
 }
 
 /// Whether validators would take these bytes for the message of a transaction.

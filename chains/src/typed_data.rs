@@ -82,7 +82,7 @@ fn read(edition: Edition, chain: &str, content: &[u8]) -> Result<Decoded, ChainE
         primary_type: data.primary_type,
         fields: fields.into_iter().map(|(path, leaf)| (path, leaf.to_string())).collect(),
     };
-    Ok(Decoded { facts: Facts::TypedData(facts), to_sign: ToSign::Digest(Digest(digest.0)), account_nonce: None })
+    Ok(Decoded { facts: Facts::TypedData(facts), jobs: ToSign::Digest(Digest(digest.0)).into(), account_nonce: None })
 }
 
 /// The document, before its message is walked over.

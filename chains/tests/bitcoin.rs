@@ -4,7 +4,7 @@
 use sha2::{Digest as _, Sha256};
 use tally_chains::{BitcoinNetwork, ChainError, ToSign, decode, taproot_address};
 use tally_domain::facts::{Facts, MessageFacts, RawFacts};
-use tally_domain::{ContentKind, Digest, Reason, Scheme};
+use tally_domain::{Digest, PayloadKind, Reason, Scheme};
 
 const SCHEME: Scheme = Scheme::Taproot;
 
@@ -43,39 +43,45 @@ fn addresses_are_those_of_the_bips() {
 
 #[test]
 fn messages_are_hashed_under_a_tag_of_ours() {
-    let d = decode(ContentKind::Message, SCHEME, "", b"hello").unwrap();
+    let d = decode(PayloadKind::Message, SCHEME, "", b"hello").unwrap();
     let tag = Sha256::digest(b"tally/message");
     let hash: [u8; 32] = Sha256::digest([&tag[..], &tag[..], b"hello"].concat()).into();
-    assert_eq!(d.to_sign, ToSign::Digest(Digest(hash)));
+    assert_eq!(d.jobs.first().to_sign, ToSign::Digest(Digest(hash)));
     assert_eq!(d.facts, Facts::Message(MessageFacts { bytes: 5, text: true, on_behalf: None }));
     // Nobody passes off a digest as a message.
-    let d = decode(ContentKind::Message, SCHEME, "", &hash).unwrap();
-    assert_ne!(d.to_sign, ToSign::Digest(Digest(hash)));
+    let d = decode(PayloadKind::Message, SCHEME, "", &hash).unwrap();
+    assert_ne!(d.jobs.first().to_sign, ToSign::Digest(Digest(hash)));
 }
 
 #[test]
 fn raw_digests_are_signed_as_they_are_for_outputs_with_and_without_scripts() {
-    let raw = |content: &[u8]| decode(ContentKind::RawDigest, SCHEME, "", content);
+    let raw = |content: &[u8]| decode(PayloadKind::RawDigest, SCHEME, "", content);
     let d = raw(&[7; 32]).unwrap();
-    assert_eq!((d.facts, &d.to_sign), (Facts::Raw(RawFacts { bytes: 32 }), &ToSign::Digest(Digest([7; 32]))));
-    assert_eq!((d.to_sign.to_bytes(), d.to_sign.digest()), (vec![7; 32], Digest([7; 32])));
+    assert_eq!(
+        (d.facts, &d.jobs.first().to_sign),
+        (Facts::Raw(RawFacts { bytes: 32 }), &ToSign::Digest(Digest([7; 32])))
+    );
+    assert_eq!((d.jobs.first().to_sign.to_bytes(), d.jobs.first().to_sign.digest()), (vec![7; 32], Digest([7; 32])));
     let with_scripts = [[7; 32], [0; 32]].concat();
     let d = raw(&with_scripts).unwrap();
     let output = ToSign::Output { digest: Digest([7; 32]), merkle_root: Digest([0; 32]) };
-    assert_eq!((d.facts, &d.to_sign), (Facts::Raw(RawFacts { bytes: 64 }), &output));
+    assert_eq!((d.facts, &d.jobs.first().to_sign), (Facts::Raw(RawFacts { bytes: 64 }), &output));
     // Votes are for both.
-    assert_eq!((d.to_sign.message(), d.to_sign.digest()), (&[7; 32][..], Digest::of(&with_scripts)));
+    assert_eq!(
+        (d.jobs.first().to_sign.message(), d.jobs.first().to_sign.digest()),
+        (&[7; 32][..], Digest::of(&with_scripts))
+    );
     for bad in [&[][..], &[7; 31], &[7; 33], &[7; 63], &[7; 65], &[0; 32], &[0; 64]] {
         let e = raw(bad).unwrap_err();
         assert_eq!((e.reason(), e), (Reason::ParameterRange, ChainError::RawOutput));
     }
-    let e = decode(ContentKind::RawDigest, SCHEME, "eip155:1", &[7; 32]).unwrap_err();
+    let e = decode(PayloadKind::RawDigest, SCHEME, "eip155:1", &[7; 32]).unwrap_err();
     assert_eq!((e.reason(), e), (Reason::Malformed, ChainError::MessageForChain));
 }
 
 #[test]
 fn nothing_of_evm_is_signed_with_a_key_for_taproot() {
-    for kind in [ContentKind::EvmTransaction, ContentKind::TypedData, ContentKind::PersonalMessage] {
+    for kind in [PayloadKind::EvmTransaction, PayloadKind::TypedData, PayloadKind::PersonalMessage] {
         let e = decode(kind, SCHEME, "eip155:1", b"x").unwrap_err();
         assert_eq!((e.reason(), e), (Reason::KeyScheme, ChainError::KeyScheme { scheme: SCHEME }));
     }

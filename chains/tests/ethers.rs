@@ -4,7 +4,7 @@
 use k256::ecdsa::{RecoveryId, Signature, VerifyingKey};
 use serde_json::{Value, json};
 use tally_chains::{ChainError, Decoded, ToSign, chain_of, decode, evm_address, signed_transaction};
-use tally_domain::{ContentKind, Reason, Scheme};
+use tally_domain::{PayloadKind, Reason, Scheme};
 
 fn cases(text: &str) -> Vec<Value> {
     let cases: Vec<Value> = serde_json::from_str(text).unwrap();
@@ -17,11 +17,11 @@ fn bytes(case: &Value, field: &str) -> Vec<u8> {
 }
 
 fn evm(chain: &str, content: &[u8]) -> Result<Decoded, ChainError> {
-    decode(ContentKind::EvmTransaction, Scheme::EcdsaSecp256k1, chain, content)
+    decode(PayloadKind::EvmTransaction, Scheme::EcdsaSecp256k1, chain, content)
 }
 
 fn digest(decoded: &Decoded) -> [u8; 32] {
-    match &decoded.to_sign {
+    match &decoded.jobs.first().to_sign {
         ToSign::Digest(digest) => digest.0,
         ToSign::Output { .. } | ToSign::Message(_) => panic!("signed by its digest"),
     }
@@ -97,7 +97,7 @@ fn legacy_transactions_with_eip_155_and_none_without() {
             }
         };
         read += 1;
-        assert_eq!(chain_of(ContentKind::EvmTransaction, &content).unwrap(), "eip155:5");
+        assert_eq!(chain_of(PayloadKind::EvmTransaction, &content).unwrap(), "eip155:5");
         let signed = bytes(&case, "signedTransactionChainId5");
         agrees(&content, &decoded, &signed, &signed, case["accountAddress"].as_str().unwrap(), |v| v - 35 - 2 * 5);
         // A signed one is not signed again.
@@ -117,7 +117,7 @@ fn transactions_of_eip_2930_and_eip_1559() {
         let decoded = evm(&format!("eip155:{chain_id}"), &content);
         if chain_id == 0 {
             assert_eq!(decoded.unwrap_err().reason(), Reason::ChainMismatch);
-            assert!(chain_of(ContentKind::EvmTransaction, &content).is_err());
+            assert!(chain_of(PayloadKind::EvmTransaction, &content).is_err());
             continue;
         }
         let decoded = decoded.unwrap_or_else(|e| panic!("{}: {e}", case["name"]));
@@ -136,8 +136,8 @@ fn typed_data_has_the_published_digests() {
             "types": case["types"], "primaryType": case["primaryType"], "domain": case["domain"], "message": case["data"],
         });
         let content = document.to_string().into_bytes();
-        let chain = chain_of(ContentKind::TypedData, &content).unwrap_or_else(|e| panic!("{}: {e}", case["name"]));
-        let decoded = decode(ContentKind::TypedData, Scheme::EcdsaSecp256k1, &chain, &content).unwrap();
+        let chain = chain_of(PayloadKind::TypedData, &content).unwrap_or_else(|e| panic!("{}: {e}", case["name"]));
+        let decoded = decode(PayloadKind::TypedData, Scheme::EcdsaSecp256k1, &chain, &content).unwrap();
         assert_eq!(format!("0x{}", hex::encode(digest(&decoded))), case["digest"], "{}", case["name"]);
     }
 }

@@ -8,13 +8,13 @@ use tally_chains::{
     parse_evm_address, signed_transaction,
 };
 use tally_domain::facts::{Amount, AssetRef, Facts, Movement, TransactionFacts};
-use tally_domain::{ContentKind, Digest, Reason, Scheme};
+use tally_domain::{Digest, PayloadKind, Reason, Scheme};
 
 const USDC: &str = "0xa0b86991c6218b36c1d19d4a2e9eb0ce3606eb48";
 const VENDOR: &str = "0x70997970c51812dc3a010c7d01b50e0d17dc79c8";
 
 fn evm(chain: &str, content: &[u8]) -> Result<Decoded, ChainError> {
-    decode(ContentKind::EvmTransaction, Scheme::EcdsaSecp256k1, chain, content)
+    decode(PayloadKind::EvmTransaction, Scheme::EcdsaSecp256k1, chain, content)
 }
 
 fn amount(n: u128) -> Amount {
@@ -48,7 +48,7 @@ fn token_transfer(units: u128) -> Eip1559 {
 }
 
 fn digest(d: &Decoded) -> Digest {
-    match d.to_sign {
+    match d.jobs.first().to_sign {
         ToSign::Digest(digest) => digest,
         ToSign::Output { .. } | ToSign::Message(_) => panic!("an EVM transaction is signed by its digest"),
     }
@@ -316,10 +316,8 @@ fn other_types_chains_schemes_and_encodings_are_refused() {
     }
     let no_chain = eip1559_unsigned(&Eip1559 { chain_id: 0, ..transfer_of_one_ether() });
     assert_eq!(evm("eip155:0", &no_chain).unwrap_err().reason(), Reason::ChainMismatch);
-    let e = decode(ContentKind::EvmTransaction, Scheme::Ed25519, "eip155:1", &content).unwrap_err();
+    let e = decode(PayloadKind::EvmTransaction, Scheme::Ed25519, "eip155:1", &content).unwrap_err();
     assert_eq!(e.reason(), Reason::KeyScheme);
-    let e = decode(ContentKind::KeySpec, Scheme::EcdsaSecp256k1, "", &content).unwrap_err();
-    assert_eq!(e, ChainError::NothingToSign);
 }
 
 #[test]
@@ -346,7 +344,7 @@ proptest! {
             *first = 2;
         }
         let _ = evm("eip155:1", &bytes);
-        let _ = decode(ContentKind::Message, Scheme::Ed25519, "", &bytes);
+        let _ = decode(PayloadKind::Message, Scheme::Ed25519, "", &bytes);
     }
 
     /// S-2.2 step 9: facts and digest are of the same value, so whatever changes the bytes changes the digest.

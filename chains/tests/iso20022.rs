@@ -17,7 +17,7 @@ use sha2::Digest as _;
 use tally_chains::iso20022::{BadPayment, Fault, TRANSFERS_MAX, payment};
 use tally_chains::{ChainError, ToSign, decode};
 use tally_domain::facts::{Amount, CreditTransfer, Facts, PaymentFacts, PaymentTerms};
-use tally_domain::{Account, Agent, ContentKind, Currency, Digest, Reason, Scheme};
+use tally_domain::{Account, Agent, Currency, Digest, PayloadKind, Reason, Scheme};
 
 const V3: &str = include_str!("samples/pain.001.001.03.xml");
 const V9: &str = include_str!("samples/pain.001.001.09.xml");
@@ -124,17 +124,17 @@ fn later_versions_are_read_with_their_own_names() {
 #[test]
 fn the_file_is_signed_as_it_is() {
     for file in [V3, V9, V11] {
-        let read = |scheme, chain| decode(ContentKind::Iso20022, scheme, chain, file.as_bytes());
+        let read = |scheme, chain| decode(PayloadKind::Iso20022, scheme, chain, file.as_bytes());
         let by_ecdsa = read(Scheme::EcdsaSecp256k1, "").unwrap();
         let sha256 = Digest(sha2::Sha256::digest(file.as_bytes()).into());
-        assert_eq!(by_ecdsa.to_sign, ToSign::Digest(sha256));
+        assert_eq!(by_ecdsa.jobs.first().to_sign, ToSign::Digest(sha256));
         assert_eq!(by_ecdsa.facts, Facts::Payment(facts(file)));
         let by_ed25519 = read(Scheme::Ed25519, "").unwrap();
-        assert_eq!(by_ed25519.to_sign, ToSign::Message(file.as_bytes().to_vec()));
+        assert_eq!(by_ed25519.jobs.first().to_sign, ToSign::Message(file.as_bytes().to_vec()));
         let e = read(Scheme::Ed25519, "eip155:1").unwrap_err();
         assert_eq!((&e, e.reason()), (&ChainError::PaymentForChain, Reason::Malformed));
     }
-    let e = decode(ContentKind::Iso20022, Scheme::Ed25519, "", b"").unwrap_err();
+    let e = decode(PayloadKind::Iso20022, Scheme::Ed25519, "", b"").unwrap_err();
     assert_eq!(e, ChainError::Empty);
 }
 

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use tally_chains::iso20022::{BadPayment, DEPTH_MAX, ELEMENTS_MAX, FILE_MAX_BYTES, Fault, payment};
 use tally_chains::{ChainError, decode};
 use tally_domain::account::Hidden;
-use tally_domain::{ContentKind, Reason, Scheme};
+use tally_domain::{PayloadKind, Reason, Scheme};
 
 const V3: &str = include_str!("samples/pain.001.001.03.xml");
 const V9: &str = include_str!("samples/pain.001.001.09.xml");
@@ -350,13 +350,13 @@ proptest! {
     #[test]
     fn a_changed_byte_is_refused_or_changes_what_is_signed(at in any::<prop::sample::Index>(), bit in 0u32..8, which in 0usize..3) {
         let mut file = [V3, V9, V11][which].as_bytes().to_vec();
-        let read = |file: &[u8], scheme| decode(ContentKind::Iso20022, scheme, "", file);
+        let read = |file: &[u8], scheme| decode(PayloadKind::Iso20022, scheme, "", file);
         for scheme in [Scheme::EcdsaSecp256k1, Scheme::Ed25519] {
             let before = read(&file, scheme).unwrap();
             let at = at.index(file.len());
             file[at] ^= 1 << bit;
             if let Ok(after) = read(&file, scheme) {
-                prop_assert_ne!(after.to_sign, before.to_sign);
+                prop_assert_ne!(after.jobs, before.jobs);
             }
             file[at] ^= 1 << bit;
         }

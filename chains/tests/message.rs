@@ -5,21 +5,21 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use tally_chains::{ChainError, NotReadable, ToSign, decode, decode_as, decode_hsm, decode_hsm_as, not_readable};
 use tally_domain::facts::{Facts, MessageFacts};
-use tally_domain::{ContentKind, Digest, Edition, HsmScheme, Reason, Scheme};
+use tally_domain::{Digest, Edition, HsmScheme, PayloadKind, Reason, Scheme};
 
 /// The example of web3.js `accounts.hashMessage`, which other implementations test against too.
 #[test]
 fn ecdsa_messages_are_hashed_under_the_eip_191_prefix() {
-    let d = decode(ContentKind::Message, Scheme::EcdsaSecp256k1, "", b"Hello World").unwrap();
+    let d = decode(PayloadKind::Message, Scheme::EcdsaSecp256k1, "", b"Hello World").unwrap();
     let hash = hex::decode("a1de988600a42c4b4ab089b619297c17d53cffae5d5120d82d8a92d0bb3b78f2").unwrap();
-    assert_eq!(d.to_sign, ToSign::Digest(Digest::from_slice(&hash).unwrap()));
+    assert_eq!(d.jobs.first().to_sign, ToSign::Digest(Digest::from_slice(&hash).unwrap()));
     assert_eq!(d.facts, Facts::Message(MessageFacts { bytes: 11, text: true, on_behalf: None }));
 }
 
 #[test]
 fn ed25519_messages_are_signed_as_they_are() {
-    let d = decode(ContentKind::Message, Scheme::Ed25519, "", &[0xff, 0x00]).unwrap();
-    assert_eq!(d.to_sign, ToSign::Message(vec![0xff, 0x00]));
+    let d = decode(PayloadKind::Message, Scheme::Ed25519, "", &[0xff, 0x00]).unwrap();
+    assert_eq!(d.jobs.first().to_sign, ToSign::Message(vec![0xff, 0x00]));
     assert_eq!(d.facts, Facts::Message(MessageFacts { bytes: 2, text: false, on_behalf: None }));
 }
 
@@ -27,7 +27,7 @@ fn ed25519_messages_are_signed_as_they_are() {
 /// with enough tries one looks as if.
 #[test]
 fn what_people_cannot_read_and_what_may_be_a_digest_is_no_text() {
-    let text = |content: &[u8]| match decode(ContentKind::Message, Scheme::EcdsaSecp256k1, "", content).unwrap().facts {
+    let text = |content: &[u8]| match decode(PayloadKind::Message, Scheme::EcdsaSecp256k1, "", content).unwrap().facts {
         Facts::Message(facts) => facts.text,
         _ => false,
     };
@@ -39,16 +39,16 @@ fn what_people_cannot_read_and_what_may_be_a_digest_is_no_text() {
     for hidden in ["\0", "a\u{1b}[8m", "a\u{7f}", "a\u{85}", &"a".repeat(32), &"\u{e4}".repeat(16)] {
         assert!(!text(hidden.as_bytes()), "{hidden:?}");
     }
-    let by_hsm = decode_hsm(ContentKind::Message, HsmScheme::EcdsaP256, "", &[b'a'; 32]).unwrap().facts;
+    let by_hsm = decode_hsm(PayloadKind::Message, HsmScheme::EcdsaP256, "", &[b'a'; 32]).unwrap().facts;
     assert_eq!(by_hsm, Facts::Message(MessageFacts { bytes: 32, text: false, on_behalf: None }));
 }
 
 #[test]
 fn empty_messages_and_messages_for_a_chain_are_refused() {
     for scheme in [Scheme::EcdsaSecp256k1, Scheme::Ed25519, Scheme::Taproot] {
-        let e = decode(ContentKind::Message, scheme, "", b"").unwrap_err();
+        let e = decode(PayloadKind::Message, scheme, "", b"").unwrap_err();
         assert_eq!((e.reason(), e), (Reason::Malformed, ChainError::Empty));
-        let e = decode(ContentKind::Message, scheme, "eip155:1", b"x").unwrap_err();
+        let e = decode(PayloadKind::Message, scheme, "eip155:1", b"x").unwrap_err();
         assert_eq!((e.reason(), e), (Reason::Malformed, ChainError::MessageForChain));
     }
 }
@@ -111,20 +111,20 @@ fn of_solana() -> [Vec<u8>; 5] {
 fn no_ed25519_key_signs_a_transaction_of_solana_as_a_message() {
     for (nth, message) in of_solana().into_iter().enumerate() {
         for edition in [Edition::One, Edition::Two] {
-            let by_shares = decode_as(edition, ContentKind::Message, Scheme::Ed25519, "", &message).unwrap_err();
+            let by_shares = decode_as(edition, PayloadKind::Message, Scheme::Ed25519, "", &message).unwrap_err();
             assert_eq!((by_shares.reason(), &by_shares), (Reason::TxType, &ChainError::SolanaTransaction), "{nth}");
-            let by_hsm = decode_hsm_as(edition, ContentKind::Message, HsmScheme::Ed25519, "", &message);
+            let by_hsm = decode_hsm_as(edition, PayloadKind::Message, HsmScheme::Ed25519, "", &message);
             assert_eq!(by_hsm, Err(ChainError::SolanaTransaction), "{nth}");
         }
         // What Solana has for messages begins with a byte that no transaction has.
         let off_chain = [&b"\xffsolana offchain\x00"[..], &message].concat();
-        assert!(decode(ContentKind::Message, Scheme::Ed25519, "", &off_chain).is_ok());
+        assert!(decode(PayloadKind::Message, Scheme::Ed25519, "", &off_chain).is_ok());
         // Hashed or under a prefix it is none.
-        assert!(decode(ContentKind::Message, Scheme::EcdsaSecp256k1, "", &message).is_ok());
-        assert!(decode_hsm(ContentKind::Message, HsmScheme::EcdsaP256, "", &message).is_ok());
+        assert!(decode(PayloadKind::Message, Scheme::EcdsaSecp256k1, "", &message).is_ok());
+        assert!(decode_hsm(PayloadKind::Message, HsmScheme::EcdsaP256, "", &message).is_ok());
         // A byte too many or too few, and nobody takes it.
-        assert!(decode(ContentKind::Message, Scheme::Ed25519, "", &message[1..]).is_ok(), "{nth}");
-        assert!(decode(ContentKind::Message, Scheme::Ed25519, "", &[&message[..], b"\n"].concat()).is_ok(), "{nth}");
+        assert!(decode(PayloadKind::Message, Scheme::Ed25519, "", &message[1..]).is_ok(), "{nth}");
+        assert!(decode(PayloadKind::Message, Scheme::Ed25519, "", &[&message[..], b"\n"].concat()).is_ok(), "{nth}");
     }
 }
 
@@ -134,7 +134,7 @@ fn no_text_is_long_enough_for_its_accounts() {
     for start in ["\t", "\n\t\t ", "\n\t\t!", "\r\n\t ", "    ", "{\"a\""] {
         for more in 0..1_400 {
             let text = format!("{start}{}", " ".repeat(more));
-            assert!(decode(ContentKind::Message, Scheme::Ed25519, "", text.as_bytes()).is_ok(), "{text:?}");
+            assert!(decode(PayloadKind::Message, Scheme::Ed25519, "", text.as_bytes()).is_ok(), "{text:?}");
         }
     }
 }
@@ -148,6 +148,6 @@ proptest! {
     ) {
         let text = format!("{start}{}", rest.concat());
         prop_assume!(!text.is_empty());
-        prop_assert!(decode(ContentKind::Message, Scheme::Ed25519, "", text.as_bytes()).is_ok());
+        prop_assert!(decode(PayloadKind::Message, Scheme::Ed25519, "", text.as_bytes()).is_ok());
     }
 }

@@ -9,7 +9,7 @@ use common::typed::*;
 use serde_json::{Value, json};
 use tally_chains::{decode_as, erc20_transfer_input, parse_evm_address};
 use tally_domain::facts::{Amount, AssetRef, Facts, Movement, SafeCall, SafeTransaction};
-use tally_domain::{ContentKind, Edition, Scheme};
+use tally_domain::{Edition, PayloadKind, Scheme};
 
 const SAFE: &str = "0x00000000000000000000000000000000000005af";
 const USDC: &str = "0xa0b86991c6218b36c1d19d4a2e9eb0ce3606eb48";
@@ -60,7 +60,7 @@ fn the_call_of_a_safe_is_read_as_its_own_transaction() {
     let delegates = read_safe(&safe_tx(USDC, 1, &transfer(5)));
     assert!(delegates.calls[0].delegated && matches!(delegates.calls[0].effect, Facts::Opaque(_)), "{delegates:?}");
     // Nodes of the first release know nothing of this.
-    let (document, kind) = (safe_tx(USDC, 0, &transfer(5)).to_string(), ContentKind::TypedData);
+    let (document, kind) = (safe_tx(USDC, 0, &transfer(5)).to_string(), PayloadKind::TypedData);
     let first = decode_as(Edition::One, kind, Scheme::EcdsaSecp256k1, "eip155:1", document.as_bytes()).unwrap();
     let Facts::TypedData(first) = first.facts else { panic!("typed data") };
     assert_eq!(first.safe, None);

@@ -9,15 +9,15 @@ use common::typed::*;
 use serde_json::{Value, json};
 use tally_chains::{decode, evm_address};
 use tally_domain::facts::{Facts, OnBehalf};
-use tally_domain::{ContentKind, Edition, Scheme};
+use tally_domain::{Edition, PayloadKind, Scheme};
 
 fn key() -> Vec<u8> {
     let key = k256::ecdsa::SigningKey::from_slice(&[0x46; 32]).unwrap();
     key.verifying_key().to_sec1_point(true).as_bytes().to_vec()
 }
 
-fn on_behalf(edition: Edition, kind: ContentKind, content: &str) -> Option<OnBehalf> {
-    let chain = if kind == ContentKind::TypedData { "eip155:1" } else { "" };
+fn on_behalf(edition: Edition, kind: PayloadKind, content: &str) -> Option<OnBehalf> {
+    let chain = if kind == PayloadKind::TypedData { "eip155:1" } else { "" };
     let decoded = decode(kind, Scheme::EcdsaSecp256k1, chain, content.as_bytes()).unwrap();
     let other = match decoded.sent_by(edition, content.as_bytes(), || Some(key())).facts {
         Facts::TypedData(typed) => typed.on_behalf,
@@ -61,7 +61,7 @@ fn login(account: &str) -> String {
 fn content_for_another_account_names_both() {
     let own = evm_address(&key()).unwrap();
     let both = OnBehalf { account: ALICE.into(), signer: own.to_lowercase() };
-    let (typed, message) = (ContentKind::TypedData, ContentKind::PersonalMessage);
+    let (typed, message) = (PayloadKind::TypedData, PayloadKind::PersonalMessage);
     let write_for: [fn(&str) -> String; 3] = [permit, cancellation, login];
     for (kind, write) in [typed, typed, message].into_iter().zip(write_for) {
         assert_eq!(on_behalf(Edition::Two, kind, &write(ALICE)), Some(both.clone()));

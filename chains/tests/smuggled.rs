@@ -8,7 +8,7 @@ use alloy_primitives::{Address, B256, Bytes, Signature, U256, address, keccak256
 use alloy_sol_types::SolValue;
 use tally_chains::{ChainError, Decoded, EvmFees, EvmFields, decode, evm_unsigned};
 use tally_domain::facts::{Amount, Facts, TransactionFacts};
-use tally_domain::{ContentKind, Reason, Scheme};
+use tally_domain::{PayloadKind, Reason, Scheme};
 
 const TOKEN: Address = address!("0xa0b86991c6218b36c1d19d4a2e9eb0ce3606eb48");
 const PERMIT2: Address = address!("0x000000000022D473030F116dDEE9F6B43aC78BA3");
@@ -16,7 +16,7 @@ const ALICE: Address = address!("0x70997970c51812dc3a010c7d01b50e0d17dc79c8");
 const BOB: Address = address!("0x3c44cdddb6a900fa2b585dd299e03d12fa4293bc");
 
 fn evm(content: &[u8]) -> Result<Decoded, ChainError> {
-    decode(ContentKind::EvmTransaction, Scheme::EcdsaSecp256k1, "eip155:1", content)
+    decode(PayloadKind::EvmTransaction, Scheme::EcdsaSecp256k1, "eip155:1", content)
 }
 
 fn facts_of(to: Address, input: &[u8]) -> Facts {

@@ -5,7 +5,7 @@ use alloy_primitives::{Address, Bytes, U256, address, keccak256};
 use alloy_sol_types::SolValue;
 use tally_chains::{Decoded, EvmFees, EvmFields, decode_as, evm_address, evm_unsigned, parse_evm_address};
 use tally_domain::facts::{self, Allowance, Amount, AssetRef, Facts, Most, Movement, TransactionFacts};
-use tally_domain::{ContentKind, Edition, Scheme};
+use tally_domain::{Edition, PayloadKind, Scheme};
 
 // As the EIPs write them.
 const TRANSFER: &str = "transfer(address,uint256)";
@@ -55,7 +55,7 @@ fn decoded(edition: Edition, to: Address, input: &[u8], value: u128) -> Decoded 
         value: Amount::from(value),
         input: input.to_vec(),
     });
-    decode_as(edition, ContentKind::EvmTransaction, Scheme::EcdsaSecp256k1, "eip155:1", &content).unwrap()
+    decode_as(edition, PayloadKind::EvmTransaction, Scheme::EcdsaSecp256k1, "eip155:1", &content).unwrap()
 }
 
 fn understood(to: Address, call: Vec<u8>) -> TransactionFacts {
@@ -318,7 +318,7 @@ fn what_attributes_a_call_is_no_part_of_it() {
     // The digest is that of all of it, and the release knew no attribution.
     let old = decoded(Edition::One, TOKEN, &attributed, 0);
     assert!(matches!(&old.facts, Facts::Opaque(opaque) if opaque.why.contains("not the one encoding of transfer")));
-    assert_eq!(old.to_sign, decoded(Edition::Two, TOKEN, &attributed, 0).to_sign);
+    assert_eq!(old.jobs.first().to_sign, decoded(Edition::Two, TOKEN, &attributed, 0).jobs.first().to_sign);
 
     for near in [
         [call.as_slice(), &[0], &suffix].concat(),

@@ -10,7 +10,7 @@ use common::typed::*;
 use serde_json::{Value, json};
 use tally_chains::{ChainError, Decoded, ToSign, chain_of, decode, decode_as, decode_hsm, evm_address};
 use tally_domain::facts::{Allowance, Amount, AssetRef, Authorization, Facts, Most, Movement, TypedDataFacts};
-use tally_domain::{ContentKind, Edition, HsmScheme, Reason, Scheme};
+use tally_domain::{Edition, HsmScheme, PayloadKind, Reason, Scheme};
 
 const BOB: &str = "0x3c44cdddb6a900fa2b585dd299e03d12fa4293bc";
 const USDC: &str = "0xa0b86991c6218b36c1d19d4a2e9eb0ce3606eb48";
@@ -25,7 +25,7 @@ fn facts(document: &Value) -> TypedDataFacts {
 }
 
 fn digest(document: &Value) -> B256 {
-    match read("eip155:1", document).unwrap().to_sign {
+    match read("eip155:1", document).unwrap().jobs.first().to_sign {
         ToSign::Digest(digest) => B256::from(digest.0),
         ToSign::Output { .. } | ToSign::Message(_) => panic!("signed by its digest"),
     }
@@ -331,11 +331,11 @@ fn the_first_edition_knows_no_permit_by_its_name() {
     domain.insert("salt".into(), format!("0x{:064x}", 137).into());
     for document in [salted, authorization("TransferWithAuthorization")] {
         let content = document.to_string().into_bytes();
-        let chain = chain_of(ContentKind::TypedData, &content).unwrap();
-        let read = |edition| match decode_as(edition, ContentKind::TypedData, Scheme::EcdsaSecp256k1, &chain, &content)
+        let chain = chain_of(PayloadKind::TypedData, &content).unwrap();
+        let read = |edition| match decode_as(edition, PayloadKind::TypedData, Scheme::EcdsaSecp256k1, &chain, &content)
             .unwrap()
         {
-            Decoded { facts: Facts::TypedData(facts), to_sign, .. } => (facts, to_sign),
+            Decoded { facts: Facts::TypedData(facts), jobs, .. } => (facts, jobs.first().to_sign.clone()),
             other => panic!("{other:?}"),
         };
         let ((old, signed), (new, same)) = (read(Edition::One), read(Edition::Two));
@@ -369,7 +369,7 @@ fn a_salt_that_is_a_chain_id_is_the_chain() {
     let polygon = salted(format!("0x{:064x}", 137));
     let permit =
         Allowance { owner: ALICE.into(), ..allowed(USDC_E, USDC_E, up_to(5_000_000), Some(1_800_000_000), None) };
-    assert_eq!(chain_of(ContentKind::TypedData, polygon.to_string().as_bytes()).unwrap(), "");
+    assert_eq!(chain_of(PayloadKind::TypedData, polygon.to_string().as_bytes()).unwrap(), "");
     for chain in ["", "eip155:137"] {
         assert_eq!(facts(chain, &polygon), Some(("eip155:137".into(), vec![permit.clone()])), "{chain}");
     }
@@ -489,8 +489,8 @@ fn forms_of_one_document_give_one_digest() {
     same(&|d| d["message"]["hyperliquidChain"] = "Mainnet".into());
     same(&|d| d["message"]["to"]["note"] = "x".into());
     for saved in [format!("\u{feff}{}", mail()), Value::from(mail().to_string()).to_string()] {
-        let read = decode(ContentKind::TypedData, Scheme::EcdsaSecp256k1, "eip155:1", saved.as_bytes()).unwrap();
-        assert_eq!(read.to_sign, ToSign::Digest(tally_domain::Digest(digest(&mail()).0)));
+        let read = decode(PayloadKind::TypedData, Scheme::EcdsaSecp256k1, "eip155:1", saved.as_bytes()).unwrap();
+        assert_eq!(read.jobs.first().to_sign, ToSign::Digest(tally_domain::Digest(digest(&mail()).0)));
     }
 }
 
@@ -541,7 +541,7 @@ fn a_struct_may_have_a_colon_in_its_name() {
 
 #[test]
 fn the_domains_chain_is_the_intents() {
-    assert_eq!(chain_of(ContentKind::TypedData, mail().to_string().as_bytes()).unwrap(), "eip155:1");
+    assert_eq!(chain_of(PayloadKind::TypedData, mail().to_string().as_bytes()).unwrap(), "eip155:1");
     for chain in ["", "eip155:2", "eip155:01", "solana:1"] {
         assert_eq!(read(chain, &mail()).unwrap_err().reason(), Reason::ChainMismatch, "{chain}");
     }
@@ -550,34 +550,34 @@ fn the_domains_chain_is_the_intents() {
     for chain in ["", "eip155:0"] {
         assert_eq!(read(chain, &none).unwrap_err().reason(), Reason::ChainMismatch);
     }
-    assert!(chain_of(ContentKind::TypedData, none.to_string().as_bytes()).is_err());
+    assert!(chain_of(PayloadKind::TypedData, none.to_string().as_bytes()).is_err());
     let mut everywhere = mail();
     everywhere["domain"].as_object_mut().unwrap().remove("chainId");
     everywhere["types"].as_object_mut().unwrap().remove("EIP712Domain");
-    assert_eq!(chain_of(ContentKind::TypedData, everywhere.to_string().as_bytes()).unwrap(), "");
+    assert_eq!(chain_of(PayloadKind::TypedData, everywhere.to_string().as_bytes()).unwrap(), "");
     assert_eq!(read("eip155:1", &everywhere).unwrap_err().reason(), Reason::ChainMismatch);
 }
 
 #[test]
 fn keys_of_secp256k1_alone_sign_it_wherever_they_live() {
     let content = mail().to_string().into_bytes();
-    let e = decode(ContentKind::TypedData, Scheme::Ed25519, "eip155:1", &content).unwrap_err();
+    let e = decode(PayloadKind::TypedData, Scheme::Ed25519, "eip155:1", &content).unwrap_err();
     assert_eq!(e.reason(), Reason::KeyScheme);
     let by_hsm = |scheme, kind, content: &[u8], chain| decode_hsm(kind, scheme, chain, content);
-    let typed = by_hsm(HsmScheme::EcdsaSecp256k1, ContentKind::TypedData, &content, "eip155:1").unwrap();
+    let typed = by_hsm(HsmScheme::EcdsaSecp256k1, PayloadKind::TypedData, &content, "eip155:1").unwrap();
     assert_eq!(typed, read("eip155:1", &mail()).unwrap());
-    let hello = decode(ContentKind::PersonalMessage, Scheme::EcdsaSecp256k1, "", b"hello").unwrap();
-    assert_eq!(by_hsm(HsmScheme::EcdsaSecp256k1, ContentKind::PersonalMessage, b"hello", "").unwrap(), hello);
+    let hello = decode(PayloadKind::PersonalMessage, Scheme::EcdsaSecp256k1, "", b"hello").unwrap();
+    assert_eq!(by_hsm(HsmScheme::EcdsaSecp256k1, PayloadKind::PersonalMessage, b"hello", "").unwrap(), hello);
     // The published EIP-191 hash of "hello" (ethers' `hashMessage`).
     let expected = b256!("50b2c43fd39106bafbba0da34fc430e1f91e3c96ea2acee2bc34119f92b37750");
-    assert!(matches!(hello.to_sign, ToSign::Digest(digest) if digest.0 == expected.0));
+    assert!(matches!(hello.jobs.first().to_sign, ToSign::Digest(digest) if digest.0 == expected.0));
     for scheme in [HsmScheme::Ed25519, HsmScheme::EcdsaP256, HsmScheme::Rsa3072] {
-        for (kind, chain) in [(ContentKind::TypedData, "eip155:1"), (ContentKind::PersonalMessage, "")] {
+        for (kind, chain) in [(PayloadKind::TypedData, "eip155:1"), (PayloadKind::PersonalMessage, "")] {
             assert_eq!(by_hsm(scheme, kind, &content, chain).unwrap_err().reason(), Reason::KeyScheme);
         }
     }
-    let named = decode(ContentKind::PersonalMessage, Scheme::EcdsaSecp256k1, "eip155:1", b"hello").unwrap_err();
+    let named = decode(PayloadKind::PersonalMessage, Scheme::EcdsaSecp256k1, "eip155:1", b"hello").unwrap_err();
     assert_eq!(named, ChainError::MessageForChain);
-    let e = decode(ContentKind::PersonalMessage, Scheme::Ed25519, "", b"hello").unwrap_err();
+    let e = decode(PayloadKind::PersonalMessage, Scheme::Ed25519, "", b"hello").unwrap_err();
     assert_eq!(e.reason(), Reason::KeyScheme);
 }

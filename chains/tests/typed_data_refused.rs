@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tally_chains::{
     BadTypedData, ChainError, OtherDocument, SHOWN_MAX_BYTES, VALUES_MAX, decode, decode_as, read_json,
 };
-use tally_domain::{ContentKind, Edition, Reason, Scheme};
+use tally_domain::{Edition, PayloadKind, Reason, Scheme};
 
 fn refused(document: &Value) -> BadTypedData {
     match read("eip155:1", document) {
@@ -87,8 +87,8 @@ fn ticket(kind: &str, value: &str) -> String {
 fn a_number_is_read_where_a_double_holds_it() {
     let digest = |edition, kind: &str, value: &str| {
         let text = ticket(kind, value);
-        let read = decode_as(edition, ContentKind::TypedData, Scheme::EcdsaSecp256k1, "eip155:1", text.as_bytes());
-        read.map(|decoded| decoded.to_sign.digest())
+        let read = decode_as(edition, PayloadKind::TypedData, Scheme::EcdsaSecp256k1, "eip155:1", text.as_bytes());
+        read.map(|decoded| decoded.jobs.first().to_sign.digest())
     };
     let read = |kind: &str, value: &str| digest(Edition::Two, kind, value);
     for number in [
@@ -134,7 +134,7 @@ fn another_kind_of_document_is_named_with_who_signs_it() {
         assert_eq!(why, BadTypedData::Other(kind));
         assert!(why.to_string().contains(part), "{why}");
     }
-    let header = decode(ContentKind::TypedData, Scheme::EcdsaSecp256k1, "", b"eyJ4NDAyVmVyc2lvbiI6MX0=");
+    let header = decode(PayloadKind::TypedData, Scheme::EcdsaSecp256k1, "", b"eyJ4NDAyVmVyc2lvbiI6MX0=");
     assert_eq!(header, Err(BadTypedData::Other(OtherDocument::X402).into()));
     let alone = refused(&json!({ "from": ALICE, "to": ALICE, "value": "1", "nonce": MAX }));
     assert_eq!(alone, BadTypedData::NoDocument);
@@ -162,7 +162,7 @@ fn a_part_under_another_name_is_told_its_own() {
 fn errors_say_what_a_value_is_and_what_it_must_be() {
     let said = |kind, value| {
         let text = ticket(kind, value);
-        decode(ContentKind::TypedData, Scheme::EcdsaSecp256k1, "eip155:1", text.as_bytes()).unwrap_err().to_string()
+        decode(PayloadKind::TypedData, Scheme::EcdsaSecp256k1, "eip155:1", text.as_bytes()).unwrap_err().to_string()
     };
     let digits = "a whole number from 0 on, with all of its digits and in quotes";
     for number in ["115792089237316195423570985008687907853269984665640564039457584007913129639935", "1.5", "1e3"] {
@@ -361,9 +361,9 @@ fn documents_that_grow_or_nest_without_end_are_read_or_refused_at_once() {
         b"\"x\"".to_vec(),
         b"1.5".to_vec(),
     ] {
-        let e = decode(ContentKind::TypedData, Scheme::EcdsaSecp256k1, "eip155:1", &content).unwrap_err();
+        let e = decode(PayloadKind::TypedData, Scheme::EcdsaSecp256k1, "eip155:1", &content).unwrap_err();
         assert_eq!(e.reason(), Reason::TypedDataInvalid);
     }
-    let e = decode(ContentKind::TypedData, Scheme::EcdsaSecp256k1, "eip155:1", b"").unwrap_err();
+    let e = decode(PayloadKind::TypedData, Scheme::EcdsaSecp256k1, "eip155:1", b"").unwrap_err();
     assert_eq!(e.reason(), Reason::Malformed);
 }

@@ -3,7 +3,7 @@
 use crate::output::Usage;
 use tally_chains::{ChainError, TransactionRequest, chain_of, evm_unsigned, parse_evm_address, read_json};
 use tally_client::Client;
-use tally_domain::{ContentKind, DerivationPath, KeyName, text};
+use tally_domain::{DerivationPath, KeyName, PayloadKind, text};
 
 /// A payload to sign, and the chain that it is for (CAIP-2).
 #[derive(Debug, PartialEq, Eq)]
@@ -33,7 +33,7 @@ pub fn parse(file: &[u8]) -> Result<Payload, Usage> {
         Some('"') => (from_hex(&read_json::<String>(text, 0).map_err(|e| Usage(e.to_string()))?)?, None),
         Some(_) => (from_hex(text)?, None),
     };
-    let chain = chain_of(ContentKind::EvmTransaction, &bytes).map_err(|e| match e {
+    let chain = chain_of(PayloadKind::EvmTransaction, &bytes).map_err(|e| match e {
         ChainError::ChainMismatch { .. } => Usage("the transaction names no chain (chainId 0)".into()),
         other => Usage(other.to_string()),
     })?;

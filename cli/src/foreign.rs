@@ -10,10 +10,10 @@ use curve25519_dalek::edwards::{CompressedEdwardsY, EdwardsPoint};
 use secp256k1::ecdsa::{RecoverableSignature, RecoveryId};
 use secp256k1::{Message, SECP256K1, Scalar, XOnlyPublicKey, schnorr};
 use sha2::{Digest as _, Sha256};
-use tally_chains::{ToSign, decode, decode_hsm, evm_address};
-use tally_client::Signed;
+use tally_chains::{Decoded, ToSign, decode, decode_hsm, evm_address};
+use tally_client::{ListedSignature, Signed};
 use tally_domain::spki::Parts;
-use tally_domain::{ContentKind, Digest, HsmScheme, Intent, PublicKey, Scheme};
+use tally_domain::{Digest, Intent, PayloadKind, PublicKey, Scheme};
 
 /// A compressed point of secp256k1; an Ed25519 public key has 32 bytes.
 const SECP256K1_KEY_BYTES: usize = 33;
@@ -24,37 +24,61 @@ pub struct Verified {
     pub sender: Option<String>,
 }
 
-/// Verifies what was answered to an intent.
+/// Verifies what was answered to an intent: each signature that it asks for, in its order.
 pub fn verify(intent: &Intent, signed: &Signed) -> anyhow::Result<Verified> {
-    if signed.home.is_some() {
-        return verify_resident(intent, signed);
-    }
-    let decoded = |scheme| decode(intent.kind, scheme, &intent.chain, &intent.content).map(|decoded| decoded.to_sign);
-    if signed.public_key.len() != SECP256K1_KEY_BYTES {
+    let kind = intent.payload_kind()?;
+    let in_shares = |scheme| decode(kind, scheme, &intent.chain, &intent.content);
+    let secp256k1_key = if signed.home.is_some() {
+        let key = PublicKey::from_spki(&signed.public_key).context("the answer's public key does not read")?;
+        let decoded = decode_hsm(kind, key.scheme(), &intent.chain, &intent.content)?;
+        verify_each(intent, decoded, signed, |what, one| resident(&key, what, one))?;
+        key.secp256k1_compressed()
+    } else if signed.public_key.len() == SECP256K1_KEY_BYTES {
+        verify_each(intent, in_shares(Scheme::EcdsaSecp256k1)?, signed, |what, one| ecdsa(&one.public_key, what, one))?;
+        Some(signed.public_key.clone())
+    } else {
         // Both other schemes have keys of 32 bytes; no signature is good in both.
-        let plain = decoded(Scheme::Ed25519).ok().and_then(|what| match what {
-            ToSign::Message(message) => Some(message),
-            ToSign::Digest(_) | ToSign::Output { .. } => None,
-        });
-        if plain.is_none_or(|message| ed25519(&signed.public_key, &message, &signed.signature).is_err()) {
-            bip340(&signed.public_key, &decoded(Scheme::Taproot)?, &signed.signature)
+        let plain = |what: &ToSign, one: &ListedSignature| ed25519(&one.public_key, what.message(), &one.signature);
+        if !in_shares(Scheme::Ed25519).is_ok_and(|decoded| verify_each(intent, decoded, signed, plain).is_ok()) {
+            let schnorr = |what: &ToSign, one: &ListedSignature| bip340(&one.public_key, what, &one.signature);
+            verify_each(intent, in_shares(Scheme::Taproot)?, signed, schnorr)
                 .context("nor does AWS-LC as one of Ed25519")?;
         }
-        return Ok(Verified { sender: None });
+        None
+    };
+    if kind == PayloadKind::EvmTransaction {
+        check_transaction(&intent.content, signed)?;
     }
-    match decoded(Scheme::EcdsaSecp256k1)? {
-        ToSign::Digest(digest) => {
-            let signer = recover(digest.0, &signed.signature, signed.recovery_id)?;
-            ensure!(signer == signed.public_key, "the signature is by another key than the answer says");
-            if intent.kind == ContentKind::EvmTransaction {
-                check_transaction(&intent.content, signed)?;
-            }
-            // Shares sign every message under the prefix of EIP-191.
-            let is_for_evm = is_for_evm(intent.kind) || intent.kind == ContentKind::Message;
-            Ok(Verified { sender: is_for_evm.then(|| evm_address(&signer)).transpose()? })
-        }
-        ToSign::Message(_) | ToSign::Output { .. } => bail!("the key's scheme does not sign that"),
+    // Shares sign every message under the prefix of EIP-191.
+    let is_for_evm = is_for_evm(kind) || (kind == PayloadKind::Message && signed.home.is_none());
+    Ok(Verified { sender: secp256k1_key.filter(|_| is_for_evm).map(|key| evm_address(&key)).transpose()? })
+}
+
+/// Holds the answer's signature against the first job, and its list against all jobs.
+fn verify_each(
+    intent: &Intent,
+    decoded: Decoded,
+    signed: &Signed,
+    verify: impl Fn(&ToSign, &ListedSignature) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    let jobs = decoded.jobs.within(&intent.path)?;
+    let Signed { signature, recovery_id, public_key, signed_bytes, mut signatures, .. } = signed.clone();
+    let first = ListedSignature { path: jobs.first().path.clone(), signature, recovery_id, public_key, signed_bytes };
+    match signatures.first() {
+        Some(listed) => ensure!(*listed == first, "the answer's signature is not the first of its list"),
+        None => signatures.push(first),
     }
+    let has_all = jobs.iter().map(|job| &job.path).eq(signatures.iter().map(|one| &one.path));
+    ensure!(has_all, "the answer has not one signature for each of the {} paths that were asked for", jobs.count());
+    jobs.iter().zip(&signatures).try_for_each(|(job, one)| verify(&job.to_sign, one))
+}
+
+/// Verifies with libsecp256k1, which must recover this compressed key.
+fn ecdsa(key: &[u8], what: &ToSign, one: &ListedSignature) -> anyhow::Result<()> {
+    let ToSign::Digest(digest) = what else { bail!("the key's scheme does not sign that") };
+    let signer = recover(digest.0, &one.signature, one.recovery_id)?;
+    ensure!(signer == key, "the signature is by another key than the answer says");
+    Ok(())
 }
 
 /// Verifies with libsecp256k1, under the output key.
@@ -67,36 +91,27 @@ fn bip340(output_key: &[u8], what: &ToSign, signature: &[u8]) -> anyhow::Result<
 }
 
 /// Whether contracts and people know the signer by its EVM address.
-fn is_for_evm(kind: ContentKind) -> bool {
-    matches!(kind, ContentKind::EvmTransaction | ContentKind::TypedData | ContentKind::PersonalMessage)
+fn is_for_evm(kind: PayloadKind) -> bool {
+    matches!(kind, PayloadKind::EvmTransaction | PayloadKind::TypedData | PayloadKind::PersonalMessage)
 }
 
 /// Verifies what a key in an HSM has signed.
-fn verify_resident(intent: &Intent, signed: &Signed) -> anyhow::Result<Verified> {
-    let key = PublicKey::from_spki(&signed.public_key).context("the answer's public key does not read")?;
-    match (decode_hsm(intent.kind, key.scheme(), &intent.chain, &intent.content)?.to_sign, key.parts()) {
-        (ToSign::Digest(digest), Parts::Point { .. }) if key.scheme() == HsmScheme::EcdsaSecp256k1 => {
-            let signer = recover(digest.0, &signed.signature, signed.recovery_id)?;
-            ensure!(Some(&signer) == key.secp256k1_compressed().as_ref(), "the signature is by another key");
-            if !is_for_evm(intent.kind) {
-                return Ok(Verified { sender: None });
-            }
-            if intent.kind == ContentKind::EvmTransaction {
-                check_transaction(&intent.content, signed)?;
-            }
-            return Ok(Verified { sender: Some(evm_address(&signer)?) });
-        }
+fn resident(key: &PublicKey, what: &ToSign, one: &ListedSignature) -> anyhow::Result<()> {
+    ensure!(one.public_key == key.to_spki(), "the answer names two keys of an HSM");
+    if let Some(compressed) = key.secp256k1_compressed() {
+        return ecdsa(&compressed, what, one);
+    }
+    match (what, key.parts()) {
         (ToSign::Digest(digest), Parts::Point { x, y }) => {
-            by_aws_lc(&ECDSA_P256_SHA256_FIXED, &[&[4], &x[..], &y].concat(), digest, &signed.signature)?;
+            by_aws_lc(&ECDSA_P256_SHA256_FIXED, &[&[4], &x[..], &y].concat(), *digest, &one.signature)
         }
         (ToSign::Digest(digest), Parts::Rsa { .. }) => {
-            let key = signed.public_key.get(RSA_KEY_AT..).context("the RSA key is too short")?;
-            by_aws_lc(&RSA_PSS_2048_8192_SHA256, key, digest, &signed.signature)?;
+            let key = one.public_key.get(RSA_KEY_AT..).context("the RSA key is too short")?;
+            by_aws_lc(&RSA_PSS_2048_8192_SHA256, key, *digest, &one.signature)
         }
-        (ToSign::Message(message), Parts::Ed25519(key)) => ed25519(&key, &message, &signed.signature)?,
+        (ToSign::Message(message), Parts::Ed25519(key)) => ed25519(&key, message, &one.signature),
         _ => bail!("the key's scheme does not sign that"),
     }
-    Ok(Verified { sender: None })
 }
 
 /// Where the `RSAPublicKey` begins in the SubjectPublicKeyInfo of an RSA key of 3072 bits.

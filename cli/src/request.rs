@@ -174,7 +174,7 @@ fn record(r: &RequestInfo) -> String {
     if let RequestState::Completed(Some(signed)) = &r.state {
         lines.push(field("rule", &signed.rule));
         lines.push(field("public key", hex::encode(&signed.public_key)));
-        lines.push(field("signature", hex::encode(&signed.signature)));
+        lines.extend(crate::sign::signature_lines(signed));
         lines.extend(crate::sign::ethereum(signed).map(|whole| field("ethereum", whole)));
         if !signed.signed_payload.is_empty() {
             lines.push(field("raw transaction", format!("0x{}", hex::encode(&signed.signed_payload))));

@@ -1,5 +1,6 @@
 //! `tally sign`: asks for a signature and shows it only after verifying it.
 
+mod digests;
 mod payment;
 
 use crate::foreign::{self, Verified};
@@ -13,10 +14,11 @@ use serde_json::{Value, json};
 use std::path::PathBuf;
 use tally_chains::chain_of;
 use tally_client::{Client, Order, SealedIntent, Signed};
+use tally_domain::signatures::RawDigest;
 use tally_domain::text::{self, without_mark};
-use tally_domain::{ContentKind, DerivationPath, Digest, KeyName, RequestId};
+use tally_domain::{ContentKind, DerivationPath, KeyName, PayloadKind, RequestId};
 
-/// `tally sign NAME --evm-tx FILE | --typed-data FILE | --personal-message FILE | --message FILE | --payment FILE | --raw-digest HEX`
+/// `tally sign NAME --evm-tx FILE | --typed-data FILE | --personal-message FILE | --message FILE | --payment FILE | --raw-digest HEX | --raw-digests FILE`
 #[derive(Debug, clap::Args)]
 pub struct Sign {
     /// The key.
@@ -58,8 +60,12 @@ pub struct Content {
     message: Option<PathBuf>,
     /// A digest of something that nobody will look at: 64 hex digits. Only with a key in an HSM or for Taproot whose purpose
     /// is raw. For a Taproot output that commits to scripts their Merkle root follows (BIP-341), another 64.
-    #[arg(long, value_parser = raw_digest, value_name = "HEX")]
+    #[arg(long, value_parser = digests::one, value_name = "HEX")]
     raw_digest: Option<RawDigest>,
+    /// Up to 100 such digests under one request, one on each line, each with its own path after it if it has one:
+    /// `HEX m/0/7`. All are signed, or none. `-` is standard input.
+    #[arg(long, value_name = "FILE")]
+    raw_digests: Option<PathBuf>,
     /// A file of bank payments (ISO 20022 pain.001), signed byte for byte. `-` is standard input.
     #[arg(long, value_name = "FILE")]
     payment: Option<PathBuf>,
@@ -80,15 +86,18 @@ impl Content {
         if let Some(file) = &self.typed_data {
             let saved = input::read(file)?;
             let json = text::read(&saved).map_err(|e| Usage(format!("typed data: {e}")))?.into_owned().into_bytes();
-            let chain = chain_of(ContentKind::TypedData, &json).map_err(|e| Usage(e.to_string()))?;
+            let chain = chain_of(PayloadKind::TypedData, &json).map_err(|e| Usage(e.to_string()))?;
             return Ok(Order::sign_typed_data(key, &chain, json));
+        }
+        if let Some(file) = &self.raw_digests {
+            return Ok(Order::sign_raw_list(key, &digests::read(file)?));
         }
         Ok(match (&self.personal_message, &self.message, &self.payment, &self.raw_digest) {
             (Some(file), ..) => Order::sign_personal_message(key, input::read(file)?),
             (_, Some(file), ..) => Order::sign_message(key, input::read(file)?),
             (_, _, Some(file), _) => Order::sign_payment(key, payment::read(file)?),
-            (_, _, _, Some(RawDigest { digest, merkle_root: None })) => Order::sign_raw(key, digest.0),
-            (_, _, _, Some(RawDigest { digest, merkle_root: Some(root) })) => {
+            (_, _, _, Some(RawDigest { digest, merkle_root: None, .. })) => Order::sign_raw(key, digest.0),
+            (_, _, _, Some(RawDigest { digest, merkle_root: Some(root), .. })) => {
                 Order::sign_raw_for_scripts(key, digest.0, root.0)
             }
             (None, None, None, None) => return Err(Usage("give one thing to sign".into()).into()),
@@ -118,9 +127,11 @@ fn shown(intent: &SealedIntent, signed: &Signed, verified: &Verified) -> Shown {
             Some(home) => field("signer", format!("HSM of {home}")),
             None => field("signers", signed.certificate.votes.len()),
         },
-        field("public key", hex::encode(&signed.public_key)),
-        field("signature", hex::encode(&signed.signature)),
     ];
+    if signed.signatures.is_empty() {
+        lines.push(field("public key", hex::encode(&signed.public_key)));
+    }
+    lines.extend(signature_lines(signed));
     let unseen = unseen(intent.intent().kind, &intent.intent().content);
     let mut document = to_json(signed);
     if let Value::Object(members) = &mut document {
@@ -162,6 +173,18 @@ fn unseen(kind: ContentKind, content: &[u8]) -> Vec<&'static str> {
     all.into_iter().filter(|(is_so, _)| *is_so).map(|(_, what)| what).collect()
 }
 
+/// The signature; of a list each one with its number, path and public key.
+pub fn signature_lines(signed: &Signed) -> Vec<String> {
+    if signed.signatures.is_empty() {
+        return vec![field("signature", hex::encode(&signed.signature))];
+    }
+    let each = signed.signatures.iter().zip(1..).flat_map(|(one, number)| {
+        let key = field("  public key", format!("{} ({})", hex::encode(&one.public_key), one.path));
+        [field(&format!("signature {number}"), hex::encode(&one.signature)), key]
+    });
+    each.collect()
+}
+
 /// The signature as `ecrecover` and wallets' libraries take it.
 pub fn ethereum(signed: &Signed) -> Option<String> {
     signed.ethereum_signature().map(|whole| format!("0x{}", hex::encode(whole)))
@@ -170,6 +193,15 @@ pub fn ethereum(signed: &Signed) -> Option<String> {
 /// A signature as a JSON object.
 pub fn to_json(signed: &Signed) -> Value {
     let raw = (!signed.signed_payload.is_empty()).then(|| format!("0x{}", hex::encode(&signed.signed_payload)));
+    let listed = signed.signatures.iter().map(|one| {
+        json!({
+            "path": one.path.to_string(),
+            "public_key": hex::encode(&one.public_key),
+            "signature": hex::encode(&one.signature),
+            "recovery_id": one.recovery_id,
+            "signed_bytes": hex::encode(&one.signed_bytes),
+        })
+    });
     json!({
         "rule": signed.rule,
         "signer_count": if signed.home.is_some() { 1 } else { signed.certificate.votes.len() },
@@ -181,23 +213,8 @@ pub fn to_json(signed: &Signed) -> Value {
         "signed_bytes": hex::encode(&signed.signed_bytes),
         "transaction_hash": raw.is_some().then(|| keccak256(&signed.signed_payload).to_string()),
         "raw_transaction": raw,
+        "signatures": listed.collect::<Vec<_>>(),
     })
-}
-
-/// What `--raw-digest` says.
-#[derive(Debug, Clone, Copy)]
-struct RawDigest {
-    digest: Digest,
-    merkle_root: Option<Digest>,
-}
-
-fn raw_digest(text: &str) -> Result<RawDigest, String> {
-    let wrong = || "a digest is 64 hex digits; with a Merkle root after it 128".to_owned();
-    let bytes = hex::decode(text).map_err(|_| wrong())?;
-    let (digest, root) = bytes.split_at_checked(32).ok_or_else(wrong)?;
-    let digest = Digest::from_slice(digest).ok_or_else(wrong)?;
-    let merkle_root = if root.is_empty() { None } else { Some(Digest::from_slice(root).ok_or_else(wrong)?) };
-    Ok(RawDigest { digest, merkle_root })
 }
 
 #[cfg(test)]

@@ -31,7 +31,7 @@ pub use node::{
     QuorumInfo, Suspicions,
 };
 pub(crate) use node::{node, policy};
-pub use request::{RequestInfo, RequestPage, RequestState, Signed};
+pub use request::{ListedSignature, RequestInfo, RequestPage, RequestState, Signed};
 pub(crate) use request::{page, request, signed};
 pub use signers::{CertificateInfo, KeySigner, KeySigners};
 pub use token::{Deleted, DomainInfo, DomainKeyInfo, DoneBy, Found, Revealed, RotationInfo, TokenInfo, Tokenized};

@@ -9,6 +9,7 @@ use tally_domain::activation::{BundleName, VetoSpec};
 use tally_domain::dsse::Envelope;
 use tally_domain::freeze::{FreezeSpec, LIFTS_MAX, UnfreezeSpec};
 use tally_domain::intent::{self, NOTE_MAX_BYTES};
+use tally_domain::signatures::RawDigest;
 use tally_domain::time::{APPROVED_INTENT_VALIDITY_MAX_MS, CLOCK_TOLERANCE_MS, INTENT_VALIDITY_MAX_MS};
 use tally_domain::{
     Action, ContentKind, DerivationPath, Digest, EncryptionContext, FreezeName, HsmKeySpec, Intent, KekChange,
@@ -89,6 +90,12 @@ impl Order {
     /// The same, with the key of a Taproot output that commits to scripts (BIP-341).
     pub fn sign_raw_for_scripts(key: KeyName, digest: [u8; 32], merkle_root: [u8; 32]) -> Self {
         Self::new(Action::Sign, key, ContentKind::RawDigest, Purpose::Raw, [digest, merkle_root].concat())
+    }
+
+    /// To sign each of up to 100 raw digests, under one decision: [`crate::Signed::signatures`] has all of them, in this
+    /// order.
+    pub fn sign_raw_list(key: KeyName, digests: &[RawDigest]) -> Self {
+        Self::new(Action::Sign, key, ContentKind::RawDigests, Purpose::Raw, RawDigest::encode_list(digests))
     }
 
     /// To create a key in a node's HSM.

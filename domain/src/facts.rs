@@ -21,6 +21,8 @@ pub enum Facts {
     Message(MessageFacts),
     /// A digest of unknown content. Only a rule for raw digests permits it.
     Raw(RawFacts),
+    /// Several such digests. Rules and limits see each as if it had come alone.
+    RawList(Vec<RawFacts>),
     /// Well-formed content with an unknown effect. Only a rule for opaque transactions permits it.
     Opaque(OpaqueFacts),
     /// A file of bank payments, decoded in full.

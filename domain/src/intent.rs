@@ -4,8 +4,10 @@
 //! again must give the same bytes. prost drops unknown fields silently; this comparison refuses them (S-2.2 step 1).
 //! The body has no map and no float, so it has one encoding.
 
+mod content;
 mod words;
 
+pub use content::PayloadKind;
 pub use words::{Action, ContentKind};
 
 use crate::digest::Digest;

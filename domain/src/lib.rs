@@ -33,6 +33,7 @@ pub mod roster;
 pub mod scheme;
 pub mod secret;
 pub mod share;
+pub mod signatures;
 pub mod spki;
 pub mod text;
 pub mod threshold;
@@ -53,7 +54,7 @@ pub use ids::{
     Attempt, ClientId, ClusterId, DomainName, Epoch, Incarnation, KeyName, LimitId, NodeName, PartyIndex, PersonName,
     RequestId, Subject, Tenant,
 };
-pub use intent::{Action, ContentKind, Intent, KeySpec};
+pub use intent::{Action, ContentKind, Intent, KeySpec, PayloadKind};
 pub use kek::{KekChange, KekEvent, KekNumber, KekSpec, KekState, KekVersion};
 pub use limit::{Charge, LineId};
 pub use path::DerivationPath;

@@ -73,6 +73,12 @@ impl DerivationPath {
         self.0.is_empty()
     }
 
+    /// The path that signs when a payload names this one under an intent for `account`: this path if it begins with the
+    /// account's, and the account's if the payload names none.
+    pub fn within<'a>(&'a self, account: &'a Self) -> Option<&'a Self> {
+        if self.is_root() { Some(account) } else { self.0.starts_with(&account.0).then_some(self) }
+    }
+
     /// Four big-endian bytes a step: the form that is hashed.
     pub fn to_bytes(&self) -> Vec<u8> {
         self.0.iter().flat_map(|s| s.to_be_bytes()).collect()

@@ -8,13 +8,13 @@ use tally_chains::{
     Decoded, Eip1559, ToSign, TransactionRequest, chain_of, decode, eip1559_unsigned, evm_unsigned, signed_transaction,
 };
 use tally_domain::facts::{AssetRef, Facts};
-use tally_domain::{ContentKind, Scheme};
+use tally_domain::{PayloadKind, Scheme};
 
 const LEGACY: &str = include_str!("../../chains/tests/vectors/ethers/transactions.json");
 const TYPED: &str = include_str!("../../chains/tests/vectors/ethers/typed-transactions.json");
 
 /// What a node makes of content: the same each time.
-pub fn understood(kind: ContentKind, content: &[u8]) -> Result<Decoded, tally_chains::ChainError> {
+pub fn understood(kind: PayloadKind, content: &[u8]) -> Result<Decoded, tally_chains::ChainError> {
     let chain = chain_of(kind, content)?;
     let decoded = decode(kind, Scheme::EcdsaSecp256k1, &chain, content)?;
     assert_eq!(decode(kind, Scheme::EcdsaSecp256k1, &chain, content).as_ref(), Ok(&decoded), "two readings");
@@ -26,7 +26,7 @@ pub fn understood(kind: ContentKind, content: &[u8]) -> Result<Decoded, tally_ch
 
 /// The digest that is signed.
 pub fn digest(decoded: &Decoded) -> [u8; 32] {
-    match &decoded.to_sign {
+    match &decoded.jobs.first().to_sign {
         ToSign::Digest(digest) => digest.0,
         ToSign::Output { .. } | ToSign::Message(_) => panic!("signed by its digest"),
     }
@@ -56,13 +56,13 @@ fn reread(signed: &[u8]) -> Reread {
 
 /// Reads an unsigned transaction: it is refused, or is what its signed form says to alloy.
 pub fn transaction(content: &[u8]) -> Verdict {
-    let read = understood(ContentKind::EvmTransaction, content);
+    let read = understood(PayloadKind::EvmTransaction, content);
     let Ok(decoded) = read else { return Verdict::refused(&read) };
     // One encoding: what is signed is the hash of the very bytes.
     assert_eq!(digest(&decoded), alloy_primitives::keccak256(content).0);
-    assert!(chain_of(ContentKind::EvmTransaction, &[content, &[0]].concat()).is_err(), "more behind it");
+    assert!(chain_of(PayloadKind::EvmTransaction, &[content, &[0]].concat()).is_err(), "more behind it");
     let signed = signed_transaction(content, [1; 32], [2; 32], 1).unwrap();
-    assert!(chain_of(ContentKind::EvmTransaction, &signed).is_err(), "a signed transaction is signed again");
+    assert!(chain_of(PayloadKind::EvmTransaction, &signed).is_err(), "a signed transaction is signed again");
     let seen = reread(&signed);
     match decoded.facts {
         Facts::Transaction(tx) => {
@@ -91,7 +91,7 @@ fn cases(text: &str, field: &str) -> Vec<Vec<u8>> {
     let bytes = |case: &Value| hex::decode(case[field].as_str().unwrap().strip_prefix("0x").unwrap()).unwrap();
     let all = cases.iter().filter(|case| case["chainId"] != 0).map(bytes);
     // A few of ethers' have more gas than 64 bits, which no chain takes.
-    all.filter(|tx| chain_of(ContentKind::EvmTransaction, tx).is_ok()).collect()
+    all.filter(|tx| chain_of(PayloadKind::EvmTransaction, tx).is_ok()).collect()
 }
 
 /// Ethers' published cases, and calls that are understood.
@@ -124,7 +124,7 @@ fn calls() -> Vec<Vec<u8>> {
 /// What is asked for in JSON is what a node then reads of the transaction that is made of it.
 pub fn consistent(request: &TransactionRequest) {
     let unsigned = evm_unsigned(&request.fields);
-    let read = understood(ContentKind::EvmTransaction, &unsigned).unwrap();
+    let read = understood(PayloadKind::EvmTransaction, &unsigned).unwrap();
     assert_eq!(digest(&read), alloy_primitives::keccak256(&unsigned).0);
     let seen = reread(&signed_transaction(&unsigned, [1; 32], [2; 32], 0).unwrap());
     let fields = &request.fields;

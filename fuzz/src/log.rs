@@ -2,7 +2,7 @@
 
 use crate::target::Verdict;
 use crate::{bodies, world};
-use tally_audit::event::{Event, Origin, Verdict as Decided, What};
+use tally_audit::event::{Event, LoggedSignature, Origin, Verdict as Decided, What};
 use tally_audit::export::{encode_entries, parse_entries};
 use tally_audit::{Checkpoint, Frontier, checkpoint as checkpoints_of, merkle};
 use tally_domain::boot::Statement;
@@ -60,10 +60,12 @@ pub fn leaves() -> Vec<Vec<u8>> {
             request_id,
             intent_digest: digest,
             key: world::key_name(),
-            path: DerivationPath::parse("m/0/7").unwrap(),
-            signature: vec![1; 64],
-            public_key: vec![2; 32],
-            to_sign: vec![3; 32],
+            signatures: vec![LoggedSignature {
+                path: DerivationPath::parse("m/0/7").unwrap(),
+                signature: vec![1; 64],
+                public_key: vec![2; 32],
+                to_sign: vec![3; 32],
+            }],
         },
         What::KeyPending { record: bodies::record().to_bytes() },
         What::KeyActive { certificate: KeyCertificate { statements: vec![bodies::record().sign(&key, &cert)] } },

@@ -4,7 +4,7 @@ use crate::target::Verdict;
 use tally_chains::iso20022::payment;
 use tally_chains::{ToSign, decode, decode_hsm};
 use tally_domain::facts::{Amount, Facts};
-use tally_domain::{ContentKind, Digest, HsmScheme, Scheme};
+use tally_domain::{Digest, HsmScheme, PayloadKind, Scheme};
 
 pub const WORDS: &[&str] = &[
     "<CdtTrfTxInf>",
@@ -49,18 +49,21 @@ pub fn file(content: &[u8]) -> Verdict {
     });
     assert_eq!(sum.map(Amount::from), Some(facts.total), "the total is another than the sum");
     // Facts and what is signed are of the same bytes, whatever signs them.
-    let ed = decode(ContentKind::Iso20022, Scheme::Ed25519, "", content).unwrap();
-    assert_eq!((ed.facts, ed.to_sign), (Facts::Payment(facts.clone()), ToSign::Message(content.to_vec())));
+    let ed = decode(PayloadKind::Iso20022, Scheme::Ed25519, "", content).unwrap();
+    assert_eq!(
+        (ed.facts, ed.jobs.first().to_sign.clone()),
+        (Facts::Payment(facts.clone()), ToSign::Message(content.to_vec()))
+    );
     for decoded in [
-        decode(ContentKind::Iso20022, Scheme::EcdsaSecp256k1, "", content).unwrap(),
-        decode_hsm(ContentKind::Iso20022, HsmScheme::EcdsaP256, "", content).unwrap(),
+        decode(PayloadKind::Iso20022, Scheme::EcdsaSecp256k1, "", content).unwrap(),
+        decode_hsm(PayloadKind::Iso20022, HsmScheme::EcdsaP256, "", content).unwrap(),
     ] {
         let to_sign = ToSign::Digest(Digest::of(content));
-        assert_eq!((decoded.facts, decoded.to_sign), (Facts::Payment(facts.clone()), to_sign));
+        assert_eq!((decoded.facts, decoded.jobs.first().to_sign.clone()), (Facts::Payment(facts.clone()), to_sign));
     }
     // Nothing that a bank would act on comes after it.
     assert!(payment(&[content, b"<a/>"].concat()).is_err(), "more behind it");
-    assert!(decode(ContentKind::Iso20022, Scheme::Ed25519, "eip155:1", content).is_err(), "for a chain");
+    assert!(decode(PayloadKind::Iso20022, Scheme::Ed25519, "eip155:1", content).is_err(), "for a chain");
     Verdict::Read(format!("{} blocks, {} transfers", facts.blocks.len().min(4), transfers.len().min(9)))
 }
 

@@ -4,7 +4,7 @@ use crate::evm::{digest, understood};
 use crate::target::Verdict;
 use alloy_dyn_abi::TypedData;
 use serde_json::{Value, json};
-use tally_domain::ContentKind;
+use tally_domain::PayloadKind;
 use tally_domain::facts::Facts;
 
 const CASES: &str = include_str!("../../chains/tests/vectors/ethers/eip712.json");
@@ -38,7 +38,7 @@ pub const WORDS: &[&str] = &[
 
 /// Reads a document.
 pub fn document(content: &[u8]) -> Verdict {
-    let read = understood(ContentKind::TypedData, content);
+    let read = understood(PayloadKind::TypedData, content);
     let Ok(decoded) = read else { return Verdict::refused(&read) };
     let digest = digest(&decoded);
     let Facts::TypedData(facts) = decoded.facts else { panic!("typed data") };

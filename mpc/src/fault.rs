@@ -81,6 +81,8 @@ pub enum Misuse {
     DigestLength,
     /// The partials are not those of exactly S.
     NotAllOfS,
+    /// A batch is empty or too large, or has not one presignature for each input.
+    Count,
 }
 
 /// A check that only a cheater fails.

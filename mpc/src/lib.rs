@@ -17,6 +17,7 @@
 //! operating system, and offers no way to pass one in. The caller seeds it anew before each call, on the same thread: in a
 //! virtual machine that is put back it would else draw the same nonces again. What callers pass is used by FROST only.
 
+pub mod batch;
 pub mod derive;
 mod dkls;
 pub mod fault;
@@ -30,6 +31,7 @@ pub mod share;
 pub mod signature;
 mod wire;
 
+pub use batch::{BatchCombiner, BatchOffline, Presignatures};
 pub use derive::{Derived, derive, derive_output, output_key, xpub};
 pub use fault::Fault;
 pub use keygen::{Keygen, KeygenOutput};

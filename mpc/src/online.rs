@@ -126,6 +126,14 @@ pub fn combine(
     task.combine(partials, &Known::Nothing)
 }
 
+/// The number of the online round, which follows the offline ones; for faults only.
+pub(crate) fn round(scheme: Scheme) -> u8 {
+    match scheme {
+        Scheme::EcdsaSecp256k1 => 3,
+        Scheme::Ed25519 | Scheme::Taproot => 2,
+    }
+}
+
 /// What a member has read already of what is in every partial: a point costs a multiplication to read.
 pub(crate) enum Known {
     Nothing,
@@ -165,12 +173,8 @@ impl Task {
         Ok(Self { key, signers, input, derived, context })
     }
 
-    /// The online round follows the offline ones; for faults only.
     fn round(&self) -> u8 {
-        match self.key.scheme {
-            Scheme::EcdsaSecp256k1 => 3,
-            Scheme::Ed25519 | Scheme::Taproot => 2,
-        }
+        round(self.key.scheme)
     }
 
     fn violation(&self, culprit: PartyIndex, what: BadMessage) -> Fault {

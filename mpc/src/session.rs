@@ -16,7 +16,7 @@ const PROTOCOL_VERSION: u64 = 1;
 pub enum Protocol {
     /// Makes a key.
     Keygen,
-    /// Makes one signature.
+    /// Makes the signatures of one request.
     Sign,
 }
 
@@ -101,6 +101,12 @@ impl SessionId {
     /// The hash itself: what votes carry.
     pub fn digest(&self) -> Digest {
         self.0
+    }
+
+    /// The id under which presignature `index` of a batch is made. No two runs of DKLs23 may share an id: they share
+    /// the seeds of its OT extension.
+    pub(crate) fn of_presignature(&self, index: usize) -> Self {
+        Self(TaggedHash::new("tally/v1/session/presignature").field(self.as_bytes()).number(index as u64).finish())
     }
 
     pub(crate) fn as_bytes(&self) -> &[u8; 32] {

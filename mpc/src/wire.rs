@@ -101,6 +101,11 @@ pub(crate) fn round_of(kind: Kind, bytes: &[u8]) -> Result<u8, BadMessage> {
     }
 }
 
+/// Whether all these messages name the same round.
+pub(crate) fn are_of_one_round(messages: &[&[u8]]) -> bool {
+    messages.iter().zip(messages.iter().skip(1)).all(|(one, next)| one.get(1) == next.get(1))
+}
+
 /// The body of a message that is for exactly this address.
 pub(crate) fn open(address: &Address, bytes: &[u8]) -> Result<Zeroizing<Vec<u8>>, BadMessage> {
     let (header, body) = bytes.split_at_checked(HEADER_BYTES).ok_or(BadMessage::Malformed)?;

@@ -119,7 +119,12 @@ impl Read {
     fn new(incoming: &Incoming) -> Self {
         Intent::claimed_client(&incoming.envelope).unwrap();
         let intent = Intent::open(&incoming.envelope, &client().verifying_key()).unwrap();
-        let decoded = tally_chains::decode(intent.kind, Scheme::EcdsaSecp256k1, &intent.chain, &intent.content);
+        let decoded = tally_chains::decode(
+            intent.payload_kind().unwrap(),
+            Scheme::EcdsaSecp256k1,
+            &intent.chain,
+            &intent.content,
+        );
         Self { digest: content_digest(&incoming.envelope), facts: decoded.unwrap().facts, intent }
     }
 

@@ -48,8 +48,8 @@ impl OverLimit {
 /// What a request takes of every limit that matches it, whichever rule permits it; in the order of the lines.
 ///
 /// An allowance takes the amount that it permits. One without a limit takes more than any amount, and one of zero takes
-/// nothing. A limit with `count` counts movements, transfers and requests that move nothing; a stream of cards counts
-/// as many cards as it may have. Fees are not movements: rules bound them.
+/// nothing. A limit with `count` counts movements, transfers, raw digests and requests that move nothing; a stream of
+/// cards counts as many cards as it may have. Fees are not movements: rules bound them.
 ///
 /// Content that may move value without showing it (opaque transactions, calls of contracts, raw digests, typed data
 /// that is not understood, assets that `assets.toml` does not name) matches every asset, destination and list, and has
@@ -112,6 +112,9 @@ fn moves<'a>(bundle: &'a Bundle, action: PolicyAction<'a>) -> Vec<Moves<'a>> {
         PolicyAction::Sign(Facts::Message(_)) => one("sign_message", What::Nothing),
         PolicyAction::Sign(Facts::Opaque(opaque)) => unread(bundle, opaque),
         PolicyAction::Sign(Facts::Raw(_)) => one("sign_raw", What::Anything { to: "" }),
+        PolicyAction::Sign(Facts::RawList(list)) => {
+            list.iter().flat_map(|_| one("sign_raw", What::Anything { to: "" })).collect()
+        }
         PolicyAction::Wrap(facts) => one(facts.kind.as_str(), What::Nothing),
         PolicyAction::Token(facts) => match facts.action {
             // These tell no card number, and no limit may keep a token from being stopped or destroyed.

@@ -179,6 +179,10 @@ fn by_rules(bundle: &Bundle, request: &DecisionRequest<'_>, approvals: &Approval
         PolicyAction::Sign(Facts::Message(message)) => case.ask("sign_message", "message", message_record(message)),
         PolicyAction::Sign(Facts::Opaque(opaque)) => case.opaque(opaque),
         PolicyAction::Sign(Facts::Raw(raw)) => case.ask("sign_raw", "raw", raw_record(raw)),
+        PolicyAction::Sign(Facts::RawList(list)) => {
+            let each = list.iter().map(|raw| case.ask("sign_raw", "raw", raw_record(raw)));
+            waiting::all(each).unwrap_or_else(|| inexpressible("the list has no digests".into()))
+        }
         PolicyAction::Sign(Facts::Payment(payment)) => case.payment(payment),
         PolicyAction::Sign(Facts::TypedData(typed)) => case.typed_data(typed),
         PolicyAction::CreateKey(spec) => case.ask("create_key", "spec", spec_record(spec)),

@@ -100,6 +100,7 @@ pub fn summary(bundle: &Bundle, facts: &Facts) -> String {
             format!("{text}message of {} bytes{}", m.bytes, on_behalf(m.on_behalf.as_deref()))
         }
         Facts::Raw(raw) => format!("raw digest of {} bytes, of something that is not known", raw.bytes),
+        Facts::RawList(list) => format!("{} raw digests, each of something that is not known", list.len()),
         Facts::Payment(payment) => payment_file(bundle, payment),
         Facts::TypedData(typed) => allowance::typed_data(bundle, typed),
         Facts::Opaque(o) => match bundle.contracts.read(o) {

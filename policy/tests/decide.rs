@@ -431,7 +431,7 @@ proptest! {
                     key == "hot" && t.allowances.is_empty() && t.movements.iter().all(|m| m.to == VENDOR)
                 }
                 Facts::Message(m) => key == "receipts" && m.text,
-                Facts::Opaque(_) | Facts::Payment(_) | Facts::Raw(_) | Facts::TypedData(_) => false,
+                Facts::Opaque(_) | Facts::Payment(_) | Facts::Raw(_) | Facts::RawList(_) | Facts::TypedData(_) => false,
             };
             prop_assert!(fits);
         }

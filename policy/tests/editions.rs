@@ -11,7 +11,7 @@ use std::fmt::Write as _;
 use tally_chains::{
     EvmFees, EvmFields, decode_as, decode_hsm_as, erc20_transfer_input, evm_unsigned, parse_evm_address,
 };
-use tally_domain::{ClientId, ContentKind, Edition, HsmScheme, KeyName, Scheme};
+use tally_domain::{ClientId, Edition, HsmScheme, KeyName, PayloadKind, Scheme};
 use tally_policy::{Bundle, DecisionRequest, EXAMPLE, PolicyAction, charges, shown};
 
 const USDC: &str = "0xa0b86991c6218b36c1d19d4a2e9eb0ce3606eb48";
@@ -48,8 +48,8 @@ const PERMIT: &str = r#"{"types":{"Permit":[{"name":"owner","type":"address"},{"
 "message":{"owner":"0x70997970C51812dc3A010C7d01b50e0d17dc79C8","spender":"0x70997970C51812dc3A010C7d01b50e0d17dc79C8","value":"5000000",
 "nonce":0,"deadline":"1800000000"}}"#;
 
-fn contents() -> Vec<(&'static str, ContentKind, Vec<u8>)> {
-    use ContentKind::{EvmTransaction, Iso20022, Message, PersonalMessage, TypedData};
+fn contents() -> Vec<(&'static str, PayloadKind, Vec<u8>)> {
+    use PayloadKind::{EvmTransaction, Iso20022, Message, PersonalMessage, TypedData};
     let legacy = || EvmFees::Legacy { gas_price: 20_000_000_000 };
     let market = || EvmFees::FeeMarket {
         max_priority_fee_per_gas: 1_000_000_000,
@@ -81,12 +81,13 @@ fn told(bundle: &Bundle) -> String {
     let mut told = String::new();
     let (client, key) = (ClientId::parse("payout-service").unwrap(), KeyName::parse("hot").unwrap());
     for (name, kind, content) in contents() {
-        let chain = if matches!(kind, ContentKind::EvmTransaction | ContentKind::TypedData) { "eip155:1" } else { "" };
+        let chain = if matches!(kind, PayloadKind::EvmTransaction | PayloadKind::TypedData) { "eip155:1" } else { "" };
         let decoded = decode_as(bundle.edition(), kind, Scheme::EcdsaSecp256k1, chain, &content).unwrap();
         let by_hsm = decode_hsm_as(bundle.edition(), kind, HsmScheme::EcdsaSecp256k1, chain, &content).unwrap();
         assert_eq!(by_hsm.facts, decoded.facts, "{name}");
         let request = DecisionRequest { client: &client, key: &key, action: PolicyAction::Sign(&decoded.facts) };
-        writeln!(told, "== {name}\n{}\n{}", decoded.to_sign.digest(), shown(bundle, &request).text).unwrap();
+        writeln!(told, "== {name}\n{}\n{}", decoded.jobs.first().to_sign.digest(), shown(bundle, &request).text)
+            .unwrap();
         match charges(bundle, &request) {
             Ok(charges) => {
                 charges.iter().for_each(|c| writeln!(told, "-> {} of {}: {}", c.amount, c.max, c.limit).unwrap())

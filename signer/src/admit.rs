@@ -4,16 +4,17 @@
 
 mod checks;
 mod create;
+pub(crate) mod payload;
 
 pub use checks::check_sign_times;
-pub(crate) use checks::{check_bundle_version, check_purpose, check_short, check_times, expect_action, needed_purpose};
+pub(crate) use checks::{check_bundle_version, check_short, check_times, expect_action};
 pub use create::{CreatePermit, admit_create};
 
 use crate::approval::{PermittedBy, Question};
 use crate::claims;
 use crate::freeze::Freezes;
 use tally_audit::event::Verdict;
-use tally_chains::{Decoded, ToSign};
+use tally_chains::{Decoded, Jobs};
 use tally_domain::claim::Claimant;
 use tally_domain::dsse::{self, Envelope};
 use tally_domain::facts::Facts;
@@ -109,7 +110,7 @@ pub struct Subject {
     opened: Opened,
     record: KeyRecord,
     facts: Facts,
-    to_sign: ToSign,
+    jobs: Jobs,
     account_nonce: Option<u64>,
     /// Id of the charged effect, if it can happen only once, whichever request asks for it.
     once: Option<Digest>,
@@ -136,19 +137,14 @@ impl Subject {
         &self.facts
     }
 
-    /// What the scheme signs.
-    pub fn to_sign(&self) -> &ToSign {
-        &self.to_sign
-    }
-
-    /// The bytes that the scheme signs: a 32-byte digest, or the message; see [`ToSign::to_bytes`].
-    pub fn bytes_to_sign(&self) -> Vec<u8> {
-        self.to_sign.to_bytes()
+    /// The signatures to make.
+    pub fn jobs(&self) -> &Jobs {
+        &self.jobs
     }
 
     /// One digest that stands for what is to be signed, for votes and session ids.
     pub fn digest_to_sign(&self) -> Digest {
-        self.to_sign.digest()
+        self.jobs.digest()
     }
 
     /// Id of the effect that this request can cause only once, if there is one.
@@ -175,12 +171,8 @@ pub fn subject(opened: Opened, key: Option<(&KeyRecord, KeyState)>) -> Result<Su
     if state != KeyState::Active {
         return Err(Reason::KeyNotActive.into());
     }
-    check_purpose(intent, record)?;
-    let decoded = tally_chains::decode_as(opened.edition, intent.kind, record.scheme, &intent.chain, &intent.content)
-        .map_err(|e| Refusal::new(e.reason()).with("detail", e.to_string()))?;
-    let Decoded { facts, to_sign, account_nonce } =
-        decoded.sent_by(opened.edition, &intent.content, || sender(record, intent));
-    Ok(Subject { record: record.clone(), facts, to_sign, account_nonce, once: None, opened })
+    let Decoded { facts, jobs, account_nonce } = payload::for_threshold_key(opened.edition, intent, record)?;
+    Ok(Subject { record: record.clone(), facts, jobs, account_nonce, once: None, opened })
 }
 
 /// The key, if the intent names it and the intent's tenant owns it. Another tenant's key is refused as if it did not

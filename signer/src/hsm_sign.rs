@@ -1,23 +1,20 @@
 //! Signing with a key that lives in this node's HSM: the same admission in the same order as for a threshold key, by
 //! this node alone, and a result only from a signature that has verified.
 
-use crate::admit::{Opened, check_bundle_version, check_sign_times, expect_action, needed_purpose};
+use crate::admit::{Opened, check_bundle_version, check_sign_times, expect_action, payload};
 use crate::approval::{Question, unless_rejected};
 use crate::boot::BootIdentity;
 use crate::claims::{self, Cleared, HomeWork, decide_home_with_approvals};
 use crate::freeze::{Freezes, unless_frozen};
-use crate::result::{SignResult, WireSignature};
+use crate::result::{JobResult, SignResult, WireSignature};
 use prost::Message as _;
-use tally_audit::event::What;
-use tally_chains::{Decoded, ToSign};
+use tally_chains::{Decoded, Job, Jobs, ToSign};
 use tally_domain::dsse::Envelope;
 use tally_domain::facts::Facts;
 use tally_domain::key::KeyState;
 use tally_domain::ports::store::{Step, Write};
 use tally_domain::roster::Roster;
-use tally_domain::{
-    Action, ContentKind, Digest, HsmKeyRecord, HsmScheme, Intent, NodeName, PublicKey, Reason, Refusal, UnixMillis,
-};
+use tally_domain::{Action, Digest, HsmKeyRecord, HsmScheme, Intent, NodeName, PublicKey, Reason, Refusal, UnixMillis};
 use tally_policy::Bundle;
 
 /// A request to sign as the key's home reads it. Says nothing yet about whether it is permitted.
@@ -28,7 +25,7 @@ pub struct HsmSubject {
     record: HsmKeyRecord,
     public_key: PublicKey,
     facts: Facts,
-    to_sign: ToSign,
+    jobs: Jobs,
     account_nonce: Option<u64>,
 }
 
@@ -58,14 +55,14 @@ impl HsmSubject {
         &self.facts
     }
 
-    /// What the token signs: a 32-byte digest, or for Ed25519 the message.
-    pub fn bytes_to_sign(&self) -> Vec<u8> {
-        self.to_sign.to_bytes()
+    /// The signatures to make.
+    pub fn jobs(&self) -> &Jobs {
+        &self.jobs
     }
 
     /// One digest that stands for what is to be signed, for votes.
     pub fn digest_to_sign(&self) -> Digest {
-        self.to_sign.digest()
+        self.jobs.digest()
     }
 }
 
@@ -99,18 +96,9 @@ pub fn subject(opened: Opened, record: &HsmKeyRecord, state: KeyState) -> Result
     if state != KeyState::Active {
         return Err(Reason::KeyNotActive.into());
     }
-    check_purpose(intent, record)?;
+    let Decoded { facts, jobs, account_nonce } = payload::for_hsm_key(opened.edition(), intent, record)?;
     let public_key = record.public_key().ok_or(Reason::KeyPurpose)?.clone();
-    if !intent.path.is_root() {
-        let detail = "derivation is not available for keys in an HSM; use path m";
-        return Err(Refusal::new(Reason::ParameterRange).with("detail", detail));
-    }
-    let decoded =
-        tally_chains::decode_hsm_as(opened.edition(), intent.kind, public_key.scheme(), &intent.chain, &intent.content)
-            .map_err(|e| Refusal::new(e.reason()).with("detail", e.to_string()))?;
-    let sender = || public_key.secp256k1_compressed();
-    let Decoded { facts, to_sign, account_nonce } = decoded.sent_by(opened.edition(), &intent.content, sender);
-    Ok(HsmSubject { record: record.clone(), public_key, facts, to_sign, account_nonce, opened })
+    Ok(HsmSubject { record: record.clone(), public_key, facts, jobs, account_nonce, opened })
 }
 
 /// The home's permission for a signature, with the rule and the bundle that gave it. Only [`admit_hsm_sign`] mints it.
@@ -176,12 +164,12 @@ impl HsmSigning {
         &self.subject
     }
 
-    /// Takes the token's signature. One that does not verify under the recorded key goes nowhere.
+    /// Takes the token's signatures, one for each job. If one does not verify under the recorded key, none goes anywhere.
     ///
     /// # Errors
     /// `HSM` when it does not verify; `INTERNAL` when it does not fit the transaction.
-    pub fn complete(self, signature: Vec<u8>) -> Result<Completed, Refusal> {
-        completed(self.subject, self.rule, signature)
+    pub fn complete(self, signatures: Vec<Vec<u8>>) -> Result<Completed, Refusal> {
+        completed(self.subject, &self.rule, signatures)
     }
 }
 
@@ -193,39 +181,27 @@ impl HsmSigning {
 pub fn check_others(subject: HsmSubject, bytes: &[u8]) -> Result<Completed, Refusal> {
     let violation = || Refusal::new(Reason::ProtocolViolation).with("round", "complete");
     let result = SignResult::decode(bytes).map_err(|_| violation())?;
-    let signature = result.signature.map(|s| s.bytes).unwrap_or_default();
-    let completed = completed(subject, result.rule, signature).map_err(|_| violation())?;
+    let signatures = result.each().map(|(signature, ..)| signature.bytes.clone()).collect();
+    let completed = completed(subject, &result.rule, signatures).map_err(|_| violation())?;
     if completed.to_bytes() == bytes { Ok(completed) } else { Err(violation()) }
 }
 
-fn completed(subject: HsmSubject, rule: String, signature: Vec<u8>) -> Result<Completed, Refusal> {
-    let HsmSubject { record, public_key, to_sign, opened, .. } = &subject;
-    let signed_bytes = subject.bytes_to_sign();
-    public_key.verify(&signed_bytes, &signature).map_err(|_| Reason::Hsm)?;
-    let recovery_id = match to_sign {
-        ToSign::Digest(digest) => public_key.recovery_id(&digest.0, &signature).unwrap_or_default(),
-        ToSign::Message(_) | ToSign::Output { .. } => 0,
+fn completed(subject: HsmSubject, rule: &str, signatures: Vec<Vec<u8>>) -> Result<Completed, Refusal> {
+    let HsmSubject { record, public_key, jobs, .. } = &subject;
+    if signatures.len() != jobs.count() {
+        return Err(Reason::Bug.into());
+    }
+    let verified = |(job, bytes): (&Job, Vec<u8>)| {
+        public_key.verify(job.to_sign.message(), &bytes).map_err(|_| Reason::Hsm)?;
+        let recovery_id = match &job.to_sign {
+            ToSign::Digest(digest) => public_key.recovery_id(&digest.0, &bytes).unwrap_or_default().into(),
+            ToSign::Message(_) | ToSign::Output { .. } => 0,
+        };
+        Ok(JobResult::new(job, public_key.to_spki(), WireSignature { bytes, recovery_id }))
     };
-    let signed_payload = match opened.intent().kind {
-        ContentKind::EvmTransaction => transaction(&opened.intent().content, &signature, recovery_id)?,
-        _ => Vec::new(),
-    };
-    let result = SignResult {
-        signature: Some(WireSignature { bytes: signature, recovery_id: recovery_id.into() }),
-        signed_payload,
-        public_key: public_key.to_spki(),
-        rule,
-        certificate: None,
-        signed_bytes,
-        home: record.home.as_str().into(),
-    };
+    let verified = jobs.iter().zip(signatures).map(verified).collect::<Result<_, Refusal>>()?;
+    let result = SignResult { home: record.home.as_str().into(), ..SignResult::new(subject.intent(), rule, verified)? };
     Ok(Completed { subject, result })
-}
-
-fn transaction(content: &[u8], signature: &[u8], recovery_id: u8) -> Result<Vec<u8>, Refusal> {
-    let (r, s) = signature.split_first_chunk::<32>().ok_or(Reason::Bug)?;
-    let s = s.try_into().map_err(|_| Reason::Bug)?;
-    tally_chains::signed_transaction(content, *r, s, recovery_id).map_err(|_| Reason::Bug.into())
 }
 
 /// A signature that was permitted and has verified. It leaves only after [`Completed::step`] is durable.
@@ -240,19 +216,7 @@ impl Completed {
     /// The step that makes the result durable, with its leaf, unless the key is frozen or the request rejected by then.
     pub fn step(&self, boot: &BootIdentity, now: UnixMillis) -> Step {
         let intent = self.subject.intent();
-        let leaf = boot.leaf(
-            now,
-            What::Completed {
-                tenant: intent.tenant.clone(),
-                request_id: intent.request_id,
-                intent_digest: self.subject.opened.digest(),
-                key: intent.key.clone(),
-                path: intent.path.clone(),
-                signature: self.result.signature.as_ref().map(|s| s.bytes.clone()).unwrap_or_default(),
-                public_key: self.result.public_key.clone(),
-                to_sign: self.result.signed_bytes.clone(),
-            },
-        );
+        let leaf = boot.leaf(now, self.result.to_event(&self.subject.opened, &self.subject.jobs));
         unless_frozen(unless_rejected(Step { writes: vec![self.write(now)], leaves: vec![leaf] }, intent), &intent.key)
     }
 
@@ -297,12 +261,4 @@ pub fn admit_hsm_sign(
     let work = decide_home_with_approvals(&question, &record.home, subject.digest_to_sign(), bundle, now)?
         .with_effect_id(once);
     Ok(HsmPermit { subject, work })
-}
-
-pub(crate) fn check_purpose(intent: &Intent, record: &HsmKeyRecord) -> Result<(), Refusal> {
-    let needed = needed_purpose(intent.kind)?;
-    if record.purpose != needed || intent.purpose != needed {
-        return Err(Refusal::new(Reason::KeyPurpose).with("purpose", record.purpose.as_str()));
-    }
-    Ok(())
 }

@@ -3,7 +3,7 @@
 
 use crate::claims::once;
 use crate::words::{explained, words};
-use crate::{admit, hsm_sign, tokens};
+use crate::{admit, tokens};
 use std::collections::BTreeSet;
 use tally_chains::Decoded;
 use tally_domain::activation::VetoSpec;
@@ -240,21 +240,11 @@ fn sender(intent: &Intent, key: KeyView<'_>) -> Option<Vec<u8>> {
 }
 
 fn decoded(edition: Edition, intent: &Intent, key: KeyView<'_>) -> Result<Decoded, Refusal> {
-    let own = |tenant: &Tenant| if *tenant == intent.tenant { Ok(()) } else { Err(Refusal::from(Reason::KeyNotFound)) };
-    let decoded = match key {
-        KeyView::None => return Err(Reason::KeyNotFound.into()),
-        KeyView::Threshold(record) => {
-            own(&record.tenant)?;
-            admit::check_purpose(intent, record)?;
-            tally_chains::decode_as(edition, intent.kind, record.scheme, &intent.chain, &intent.content)
+    match key {
+        KeyView::Threshold(record) if record.tenant == intent.tenant => {
+            admit::payload::for_threshold_key(edition, intent, record)
         }
-        KeyView::Hsm(record) => {
-            own(&record.tenant)?;
-            hsm_sign::check_purpose(intent, record)?;
-            let scheme = record.public_key().ok_or(Reason::KeyPurpose)?.scheme();
-            tally_chains::decode_hsm_as(edition, intent.kind, scheme, &intent.chain, &intent.content)
-        }
-    };
-    let decoded = decoded.map_err(|e| Refusal::new(e.reason()).with("detail", e.to_string()))?;
-    Ok(decoded.sent_by(edition, &intent.content, || sender(intent, key)))
+        KeyView::Hsm(record) if record.tenant == intent.tenant => admit::payload::for_hsm_key(edition, intent, record),
+        KeyView::None | KeyView::Threshold(_) | KeyView::Hsm(_) => Err(Reason::KeyNotFound.into()),
+    }
 }

@@ -1,20 +1,22 @@
-//! Release: a partial signature is computed under a certificate, written down, and only then given out.
+//! Release: a partial signature is computed under a certificate, written down, and only then given out. The
+//! partials of a request with several signatures are one value here: one write releases all of them.
 
 use crate::admit::Subject;
 use crate::boot::BootIdentity;
 use crate::claims::Certified;
 use prost::Message as _;
 use tally_audit::event::What;
+use tally_domain::digest::TaggedHash;
 use tally_domain::ports::store::{AttemptId, Step, Write};
 use tally_domain::vote::Certificate;
 use tally_domain::{Digest, UnixMillis};
-use tally_mpc::{Combiner, Fault, KeyShare, Presignature, SignInput};
+use tally_mpc::{BatchCombiner, Fault, KeyShare, Presignatures, SignInput, batch};
 
 /// A partial signature that is not durable yet. Its bytes cannot be read; they go into the step and, once that is
 /// durable, into [`Released`].
 #[must_use]
 pub struct Unreleased {
-    combiner: Combiner,
+    combiner: BatchCombiner,
     partial: Vec<u8>,
     certified: Certified,
 }
@@ -23,23 +25,26 @@ pub struct Unreleased {
 #[must_use]
 pub struct Released {
     /// Collects the other partials.
-    pub(crate) combiner: Combiner,
+    pub(crate) combiner: BatchCombiner,
     /// The bytes that leave.
     pub(crate) partial: Vec<u8>,
     /// The certificate that allowed it.
     pub(crate) certificate: Certificate,
 }
 
-/// The public input of the signing equation. All members derive the same: the entropy comes from the session's fresh
+/// The public input of each signing equation. All members derive the same: the entropy comes from the session's fresh
 /// nonces and from the one-time material, which were fixed after the digest was (S-3.11). INVARIANT: nothing that could
 /// be known before the digest is enough, or signatures can be forged (RUSTSEC-2025-0127); `sim/tests/schedules.rs`
 /// holds this to it.
-pub fn sign_input(subject: &Subject, session: &Digest, nonce_binding: &Digest) -> SignInput {
-    let entropy =
-        tally_domain::digest::TaggedHash::new("tally/v1/entropy").field(&session.0).field(&nonce_binding.0).finish();
-    let path = subject.intent().path.clone();
-    let (message, merkle_root) = (subject.to_sign().message().to_vec(), subject.to_sign().merkle_root());
-    SignInput { message, path, merkle_root, entropy }
+pub fn sign_inputs(subject: &Subject, session: &Digest, nonce_binding: &Digest) -> Vec<SignInput> {
+    let jobs = subject.jobs();
+    let inputs = jobs.iter().zip(0..).map(|(job, index)| {
+        let entropy = TaggedHash::new("tally/v1/entropy").field(&session.0).field(&nonce_binding.0);
+        let entropy = if jobs.count() == 1 { entropy } else { entropy.number(index) }.finish();
+        let (message, merkle_root) = (job.to_sign.message().to_vec(), job.to_sign.merkle_root());
+        SignInput { message, path: job.path.clone(), merkle_root, entropy }
+    });
+    inputs.collect()
 }
 
 /// Computes this node's partial signature. Consumes the certificate and the one-time material.
@@ -48,12 +53,12 @@ pub fn sign_input(subject: &Subject, session: &Digest, nonce_binding: &Digest) -
 /// A [`Fault`] of the protocol; the one-time material is gone either way.
 pub fn compute(
     certified: Certified,
-    presignature: Presignature,
+    presignatures: Presignatures,
     share: &KeyShare,
     subject: &Subject,
 ) -> Result<Unreleased, Fault> {
-    let input = sign_input(subject, &certified.body().session, &certified.body().nonce_binding);
-    let (combiner, partial) = tally_mpc::partial(presignature, share, &subject.record().chain_code, &input)?;
+    let inputs = sign_inputs(subject, &certified.body().session, &certified.body().nonce_binding);
+    let (combiner, partial) = batch::partials(presignatures, share, &subject.record().chain_code, &inputs)?;
     Ok(Unreleased { combiner, partial, certified })
 }
 

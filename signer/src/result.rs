@@ -1,21 +1,24 @@
 //! The one result of a request, as bytes that every node stores and returns unchanged.
 
-use crate::admit::Subject;
+use crate::admit::{Opened, Subject};
 use crate::boot::BootIdentity;
+use crate::release::sign_inputs;
 use prost::Message as _;
-use tally_audit::event::What;
+use std::collections::BTreeMap;
+use tally_audit::event::{LoggedSignature, What};
+use tally_chains::{Job, Jobs};
 use tally_domain::boot::{BootCert, Statement};
 use tally_domain::dsse::{Envelope, VerifyingKey};
 use tally_domain::ports::store::{Step, Write};
 use tally_domain::roster::Roster;
-use tally_domain::vote::Certificate;
-use tally_domain::{ContentKind, Reason, Refusal, Scheme, UnixMillis};
+use tally_domain::vote::{Certificate, VoteBody};
+use tally_domain::{ContentKind, Intent, NodeName, Reason, Refusal, Scheme, SignerSet, UnixMillis};
 use tally_mpc::{Signature, derive_output, verify};
 
 /// The result; field numbers are those of `SignResponse` in `proto/`, so that the stored bytes are the answer.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct SignResult {
-    /// The signature.
+    /// The signature; of several the first, as in `public_key` and `signed_bytes`.
     #[prost(message, optional, tag = "1")]
     pub signature: Option<WireSignature>,
     /// The complete transaction; empty for messages.
@@ -37,6 +40,26 @@ pub struct SignResult {
     /// The node whose HSM signed; empty for a threshold key.
     #[prost(string, tag = "7")]
     pub home: String,
+    /// All signatures in order, if the request asks for a list of them; else empty.
+    #[prost(message, repeated, tag = "9")]
+    pub signatures: Vec<JobResult>,
+}
+
+/// One of several signatures; field numbers are those of `ListedSignature` in `proto/`.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct JobResult {
+    /// The signature.
+    #[prost(message, required, tag = "1")]
+    pub signature: WireSignature,
+    /// As [`SignResult::public_key`].
+    #[prost(bytes = "vec", tag = "2")]
+    pub public_key: Vec<u8>,
+    /// As [`SignResult::signed_bytes`].
+    #[prost(bytes = "vec", tag = "3")]
+    pub signed_bytes: Vec<u8>,
+    /// The child that signed.
+    #[prost(uint32, repeated, tag = "4")]
+    pub path: Vec<u32>,
 }
 
 /// A signature on the wire.
@@ -50,64 +73,110 @@ pub struct WireSignature {
     pub recovery_id: u32,
 }
 
-/// Builds the result from a signature that has been combined.
+impl JobResult {
+    pub(crate) fn new(job: &Job, public_key: Vec<u8>, signature: WireSignature) -> Self {
+        Self { signature, public_key, signed_bytes: job.to_sign.to_bytes(), path: job.path.steps().to_vec() }
+    }
+}
+
+impl SignResult {
+    /// The result of verified signatures, still without a certificate or a home.
+    pub(crate) fn new(intent: &Intent, rule: &str, all: Vec<JobResult>) -> Result<Self, Refusal> {
+        let JobResult { signature, public_key, signed_bytes, .. } = all.first().ok_or(Reason::Bug)?.clone();
+        let signed_payload = match intent.kind {
+            ContentKind::EvmTransaction => signed_transaction(&intent.content, &signature).ok_or(Reason::Bug)?,
+            _ => Vec::new(),
+        };
+        let is_list = all.len() > 1 || intent.kind == ContentKind::RawDigests;
+        Ok(Self {
+            signature: Some(signature),
+            signed_payload,
+            public_key,
+            rule: rule.into(),
+            signed_bytes,
+            signatures: if is_list { all } else { Vec::new() },
+            ..Self::default()
+        })
+    }
+
+    /// Each signature with its public key and signed bytes, in order, whether there is one or several.
+    pub fn each(&self) -> impl Iterator<Item = (&WireSignature, &[u8], &[u8])> {
+        let first = self.signature.iter().map(|signature| (signature, &*self.public_key, &*self.signed_bytes));
+        first.chain(self.signatures.iter().skip(1).map(|one| (&one.signature, &*one.public_key, &*one.signed_bytes)))
+    }
+
+    /// The result as the log records it.
+    pub(crate) fn to_event(&self, opened: &Opened, jobs: &Jobs) -> What {
+        let intent = opened.intent();
+        let signatures = jobs.iter().zip(self.each()).map(|(job, (signature, public_key, to_sign))| LoggedSignature {
+            path: job.path.clone(),
+            signature: signature.bytes.clone(),
+            public_key: public_key.to_vec(),
+            to_sign: to_sign.to_vec(),
+        });
+        What::Completed {
+            tenant: intent.tenant.clone(),
+            request_id: intent.request_id,
+            intent_digest: opened.digest(),
+            key: intent.key.clone(),
+            signatures: signatures.collect(),
+        }
+    }
+}
+
+fn signed_transaction(content: &[u8], signature: &WireSignature) -> Option<Vec<u8>> {
+    let Signature::Ecdsa { r, s, recovery_id } = signature_in(Scheme::EcdsaSecp256k1, signature)? else { return None };
+    tally_chains::signed_transaction(content, r, s, recovery_id).ok()
+}
+
+/// Builds the result from the signatures that have been combined, one for each job.
 ///
 /// # Errors
-/// `INTERNAL` when the signature does not verify under the derived key, or does not fit the transaction: then nothing
+/// `INTERNAL` when one is missing, does not verify under its derived key, or does not fit the transaction: then nothing
 /// is returned or stored.
 pub fn build(
     subject: &Subject,
     rule: &str,
-    signature: &Signature,
+    signatures: &[Signature],
     certificate: Certificate,
 ) -> Result<SignResult, Refusal> {
-    let intent = subject.intent();
-    let record = subject.record();
-    let (root, merkle_root) = (&record.public_key, subject.to_sign().merkle_root());
-    let derived = derive_output(record.scheme, root, &record.chain_code, &intent.path, merkle_root);
-    let derived = derived.map_err(|_| Reason::Bug)?;
-    if !verify(record.scheme, &derived.public_key, subject.to_sign().message(), signature) {
+    let (record, jobs) = (subject.record(), subject.jobs());
+    if signatures.len() != jobs.count() {
         return Err(Reason::Bug.into());
     }
-    let (recovery_id, signed_payload) = match signature {
-        Signature::Ecdsa { r, s, recovery_id } => {
-            let payload = match intent.kind {
-                ContentKind::EvmTransaction => {
-                    tally_chains::signed_transaction(&intent.content, *r, *s, *recovery_id).map_err(|_| Reason::Bug)?
-                }
-                ContentKind::Message
-                | ContentKind::TypedData
-                | ContentKind::PersonalMessage
-                | ContentKind::KeySpec
-                | ContentKind::RawDigest
-                | ContentKind::Iso20022
-                | ContentKind::HsmKeySpec
-                | ContentKind::WrapSpec
-                | ContentKind::KekSpec
-                | ContentKind::FreezeSpec
-                | ContentKind::UnfreezeSpec
-                | ContentKind::VetoSpec
-                | ContentKind::DomainSpec
-                | ContentKind::DomainChange
-                | ContentKind::TokenCall => Vec::new(),
-            };
-            (u32::from(*recovery_id), payload)
-        }
-        Signature::Ed25519(_) | Signature::Bip340(_) => (0, Vec::new()),
+    let verified = |(job, signature): (&Job, &Signature)| {
+        let (root, merkle_root) = (&record.public_key, job.to_sign.merkle_root());
+        let key = derive_output(record.scheme, root, &record.chain_code, &job.path, merkle_root).ok()?.public_key;
+        let verifies = verify(record.scheme, &key, job.to_sign.message(), signature);
+        verifies.then(|| JobResult::new(job, key, signature_out(signature)))
     };
-    Ok(SignResult {
-        signature: Some(WireSignature { bytes: signature.to_bytes().to_vec(), recovery_id }),
-        signed_payload,
-        public_key: derived.public_key,
-        rule: rule.into(),
-        certificate: Some(certificate.signers_part(usize::from(record.threshold.t()))),
-        signed_bytes: subject.bytes_to_sign(),
-        home: String::new(),
-    })
+    let verified = jobs.iter().zip(signatures).map(verified).collect::<Option<_>>().ok_or(Reason::Bug)?;
+    let certificate = Some(certificate.signers_part(usize::from(record.threshold.t())));
+    Ok(SignResult { certificate, ..SignResult::new(subject.intent(), rule, verified)? })
+}
+
+/// Combines the stored partials of an earlier attempt into the request's result.
+///
+/// # Errors
+/// `SESSION_ABORTED` when they do not make every signature.
+pub fn combine(
+    subject: &Subject,
+    vote: &VoteBody,
+    certificate: Certificate,
+    partials: &BTreeMap<NodeName, Vec<u8>>,
+) -> Result<SignResult, Refusal> {
+    let bad = || Refusal::new(Reason::SessionAborted).with("round", "recover");
+    let record = subject.record();
+    let by_party = partials.iter().filter_map(|(node, bytes)| Some((record.party(node)?, bytes.clone()))).collect();
+    let parties: Vec<_> = vote.signers.iter().filter_map(|signer| record.party(signer)).collect();
+    let signers = SignerSet::new(record.threshold, &parties).map_err(|_| bad())?;
+    let inputs = sign_inputs(subject, &vote.session, &vote.nonce_binding);
+    let signatures = tally_mpc::batch::combine(&by_party, record, &signers, &inputs).map_err(|_| bad())?;
+    build(subject, &vote.rule, &signatures, certificate)
 }
 
 /// Checks a result that another node gives for a request that this node has decoded itself: the certificate must be for
-/// this very intent and rule, and the signature must verify under the key.
+/// this very intent and rule, and every signature must verify under the key.
 ///
 /// # Errors
 /// `PROTOCOL_VIOLATION`: the result is not believed.
@@ -131,9 +200,8 @@ pub fn check(bytes: &[u8], subject: &Subject, roster: &Roster) -> Result<SignRes
     if !about_this {
         return Err(bad());
     }
-    let wire = result.signature.as_ref().ok_or_else(bad)?;
-    let signature = signature_in(record.scheme, wire).ok_or_else(bad)?;
-    let rebuilt = build(subject, &result.rule, &signature, certificate).map_err(|_| bad())?;
+    let signatures: Option<Vec<_>> = result.each().map(|(wire, ..)| signature_in(record.scheme, wire)).collect();
+    let rebuilt = build(subject, &result.rule, &signatures.ok_or_else(bad)?, certificate).map_err(|_| bad())?;
     if rebuilt.encode_to_vec() == bytes { Ok(result) } else { Err(bad()) }
 }
 
@@ -149,6 +217,14 @@ pub(crate) fn hints_are_true(statement: &Statement, roster: &Roster) -> bool {
     BootCert::open(cert, roster).is_ok_and(|boot| {
         signed_by(signed, &boot.boot_key) && roster.node(&boot.node).is_some_and(|node| signed_by(cert, &node.identity))
     })
+}
+
+fn signature_out(signature: &Signature) -> WireSignature {
+    let recovery_id = match signature {
+        Signature::Ecdsa { recovery_id, .. } => u32::from(*recovery_id),
+        Signature::Ed25519(_) | Signature::Bip340(_) => 0,
+    };
+    WireSignature { bytes: signature.to_bytes().to_vec(), recovery_id }
 }
 
 fn signature_in(scheme: Scheme, wire: &WireSignature) -> Option<Signature> {
@@ -167,19 +243,7 @@ fn signature_in(scheme: Scheme, wire: &WireSignature) -> Option<Signature> {
 /// The step that makes a result durable, with its leaf.
 pub fn complete_step(subject: &Subject, result: &SignResult, boot: &BootIdentity, now: UnixMillis) -> Step {
     let intent = subject.intent();
-    let leaf = boot.leaf(
-        now,
-        What::Completed {
-            tenant: intent.tenant.clone(),
-            request_id: intent.request_id,
-            intent_digest: subject.opened().digest(),
-            key: intent.key.clone(),
-            path: intent.path.clone(),
-            signature: result.signature.as_ref().map(|s| s.bytes.clone()).unwrap_or_default(),
-            public_key: result.public_key.clone(),
-            to_sign: result.signed_bytes.clone(),
-        },
-    );
+    let leaf = boot.leaf(now, result.to_event(subject.opened(), subject.jobs()));
     let write = Write::Complete {
         tenant: intent.tenant.clone(),
         request: intent.request_id,

@@ -1,5 +1,5 @@
-//! One attempt at one signature, as one member of S sees it. All members run the same machine; the leader only
-//! proposed it.
+//! One attempt at the signatures of a request, as one member of S sees it. All members run the same machine; the leader
+//! only proposed it.
 //!
 //! ```text
 //! Hello -> Offline -> (vote durable) -> Voting -> (partial durable) -> Combining -> (result durable) -> done
@@ -26,7 +26,7 @@ use tally_domain::digest::TaggedHash;
 use tally_domain::ports::store::{AttemptId, Step, Write};
 use tally_domain::vote::Abandonment;
 use tally_domain::{Attempt, Digest, KeyName, NodeName, PartyIndex, Refusal, SignerSet, UnixMillis};
-use tally_mpc::{KeyShare, Offline, Progress, Protocol, SessionContext};
+use tally_mpc::{BatchOffline, KeyShare, Progress, Protocol, SessionContext};
 use tally_policy::Bundle;
 use votes::Answer;
 pub use votes::Quorum;
@@ -243,8 +243,9 @@ impl SignSession {
         }
         let echo = wire::echo(hellos);
         let session = context(&self.start, std::mem::take(hellos)).id();
-        let (machine, out) =
-            Offline::start(&self.start.share, &self.start.signers, session, rng).map_err(SessionError::Fault)?;
+        let count = self.start.claimed.permit().subject().jobs().count();
+        let (machine, out) = BatchOffline::start(&self.start.share, &self.start.signers, session, count, rng)
+            .map_err(SessionError::Fault)?;
         self.stage = Stage::Offline { session, echo, machine };
         Ok(self.start.members.protocol(&echo, out))
     }
@@ -264,12 +265,12 @@ impl SignSession {
         let (session, echo) = (*session, *echo);
         match machine.message(&self.start.share, party, bytes, rng).map_err(SessionError::Fault)? {
             Progress::Wait(out) => Ok(self.start.members.protocol(&echo, out)),
-            Progress::Done(out, presignature) => {
+            Progress::Done(out, presignatures) => {
                 let mut actions = self.start.members.protocol(&echo, out);
                 let binding = Binding {
                     attempt: self.start.attempt,
                     signers: self.start.members.names(),
-                    nonce: presignature.binding(),
+                    nonce: presignatures.binding(),
                     session: session.digest(),
                 };
                 let body = claims::vote_body(&self.start.claimed, &binding);
@@ -278,7 +279,7 @@ impl SignSession {
                 // Voters are asked while the vote is being written; their answers wait until it is durable.
                 actions.extend(self.canvass(&body));
                 let id = self.persist_id();
-                self.stage = Stage::PersistingVote { id, body, statement, presignature };
+                self.stage = Stage::PersistingVote { id, body, statement, presignatures };
                 actions.push(Action::Persist { id, step });
                 Ok(actions)
             }
@@ -297,9 +298,9 @@ impl SignSession {
             let what = "second partial".into();
             return Err(SessionError::Violation { from: from.clone(), stage: "combine", what });
         }
-        let Some(signature) = combiner.add(party, bytes).map_err(SessionError::Fault)? else { return Ok(Vec::new()) };
+        let Some(signatures) = combiner.add(party, bytes).map_err(SessionError::Fault)? else { return Ok(Vec::new()) };
         let subject = self.start.claimed.permit().subject();
-        let result = result::build(subject, self.start.claimed.permit().rule(), &signature, certificate.clone())
+        let result = result::build(subject, self.start.claimed.permit().rule(), &signatures, certificate.clone())
             .map_err(SessionError::Own)?;
         let step = unless_frozen(result::complete_step(subject, &result, &self.start.boot, now), self.key());
         let id = self.persist_id();
@@ -309,14 +310,14 @@ impl SignSession {
 
     fn persisted(&mut self, done: PersistId) -> Vec<Action<SignResult>> {
         match std::mem::replace(&mut self.stage, Stage::Ended) {
-            Stage::PersistingVote { id, body, statement, presignature } if id == done => {
+            Stage::PersistingVote { id, body, statement, presignatures } if id == done => {
                 // Only from now on can a failure owe a promise never to release. A vote whose write failed has not
                 // left, and a promise for an attempt without a vote would take its number away for ever. If such a vote
                 // is on the disk after all, recovery gives it up.
                 self.voted = true;
                 let bytes = Message::Statement(statement.encode_to_vec()).encode();
                 let ballot = Ballot::open(body, self.start.boot.node.clone(), statement, self.electorate());
-                self.stage = Stage::Voting { ballot, presignature };
+                self.stage = Stage::Voting { ballot, presignatures };
                 self.start.members.to_all(&bytes)
             }
             Stage::PersistingRelease { id, unreleased } if id == done => {

@@ -137,14 +137,13 @@ impl Cluster {
         let opened = admit::open(&self.world.bundle, envelope.clone()).expect("an honest intent");
         let subject = admit::subject(opened, Some((record, KeyState::Active))).expect("an honest intent");
         let Ok(result) = check(bytes, &subject, self.world.bundle.roster()) else { return false };
-        let signature = result.signature.expect("a checked result").bytes;
-        match record.scheme {
-            Scheme::Ed25519 => VerifyingKey::ed25519(&result.public_key)
-                .is_ok_and(|key| key.verify(&subject.bytes_to_sign(), &signature).is_ok()),
+        subject.jobs().iter().zip(result.each()).all(|(job, (signature, public_key, _))| match record.scheme {
+            Scheme::Ed25519 => VerifyingKey::ed25519(public_key)
+                .is_ok_and(|key| key.verify(job.to_sign.message(), &signature.bytes).is_ok()),
             // The audit's verifier looks at these again, together with the logs.
             Scheme::EcdsaSecp256k1 => !result.signed_payload.is_empty(),
-            Scheme::Taproot => bip340_verifies(&result.public_key, &subject.bytes_to_sign(), &signature),
-        }
+            Scheme::Taproot => bip340_verifies(public_key, job.to_sign.message(), &signature.bytes),
+        })
     }
 
     /// Stops all faults and asks for every request again until it is done. A request may stay in doubt as long as a

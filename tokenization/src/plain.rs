@@ -44,19 +44,8 @@ fn content_field(kind: ContentKind, content: &[u8]) -> Option<&'static str> {
             Ok(_) => None,
             Err(_) => whole(content),
         },
-        ContentKind::DomainChange
-        | ContentKind::KeySpec
-        | ContentKind::HsmKeySpec
-        | ContentKind::KekSpec
-        | ContentKind::FreezeSpec
-        | ContentKind::UnfreezeSpec
-        | ContentKind::VetoSpec => whole(content),
-        ContentKind::EvmTransaction
-        | ContentKind::Message
-        | ContentKind::RawDigest
-        | ContentKind::Iso20022
-        | ContentKind::TypedData
-        | ContentKind::PersonalMessage => None,
+        _ if kind.payload().is_some() => None,
+        _ => whole(content),
     }
 }
 

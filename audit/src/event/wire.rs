@@ -3,6 +3,7 @@
 
 mod approval;
 mod bundle;
+mod completed;
 mod decided;
 mod fields;
 mod kek;
@@ -17,7 +18,7 @@ use tally_domain::freeze::UnfreezeCertificate;
 use tally_domain::hsm_key::HsmKeyCertificate;
 use tally_domain::key::KeyCertificate;
 use tally_domain::vote::Certificate;
-use tally_domain::{Attempt, ClientId, DerivationPath, Epoch, Incarnation, UnixMillis};
+use tally_domain::{Attempt, ClientId, Epoch, Incarnation, UnixMillis};
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Leaf {
@@ -51,7 +52,7 @@ enum Body {
     #[prost(message, tag = "15")]
     Abandoned(Statement),
     #[prost(message, tag = "16")]
-    Completed(Completed),
+    Completed(completed::CompletedBody),
     #[prost(bytes = "vec", tag = "17")]
     KeyPending(Vec<u8>),
     #[prost(message, tag = "18")]
@@ -140,26 +141,6 @@ struct Released {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-struct Completed {
-    #[prost(string, tag = "1")]
-    tenant: String,
-    #[prost(bytes = "vec", tag = "2")]
-    request_id: Vec<u8>,
-    #[prost(bytes = "vec", tag = "3")]
-    intent_digest: Vec<u8>,
-    #[prost(string, tag = "4")]
-    key: String,
-    #[prost(uint32, repeated, tag = "5")]
-    path: Vec<u32>,
-    #[prost(bytes = "vec", tag = "6")]
-    signature: Vec<u8>,
-    #[prost(bytes = "vec", tag = "7")]
-    public_key: Vec<u8>,
-    #[prost(bytes = "vec", tag = "8")]
-    to_sign: Vec<u8>,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
 struct Banned {
     #[prost(string, tag = "1")]
     key: String,
@@ -237,17 +218,8 @@ impl From<&What> for Body {
             }),
             What::Certified { certificate } => Self::Certified(certificate.clone()),
             What::Abandoned { statement } => Self::Abandoned(statement.clone()),
-            What::Completed { tenant, request_id, intent_digest, key, path, signature, public_key, to_sign } => {
-                Self::Completed(Completed {
-                    tenant: tenant.as_str().into(),
-                    request_id: request_id.0.to_vec(),
-                    intent_digest: intent_digest.0.to_vec(),
-                    key: key.as_str().into(),
-                    path: path.steps().to_vec(),
-                    signature: signature.clone(),
-                    public_key: public_key.clone(),
-                    to_sign: to_sign.clone(),
-                })
+            What::Completed { tenant, request_id, intent_digest, key, signatures } => {
+                Self::Completed(completed::CompletedBody::new(tenant, request_id, intent_digest, key, signatures))
             }
             What::KeyPending { record } => Self::KeyPending(record.clone()),
             What::KeyActive { certificate } => Self::KeyActive(certificate.clone()),
@@ -344,16 +316,7 @@ impl TryFrom<Body> for What {
             },
             Body::Certified(certificate) => Self::Certified { certificate },
             Body::Abandoned(statement) => Self::Abandoned { statement },
-            Body::Completed(c) => Self::Completed {
-                tenant: tenant(&c.tenant)?,
-                request_id: request_id(&c.request_id)?,
-                intent_digest: digest("intent_digest", &c.intent_digest)?,
-                key: key(&c.key)?,
-                path: DerivationPath::new(c.path).map_err(|_| BadLeaf::Field("path"))?,
-                signature: c.signature,
-                public_key: c.public_key,
-                to_sign: c.to_sign,
-            },
+            Body::Completed(completed) => completed.try_into()?,
             Body::KeyPending(record) => Self::KeyPending { record },
             Body::KeyActive(certificate) => Self::KeyActive { certificate },
             Body::HsmKeyPending(record) => Self::HsmKeyPending { record },

@@ -3,16 +3,15 @@
 use super::FINDINGS_MAX;
 use super::finding::{Finding, KekProblem, Problem};
 use super::lines::{Lines, Overlap};
-use super::signature;
+use super::signature::{self, MadeWith};
 use super::warning::{Oddity, Warning};
+use crate::event::LoggedSignature;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use tally_domain::key::KeyRecord;
 use tally_domain::ports::hsm::{KekId, KeyCheckValue};
 use tally_domain::vote::VoteBody;
-use tally_domain::{
-    Attempt, DerivationPath, Digest, HsmKeyRecord, KeyName, Material, NodeName, RequestId, Scheme, Tenant,
-};
+use tally_domain::{Attempt, Digest, HsmKeyRecord, KeyName, Material, NodeName, RequestId, Scheme, Tenant};
 
 /// What names one digest for ever.
 pub(super) type Request = (Tenant, RequestId);
@@ -38,7 +37,7 @@ pub(super) enum Fact {
     Release { by: NodeName, body: Rc<VoteBody>, partial: Digest },
     /// A promise never to release.
     Abandonment { by: NodeName, request: Request, attempt: Attempt },
-    /// A signature that verifies.
+    /// Signatures that verify.
     Completion { request: Request, intent_digest: Digest, completion: Rc<Completion>, how: How },
     /// A key that all its participants certified.
     Key { record: Rc<KeyRecord> },
@@ -67,14 +66,10 @@ pub(super) enum How {
     Resident,
 }
 
-/// A signature with what it is over and under.
-#[derive(Clone)]
+/// The signatures of one request, and their key.
 pub(super) struct Completion {
     pub(super) key: KeyName,
-    pub(super) path: DerivationPath,
-    pub(super) signature: Vec<u8>,
-    pub(super) public_key: Vec<u8>,
-    pub(super) to_sign: Vec<u8>,
+    pub(super) signatures: Vec<LoggedSignature>,
 }
 
 /// Where something was seen.
@@ -103,8 +98,8 @@ pub(super) struct Ledger {
     /// Releases and promises not to, by who, what, and which of the two.
     ends: BTreeMap<(NodeName, Request, Attempt), End>,
     signatures: BTreeMap<Request, (Rc<Completion>, Place)>,
-    /// First half of a signature: r, or R of Ed25519.
-    nonce_points: BTreeMap<(KeyName, Vec<u8>), (Request, Rc<Completion>)>,
+    /// First half of a signature: r, or R of Ed25519. With it the digest of the whole signature and what it is over.
+    nonce_points: BTreeMap<(KeyName, Vec<u8>), (Request, Digest)>,
     keys: BTreeMap<KeyName, (Rc<KeyRecord>, Place)>,
     names: BTreeMap<(NodeName, KeyName), Rc<HsmKeyRecord>>,
     hsm_keys: BTreeMap<KeyName, (Rc<HsmKeyRecord>, Place)>,
@@ -282,20 +277,22 @@ impl Ledger {
     /// One signature for a nonce point: two equations in one nonce give the key away. A token may sign the same thing
     /// twice with the same nonce (Ed25519 must, by RFC 8032), and then gives the same signature: one equation.
     fn nonce_point(&mut self, request: &Request, c: &Rc<Completion>, how: How) -> Result<(), Problem> {
-        let point = c.signature.iter().take(32).copied().collect();
-        let first = self.nonce_points.entry((c.key.clone(), point));
-        let (first, signed) = first.or_insert_with(|| (request.clone(), Rc::clone(c)));
-        let same = signed.signature == c.signature && signed.to_sign == c.to_sign;
-        if same && (first == request || how == How::Resident) {
-            return Ok(());
+        for one in &c.signatures {
+            let point = one.signature.iter().take(32).copied().collect();
+            let equation = Digest::of(&[one.signature.as_slice(), &one.to_sign].concat());
+            let first = self.nonce_points.entry((c.key.clone(), point));
+            let (first, its_equation) = first.or_insert_with(|| (request.clone(), equation));
+            if *its_equation != equation || (first != request && how != How::Resident) {
+                return Err(Problem::SameNonce { key: c.key.clone(), request: request.1, other: first.1 });
+            }
         }
-        Err(Problem::SameNonce { key: c.key.clone(), request: request.1, other: first.1 })
+        Ok(())
     }
 
-    /// One signature for a request.
+    /// One result for a request.
     fn completion(&mut self, request: &Request, c: &Rc<Completion>, place: &Place) -> Result<(), Problem> {
         let (first, at) = self.signatures.entry(request.clone()).or_insert_with(|| (Rc::clone(c), place.clone()));
-        if first.signature == c.signature && first.to_sign == c.to_sign && first.public_key == c.public_key {
+        if first.signatures == c.signatures {
             return Ok(());
         }
         Err(Problem::TwoSignatures { request: request.1, other: at.node.clone() })
@@ -341,7 +338,7 @@ impl Ledger {
         let request = signed.request.1;
         let How::Threshold { scheme, voted } = signed.how else { return Ok(()) };
         if let Some((body, _)) = self.digests.get(&signed.request) {
-            let digest = signature::digest_to_sign(scheme, &signed.completion.to_sign);
+            let digest = signature::digest_in_votes(MadeWith::Threshold(scheme), &signed.completion.signatures);
             let same = digest == Some(body.digest) && signed.intent_digest == body.intent_digest;
             return if same { Ok(()) } else { Err(Problem::NotCertified { request }) };
         }
@@ -359,10 +356,10 @@ impl Ledger {
         let Signed { completion, request, .. } = signed;
         let key = completion.key.clone();
         let How::Threshold { scheme, .. } = signed.how else { return self.signed_at_home(signed) };
-        let Completion { path, public_key, to_sign, .. } = &**completion;
-        let is_child = |record| signature::is_child(record, path, public_key, to_sign);
+        let mut each = completion.signatures.iter();
+        let mut are_children = |record| each.all(|s| signature::is_child(record, &s.path, &s.public_key, &s.to_sign));
         match self.keys.get(&key) {
-            Some((record, _)) if record.scheme == scheme && is_child(record) => {}
+            Some((record, _)) if record.scheme == scheme && are_children(record) => {}
             Some(_) => return Err(Problem::OtherKey { request: request.1, key }),
             None if self.scope == Scope::AllSigners => return Err(Problem::NoKey { request: request.1, key }),
             None => self.warn(&signed.place, Oddity::KeyElsewhere { key }),
@@ -376,7 +373,9 @@ impl Ledger {
         let (key, request) = (completion.key.clone(), request.1);
         match self.hsm_keys.get(&key) {
             None => Err(Problem::NoKey { request, key }),
-            Some((record, _)) if !signature::is_key(record, &completion.path, &completion.public_key) => {
+            Some((record, _))
+                if !completion.signatures.iter().all(|s| signature::is_key(record, &s.path, &s.public_key)) =>
+            {
                 Err(Problem::OtherKey { request, key })
             }
             Some((record, _)) if record.home != place.node => {

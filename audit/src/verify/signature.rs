@@ -1,6 +1,7 @@
 //! Checks of finished signatures, and of public keys against the certified key that they derive from. A key in an HSM is
 //! recorded as SubjectPublicKeyInfo, which is longer than the key of any threshold scheme.
 
+use crate::event::LoggedSignature;
 use bip32::{ChildNumber, ExtendedKeyAttrs, XPub};
 use curve25519_dalek::EdwardsPoint;
 use curve25519_dalek::edwards::CompressedEdwardsY;
@@ -10,6 +11,7 @@ use k256::elliptic_curve::sec1::ToSec1Point as _;
 use sha2::{Digest as _, Sha256, Sha512};
 use tally_domain::dsse;
 use tally_domain::key::KeyRecord;
+use tally_domain::signatures::voted_digest;
 use tally_domain::{DerivationPath, Digest, HsmKeyRecord, HsmScheme, PublicKey, Scheme};
 
 /// What a signature that verifies was made with.
@@ -24,10 +26,29 @@ pub(super) fn is_key(record: &HsmKeyRecord, path: &DerivationPath, public_key: &
     path.is_root() && record.public_key().is_some_and(|key| key.to_spki() == public_key)
 }
 
+/// What the signatures of one request were made with, if all verify, and all as the same.
+pub(super) fn all_verify(signatures: &[LoggedSignature]) -> Option<MadeWith> {
+    let mut each = signatures.iter().map(|one| verifies(&one.public_key, &one.to_sign, &one.signature));
+    let first = each.next()?;
+    first.filter(|_| each.all(|made| made == first))
+}
+
+/// The digest that votes have for the signatures of one request.
+pub(super) fn digest_in_votes(made: MadeWith, signatures: &[LoggedSignature]) -> Option<Digest> {
+    let each = signatures.iter().map(|one| {
+        let digest = match made {
+            MadeWith::Threshold(scheme) => digest_to_sign(scheme, &one.to_sign),
+            MadeWith::Resident => digest_of_resident(&one.public_key, &one.to_sign),
+        };
+        Some((&one.path, digest?))
+    });
+    Some(voted_digest(&each.collect::<Option<Vec<_>>>()?))
+}
+
 /// What a signature verifies as: ECDSA over the 32-byte digest with low s, RSA-PSS over the digest, Ed25519 over the message,
 /// or BIP-340 over the digest, after which the Merkle root of the output's scripts may stand. The public key's length tells
 /// which, but for the last two; no signature is both.
-pub(super) fn verifies(public_key: &[u8], to_sign: &[u8], signature: &[u8]) -> Option<MadeWith> {
+fn verifies(public_key: &[u8], to_sign: &[u8], signature: &[u8]) -> Option<MadeWith> {
     match public_key.len() {
         33 => ecdsa_verifies(public_key, to_sign, signature).map(|()| MadeWith::Threshold(Scheme::EcdsaSecp256k1)),
         32 => {
@@ -68,7 +89,7 @@ fn ecdsa_verifies(public_key: &[u8], to_sign: &[u8], signature: &[u8]) -> Option
 
 /// What votes call the digest of `to_sign`: ECDSA and BIP-340 sign a digest already; for Ed25519 it is SHA-256 of the message,
 /// for an output with scripts SHA-256 of the digest and their Merkle root.
-pub(super) fn digest_to_sign(scheme: Scheme, to_sign: &[u8]) -> Option<Digest> {
+fn digest_to_sign(scheme: Scheme, to_sign: &[u8]) -> Option<Digest> {
     match scheme {
         Scheme::EcdsaSecp256k1 => Digest::from_slice(to_sign),
         Scheme::Ed25519 => Some(Digest::of(to_sign)),
@@ -77,7 +98,7 @@ pub(super) fn digest_to_sign(scheme: Scheme, to_sign: &[u8]) -> Option<Digest> {
 }
 
 /// The same for a key in an HSM.
-pub(super) fn digest_of_resident(public_key: &[u8], to_sign: &[u8]) -> Option<Digest> {
+fn digest_of_resident(public_key: &[u8], to_sign: &[u8]) -> Option<Digest> {
     match PublicKey::from_spki(public_key).ok()?.scheme() {
         HsmScheme::Ed25519 => Some(Digest::of(to_sign)),
         HsmScheme::EcdsaP256 | HsmScheme::EcdsaSecp256k1 | HsmScheme::Rsa3072 => Digest::from_slice(to_sign),

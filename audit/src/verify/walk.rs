@@ -1,6 +1,7 @@
 //! One log from its first leaf to its last: each leaf by itself, and against what the same node wrote before it.
 
 mod bundles;
+mod completed;
 mod frozen;
 mod home;
 mod keks;
@@ -13,10 +14,9 @@ pub(super) use frozen::Word;
 
 use super::bundles::Bundles;
 use super::finding::{Finding, Problem};
-use super::ledger::{Completion, Fact, How, Request};
-use super::signature::MadeWith;
+use super::ledger::{Completion, Fact, Request};
 use super::warning::{Oddity, Warning};
-use super::{Approvers, Basis, FINDINGS_MAX, PermitLine, RefusalLine, Report, signature};
+use super::{Approvers, Basis, FINDINGS_MAX, PermitLine, RefusalLine, Report};
 use crate::checkpoint::{self, Checkpoint};
 use crate::event::{Event, Verdict, What};
 use crate::merkle::{Frontier, leaf_hash};
@@ -59,7 +59,8 @@ pub(super) struct Walk<'a> {
     votes: BTreeMap<(Request, Attempt), Rc<VoteBody>>,
     /// What a quorum has certified of this node's own work.
     cleared: BTreeMap<Request, Digest>,
-    signatures: BTreeSet<Request>,
+    /// The number of signatures of each completed request.
+    signatures: BTreeMap<Request, u64>,
     keys: BTreeSet<KeyName>,
     keks: keks::Keks,
 }
@@ -69,13 +70,6 @@ pub(super) struct Seen {
     pub(super) leaf: u64,
     pub(super) time: UnixMillis,
     pub(super) fact: Fact,
-}
-
-/// A leaf about the signature of a request.
-struct Completed<'e> {
-    request: Request,
-    intent_digest: Digest,
-    completion: &'e Completion,
 }
 
 impl<'a> Walk<'a> {
@@ -115,7 +109,7 @@ impl<'a> Walk<'a> {
             permits: BTreeSet::new(),
             votes: BTreeMap::new(),
             cleared: BTreeMap::new(),
-            signatures: BTreeSet::new(),
+            signatures: BTreeMap::new(),
             keys: BTreeSet::new(),
             keks: keks::Keks::default(),
         };
@@ -127,7 +121,7 @@ impl<'a> Walk<'a> {
             }
             this.leaf += 1;
         }
-        this.report.signatures = this.signatures.len() as u64;
+        this.report.signatures = this.signatures.values().sum();
         this.report.keys = this.keys.len() as u64;
         this
     }
@@ -194,9 +188,8 @@ impl<'a> Walk<'a> {
             }
             What::Certified { certificate } => self.certified(&certificate),
             What::Abandoned { statement } => self.abandoned(&statement),
-            What::Completed { tenant, request_id, intent_digest, key, path, signature, public_key, to_sign } => {
-                let completion = Completion { key, path, signature, public_key, to_sign };
-                self.completed(Completed { request: (tenant, request_id), intent_digest, completion: &completion })
+            What::Completed { tenant, request_id, intent_digest, key, signatures } => {
+                self.completed((tenant, request_id), intent_digest, Completion { key, signatures })
             }
             What::KeyPending { record } => self.key_pending(&record),
             What::KeyActive { certificate } => self.key_active(&certificate),
@@ -344,43 +337,6 @@ impl<'a> Walk<'a> {
         let (by, what) = Abandonment::open(statement, self.roster).map_err(Problem::Abandonment)?;
         self.fact(Fact::Abandonment { by, request: (what.tenant, what.request_id), attempt: what.attempt });
         Ok(())
-    }
-
-    fn completed(&mut self, leaf: Completed<'_>) -> Result<(), Problem> {
-        let Completed { request, intent_digest, completion } = leaf;
-        let request_id = request.1;
-        let made = signature::verifies(&completion.public_key, &completion.to_sign, &completion.signature);
-        let made = made.ok_or(Problem::Signature { request: request_id })?;
-        self.signatures.insert(request.clone());
-        let how = match made {
-            MadeWith::Resident => {
-                if !self.has_permitted(&request, intent_digest) {
-                    return Err(Problem::SignatureNotPermitted { request: request_id });
-                }
-                self.is_not_frozen(&completion.key, request_id)?;
-                self.resident_is_approved(&request, intent_digest)?;
-                self.is_cleared(&request, signature::digest_of_resident(&completion.public_key, &completion.to_sign))?;
-                How::Resident
-            }
-            MadeWith::Threshold(scheme) => {
-                let votes = self.votes.range((request.clone(), Attempt(0))..=(request.clone(), Attempt(u32::MAX)));
-                How::Threshold { scheme, voted: votes.count() > 0 }
-            }
-        };
-        let completion_fact =
-            Fact::Completion { request: request.clone(), intent_digest, completion: Rc::new(completion.clone()), how };
-        self.fact(completion_fact);
-        let Some(Ok(intent)) = self.intents.get(&intent_digest) else { return Ok(()) };
-        let field = if (&intent.tenant, intent.request_id) != (&request.0, request_id) {
-            "request_id"
-        } else if intent.key != completion.key {
-            "key"
-        } else if intent.path != completion.path {
-            "path"
-        } else {
-            return Ok(());
-        };
-        Err(Problem::IntentMismatch { request: request_id, field })
     }
 
     /// Under whichever bundle.

@@ -2,7 +2,7 @@
 
 use super::world::*;
 use p256::ecdsa::signature::hazmat::PrehashSigner as _;
-use tally_audit::event::What;
+use tally_audit::event::{LoggedSignature, What};
 use tally_domain::hsm_key::HsmKeyCertificate;
 use tally_domain::*;
 
@@ -34,10 +34,12 @@ impl World {
             request_id: intent.request_id,
             intent_digest: intent.digest(),
             key: intent.key.clone(),
-            path: intent.path.clone(),
-            signature: signature.normalize_s().to_bytes().to_vec(),
-            public_key: PublicKey::P256(*p256_key(seed).verifying_key()).to_spki(),
-            to_sign,
+            signatures: vec![LoggedSignature {
+                path: intent.path.clone(),
+                signature: signature.normalize_s().to_bytes().to_vec(),
+                public_key: PublicKey::P256(*p256_key(seed).verifying_key()).to_spki(),
+                to_sign,
+            }],
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use bip32::{ChildNumber, XPrv};
 use k256::ecdsa::signature::hazmat::PrehashSigner as _;
-use tally_audit::event::{Event, Origin, Verdict, What};
+use tally_audit::event::{Event, LoggedSignature, Origin, Verdict, What};
 use tally_audit::merkle::{Frontier, leaf_hash};
 use tally_audit::verify::ExportedLog;
 use tally_audit::{Checkpoint, checkpoint};
@@ -214,10 +214,7 @@ impl World {
             request_id: intent.request_id,
             intent_digest: intent.digest(),
             key: intent.key.clone(),
-            path: intent.path.clone(),
-            signature,
-            public_key,
-            to_sign,
+            signatures: vec![LoggedSignature { path: intent.path.clone(), signature, public_key, to_sign }],
         }
     }
 

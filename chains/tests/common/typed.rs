@@ -3,13 +3,13 @@
 
 use serde_json::{Value, json};
 use tally_chains::{ChainError, Decoded, decode};
-use tally_domain::{ContentKind, Scheme};
+use tally_domain::{PayloadKind, Scheme};
 
 pub const ALICE: &str = "0x70997970c51812dc3a010c7d01b50e0d17dc79c8";
 pub const MAX: &str = "0xffffffffffffffffffffffffffffffffffffffffffffffffffffffffffffffff";
 
 pub fn read(chain: &str, document: &Value) -> Result<Decoded, ChainError> {
-    decode(ContentKind::TypedData, Scheme::EcdsaSecp256k1, chain, document.to_string().as_bytes())
+    decode(PayloadKind::TypedData, Scheme::EcdsaSecp256k1, chain, document.to_string().as_bytes())
 }
 
 pub fn members(list: &[(&str, &str)]) -> Value {

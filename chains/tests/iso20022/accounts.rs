@@ -5,7 +5,7 @@ use tally_chains::decode_as;
 use tally_chains::iso20022::Fault;
 use tally_domain::account::BadIban;
 use tally_domain::facts::Facts;
-use tally_domain::{ContentKind, Edition, Scheme};
+use tally_domain::{Edition, PayloadKind, Scheme};
 
 /// A file of one transfer to this account at this bank.
 fn file(bank: &str, account: &str) -> String {
@@ -88,7 +88,7 @@ fn ibans_are_those_of_the_registry_and_the_fault_is_named() {
 #[test]
 fn edition_1_reads_accounts_as_the_release_did() {
     let read = |edition, file: &str| {
-        let decoded = decode_as(edition, ContentKind::Iso20022, Scheme::Ed25519, "", file.as_bytes());
+        let decoded = decode_as(edition, PayloadKind::Iso20022, Scheme::Ed25519, "", file.as_bytes());
         let Facts::Payment(payment) = decoded?.facts else { panic!("no payment") };
         Ok::<_, tally_chains::ChainError>(payment.blocks[0].transfers[0].creditor.to_string())
     };

@@ -4,7 +4,7 @@ use super::{V3, V9, V11, facts, fault, with};
 use tally_chains::iso20022::{Fault, payment};
 use tally_chains::{ToSign, decode};
 use tally_domain::facts::PaymentFacts;
-use tally_domain::{ContentKind, Currency, Scheme};
+use tally_domain::{Currency, PayloadKind, Scheme};
 
 fn read(file: &[u8]) -> PaymentFacts {
     payment(file).unwrap_or_else(|e| panic!("{e}"))
@@ -62,7 +62,7 @@ fn the_encoding_is_that_which_the_file_marks_and_its_own_bytes_are_signed() {
         V3.replace('\n', "\r\n").into_bytes(),
     ] {
         assert_eq!(read(&file), before);
-        let signed = decode(ContentKind::Iso20022, Scheme::Ed25519, "", &file).unwrap().to_sign;
+        let signed = decode(PayloadKind::Iso20022, Scheme::Ed25519, "", &file).unwrap().jobs.first().to_sign.clone();
         assert_eq!(signed, ToSign::Message(file));
     }
     assert_eq!(

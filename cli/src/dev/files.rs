@@ -304,7 +304,7 @@ mod tests {
     use super::*;
     use std::collections::BTreeMap;
     use tally_chains::decode;
-    use tally_domain::{ClientId, ContentKind, KeyName, Scheme, UnixMillis};
+    use tally_domain::{ClientId, KeyName, PayloadKind, Scheme, UnixMillis};
     use tally_policy::{Decision, DecisionRequest, PolicyAction, decide};
 
     fn bundle() -> tally_policy::Bundle {
@@ -370,7 +370,7 @@ mod tests {
             let tx = usdc_transfer(whole).unwrap().replace("20000000000", gas_price);
             let payload = crate::evm_tx::parse(tx.as_bytes()).unwrap();
             let scheme = Scheme::EcdsaSecp256k1;
-            let decoded = decode(ContentKind::EvmTransaction, scheme, &payload.chain, &payload.bytes).unwrap();
+            let decoded = decode(PayloadKind::EvmTransaction, scheme, &payload.chain, &payload.bytes).unwrap();
             let request = DecisionRequest { client: &client, key: &key, action: PolicyAction::Sign(&decoded.facts) };
             match decide(&bundle, &request, UnixMillis(0)) {
                 Decision::Permit { rule } => rule,

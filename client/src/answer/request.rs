@@ -4,7 +4,7 @@ use super::{BadField, PendingInfo, SaidInfo};
 use tally_domain::spki::ethereum_signature;
 use tally_domain::time::CLOCK_TOLERANCE_MS;
 use tally_domain::vote::Certificate;
-use tally_domain::{ClientId, Digest, KeyName, NodeName, Reason, RequestId, Tenant, UnixMillis};
+use tally_domain::{ClientId, DerivationPath, Digest, KeyName, NodeName, Reason, RequestId, Tenant, UnixMillis};
 use tally_proto::v1;
 
 /// The length of an ECDSA or Ed25519 signature.
@@ -31,6 +31,23 @@ pub struct Signed {
     /// The votes of all signers, which anyone with the roster can check. Without votes for a key in an HSM.
     pub certificate: Certificate,
     /// What was signed: a 32-byte digest for ECDSA, the message for Ed25519.
+    pub signed_bytes: Vec<u8>,
+    /// All signatures in the order of the request, if it asks for a list of them; the fields above then have the first.
+    pub signatures: Vec<ListedSignature>,
+}
+
+/// One signature of a list.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ListedSignature {
+    /// The child that signed.
+    pub path: DerivationPath,
+    /// As [`Signed::signature`].
+    pub signature: Vec<u8>,
+    /// As [`Signed::recovery_id`].
+    pub recovery_id: u8,
+    /// As [`Signed::public_key`].
+    pub public_key: Vec<u8>,
+    /// As [`Signed::signed_bytes`].
     pub signed_bytes: Vec<u8>,
 }
 
@@ -129,7 +146,20 @@ pub struct RequestPage {
 pub(crate) fn signed(r: v1::SignResponse) -> Result<Signed, BadField> {
     let home = super::some(r.home).map(|home| NodeName::parse(&home)).transpose().map_err(|_| BadField("home"))?;
     let fits = |len| len == SIGNATURE_BYTES || (home.is_some() && len == RSA_SIGNATURE_BYTES);
-    let signature = r.signature.filter(|s| fits(s.bytes.len())).ok_or(BadField("signature"))?;
+    let read = |signature: Option<v1::Signature>| {
+        let signature = signature.filter(|s| fits(s.bytes.len())).ok_or(BadField("signature"))?;
+        match u8::try_from(signature.recovery_id) {
+            Ok(id @ 0..=1) => Ok((signature.bytes, id)),
+            _ => Err(BadField("signature.recovery_id")),
+        }
+    };
+    let listed = |v1::ListedSignature { signature, public_key, signed_bytes, path }| {
+        let (signature, recovery_id) = read(signature)?;
+        let path = DerivationPath::new(path).map_err(|_| BadField("signatures.path"))?;
+        Ok(ListedSignature { path, signature, recovery_id, public_key, signed_bytes })
+    };
+    let (signature, recovery_id) = read(r.signature)?;
+    let signatures = r.signatures.into_iter().map(listed).collect::<Result<_, _>>()?;
     let certificate = match (&home, r.certificate) {
         (None, Some(certificate)) => certificate,
         (Some(_), None) => v1::Certificate::default(),
@@ -138,17 +168,15 @@ pub(crate) fn signed(r: v1::SignResponse) -> Result<Signed, BadField> {
     // The two types have the same fields; encoding one and reading the other is the conversion.
     let certificate = prost::Message::encode_to_vec(&certificate);
     Ok(Signed {
-        signature: signature.bytes,
-        recovery_id: match u8::try_from(signature.recovery_id) {
-            Ok(id @ 0..=1) => id,
-            _ => return Err(BadField("signature.recovery_id")),
-        },
+        signature,
+        recovery_id,
         signed_payload: r.signed_payload,
         public_key: r.public_key,
         rule: r.rule,
         home,
         certificate: prost::Message::decode(certificate.as_slice()).map_err(|_| BadField("certificate"))?,
         signed_bytes: r.signed_bytes,
+        signatures,
     })
 }
 

@@ -123,6 +123,8 @@ pub enum ContentKind {
     TypedData,
     /// A message under the EIP-191 prefix, whatever backs the key.
     PersonalMessage,
+    /// A list of [`crate::signatures::RawDigest`]: one signature for each, in its order.
+    RawDigests,
 }
 
 /// Numbers on the wire; zero is never a value, so that a missing field is refused.
@@ -183,6 +185,7 @@ numbers!(ContentKind {
     TokenCall = 42,
     TypedData = 50,
     PersonalMessage = 51,
+    RawDigests = 52,
 });
 numbers!(Scheme { EcdsaSecp256k1 = 1, Ed25519 = 2, Taproot = 3 });
 numbers!(HsmScheme { EcdsaP256 = 1, EcdsaSecp256k1 = 2, Ed25519 = 3, Rsa3072 = 4 });

@@ -4,7 +4,7 @@ use super::fault::Fault;
 use crate::net::calls::UNKNOWN;
 use serde_json::Value;
 use tally_chains::{TransactionRequest, chain_of, parse_evm_address_on};
-use tally_domain::{ContentKind, Purpose};
+use tally_domain::{ContentKind, PayloadKind, Purpose};
 
 /// All methods.
 pub const METHODS: [&str; 7] = [
@@ -127,7 +127,7 @@ fn typed(params: Vec<Value>, chains: &[u64]) -> Result<Call, Fault> {
         }
         _ => return Err(Fault::params("Typed data is a JSON object, or a string with one in it.")),
     };
-    let chain = chain_of(ContentKind::TypedData, &json).map_err(|e| Fault::params(format!("Typed data: {e}.")))?;
+    let chain = chain_of(PayloadKind::TypedData, &json).map_err(|e| Fault::params(format!("Typed data: {e}.")))?;
     if !chain.is_empty() {
         for_chain(&chain, chains)?;
     }

@@ -80,6 +80,7 @@ impl LastSigned {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tally_audit::event::LoggedSignature;
     use tally_domain::ports::store::Step;
     use tally_domain::{DerivationPath, Digest, Incarnation, NodeName, RequestId, Tenant};
     use tally_store::SqliteStore;
@@ -90,10 +91,12 @@ mod tests {
             request_id: RequestId([1; 16]),
             intent_digest: Digest([2; 32]),
             key: KeyName::parse(key).unwrap(),
-            path: DerivationPath::default(),
-            signature: vec![3; 64],
-            public_key: vec![4; 32],
-            to_sign: vec![5; 32],
+            signatures: vec![LoggedSignature {
+                path: DerivationPath::default(),
+                signature: vec![3; 64],
+                public_key: vec![4; 32],
+                to_sign: vec![5; 32],
+            }],
         };
         leaf(what, at)
     }

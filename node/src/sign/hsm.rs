@@ -48,9 +48,12 @@ pub async fn sign(node: &Arc<Node>, opened: Opened, origin: Origin, held: HsmHel
     limits::home::log_room_found(node, &opened, &origin, permit.work(), &summary).await?;
     let signing = permit.start(leave)?;
     let subject = signing.subject();
-    let object = subject.record().object();
-    let signature = node.hsm.sign(object, subject.scheme(), subject.bytes_to_sign()).await;
-    let completed = signing.complete(signature.map_err(|e| reply::of_hsm(&e))?).inspect_err(|_| {
+    let mut signatures = Vec::new();
+    for job in subject.jobs().iter() {
+        let signature = node.hsm.sign(subject.record().object(), subject.scheme(), job.to_sign.to_bytes()).await;
+        signatures.push(signature.map_err(|e| reply::of_hsm(&e))?);
+    }
+    let completed = signing.complete(signatures).inspect_err(|_| {
         tracing::error!(key = %held.record.name, "the token's signature does not verify under the recorded key");
     })?;
     commit(node, completed.step(&node.boot, now())).await?;

@@ -7,17 +7,17 @@ use crate::wire;
 use crate::wire::reply;
 use futures_util::future::join_all;
 use prost::Message as _;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use tally_domain::boot::Statement;
 use tally_domain::ports::store::{AttemptRow, AttemptState};
 use tally_domain::vote::{Abandonment, Certificate, VoteBody};
-use tally_domain::{Attempt, NodeName, PartyIndex, Reason, Refusal, SignerSet};
+use tally_domain::{Attempt, NodeName, Reason, Refusal};
 use tally_proto::v1;
 use tally_signer::admit::{Opened, Subject};
 use tally_signer::recovery::{AttemptEnd, AttemptReport, Next, next};
-use tally_signer::release::sign_input;
 use tally_signer::result;
+pub use tally_signer::result::combine;
 use tally_signer::sign_session::abandon_step;
 
 /// The state of a request after the peers have been asked.
@@ -128,25 +128,4 @@ fn believed(node: &Node, subject: &Subject, peer: &NodeName, a: v1::RecoveredAtt
         vote,
         end: AttemptEnd::Released { partial: a.partial, certificate },
     })
-}
-
-/// Combines the stored partials of an earlier attempt into the request's result.
-///
-/// # Errors
-/// `SESSION_ABORTED` when they do not make a signature.
-pub fn combine(
-    subject: &Subject,
-    vote: &VoteBody,
-    certificate: Certificate,
-    partials: &BTreeMap<NodeName, Vec<u8>>,
-) -> Result<result::SignResult, Refusal> {
-    let bad = || Refusal::new(Reason::SessionAborted).with("round", "recover");
-    let record = subject.record();
-    let by_party: BTreeMap<PartyIndex, Vec<u8>> =
-        partials.iter().filter_map(|(n, p)| Some((record.party(n)?, p.clone()))).collect();
-    let parties: Vec<PartyIndex> = vote.signers.iter().filter_map(|s| record.party(s)).collect();
-    let signers = SignerSet::new(record.threshold, &parties).map_err(|_| bad())?;
-    let input = sign_input(subject, &vote.session, &vote.nonce_binding);
-    let signature = tally_mpc::combine(&by_party, record, &signers, &input).map_err(|_| bad())?;
-    result::build(subject, &vote.rule, &signature, certificate)
 }

@@ -10,7 +10,7 @@ use secp256k1::ecdsa::{RecoverableSignature, RecoveryId};
 use serde_json::{Value, json};
 use tally_chains::{TransactionRequest, evm_address, evm_unsigned};
 use tally_client::{Client, RequestState};
-use tally_domain::{ContentKind, DerivationPath, HsmScheme, Purpose, RequestId, Scheme};
+use tally_domain::{DerivationPath, HsmScheme, PayloadKind, Purpose, RequestId, Scheme};
 
 const ACCOUNTS: &str = "{ key = \"later\" }, { key = \"hot\" }, { key = \"hot\", path = \"m/0/7\" }, { key = \"said\" }, \
                         { key = \"house\" }";
@@ -114,8 +114,8 @@ async fn libraries_sign_as_the_client_whose_key_the_endpoint_has() {
         let raw = hex::decode(raw.as_str().unwrap().strip_prefix("0x").unwrap()).unwrap();
         let unsigned = evm_unsigned(&TransactionRequest::from_value(tx, None).unwrap().fields);
         let decoded =
-            tally_chains::decode(ContentKind::EvmTransaction, Scheme::EcdsaSecp256k1, "eip155:1", &unsigned).unwrap();
-        let tally_chains::ToSign::Digest(digest) = decoded.to_sign else { panic!() };
+            tally_chains::decode(PayloadKind::EvmTransaction, Scheme::EcdsaSecp256k1, "eip155:1", &unsigned).unwrap();
+        let tally_chains::ToSign::Digest(digest) = decoded.jobs.first().to_sign else { panic!() };
         let fields = rlp_fields(&raw[1..]);
         let [.., parity, r, s] = fields.as_slice() else { panic!("{raw:02x?}") };
         let v = if parity.is_empty() { "1b" } else { "1c" };

@@ -41,7 +41,8 @@ pub struct IntentBody {
     pub path: ::prost::alloc::vec::Vec<u32>,
     /// 1 = raw unsigned EVM transaction, 2 = message, 3 = KeySpecBody, 4 = raw digest (32 bytes, HSM keys of purpose raw only),
     /// 5 = file of bank payments (ISO 20022 pain.001), 6 = HsmKeySpecBody, 7 = WrapSpecBody, 8 = KekSpecBody,
-    /// 20 = FreezeSpecBody, 21 = UnfreezeSpecBody, 50 = typed data (EIP-712, JSON), 51 = message under the EIP-191 prefix.
+    /// 20 = FreezeSpecBody, 21 = UnfreezeSpecBody, 50 = typed data (EIP-712, JSON), 51 = message under the EIP-191 prefix,
+    /// 52 = RawDigestList (from edition 2 of the policy bundle on).
     #[prost(uint32, tag = "7")]
     pub kind: u32,
     /// CAIP-2 chain of a transaction or of typed data, such as "eip155:1"; empty otherwise.
@@ -65,6 +66,25 @@ pub struct IntentBody {
     /// The cluster that is asked; any other refuses the intent.
     #[prost(string, tag = "15")]
     pub cluster: ::prost::alloc::string::String,
+}
+/// Content of an intent that asks for one signature of each digest, encoded canonically.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RawDigestList {
+    /// 1 to 100.
+    #[prost(message, repeated, tag = "1")]
+    pub digests: ::prost::alloc::vec::Vec<RawDigest>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RawDigest {
+    /// 32 bytes.
+    #[prost(bytes = "vec", tag = "1")]
+    pub digest: ::prost::alloc::vec::Vec<u8>,
+    /// The whole path of the child that signs, which must begin with the intent's path. Empty: the intent's path.
+    #[prost(uint32, repeated, tag = "2")]
+    pub path: ::prost::alloc::vec::Vec<u32>,
+    /// For a Taproot output that commits to scripts: their Merkle root, 32 bytes.
+    #[prost(bytes = "vec", tag = "3")]
+    pub merkle_root: ::prost::alloc::vec::Vec<u8>,
 }
 /// Content of an intent that creates a key.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6722,6 +6742,7 @@ pub struct SignRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SignResponse {
+    /// Of a list the first, as in public_key, signed_bytes and ethereum_signature.
     #[prost(message, optional, tag = "1")]
     pub signature: ::core::option::Option<Signature>,
     /// The complete transaction, ready to send; empty for messages.
@@ -6748,6 +6769,22 @@ pub struct SignResponse {
     /// only, and empty for transactions, whose signed_payload has it.
     #[prost(bytes = "vec", tag = "8")]
     pub ethereum_signature: ::prost::alloc::vec::Vec<u8>,
+    /// All signatures in the order of the request, if it asks for a list of them; else empty.
+    #[prost(message, repeated, tag = "9")]
+    pub signatures: ::prost::alloc::vec::Vec<ListedSignature>,
+}
+/// One signature of a list; the fields are as in SignResponse.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListedSignature {
+    #[prost(message, optional, tag = "1")]
+    pub signature: ::core::option::Option<Signature>,
+    #[prost(bytes = "vec", tag = "2")]
+    pub public_key: ::prost::alloc::vec::Vec<u8>,
+    #[prost(bytes = "vec", tag = "3")]
+    pub signed_bytes: ::prost::alloc::vec::Vec<u8>,
+    /// The child that signed.
+    #[prost(uint32, repeated, tag = "4")]
+    pub path: ::prost::alloc::vec::Vec<u32>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Signature {
@@ -6775,7 +6812,7 @@ pub struct GetRequestResponse {
 pub struct ListRequestsRequest {
     #[prost(string, tag = "1")]
     pub tenant: ::prost::alloc::string::String,
-    /// At most 200; 0 means 50.
+    /// At most 200; 0 means 50. A page with large results has fewer.
     #[prost(uint32, tag = "2")]
     pub page_size: u32,
     /// From the answer before; empty for the first page.

@@ -1,8 +1,7 @@
 //! Checks of an intent before policy is asked: its action, times and bundle version, and the purpose of its key.
 
-use tally_domain::key::KeyRecord;
 use tally_domain::time::{APPROVED_INTENT_VALIDITY_MAX_MS, CLOCK_TOLERANCE_MS, INTENT_VALIDITY_MAX_MS};
-use tally_domain::{Action, ContentKind, Intent, Purpose, Reason, Refusal, Scheme, UnixMillis};
+use tally_domain::{Action, Intent, PayloadKind, Purpose, Reason, Refusal, UnixMillis};
 use tally_policy::Bundle;
 
 pub(crate) fn expect_action(intent: &Intent, action: Action) -> Result<(), Refusal> {
@@ -52,41 +51,10 @@ pub(crate) fn check_bundle_version(intent: &Intent, bundle: &Bundle) -> Result<(
         .with("wanted", intent.min_bundle_version.to_string()))
 }
 
-pub(crate) fn check_purpose(intent: &Intent, record: &KeyRecord) -> Result<(), Refusal> {
-    let needed = needed_purpose(intent.kind)?;
-    if intent.kind == ContentKind::EvmTransaction && record.scheme != Scheme::EcdsaSecp256k1 {
-        return Err(Refusal::new(Reason::KeyScheme).with("scheme", record.scheme.as_str()));
-    }
-    if record.purpose != needed || intent.purpose != needed {
-        return Err(Refusal::new(Reason::KeyPurpose).with("purpose", record.purpose.as_str()));
+/// Checks that the key's purpose, and the one that the client expects, are for this kind of payload.
+pub(crate) fn check_purpose(intent: &Intent, kind: PayloadKind, of_key: Purpose) -> Result<(), Refusal> {
+    if of_key != kind.purpose() || intent.purpose != of_key {
+        return Err(Refusal::new(Reason::KeyPurpose).with("purpose", of_key.as_str()));
     }
     Ok(())
-}
-
-/// The purpose that a key must have to sign such content.
-///
-/// # Errors
-/// `MALFORMED` for content that nobody signs.
-pub(crate) fn needed_purpose(kind: ContentKind) -> Result<Purpose, Refusal> {
-    Ok(match kind {
-        // A payment moves money. With a key for messages it would be signed under the rules for messages. The same
-        // holds for typed data: contracts move value upon it.
-        ContentKind::EvmTransaction | ContentKind::Iso20022 | ContentKind::TypedData => Purpose::Transaction,
-        ContentKind::Message | ContentKind::PersonalMessage => Purpose::Message,
-        // Also for keys that never sign raw digests: only Taproot keys in shares have this purpose, so others are
-        // refused.
-        ContentKind::RawDigest => Purpose::Raw,
-        ContentKind::KeySpec
-        | ContentKind::HsmKeySpec
-        | ContentKind::WrapSpec
-        | ContentKind::KekSpec
-        | ContentKind::FreezeSpec
-        | ContentKind::UnfreezeSpec
-        | ContentKind::VetoSpec
-        | ContentKind::DomainSpec
-        | ContentKind::DomainChange
-        | ContentKind::TokenCall => {
-            return Err(Refusal::new(Reason::Malformed).with("field", "kind"));
-        }
-    })
 }

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use tally_domain::boot::Statement;
 use tally_domain::vote::{Certificate, VoteBody};
 use tally_domain::{Digest, PartyIndex};
-use tally_mpc::{Combiner, Offline, Presignature, SessionId};
+use tally_mpc::{BatchCombiner, BatchOffline, Presignatures, SessionId};
 
 /// Most messages of later stages kept for one member: a member can be ahead by one protocol round and a vote, and the
 /// leader by the votes that it passes on.
@@ -19,11 +19,11 @@ const EARLY_MAX: usize = 4;
 /// Where the session is. Each stage holds only what it needs; the one-time material moves from stage to stage by value.
 pub(super) enum Stage {
     Hello { hellos: BTreeMap<PartyIndex, [u8; 32]> },
-    Offline { session: SessionId, echo: Digest, machine: Offline },
-    PersistingVote { id: PersistId, body: VoteBody, statement: Statement, presignature: Presignature },
-    Voting { ballot: Ballot, presignature: Presignature },
+    Offline { session: SessionId, echo: Digest, machine: BatchOffline },
+    PersistingVote { id: PersistId, body: VoteBody, statement: Statement, presignatures: Presignatures },
+    Voting { ballot: Ballot, presignatures: Presignatures },
     PersistingRelease { id: PersistId, unreleased: Unreleased },
-    Combining { combiner: Combiner, received: BTreeSet<PartyIndex>, certificate: Certificate },
+    Combining { combiner: BatchCombiner, received: BTreeSet<PartyIndex>, certificate: Certificate },
     PersistingResult { id: PersistId, result: SignResult },
     Ended,
 }

@@ -141,12 +141,12 @@ impl SignSession {
         if !matches!(&self.stage, Stage::Voting { ballot, .. } if ballot.is_complete()) {
             return Ok(Vec::new());
         }
-        let Stage::Voting { ballot, presignature } = std::mem::replace(&mut self.stage, Stage::Ended) else {
+        let Stage::Voting { ballot, presignatures } = std::mem::replace(&mut self.stage, Stage::Ended) else {
             return Ok(Vec::new());
         };
         let certified = ballot.close(now).map_err(too_late)?;
         let unreleased =
-            release::compute(certified, presignature, &self.start.share, self.start.claimed.permit().subject())
+            release::compute(certified, presignatures, &self.start.share, self.start.claimed.permit().subject())
                 .map_err(SessionError::Fault)?;
         let step = unless_frozen(unreleased.step(&self.start.boot, now), self.key());
         // If the write's answer is lost, it may be on the disk: never promise not to release from here on.

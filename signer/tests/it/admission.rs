@@ -34,10 +34,10 @@ fn what_a_rule_permits_is_permitted_and_says_which() {
         }
     }
     let note = w.admit(&w.note()).unwrap();
-    assert_eq!(note.subject().bytes_to_sign(), b"hello");
+    assert_eq!(note.subject().jobs().first().to_sign.to_bytes(), b"hello");
     assert_eq!(note.subject().digest_to_sign(), Digest::of(b"hello"));
     let payout = w.admit(&w.payout()).unwrap();
-    assert_eq!(payout.subject().bytes_to_sign(), payout.subject().digest_to_sign().0);
+    assert_eq!(payout.subject().jobs().first().to_sign.to_bytes(), payout.subject().digest_to_sign().0);
 }
 
 #[test]

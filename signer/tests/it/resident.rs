@@ -69,7 +69,7 @@ fn the_same_checks_as_for_a_threshold_key_give_the_same_reasons() {
     let w = World::new();
     let permit = admit(&w, &note(&w), &jwt()).unwrap();
     assert_eq!((permit.rule(), permit.bundle()), ("tokens", w.bundle.digest()));
-    assert_eq!(permit.subject().bytes_to_sign(), Digest::of(b"hello").0);
+    assert_eq!(permit.subject().jobs().first().to_sign.to_bytes(), Digest::of(b"hello").0);
 
     assert_eq!(reason(&w, |i| i.expires_at = i.not_before.plus(INTENT_VALIDITY_MAX_MS + 1)), Reason::ValidityTooLong);
     assert_eq!(reason(&w, |i| i.not_before = NOW.plus(CLOCK_TOLERANCE_MS + 1)), Reason::TooEarly);
@@ -122,7 +122,7 @@ fn raw_digests_are_signed_only_by_a_raw_key_and_a_rule_for_raw() {
         ..w.note()
     };
     let permit = admit(&w, &raw("root"), &key("root")).unwrap();
-    assert_eq!((permit.rule(), permit.subject().bytes_to_sign()), ("raw", vec![7; 32]));
+    assert_eq!((permit.rule(), permit.subject().jobs().first().to_sign.to_bytes()), ("raw", vec![7; 32]));
     // The rule `tokens` permits messages with this key, and so says nothing of digests.
     let denied = admit(&w, &raw("jwt"), &key("jwt")).unwrap_err();
     let said = &*denied.metadata["detail"];
@@ -148,7 +148,7 @@ fn only_a_signature_that_verifies_completes_and_is_kept_as_it_is_answered() {
     };
     let good = sign(&digest);
     let refused =
-        |signature: Vec<u8>| started(admit(&w, &intent, &jwt()).unwrap()).complete(signature).unwrap_err().reason;
+        |signature: Vec<u8>| started(admit(&w, &intent, &jwt()).unwrap()).complete(vec![signature]).unwrap_err().reason;
     assert_eq!(refused(sign(&[1; 32])), Reason::Hsm);
     assert_eq!(refused(vec![]), Reason::Hsm);
     for i in 0..good.len() {
@@ -156,7 +156,7 @@ fn only_a_signature_that_verifies_completes_and_is_kept_as_it_is_answered() {
         bad[i] ^= 1;
         assert_eq!(refused(bad), Reason::Hsm);
     }
-    let completed = started(admit(&w, &intent, &jwt()).unwrap()).complete(good.clone()).unwrap();
+    let completed = started(admit(&w, &intent, &jwt()).unwrap()).complete(vec![good.clone()]).unwrap();
     let step = completed.step(&w.boots[0], NOW);
     let [
         Write::Freeze(FreezeWrite::Unfrozen { key }),
@@ -179,10 +179,10 @@ fn a_transaction_gets_its_signature_put_in_and_its_sender_is_the_key() {
     let key = record("cold", Purpose::Transaction, PublicKey::Secp256k1(*k256().verifying_key()));
     let permit = admit(&w, &payout, &key).unwrap();
     assert_eq!(permit.rule(), "cold-payouts");
-    let digest = permit.subject().bytes_to_sign();
+    let digest = permit.subject().jobs().first().to_sign.to_bytes();
     let signature: k256::ecdsa::Signature = k256().sign_prehash(&digest).unwrap();
     let signature = signature.normalize_s();
-    let completed = started(permit).complete(signature.to_bytes().to_vec()).unwrap();
+    let completed = started(permit).complete(vec![signature.to_bytes().to_vec()]).unwrap();
     let result = <tally_signer::result::SignResult as prost::Message>::decode(&*completed.to_bytes()).unwrap();
     assert!(result.signed_payload.len() > payout.content.len());
     let id = u8::try_from(result.signature.unwrap().recovery_id).unwrap();

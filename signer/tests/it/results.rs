@@ -26,7 +26,7 @@ fn body(permit: &Permit, signers: &[usize]) -> VoteBody {
 fn result(w: &World, permit: &Permit) -> SignResult {
     let subject = permit.subject();
     let certificate = w.certificate(&body(permit, &[0, 1]), &[0, 1]);
-    build(subject, permit.rule(), &w.sign(subject), certificate).unwrap()
+    build(subject, permit.rule(), &[w.sign(subject)], certificate).unwrap()
 }
 
 fn believed(w: &World, permit: &Permit, result: &SignResult) -> Result<(), Reason> {
@@ -87,13 +87,13 @@ fn the_signature_of_another_key_is_not_believed_or_built() {
     let w = World::new();
     let permit = permit(&w);
     let stranger = tally_domain::dsse::SigningKey::ed25519(&[77; 32]);
-    let signature = stranger.sign(&permit.subject().bytes_to_sign());
+    let signature = stranger.sign(&permit.subject().jobs().first().to_sign.to_bytes());
     let mut foreign = result(&w, &permit);
     foreign.signature.as_mut().unwrap().bytes.clone_from(&signature);
     assert_eq!(believed(&w, &permit, &foreign), Err(Reason::ProtocolViolation));
     let signature = tally_mpc::Signature::Ed25519(signature.try_into().unwrap());
     let certificate = w.certificate(&body(&permit, &[0, 1]), &[0, 1]);
-    let refused = build(permit.subject(), permit.rule(), &signature, certificate).unwrap_err();
+    let refused = build(permit.subject(), permit.rule(), &[signature], certificate).unwrap_err();
     assert_eq!(refused.reason, Reason::Bug);
 }
 

@@ -284,7 +284,7 @@ impl World {
 
     /// The one signature of a message key.
     pub fn sign(&self, subject: &Subject) -> Signature {
-        Signature::Ed25519(self.ed25519.sign(&subject.bytes_to_sign()).try_into().unwrap())
+        Signature::Ed25519(self.ed25519.sign(&subject.jobs().first().to_sign.to_bytes()).try_into().unwrap())
     }
 
     pub fn certificate(&self, body: &VoteBody, voters: &[usize]) -> Certificate {

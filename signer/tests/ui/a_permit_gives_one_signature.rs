@@ -7,7 +7,7 @@ fn twice(permit: HsmPermit, leave: Cleared, again: Cleared) {
     drop((first, second));
 }
 
-fn signed_twice(signing: HsmSigning, signature: Vec<u8>) {
+fn signed_twice(signing: HsmSigning, signature: Vec<Vec<u8>>) {
     let first = signing.complete(signature.clone());
     let second = signing.complete(signature);
     drop((first, second));

@@ -10,7 +10,7 @@ use tally_domain::key::KeyState;
 use tally_domain::vote::VoteBody;
 use tally_domain::{Attempt, NodeName, Reason, RequestId, Scheme, Tenant};
 use tally_signer::admit;
-use tally_signer::release::sign_input;
+use tally_signer::release::sign_inputs;
 use tally_sim::world::NIGHT;
 use tally_sim::{Cluster, Faults, Genesis};
 
@@ -29,7 +29,7 @@ fn what_re_randomises_a_signature_is_fixed_only_after_its_digest() {
         let vote = VoteBody::from_bytes(row.vote_body.as_deref().unwrap()).unwrap();
         let opened = admit::open(&genesis.world.bundle, request).unwrap();
         let subject = admit::subject(opened, Some((&genesis.created.record, KeyState::Active))).unwrap();
-        (vote.digest, sign_input(&subject, &vote.session, &vote.nonce_binding).entropy)
+        (vote.digest, sign_inputs(&subject, &vote.session, &vote.nonce_binding)[0].entropy)
     };
     let (one, other) = (signed("pay one"), signed("pay two"));
     assert_eq!(one, signed("pay one"), "all else is not the same");

@@ -1,0 +1,91 @@
+//! The leaf of a completed request. The first signature has fields of its own, so a request with one signature has the
+//! same leaf in every release.
+
+use super::fields::{digest, key, request_id, tenant};
+use crate::event::{BadLeaf, LoggedSignature, What};
+use tally_domain::signatures::SIGNATURES_MAX;
+use tally_domain::{DerivationPath, Digest, KeyName, RequestId, Tenant};
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct CompletedBody {
+    #[prost(string, tag = "1")]
+    tenant: String,
+    #[prost(bytes = "vec", tag = "2")]
+    request_id: Vec<u8>,
+    #[prost(bytes = "vec", tag = "3")]
+    intent_digest: Vec<u8>,
+    #[prost(string, tag = "4")]
+    key: String,
+    #[prost(uint32, repeated, tag = "5")]
+    path: Vec<u32>,
+    #[prost(bytes = "vec", tag = "6")]
+    signature: Vec<u8>,
+    #[prost(bytes = "vec", tag = "7")]
+    public_key: Vec<u8>,
+    #[prost(bytes = "vec", tag = "8")]
+    to_sign: Vec<u8>,
+    #[prost(message, repeated, tag = "9")]
+    further: Vec<SignatureBody>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct SignatureBody {
+    #[prost(uint32, repeated, tag = "1")]
+    path: Vec<u32>,
+    #[prost(bytes = "vec", tag = "2")]
+    signature: Vec<u8>,
+    #[prost(bytes = "vec", tag = "3")]
+    public_key: Vec<u8>,
+    #[prost(bytes = "vec", tag = "4")]
+    to_sign: Vec<u8>,
+}
+
+impl CompletedBody {
+    pub(super) fn new(
+        tenant: &Tenant,
+        request_id: &RequestId,
+        intent_digest: &Digest,
+        key: &KeyName,
+        signatures: &[LoggedSignature],
+    ) -> Self {
+        let mut bodies = signatures.iter().cloned().map(|LoggedSignature { path, signature, public_key, to_sign }| {
+            SignatureBody { path: path.steps().to_vec(), signature, public_key, to_sign }
+        });
+        // Without any signature the leaf has an empty one, which the audit reports.
+        let SignatureBody { path, signature, public_key, to_sign } = bodies.next().unwrap_or_default();
+        Self {
+            tenant: tenant.as_str().into(),
+            request_id: request_id.0.to_vec(),
+            intent_digest: intent_digest.0.to_vec(),
+            key: key.as_str().into(),
+            path,
+            signature,
+            public_key,
+            to_sign,
+            further: bodies.collect(),
+        }
+    }
+}
+
+impl TryFrom<CompletedBody> for What {
+    type Error = BadLeaf;
+
+    fn try_from(body: CompletedBody) -> Result<Self, BadLeaf> {
+        let CompletedBody { path, signature, public_key, to_sign, further, .. } = body;
+        if further.len() >= SIGNATURES_MAX {
+            return Err(BadLeaf::Field("signatures"));
+        }
+        let read = |SignatureBody { path, signature, public_key, to_sign }| {
+            let path = DerivationPath::new(path).map_err(|_| BadLeaf::Field("path"))?;
+            Ok(LoggedSignature { path, signature, public_key, to_sign })
+        };
+        let all = std::iter::once(SignatureBody { path, signature, public_key, to_sign }).chain(further);
+        Ok(Self::Completed {
+            tenant: tenant(&body.tenant)?,
+            request_id: request_id(&body.request_id)?,
+            intent_digest: digest("intent_digest", &body.intent_digest)?,
+            key: key(&body.key)?,
+            signatures: all.map(read).collect::<Result<_, _>>()?,
+        })
+    }
+}

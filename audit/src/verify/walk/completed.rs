@@ -1,0 +1,64 @@
+//! The signatures of a completed request, against the intent and the decision in the same log.
+
+use super::Walk;
+use crate::event::LoggedSignature;
+use crate::verify::finding::Problem;
+use crate::verify::ledger::{Completion, Fact, How, Request};
+use crate::verify::signature::{self, MadeWith};
+use std::rc::Rc;
+use tally_domain::signatures::RawDigest;
+use tally_domain::{Attempt, ContentKind, Digest, Intent};
+
+impl Walk<'_> {
+    pub(super) fn completed(
+        &mut self,
+        request: Request,
+        intent_digest: Digest,
+        completion: Completion,
+    ) -> Result<(), Problem> {
+        let request_id = request.1;
+        let made = signature::all_verify(&completion.signatures).ok_or(Problem::Signature { request: request_id })?;
+        self.signatures.insert(request.clone(), completion.signatures.len() as u64);
+        let how = match made {
+            MadeWith::Resident => {
+                if !self.has_permitted(&request, intent_digest) {
+                    return Err(Problem::SignatureNotPermitted { request: request_id });
+                }
+                self.is_not_frozen(&completion.key, request_id)?;
+                self.resident_is_approved(&request, intent_digest)?;
+                self.is_cleared(&request, signature::digest_in_votes(made, &completion.signatures))?;
+                How::Resident
+            }
+            MadeWith::Threshold(scheme) => {
+                let votes = self.votes.range((request.clone(), Attempt(0))..=(request.clone(), Attempt(u32::MAX)));
+                How::Threshold { scheme, voted: votes.count() > 0 }
+            }
+        };
+        let intent = self.intents.get(&intent_digest).and_then(|intent| intent.as_ref().ok());
+        let differs = intent.and_then(|intent| differing_field(intent, &request, &completion));
+        self.fact(Fact::Completion { request, intent_digest, completion: Rc::new(completion), how });
+        differs.map_or(Ok(()), |field| Err(Problem::IntentMismatch { request: request_id, field }))
+    }
+}
+
+/// The field of the intent that asks for other signatures than these, if there is one.
+fn differing_field(intent: &Intent, request: &Request, completion: &Completion) -> Option<&'static str> {
+    if (&intent.tenant, intent.request_id) != (&request.0, request.1) {
+        return Some("request_id");
+    }
+    if intent.key != completion.key {
+        return Some("key");
+    }
+    match completion.signatures.as_slice() {
+        signatures if intent.kind == ContentKind::RawDigests => (!are_listed(intent, signatures)).then_some("content"),
+        [only] => (only.path != intent.path).then_some("path"),
+        _ => Some("content"),
+    }
+}
+
+/// Whether the signatures are exactly those of the intent's list of raw digests, in its order.
+fn are_listed(intent: &Intent, signatures: &[LoggedSignature]) -> bool {
+    let Ok(list) = RawDigest::decode_list(&intent.content) else { return false };
+    let asked = list.iter().map(|raw| (raw.path.within(&intent.path), raw.to_bytes()));
+    asked.eq(signatures.iter().map(|made| (Some(&made.path), made.to_sign.clone())))
+}

@@ -1,0 +1,122 @@
+//! The signatures that a payload asks for: for each, the child key and the bytes that it signs.
+
+use crate::ChainError;
+use tally_domain::signatures::{SIGNATURES_MAX, voted_digest};
+use tally_domain::{DerivationPath, Digest};
+
+/// One signature to make.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Job {
+    /// The child that signs. It is `m` where the payload names none, until [`Jobs::within`] puts in the intent's.
+    pub path: DerivationPath,
+    /// What the child signs.
+    pub to_sign: ToSign,
+}
+
+/// The signatures of one request, in order: at least one, at most [`SIGNATURES_MAX`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Jobs {
+    first: Job,
+    rest: Vec<Job>,
+}
+
+impl From<ToSign> for Jobs {
+    fn from(to_sign: ToSign) -> Self {
+        Self { first: Job { path: DerivationPath::default(), to_sign }, rest: Vec::new() }
+    }
+}
+
+impl Jobs {
+    pub(crate) fn new(jobs: Vec<Job>) -> Result<Self, ChainError> {
+        if jobs.len() > SIGNATURES_MAX {
+            return Err(ChainError::TooManySignatures { count: jobs.len() });
+        }
+        let mut jobs = jobs.into_iter();
+        Ok(Self { first: jobs.next().ok_or(ChainError::Empty)?, rest: jobs.collect() })
+    }
+
+    /// The first job; most payloads have no other.
+    pub fn first(&self) -> &Job {
+        &self.first
+    }
+
+    /// All jobs, in order.
+    pub fn iter(&self) -> impl Iterator<Item = &Job> {
+        std::iter::once(&self.first).chain(&self.rest)
+    }
+
+    /// The number of jobs.
+    pub fn count(&self) -> usize {
+        1 + self.rest.len()
+    }
+
+    /// The jobs under an intent whose path is `account`: only that key and its descendants sign.
+    ///
+    /// # Errors
+    /// [`ChainError::OutsideAccount`].
+    pub fn within(mut self, account: &DerivationPath) -> Result<Self, ChainError> {
+        for job in std::iter::once(&mut self.first).chain(&mut self.rest) {
+            let outside = || ChainError::OutsideAccount { path: job.path.clone(), account: account.clone() };
+            job.path = job.path.within(account).ok_or_else(outside)?.clone();
+        }
+        Ok(self)
+    }
+
+    /// One digest that stands for all jobs in their order, for votes and session ids.
+    pub fn digest(&self) -> Digest {
+        voted_digest(&self.iter().map(|job| (&job.path, job.to_sign.digest())).collect::<Vec<_>>())
+    }
+}
+
+/// What goes into the signature scheme.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ToSign {
+    /// ECDSA, Taproot keys and RSA sign this digest.
+    Digest(Digest),
+    /// A Taproot key signs this digest with the key of an output that commits to scripts.
+    Output {
+        /// The digest that is signed.
+        digest: Digest,
+        /// The Merkle root of the scripts.
+        merkle_root: Digest,
+    },
+    /// Ed25519 signs these bytes; it hashes them itself.
+    Message(Vec<u8>),
+}
+
+impl ToSign {
+    /// All of it as bytes: a digest, or the message. For an output that commits to scripts their Merkle root follows
+    /// the digest and says with which key it is signed.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        match self {
+            Self::Digest(digest) => digest.0.to_vec(),
+            Self::Output { digest, merkle_root } => [digest.0, merkle_root.0].concat(),
+            Self::Message(message) => message.clone(),
+        }
+    }
+
+    /// One digest that stands for it all.
+    pub fn digest(&self) -> Digest {
+        match self {
+            Self::Digest(digest) => *digest,
+            Self::Output { .. } => Digest::of(&self.to_bytes()),
+            Self::Message(message) => Digest::of(message),
+        }
+    }
+
+    /// What goes into the signing equation.
+    pub fn message(&self) -> &[u8] {
+        match self {
+            Self::Digest(digest) | Self::Output { digest, .. } => &digest.0,
+            Self::Message(message) => message,
+        }
+    }
+
+    /// The scripts that the output commits to, if it is one that does.
+    pub fn merkle_root(&self) -> Option<Digest> {
+        match self {
+            Self::Output { merkle_root, .. } => Some(*merkle_root),
+            Self::Digest(_) | Self::Message(_) => None,
+        }
+    }
+}

@@ -1,0 +1,32 @@
+//! Raw digests, alone or as a list. `to_sign` is how the key's scheme reads one.
+
+use crate::{ChainError, Decoded, Job, Jobs, ToSign};
+use tally_domain::Edition;
+use tally_domain::facts::{Facts, RawFacts};
+use tally_domain::signatures::RawDigest;
+
+pub(crate) fn one(
+    content: &[u8],
+    to_sign: impl Fn(&[u8]) -> Result<ToSign, ChainError>,
+) -> Result<Decoded, ChainError> {
+    let facts = Facts::Raw(RawFacts { bytes: content.len() as u64 });
+    Ok(Decoded { facts, jobs: to_sign(content)?.into(), account_nonce: None })
+}
+
+pub(crate) fn list(
+    edition: Edition,
+    content: &[u8],
+    to_sign: impl Fn(&[u8]) -> Result<ToSign, ChainError>,
+) -> Result<Decoded, ChainError> {
+    if edition < Edition::Two {
+        return Err(ChainError::ListNeedsEdition);
+    }
+    let (mut facts, mut jobs) = (Vec::new(), Vec::new());
+    for (raw, number) in RawDigest::decode_list(content).map_err(ChainError::RawList)?.into_iter().zip(1..) {
+        let alone = raw.to_bytes();
+        let to_sign = to_sign(&alone).map_err(|why| ChainError::Entry { number, why: Box::new(why) })?;
+        facts.push(RawFacts { bytes: alone.len() as u64 });
+        jobs.push(Job { path: raw.path, to_sign });
+    }
+    Ok(Decoded { facts: Facts::RawList(facts), jobs: Jobs::new(jobs)?, account_nonce: None })
+}

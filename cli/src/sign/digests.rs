@@ -1,0 +1,87 @@
+//! Reads raw digests: one from the command line, or a list from a file with one on each line.
+
+use crate::input;
+use crate::output::Usage;
+use std::path::Path;
+use tally_domain::signatures::{RawDigest, SIGNATURES_MAX};
+use tally_domain::{DerivationPath, Digest, text};
+
+/// Reads a digest in hex, with the Merkle root of its output's scripts behind it if there is one.
+pub(super) fn one(text: &str) -> Result<RawDigest, String> {
+    let wrong = || "a digest is 64 hex digits; with a Merkle root after it 128".to_owned();
+    let digits = text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")).unwrap_or(text);
+    let bytes = hex::decode(digits).map_err(|_| wrong())?;
+    let (digest, root) = bytes.split_at_checked(32).ok_or_else(wrong)?;
+    let digest = Digest::from_slice(digest).ok_or_else(wrong)?;
+    let merkle_root = if root.is_empty() { None } else { Some(Digest::from_slice(root).ok_or_else(wrong)?) };
+    Ok(RawDigest { digest, path: DerivationPath::default(), merkle_root })
+}
+
+/// Reads the file of `--raw-digests`.
+pub(super) fn read(path: &Path) -> anyhow::Result<Vec<RawDigest>> {
+    Ok(list(&input::read(path)?).map_err(|why| Usage(format!("{}: {why}", path.display())))?)
+}
+
+/// Only empty lines, comments and the columns' names are skipped. Any other line may be a mistyped digest, and without
+/// it every later signature would be taken for its neighbour's.
+fn list(file: &[u8]) -> Result<Vec<RawDigest>, String> {
+    let text = text::read(file).map_err(|e| e.to_string())?.to_lowercase().replace("\r\n", "\n");
+    let mut digests = Vec::new();
+    for (line, number) in text.split(['\n', '\r']).zip(1..) {
+        let cells = line.split(|c: char| c.is_whitespace() || matches!(c, ',' | ';' | '|' | '"'));
+        let cells: Vec<_> = cells.filter(|cell| !cell.is_empty()).take_while(|cell| !cell.starts_with('#')).collect();
+        let read = match cells.as_slice() {
+            [] | ["sep=" | "digest"] | ["digest", "path"] | ["path", "digest"] => continue,
+            [digest] => one(digest),
+            [path, digest] if *path == "m" || path.starts_with("m/") => at_path(digest, path),
+            [digest, path] => at_path(digest, path),
+            _ => Err("a line has a digest in hex, and may have a path such as m/0/7; a comment begins with #".into()),
+        };
+        digests.push(read.map_err(|why| format!("line {number}: {why}"))?);
+    }
+    match digests.len() {
+        0 => Err("the file has no digests".into()),
+        1..=SIGNATURES_MAX => Ok(digests),
+        count => Err(format!("the file has {count} digests, and {SIGNATURES_MAX} fit into one request; send several")),
+    }
+}
+
+fn at_path(digest: &str, path: &str) -> Result<RawDigest, String> {
+    let alone = one(digest)?;
+    Ok(RawDigest { path: input::path(path)?, ..alone })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_list_is_read_as_people_save_it() {
+        let (a, b, root) = ("ab".repeat(32), "cd".repeat(32), "ef".repeat(32));
+        let wanted = Ok(vec![
+            RawDigest { digest: Digest([0xab; 32]), path: input::path("m/0/7").unwrap(), merkle_root: None },
+            RawDigest { merkle_root: Some(Digest([0xef; 32])), ..one(&b).unwrap() },
+        ]);
+        for file in [
+            format!("{a} m/0/7\n{b}{root}"),
+            format!("\u{feff}sep=;\r\nDigest;Path\r\n\"0x{a}\";M/0/7\r\n;\r\n{b}{root};\r\n").to_uppercase(),
+            format!("# inputs\rm/0/7\t{a} # first\r\r{b}{root}\r"),
+        ] {
+            assert_eq!(list(file.as_bytes()), wanted, "{file}");
+        }
+    }
+
+    #[test]
+    fn a_line_that_does_not_read_is_named_and_never_skipped() {
+        let a = "ab".repeat(32);
+        for (file, why) in [
+            (format!("abab\n{a}"), "line 1: a digest is 64 hex digits"),
+            (format!("{a}\r\n\r\n{a} m/0'"), "line 3: hardened"),
+            (format!("{a} m/0 m/1"), "line 1: a line has a digest"),
+            ("digest,path\n".into(), "no digests"),
+            (format!("{a}\n").repeat(101), "101 digests, and 100 fit"),
+        ] {
+            assert!(list(file.as_bytes()).unwrap_err().contains(why), "{why}");
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! The two things that an intent's content can be: a payload, which a key signs, or the order of any other action.
+//!
+//! On the wire both have a [`ContentKind`]. Code that signs takes a [`PayloadKind`] and so never meets an order; the
+//! kind of an order follows from its action.
+
+use super::{Action, ContentKind, Intent};
+use crate::reason::Refusal;
+use crate::scheme::Purpose;
+
+/// The kind of content that a key signs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PayloadKind {
+    /// [`ContentKind::EvmTransaction`].
+    EvmTransaction,
+    /// [`ContentKind::TypedData`].
+    TypedData,
+    /// [`ContentKind::Iso20022`].
+    Iso20022,
+    /// [`ContentKind::Message`].
+    Message,
+    /// [`ContentKind::PersonalMessage`].
+    PersonalMessage,
+    /// [`ContentKind::RawDigest`].
+    RawDigest,
+    /// [`ContentKind::RawDigests`].
+    RawDigests,
+}
+
+impl PayloadKind {
+    /// The purpose that a key must have to sign such a payload.
+    pub fn purpose(self) -> Purpose {
+        match self {
+            // A payment moves money, and contracts move value upon typed data. A key for messages would sign them under
+            // the rules for messages.
+            Self::EvmTransaction | Self::Iso20022 | Self::TypedData => Purpose::Transaction,
+            Self::Message | Self::PersonalMessage => Purpose::Message,
+            Self::RawDigest | Self::RawDigests => Purpose::Raw,
+        }
+    }
+}
+
+impl ContentKind {
+    /// The kind as a payload; `None` for an order, which no key signs.
+    pub fn payload(self) -> Option<PayloadKind> {
+        Some(match self {
+            Self::EvmTransaction => PayloadKind::EvmTransaction,
+            Self::TypedData => PayloadKind::TypedData,
+            Self::Iso20022 => PayloadKind::Iso20022,
+            Self::Message => PayloadKind::Message,
+            Self::PersonalMessage => PayloadKind::PersonalMessage,
+            Self::RawDigest => PayloadKind::RawDigest,
+            Self::RawDigests => PayloadKind::RawDigests,
+            _ => return None,
+        })
+    }
+}
+
+impl Action {
+    /// The kind of this action's order; `None` for signing, whose content is a payload.
+    pub fn order_kind(self) -> Option<ContentKind> {
+        Some(match self {
+            Self::Sign => return None,
+            Self::CreateKey => ContentKind::KeySpec,
+            Self::CreateHsmKey => ContentKind::HsmKeySpec,
+            Self::GenerateDataKey | Self::Wrap | Self::Unwrap | Self::Rewrap => ContentKind::WrapSpec,
+            Self::CreateKek | Self::ChangeKek => ContentKind::KekSpec,
+            Self::Freeze => ContentKind::FreezeSpec,
+            Self::Unfreeze => ContentKind::UnfreezeSpec,
+            Self::VetoPolicy => ContentKind::VetoSpec,
+            Self::CreateDomain => ContentKind::DomainSpec,
+            Self::ChangeDomain => ContentKind::DomainChange,
+            Self::Tokenize
+            | Self::Reveal
+            | Self::SearchToken
+            | Self::ShowToken
+            | Self::DeleteToken
+            | Self::SuspendToken
+            | Self::ResumeToken
+            | Self::TokenizeMany
+            | Self::RevealMany => ContentKind::TokenCall,
+        })
+    }
+}
+
+impl Intent {
+    /// The kind of the payload that this intent asks to sign.
+    ///
+    /// # Errors
+    /// `MALFORMED` when the intent has another action, or an order as its content.
+    pub fn payload_kind(&self) -> Result<PayloadKind, Refusal> {
+        if self.action != Action::Sign {
+            return Err(Refusal::malformed("action"));
+        }
+        self.kind.payload().ok_or_else(|| Refusal::malformed("kind"))
+    }
+
+    /// The encoded order of `action`.
+    ///
+    /// # Errors
+    /// `MALFORMED` when the intent has another action or kind, or a path or chain, which only payloads have.
+    pub fn order(&self, action: Action) -> Result<&[u8], Refusal> {
+        if self.action != action {
+            return Err(Refusal::malformed("action"));
+        }
+        let is_order = action.order_kind() == Some(self.kind) && self.path.is_root() && self.chain.is_empty();
+        if is_order { Ok(&self.content) } else { Err(Refusal::malformed("kind")) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_kind_is_either_a_payload_or_the_order_of_an_action() {
+        let orders: Vec<_> = (0..256).filter_map(Action::from_number).filter_map(Action::order_kind).collect();
+        for kind in (0..256).filter_map(ContentKind::from_number) {
+            assert_ne!(kind.payload().is_some(), orders.contains(&kind), "{kind:?}");
+        }
+    }
+}

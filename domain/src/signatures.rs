@@ -1,0 +1,84 @@
+//! Several signatures under one request: how many, which digest votes have for them, and lists of raw digests.
+
+use crate::digest::{Digest, TaggedHash};
+use crate::intent::{BadIntent, decode_canonical};
+use crate::path::DerivationPath;
+use prost::Message as _;
+
+/// Most signatures of one request. Threshold ECDSA sends about 75 KB for each, to each other signer, and all of them
+/// must be made within one call.
+pub const SIGNATURES_MAX: usize = 100;
+
+/// The digest that votes have for an ordered list of signatures, from the path and the digest of each. For one
+/// signature it is that signature's own digest, as nodes of every release compute it.
+pub fn voted_digest(signatures: &[(&DerivationPath, Digest)]) -> Digest {
+    if let [(_, only)] = signatures {
+        return *only;
+    }
+    let hash = TaggedHash::new("tally/v1/signatures").number(signatures.len() as u64);
+    signatures.iter().fold(hash, |hash, (path, digest)| hash.field(&path.to_bytes()).field(&digest.0)).finish()
+}
+
+/// One entry of a list of raw digests.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RawDigest {
+    /// The digest to sign.
+    pub digest: Digest,
+    /// The whole path of the child that signs, which must begin with the intent's path. `m` means the intent's path.
+    pub path: DerivationPath,
+    /// For a Taproot output that commits to scripts: their Merkle root (BIP-341).
+    pub merkle_root: Option<Digest>,
+}
+
+/// Field numbers are those of `RawDigestList` in `proto/`.
+#[derive(Clone, PartialEq, prost::Message)]
+struct ListBody {
+    #[prost(message, repeated, tag = "1")]
+    digests: Vec<EntryBody>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct EntryBody {
+    #[prost(bytes = "vec", tag = "1")]
+    digest: Vec<u8>,
+    #[prost(uint32, repeated, tag = "2")]
+    path: Vec<u32>,
+    #[prost(bytes = "vec", tag = "3")]
+    merkle_root: Vec<u8>,
+}
+
+impl RawDigest {
+    /// The content of a request for this digest alone: the digest, then the Merkle root if there is one.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        std::iter::once(self.digest).chain(self.merkle_root).flat_map(|digest| digest.0).collect()
+    }
+
+    /// The content of a request for all of `list`.
+    pub fn encode_list(list: &[Self]) -> Vec<u8> {
+        let entry = |raw: &Self| EntryBody {
+            digest: raw.digest.0.to_vec(),
+            path: raw.path.steps().to_vec(),
+            merkle_root: raw.merkle_root.iter().flat_map(|root| root.0).collect(),
+        };
+        ListBody { digests: list.iter().map(entry).collect() }.encode_to_vec()
+    }
+
+    /// Reads the content of such a request.
+    ///
+    /// # Errors
+    /// [`BadIntent`].
+    pub fn decode_list(content: &[u8]) -> Result<Vec<Self>, BadIntent> {
+        let digest = |bytes: &[u8], field| Digest::from_slice(bytes).ok_or(BadIntent::Field { field });
+        let entry = |body: EntryBody| {
+            Ok(Self {
+                digest: digest(&body.digest, "digest")?,
+                path: DerivationPath::new(body.path).map_err(|_| BadIntent::Field { field: "path" })?,
+                merkle_root: match body.merkle_root.as_slice() {
+                    [] => None,
+                    root => Some(digest(root, "merkle_root")?),
+                },
+            })
+        };
+        decode_canonical::<ListBody>(content)?.digests.into_iter().map(entry).collect()
+    }
+}

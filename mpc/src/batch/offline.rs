@@ -1,0 +1,168 @@
+//! Makes the presignatures of a batch, group after group. The machines of a group run in lockstep, and one message
+//! carries a round of all of them: the group's number, then a part for each. So a batch keeps to the size and number of
+//! messages in flight that links and inboxes allow for one signature.
+
+use super::{Presignatures, append, split};
+use crate::fault::{BadMessage, Fault, Misuse};
+use crate::{KeyShare, MESSAGE_MAX_BYTES, Offline, Outgoing, Presignature, Progress, SessionId, wire};
+use rand_core::CryptoRng;
+use std::collections::BTreeMap;
+use tally_domain::signatures::SIGNATURES_MAX;
+use tally_domain::{PartyIndex, Scheme, SignerSet};
+use zeroize::Zeroizing;
+
+/// Presignatures of DKLs23 in a group: its second round takes 55 KB of [`MESSAGE_MAX_BYTES`] for each. FROST takes 100
+/// bytes, so all of its presignatures are one group.
+const DKLS_GROUP: usize = 4;
+
+/// One signer's part in making `count` presignatures with exactly the members of S.
+pub struct BatchOffline {
+    session: SessionId,
+    signers: SignerSet,
+    count: usize,
+    group: u8,
+    /// The machines of the present group; none after the end or a fault.
+    running: Vec<Offline>,
+    made: Vec<Presignature>,
+    /// First messages of the next group: a faster peer can be no further ahead.
+    early: BTreeMap<PartyIndex, Zeroizing<Vec<u8>>>,
+}
+
+impl BatchOffline {
+    /// Begins with the other members of `signers`; gives the first messages.
+    ///
+    /// # Errors
+    /// As [`Offline::start`]; [`Misuse::Count`].
+    pub fn start<R: CryptoRng + ?Sized>(
+        share: &KeyShare,
+        signers: &SignerSet,
+        session: SessionId,
+        count: usize,
+        rng: &mut R,
+    ) -> Result<(Self, Vec<Outgoing>), Fault> {
+        if !(1..=SIGNATURES_MAX).contains(&count) {
+            return Err(Fault::caller(Misuse::Count));
+        }
+        let (running, made, early) = Default::default();
+        let mut this = Self { session, signers: signers.clone(), count, group: 0, running, made, early };
+        let outgoing = this.start_group(share, rng)?;
+        Ok((this, outgoing))
+    }
+
+    /// Takes a message that the channel says is from `from`; see [`Offline::message`]. The first failed check ends all
+    /// machines, so a cheater learns no more from a batch than from one signature.
+    ///
+    /// # Errors
+    /// [`Fault`]. All but [`Fault::Caller`] end the batch.
+    pub fn message<R: CryptoRng + ?Sized>(
+        &mut self,
+        share: &KeyShare,
+        from: PartyIndex,
+        bytes: &[u8],
+        rng: &mut R,
+    ) -> Result<Progress<Presignatures>, Fault> {
+        if from == share.party() || !self.signers.contains(from) {
+            return Err(Fault::caller(Misuse::NotAMember(from)));
+        }
+        match self.advance(share, from, bytes, rng) {
+            Ok(outgoing) if self.made.len() < self.count => Ok(Progress::Wait(outgoing)),
+            Ok(outgoing) => Ok(Progress::Done(outgoing, Presignatures(std::mem::take(&mut self.made)))),
+            Err(fault @ Fault::Caller { .. }) => Err(fault),
+            Err(fault) => {
+                (self.running, self.made, self.early) = Default::default();
+                Err(fault)
+            }
+        }
+    }
+
+    /// Whose message of this round is missing. Empty when the batch is done or has failed.
+    pub fn missing(&self) -> Vec<PartyIndex> {
+        self.running.first().map_or_else(Vec::new, Offline::missing)
+    }
+
+    fn start_group<R: CryptoRng + ?Sized>(&mut self, share: &KeyShare, rng: &mut R) -> Result<Vec<Outgoing>, Fault> {
+        let size = if share.scheme() == Scheme::EcdsaSecp256k1 { DKLS_GROUP } else { SIGNATURES_MAX };
+        let session = |index| if self.count == 1 { self.session } else { self.session.of_presignature(index) };
+        let indices = (self.made.len()..self.count).take(size);
+        let started = indices.map(|index| Offline::start(share, &self.signers, session(index), rng));
+        let (running, outgoing) = started.collect::<Result<_, _>>()?;
+        self.running = running;
+        self.merge(outgoing)
+    }
+
+    /// Gives each machine its part of a message, and starts the next group when this one is done.
+    fn advance<R: CryptoRng + ?Sized>(
+        &mut self,
+        share: &KeyShare,
+        from: PartyIndex,
+        bytes: &[u8],
+        rng: &mut R,
+    ) -> Result<Vec<Outgoing>, Fault> {
+        let round = self.running.first().ok_or(Fault::caller(Misuse::Ended))?.round();
+        let parts = self.accept(from, bytes).map_err(|what| Fault::Violation { culprit: from, round, what })?;
+        let Some(parts) = parts else { return Ok(Vec::new()) };
+        let group_end = self.made.len() + self.running.len();
+        let mut of_machines = Vec::new();
+        for (machine, part) in self.running.iter_mut().zip(parts) {
+            of_machines.push(match machine.message(share, from, part, rng)? {
+                Progress::Wait(outgoing) => outgoing,
+                Progress::Done(outgoing, presignature) => {
+                    self.made.push(presignature);
+                    outgoing
+                }
+            });
+        }
+        let mut outgoing = self.merge(of_machines)?;
+        if self.made.len() == self.count {
+            self.running.clear();
+        } else if self.made.len() == group_end {
+            self.group += 1;
+            outgoing.extend(self.start_group(share, rng)?);
+            for (from, bytes) in std::mem::take(&mut self.early) {
+                outgoing.extend(self.advance(share, from, &bytes, rng)?);
+            }
+        }
+        Ok(outgoing)
+    }
+
+    /// The parts of a message for the present group; `None` if the message is kept for the next one.
+    fn accept<'a>(&mut self, from: PartyIndex, bytes: &'a [u8]) -> Result<Option<Vec<&'a [u8]>>, BadMessage> {
+        if self.count == 1 {
+            return Ok(Some(vec![bytes]));
+        }
+        if bytes.len() > MESSAGE_MAX_BYTES {
+            return Err(BadMessage::Oversized);
+        }
+        let (group, rest) = bytes.split_first().ok_or(BadMessage::Malformed)?;
+        if *group == self.group {
+            let parts = split(rest, self.running.len()).ok_or(BadMessage::Malformed)?;
+            // Parts of different rounds would bring the machines out of step.
+            return if wire::are_of_one_round(&parts) { Ok(Some(parts)) } else { Err(BadMessage::OutOfTurn) };
+        }
+        if *group != self.group + 1 || self.made.len() + self.running.len() == self.count {
+            return Err(BadMessage::OutOfTurn);
+        }
+        match self.early.insert(from, Zeroizing::new(bytes.to_vec())) {
+            None => Ok(None),
+            Some(_) => Err(BadMessage::Duplicate),
+        }
+    }
+
+    /// Joins what the machines send. In lockstep, each sends to the same receivers in the same order.
+    fn merge(&self, of_machines: Vec<Vec<Outgoing>>) -> Result<Vec<Outgoing>, Fault> {
+        if self.count == 1 {
+            return Ok(of_machines.into_iter().flatten().collect());
+        }
+        let receivers = of_machines.first().into_iter().flatten();
+        let mut merged: Vec<_> = receivers.map(|first| Outgoing { to: first.to, bytes: vec![self.group] }).collect();
+        for parts in of_machines {
+            if !parts.iter().map(|part| part.to).eq(merged.iter().map(|message| message.to)) {
+                return Err(Fault::Bug { what: "machines of a batch out of step" });
+            }
+            for (message, part) in merged.iter_mut().zip(parts) {
+                append(&mut message.bytes, &Zeroizing::new(part.bytes))?;
+            }
+        }
+        Ok(merged)
+    }
+}

@@ -1,0 +1,35 @@
+//! Decodes the payload of a request to sign against its key, for signing and for questions to policy alike.
+
+use super::checks::check_purpose;
+use super::sender;
+use tally_chains::{ChainError, Decoded, decode_as, decode_hsm_as};
+use tally_domain::key::KeyRecord;
+use tally_domain::{Edition, HsmKeyRecord, Intent, PayloadKind, Reason, Refusal, Scheme};
+
+/// The payload as a threshold key signs it.
+pub(crate) fn for_threshold_key(edition: Edition, intent: &Intent, record: &KeyRecord) -> Result<Decoded, Refusal> {
+    let kind = intent.payload_kind()?;
+    if kind == PayloadKind::EvmTransaction && record.scheme != Scheme::EcdsaSecp256k1 {
+        return Err(Refusal::new(Reason::KeyScheme).with("scheme", record.scheme.as_str()));
+    }
+    check_purpose(intent, kind, record.purpose)?;
+    let decoded = decode_as(edition, kind, record.scheme, &intent.chain, &intent.content).map_err(refusal)?;
+    let decoded = Decoded { jobs: decoded.jobs.within(&intent.path).map_err(refusal)?, ..decoded };
+    Ok(decoded.sent_by(edition, &intent.content, || sender(record, intent)))
+}
+
+/// The payload as a key in an HSM signs it.
+pub(crate) fn for_hsm_key(edition: Edition, intent: &Intent, record: &HsmKeyRecord) -> Result<Decoded, Refusal> {
+    let kind = intent.payload_kind()?;
+    check_purpose(intent, kind, record.purpose)?;
+    let public_key = record.public_key().ok_or(Reason::KeyPurpose)?;
+    if !intent.path.is_root() {
+        return Err(refusal(ChainError::HsmPath));
+    }
+    let decoded = decode_hsm_as(edition, kind, public_key.scheme(), &intent.chain, &intent.content).map_err(refusal)?;
+    Ok(decoded.sent_by(edition, &intent.content, || public_key.secp256k1_compressed()))
+}
+
+fn refusal(error: ChainError) -> Refusal {
+    Refusal::new(error.reason()).with("detail", error.to_string())
+}
