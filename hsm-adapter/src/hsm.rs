@@ -175,6 +175,10 @@ impl Hsm for Pkcs11Hsm {
         self.ask(Operation::MakePair, move |worker, _| worker.ensure_signing(id, scheme))
     }
 
+    fn destroy_signing_key(&self, id: ObjectId, scheme: HsmScheme) -> Pending<Result<(), HsmError>> {
+        self.ask(Operation::DestroyKey, move |worker, _| worker.destroy_signing(id, scheme))
+    }
+
     fn sign(&self, id: ObjectId, scheme: HsmScheme, to_sign: Vec<u8>) -> Pending<Result<Vec<u8>, HsmError>> {
         self.ask(Operation::Sign, move |worker, _| worker.sign_with(id, scheme, &to_sign))
     }

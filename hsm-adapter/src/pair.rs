@@ -171,6 +171,10 @@ impl Hsm for TokenPair {
         self.primary.create_signing_key(id, scheme)
     }
 
+    fn destroy_signing_key(&self, id: ObjectId, scheme: HsmScheme) -> Pending<Result<(), HsmError>> {
+        self.primary.destroy_signing_key(id, scheme)
+    }
+
     fn sign(&self, id: ObjectId, scheme: HsmScheme, to_sign: Vec<u8>) -> Pending<Result<Vec<u8>, HsmError>> {
         self.primary.sign(id, scheme, to_sign)
     }

@@ -150,6 +150,10 @@ impl Hsm for RemoteHsm {
         self.ask(Operation::MakePair, &Ask::CreateSigningKey { id: id.0, scheme: scheme.number() })
     }
 
+    fn destroy_signing_key(&self, id: ObjectId, scheme: HsmScheme) -> Pending<Result<(), HsmError>> {
+        self.ask(Operation::DestroyKey, &Ask::DestroySigningKey { id: id.0, scheme: scheme.number() })
+    }
+
     fn sign(&self, id: ObjectId, scheme: HsmScheme, to_sign: Vec<u8>) -> Pending<Result<Vec<u8>, HsmError>> {
         let (scheme, to_sign) = (scheme.number(), Bytes(&to_sign));
         self.ask(Operation::Sign, &Ask::Sign { id: id.0, scheme, to_sign })

@@ -112,8 +112,7 @@ fn shape(scheme: HsmScheme) -> (Mechanism<'static>, Vec<Attribute>) {
 /// The public half of a key, as the token tells it.
 pub fn public_half(session: &Session, id: ObjectId, scheme: HsmScheme) -> Result<PublicKey, Fault> {
     let name = || Key::Signing(id, scheme).name();
-    let wanted = [Attribute::Class(ObjectClass::PUBLIC_KEY), Attribute::Id(id.0.to_vec())];
-    let found = session.find_objects(&wanted)?;
+    let found = public_halves(session, id)?;
     let [only] = found.as_slice() else {
         return Err(configuration(format!("the token has {} public halves of {}", found.len(), name())).into());
     };
@@ -136,6 +135,11 @@ pub fn public_half(session: &Session, id: ObjectId, scheme: HsmScheme) -> Result
     };
     let key = bytes.and_then(|bytes| PublicKey::from_key(scheme, &bytes).ok());
     key.ok_or_else(|| configuration(format!("the token's {} is no {scheme} key", name())).into())
+}
+
+/// The token's public keys with this id.
+pub fn public_halves(session: &Session, id: ObjectId) -> Result<Vec<ObjectHandle>, Fault> {
+    Ok(session.find_objects(&[Attribute::Class(ObjectClass::PUBLIC_KEY), Attribute::Id(id.0.to_vec())])?)
 }
 
 /// Signs what the scheme signs: a 32-byte digest, or for Ed25519 the message.

@@ -137,6 +137,9 @@ fn begin(hsm: &dyn Hsm, id: u64, ask: Ask<'_>, out: Arc<Out>) -> Result<Pending<
         Ask::CreateSigningKey { id: key, scheme } => {
             later(hsm.create_signing_key(object(key), known(scheme)?), id, out)
         }
+        Ask::DestroySigningKey { id: key, scheme } => {
+            later(hsm.destroy_signing_key(object(key), known(scheme)?), id, out)
+        }
         Ask::Sign { id: key, scheme, to_sign } => later(hsm.sign(object(key), known(scheme)?, bytes(to_sign)), id, out),
         Ask::CreateKek { id: key } => later(hsm.create_kek(KekId(key)), id, out),
         Ask::ReplicateKek { id: key, transfer } => later(hsm.replicate_kek(KekId(key), bytes(transfer)), id, out),

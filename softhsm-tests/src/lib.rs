@@ -67,6 +67,7 @@ macro_rules! suite {
             a_creation_that_is_tried_again_finds_its_own_key_and_no_other
             what_the_token_does_not_offer_is_said_to_be_so
             what_the_token_does_not_have_is_not_found
+            a_destroyed_signing_key_leaves_no_half_and_takes_no_other_key
             s_4_4_signing_keys_have_one_use_and_never_leave_the_token
             s_4_4_a_signing_key_that_is_not_as_we_make_them_is_refused
         );

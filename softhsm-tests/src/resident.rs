@@ -126,6 +126,20 @@ pub fn what_the_token_does_not_have_is_not_found<K: Kind>(dir: &Path) {
     }
 }
 
+pub fn a_destroyed_signing_key_leaves_no_half_and_takes_no_other_key<K: Kind>(dir: &Path) {
+    let (_token, hsm) = Token::ready::<K>(dir);
+    let scheme = HsmScheme::EcdsaP256;
+    let [first, other] = [1, 2].map(|n| wait(hsm.create_signing_key(id(n), scheme)).unwrap());
+    for _ in 0..2 {
+        wait(hsm.destroy_signing_key(id(1), scheme)).unwrap();
+    }
+    let missing = wait(hsm.sign(id(1), scheme, vec![1; 32]));
+    assert!(matches!(missing, Err(HsmError::KeyNotFound { .. })), "{missing:?}");
+    assert_eq!(wait(hsm.create_signing_key(id(2), scheme)).unwrap(), other);
+    // A public half that had stayed would make two under this id.
+    assert_ne!(wait(hsm.create_signing_key(id(1), scheme)).unwrap(), first);
+}
+
 pub fn s_4_4_signing_keys_have_one_use_and_never_leave_the_token<K: Kind>(dir: &Path) {
     let (token, hsm) = Token::ready::<K>(dir);
     let session = token.beside();

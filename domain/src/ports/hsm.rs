@@ -73,6 +73,9 @@ pub trait Hsm: VaultHsm + Send + Sync {
     /// its public half, after a test signature of the private half.
     fn create_signing_key(&self, id: ObjectId, scheme: HsmScheme) -> Pending<Result<PublicKey, HsmError>>;
 
+    /// Destroys both halves of a signing key. Succeeds if the key is not there. A standby never has a signing key.
+    fn destroy_signing_key(&self, id: ObjectId, scheme: HsmScheme) -> Pending<Result<(), HsmError>>;
+
     /// Signs the 32-byte digest (ECDSA and RSA) or the message (Ed25519). ECDSA gives r and s, 64 bytes, low s; Ed25519
     /// gives 64 bytes; RSA is PSS with SHA-256 and a salt of 32 bytes. The caller verifies the signature before it goes
     /// any further.

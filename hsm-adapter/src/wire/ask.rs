@@ -119,6 +119,10 @@ pub enum Ask<'a> {
     Status,
     /// Whether the process lives and its workers come back. Answered without the token.
     Pulse,
+    DestroySigningKey {
+        id: [u8; 16],
+        scheme: u32,
+    },
 }
 
 /// [`Seal`], borrowed.

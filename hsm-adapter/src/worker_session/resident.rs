@@ -1,4 +1,4 @@
-//! Signing keys of clients: makes them, and signs with them.
+//! Signing keys of clients: makes them, signs with them, and destroys them.
 
 use super::{Try, WorkerSession};
 use crate::fault::Fault;
@@ -28,6 +28,14 @@ impl WorkerSession {
         };
         let signature = self.sign_with(id, scheme, &probe)?;
         public.verify(&probe, &signature).map(|()| public).map_err(|_| wrong())
+    }
+
+    /// Destroys what is left of a key, the private half first.
+    pub fn destroy_signing(&self, id: ObjectId, scheme: HsmScheme) -> Result<(), Fault> {
+        self.destroy(Key::Signing(id, scheme), Try::Again)?;
+        let _changing = self.changing()?;
+        let session = self.session()?;
+        resident::public_halves(session, id)?.into_iter().try_for_each(|half| Ok(session.destroy_object(half)?))
     }
 
     /// Signs. An ECDSA signature has two valid values of s, and a token may give either; this returns the lower one.

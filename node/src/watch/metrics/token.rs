@@ -80,6 +80,9 @@ impl Hsm for Metered {
     fn create_signing_key(&self, id: ObjectId, scheme: HsmScheme) -> Pending<Result<PublicKey, HsmError>> {
         self.timed("create_signing_key", self.inner.create_signing_key(id, scheme))
     }
+    fn destroy_signing_key(&self, id: ObjectId, scheme: HsmScheme) -> Pending<Result<(), HsmError>> {
+        self.timed("destroy_signing_key", self.inner.destroy_signing_key(id, scheme))
+    }
     fn sign(&self, id: ObjectId, scheme: HsmScheme, to_sign: Vec<u8>) -> Pending<Result<Vec<u8>, HsmError>> {
         self.timed("sign", self.inner.sign(id, scheme, to_sign))
     }
