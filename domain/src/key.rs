@@ -1,5 +1,7 @@
 //! Records of threshold keys, signed by all nodes that hold a share. Keys in an HSM: `hsm_key.rs`.
 
+pub mod end;
+
 use crate::boot::{BadStatement, Statement};
 use crate::digest::Digest;
 use crate::dsse::{Envelope, SigningKey};
@@ -45,7 +47,7 @@ pub struct KeyRecord {
     pub transcript: Digest,
 }
 
-/// State of a threshold key. There is none after `Active` yet.
+/// How far a key's creation has come. For its end see [`end::EndState`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KeyState {
     /// This node has stored its share and signed the record; signatures of other nodes are missing.

@@ -178,6 +178,10 @@ reasons! {
     FreezeNotFound = "FREEZE_NOT_FOUND", NotFound, "This node knows of no such freeze of this scope; list the freezes in force and name those.";
     /// The key is not active.
     KeyNotActive = "KEY_NOT_ACTIVE", FailedPrecondition, "The key is not active yet; wait until all nodes have certified it.";
+    /// The key is retired or destroyed.
+    KeyRetired = "KEY_RETIRED", FailedPrecondition, "The key is retired and never signs again; use another key.";
+    /// The key is to be destroyed, and is not retired.
+    KeyNotRetired = "KEY_NOT_RETIRED", FailedPrecondition, "Only a retired key is destroyed; move what it holds, then retire it: `tally key retire`.";
     /// No such key.
     KeyNotFound = "KEY_NOT_FOUND", NotFound, "There is no key of that name; list the keys to see which exist.";
     /// The name is taken.
@@ -273,7 +277,7 @@ reasons! {
     /// Fewer voters than a limit needs.
     Voters = "VOTERS", Unavailable, "A limit applies, and fewer nodes than its quorum could be reached to agree that it leaves room; bring nodes back and retry with the same request id.";
     /// Too few of the nodes that a key, a freeze or a policy needs.
-    Participants = "PARTICIPANTS", Unavailable, "Creating a key needs all of its nodes, naming one in an HSM, lifting a freeze a majority of all, and a new policy as many as a limit does; bring nodes back and retry with the same request id.";
+    Participants = "PARTICIPANTS", Unavailable, "Creating a key needs all of its nodes, naming one in an HSM, lifting a freeze or ending a key a majority of all, and a new policy as many as a limit does; bring nodes back and retry with the same request id.";
     /// The token does not answer.
     Hsm = "HSM", Unavailable, "The node's HSM does not answer; see the node's log and `tally node status`.";
     /// The token does not support this kind of key.

@@ -7,6 +7,7 @@ use crate::checks;
 use crate::claims;
 use crate::freeze;
 use crate::kek;
+use crate::key_end;
 use crate::lines;
 use crate::read::log_size;
 use crate::sql::run;
@@ -68,6 +69,7 @@ fn store(c: &Connection, write: &Write) -> Result<(), StoreError> {
         Write::ActivateKey { name, certificate, at, .. } => activate_key(c, name, certificate, *at),
         Write::PutHsmKey { name, record, intent, at } => put_hsm_key(c, name, record, intent, *at),
         Write::ActivateHsmKey { name, certificate, at, .. } => activate_hsm_key(c, name, certificate, *at),
+        Write::KeyEnd(key, write) => key_end::store(c, key, write),
         Write::Kek(write) => kek::store(c, write),
         Write::Vault(write) => vault::apply(c, write),
         Write::Freeze(write) => freeze::store(c, write),

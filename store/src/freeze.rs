@@ -3,6 +3,7 @@
 use crate::read::name;
 use crate::sql::{all, column, run};
 use rusqlite::{Connection, Row, params};
+use tally_domain::ports::store::rules::Stops;
 use tally_domain::ports::store::{FreezeRow, FreezeState, FreezeWrite, StoreError, UnfreezeRow};
 use tally_domain::{Digest, FreezeId, FreezeName, KeyName, Scope};
 
@@ -31,10 +32,15 @@ pub fn store(c: &Connection, write: &FreezeWrite) -> Result<(), StoreError> {
     }
 }
 
-/// The freezes in force of this key and of everything.
-pub fn in_force(c: &Connection, key: &KeyName) -> Result<Vec<(FreezeName, Scope)>, StoreError> {
-    let sql = "SELECT node, id, key FROM freeze WHERE lifted_by IS NULL AND (key IS NULL OR key = ?1)";
-    all(c, sql, [key.as_str()], |row| Ok((freeze_name(row)?, scope(row, 2)?)))
+/// The freezes in force of this key and of everything, and the key's retirement, in one statement: every use asks for both.
+pub fn stops(c: &Connection, key: &KeyName) -> Result<Stops, StoreError> {
+    let sql = "SELECT node, id, key, 1 FROM freeze WHERE lifted_by IS NULL AND (key IS NULL OR key = ?1)
+               UNION ALL SELECT NULL, NULL, name, 0 FROM key_end WHERE name = ?1";
+    let rows = all(c, sql, [key.as_str()], |row| {
+        let is_freeze: bool = column(row, 3)?;
+        Ok(if is_freeze { Some((freeze_name(row)?, scope(row, 2)?)) } else { None })
+    })?;
+    Ok(Stops { retired: rows.contains(&None), freezes: rows.into_iter().flatten().collect() })
 }
 
 /// All freezes, by who made them and their ids.

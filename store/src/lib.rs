@@ -18,6 +18,7 @@ mod freeze;
 #[cfg(feature = "testing")]
 pub mod journal;
 mod kek;
+mod key_end;
 mod lines;
 mod migrate;
 mod open;
@@ -39,8 +40,8 @@ use tally_domain::claim::LineMemory;
 use tally_domain::ports::Pending;
 use tally_domain::ports::store::{
     ApprovalRow, Approvals, AttemptRow, BanRow, BundleRow, Bundles, CancellationRow, CheckpointRow, Committed,
-    FreezeRow, Freezes, HsmKeyRow, InterruptedCheck, KekVersionRow, KeyRow, NamedLine, PeerHead, PendingCheck,
-    RequestRow, Step, Store, StoreError, UnfreezeRow, VetoRow, WaitingRow,
+    FreezeRow, Freezes, HsmKeyRow, InterruptedCheck, KekVersionRow, KeyEndRow, KeyRow, NamedLine, PeerHead,
+    PendingCheck, RequestRow, Step, Store, StoreError, UnfreezeRow, VetoRow, WaitingRow,
 };
 use tally_domain::{Digest, Incarnation, KeyName, LineId, NodeName, RequestId, Tenant};
 use writer::Writer;
@@ -125,6 +126,10 @@ impl Store for SqliteStore {
 
     fn hsm_key(&self, name: &KeyName) -> Result<Option<HsmKeyRow>, StoreError> {
         read::hsm_key(&self.reader(), name)
+    }
+
+    fn key_ends(&self) -> Result<Vec<KeyEndRow>, StoreError> {
+        key_end::rows(&self.reader())
     }
 
     fn kek_versions(&self, kek: Option<&KeyName>) -> Result<Vec<KekVersionRow>, StoreError> {

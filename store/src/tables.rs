@@ -2,15 +2,16 @@
 
 use crate::read::{self, number};
 use crate::sql::{column, first};
-use crate::{approvals, bundle, checks, freeze, kek};
+use crate::{approvals, bundle, checks, freeze, kek, key_end};
 use rusqlite::{Connection, Params, params};
 use tally_domain::activation::BundleName;
+use tally_domain::key::end::EndState;
 use tally_domain::ports::hsm::KekId;
 use tally_domain::ports::store::rules::{
-    ActiveBundle, Activity, Objections, Progress, Read, RequestRef, StoredAttempt, Tables,
+    ActiveBundle, Activity, Objections, Progress, Read, RequestRef, Stops, StoredAttempt, Tables,
 };
 use tally_domain::ports::store::{ApprovalRow, AttemptId, HsmKeyRow, InterruptedCheck, KeyRow, PeerHead, RequestRow};
-use tally_domain::{Digest, FreezeName, Incarnation, KekNumber, KekState, KeyName, NodeName, Scope};
+use tally_domain::{Digest, FreezeName, Incarnation, KekNumber, KekState, KeyName, NodeName};
 
 pub struct SqlTables<'a>(pub &'a Connection);
 
@@ -74,6 +75,10 @@ impl Tables for SqlTables<'_> {
         read::hsm_key(self.0, name)
     }
 
+    fn key_end(&self, name: &KeyName) -> Read<Option<EndState>> {
+        key_end::state(self.0, name)
+    }
+
     fn kek_state(&self, kek: &KeyName, number: KekNumber) -> Read<Option<KekState>> {
         let sql = "SELECT state, destroy_at FROM kek_version WHERE kek = ?1 AND number = ?2";
         first(self.0, sql, params![kek.as_str(), number.0], |row| kek::state(row, 0))
@@ -92,8 +97,8 @@ impl Tables for SqlTables<'_> {
         self.exists("SELECT 1 FROM freeze WHERE node = ?1 AND id = ?2", params![name.by.as_str(), name.id.0])
     }
 
-    fn freezes_in_force(&self, key: &KeyName) -> Read<Vec<(FreezeName, Scope)>> {
-        freeze::in_force(self.0, key)
+    fn stops(&self, key: &KeyName) -> Read<Stops> {
+        freeze::stops(self.0, key)
     }
 
     fn active_bundle(&self) -> Read<Option<ActiveBundle>> {

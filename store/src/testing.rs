@@ -5,7 +5,7 @@ use crate::apply::apply;
 use crate::migrate::migrate;
 use crate::sql::{all, column, engine, first, run};
 use crate::vault::{keks, read as vault};
-use crate::{approvals, bundle, checks, claims, freeze, kek, lines, read};
+use crate::{approvals, bundle, checks, claims, freeze, kek, key_end, lines, read};
 use rusqlite::types::Value;
 use rusqlite::{Connection, params};
 use std::fmt::Write as _;
@@ -209,7 +209,7 @@ fn everything(c: &Connection, names: &Names) -> Result<String, StoreError> {
     add!(read::peer_kept(c, &names.peer), read::old_frontier(c, u64::MAX));
     add!(read::peer_head(c, &names.peer), read::log_size(c), read::leaves(c, 0, 100), read::checkpoint(c));
     add!(freeze::freezes(c), freeze::unfreezes(c), bundle::active(c), bundle::bundles(c), bundle::vetoes(c));
-    add!(bundle::envelope(c, &names.bundle));
+    add!(bundle::envelope(c, &names.bundle), key_end::rows(c));
     add!(vault::domain(c, domain), vault::domains(c), vault::data_keys(c, domain), vault::index_keys(c, domain));
     add!(keks::all_of(c, domain), keks::doomed(c), vault::has_rows(c, domain));
     for token in vault::tokens(c, domain, None, 100)? {

@@ -6,6 +6,7 @@ mod bundle;
 mod error;
 mod freeze;
 mod kek;
+mod key_end;
 mod lines;
 mod rows;
 pub mod rules;
@@ -16,6 +17,7 @@ pub use bundle::*;
 pub use error::*;
 pub use freeze::*;
 pub use kek::*;
+pub use key_end::*;
 pub use lines::*;
 pub use rows::*;
 
@@ -170,6 +172,8 @@ pub enum Write {
         /// When.
         at: UnixMillis,
     },
+    /// A write about the end of this key.
+    KeyEnd(KeyName, KeyEndWrite),
     /// A write about a version of a KEK.
     Kek(KekWrite),
     /// A write to the vault of card numbers.
@@ -330,6 +334,12 @@ pub trait Store: Approvals + Freezes + Bundles + Send + Sync {
     /// # Errors
     /// [`StoreError`].
     fn hsm_key(&self, name: &KeyName) -> Result<Option<HsmKeyRow>, StoreError>;
+
+    /// All retired and destroyed keys by name.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    fn key_ends(&self) -> Result<Vec<KeyEndRow>, StoreError>;
 
     /// All versions of one KEK, or of all of them, by name and number.
     ///

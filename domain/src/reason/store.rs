@@ -20,6 +20,8 @@ impl From<Conflict> for Refusal {
         match conflict {
             Conflict::RequestDigest => Reason::RequestIdConflict.into(),
             Conflict::KeyExists => Reason::KeyExists.into(),
+            Conflict::Retired => Reason::KeyRetired.into(),
+            Conflict::NotRetired => Reason::KeyNotRetired.into(),
             Conflict::Rejected(person) => Self::rejected_by(&person),
             Conflict::Cancelled => Reason::Cancelled.into(),
             // The bundle changed between the decision and the step; if the client asks again, the new bundle decides.

@@ -5,13 +5,15 @@ use super::rows::{Rows, attempt_key, has_ended, request_key};
 use tally_domain::activation::BundleName;
 use tally_domain::claim::{Claimant, Claims};
 use tally_domain::key::KeyState;
+use tally_domain::key::end::EndState;
 use tally_domain::ports::store::rules::{self, ActiveBundle, Edit, FRONTIER_EVERY, StoredAttempt};
 use tally_domain::ports::store::{
     ApprovalWrite, AttemptId, AttemptRow, AttemptState, BanRow, BundleRow, BundleWrite, CheckpointRow, ClaimRequest,
-    Committed, Conflict, ENDED_MAX, FreezeState, FreezeWrite, HsmKeyRow, KekVersionRow, KekWrite, KeyRow, PeerHead,
-    PendingCheck, RequestRow, RequestState, Step, StoreError, UnfreezeRow, VetoRow, Write,
+    Committed, Conflict, ENDED_MAX, FreezeState, FreezeWrite, HsmKeyRow, KekVersionRow, KekWrite, KeyEndRow,
+    KeyEndWrite, KeyRow, PeerHead, PendingCheck, RequestRow, RequestState, Step, StoreError, UnfreezeRow, VetoRow,
+    Write,
 };
-use tally_domain::{Digest, NodeName, Tenant, UnixMillis};
+use tally_domain::{Digest, KeyName, NodeName, Tenant, UnixMillis};
 
 const FOUND: &str = "the rules have found the row";
 
@@ -84,6 +86,7 @@ impl Rows {
             Write::ActivateHsmKey { name, certificate, .. } => {
                 self.hsm_keys.get_mut(&name).expect(FOUND).certificate = Some(certificate);
             }
+            Write::KeyEnd(key, write) => self.store_key_end(key, write),
             Write::Kek(write) => self.store_kek(write),
             // A token domain has one home, which works alone: schedules cannot disturb that.
             Write::Vault(_) => return Err(StoreError::Unavailable { what: "the journal has no vault".into() }),
@@ -156,6 +159,17 @@ impl Rows {
     fn store_checkpoint(&mut self, row: CheckpointRow) {
         self.old_checkpoints.entry(row.size / FRONTIER_EVERY).or_insert_with(|| row.clone());
         self.checkpoint = Some(row);
+    }
+
+    fn store_key_end(&mut self, key: KeyName, write: KeyEndWrite) {
+        match write {
+            KeyEndWrite::Certified { end, certificate } => {
+                self.key_ends.insert(key.clone(), KeyEndRow { key, state: end.certified(), certificate });
+            }
+            KeyEndWrite::Destroyable => {}
+            KeyEndWrite::EraseShare => _ = self.keys.entry(key).and_modify(|row| row.sealed_share.clear()),
+            KeyEndWrite::Erased => self.key_ends.get_mut(&key).expect(FOUND).state = EndState::Destroyed,
+        }
     }
 
     fn store_kek(&mut self, write: KekWrite) {

@@ -8,8 +8,8 @@ use tally_domain::ports::Pending;
 use tally_domain::ports::store::rules::Tables as _;
 use tally_domain::ports::store::{
     ApprovalRow, Approvals, AttemptRow, BanRow, BundleRow, Bundles, CancellationRow, CheckpointRow, Committed,
-    FreezeRow, Freezes, HsmKeyRow, InterruptedCheck, KekVersionRow, KeyRow, NamedLine, PeerHead, PendingCheck,
-    RequestRow, Step, Store, StoreError, UnfreezeRow, VetoRow, WaitingRow,
+    FreezeRow, Freezes, HsmKeyRow, InterruptedCheck, KekVersionRow, KeyEndRow, KeyRow, NamedLine, PeerHead,
+    PendingCheck, RequestRow, Step, Store, StoreError, UnfreezeRow, VetoRow, WaitingRow,
 };
 use tally_domain::{Digest, Incarnation, KeyName, LineId, NodeName, RequestId, Tenant};
 
@@ -72,6 +72,10 @@ impl Store for JournalStore {
 
     fn hsm_key(&self, name: &KeyName) -> Result<Option<HsmKeyRow>, StoreError> {
         self.rows().hsm_key(name)
+    }
+
+    fn key_ends(&self) -> Result<Vec<KeyEndRow>, StoreError> {
+        Ok(self.rows().key_ends.values().cloned().collect())
     }
 
     fn kek_versions(&self, kek: Option<&KeyName>) -> Result<Vec<KekVersionRow>, StoreError> {

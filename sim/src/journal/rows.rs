@@ -5,19 +5,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::activation::BundleName;
 use tally_domain::approval::Verdict;
 use tally_domain::claim::LineMemory;
+use tally_domain::key::end::EndState;
 use tally_domain::ports::hsm::KekId;
 use tally_domain::ports::store::rules::{
-    ActiveBundle, Activity, Objections, Progress, Read, RequestRef, StoredAttempt, Tables,
+    ActiveBundle, Activity, Objections, Progress, Read, RequestRef, Stops, StoredAttempt, Tables,
 };
 use tally_domain::ports::store::{
     ApprovalRow, AttemptId, AttemptRow, BanRow, BundleRow, CancellationRow, CheckpointRow, FreezeState, HsmKeyRow,
-    InterruptedCheck, KekVersionRow, KeyRow, NamedLine, PeerHead, PendingCheck, RequestRow, RequestState, UnfreezeRow,
-    VetoRow, WaitingRow,
+    InterruptedCheck, KekVersionRow, KeyEndRow, KeyRow, NamedLine, PeerHead, PendingCheck, RequestRow, RequestState,
+    UnfreezeRow, VetoRow, WaitingRow,
 };
 use tally_domain::time::CLOCK_TOLERANCE_MS;
 use tally_domain::{
-    Attempt, Digest, Epoch, FreezeName, Incarnation, KekNumber, KekState, KeyName, LineId, NodeName, PersonName, Scope,
-    Tenant,
+    Attempt, Digest, Epoch, FreezeName, Incarnation, KekNumber, KekState, KeyName, LineId, NodeName, PersonName, Tenant,
 };
 
 /// SQLite's tables as maps, without the vault.
@@ -36,6 +36,7 @@ pub(super) struct Rows {
     pub line_names: BTreeMap<LineId, NamedLine>,
     pub keys: BTreeMap<KeyName, KeyRow>,
     pub hsm_keys: BTreeMap<KeyName, HsmKeyRow>,
+    pub key_ends: BTreeMap<KeyName, KeyEndRow>,
     pub keks: BTreeMap<(KeyName, KekNumber), KekVersionRow>,
     pub freezes: BTreeMap<FreezeName, FreezeState>,
     pub unfreezes: BTreeMap<Digest, UnfreezeRow>,
@@ -139,6 +140,10 @@ impl Tables for Rows {
         Ok(self.hsm_keys.get(name).cloned())
     }
 
+    fn key_end(&self, name: &KeyName) -> Read<Option<EndState>> {
+        Ok(self.key_ends.get(name).map(|row| row.state))
+    }
+
     fn kek_state(&self, kek: &KeyName, number: KekNumber) -> Read<Option<KekState>> {
         Ok(self.keks.get(&(kek.clone(), number)).map(|row| row.version.state))
     }
@@ -155,12 +160,12 @@ impl Tables for Rows {
         Ok(self.freezes.contains_key(name))
     }
 
-    fn freezes_in_force(&self, _: &KeyName) -> Read<Vec<(FreezeName, Scope)>> {
+    fn stops(&self, key: &KeyName) -> Read<Stops> {
         let in_force = self.freezes.iter().filter_map(|(name, state)| match state {
             FreezeState::InForce { scope, .. } => Some((name.clone(), scope.clone())),
             FreezeState::Lifted => None,
         });
-        Ok(in_force.collect())
+        Ok(Stops { freezes: in_force.collect(), retired: self.key_ends.contains_key(key) })
     }
 
     fn active_bundle(&self) -> Read<Option<ActiveBundle>> {

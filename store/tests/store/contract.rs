@@ -6,6 +6,7 @@ mod checks;
 mod claims;
 mod freezes;
 mod keks;
+mod key_ends;
 mod random_steps;
 mod writes;
 

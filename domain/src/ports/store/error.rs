@@ -36,6 +36,12 @@ pub enum Conflict {
     /// There is no such key, or its record is another.
     #[error("there is no such key with that record")]
     NoKey,
+    /// The key is retired or destroyed.
+    #[error("the key is retired")]
+    Retired,
+    /// The key's retirement, or its destruction, is not certified here.
+    #[error("the key's end is not certified that far")]
+    NotRetired,
     /// The KEK's versions do not go on with this one.
     #[error("the KEK's versions do not go on with this one")]
     KekVersion,

@@ -33,6 +33,7 @@ pub enum FreezeWrite {
         at: UnixMillis,
     },
     /// Writes nothing. The step needs that no freeze in force covers the key: otherwise [`super::Conflict::Frozen`].
+    /// A retirement stops a key as a freeze does, for ever: [`super::Conflict::Retired`].
     Unfrozen {
         /// The key.
         key: KeyName,

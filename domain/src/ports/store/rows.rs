@@ -112,7 +112,7 @@ pub struct KeyRow {
     pub record: Vec<u8>,
     /// Request that made it.
     pub request: RequestId,
-    /// Sealed share.
+    /// Sealed share; empty once it is erased.
     pub sealed_share: Vec<u8>,
     /// Pending or active.
     pub state: KeyState,

@@ -9,6 +9,7 @@ use std::collections::HashSet;
 use tally_domain::activation::BundleName;
 use tally_domain::approval::Verdict;
 use tally_domain::claim::Claimant;
+use tally_domain::key::end::KeyEnd;
 use tally_domain::ports::hsm::{KekId, KeyCheckValue};
 use tally_domain::ports::store::*;
 use tally_domain::*;
@@ -20,7 +21,7 @@ const TENANTS: [&str; 2] = ["acme", "globex"];
 const KEYS: [&str; 3] = ["cold", "hot", "warm"];
 const NODES: [&str; 2] = ["n2", "n3"];
 /// The variants of [`Conflict`]: the steps must meet them all.
-const CONFLICTS: usize = 19;
+const CONFLICTS: usize = 21;
 
 #[test]
 fn the_same_steps_give_the_same_verdicts_and_rows() {
@@ -70,7 +71,7 @@ fn assert_same_rows(a: &dyn Store, b: &dyn Store, when: &str) {
     let size = a.log_size().unwrap();
     same!(line(&line(0)), line(&line(1)), named_lines(1), named_lines(9), all_waiting());
     same!(keys(), hsm_keys(), kek_versions(None), freezes(), unfreezes(), active_bundle(), bundles(), vetoes());
-    same!(bans(), pending_checks(), interrupted_checks(), incarnation());
+    same!(key_ends(), bans(), pending_checks(), interrupted_checks(), incarnation());
     same!(log_size(), leaves(size.saturating_sub(5), 9), checkpoint(), old_frontier(25_000));
 }
 
@@ -107,6 +108,7 @@ impl Draw {
             0..5 => self.request(tenant, request),
             5 => Write::Approval(self.approval(tenant, request)),
             6 => self.claim(tenant, request),
+            7 if self.below(3) == 0 => Write::KeyEnd(key(self.of(KEYS)), self.key_end()),
             7 | 8 => self.key(request),
             9 => Write::Kek(self.kek()),
             10 => Write::Freeze(self.freeze()),
@@ -175,6 +177,15 @@ impl Draw {
             1 => Write::ActivateKey { name, record, certificate: self.bytes(), at },
             2 => Write::PutHsmKey { name, record, intent: self.bytes(), at },
             _ => Write::ActivateHsmKey { name, record, certificate: self.bytes(), at },
+        }
+    }
+
+    fn key_end(&mut self) -> KeyEndWrite {
+        match self.below(4) {
+            0 => KeyEndWrite::Certified { end: self.of([KeyEnd::Retire, KeyEnd::Destroy]), certificate: self.bytes() },
+            1 => KeyEndWrite::Destroyable,
+            2 => KeyEndWrite::EraseShare,
+            _ => KeyEndWrite::Erased,
         }
     }
 

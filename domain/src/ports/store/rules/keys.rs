@@ -1,13 +1,15 @@
-//! A name belongs to one key for ever, and a KEK's versions only go forward.
+//! A name belongs to one key for ever; a key's end and a KEK's versions only go forward.
 
+use super::freezes::require_unfrozen;
 use super::{Edits, Tables, require, store, unchanged};
 use crate::key::KeyState;
-use crate::ports::store::{Conflict, KekWrite};
+use crate::key::end::EndState;
+use crate::ports::store::{Conflict, KekWrite, KeyEndWrite};
 use crate::{KekNumber, KekState, KeyName, RequestId};
 
 pub fn put_pending(tables: &dyn Tables, name: &KeyName, request: &RequestId) -> Edits<'static> {
     let free = tables.key(name)?.is_none_or(|key| key.state == KeyState::Pending && key.request == *request);
-    require(free && tables.hsm_key(name)?.is_none(), Conflict::KeyExists)?;
+    require(free && tables.hsm_key(name)?.is_none() && tables.key_end(name)?.is_none(), Conflict::KeyExists)?;
     store()
 }
 
@@ -28,6 +30,30 @@ pub fn put_in_hsm(tables: &dyn Tables, name: &KeyName, record: &[u8]) -> Edits<'
 pub fn activate_in_hsm(tables: &dyn Tables, name: &KeyName, record: &[u8]) -> Edits<'static> {
     let key = tables.hsm_key(name)?.filter(|key| key.record == record).ok_or(Conflict::NoKey)?;
     if key.certificate.is_none() { store() } else { unchanged() }
+}
+
+pub fn end(tables: &dyn Tables, name: &KeyName, write: &KeyEndWrite) -> Edits<'static> {
+    let state = tables.key_end(name)?;
+    let reached = |needed| require(state >= Some(needed), Conflict::NotRetired);
+    match write {
+        KeyEndWrite::Certified { end, .. } if state >= Some(end.certified()) => unchanged(),
+        // A node that was away may learn of the destruction alone: its voters had the retirement.
+        KeyEndWrite::Certified { .. } => store(),
+        KeyEndWrite::Destroyable => {
+            reached(EndState::Retired)?;
+            require_unfrozen(tables.stops(name)?, name)?;
+            unchanged()
+        }
+        KeyEndWrite::EraseShare => {
+            reached(EndState::Destroying)?;
+            require_unfrozen(tables.stops(name)?, name)?;
+            store()
+        }
+        KeyEndWrite::Erased => {
+            reached(EndState::Destroying)?;
+            store()
+        }
+    }
 }
 
 pub fn kek(tables: &dyn Tables, write: &KekWrite) -> Edits<'static> {

@@ -2,6 +2,7 @@
 
 use super::RequestRef;
 use crate::activation::BundleName;
+use crate::key::end::EndState;
 use crate::ports::hsm::KekId;
 use crate::ports::store::{
     ApprovalRow, AttemptId, AttemptRow, Conflict, HsmKeyRow, InterruptedCheck, KeyRow, PeerHead, RequestRow, StoreError,
@@ -30,6 +31,8 @@ pub trait Tables {
     fn key(&self, name: &KeyName) -> Read<Option<KeyRow>>;
     /// One HSM key.
     fn hsm_key(&self, name: &KeyName) -> Read<Option<HsmKeyRow>>;
+    /// How far this node has come with a key's end.
+    fn key_end(&self, name: &KeyName) -> Read<Option<EndState>>;
     /// The state of one version of a KEK.
     fn kek_state(&self, kek: &KeyName, number: KekNumber) -> Read<Option<KekState>>;
     /// The number of a KEK's last version.
@@ -39,8 +42,8 @@ pub trait Tables {
 
     /// Whether a freeze is known, in force or lifted.
     fn has_freeze(&self, name: &FreezeName) -> Read<bool>;
-    /// Freezes in force, in any order. The engine may leave out those of keys other than this one.
-    fn freezes_in_force(&self, key: &KeyName) -> Read<Vec<(FreezeName, Scope)>>;
+    /// What may stop the use of a key.
+    fn stops(&self, key: &KeyName) -> Read<Stops>;
 
     /// The active bundle.
     fn active_bundle(&self) -> Read<Option<ActiveBundle>>;
@@ -103,6 +106,15 @@ impl Objections {
             None => super::require(!self.cancelled, Conflict::Cancelled),
         }
     }
+}
+
+/// What may stop the use of a key.
+#[derive(Debug, Clone)]
+pub struct Stops {
+    /// Freezes in force, in any order. The engine may leave out those of other keys.
+    pub freezes: Vec<(FreezeName, Scope)>,
+    /// Whether the key is retired or destroyed.
+    pub retired: bool,
 }
 
 /// An attempt with this node's vote, which outlasts the state `Voted`.

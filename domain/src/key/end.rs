@@ -1,0 +1,195 @@
+//! The end of a signing key: active, retired, destroyed. Each step can lose what the key holds, so each takes a certificate:
+//! the votes of a majority of nodes, each given by the node's own policy. No step leads back.
+
+use crate::boot::{BadStatement, Statement};
+use crate::dsse::{Envelope, SigningKey};
+use crate::intent::decode_canonical;
+use crate::roster::Roster;
+use crate::{ClusterId, Digest, KeyName, NodeName, RequestId, Tenant};
+use prost::Message as _;
+use std::collections::BTreeSet;
+
+/// DSSE payload type of a node's vote to retire or to destroy a key.
+pub const KEY_END_TYPE: &str = "application/vnd.tally.key-end.v1+protobuf";
+
+/// A step towards a key's end.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum KeyEnd {
+    /// The key signs nothing any more. Its secret stays.
+    Retire = 1,
+    /// The secret of a retired key is erased.
+    Destroy = 2,
+}
+
+impl KeyEnd {
+    /// The verb in commands and summaries.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Retire => "retire",
+            Self::Destroy => "destroy",
+        }
+    }
+
+    /// The state of a node that has stored this step's certificate.
+    pub fn certified(self) -> EndState {
+        match self {
+            Self::Retire => EndState::Retired,
+            Self::Destroy => EndState::Destroying,
+        }
+    }
+}
+
+/// How far one node has come with a key's end.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum EndState {
+    /// The node does not sign or vote for the key.
+    Retired,
+    /// The destruction is certified, and the node has yet to erase its part of the secret.
+    Destroying,
+    /// The node holds nothing of the secret.
+    Destroyed,
+}
+
+impl EndState {
+    /// The word in answers and in the store.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Retired => "retired",
+            Self::Destroying => "destroying",
+            Self::Destroyed => "destroyed",
+        }
+    }
+
+    /// Reads the word.
+    pub fn parse(word: &str) -> Option<Self> {
+        [Self::Retired, Self::Destroying, Self::Destroyed].into_iter().find(|state| state.as_str() == word)
+    }
+}
+
+/// What nodes vote for. Its bytes are the request's result, the same at every node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct KeyEndVote {
+    /// The cluster.
+    pub cluster: ClusterId,
+    /// The key.
+    pub key: KeyName,
+    /// SHA-256 of the key's record. A node erases no other key of this name.
+    pub record: Digest,
+    /// The step.
+    pub end: KeyEnd,
+    /// Tenant of the key and of the request.
+    pub tenant: Tenant,
+    /// The request that asks for it.
+    pub request_id: RequestId,
+    /// Digest of that request's intent.
+    pub intent: Digest,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct Body {
+    #[prost(string, tag = "1")]
+    cluster: String,
+    #[prost(string, tag = "2")]
+    key: String,
+    #[prost(bytes = "vec", tag = "3")]
+    record: Vec<u8>,
+    #[prost(uint32, tag = "4")]
+    end: u32,
+    #[prost(string, tag = "5")]
+    tenant: String,
+    #[prost(bytes = "vec", tag = "6")]
+    request_id: Vec<u8>,
+    #[prost(bytes = "vec", tag = "7")]
+    intent: Vec<u8>,
+}
+
+impl KeyEndVote {
+    /// The canonical bytes, which the nodes sign.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        Body {
+            cluster: self.cluster.as_str().into(),
+            key: self.key.as_str().into(),
+            record: self.record.0.to_vec(),
+            end: self.end as u32,
+            tenant: self.tenant.as_str().into(),
+            request_id: self.request_id.0.to_vec(),
+            intent: self.intent.0.to_vec(),
+        }
+        .encode_to_vec()
+    }
+
+    /// Reads canonical bytes.
+    ///
+    /// # Errors
+    /// [`BadStatement::Malformed`].
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadStatement> {
+        decode_canonical(bytes).ok().and_then(Self::from_body).ok_or(BadStatement::Malformed)
+    }
+
+    fn from_body(b: Body) -> Option<Self> {
+        Some(Self {
+            cluster: ClusterId::parse(&b.cluster).ok()?,
+            key: KeyName::parse(&b.key).ok()?,
+            record: Digest::from_slice(&b.record)?,
+            end: [KeyEnd::Retire, KeyEnd::Destroy].into_iter().find(|end| *end as u32 == b.end)?,
+            tenant: Tenant::parse(&b.tenant).ok()?,
+            request_id: RequestId::from_slice(&b.request_id)?,
+            intent: Digest::from_slice(&b.intent)?,
+        })
+    }
+
+    /// Signs the vote with a node's boot key. The node stores it before it sends it.
+    pub fn sign(&self, boot_key: &SigningKey, boot_cert: &Envelope) -> Statement {
+        Statement::sign(KEY_END_TYPE, self.to_bytes(), boot_key, boot_cert)
+    }
+
+    /// Checks one node's vote; gives the node and what it votes for.
+    ///
+    /// # Errors
+    /// [`BadStatement`]; a vote of another cluster is one.
+    pub fn open(statement: &Statement, roster: &Roster) -> Result<(NodeName, Self), BadStatement> {
+        let (cert, bytes) = statement.open(KEY_END_TYPE, roster)?;
+        let vote = Self::from_bytes(bytes)?;
+        if vote.cluster == roster.cluster { Ok((cert.node, vote)) } else { Err(BadStatement::UnknownNode) }
+    }
+}
+
+/// The votes of a majority of nodes. They prove to any node that a key is retired, or is to be destroyed.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct KeyEndCertificate {
+    /// One vote of each node.
+    #[prost(message, repeated, tag = "1")]
+    pub votes: Vec<Statement>,
+}
+
+impl KeyEndCertificate {
+    /// The votes that it takes: a majority, and more than the nodes that may lie if the roster reckons with that many.
+    pub fn votes_needed(roster: &Roster) -> usize {
+        roster.majority().max(usize::from(roster.tolerance.faulty) + 1)
+    }
+
+    /// Checks that enough distinct nodes vote for the same; gives that.
+    ///
+    /// # Errors
+    /// [`BadStatement`].
+    pub fn open(&self, roster: &Roster) -> Result<KeyEndVote, BadStatement> {
+        let claimed = self.claimed()?;
+        let mut voters = BTreeSet::new();
+        for statement in &self.votes {
+            let (voter, vote) = KeyEndVote::open(statement, roster)?;
+            if vote != claimed || !voters.insert(voter) {
+                return Err(BadStatement::Malformed);
+            }
+        }
+        if voters.len() >= Self::votes_needed(roster) { Ok(claimed) } else { Err(BadStatement::Malformed) }
+    }
+
+    /// What the first vote says, without a check of any signature.
+    ///
+    /// # Errors
+    /// [`BadStatement::Malformed`].
+    pub fn claimed(&self) -> Result<KeyEndVote, BadStatement> {
+        let signed = self.votes.first().and_then(|vote| vote.signed.as_ref()).ok_or(BadStatement::Malformed)?;
+        KeyEndVote::from_bytes(&signed.payload)
+    }
+}
