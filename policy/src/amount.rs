@@ -10,6 +10,12 @@ pub(crate) const DECIMALS_MAX: u8 = 77;
 
 /// The amount in whole units as Cedar writes a `decimal`, rounded up. None when it is more than a `decimal` can hold.
 pub(crate) fn whole_units(amount: &Amount, decimals: u8) -> Option<String> {
+    let steps = ten_thousandths(amount, decimals)?;
+    Some(format!("{}.{:04}", steps / 10_000, steps % 10_000))
+}
+
+/// The same number as Cedar's `decimal` holds it: an `i64` that counts ten-thousandths.
+pub(crate) fn ten_thousandths(amount: &Amount, decimals: u8) -> Option<i64> {
     let mut number = amount.0;
     let mut rest = false;
     for _ in PLACES..decimals {
@@ -21,9 +27,13 @@ pub(crate) fn whole_units(amount: &Amount, decimals: u8) -> Option<String> {
     }
     let scale = 10u128.checked_pow(u32::from(PLACES.saturating_sub(decimals)))?;
     let steps = u128::from_be_bytes(*low).checked_mul(scale)?.checked_add(u128::from(rest))?;
-    // Cedar's decimal is an i64 that counts ten-thousandths.
-    let steps = i64::try_from(steps).ok()?;
-    Some(format!("{}.{:04}", steps / 10_000, steps % 10_000))
+    i64::try_from(steps).ok()
+}
+
+/// The ten-thousandths of every text that Cedar reads as a `decimal`.
+pub(crate) fn parse_decimal(text: &str) -> Option<i64> {
+    let (whole, part) = text.split_once('.').filter(|(_, part)| part.len() <= PLACES.into())?;
+    format!("{whole}{part:0<4}").parse().ok()
 }
 
 /// The largest number that Cedar's `decimal` holds. It stands for an amount without a limit, which is more than any

@@ -4,12 +4,14 @@
 mod comparisons;
 mod conditions;
 mod contradictions;
+mod literals;
 mod ranges;
 mod references;
 mod scopes;
 mod source;
 pub(crate) mod spelling;
 
+pub(crate) use literals::{Band, Literals};
 pub(crate) use references::Known;
 pub(crate) use source::numbers as rule_numbers;
 
@@ -49,7 +51,9 @@ pub enum Effect {
 }
 
 /// All rules, ready to decide and to explain.
+#[derive(Default)]
 pub(crate) struct Rules {
+    pub(crate) literals: Literals,
     list: Vec<Rule>,
     scopes: Scopes,
     conditions: Conditions,
@@ -142,9 +146,10 @@ impl Rules {
         }
         validate(&file, schema, &policies, &drafts)?;
         check_references(&file, known, &drafts)?;
-        let mut rules = Self { list: Vec::new(), scopes: Scopes::default(), conditions: Conditions::default() };
+        let mut rules = Self::default();
         for d in &drafts {
             let rule = rules.rule(text, d).map_err(|problem| file.error(d.start, problem))?;
+            rules.literals.add(&rule.meaning);
             rules.list.push(rule);
         }
         Ok(rules)

@@ -465,3 +465,54 @@ fn an_iban_in_the_place_of_a_number_is_the_iban() {
     let d = denied(pay(&b, sent("<Othr><Id>NOTPROVIDED</Id></Othr>", &number("NL91 ABNA 0417 1643 00"))));
     assert_eq!(d.forbidden_by, ["blocked"]);
 }
+
+/// Cedar is asked once for transfers that no rule can tell apart. A transfer alone is always asked about, so any two
+/// transfers in a file must be decided as each is alone.
+#[test]
+fn a_transfer_is_decided_the_same_behind_any_other() {
+    let at = |bic, transfer| CreditTransfer { bank: Agent::bic(bic), ..transfer };
+    let mut transfers = vec![at("NWBKGB2L", transfer_of(1, UNKNOWN)), at("NWBKGB22", transfer_of(1, UNKNOWN))];
+    transfers.extend([1, 49, 50, 51, 9_999, 10_000, 10_001, 20_000].map(|cents| transfer_of(cents, UNKNOWN)));
+    transfers.extend([OURS, SUPPLIER, "FR1420041010050500013M02606"].map(|to| transfer_of(1, to)));
+    transfers
+        .push(CreditTransfer { terms: PaymentTerms { urgent: true, ..Default::default() }, ..transfers[2].clone() });
+    for condition in [
+        r#"P.amount.lessThan(decimal("100"))"#,
+        r#"decimal("0100.00").greaterThanOrEqual(P.amount)"#,
+        r#"P.amount.greaterThan(decimal("0.4999"))"#,
+        r#"P.amount == decimal("\u{30}.5")"#,
+        r#"[decimal("0.51"), decimal("99.99")].contains(P.amount)"#,
+        r#"P.amount.lessThan(P.total)"#,
+        r#"P.creditor == P.debtor"#,
+        r#"P.creditor in List::"suppliers""#,
+        r#"[Account::"FR1420041010050500013M02606"].contains(P.creditor)"#,
+        r#"P["bank"] like "*22""#,
+        r#"P.banks.contains("NWBKGB2L")"#,
+        r#"P.urgent"#,
+    ] {
+        let scope = r#"permit (principal, action == Action::"sign_payment", resource)"#;
+        let condition = condition.replace('P', "context.payment");
+        let mut files = files(&format!(r#"@id("yes") {scope} when {{ {condition} }}; @id("no") {scope};"#));
+        files.insert("bundle.toml".into(), b"version = 1\nedition = 2".to_vec());
+        let b = bundle(&files);
+        let decide = |transfers| pay(&b, PaymentFacts { total: Amount::from(20_000), ..file(vec![transfers]) });
+        let rule = |one: &CreditTransfer| if decide(vec![one.clone()]) == permit("yes") { "yes" } else { "no" };
+        let alone: Vec<_> = transfers.iter().map(rule).collect();
+        assert!(alone.contains(&"yes") && alone.contains(&"no"), "{condition} tells none apart");
+        for (first, its_rule) in transfers.iter().zip(&alone) {
+            for (second, rule) in transfers.iter().zip(&alone).filter(|(_, rule)| *rule != its_rule) {
+                let both = decide(vec![first.clone(), second.clone()]);
+                assert_eq!(both, permit(&format!("{its_rule},{rule}")), "{condition}: {first:?}, {second:?}");
+            }
+        }
+    }
+}
+
+/// The bands of amounts rest on this.
+#[test]
+fn a_rule_makes_a_decimal_from_a_literal_only() {
+    let rule = r#"@id("a") permit (principal, action == Action::"sign_payment", resource)
+                  when { context.payment.amount.lessThan(decimal(context.payment.instrument)) };"#;
+    let why = refused(&files(rule)).to_string();
+    assert!(why.contains("non-literal"), "{why}");
+}

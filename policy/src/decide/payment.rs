@@ -1,36 +1,46 @@
 //! What rules are asked about files of bank payments.
 
-use super::{Case, Decision, decimal, inexpressible, text, waiting};
+mod record;
+
+use super::{Case, Decision, inexpressible, waiting};
 use crate::bundle::{By, Limit};
 use crate::charges::is_payee_of;
-use cedar_policy::RestrictedExpression;
+use record::{Record, Terms};
+use std::collections::BTreeMap;
 use std::iter::once;
 use tally_domain::facts::{CreditTransfer, PaymentBlock, PaymentFacts};
-use tally_domain::{Account, Agent, Currency};
+use tally_domain::{Account, Currency};
 
 /// Most names of accounts and service levels that one transfer is decided by: a bundle that knows an account by more is to be
 /// mended first.
 const NAMES_MAX: usize = 16;
 
-/// A transfer as rules see it: by one name of each account, and one service level.
-#[derive(Clone, Copy)]
-struct Seen<'a> {
-    debtor: &'a Account,
-    creditor: &'a Account,
-    service: &'a str,
-}
-
 impl Case<'_> {
     /// Each transfer is decided alone, and all must be permitted.
     pub(super) fn payment(&self, payment: &PaymentFacts) -> Decision {
+        let (count, mut answers) = (payment.count(), BTreeMap::new());
+        let mut decide = |record| {
+            let class = Record::class(&record, self.bundle, payment);
+            let ask = || match record.fields(self.bundle, payment, count) {
+                Ok(fields) => self.ask("sign_payment", "payment", fields),
+                Err(too_large) => inexpressible(too_large),
+            };
+            answers.entry(class).or_insert_with(ask).clone()
+        };
         let transfers = payment.blocks.iter().flat_map(|block| block.transfers.iter().map(move |t| (block, t)));
-        let decisions = transfers.map(|(block, transfer)| self.transfer(payment, block, transfer));
+        let decisions = transfers.map(|(block, transfer)| self.transfer(payment, block, transfer, &mut decide));
         waiting::all(decisions).unwrap_or_else(|| inexpressible("the file has no transfers".into()))
     }
 
     /// Decides one transfer. If the bundle may know an account by another name, both names are asked about, and so is
     /// every service level: else a forbid would miss what it names.
-    fn transfer(&self, payment: &PaymentFacts, block: &PaymentBlock, transfer: &CreditTransfer) -> Decision {
+    fn transfer<'a>(
+        &'a self,
+        payment: &PaymentFacts,
+        block: &'a PaymentBlock,
+        transfer: &'a CreditTransfer,
+        decide: impl FnMut(Record<'a>) -> Decision,
+    ) -> Decision {
         let names = |account| once(account).chain(self.bundle.accounts.other_names(account)).collect::<Vec<_>>();
         let creditors = names(&transfer.creditor);
         let services = once(&transfer.terms.service).chain(&transfer.terms.other_services);
@@ -45,13 +55,26 @@ impl Case<'_> {
         let (debtors, creditors) = (accounts.names(&block.debtor), accounts.names(&transfer.creditor));
         let seen = services.flat_map(|service| {
             let pairs = debtors.iter().flat_map(|debtor| creditors.iter().map(move |creditor| (*debtor, *creditor)));
-            pairs.map(move |(debtor, creditor)| Seen { debtor, creditor, service })
+            pairs.map(move |(debtor, creditor)| Record {
+                terms: Terms {
+                    debtor,
+                    debtor_currency: block.debtor_currency.map_or("", Currency::code),
+                    service,
+                    instrument: &transfer.terms.instrument,
+                    charges: &transfer.terms.charges,
+                    urgent: transfer.terms.urgent,
+                },
+                creditor,
+                written: &transfer.creditor,
+                bank: transfer.bank.as_ref(),
+                amount: &transfer.amount,
+            })
         });
         let seen: Vec<_> = seen.take(NAMES_MAX + 1).collect();
         if seen.len() > NAMES_MAX {
             return inexpressible(format!("the policy has too many names for the account `{}`", transfer.creditor));
         }
-        let decided = waiting::all(seen.into_iter().map(|seen| self.transfer_as(payment, block, transfer, seen)));
+        let decided = waiting::all(seen.into_iter().map(decide));
         match decided.unwrap_or_else(|| inexpressible("the transfer has no accounts".into())) {
             Decision::Deny(mut denied) => {
                 denied.errors.extend([&debtors, &creditors].into_iter().filter_map(|names| doubt(names)));
@@ -73,41 +96,6 @@ impl Case<'_> {
         let paid = || creditors.iter().filter(|account| is_payee_of(self.bundle, scope, account.as_str())).count();
         let counted = || limit.by.contains(&By::To) && creditors.iter().any(|account| account.better_name().is_some());
         asked && matches!(paid(), paid if paid > 0 && (paid < creditors.len() || counted()))
-    }
-
-    fn transfer_as(
-        &self,
-        payment: &PaymentFacts,
-        block: &PaymentBlock,
-        transfer: &CreditTransfer,
-        seen: Seen<'_>,
-    ) -> Decision {
-        let (code, decimals) = (payment.currency.code(), payment.currency.decimals());
-        let expressed =
-            (decimal("amount", &transfer.amount, code, decimals), decimal("total", &payment.total, code, decimals));
-        let (amount, total) = match expressed {
-            (Ok(amount), Ok(total)) => (amount, total),
-            (Err(too_large), _) | (_, Err(too_large)) => return inexpressible(too_large),
-        };
-        let account = |a: &Account| RestrictedExpression::new_entity_uid(self.bundle.vocabulary.account(a.as_str()));
-        let banks = self.bundle.accounts.banks(&transfer.creditor, transfer.bank.as_ref());
-        let count = i64::try_from(payment.count()).unwrap_or(i64::MAX);
-        let record = vec![
-            ("debtor".into(), account(seen.debtor)),
-            ("debtor_currency".into(), text(block.debtor_currency.map_or("", Currency::code))),
-            ("creditor".into(), account(seen.creditor)),
-            ("bank".into(), text(transfer.bank.as_ref().map_or("", Agent::as_str))),
-            ("banks".into(), RestrictedExpression::new_set(banks.iter().map(|name| text(name)))),
-            ("currency".into(), text(code)),
-            ("amount".into(), amount),
-            ("total".into(), total),
-            ("count".into(), RestrictedExpression::new_long(count)),
-            ("service".into(), text(seen.service)),
-            ("instrument".into(), text(&transfer.terms.instrument)),
-            ("charges".into(), text(&transfer.terms.charges)),
-            ("urgent".into(), RestrictedExpression::new_bool(transfer.terms.urgent)),
-        ];
-        self.ask("sign_payment", "payment", record)
     }
 }
 

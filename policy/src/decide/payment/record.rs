@@ -1,0 +1,92 @@
+//! One transfer as rules see it, and which transfers no rule can tell apart.
+//!
+//! A payroll has thousands of transfers that differ in payee and amount, and Cedar is asked once for each [`Class`] of
+//! them. The answers are those that it would give for each transfer, because of what a rule can do with these two:
+//!
+//! - An `Account` has no attributes. A rule can ask for its lists, and compare it with a literal or with the debtor.
+//! - A `decimal` has no arithmetic, and strict validation lets a rule make one only from a literal. A rule can compare
+//!   the amount with such literals and with the total.
+
+use crate::amount::ten_thousandths;
+use crate::bundle::Bundle;
+use crate::decide::{Fields, decimal, text};
+use crate::rules::Band;
+use cedar_policy::{EntityUid, RestrictedExpression};
+use std::cmp::Ordering;
+use std::collections::BTreeSet;
+use tally_domain::facts::{Amount, PaymentFacts};
+use tally_domain::{Account, Agent};
+
+/// A transfer by one name of each account, and one service level.
+pub(super) struct Record<'a> {
+    pub(super) terms: Terms<'a>,
+    pub(super) creditor: &'a Account,
+    /// The creditor as the file names it, which tells its bank.
+    pub(super) written: &'a Account,
+    pub(super) bank: Option<&'a Agent>,
+    pub(super) amount: &'a Amount,
+}
+
+/// The fields of a record that are part of its class as they are.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Terms<'a> {
+    pub(super) debtor: &'a Account,
+    pub(super) debtor_currency: &'a str,
+    pub(super) service: &'a str,
+    pub(super) instrument: &'a str,
+    pub(super) charges: &'a str,
+    pub(super) urgent: bool,
+}
+
+/// All that the rules of a bundle can learn of a record, beyond what the whole file has in common.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Class<'a> {
+    terms: Terms<'a>,
+    /// The creditor, if a rule names it or it is the debtor.
+    creditor: Option<&'a Account>,
+    lists: BTreeSet<&'a EntityUid>,
+    /// The bank and its names, if a rule reads them.
+    bank: Option<(&'a str, BTreeSet<String>)>,
+    /// The amount among the rules' literals, and against the total; `None` if no `decimal` holds them.
+    amount: Option<(Band, Ordering)>,
+}
+
+impl<'a> Record<'a> {
+    pub(super) fn class(&self, bundle: &'a Bundle, payment: &PaymentFacts) -> Class<'a> {
+        let Self { terms, creditor, written, bank, amount } = *self;
+        let literals = &bundle.rules.literals;
+        let reads_bank = literals.has_field("bank") || literals.has_field("banks");
+        let steps = |amount| ten_thousandths(amount, payment.currency.decimals());
+        let entity = bundle.vocabulary.account(creditor.as_str());
+        Class {
+            terms,
+            creditor: (literals.has(creditor.as_str()) || creditor == terms.debtor).then_some(creditor),
+            lists: bundle.entities.ancestors(&entity).into_iter().flatten().collect(),
+            bank: reads_bank.then(|| (bank.map_or("", Agent::as_str), bundle.accounts.banks(written, bank))),
+            amount: steps(amount).zip(steps(&payment.total)).map(|(own, total)| (literals.band(own), own.cmp(&total))),
+        }
+    }
+
+    /// The record for Cedar, or why it cannot be expressed. `count` is the number of transfers in the file.
+    pub(super) fn fields(&self, bundle: &Bundle, payment: &PaymentFacts, count: usize) -> Result<Fields, String> {
+        let Terms { debtor, debtor_currency, service, instrument, charges, urgent } = self.terms;
+        let (code, decimals) = (payment.currency.code(), payment.currency.decimals());
+        let account = |a: &Account| RestrictedExpression::new_entity_uid(bundle.vocabulary.account(a.as_str()));
+        let banks = bundle.accounts.banks(self.written, self.bank);
+        Ok(vec![
+            ("debtor".into(), account(debtor)),
+            ("debtor_currency".into(), text(debtor_currency)),
+            ("creditor".into(), account(self.creditor)),
+            ("bank".into(), text(self.bank.map_or("", Agent::as_str))),
+            ("banks".into(), RestrictedExpression::new_set(banks.iter().map(|name| text(name)))),
+            ("currency".into(), text(code)),
+            ("amount".into(), decimal("amount", self.amount, code, decimals)?),
+            ("total".into(), decimal("total", &payment.total, code, decimals)?),
+            ("count".into(), RestrictedExpression::new_long(i64::try_from(count).unwrap_or(i64::MAX))),
+            ("service".into(), text(service)),
+            ("instrument".into(), text(instrument)),
+            ("charges".into(), text(charges)),
+            ("urgent".into(), RestrictedExpression::new_bool(urgent)),
+        ])
+    }
+}
