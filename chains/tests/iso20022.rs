@@ -267,7 +267,7 @@ fn single_elements_are_there_once() {
 }
 
 #[test]
-fn as_many_transfers_as_a_person_can_read() {
+fn each_edition_reads_its_number_of_transfers() {
     let start = V11.find("<CdtTrfTxInf>").unwrap();
     let end = V11.find("</CdtTrfTxInf>").unwrap() + "</CdtTrfTxInf>".len();
     let of = |n: usize| {
@@ -277,4 +277,8 @@ fn as_many_transfers_as_a_person_can_read() {
     let f = facts(&of(TRANSFERS_MAX));
     assert_eq!((f.count(), f.total), (TRANSFERS_MAX, Amount::from(TRANSFERS_MAX as u128)));
     assert_eq!(fault(&of(TRANSFERS_MAX + 1)), Fault::TooManyTransfers);
+    let (edition, kind) = (tally_domain::Edition::One, PayloadKind::Iso20022);
+    let in_first = |n| tally_chains::decode_as(edition, kind, Scheme::Ed25519, "", of(n).as_bytes());
+    assert!(in_first(256).is_ok());
+    assert!(in_first(257).unwrap_err().to_string().contains("`edition = 2`, 25000 fit"));
 }

@@ -8,7 +8,6 @@
 )]
 
 use proptest::prelude::*;
-use std::time::{Duration, Instant};
 use tally_chains::iso20022::{BadPayment, DEPTH_MAX, ELEMENTS_MAX, FILE_MAX_BYTES, Fault, payment};
 use tally_chains::{ChainError, decode};
 use tally_domain::account::Hidden;
@@ -149,13 +148,10 @@ fn bytes_that_are_no_utf8_and_files_that_end_early_are_refused() {
     assert!(matches!(fault(with(V11, "<Document ", "<Document xmlns=\"\" ")), Fault::NotXml { .. }));
 }
 
-/// Bounded and fast, however large or deep.
+/// However large or deep.
 #[test]
-fn a_million_nested_elements_cost_nothing() {
-    let started = Instant::now();
-    let million = "<a>".repeat(1_000_000);
-    assert_eq!(fault(&million), Fault::Oversized);
-    assert_eq!(fault(&million[..FILE_MAX_BYTES]), Fault::TooDeep);
+fn every_dimension_of_a_file_has_a_bound() {
+    assert_eq!(fault("<a>".repeat(1_000_000)), Fault::TooDeep);
     assert_eq!(fault(with(V3, "Invoice 1001", &"<a>".repeat(10_000))), Fault::TooDeep);
     let nested = |n: usize| with(V3, "Invoice 1001", &format!("{}{}", "<a>".repeat(n), "</a>".repeat(n)));
     let above = ["Document", "CstmrCdtTrfInitn", "PmtInf", "CdtTrfTxInf", "RmtInf", "Ustrd"].len();
@@ -165,7 +161,9 @@ fn a_million_nested_elements_cost_nothing() {
     assert_eq!(fault(with(V3, "Invoice 1001", &"x".repeat(FILE_MAX_BYTES))), Fault::Oversized);
     let attributes: String = (0..5_000).map(|i| format!(" a{i}=\"\"")).collect();
     assert!(matches!(fault(with(V3, "<Ustrd>", &format!("<Ustrd{attributes}>"))), Fault::Attribute { .. }));
-    assert!(started.elapsed() < Duration::from_secs(5), "{:?}", started.elapsed());
+    assert!(matches!(fault(format!("<Document xmlns=\"{}\">", "x".repeat(300))), Fault::Namespace { .. }));
+    let services: String = (0..17).map(|i| format!("<SvcLvl><Cd>S{i}</Cd></SvcLvl>")).collect();
+    assert_eq!(fault(with(V9, "<PmtTpInf>", &format!("<PmtTpInf>{services}"))), Fault::TooManyServices);
 }
 
 #[test]

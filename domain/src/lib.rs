@@ -12,6 +12,7 @@ pub mod boot;
 pub mod cancel;
 pub mod claim;
 pub mod currency;
+pub mod detached;
 pub mod digest;
 pub mod dsse;
 pub mod edition;

@@ -1,5 +1,7 @@
 //! Why a payment file is refused. All of it is the caller's to mend.
 
+use super::pain001::FIRST_EDITION_TRANSFERS_MAX;
+use super::terms::SERVICES_MAX;
 use super::{DEPTH_MAX, ELEMENTS_MAX, FILE_MAX_BYTES, TRANSFERS_MAX};
 use tally_domain::account::{BadIban, Hidden};
 
@@ -120,6 +122,15 @@ pub enum Fault {
     /// More than [`TRANSFERS_MAX`].
     #[error("the file has more than {} transfers; send them in several files", TRANSFERS_MAX)]
     TooManyTransfers,
+    /// More transfers than the first edition reads.
+    #[error(
+        "the file has more than {FIRST_EDITION_TRANSFERS_MAX} transfers; under a policy bundle with `edition = 2`, \
+         {TRANSFERS_MAX} fit"
+    )]
+    TransfersNeedEdition,
+    /// More service levels than are read.
+    #[error("`PmtTpInf` has more than {SERVICES_MAX} service levels")]
+    TooManyServices,
     /// Not a payment file of a version that is read.
     #[error("the file is of `{found}`, but only pain.001.001.03, .09 and .11 are read")]
     Namespace {

@@ -79,9 +79,7 @@ impl Fields {
     }
 
     fn take(&mut self, name: &str) -> Vec<Element> {
-        let (found, rest) = std::mem::take(&mut self.rest).into_iter().partition(|e| e.name == name);
-        self.rest = rest;
-        found
+        self.rest.extract_if(.., |element| element.name == name).collect()
     }
 
     /// The fault that a child is missing.

@@ -9,8 +9,12 @@ use super::xml::Element;
 use tally_domain::facts::{Amount, CreditTransfer, PaymentBlock, PaymentFacts};
 use tally_domain::{Currency, Edition};
 
-/// Most transfers of a file: policy decides each of them, and a person must be able to read them (as for outputs).
-pub const TRANSFERS_MAX: usize = 256;
+/// Most transfers of a file. Approvers get a line for each, and that text should fit into the 4 MiB that gRPC's clients
+/// take by default.
+pub const TRANSFERS_MAX: usize = 25_000;
+
+/// The same in the first edition.
+pub(super) const FIRST_EDITION_TRANSFERS_MAX: u64 = 256;
 
 /// What the standard's own namespaces begin with.
 const NAMESPACE: &str = "urn:iso:std:iso:20022:tech:xsd:pain.001.";
@@ -230,10 +234,13 @@ impl Reader {
         let (currency, amount) = value::amount(element)?;
         self.money.agree(currency, element)?;
         self.money.count += 1;
+        if self.edition < Edition::Two && self.money.count > FIRST_EDITION_TRANSFERS_MAX {
+            return Err(element.fault(Fault::TransfersNeedEdition));
+        }
         if self.money.count > TRANSFERS_MAX as u64 {
             return Err(element.fault(Fault::TooManyTransfers));
         }
-        // At most 256 amounts of 18 digits and 3 decimals more: 24 digits of the 38 that fit.
+        // At most 25,000 amounts of 18 digits and 3 decimals more: 26 digits of the 38 that fit.
         self.money.sum = self.money.sum.saturating_add(amount);
         Ok(Amount::from(amount))
     }

@@ -13,6 +13,9 @@ const CHARGES: [&str; 4] = ["CRED", "DEBT", "SHAR", "SLEV"];
 /// Longest code of a service level (`ExternalServiceLevel1Code`).
 const SERVICE_MAX_CHARS: usize = 4;
 
+/// Most service levels: banks use two, policy decides no more than these, and each transfer of a block gets a copy.
+pub(super) const SERVICES_MAX: usize = 16;
+
 /// Longest code of a local instrument (`ExternalLocalInstrument1Code`).
 const INSTRUMENT_MAX_CHARS: usize = 35;
 
@@ -76,6 +79,9 @@ impl Kind {
             services.dedup();
             let paid = services.iter().filter(|service| !is_tracking(service)).count();
             services.truncate(paid.max(1));
+            if services.len() > SERVICES_MAX {
+                return Err(kind.fault(Fault::TooManyServices));
+            }
             let mut services = services.into_iter();
             let service = services.next().unwrap_or_default();
             let instrument = kind.optional("LclInstrm")?.map(|e| code_of(e, INSTRUMENT_MAX_CHARS)).transpose()?;

@@ -7,15 +7,17 @@ use quick_xml::errors::SyntaxError;
 use quick_xml::events::{BytesDecl, BytesRef, BytesStart, Event};
 use tally_domain::account::Hidden;
 
-/// Largest file. A client's message may be 64 KiB today, so this is room for that limit to grow, and what bounds the
-/// work for callers that have no such limit.
-pub const FILE_MAX_BYTES: usize = 256 * 1024;
+/// Largest file: what may travel beside an intent.
+pub const FILE_MAX_BYTES: usize = tally_domain::detached::CONTENT_MAX_BYTES;
 
 /// Deepest nesting. The deepest element of pain.001, in the lines of a structured remittance, is at 14.
 pub const DEPTH_MAX: usize = 24;
 
-/// Most elements: 64 for each of the most transfers, of which one with all that is read has about 40.
-pub const ELEMENTS_MAX: usize = 64 * super::TRANSFERS_MAX;
+/// Most elements, which bounds the memory of the tree. An element of a real file takes more than 20 bytes on average.
+pub const ELEMENTS_MAX: usize = FILE_MAX_BYTES / 16;
+
+/// Longest namespace of the root, which every element is compared with. Those of the standard have under 100 bytes.
+const NAMESPACE_MAX_BYTES: usize = 256;
 
 /// Most namespaces that are bound at one place: programs bind one or two, and every element is looked up among them.
 const NAMESPACES_MAX: usize = 16;
@@ -164,9 +166,13 @@ impl Tree {
             cdata: None,
         };
         if self.open.is_empty() {
+            if let Some(long) = namespace.filter(|namespace| namespace.len() > NAMESPACE_MAX_BYTES) {
+                return Err(Fault::Namespace { found: shown(long) });
+            }
+            let namespace = namespace.map(str::to_owned);
             element.attributes.extend(namespace.clone().map(|namespace| ("xmlns".into(), namespace)));
             self.namespace = namespace;
-        } else if self.namespace != namespace {
+        } else if self.namespace.as_deref() != namespace {
             return Err(Fault::Foreign { element: element.name });
         }
         self.open.push(element);
@@ -195,7 +201,7 @@ impl Tree {
         }
         for (name, _) in &mut others {
             if let Some((prefix, local)) = name.split_once(':').filter(|(prefix, _)| *prefix != "xml")
-                && self.namespace(prefix).is_ok_and(|bound| bound.as_deref() == Some(SCHEMA_INSTANCE))
+                && self.namespace(prefix).is_ok_and(|bound| bound == Some(SCHEMA_INSTANCE))
             {
                 *name = format!("xsi:{local}");
             }
@@ -204,9 +210,9 @@ impl Tree {
     }
 
     /// What a prefix is bound to here (Namespaces in XML 1.0, 6).
-    fn namespace(&self, prefix: &str) -> Result<Option<String>, Fault> {
+    fn namespace(&self, prefix: &str) -> Result<Option<&str>, Fault> {
         match self.bound.iter().rev().find(|(bound, _)| bound == prefix) {
-            Some((_, namespace)) => Ok(Some(namespace.clone())),
+            Some((_, namespace)) => Ok(Some(namespace)),
             None if prefix.is_empty() => Ok(None),
             None => Err(Fault::Unbound { prefix: shown(prefix) }),
         }
@@ -214,9 +220,11 @@ impl Tree {
 
     /// The reader has checked that the name is that of the innermost open element.
     fn close(&mut self) -> Result<(), Fault> {
-        let Some(element) = self.open.pop() else { return Ok(()) };
+        let Some(mut element) = self.open.pop() else { return Ok(()) };
         self.bound.truncate(self.bound_before.pop().unwrap_or_default());
         element.check_text()?;
+        // Most elements have one child, and a vector begins with room for four.
+        element.children.shrink_to_fit();
         match self.open.last_mut() {
             Some(parent) => parent.children.push(element),
             None => self.root = Some(element),
