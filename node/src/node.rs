@@ -9,7 +9,6 @@ pub mod checkpoints;
 pub mod data_keys;
 pub mod fences;
 pub mod freezes;
-pub mod holds;
 pub mod hsm_keys;
 pub mod inflight;
 pub mod keks;
@@ -38,7 +37,6 @@ use bundles::Bundles;
 use checkpoints::Checkpoints;
 use fences::Fences;
 use freezes::Freezes;
-use holds::Holds;
 use hsm_keys::HsmKeys;
 use inflight::Inflight;
 use keks::Keks;
@@ -57,11 +55,12 @@ use tally_audit::event::What;
 use tally_domain::ports::hsm::Hsm;
 use tally_domain::ports::store::Store;
 use tally_domain::restored::Start;
-use tally_domain::roster::NodeRole;
-use tally_domain::{Digest, KeyName, NodeName, Reason, Refusal, UnixMillis};
+use tally_domain::{KeyName, NodeName, Reason, Refusal, UnixMillis};
 use tally_policy::Bundle;
 use tally_proto::v1;
 use tally_signer::boot::BootIdentity;
+use tally_signer::claims::holds::Holds;
+use tally_signer::member;
 use vaults::Vaults;
 
 /// The state of one running node.
@@ -172,13 +171,7 @@ impl Node {
     /// # Errors
     /// `NOT_A_SIGNER`.
     pub fn check_signer(&self) -> Result<(), Refusal> {
-        let bundle = self.bundle();
-        let roster = bundle.roster();
-        if roster.node(self.name()).is_some_and(|own| own.role == NodeRole::Signer) {
-            return Ok(());
-        }
-        let signers: Vec<_> = roster.signers().map(|n| n.name.as_str()).collect();
-        Err(Refusal::new(Reason::NotASigner).with("node", self.name().as_str()).with("signers", signers.join(",")))
+        member::check_signer(self.bundle().roster(), self.name())
     }
 
     /// Encodes an event as a leaf of this node's log, with the current time.
@@ -191,14 +184,6 @@ impl Node {
     /// # Errors
     /// `BUNDLE_MISMATCH` with both digests.
     pub fn check_same_bundle(&self, peer: &NodeName, theirs: &[u8]) -> Result<(), Refusal> {
-        let ours = self.bundle().digest();
-        if Digest::from_slice(theirs) == Some(ours) {
-            return Ok(());
-        }
-        Err(Refusal::new(Reason::BundleMismatch)
-            .with("node", self.name().as_str())
-            .with("peer", peer.as_str())
-            .with("ours", ours.to_string())
-            .with("theirs", hex::encode(theirs)))
+        member::check_same_bundle(self.name(), self.bundle().digest(), peer, theirs)
     }
 }

@@ -16,7 +16,7 @@ use tally_audit::event::Origin;
 use tally_domain::dsse::Envelope;
 use tally_domain::key::{KeyRecord, KeyState};
 use tally_domain::ports::store::RequestState;
-use tally_domain::{Attempt, KeyName, NodeName, Reason, Refusal};
+use tally_domain::{KeyName, NodeName, Reason, Refusal};
 use tally_proto::v1;
 use tally_signer::admit::{self, Opened};
 
@@ -50,18 +50,6 @@ pub fn stored_result(node: &Node, opened: &Opened) -> Result<Option<Vec<u8>>, Re
         },
         None => Ok(None),
     }
-}
-
-/// Refuses an attempt whose number no honest node reaches.
-///
-/// # Errors
-/// `PARAMETER_RANGE`.
-pub fn check_possible(attempt: Attempt) -> Result<(), Refusal> {
-    if attempt.is_possible() {
-        return Ok(());
-    }
-    let detail = format!("attempt {} is outside 1 to {}", attempt.0, Attempt::LAST.0);
-    Err(Refusal::new(Reason::ParameterRange).with("field", "attempt").with("detail", detail))
 }
 
 /// Asks peers for a key's record until one has it. A witness keeps records in memory only, and has none after a

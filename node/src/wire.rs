@@ -17,6 +17,7 @@ use tally_domain::spki::ethereum_signature;
 use tally_domain::vote::Certificate;
 use tally_domain::{Action, Reason, Refusal, RequestId, Tenant};
 use tally_proto::v1;
+pub use tally_signer::host::SessionKey;
 
 /// The envelope that a call must carry.
 ///
@@ -68,9 +69,6 @@ pub fn certificate_out(c: &Certificate) -> v1::Certificate {
 pub fn key_certificate_in(statements: Vec<v1::Statement>) -> KeyCertificate {
     KeyCertificate { statements: statements.into_iter().map(statement_in).collect() }
 }
-
-/// Names a session: 16 random bytes drawn by the proposer.
-pub type SessionKey = [u8; 16];
 
 /// Reads a session's id.
 ///

@@ -10,7 +10,9 @@
 //! [`tally_domain::claim`] decides which claims exclude each other; the store uses it too.
 
 pub mod ballot;
+pub mod holds;
 pub mod home;
+pub mod lines;
 mod once;
 pub mod placement;
 pub mod room;

@@ -2,9 +2,11 @@
 //!
 //! Does: decides at this node whether a request may be signed, votes for it, computes and releases this node's partial
 //! signature only after the certificate and only after it is durable, combines and verifies the signature, creates
-//! keys, freezes keys and lifts freezes, and says how to go on with a request that an earlier attempt left unfinished.
+//! keys, freezes keys and lifts freezes, and makes every choice of a signature's leader ([`lead`]) and of the nodes
+//! that it asks ([`member`]).
 //! Does not: read a clock, draw randomness of its own, touch a disk, a socket or a token. Every session is an event in,
-//! actions out; the node drives it with real parts and a simulation drives it from a seed.
+//! actions out, and leader and member act through a port ([`host`]); the node drives them with real parts and the
+//! simulator drives them from a seed.
 //!
 //! The order of a signature is proved by types: [`admit::Opened`] -> [`admit::Permit`] -> [`claims::Claimed`] ->
 //! [`claims::Certified`] -> [`release::Unreleased`] -> [`release::Released`]. Each is minted only by the step before
@@ -19,11 +21,14 @@ pub mod boot;
 pub mod claims;
 pub mod fence;
 pub mod freeze;
+pub mod host;
 pub mod hsm_key;
 pub mod hsm_sign;
 pub mod judge;
 pub mod kek;
 pub mod keygen_session;
+pub mod lead;
+pub mod member;
 pub mod recovery;
 pub mod release;
 pub mod result;

@@ -1,6 +1,10 @@
 //! Common parts of the signing and the key generation session: the actions that they ask for, and the ways in which
 //! they fail.
 
+mod end;
+
+pub use end::{Exit, Failed, end};
+
 use std::collections::BTreeMap;
 use tally_audit::event::What;
 use tally_domain::dsse::Envelope;

@@ -3,9 +3,9 @@
 //! which check them, write them down and pass them on. The node that the client asked signs when enough persons have
 //! approved.
 
-use crate::cluster::{Arrival, Cluster, Stop};
+use crate::cluster::{Cluster, Stop};
+use crate::decisions::request_key;
 use crate::faults::Faults;
-use crate::member::request_key;
 use crate::packet::Body;
 use rand::RngExt as _;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use tally_domain::dsse::Envelope;
 use tally_domain::ports::store::{ApprovalRow, RequestState, Step};
 use tally_domain::{Approval, NodeName, Reason, Refusal};
 use tally_signer::admit::{self, Opened, Subject};
-use tally_signer::approval::{ApprovalState, Question, envelope_of, rejected_by, statement_step};
+use tally_signer::approval::{ApprovalState, Question, envelope_of, statement_step};
 
 /// Tries of one person at one node: it may not have heard of the request yet, or be down.
 const TRIES_MAX: u32 = 20;
@@ -104,8 +104,7 @@ impl Cluster {
         let (statements, now) = (journal.statements(&key), self.clock(at));
         let Ok(subject) = self.subject(at, opened) else { return };
         if question(&subject).approval_state(&self.world.bundle, &statements, now) == ApprovalState::Approved {
-            let (call, envelope) = (self.fresh_id(), opened.envelope().clone());
-            self.arrive(Arrival { call, at: at.clone(), envelope, tries: 0 });
+            self.call(at, opened.envelope());
         }
     }
 
@@ -117,9 +116,7 @@ impl Cluster {
         let statements = self.nodes[at].journal.statements(&key).iter().filter_map(envelope_of).collect();
         let body =
             Body::Statements { envelope: Arc::new(opened.envelope().clone()), owner, statements: Arc::new(statements) };
-        for peer in self.world.names.clone().iter().filter(|n| *n != at) {
-            self.send(at, peer, body.clone());
-        }
+        self.gossip(at, &body);
     }
 
     /// Takes another node's message about a waiting request and the persons' statements.
@@ -165,8 +162,7 @@ impl Cluster {
         let (subject, now) = (self.subject(at, opened)?, self.clock(at));
         match question(&subject).decide(&self.world.bundle, now) {
             Err(missing) if missing.reason == Reason::ApprovalsRequired => {
-                let leaves = self.decision_leaves(at, opened, &Origin::Peer(from.clone()), Err(&missing));
-                let mut step = Step { writes: vec![self.claim(opened)], leaves };
+                let mut step = self.decision_step(at, opened, &Origin::Peer(from.clone()), Err(&missing));
                 self.wait_in(&mut step, at, &subject, owner);
                 self.commit(at, step).map(|()| true)
             }
@@ -182,32 +178,36 @@ impl Cluster {
         step.leaves.extend(leaves);
     }
 
-    /// Adds to the step of a client's request that it waits for approvals, unless it waits already.
-    pub(crate) fn wait(&mut self, step: &mut Step, at: &NodeName, opened: &Opened) {
-        if self.nodes[at].journal.waiting(&request_key(opened)).is_some() {
-            return;
+    /// Has a client's request wait for approvals, unless it waits already, and tells the other nodes.
+    pub(crate) fn wait(
+        &mut self,
+        at: &NodeName,
+        opened: &Opened,
+        from: &Origin,
+        missing: &Refusal,
+    ) -> Result<(), Stop> {
+        let mut step = self.decision_step(at, opened, from, Err(missing));
+        if self.nodes[at].journal.waiting(&request_key(opened)).is_none() {
+            let subject = self.subject(at, opened)?;
+            self.wait_in(&mut step, at, &subject, at);
         }
-        let subject = self.subject(at, opened).expect("a request that was decided about");
-        self.wait_in(step, at, &subject, at);
+        self.commit_decision(at, opened, from, step)?;
+        self.gossip_statements(at, opened);
+        Ok(())
     }
 
     /// A client's request with the approvals on this node's disk that count.
     ///
     /// # Errors
     /// `REJECTED`.
-    pub(crate) fn with_stored_approvals(
-        &mut self,
-        at: &NodeName,
-        opened: &Opened,
-        from: &Origin,
-    ) -> Result<Opened, Refusal> {
+    pub(crate) fn with_stored_approvals(&mut self, at: &NodeName, opened: &Opened) -> Result<Opened, Refusal> {
         let key = request_key(opened);
         let statements: Vec<ApprovalRow> = self.nodes[at].journal.statements(&key);
-        if statements.is_empty() || !matches!(from, Origin::Client(_)) {
+        if statements.is_empty() {
             return Ok(opened.clone());
         }
         if let Some(person) = self.nodes[at].journal.rejected_by(&key) {
-            return Err(rejected_by(&person));
+            return Err(Refusal::rejected_by(&person));
         }
         let (subject, now) = (self.subject(at, opened)?, self.clock(at));
         Ok(opened.clone().with_approvals(question(&subject).valid_approvals(&self.world.bundle, &statements, now)))
@@ -226,7 +226,7 @@ impl Cluster {
         }
         let key = request_key(opened);
         if let Some(person) = self.nodes[at].journal.rejected_by(&key) {
-            return Err(rejected_by(&person).into());
+            return Err(Refusal::rejected_by(&person).into());
         }
         let known: Vec<_> = self.nodes[at].journal.statements(&key).iter().filter_map(envelope_of).collect();
         let now = self.now;

@@ -2,9 +2,10 @@
 
 use crate::cluster::Cluster;
 use crate::packet::Body;
-use crate::world::node_name;
+use crate::world::{HOT, node_name};
 use prost::Message as _;
 use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 use tally_domain::boot::Statement;
 use tally_domain::dsse::SigningKey;
 use tally_domain::vote::{VOTE_TYPE, VoteBody};
@@ -65,7 +66,7 @@ pub enum Behaviour {
     Malformed,
     /// A protocol message with a kilobyte too many.
     Oversized,
-    /// A bit of the protocol message is changed.
+    /// The end of the protocol message is changed.
     FlipProtocol,
     /// A greeting where the vote is due.
     HelloForVote,
@@ -134,6 +135,11 @@ impl Cluster {
         });
     }
 
+    /// Whether this node cheats by voting for everything that it is asked for.
+    pub(crate) fn votes_for_all(&self, at: &NodeName) -> bool {
+        self.cheat.as_ref().is_some_and(|cheat| cheat.node == *at && cheat.behaviour == Behaviour::VoteForAll)
+    }
+
     /// Sets the cheat's behaviour.
     pub fn misbehave(&mut self, behaviour: Behaviour) {
         if let Some(cheat) = &mut self.cheat {
@@ -143,18 +149,11 @@ impl Cluster {
 }
 
 impl Cheat {
-    /// Whether it votes for everything that it is asked for.
-    pub(crate) fn votes_for_all(&self) -> bool {
-        self.behaviour == Behaviour::VoteForAll
-    }
-
-    /// Whether it starts anew where it should finish.
-    pub(crate) fn starts_anew(&self) -> bool {
-        self.behaviour == Behaviour::StartAnew
-    }
-
     /// The cheat receives a message.
-    pub(crate) fn receives(&mut self, body: &Body) {
+    pub(crate) fn receives(&mut self, body: &mut Body) {
+        if let (Behaviour::StartAnew, Body::Recovered { answer: Ok(reports), .. }) = (self.behaviour, &mut *body) {
+            reports.attempts.clear();
+        }
         if let Body::Session { bytes, .. } = body
             && let Some(Message::Statement(vote)) = read(bytes)
         {
@@ -163,7 +162,10 @@ impl Cheat {
     }
 
     /// The messages that the cheat sends instead of the correct one.
-    pub(crate) fn send(&mut self, cluster: &Cluster, to: &NodeName, body: Body) -> Vec<Body> {
+    pub(crate) fn send(&mut self, cluster: &Cluster, to: &NodeName, mut body: Body) -> Vec<Body> {
+        if let (Behaviour::StartAnew, Body::Propose { request, .. }) = (self.behaviour, &mut body) {
+            Arc::make_mut(request).proposal.attempt.0 += 1;
+        }
         let Body::Session { key, bytes } = body else { return vec![body] };
         let message = read(&bytes).expect("the correct node inside sends correct messages");
         if self.behaviour == Behaviour::Watch {
@@ -218,8 +220,13 @@ impl Cheat {
                 Message::Protocol { echo, bytes }
             }
             (B::FlipProtocol, Message::Protocol { echo, mut bytes }) => {
-                let at = bytes.len() - 1;
-                bytes[at] ^= 1;
+                let end = bytes.len();
+                if cluster.journal(&self.node).keys().any(|(name, _)| name.as_str() == HOT) {
+                    bytes[end - 1] ^= 1;
+                } else {
+                    // FROST's message ends with a point, and with one bit changed it often is another valid one.
+                    bytes[end - 32..].fill(0xff);
+                }
                 Message::Protocol { echo, bytes }
             }
             (B::HelloForVote, Message::Statement(_)) => Message::Hello { nonce: [1; 32], about: [2; 32] },

@@ -2,28 +2,26 @@
 
 use crate::approve::PendingStatement;
 use crate::byzantine::{Cheat, Message, read};
+use crate::drive::Inbound;
 use crate::evil::Evil;
 use crate::faults::Faults;
 use crate::genesis::Genesis;
 use crate::history::History;
 use crate::journal::Journal;
-use crate::node::{Call, Node, SessionKey};
+use crate::node::{Call, Node};
 use crate::packet::{Body, Packet};
+use crate::tasks::{Loan, Timers};
 use crate::world::{START_OF_TIME, World};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tally_domain::dsse::Envelope;
-use tally_domain::ports::store::{Conflict, Step, Write};
+use tally_domain::ports::store::{Step, Write};
 use tally_domain::{NodeName, Reason, Refusal, UnixMillis};
-use tally_signer::session::SessionError;
 
 /// Events in one run before it counts as stuck: a run of five requests takes some thousands.
 const EVENTS_MAX: u32 = 200_000;
-
-/// Tries of one call while another leader works on the same request.
-const CONTENTION_TRIES_MAX: u32 = 8;
 
 /// Why a node stops its work on something.
 pub(crate) enum Stop {
@@ -33,13 +31,24 @@ pub(crate) enum Stop {
     Refused(Refusal),
 }
 
-/// A client's call that has not been made yet, or that waits for another leader of its request.
+impl From<Refusal> for Stop {
+    fn from(refusal: Refusal) -> Self {
+        Self::Refused(refusal)
+    }
+}
+
+impl From<Reason> for Stop {
+    fn from(reason: Reason) -> Self {
+        Self::Refused(reason.into())
+    }
+}
+
+/// A client's call that has not been made yet.
 #[derive(Clone)]
 pub(crate) struct Arrival {
     pub(crate) call: Call,
     pub(crate) at: NodeName,
     pub(crate) envelope: Envelope,
-    pub(crate) tries: u32,
 }
 
 /// The cluster.
@@ -56,8 +65,13 @@ pub struct Cluster {
     /// Whether nodes greet each other and keep each other's signatures.
     pub(crate) greets: bool,
     net: Vec<Packet>,
-    /// Results that other nodes announced while their request was being worked on; they wait for their turn.
-    pub(crate) parked: Vec<Packet>,
+    pub(crate) loan: Loan,
+    /// Whether a task has got further since all were last polled.
+    pub(crate) progress: bool,
+    /// Tasks that wait for other nodes, and can lose patience.
+    pub(crate) timeouts: Timers,
+    /// Tasks that wait for a moment.
+    pub(crate) pauses: Timers,
     arrivals: Vec<Arrival>,
     /// Freezes that clients will ask for, each with the node.
     pub(crate) frosts: Vec<(NodeName, Envelope)>,
@@ -71,52 +85,47 @@ pub struct Cluster {
     events: u32,
 }
 
-/// Who waits for others, and can lose patience.
-enum Waiting {
-    Session(NodeName, SessionKey),
-    Leader(NodeName, Call),
-}
-
 impl Cluster {
     /// All nodes start from their disks after key generation.
     pub fn new(genesis: &Genesis, seed: u64, faults: Faults) -> Self {
         let nodes = genesis.journals.iter().map(|(name, j)| (name.clone(), Node::new(j.clone()))).collect();
-        let mut this = Self {
-            world: genesis.world.clone(),
-            history: History::new(genesis.world.clone()),
-            nodes,
+        let mut this = Self { nodes, faults, ..Self::without_nodes(genesis.world.clone(), seed) };
+        genesis.world.names.iter().for_each(|name| this.start(name));
+        this
+    }
+
+    pub(crate) fn without_nodes(world: Arc<World>, seed: u64) -> Self {
+        Self {
+            history: History::new(world.clone()),
+            world,
+            nodes: BTreeMap::new(),
             rng: StdRng::seed_from_u64(seed),
             now: START_OF_TIME.plus(1),
             cheat: None,
             evil: None,
             greets: false,
             net: Vec::new(),
-            parked: Vec::new(),
+            loan: Loan::default(),
+            progress: false,
+            timeouts: Timers::default(),
+            pauses: Timers::default(),
             arrivals: Vec::new(),
             frosts: Vec::new(),
             words: Vec::new(),
             answers: BTreeMap::new(),
-            faults,
+            faults: Faults::NONE,
             cut: BTreeSet::new(),
             skew_ms: BTreeMap::new(),
             next_id: 0,
             events: 0,
-        };
-        for name in genesis.world.names.clone() {
-            this.start(&name);
         }
-        this
     }
 
     /// A client will call `at` at some moment; returns the id of the call.
     pub fn call(&mut self, at: &NodeName, envelope: &Envelope) -> Call {
         let call = self.fresh_id();
-        self.arrive(Arrival { call, at: at.clone(), envelope: envelope.clone(), tries: 0 });
+        self.arrivals.push(Arrival { call, at: at.clone(), envelope: envelope.clone() });
         call
-    }
-
-    pub(crate) fn arrive(&mut self, arrival: Arrival) {
-        self.arrivals.push(arrival);
     }
 
     /// The answer to a call, if there is one: a leader that crashes answers nothing.
@@ -138,6 +147,8 @@ impl Cluster {
                 self.crash(&name);
             } else if self.nodes[&name].live.is_none() {
                 self.start(&name);
+            } else {
+                self.live(&name).unreachable.clear();
             }
         }
     }
@@ -176,6 +187,7 @@ impl Cluster {
     /// Plays until nothing is left to happen.
     pub fn run(&mut self) {
         while self.step() {
+            self.run_tasks();
             self.events += 1;
             if self.events > EVENTS_MAX {
                 self.history.broken("the run does not come to rest".into());
@@ -191,17 +203,23 @@ impl Cluster {
         if self.maybe_freeze(calm) || self.maybe_bring_statement(calm) {
             return true;
         }
-        let waiting = if calm || self.rng.random_bool(self.faults.hasty) { self.waiting() } else { Vec::new() };
+        let (arrivals, pauses) = (self.arrivals.len(), self.pauses.count());
+        // Time-outs are much longer than pauses and the ways of packets.
+        let impatient = calm && pauses == 0 || self.rng.random_bool(self.faults.hasty);
+        let timeouts = if impatient { self.timeouts.count() } else { 0 };
         let soon = if calm { 0.3 } else { 0.05 };
-        if !self.arrivals.is_empty() && (calm && waiting.is_empty() || self.rng.random_bool(soon)) {
-            let at = self.rng.random_range(0..self.arrivals.len());
-            let arrival = self.arrivals.swap_remove(at);
-            self.called(arrival);
+        if arrivals + pauses > 0 && (calm && timeouts == 0 || self.rng.random_bool(soon)) {
+            let which = self.rng.random_range(0..arrivals + pauses);
+            if which < arrivals {
+                let arrival = self.arrivals.swap_remove(which);
+                self.called(arrival);
+            } else {
+                self.pauses.fire(which - arrivals);
+            }
             return true;
         }
-        if !waiting.is_empty() {
-            let at = self.rng.random_range(0..waiting.len());
-            self.lose_patience(&waiting[at]);
+        if timeouts > 0 {
+            self.timeouts.fire(self.rng.random_range(0..timeouts));
             return true;
         }
         if calm {
@@ -246,48 +264,29 @@ impl Cluster {
         if self.nodes[&packet.to].live.is_none() || !self.works_with(&packet.to, &packet.from) {
             return;
         }
-        let Some(Packet { from, to, body }) = self.lure(packet) else { return };
+        let Some(Packet { from, to, mut body }) = self.lure(packet) else { return };
         if let Some(cheat) = self.cheat.as_mut().filter(|c| c.node == to) {
-            cheat.receives(&body);
+            cheat.receives(&mut body);
         }
+        self.live(&to).unreachable.remove(&from);
         match body {
-            Body::Session { key, bytes } => self.session_message(&to, &from, key, bytes),
-            Body::Propose { rpc, proposal } => self.propose(&to, &from, rpc, &proposal),
-            Body::Recover { rpc, envelope } => self.recover(&to, &from, rpc, &envelope),
-            Body::Complete { envelope, result } => self.complete(&to, &from, envelope, result),
-            Body::Vote { key, envelope, statements, body } => {
-                self.asked_for_vote(&to, &from, key, (&envelope, &statements), &body)
+            Body::Session { key, bytes } => self.deliver_to_session(&to, from, key, Inbound::Message(bytes)),
+            Body::Voted { key, answer } => self.deliver_to_session(&to, from, key, Inbound::Voted(Box::new(answer))),
+            Body::Propose { .. }
+            | Body::Vote { .. }
+            | Body::Recover { .. }
+            | Body::Probe { .. }
+            | Body::Complete { .. } => {
+                self.spawn(&to, async move |host| host.serve_peer(&from, body).await);
+            }
+            Body::Proposed { rpc, .. } | Body::Recovered { rpc, .. } | Body::Probed { rpc } => {
+                self.live(&to).replies.entry((rpc, from)).or_insert(body);
             }
             Body::Statements { envelope, owner, statements } => {
                 self.receive_statements(&to, &from, envelope, &owner, &statements)
             }
-            Body::Voted { key, answer } => self.voted(&to, &from, key, answer),
             Body::Freeze { statement } => self.hear_freeze(&to, &statement),
             Body::Lift { certificate } => self.hear_lift(&to, &certificate),
-            Body::Proposed { rpc, answer } => self.proposed(&to, &from, rpc, answer),
-            Body::Recovered { rpc, answer } => self.recovered(&to, &from, rpc, answer),
-        }
-    }
-
-    fn waiting(&self) -> Vec<Waiting> {
-        let mut waiting = Vec::new();
-        for (name, node) in &self.nodes {
-            let Some(live) = &node.live else { continue };
-            waiting.extend(live.sessions.keys().map(|key| Waiting::Session(name.clone(), *key)));
-            let asking = live.leading.iter().filter(|(_, lead)| lead.waits());
-            waiting.extend(asking.map(|(call, _)| Waiting::Leader(name.clone(), *call)));
-        }
-        waiting
-    }
-
-    fn lose_patience(&mut self, who: &Waiting) {
-        match who {
-            Waiting::Session(name, key) => {
-                let Some(running) = self.live(name).sessions.get(key) else { return };
-                let (stage, missing) = running.session.waiting_for();
-                self.end_session(name, *key, &SessionError::Silent { missing, stage });
-            }
-            Waiting::Leader(name, call) => self.lead_patience(name, *call),
         }
     }
 
@@ -312,6 +311,13 @@ impl Cluster {
         self.net.extend(bodies.into_iter().map(|body| Packet { from: from.clone(), to: to.clone(), body }));
     }
 
+    /// Sends a packet to every other node.
+    pub(crate) fn gossip(&mut self, at: &NodeName, body: &Body) {
+        for peer in self.world.names.clone().iter().filter(|n| *n != at) {
+            self.send(at, peer, body.clone());
+        }
+    }
+
     /// Sends a packet of a lying node, unchecked.
     pub(crate) fn post(&mut self, from: &NodeName, to: &NodeName, body: Body) {
         self.net.push(Packet { from: from.clone(), to: to.clone(), body });
@@ -319,7 +325,7 @@ impl Cluster {
 
     /// Makes a step durable, or crashes before or after, or finds the disk full.
     pub(crate) fn commit(&mut self, at: &NodeName, mut step: Step) -> Result<(), Stop> {
-        if self.holds_to_nothing(at) {
+        if self.votes_for_all(at) {
             step.writes.retain(|write| !matches!(write, Write::Claim { .. }));
         }
         let crash = self.rng.random_bool(self.faults.crash_at_write);
@@ -342,14 +348,9 @@ impl Cluster {
                 Err(Stop::Crashed)
             }
             Ok(()) => Ok(()),
-            Err(Conflict::RequestDigest) => Err(Stop::Refused(Reason::RequestIdConflict.into())),
-            // Another leader took the same units between this node's look at the line and its vote.
-            Err(Conflict::Claim { .. }) => Err(Stop::Refused(Reason::Contention.into())),
-            Err(Conflict::Rejected(person)) => Err(Stop::Refused(tally_signer::approval::rejected_by(&person))),
-            Err(Conflict::Frozen(name, scope)) => Err(Stop::Refused(tally_signer::freeze::refusal(&name, &scope))),
             Err(conflict) => {
                 self.history.conflict(at, &conflict);
-                Err(Stop::Refused(Reason::Bug.into()))
+                Err(Stop::Refused(conflict.into()))
             }
         }
     }
@@ -371,24 +372,9 @@ impl Cluster {
         node.boot(&self.world, at, &seed, self.now);
     }
 
-    /// The call is over, unless another leader was in the way: then it is tried again after a pause.
-    pub(crate) fn answered(&mut self, arrival: Arrival, answer: Result<Vec<u8>, Refusal>) {
-        let contention = matches!(&answer, Err(refusal) if refusal.reason == Reason::Contention);
-        if contention && arrival.tries < CONTENTION_TRIES_MAX {
-            self.arrivals.push(Arrival { tries: arrival.tries + 1, ..arrival });
-        } else {
-            self.conclude(arrival.call, answer);
-        }
-    }
-
     /// The call is over.
     pub(crate) fn conclude(&mut self, call: Call, answer: Result<Vec<u8>, Refusal>) {
         self.answers.insert(call, answer);
-    }
-
-    /// Delivers the results that waited for a request to be free.
-    pub(crate) fn unpark(&mut self) {
-        self.net.append(&mut self.parked);
     }
 
     pub(crate) fn fresh_id(&mut self) -> u64 {

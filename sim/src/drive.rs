@@ -1,187 +1,224 @@
-//! Drives sessions as `node/src/sign/drive.rs` does: actions in order, and each write before the messages that depend
-//! on it.
+//! Drives a `SignSession`: feeds it packets, and carries out its actions in order.
 
-use crate::cluster::{Cluster, Stop};
-use crate::node::{Call, Node, Running, SessionKey};
+use crate::cluster::Cluster;
 use crate::packet::Body;
+use crate::tasks::SimHost;
+use rand::SeedableRng as _;
+use rand::rngs::StdRng;
+use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
 use tally_domain::ports::store::{BanRow, Step, Write};
-use tally_domain::{Digest, NodeName, Refusal};
+use tally_domain::{Digest, KeyName, NodeName, Refusal};
+use tally_signer::claims::ClaimConflict;
+use tally_signer::host::{Host as _, SessionKey};
+use tally_signer::lead::{NoVote, read_vote};
+use tally_signer::member::VoteAnswer;
 use tally_signer::result::SignResult;
-use tally_signer::session::{Action, SessionError, ban_step};
-use tally_signer::sign_session::{Event, SignSession, Start};
+use tally_signer::session::{self, Action, Exit, Failed, Members, SessionError, ban_step};
+use tally_signer::sign_session::{Event, Quorum, SignSession, Start};
 
 /// Largest message that is kept for a session that is not open yet: a greeting.
 const STRAY_BYTES_MAX: usize = 256;
 
-/// How a session ended without a result.
-pub(crate) struct Failed {
-    pub(crate) refusal: Refusal,
-    pub(crate) left_out: Vec<NodeName>,
+/// What arrives for a session.
+pub(crate) enum Inbound {
+    Message(Vec<u8>),
+    Voted(Box<Result<VoteAnswer, Refusal>>),
 }
 
+/// An open session's inbox.
+pub(crate) struct Inbox {
+    pub(crate) session: SessionKey,
+    members: Members,
+    queue: RefCell<VecDeque<(NodeName, Inbound)>>,
+}
+
+/// An open session; closed on drop.
+pub(crate) type Seat = Rc<Inbox>;
+
 /// The name under which a session's pending check is kept.
-pub(crate) fn check_id(key: SessionKey) -> Digest {
-    Digest::of(&key.to_be_bytes())
+pub(crate) fn check_id(session: SessionKey) -> Digest {
+    Digest::of(&session)
 }
 
 impl Cluster {
-    /// Begins a session, and gives it the messages that came before it.
-    pub(crate) fn begin(&mut self, at: &NodeName, key: SessionKey, start: Start, leads: Option<Call>) {
-        let members = start.members.clone();
-        let intent = start.claimed.permit().subject().intent();
-        let (request, attempt) = ((intent.tenant.clone(), intent.request_id), start.attempt);
-        self.history.begins(key, &intent.key);
-        let (session, actions) = SignSession::start(start, &mut self.rng);
+    /// Opens a session, and gives it the messages that came before it.
+    pub(crate) fn open_seat(&mut self, at: &NodeName, session: SessionKey, members: &Members) -> Result<Seat, Refusal> {
         let live = self.live(at);
-        live.sessions.insert(key, Running { session, members, request, attempt, leads });
-        let (mine, others) = std::mem::take(&mut live.strays).into_iter().partition(|(k, ..)| *k == key);
-        live.strays = others;
-        self.act(at, key, actions);
-        for (_, from, bytes) in mine as Vec<(SessionKey, NodeName, Vec<u8>)> {
-            self.session_message(at, &from, key, bytes);
+        if live.seats.get(&session).and_then(Weak::upgrade).is_some() {
+            return Err(Refusal::malformed("session"));
         }
+        let seat = Rc::new(Inbox { session, members: members.clone(), queue: RefCell::default() });
+        live.seats.insert(session, Rc::downgrade(&seat));
+        for (from, bytes) in live.strays.remove(&session).unwrap_or_default() {
+            self.deliver_to_session(at, from, session, Inbound::Message(bytes));
+        }
+        Ok(seat)
     }
 
-    pub(crate) fn session_message(&mut self, at: &NodeName, from: &NodeName, key: SessionKey, bytes: Vec<u8>) {
-        let Some(live) = self.nodes.get_mut(at).and_then(|n| n.live.as_mut()) else { return };
-        let Some(running) = live.sessions.get_mut(&key) else {
-            if bytes.len() <= STRAY_BYTES_MAX {
-                live.strays.push((key, from.clone(), bytes));
+    pub(crate) fn deliver_to_session(&mut self, at: &NodeName, from: NodeName, session: SessionKey, inbound: Inbound) {
+        let live = self.live(at);
+        match (live.seats.get(&session).and_then(Weak::upgrade), inbound) {
+            (Some(seat), Inbound::Message(_)) if seat.members.party(&from).is_none() => {}
+            (Some(seat), inbound) => seat.queue.borrow_mut().push_back((from, inbound)),
+            (None, Inbound::Message(bytes)) if bytes.len() <= STRAY_BYTES_MAX => {
+                live.strays.entry(session).or_default().push((from, bytes));
             }
-            return;
-        };
-        if running.members.party(from).is_none() {
-            return;
-        }
-        let event = Event::Message { from, bytes: &bytes };
-        let outcome = running.session.handle(event, self.now, &mut self.rng);
-        self.go_on(at, key, outcome);
-    }
-
-    /// Passes an event other than a message to a session, unless that is over.
-    pub(crate) fn session_event(&mut self, at: &NodeName, key: SessionKey, event: Event<'_>) {
-        let Some(live) = self.nodes.get_mut(at).and_then(|n| n.live.as_mut()) else { return };
-        let Some(running) = live.sessions.get_mut(&key) else { return };
-        let outcome = running.session.handle(event, self.now, &mut self.rng);
-        self.go_on(at, key, outcome);
-    }
-
-    fn go_on(&mut self, at: &NodeName, key: SessionKey, outcome: Result<Vec<Action<SignResult>>, SessionError>) {
-        match outcome {
-            Ok(actions) => self.act(at, key, actions),
-            Err(trouble) => self.end_session(at, key, &trouble),
+            (None, _) => {}
         }
     }
 
-    fn act(&mut self, at: &NodeName, key: SessionKey, actions: Vec<Action<SignResult>>) {
-        let mut actions = VecDeque::from(actions);
-        while let Some(action) = actions.pop_front() {
-            match action {
-                Action::Send { to, bytes } => self.send(at, &to, Body::Session { key, bytes }),
-                Action::Persist { id, step } => {
-                    let outcome = match self.commit(at, step) {
-                        Ok(()) => {
-                            let live = self.nodes.get_mut(at).and_then(|n| n.live.as_mut());
-                            let running = live.and_then(|l| l.sessions.get_mut(&key)).expect("a session that acts");
-                            running.session.handle(Event::Persisted(id), self.now, &mut self.rng)
-                        }
-                        Err(Stop::Crashed) => return,
-                        Err(Stop::Refused(refusal)) => Err(SessionError::Own(refusal)),
-                    };
-                    match outcome {
-                        Ok(more) => actions.extend(more),
-                        Err(trouble) => return self.end_session(at, key, &trouble),
-                    }
-                }
-                Action::Canvass { voters, envelope, approvals, body } => {
-                    self.canvass(at, key, &voters, (*envelope, approvals), body);
-                }
-                Action::Seal(_) => panic!("a signing session seals nothing"),
-                Action::Done(result) => return self.session_done(at, key, &result),
-            }
+    /// Sends a message of a session about `key`, unless the peer is banned for that key.
+    pub(crate) fn send_in_session(
+        &mut self,
+        at: &NodeName,
+        to: &NodeName,
+        key: &KeyName,
+        session: SessionKey,
+        bytes: Vec<u8>,
+    ) {
+        if !self.heeds_ban_in_session(at, key, to) {
+            self.send(at, to, Body::Session { key: session, bytes });
         }
     }
+}
 
-    fn session_done(&mut self, at: &NodeName, key: SessionKey, result: &SignResult) {
-        let running = self.live(at).sessions.remove(&key).expect("a session that is done");
-        self.check_done(at, key);
-        match running.leads {
-            Some(call) => self.lead_done(at, call, result),
-            None => self.free(at, &running.request),
-        }
+/// A running session.
+struct Drive<'a> {
+    host: &'a SimHost,
+    seat: Seat,
+    key: KeyName,
+    machine: SignSession,
+    rng: StdRng,
+    in_the_way: Vec<ClaimConflict>,
+}
+
+/// Runs a session to its end.
+pub(crate) async fn drive(host: &SimHost, seat: Seat, start: Start) -> Result<SignResult, Failed> {
+    let key = start.claimed.permit().subject().intent().key.clone();
+    host.with(|cluster, at| cluster.history.begins(at, seat.session, &start));
+    let mut rng = host.with(|cluster, _| StdRng::from_rng(&mut cluster.rng));
+    let (machine, first) = SignSession::start(start, &mut rng);
+    let mut drive = Drive { host, seat, key, machine, rng, in_the_way: Vec::new() };
+    match drive.run(first.into()).await {
+        Ok(result) => Ok(result),
+        Err(trouble) => Err(drive.end(&trouble).await),
     }
+}
 
-    /// Ends a session: first the step that must be durable, then the message to the others.
-    pub(crate) fn end_session(&mut self, at: &NodeName, key: SessionKey, trouble: &SessionError) {
-        let now = self.now;
-        let running = self.live(at).sessions.remove(&key).expect("a session that ends");
-        let mut failure = running.session.fail(trouble, now);
-        let ban = failure.ban();
-        self.history.failed(at, trouble, &failure);
-        let mut step = std::mem::take(&mut failure.step);
-        step.writes.push(Write::CheckDone { session: check_id(key) });
-        let mut left_out = failure.left_out();
-        match self.commit(at, step) {
-            Ok(()) => {
-                let bytes = SignSession::abort_message(&failure);
-                let name = self.nodes[at].journal.request(&running.request).map(|(claim, _)| claim.key.clone());
-                let banned = |n: &NodeName| name.as_ref().is_some_and(|name| self.nodes[at].journal.banned(name, n));
-                let hear =
-                    running.members.names().into_iter().filter(|n| n != at && (self.faults.lax_bans || !banned(n)));
-                for to in hear.collect::<Vec<_>>() {
-                    self.send(at, &to, Body::Session { key, bytes: bytes.clone() });
-                }
-            }
-            Err(Stop::Crashed) => return,
-            // A failure that could not be written down must not be seen either. A ban holds all the same, and is
-            // written again.
-            Err(Stop::Refused(_)) => {
-                left_out.clear();
-                if let Some(ban) = &ban {
-                    let step = ban_step(ban.clone(), &self.live(at).boot, now);
-                    self.nodes.get_mut(at).expect("a node").journal.commit(step).expect("a ban fits always");
-                }
-            }
-        }
-        if let Some(ban) = ban.filter(|_| !self.faults.lax_bans) {
-            self.end_all_with(at, &ban);
-            if self.nodes[at].live.is_none() {
-                return;
-            }
-        }
-        match running.leads {
-            Some(call) => self.lead_failed(at, call, Failed { refusal: failure.refusal, left_out }),
-            None => self.free(at, &running.request),
-        }
-    }
-
-    /// Ends all other sessions with a banned peer and the same key.
-    fn end_all_with(&mut self, at: &NodeName, ban: &BanRow) {
+impl Drive<'_> {
+    async fn run(&mut self, mut actions: VecDeque<Action<SignResult>>) -> Result<SignResult, SessionError> {
+        let (host, session) = (self.host, self.seat.session);
         loop {
-            let Node { journal, live: Some(live) } = &self.nodes[at] else { return };
-            let with = |running: &Running| {
-                let key = journal.request(&running.request).map(|(claim, _)| &claim.key);
-                running.members.party(&ban.peer).is_some() && key == Some(&ban.key)
-            };
-            let Some(next) = live.sessions.iter().find(|(_, running)| with(running)).map(|(key, _)| *key) else {
+            let action = actions.pop_front();
+            if !matches!(action, Some(Action::Done(_))) {
+                host.with(|cluster, at| self.check_bans(cluster, at))?;
+            }
+            match action {
+                Some(Action::Send { to, bytes }) => {
+                    host.with(|cluster, at| cluster.send_in_session(at, &to, &self.key, session, bytes));
+                }
+                Some(Action::Persist { id, mut step }) => {
+                    if step.writes.iter().any(|write| matches!(write, Write::Complete { .. })) {
+                        step.writes.push(Write::CheckDone { session: check_id(session) });
+                    }
+                    host.commit(step).await.map_err(SessionError::Own)?;
+                    actions.extend(self.handle(Event::Persisted(id))?);
+                }
+                Some(Action::Canvass { voters, envelope, approvals, body }) => {
+                    let (envelope, statements, body) = (Arc::from(envelope), Arc::new(approvals), Arc::new(body));
+                    let question = Body::Vote { key: session, envelope, statements, body };
+                    host.with(|cluster, at| voters.iter().for_each(|voter| cluster.send(at, voter, question.clone())));
+                }
+                Some(Action::Seal(_)) => panic!("a signing session seals nothing"),
+                Some(Action::Done(result)) => return Ok(result),
+                None => actions.extend(self.receive().await?),
+            }
+        }
+    }
+
+    fn handle(&mut self, event: Event<'_>) -> Result<Vec<Action<SignResult>>, SessionError> {
+        self.machine.handle(event, self.host.now(), &mut self.rng)
+    }
+
+    fn check_bans(&self, cluster: &Cluster, at: &NodeName) -> Result<(), SessionError> {
+        let banned = self.seat.members.others().find(|(_, peer)| cluster.heeds_ban_in_session(at, &self.key, peer));
+        banned.map_or(Ok(()), |(_, peer)| Err(SessionError::Banned { peer: peer.clone() }))
+    }
+
+    /// Waits for a member's message or a voter's answer, and gives it to the machine.
+    async fn receive(&mut self) -> Result<Vec<Action<SignResult>>, SessionError> {
+        let next = |cluster: &mut Cluster, at: &NodeName| {
+            self.check_bans(cluster, at).map(|()| self.seat.queue.borrow_mut().pop_front()).transpose()
+        };
+        match self.host.in_time(next).await.transpose()? {
+            Some((from, Inbound::Message(bytes))) => self.handle(Event::Message { from: &from, bytes: &bytes }),
+            Some((voter, Inbound::Voted(answer))) => match read_vote(&voter, *answer) {
+                Ok(vote) => self.handle(Event::Vote(vote)),
+                Err(NoVote { why, in_the_way }) => {
+                    self.in_the_way.extend(in_the_way);
+                    self.handle(Event::NoVote { voter, why })
+                }
+            },
+            None => {
+                let (stage, missing) = self.machine.waiting_for();
+                if self.machine.awaits_quorum() == Some(Quorum::OfVoters) {
+                    self.host.with(|cluster, at| cluster.live(at).unreachable.extend(missing.iter().cloned()));
+                }
+                Err(SessionError::Silent { missing, stage })
+            }
+        }
+    }
+
+    /// Ends the session in a task of its own, which outlives a call that is dropped.
+    async fn end(self, trouble: &SessionError) -> Failed {
+        let Self { host, seat, key, machine, in_the_way, .. } = self;
+        let failure = machine.fail(trouble, host.now());
+        host.with(|cluster, at| cluster.history.failed(at, trouble, &failure));
+        let others = seat.members.others().map(|(_, peer)| peer.clone()).collect();
+        let exit = Leaving { host: host.clone(), seat, key, abort: SignSession::abort_message(&failure) };
+        let ending = session::end(exit, failure, others, in_the_way);
+        let outcome = Rc::new(Cell::new(None));
+        let sender = outcome.clone();
+        host.with(|cluster, at| cluster.spawn(at, async move |_| sender.set(Some(ending.await))));
+        host.until(|_, _| outcome.take()).await
+    }
+}
+
+/// A session that has failed.
+struct Leaving {
+    host: SimHost,
+    seat: Seat,
+    key: KeyName,
+    abort: Vec<u8>,
+}
+
+impl Exit for Leaving {
+    fn ban(&self, ban: BanRow) {
+        self.host.with(|cluster, at| cluster.live(at).bans.insert((ban.key, ban.peer)));
+    }
+
+    async fn commit_last(&mut self, mut step: Step) -> Result<(), Refusal> {
+        step.writes.push(Write::CheckDone { session: check_id(self.seat.session) });
+        self.host.commit(step).await
+    }
+
+    fn keep_writing(&mut self, ban: BanRow) {
+        let session = check_id(self.seat.session);
+        let write = async move |host: SimHost| loop {
+            let mut step = ban_step(ban.clone(), &host.boot, host.now());
+            step.writes.push(Write::CheckDone { session });
+            if host.commit(step).await.is_ok() {
                 return;
-            };
-            self.end_session(at, next, &SessionError::Banned { peer: ban.peer.clone() });
-        }
+            }
+            host.sleep().await;
+        };
+        self.host.with(|cluster, at| cluster.spawn(at, write));
     }
 
-    /// Lets others work on the request again.
-    pub(crate) fn free(&mut self, at: &NodeName, request: &crate::journal::RequestKey) {
-        if let Some(live) = self.nodes.get_mut(at).and_then(|n| n.live.as_mut()) {
-            live.guards.remove(request);
-        }
-        self.unpark();
-    }
-
-    fn check_done(&mut self, at: &NodeName, key: SessionKey) {
-        let step = Step { writes: vec![Write::CheckDone { session: check_id(key) }], leaves: Vec::new() };
-        // A mark that stays only makes a later start look as if a check had crashed; it is no event of its own here.
-        self.nodes.get_mut(at).expect("a node").journal.commit(step).expect("a mark can always go");
+    fn send_abort(&self, to: &NodeName) {
+        self.host.with(|cluster, at| cluster.send_in_session(at, to, &self.key, self.seat.session, self.abort.clone()));
     }
 }

@@ -123,8 +123,12 @@ impl Cluster {
         if !self.may_take_part(&arrival.at) {
             return self.conclude(arrival.call, Err(Reason::Recovering.into()));
         }
-        let astray = self.is_astray(&arrival.at);
-        if astray && self.is_up(&arrival.at) { self.play(&arrival) } else { self.sign(arrival) }
+        let at = arrival.at.clone();
+        match self.is_up(&at) {
+            true if self.is_astray(&at) => self.play(&arrival),
+            true => self.spawn(&at, async move |host| host.serve_client(arrival).await),
+            false => {}
+        }
     }
 
     /// Gives the evil leader the packets of its own sessions; returns any other packet.

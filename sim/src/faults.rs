@@ -29,6 +29,10 @@ pub struct Faults {
     pub restart: f64,
     /// The disk refuses a write.
     pub storage: f64,
+    /// A write takes so long that other events come first.
+    pub slow_write: f64,
+    /// A call's time is over, and its leader is dropped wherever it waits.
+    pub deadline: f64,
     /// The network is cut in two at an event.
     pub cut: f64,
     /// It is mended at an event.
@@ -49,6 +53,8 @@ impl Faults {
         crash: 0.0,
         restart: 0.0,
         storage: 0.0,
+        slow_write: 0.0,
+        deadline: 0.0,
         cut: 0.0,
         mend: 1.0,
         hasty: 0.0,
@@ -68,6 +74,8 @@ impl Faults {
             storage: often(all.storage),
             cut: often(all.cut),
             hasty: often(all.hasty),
+            slow_write: often(all.slow_write),
+            deadline: often(all.deadline),
             ..all
         }
     }
@@ -81,6 +89,8 @@ impl Faults {
         crash: 0.004,
         restart: 0.05,
         storage: 0.01,
+        slow_write: 0.05,
+        deadline: 0.0005,
         cut: 0.004,
         mend: 0.03,
         hasty: 0.01,

@@ -2,8 +2,8 @@
 //! may be lost; a majority lifts.
 
 use crate::cluster::{Cluster, Stop};
+use crate::decisions::request_key;
 use crate::faults::Faults;
-use crate::member::request_key;
 use crate::packet::Body;
 use rand::RngExt as _;
 use std::collections::BTreeSet;
@@ -59,14 +59,7 @@ impl Cluster {
     /// The claim of a request and the leaves of its permit.
     fn decided(&mut self, at: &NodeName, opened: &Opened, rule: &str) -> Step {
         let origin = Origin::Client(opened.intent().client.clone());
-        let leaves = self.decision_leaves(at, opened, &origin, Ok(rule));
-        Step { writes: vec![self.claim(opened)], leaves }
-    }
-
-    fn gossip(&mut self, at: &NodeName, body: &Body) {
-        for peer in self.world.names.clone().iter().filter(|n| *n != at) {
-            self.send(at, peer, body.clone());
-        }
+        self.decision_step(at, opened, &origin, Ok(rule))
     }
 
     /// A node hears of a freeze, from any other node.

@@ -75,8 +75,11 @@ impl Cluster {
 
     /// Whether `at` takes messages of `from`: it may take part itself, and has not fenced `from`.
     pub(crate) fn works_with(&self, at: &NodeName, from: &NodeName) -> bool {
-        let fenced = self.journal(at).peers.get(from).and_then(|seen| seen.head).is_some_and(|head| head.fenced);
-        self.may_take_part(at) && !fenced
+        self.may_take_part(at) && !self.has_fenced(at, from)
+    }
+
+    pub(crate) fn has_fenced(&self, at: &NodeName, peer: &NodeName) -> bool {
+        self.journal(at).peers.get(peer).and_then(|seen| seen.head).is_some_and(|head| head.fenced)
     }
 
     /// The sender's last leaf goes with votes, partials and results. Here the receiver has it at once.

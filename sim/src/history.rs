@@ -2,6 +2,7 @@
 //! moment.
 
 use crate::byzantine::{Message, read};
+use crate::decisions::request_key;
 use crate::journal::RequestKey;
 use crate::node::{Node, SessionKey};
 use crate::packet::Body;
@@ -17,8 +18,10 @@ use tally_domain::ports::store::{Conflict, Step, Write};
 use tally_domain::vote::{Certificate, VOTE_TYPE, VoteBody};
 use tally_domain::{Attempt, Intent, KeyName, LineClaim, NodeName, Refusal, UnixMillis};
 use tally_signer::approval::envelope_of;
+use tally_signer::member::{ProposalAnswer, VoteAnswer};
 use tally_signer::recovery::{AttemptEnd, AttemptReport};
 use tally_signer::session::{Failure, SessionError};
+use tally_signer::sign_session::Start;
 
 /// A session that ended badly at one node.
 #[derive(Debug, Clone)]
@@ -48,6 +51,8 @@ pub struct History {
     pub counts: BTreeMap<&'static str, u64>,
     partials: BTreeMap<Part, Vec<u8>>,
     promises: BTreeSet<Part>,
+    /// Each node's part in each of its sessions.
+    parts: BTreeMap<(NodeName, SessionKey), Part>,
     /// The key of each session.
     keys: BTreeMap<SessionKey, KeyName>,
     /// Releases of limited requests that honest nodes have made durable.
@@ -70,6 +75,7 @@ impl History {
             counts: BTreeMap::new(),
             partials: BTreeMap::new(),
             promises: BTreeSet::new(),
+            parts: BTreeMap::new(),
             keys: BTreeMap::new(),
             releases: Vec::new(),
         }
@@ -79,9 +85,13 @@ impl History {
         self.violations.push(what);
     }
 
-    /// A write that the store refused, and that the node's own rules should never have asked for.
+    /// Notes a write that the store refused. A race with another request, a person or a freeze explains some conflicts;
+    /// the node's own rules should never run into the others.
     pub(crate) fn conflict(&mut self, at: &NodeName, conflict: &Conflict) {
-        self.broken(format!("{at} asked its store for what it must refuse: {conflict}"));
+        use Conflict::{Claim, Frozen, Rejected, RequestDigest};
+        if !matches!(conflict, RequestDigest | Claim { .. } | Rejected(_) | Frozen(..)) {
+            self.broken(format!("{at} asked its store for what it must refuse: {conflict}"));
+        }
     }
 
     pub(crate) fn failed(&mut self, at: &NodeName, trouble: &SessionError, failure: &Failure) {
@@ -95,7 +105,7 @@ impl History {
         });
     }
 
-    fn count(&mut self, what: &'static str) {
+    pub(crate) fn count(&mut self, what: &'static str) {
         *self.counts.entry(what).or_default() += 1;
     }
 
@@ -105,16 +115,14 @@ impl History {
             Body::Session { key, bytes } => match read(bytes) {
                 Some(Message::Statement(vote)) => self.vote(from, node, &vote),
                 Some(Message::Partial(partial)) => {
-                    let running = node.live.as_ref().and_then(|l| l.sessions.get(key));
-                    let running = running.expect("a partial leaves a session that runs");
-                    let part = (from.clone(), running.request.clone(), running.attempt);
+                    let part = self.parts[&(from.clone(), *key)].clone();
                     self.partial(part, node, &partial);
                 }
                 _ => {}
             },
             Body::Recovered { answer: Ok(recovered), .. } => {
                 self.count("recovery");
-                recovered.reports.iter().for_each(|report| self.report(from, node, report));
+                recovered.attempts.iter().for_each(|report| self.report(from, node, report));
             }
             Body::Complete { result, .. } => {
                 self.count("result told");
@@ -123,17 +131,17 @@ impl History {
                 }
             }
             Body::Propose { .. } => self.count("proposal"),
-            Body::Voted { answer: Ok(vote), .. } => self.concurrence(from, node, vote),
-            Body::Voted { answer: Err(no), .. } | Body::Proposed { answer: Err(no), .. } => {
-                if !no.conflicts.is_empty() {
-                    self.count("collision");
-                }
-            }
+            Body::Voted { answer: Ok(VoteAnswer::Vote(vote)), .. } => self.concurrence(from, node, vote),
+            Body::Voted { answer: Ok(VoteAnswer::InTheWay(_)), .. }
+            | Body::Proposed { answer: Ok(ProposalAnswer::InTheWay(_)), .. } => self.count("collision"),
             Body::Vote { .. } => self.count("question for a vote"),
             Body::Statements { envelope, statements, .. } => {
                 self.check_told_statements(from, node, envelope, statements)
             }
             Body::Proposed { .. }
+            | Body::Voted { .. }
+            | Body::Probe { .. }
+            | Body::Probed { .. }
             | Body::Recover { .. }
             | Body::Recovered { .. }
             | Body::Freeze { .. }
@@ -141,15 +149,17 @@ impl History {
         }
     }
 
-    /// A session with a key begins somewhere.
-    pub(crate) fn begins(&mut self, session: SessionKey, key: &KeyName) {
-        self.keys.insert(session, key.clone());
+    /// A session begins at a node.
+    pub(crate) fn begins(&mut self, at: &NodeName, session: SessionKey, start: &Start) {
+        let opened = start.claimed.permit().subject().opened();
+        self.keys.insert(session, opened.intent().key.clone());
+        self.parts.insert((at.clone(), session), (at.clone(), request_key(opened), start.attempt));
     }
 
     /// S-3.15: a peer whose check has failed hears nothing more in any session with that key, not even that it ends.
     pub(crate) fn not_to_banned(&mut self, from: &NodeName, to: &NodeName, node: &Node, body: &Body) {
         let Body::Session { key, .. } = body else { return };
-        if self.keys.get(key).is_some_and(|key| node.journal.banned(key, to)) {
+        if self.keys.get(key).is_some_and(|key| node.has_banned(key, to)) {
             self.broken(format!("S-3.15: {from} goes on with {to}, which it has banned"));
         }
     }
@@ -252,9 +262,8 @@ impl History {
     }
 
     /// I8 for a voter outside S: its vote does not leave before all its claims are on the disk.
-    fn concurrence(&mut self, from: &NodeName, node: &Node, bytes: &[u8]) {
+    fn concurrence(&mut self, from: &NodeName, node: &Node, statement: &Statement) {
         self.count("vote of a voter outside S");
-        let statement = Statement::decode(bytes).expect("an honest vote");
         let (_, body) = statement.open(VOTE_TYPE, self.world.bundle.roster()).expect("an honest vote");
         let vote = VoteBody::from_bytes(body).expect("an honest vote");
         self.approved(from, node, &(vote.tenant.clone(), vote.request_id));

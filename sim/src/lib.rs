@@ -31,15 +31,16 @@ pub mod persons;
 pub mod world;
 
 mod approve;
+mod decisions;
 mod drive;
 mod freeze;
 mod greet;
-mod lead;
-mod limits;
-mod member;
+mod guards;
+mod host;
 mod node;
 mod packet;
-mod recover;
+mod serve;
+mod tasks;
 
 pub use byzantine::Behaviour;
 pub use cluster::Cluster;

@@ -1,9 +1,12 @@
 //! One node: its disk, and while it is up, everything that dies with it.
 
+use crate::drive::Inbox;
 use crate::journal::{Journal, RequestKey};
-use crate::lead::Lead;
+use crate::packet::Body;
+use crate::tasks::Task;
 use crate::world::{World, identity};
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use tally_audit::event::What;
 use tally_domain::key::{KeyRecord, KeyState};
@@ -11,11 +14,8 @@ use tally_domain::ports::store::{Step, Write};
 use tally_domain::{ClusterId, Incarnation, KeyName, NodeName, SecretBytes, UnixMillis};
 use tally_mpc::KeyShare;
 use tally_signer::boot::{BootIdentity, Uncertified};
-use tally_signer::session::Members;
-use tally_signer::sign_session::SignSession;
-
-/// Names a session on the network.
-pub(crate) type SessionKey = u64;
+use tally_signer::claims::holds::Holds;
+pub(crate) use tally_signer::host::SessionKey;
 
 /// Names a client's call.
 pub(crate) type Call = u64;
@@ -30,12 +30,19 @@ pub(crate) struct Node {
 pub(crate) struct Live {
     pub(crate) boot: Arc<BootIdentity>,
     keys: BTreeMap<KeyName, Held>,
-    /// Requests that are being worked on.
-    pub(crate) guards: BTreeSet<RequestKey>,
-    pub(crate) sessions: BTreeMap<SessionKey, Running>,
+    pub(crate) tasks: Vec<Task>,
+    /// Requests that are being worked on, for as long as their guards live.
+    guards: BTreeMap<RequestKey, Weak<()>>,
+    pub(crate) holds: Arc<Holds>,
+    /// Bans of this start, which may not be on the disk yet.
+    pub(crate) bans: BTreeSet<(KeyName, NodeName)>,
+    pub(crate) seats: BTreeMap<SessionKey, Weak<Inbox>>,
     /// Messages that arrived before their session began.
-    pub(crate) strays: Vec<(SessionKey, NodeName, Vec<u8>)>,
-    pub(crate) leading: BTreeMap<Call, Lead>,
+    pub(crate) strays: BTreeMap<SessionKey, Vec<(NodeName, Vec<u8>)>>,
+    /// Peers' first answers to this node's questions.
+    pub(crate) replies: BTreeMap<(u64, NodeName), Body>,
+    /// Peers that have not been heard since they left a question unanswered.
+    pub(crate) unreachable: BTreeSet<NodeName>,
 }
 
 /// A key with this node's share; a witness has none.
@@ -44,16 +51,6 @@ pub(crate) struct Held {
     pub(crate) record: Arc<KeyRecord>,
     pub(crate) state: KeyState,
     pub(crate) share: Option<Arc<KeyShare>>,
-}
-
-/// A running session.
-pub(crate) struct Running {
-    pub(crate) session: SignSession,
-    pub(crate) members: Members,
-    pub(crate) request: RequestKey,
-    pub(crate) attempt: tally_domain::Attempt,
-    /// The call that it serves, at the leader.
-    pub(crate) leads: Option<Call>,
 }
 
 impl Node {
@@ -75,15 +72,31 @@ impl Node {
         self.live = Some(Live {
             boot,
             keys,
-            guards: BTreeSet::new(),
-            sessions: BTreeMap::new(),
-            strays: Vec::new(),
-            leading: BTreeMap::new(),
+            tasks: Vec::new(),
+            guards: BTreeMap::new(),
+            holds: Arc::default(),
+            bans: BTreeSet::new(),
+            seats: BTreeMap::new(),
+            strays: BTreeMap::new(),
+            replies: BTreeMap::new(),
+            unreachable: BTreeSet::new(),
         });
+    }
+
+    /// Whether a peer is banned for a key, on the disk or in memory.
+    pub(crate) fn has_banned(&self, key: &KeyName, peer: &NodeName) -> bool {
+        let in_memory = |live: &Live| live.bans.iter().any(|(k, p)| (k, p) == (key, peer));
+        self.journal.banned(key, peer) || self.live.as_ref().is_some_and(in_memory)
     }
 }
 
 impl Live {
+    /// Takes a request, unless another task has it.
+    pub(crate) fn try_take(&mut self, request: RequestKey) -> Option<Rc<()>> {
+        let holder = self.guards.entry(request).or_default();
+        (holder.strong_count() == 0).then(|| Rc::new(())).inspect(|guard| *holder = Rc::downgrade(guard))
+    }
+
     /// The key of that name.
     pub(crate) fn key(&self, name: &KeyName) -> Option<Held> {
         self.keys.get(name).cloned()

@@ -4,7 +4,6 @@ use crate::approval;
 use crate::bundle;
 use crate::freeze;
 use crate::key;
-use crate::limits;
 use crate::net::caller;
 use crate::net::deadline;
 use crate::node::Node;
@@ -75,7 +74,7 @@ impl PeerService for Peer {
         let from = partner(&self.0, &request)?;
         let span = tracing::info_span!("vote", leader = %from, request = field::Empty);
         let node = self.0.clone();
-        let work = async move { limits::vote(&node, from, request.into_inner()).await };
+        let work = async move { sign::join::vote(&node, from, request.into_inner()).await };
         answer(tokio::spawn(deadline::propagate(work.instrument(span))).await)
     }
 

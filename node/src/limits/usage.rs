@@ -1,18 +1,18 @@
 //! Reports how much of each limit is used, as this node remembers it, for the log and for people. This is information
 //! only: votes enforce the limits.
 
-use crate::limits::look;
 use crate::node::{Node, now};
 use tally_audit::event::LineStood;
 use tally_domain::claim::{Claimant, LineMemory};
 use tally_domain::{Charge, Interval, Refusal, UnixMillis};
+use tally_signer::claims::lines::Lines as _;
 use tally_signer::claims::{self, Room, RoomSearch};
 
 /// The usage of the lines that a permitted request is charged on. A line that cannot be read is left out: the usage
 /// only explains the decision, and whatever enforces the limit reads the line again.
 pub fn taken(node: &Node, by: &Claimant, charges: &[Charge]) -> Vec<LineStood> {
     let at = now();
-    let one = |charge: &Charge| look(node, charge.line, |memory| claims::usage_then(charge, by, memory, &[], at)).ok();
+    let one = |charge: &Charge| node.look(charge.line, |memory| claims::usage_then(charge, by, memory, &[], at)).ok();
     charges.iter().filter_map(one).collect()
 }
 
@@ -39,7 +39,7 @@ fn line_usage(node: &Node, by: &Claimant, charge: &Charge, heard: &[Interval], a
         taken: claims::usage_then(charge, by, memory, heard, at).taken,
         ..claims::usage_now(charge, by, memory, room, at)
     };
-    node.lines.room(&*node.store, charge, at, usage).ok()
+    node.room(charge, at, usage).ok()
 }
 
 /// As [`full`], for a node's own work.

@@ -10,9 +10,9 @@ use tally_audit::event::Origin;
 use tally_domain::ports::store::{Step, Write};
 use tally_domain::{NodeName, Reason, Refusal};
 use tally_proto::v1;
-use tally_signer::admit::{self, Opened};
+use tally_signer::admit::Opened;
 use tally_signer::hsm_sign;
-use tally_signer::result::{check, complete_step};
+use tally_signer::member;
 
 /// Keeps the result of a request that another node has completed, if it is valid.
 ///
@@ -32,14 +32,10 @@ pub async fn store_result(node: &Arc<Node>, peer: NodeName, request: v1::Complet
         }
         return of_hsm(node, &opened, origin, &held, &request.result).await;
     }
-    let held = node.keys.get(&intent.key);
-    let subject = admit::subject(opened.clone(), held.as_ref().map(|h| (&*h.record, h.state)))?;
-    let result = check(&request.result, &subject, node.bundle().roster())?;
-    let done = complete_step(&subject, &result, &node.boot, now());
-    let mut step =
+    let key = node.keys.get(&intent.key).map(|held| (held.record, held.state));
+    let received =
         Step { writes: vec![decisions::claim(&opened)], leaves: vec![decisions::received(node, &opened, origin)] };
-    step.writes.extend(done.writes);
-    step.leaves.extend(done.leaves);
+    let step = member::result_step(received, &opened, key, &request.result, node.bundle().roster(), &node.boot, now())?;
     commit(node, step).await?;
     node.note_signed(&intent.key, Part::Heard);
     Ok(())

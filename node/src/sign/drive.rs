@@ -1,6 +1,7 @@
 //! Drives a session machine of `tally-signer`: feeds it events, carries out its actions in order, and ends it when its
 //! peers are silent for too long.
 
+mod exit;
 mod machine;
 
 use super::pending_checks::{self, Mark, Marked};
@@ -11,11 +12,11 @@ use crate::net::links::PEER_MESSAGE_MAX_BYTES;
 use crate::net::turn::Turn;
 use crate::node::sessions::{Inbound, Seat, SessionKey};
 use crate::node::{Node, now};
-use crate::peers::bans;
 use crate::randomness;
 use crate::watch::metrics::names;
 use crate::watch::stages::Stages;
 use crate::wire::reply;
+use exit::Leaving;
 pub use machine::Machine;
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -27,25 +28,14 @@ use tally_domain::{KeyName, NodeName, Reason, Refusal};
 use tally_proto::v1;
 use tally_signer::claims::ClaimConflict;
 use tally_signer::keygen_session::SealRequest;
-use tally_signer::session::{Action, Failure, SessionError};
-use tally_signer::sign_session::Event;
+use tally_signer::result::SignResult;
+pub use tally_signer::session::Failed;
+use tally_signer::session::{self, Action, Failure, SessionError};
+use tally_signer::sign_session::{Event, SignSession, Start};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tracing::Instrument as _;
-
-/// How a session ended without a result.
-#[derive(Debug)]
-pub struct Failed {
-    /// For the caller.
-    pub refusal: Refusal,
-    /// Peers to leave out of the next attempt.
-    pub left_out: Vec<NodeName>,
-    /// The other members, if the failure names nobody.
-    pub members: Vec<NodeName>,
-    /// Claims of other requests that voters outside S found in the way.
-    pub in_the_way: Vec<ClaimConflict>,
-}
 
 /// A running session, with what it needs of the node.
 struct Drive<M: Machine> {
@@ -107,20 +97,21 @@ pub async fn drive<M: Machine>(
             },
             Err(trouble) => drive.end(&trouble),
         };
-        return Err(ending.await.unwrap_or_else(|_| Failed::with_the_node()));
+        return Err(ending.await.unwrap_or_else(|_| shut_down()));
     }
 }
 
-impl Failed {
-    /// The failure when the runtime shuts down: nothing else cancels the tasks that the driver waits for.
-    fn with_the_node() -> Self {
-        Self {
-            refusal: Reason::SessionAborted.into(),
-            left_out: Vec::new(),
-            members: Vec::new(),
-            in_the_way: Vec::new(),
-        }
-    }
+/// Starts a signing session, and runs it as [`drive`] does.
+pub(super) async fn drive_signature(node: &Arc<Node>, seat: Marked, start: Start) -> Result<SignResult, Failed> {
+    let (me, names) = (start.members.me().get(), start.members.names());
+    let key = start.claimed.permit().subject().intent().key.clone();
+    let (session, actions) = SignSession::start(start, &mut randomness::fresh_rng());
+    drive(node, seat, key, me, names, session, actions).await
+}
+
+/// The failure when the runtime shuts down: nothing else cancels the tasks that the driver waits for.
+fn shut_down() -> Failed {
+    Refusal::new(Reason::SessionAborted).into()
 }
 
 /// The task that ends a session; it runs to its end even if nobody awaits it.
@@ -243,7 +234,7 @@ impl<M: Machine> Drive<M> {
                 Err(trouble) => Err(this.end(&trouble)),
             }
         });
-        turn.await.map_err(|_| Failed::with_the_node())
+        turn.await.map_err(|_| shut_down())
     }
 
     fn send(&mut self, to: NodeName, mut bytes: Vec<u8>) {
@@ -269,40 +260,15 @@ impl<M: Machine> Drive<M> {
     fn end(self, trouble: &SessionError) -> Ending {
         let Self { node, seat, mark, key, members, my_index, machine, in_the_way, silent, .. } = self;
         let failure = machine.fail(trouble, now());
-        let ban = failure.ban();
-        if let Some(ban) = &ban {
-            node.bans.put(ban.clone());
-        }
         let Failure { refusal, culprits, missing, .. } = &failure;
         tracing::warn!(reason = refusal.reason.as_str(), facts = ?refusal.to_metadata(), ?culprits, ?missing, "session failed");
         node.metrics.count(&names::SESSION_FAILURES, &[M::NAME, refusal.reason.as_str()]);
         culprits.iter().for_each(|peer| node.metrics.count(&names::BLAME, &[peer.as_str()]));
         missing.iter().for_each(|peer| node.metrics.count(&names::MISSING, &[peer.as_str()]));
-        let bytes = M::abort_message(&failure);
-        let work = async move {
-            let mut mark = mark;
-            let left_out = failure.left_out();
-            let Failure { mut step, refusal, .. } = failure;
-            step.writes.push(Write::CheckDone { session: pending_checks::id(seat.key) });
-            if let Err(refusal) = commit(&node, step).await {
-                if let Some(ban) = ban {
-                    tokio::spawn(bans::write(node.clone(), ban, pending_checks::id(seat.key)));
-                    mark.iter_mut().for_each(Mark::is_gone);
-                }
-                // A failure that was not written must not be sent: the other members run into their time-out (S-3.15).
-                return Failed { refusal, left_out: Vec::new(), members: Vec::new(), in_the_way };
-            }
-            mark.iter_mut().for_each(Mark::is_gone);
-            let others: Vec<_> = members.into_iter().filter(|member| member != node.name()).collect();
-            for to in others.iter().filter(|_| !silent) {
-                let (node, key, to, bytes) = (node.clone(), key.clone(), to.clone(), bytes.clone());
-                let session = seat.key;
-                tokio::spawn(async move { deliver(&node, &key, &to, session, my_index, bytes).await });
-            }
-            let unnamed = left_out.is_empty();
-            Failed { refusal, members: if unnamed { others } else { Vec::new() }, left_out, in_the_way }
-        };
-        tokio::spawn(work.in_current_span())
+        let abort = (!silent).then(|| M::abort_message(&failure));
+        let others = members.into_iter().filter(|member| member != node.name()).collect();
+        let exit = Leaving { node, seat, mark, key, my_index, abort };
+        tokio::spawn(session::end(exit, failure, others, in_the_way).in_current_span())
     }
 }
 

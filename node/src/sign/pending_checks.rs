@@ -12,9 +12,7 @@ use std::sync::Arc;
 use tally_audit::event::What;
 use tally_domain::ports::store::{INTERRUPTED_REMEMBERED_MS, InterruptedCheck, Step, Store, StoreError, Write};
 use tally_domain::{Digest, NodeName};
-use tally_signer::admit::Permit;
 use tally_signer::boot::BootIdentity;
-use tally_signer::session::Members;
 use tokio::runtime::Handle;
 
 /// The id under which a session's mark is stored.
@@ -44,12 +42,9 @@ impl From<Seat> for Marked {
 }
 
 impl Mark {
-    /// Makes the mark, and the write that stores it.
-    pub fn new(node: &Arc<Node>, permit: &Permit, session: SessionKey, members: &Members) -> (Self, Write) {
-        let (record, id) = (permit.subject().record(), id(session));
-        let peers = members.others().map(|(_, peer)| peer.clone()).collect();
-        let write = Write::CheckPending { session: id, key: record.name.clone(), epoch: record.epoch, peers };
-        (Self { node: node.clone(), id, gone: false }, write)
+    /// Takes charge of a mark that is about to be written.
+    pub fn new(node: &Arc<Node>, id: Digest) -> Self {
+        Self { node: node.clone(), id, gone: false }
     }
 
     /// Notes that another step has removed the mark.

@@ -2,13 +2,13 @@
 //! want the same piece of a line meet before any node has voted, so that neither blocks room that it then cannot use. A
 //! hold lives in memory for as long as its session. It only spares leaders failed tries: votes alone enforce limits.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tally_domain::claim::Claimant;
 use tally_domain::{Claims, Interval, LineId};
 
 /// Who holds which piece.
-type Held = HashMap<LineId, Vec<(Claimant, Interval)>>;
+type Held = BTreeMap<LineId, Vec<(Claimant, Interval)>>;
 
 /// All pieces that sessions of this node hold; their number is bounded by that of the sessions.
 #[derive(Default)]
@@ -23,7 +23,7 @@ pub struct Hold {
 
 impl Holds {
     /// Holds the claimed pieces, unless another request holds a part of them.
-    pub fn take(self: &Arc<Self>, by: &Claimant, claims: Option<&Claims>) -> Option<Hold> {
+    pub(crate) fn take(self: &Arc<Self>, by: &Claimant, claims: Option<&Claims>) -> Option<Hold> {
         self.reserve(by, |held| {
             let free = claims.is_none_or(|claims| {
                 claims.lines().iter().all(|l| l.intervals().iter().all(|i| !held.of(l.line()).any(|h| h.overlaps(*i))))
@@ -34,7 +34,7 @@ impl Holds {
     }
 
     /// Holds the pieces that `choose` picks; it is given those of other requests. Nobody else takes any meanwhile.
-    pub fn reserve(
+    pub(crate) fn reserve(
         self: &Arc<Self>,
         by: &Claimant,
         choose: impl FnOnce(&Others<'_>) -> Option<Option<Claims>>,
@@ -56,14 +56,14 @@ impl Holds {
 }
 
 /// The pieces that other claimants hold.
-pub struct Others<'a> {
+pub(crate) struct Others<'a> {
     by: &'a Claimant,
     held: &'a Held,
 }
 
 impl Others<'_> {
     /// Pieces of one line that others hold.
-    pub fn of(&self, line: LineId) -> impl Iterator<Item = Interval> {
+    pub(crate) fn of(&self, line: LineId) -> impl Iterator<Item = Interval> {
         let pieces = self.held.get(&line).into_iter().flatten();
         pieces.filter(|(by, _)| !by.is_same(self.by)).map(|(_, piece)| *piece)
     }

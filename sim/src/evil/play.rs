@@ -3,10 +3,10 @@
 use super::claims::{Lied, at, lied};
 use super::{Lie, Table};
 use crate::cluster::{Arrival, Cluster};
-use crate::member::set;
 use crate::node::{Held, SessionKey};
-use crate::packet::{Body, No, Proposal};
+use crate::packet::{Body, ProposeRequest};
 use crate::persons::DESK;
+use rand::RngExt as _;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tally_domain::boot::Statement;
@@ -14,10 +14,12 @@ use tally_domain::dsse::Envelope;
 use tally_domain::freeze::{Freeze, Unfreeze, UnfreezeCertificate};
 use tally_domain::ports::store::{AttemptState, Step};
 use tally_domain::vote::Abandonment;
-use tally_domain::{Attempt, Digest, FreezeId, NodeName, PartyIndex, Scope, SignerSet};
+use tally_domain::{Attempt, Digest, FreezeId, NodeName, PartyIndex, Reason, Refusal, Scope, SignerSet};
 use tally_signer::admit;
 use tally_signer::claims::claim;
 use tally_signer::freeze::Freezes;
+use tally_signer::lead::signer_set;
+use tally_signer::member::{Proposal, ProposalAnswer};
 use tally_signer::session::SessionError;
 use tally_signer::sign_session::Start;
 
@@ -87,9 +89,9 @@ impl Cluster {
         let issued_at = claims.as_ref().map_or(now, tally_domain::Claims::issued_at);
         let claimed = claim(permit.expect("permitted"), claims, issued_at).expect("it believes itself");
         let statements = claimed.permit().approvals().to_vec();
-        let (members, signers) = set(&held.record, at, &peers);
+        let (members, signers) = signer_set(&held.record, at, &peers).expect("t signers");
         let (attempt, promises) = self.attempt(at, &envelope, &peers);
-        let session = self.fresh_id();
+        let session = self.rng.random();
         let boot = self.live(at).boot.clone();
         let share = held.share.clone().expect("a signer");
         let start = Start {
@@ -124,8 +126,8 @@ impl Cluster {
         for (i, peer) in plan.peers.iter().enumerate() {
             let rpc = self.fresh_id();
             self.evil().rpcs.insert(rpc, plan.session);
-            let proposal = Arc::new(self.proposal(at, peer, i, plan));
-            out.push((peer.clone(), Body::Propose { rpc, proposal }));
+            let request = Arc::new(self.proposal(at, peer, i, plan));
+            out.push((peer.clone(), Body::Propose { rpc, request }));
         }
         let outside = plan.outside(at).clone();
         let first: Vec<_> = match self.how() {
@@ -147,22 +149,21 @@ impl Cluster {
     }
 
     /// The proposal as this member gets it.
-    fn proposal(&mut self, at: &NodeName, to: &NodeName, i: usize, plan: &Plan) -> Proposal {
+    fn proposal(&mut self, at: &NodeName, to: &NodeName, i: usize, plan: &Plan) -> ProposeRequest {
         let lie = self.how();
         let mut proposal = Proposal {
             session: plan.session,
-            envelope: plan.envelope.clone(),
             attempt: plan.attempt,
-            signers: plan.signers.clone(),
+            signers: plan.signers.to_bytes(),
             abandonments: plan.promises.clone(),
             claims: plan.lied.as_ref().map(|l| l.wire.clone()).unwrap_or_default(),
-            bundle: self.world.bundle.digest(),
-            statements: plan.statements.clone(),
         };
+        let (mut envelope, mut statements) = (plan.envelope.clone(), plan.statements.clone());
+        let mut bundle = self.world.bundle.digest();
         let record = plan.held.record.clone();
         let signers = |names: &[&NodeName]| {
             let parties: Vec<PartyIndex> = names.iter().map(|n| record.party(n).expect("a signer")).collect();
-            SignerSet::new(record.threshold, &parties).expect("as many as are needed")
+            SignerSet::new(record.threshold, &parties).expect("as many as are needed").to_bytes()
         };
         let outside = plan.outside(at);
         let all_but = |left_out: &NodeName| {
@@ -170,13 +171,13 @@ impl Cluster {
             signers(&stay.collect::<Vec<_>>())
         };
         match lie {
-            Lie::IntentToMember if i == 0 => proposal.envelope = self.evil().spare[0].clone(),
-            Lie::IntentForged => proposal.envelope.signatures[0].signature[0] ^= 1,
+            Lie::IntentToMember if i == 0 => envelope = self.evil().spare[0].clone(),
+            Lie::IntentForged => envelope.signatures[0].signature[0] ^= 1,
             Lie::SignersWithoutLeader => proposal.signers = all_but(at),
             Lie::SignersWithoutMember => proposal.signers = all_but(to),
             Lie::SignersDiffer if i == 1 => proposal.signers = all_but(&plan.peers[0]),
-            Lie::SaidToMembers => proposal.statements = self.evil().shown.clone(),
-            Lie::BundleStale => proposal.bundle = Digest::of(b"an older one"),
+            Lie::SaidToMembers => statements = self.evil().shown.clone(),
+            Lie::BundleStale => bundle = Digest::of(b"an older one"),
             Lie::ClaimsDifferForMembers if i == 1 => {
                 let lied = plan.lied.as_ref().expect("a limit");
                 let now = self.clock(at);
@@ -185,7 +186,7 @@ impl Cluster {
             }
             _ => {}
         }
-        proposal
+        ProposeRequest { envelope, bundle, statements, proposal }
     }
 
     /// The attempt number that it claims, and the promises that it shows.
@@ -226,11 +227,15 @@ impl Cluster {
     }
 
     /// A member has answered a proposal.
-    pub(super) fn proposal_answered(&mut self, from: &NodeName, rpc: u64, answer: Result<Vec<u8>, No>) {
+    pub(super) fn proposal_answered(&mut self, from: &NodeName, rpc: u64, answer: Result<ProposalAnswer, Refusal>) {
+        let answer = answer.and_then(|answer| match answer {
+            ProposalAnswer::Joins(()) | ProposalAnswer::Completed(_) => Ok(()),
+            ProposalAnswer::InTheWay(_) => Err(Reason::Contention.into()),
+        });
         let Some(session) = self.evil().rpcs.remove(&rpc) else { return };
         let at = self.evil().node.clone();
         match answer {
-            Ok(_) => {
+            Ok(()) => {
                 self.heard_from(from, None);
                 let Some(table) = self.evil().tables.get_mut(&session) else { return };
                 table.waiting.remove(from);
@@ -238,7 +243,7 @@ impl Cluster {
                     self.open_session(session);
                 }
             }
-            Err(No { refusal, .. }) => {
+            Err(refusal) => {
                 self.heard_from(from, Some(refusal.clone()));
                 let Some(table) = self.evil().tables.remove(&session) else { return };
                 for peer in table.members.names().iter().filter(|n| **n != at && *n != from) {

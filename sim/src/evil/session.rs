@@ -3,15 +3,16 @@
 use super::Lie;
 use crate::cluster::Cluster;
 use crate::node::SessionKey;
-use crate::packet::{Body, No};
+use crate::packet::Body;
 use prost::Message as _;
 use std::collections::VecDeque;
 use std::sync::Arc;
-use tally_domain::NodeName;
 use tally_domain::boot::Statement;
 use tally_domain::dsse::Envelope;
 use tally_domain::ports::store::{FreezeWrite, Step, Write};
 use tally_domain::vote::VoteBody;
+use tally_domain::{NodeName, Reason, Refusal};
+use tally_signer::member::VoteAnswer;
 use tally_signer::result::SignResult;
 use tally_signer::session::{Action, SessionError};
 use tally_signer::sign_session::{Event, SignSession};
@@ -116,12 +117,16 @@ impl Cluster {
     }
 
     /// A voter has answered.
-    pub(super) fn vote_answered(&mut self, from: &NodeName, key: SessionKey, answer: Result<Vec<u8>, No>) {
+    pub(super) fn vote_answered(&mut self, from: &NodeName, key: SessionKey, answer: Result<VoteAnswer, Refusal>) {
+        let answer = answer.and_then(|answer| match answer {
+            VoteAnswer::Vote(vote) => Ok(vote),
+            VoteAnswer::InTheWay(_) => Err(Reason::Contention.into()),
+        });
         let at = self.evil().node.clone();
-        self.heard_from(from, answer.as_ref().err().map(|no| no.refusal.clone()));
+        self.heard_from(from, answer.as_ref().err().cloned());
         let Some(table) = self.evil().tables.get_mut(&key) else { return };
         if table.machine.is_none() {
-            table.strange_votes.extend(answer.ok());
+            table.strange_votes.extend(answer.map(|vote| vote.encode_to_vec()));
             table.questions -= 1;
             let now_due = if table.questions == 0 { std::mem::take(&mut table.held_back) } else { Vec::new() };
             for (to, body) in now_due {
@@ -130,11 +135,8 @@ impl Cluster {
             return;
         }
         match answer {
-            Ok(bytes) => {
-                let vote = Statement::decode(bytes.as_slice()).expect("voters answer with statements");
-                self.take_vote(key, vote);
-            }
-            Err(No { refusal, .. }) => self.turn(key, Event::NoVote { voter: from.clone(), why: refusal }),
+            Ok(vote) => self.take_vote(key, vote),
+            Err(refusal) => self.turn(key, Event::NoVote { voter: from.clone(), why: refusal }),
         }
     }
 

@@ -168,7 +168,7 @@ impl<'a> Liar<'a> {
         cluster.arm(["alice", "bob"].map(|person| says(genesis, &first, person, Approve)).to_vec(), Vec::new());
         cluster.call(&leader, &first);
         cluster.run();
-        assert!(done_anywhere(&cluster, 1), "the leader can lead");
+        assert!(done_anywhere(&cluster, 1), "the leader can lead: {:?}", cluster.heard());
         Self { genesis, cluster, leader, first, second, seed }
     }
 

@@ -65,7 +65,7 @@ const LIES: [(Lie, Says); 64] = [
     (Lie::TwoSets, Proved("signed two different votes")),
     (Lie::TwoSessions, No(Reason::Contention, "")),
     (Lie::Vanish, Missing("offline")),
-    (Lie::AttemptZero, No(Reason::InDoubt, "")),
+    (Lie::AttemptZero, No(Reason::ParameterRange, "attempt 0 is outside")),
     (Lie::AttemptFarAhead, Nothing),
     (Lie::AttemptAgain, No(Reason::InDoubt, "")),
     (Lie::PromiseOmitted, No(Reason::InDoubt, "")),

@@ -1,0 +1,127 @@
+//! The node's side of `LeaderHost`: timers, calls to peers, and metrics.
+
+use super::NodeHost;
+use crate::approval;
+use crate::limits;
+use crate::node::inflight::Guard;
+use crate::node::last_signed::Part;
+use crate::peers::greet;
+use crate::request::decisions;
+use crate::sign::drive::{Machine as _, deliver, drive_signature};
+use crate::sign::messages;
+use crate::sign::pending_checks::Marked;
+use crate::watch::stages::Stages;
+use crate::wire;
+use futures_util::future::join_all;
+use std::time::Duration;
+use tally_audit::event::Origin;
+use tally_domain::{Attempt, Intent, KeyName, NodeName, PartyIndex, Refusal};
+use tally_proto::v1;
+use tally_signer::admit::{Opened, Permit, Subject};
+use tally_signer::claims::RoomSearch;
+use tally_signer::host::SessionKey;
+use tally_signer::lead::LeaderHost;
+use tally_signer::member::{Proposal, ProposalAnswer, Reports};
+use tally_signer::result::SignResult;
+use tally_signer::session::Failed;
+use tally_signer::sign_session::{SignSession, Start};
+
+/// Longest wait for an answer from a voter that did not answer last time: many times what a running one needs.
+const PROBE_MAX: Duration = Duration::from_secs(2);
+
+impl LeaderHost for NodeHost {
+    type Stage = Stages;
+
+    async fn take(&self, intent: &Intent) -> Guard {
+        self.node.inflight.take(&intent.tenant, intent.request_id).await
+    }
+
+    async fn pause(&self, time: Duration) {
+        tokio::time::sleep(time).await;
+    }
+
+    async fn decide_with_approvals(
+        &self,
+        opened: &Opened,
+        origin: &Origin,
+        admit: impl Fn(Opened) -> Result<Permit, Refusal>,
+    ) -> Result<Permit, Refusal> {
+        match approval::decide_with_approvals(&self.node, opened, admit).await {
+            Ok(permit) => Ok(permit),
+            Err(refusal) => Err(approval::wait_or_refuse(&self.node, opened, origin.clone(), refusal).await),
+        }
+    }
+
+    async fn log_no_room(&self, permit: &Permit, origin: &Origin, search: &RoomSearch, refusal: Refusal) -> Refusal {
+        let usage = limits::usage::after_refusal(&self.node, &permit.claimant(), permit.charges(), search, &refusal);
+        decisions::log_refusal_with_usage(&self.node, permit.subject().opened(), origin.clone(), refusal, usage).await
+    }
+
+    async fn log_room_found(&self, permit: &Permit, origin: &Origin) -> Result<(), Refusal> {
+        let (node, opened) = (&self.node, permit.subject().opened());
+        let usage = || limits::usage::taken(node, &permit.claimant(), permit.charges());
+        decisions::log_room_found(node, opened, origin, permit.rule(), || self.summary(permit), usage).await
+    }
+
+    fn peers(&self) -> Vec<NodeName> {
+        self.node.peers.by_reachability()
+    }
+
+    fn is_reachable(&self, peer: &NodeName) -> bool {
+        self.node.peers.status(peer).reachable
+    }
+
+    async fn probe(&self, peers: &[NodeName]) {
+        join_all(peers.iter().map(|peer| tokio::time::timeout(PROBE_MAX, greet(&self.node, peer)))).await;
+    }
+
+    async fn ask_for_reports(&self, peers: &[NodeName], opened: &Opened) -> Vec<Result<Reports, Refusal>> {
+        join_all(peers.iter().map(|peer| async move {
+            let request = v1::RecoverRequest { intent: Some(wire::envelope_out(opened.envelope())) };
+            let mut answer = self.node.peers.ask(peer, |mut p| async move { p.recover(request).await }).await?;
+            self.node.fences.keep_leaf(peer, answer.leaf.take().map(wire::statement_in));
+            Ok(messages::reports_in(peer, answer))
+        }))
+        .await
+    }
+
+    async fn propose(
+        &self,
+        peers: &[NodeName],
+        permit: &Permit,
+        proposal: &Proposal,
+    ) -> Vec<Result<ProposalAnswer, Refusal>> {
+        join_all(peers.iter().map(|peer| async move {
+            let request = messages::proposal_out(permit, proposal);
+            let answer = self.node.peers.ask(peer, |mut p| async move { p.propose_sign(request).await }).await;
+            answer.map(messages::proposal_answer_in)
+        }))
+        .await
+    }
+
+    fn send(&self, to: &NodeName, key: &KeyName, session: SessionKey, from: PartyIndex, bytes: Vec<u8>) {
+        let (node, key, to) = (self.node.clone(), key.clone(), to.clone());
+        tokio::spawn(async move { deliver(&node, &key, &to, session, from.get(), bytes).await });
+    }
+
+    async fn run_session(&self, seat: Marked, start: Start) -> Result<SignResult, Failed> {
+        drive_signature(&self.node, seat, start).await
+    }
+
+    fn announce(&self, subject: &Subject, result: &[u8]) {
+        self.node.note_signed(&subject.intent().key, Part::Led);
+        approval::tell_result(&self.node, subject.opened(), result);
+    }
+
+    fn begin_stage(&self, stage: &'static str) -> Stages {
+        Stages::begin(&self.node.metrics, SignSession::NAME, stage)
+    }
+
+    fn note_adopted(&self, key: &KeyName) {
+        self.node.note_signed(key, Part::Heard);
+    }
+
+    fn note_hopeless(&self, attempt: Attempt, refusal: &Refusal) {
+        tracing::warn!(attempt = attempt.0, %refusal, "stored partials make no signature");
+    }
+}

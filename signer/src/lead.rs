@@ -1,0 +1,122 @@
+//! The leader's choices: it decides on a request, resumes earlier attempts, chooses the signers, runs the session and
+//! announces the result, or gives up and says why. Every effect goes through [`LeaderHost`].
+//!
+//! ```text
+//! sign -> attempts -> recover           what earlier attempts left
+//!                  -> attempt -> voters, room, assemble, session
+//! ```
+
+mod assemble;
+mod attempt;
+mod attempts;
+mod host;
+mod recover;
+mod voters;
+
+pub use assemble::signer_set;
+pub use host::LeaderHost;
+pub use voters::{NoVote, read_vote};
+
+use crate::admit::{self, Opened, Permit};
+use crate::claims::{LinePart, RoomSearch};
+use crate::member::admit_here;
+use crate::recovery::Next;
+use crate::result;
+use rand_core::Rng as _;
+use recover::Recovered;
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::time::Duration;
+use tally_audit::event::Origin;
+use tally_domain::ports::store::{AttemptState, Step, Write};
+use tally_domain::{Reason, Refusal};
+
+/// How often a call starts again because another leader of the same request was faster, with a random pause in between.
+const CONTENTION_TRIES_MAX: u32 = 8;
+const CONTENTION_PAUSE_MS: Range<u64> = 20..160;
+
+/// Leads a signature with a threshold key and returns the result's bytes. The same intent gets the same bytes, for ever.
+///
+/// # Errors
+/// A [`Refusal`].
+pub async fn sign(host: &impl LeaderHost, opened: &Opened, origin: &Origin) -> Result<Vec<u8>, Refusal> {
+    crate::member::check_signer(host.bundle().roster(), host.name())?;
+    let intent = opened.intent();
+    let mut kept_permit = None;
+    for _ in 0..CONTENTION_TRIES_MAX {
+        let guard = host.take(intent).await;
+        host.check_deadline()?;
+        match host.stored_result(opened) {
+            Ok(Some(bytes)) => return Ok(bytes),
+            Ok(None) => {}
+            Err(refusal) => return Err(host.log_refusal(opened, origin, refusal).await),
+        }
+        // A frozen key does not even finish an earlier attempt; `decide` below then refuses with the freeze.
+        if host.freezes().check(&intent.key).is_ok()
+            && let Some(bytes) = complete_unfinished(host, opened).await?
+        {
+            return Ok(bytes);
+        }
+        let permit = match kept_permit.take() {
+            Some(permit) => permit,
+            None => decide(host, opened, origin).await?,
+        };
+        let mut room_search = room_search(host, &permit);
+        match attempts::run(host, &permit, origin, &mut room_search).await {
+            Err(refusal) if refusal.reason == Reason::Contention => kept_permit = Some(permit),
+            Err(refusal) if refusal.reason == Reason::VelocityLimit => {
+                return Err(host.log_no_room(&permit, origin, &room_search, refusal).await);
+            }
+            Err(refusal) if refusal.reason == Reason::RequestIdConflict => {
+                // Other nodes hold this request id for a different intent, which may have its result already. This node
+                // gives the id up, unless it has voted.
+                let unclaim = Write::Unclaim { tenant: intent.tenant.clone(), request: intent.request_id };
+                host.commit(Step { writes: vec![unclaim], leaves: Vec::new() }).await?;
+                return Err(refusal);
+            }
+            outcome => return outcome,
+        }
+        drop(guard);
+        let Range { start, end } = CONTENTION_PAUSE_MS;
+        let pause = start + host.rng().next_u64() % (end - start);
+        host.pause(Duration::from_millis(pause)).await;
+    }
+    Err(Reason::Contention.into())
+}
+
+/// Completes an earlier attempt for which this node released its partial signature, if the peers can be asked now. The
+/// signature exists, so neither the intent's expiry nor the policy is checked again.
+async fn complete_unfinished(host: &impl LeaderHost, opened: &Opened) -> Result<Option<Vec<u8>>, Refusal> {
+    if !host.attempts(opened.intent())?.iter().any(|a| matches!(a.state, AttemptState::Released { .. })) {
+        return Ok(None);
+    }
+    let key = host.key(&opened.intent().key);
+    let subject = admit::subject(opened.clone(), key.as_ref().map(|(record, state)| (&**record, *state)))?;
+    match recover::choose_next_step(host, &subject, &BTreeSet::new()).await? {
+        Recovered::Completed(bytes) => recover::adopt(host, &subject, bytes).await.map(Some),
+        Recovered::Next(Next::Combine { vote, certificate, partials }) => {
+            match result::combine(&subject, &vote, certificate, &partials) {
+                Ok(result) => recover::finish(host, &subject, &result).await.map(Some),
+                Err(_) => Ok(None),
+            }
+        }
+        Recovered::Next(Next::Start { .. } | Next::InDoubt { .. }) => Ok(None),
+    }
+}
+
+/// Decides on the request at this node, and logs the decision.
+async fn decide(host: &impl LeaderHost, opened: &Opened, origin: &Origin) -> Result<Permit, Refusal> {
+    let _stage = host.begin_stage("admit");
+    let (key, bundle) = (host.key(&opened.intent().key), host.bundle());
+    let admit = |opened| admit_here(host, opened, key.as_ref(), &bundle);
+    let permit = host.decide_with_approvals(opened, origin, admit).await?;
+    host.commit_permit(&permit, origin, host.permit_step(&permit, origin, Vec::new())).await?;
+    Ok(permit)
+}
+
+/// Begins a search for room. Each node begins in its own part of a line, to keep out of other leaders' way.
+fn room_search(host: &impl LeaderHost, permit: &Permit) -> RoomSearch {
+    let record = permit.subject().record();
+    let number = record.party(host.name()).map_or(0, |party| party.get().saturating_sub(1));
+    RoomSearch::new(permit.charges()).beginning_with(LinePart { number, of: record.threshold.n() })
+}

@@ -1,0 +1,150 @@
+//! Chooses the signer set S: picks peers, proposes to them, and dismisses those that agreed if another one refuses.
+
+use super::LeaderHost;
+use super::attempt::AttemptError;
+use crate::admit::Permit;
+use crate::claims::RoomSearch;
+use crate::host::SessionKey;
+use crate::member::{Proposal, ProposalAnswer};
+use crate::session::{Members, SessionError};
+use rand_core::Rng as _;
+use std::collections::BTreeSet;
+use tally_domain::boot::Statement;
+use tally_domain::key::KeyRecord;
+use tally_domain::reason::Cause;
+use tally_domain::{Attempt, Claims, NodeName, Reason, Refusal, SignerSet};
+
+/// Peers to leave out, or to ask last, for the rest of this call.
+#[derive(Default)]
+pub(super) struct Shunned {
+    /// A failed attempt named them, or they refused.
+    pub(super) excluded: BTreeSet<NodeName>,
+    /// They took part in a failed attempt that named nobody; they are asked last.
+    suspects: BTreeSet<NodeName>,
+}
+
+impl Shunned {
+    /// Asks the members of an attempt that failed without naming anyone last from now on.
+    pub(super) fn suspect(&mut self, members: &[NodeName]) {
+        self.suspects.extend(members.iter().cloned());
+    }
+}
+
+/// The peers to ask, best first. Culprits, banned and fenced peers are left out; suspects come last.
+fn candidates(host: &impl LeaderHost, record: &KeyRecord, shunned: &Shunned, needed: usize) -> Vec<NodeName> {
+    let mut peers = host.peers();
+    peers.retain(|p| {
+        let barred = shunned.excluded.contains(p) || host.is_banned(&record.name, p) || host.is_fenced(p);
+        record.party(p).is_some() && !barred
+    });
+    peers.sort_by_key(|p| shunned.suspects.contains(p));
+    peers.truncate(needed);
+    peers
+}
+
+/// The attempt's number, and the signed promises that end the attempts before it.
+pub(super) struct Try<'a> {
+    pub(super) attempt: Attempt,
+    pub(super) abandonments: &'a [Statement],
+}
+
+/// The signer set S, every member of which has agreed to take part.
+pub(super) struct Assembled<Seat> {
+    pub(super) seat: Seat,
+    pub(super) members: Members,
+    pub(super) signers: SignerSet,
+}
+
+/// Finds t - 1 others that admit the request and will take part.
+pub(super) async fn assemble<H: LeaderHost>(
+    host: &H,
+    permit: &Permit,
+    claims: Option<&Claims>,
+    attempt: &Try<'_>,
+    shunned: &mut Shunned,
+    room_search: &mut RoomSearch,
+) -> Result<Assembled<H::Seat>, AttemptError> {
+    let record = permit.subject().record();
+    let needed = usize::from(record.threshold.t()) - 1;
+    let mut away: Option<Refusal> = None;
+    loop {
+        let peers = candidates(host, record, shunned, needed);
+        if peers.len() < needed {
+            let refusal = away.filter(|r| r.reason != Reason::Signers).unwrap_or_else(|| {
+                Refusal::new(Reason::Signers).because(Cause::TooFew { needed: needed + 1, available: peers.len() + 1 })
+            });
+            return Err(AttemptError::Refused(refusal));
+        }
+        let (members, signers) = signer_set(record, host.name(), &peers)?;
+        let mut session = SessionKey::default();
+        host.rng().fill_bytes(&mut session);
+        let seat = host.open_seat(session, &members)?;
+        let proposal = Proposal {
+            session,
+            attempt: attempt.attempt,
+            signers: signers.to_bytes(),
+            claims: claims.map(Claims::to_bytes).unwrap_or_default(),
+            abandonments: attempt.abandonments.to_vec(),
+        };
+        let answers = host.propose(&peers, permit, &proposal).await;
+        if answers.iter().all(|answer| matches!(answer, Ok(ProposalAnswer::Joins(())))) {
+            return Ok(Assembled { seat, members, signers });
+        }
+        let (mut refused, mut completed, mut in_the_way) = (Vec::new(), None, false);
+        for (peer, answer) in peers.into_iter().zip(answers) {
+            match answer {
+                Ok(ProposalAnswer::Joins(())) => {
+                    host.send(&peer, &record.name, session, members.me(), SessionError::dismissal());
+                }
+                Ok(ProposalAnswer::Completed(result)) => completed = Some(result),
+                Ok(ProposalAnswer::InTheWay(found)) => {
+                    room_search.note_conflicts(&found);
+                    in_the_way = true;
+                }
+                Err(refusal) => refused.push((peer, refusal)),
+            }
+        }
+        if let Some(result) = completed {
+            return Err(AttemptError::Completed(result));
+        }
+        if in_the_way {
+            return Err(AttemptError::InTheWay);
+        }
+        leave_out(refused, shunned, &mut away)?;
+    }
+}
+
+/// Excludes peers that cannot take part. A refusal that any other node would give too ends the call.
+fn leave_out(
+    refused: Vec<(NodeName, Refusal)>,
+    shunned: &mut Shunned,
+    away: &mut Option<Refusal>,
+) -> Result<(), AttemptError> {
+    for (peer, refusal) in refused {
+        match refusal.reason {
+            Reason::InDoubt => return Err(AttemptError::Prior),
+            reason if reason.is_of_the_node() => {
+                shunned.excluded.insert(peer);
+                // Prefer any other reason to "the node is away": it explains better why there are too few signers.
+                if away.as_ref().is_none_or(|r| r.reason == Reason::Signers) {
+                    *away = Some(refusal);
+                }
+            }
+            _ => return Err(AttemptError::Refused(refusal)),
+        }
+    }
+    Ok(())
+}
+
+/// The signer set of a leader and the peers that it has chosen.
+///
+/// # Errors
+/// `SIGNERS` if the leader has no share of the key; `BUG` unless they are t share-holders.
+pub fn signer_set(record: &KeyRecord, leader: &NodeName, peers: &[NodeName]) -> Result<(Members, SignerSet), Refusal> {
+    let me = record.party(leader).ok_or(Reason::Signers)?;
+    let names = peers.iter().chain([leader]).filter_map(|n| Some((record.party(n)?, n.clone()))).collect();
+    let members = Members::new(me, names);
+    let parties: Vec<_> = members.pairs().into_iter().map(|(p, _)| p).collect();
+    let signers = SignerSet::new(record.threshold, &parties).map_err(|_| Reason::Bug)?;
+    Ok((members, signers))
+}

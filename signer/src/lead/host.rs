@@ -1,0 +1,67 @@
+//! The effects that only a leader needs: waiting, calling peers, and running its session.
+
+use crate::admit::{Opened, Permit, Subject};
+use crate::claims::RoomSearch;
+use crate::host::{Host, SessionKey};
+use crate::member::{Proposal, ProposalAnswer, Reports};
+use crate::result::SignResult;
+use crate::session::Failed;
+use crate::sign_session::Start;
+use std::time::Duration;
+use tally_audit::event::Origin;
+use tally_domain::{Attempt, Intent, KeyName, NodeName, PartyIndex, Refusal};
+
+/// A [`Host`] that leads. It calls several peers at once, and gives one answer for each, in their order; a peer that
+/// does not answer in time has `SIGNERS`.
+#[expect(async_fn_in_trait, reason = "the node's futures are `Send`, the simulator's are not")]
+pub trait LeaderHost: Host {
+    /// Measures a stage until it is dropped.
+    type Stage;
+
+    /// Takes a request, after waiting for the task that has it.
+    async fn take(&self, intent: &Intent) -> Self::Guard;
+    /// Waits.
+    async fn pause(&self, time: Duration);
+
+    /// Runs `admit`, with this node's approvals if the request needs some. Logs a refusal; a request that lacks
+    /// approvals waits for them from here on.
+    async fn decide_with_approvals(
+        &self,
+        opened: &Opened,
+        origin: &Origin,
+        admit: impl Fn(Opened) -> Result<Permit, Refusal>,
+    ) -> Result<Permit, Refusal>;
+    /// As [`Host::log_refusal`], with the usage of the limits.
+    async fn log_no_room(&self, permit: &Permit, origin: &Origin, search: &RoomSearch, refusal: Refusal) -> Refusal;
+    /// Logs the permit again, if the last entry about the request says that the limits had no room.
+    async fn log_room_found(&self, permit: &Permit, origin: &Origin) -> Result<(), Refusal>;
+
+    /// All other nodes: those that are likely to answer first, otherwise in random order.
+    fn peers(&self) -> Vec<NodeName>;
+    /// Whether the last call to a peer reached it.
+    fn is_reachable(&self, peer: &NodeName) -> bool;
+    /// Finds out anew whether these peers are reachable.
+    async fn probe(&self, peers: &[NodeName]);
+    /// Asks peers for their attempts at a request.
+    async fn ask_for_reports(&self, peers: &[NodeName], opened: &Opened) -> Vec<Result<Reports, Refusal>>;
+    /// Sends peers a proposal, with the permit's intent, approvals and bundle.
+    async fn propose(
+        &self,
+        peers: &[NodeName],
+        permit: &Permit,
+        proposal: &Proposal,
+    ) -> Vec<Result<ProposalAnswer, Refusal>>;
+    /// Sends a message of a session in the background, unless the peer is banned for the key.
+    fn send(&self, to: &NodeName, key: &KeyName, session: SessionKey, from: PartyIndex, bytes: Vec<u8>);
+    /// Runs a [`SignSession`](crate::sign_session::SignSession) to its end.
+    async fn run_session(&self, seat: Self::Seat, start: Start) -> Result<SignResult, Failed>;
+    /// Announces a durable result to every other node, in the background.
+    fn announce(&self, subject: &Subject, result: &[u8]);
+
+    /// For operators: a stage begins.
+    fn begin_stage(&self, stage: &'static str) -> Self::Stage;
+    /// For operators: a peer's result has been stored.
+    fn note_adopted(&self, key: &KeyName);
+    /// For operators: an attempt's stored partials make no signature.
+    fn note_hopeless(&self, attempt: Attempt, why: &Refusal);
+}

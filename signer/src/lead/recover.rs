@@ -1,0 +1,87 @@
+//! Finds out what earlier attempts at a request left behind, and stores the result if they left one.
+
+use super::LeaderHost;
+use crate::admit::Subject;
+use crate::freeze::unless_frozen;
+use crate::member::own_reports;
+use crate::recovery::{AttemptEnd, AttemptReport, Next, next};
+use crate::result::{SignResult, check, complete_step};
+use prost::Message as _;
+use std::collections::BTreeSet;
+use tally_domain::roster::Roster;
+use tally_domain::vote::Abandonment;
+use tally_domain::{Attempt, NodeName, Refusal};
+
+/// The state of a request after the peers have been asked.
+pub(super) enum Recovered {
+    /// It is completed; these are the result's bytes.
+    Completed(Vec<u8>),
+    /// It is not; this is the next step.
+    Next(Next),
+}
+
+/// Abandons this node's unreleased votes, asks every share-holder of the key, and decides on the next step. `hopeless`
+/// attempts, whose stored partials make no signature, are left out.
+pub(super) async fn choose_next_step(
+    host: &impl LeaderHost,
+    subject: &Subject,
+    hopeless: &BTreeSet<Attempt>,
+) -> Result<Recovered, Refusal> {
+    let mut reports = own_reports(host, subject.intent()).await?;
+    let others: Vec<_> = subject.record().participants.iter().filter(|p| *p != host.name()).cloned().collect();
+    let answers = host.ask_for_reports(&others, subject.opened()).await;
+    let bundle = host.bundle();
+    for (peer, answer) in others.iter().zip(answers) {
+        let Ok(answer) = answer else { continue };
+        if let Some(result) = answer.result.filter(|result| check(result, subject, bundle.roster()).is_ok()) {
+            return Ok(Recovered::Completed(result));
+        }
+        reports.extend(answer.attempts.into_iter().filter(|report| is_proved(report, peer, subject, bundle.roster())));
+    }
+    let known = reports.iter().map(|r| r.vote.attempt).max();
+    reports.retain(|r| !hopeless.contains(&r.vote.attempt));
+    Ok(Recovered::Next(match (next(&reports), known) {
+        // Hopeless attempts have used up their numbers all the same.
+        (Next::Start { attempt, abandonments }, Some(last)) if attempt <= last => {
+            Next::Start { attempt: Attempt(last.0.saturating_add(1)), abandonments }
+        }
+        (decided, _) => decided,
+    }))
+}
+
+/// Whether a peer's report is about its own part in this request, and its signed promise or certificate proves it.
+fn is_proved(report: &AttemptReport, peer: &NodeName, subject: &Subject, roster: &Roster) -> bool {
+    let (vote, intent) = (&report.vote, subject.intent());
+    let about_this = report.node == *peer
+        && vote.tenant == intent.tenant
+        && vote.request_id == intent.request_id
+        && vote.intent_digest == subject.opened().digest()
+        && vote.attempt.is_possible()
+        && vote.signers.contains(peer);
+    about_this
+        && match &report.end {
+            AttemptEnd::Abandoned(statement) => Abandonment::open(statement, roster).is_ok_and(|(who, promise)| {
+                who == *peer
+                    && promise.attempt == vote.attempt
+                    && promise.request_id == vote.request_id
+                    && promise.tenant == vote.tenant
+            }),
+            AttemptEnd::Released { certificate, .. } => certificate.open(roster).as_ref() == Ok(vote),
+        }
+}
+
+/// Checks a result that a peer has sent, and stores it.
+pub(super) async fn adopt(host: &impl LeaderHost, subject: &Subject, bytes: Vec<u8>) -> Result<Vec<u8>, Refusal> {
+    let result = check(&bytes, subject, host.bundle().roster())?;
+    host.commit(complete_step(subject, &result, host.boot(), host.now())).await?;
+    host.note_adopted(&subject.intent().key);
+    Ok(bytes)
+}
+
+/// Stores a result that was combined from stored partials, unless the key has been frozen meanwhile, and announces it.
+pub(super) async fn finish(host: &impl LeaderHost, subject: &Subject, result: &SignResult) -> Result<Vec<u8>, Refusal> {
+    host.commit(unless_frozen(complete_step(subject, result, host.boot(), host.now()), &subject.intent().key)).await?;
+    let bytes = result.encode_to_vec();
+    host.announce(subject, &bytes);
+    Ok(bytes)
+}

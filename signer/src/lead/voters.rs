@@ -1,0 +1,75 @@
+//! The voters outside S that a limit needs: whether enough can be reached, and what their answers mean.
+
+use super::LeaderHost;
+use crate::admit::Permit;
+use crate::claims::ClaimConflict;
+use crate::member::VoteAnswer;
+use std::collections::BTreeSet;
+use tally_domain::boot::Statement;
+use tally_domain::reason::Cause;
+use tally_domain::{Electorate, NodeName, Quorum, Reason, Refusal};
+
+/// Checks that a quorum is reachable, if a limit needs one, before an attempt claims anything of the limit. Voters that
+/// did not answer last time are tried once more.
+pub(super) async fn check_quorum_reachable(host: &impl LeaderHost, permit: &Permit) -> Result<(), Refusal> {
+    if permit.charges().is_empty() {
+        return Ok(());
+    }
+    let bundle = host.bundle();
+    let electorate = Electorate::from(bundle.roster());
+    let here = present(host, &electorate);
+    if electorate.reached(&here) {
+        return Ok(());
+    }
+    let voters = electorate.voters();
+    let away: Vec<_> = voters.difference(&here).cloned().collect();
+    host.probe(&away).await;
+    let here = present(host, &electorate);
+    if electorate.reached(&here) {
+        return Ok(());
+    }
+    let names: Vec<_> = voters.difference(&here).map(NodeName::as_str).collect();
+    Err(Refusal::new(Reason::Voters)
+        .with("node", names.join(","))
+        .with("needed", Quorum::of(bundle.roster()).votes().to_string())
+        .with("available", here.len().to_string()))
+}
+
+fn present(host: &impl LeaderHost, electorate: &Electorate) -> BTreeSet<NodeName> {
+    let mut voters = electorate.voters();
+    voters.retain(|voter| voter == host.name() || (host.is_reachable(voter) && !host.is_fenced(voter)));
+    voters
+}
+
+/// A voter gives no vote.
+#[derive(Debug)]
+pub struct NoVote {
+    /// The refusal for the client, if no quorum is left without this voter.
+    pub why: Refusal,
+    /// The claims that are in the way at the voter.
+    pub in_the_way: Vec<ClaimConflict>,
+}
+
+/// Reads a voter's answer; the ballot checks the vote.
+///
+/// # Errors
+/// [`NoVote`]. A refusal that is about the voter, and not about the request, becomes `VOTERS`.
+pub fn read_vote(voter: &NodeName, answer: Result<VoteAnswer, Refusal>) -> Result<Statement, NoVote> {
+    let why = match answer {
+        Ok(VoteAnswer::Vote(vote)) => return Ok(vote),
+        Ok(VoteAnswer::InTheWay(in_the_way)) => return Err(NoVote { why: Reason::Contention.into(), in_the_way }),
+        Err(refusal) if refusal.reason.is_of_the_node() => {
+            Refusal::new(Reason::Voters).with("node", voter.as_str()).because(Cause::Voter(refusal.reason))
+        }
+        Err(refusal) => refusal,
+    };
+    Err(NoVote { why, in_the_way: Vec::new() })
+}
+
+/// Whether the votes for a limit failed because voters do not answer: another attempt would wait for the same voters,
+/// so the call ends, and the client can ask again with the same request id. A voter that answers but cannot vote yet
+/// (`unready`) does not count: it may be able to a moment later.
+pub(super) fn are_away(refusal: &Refusal) -> bool {
+    let unready = [Reason::KeyNotFound, Reason::KeyNotActive, Reason::BundleMismatch, Reason::Overloaded];
+    refusal.reason == Reason::Voters && !refusal.voter_reason().is_some_and(|reason| unready.contains(&reason))
+}

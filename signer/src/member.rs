@@ -1,0 +1,109 @@
+//! A node's answers to another node that leads: it joins a session (`join`), votes without signing (`vote`), reports
+//! its attempts (`report`), and keeps a result. It believes the leader nothing, and admits each request again by itself.
+
+mod join;
+mod report;
+mod vote;
+
+pub use join::{Joined, Proposal, ProposalAnswer, join};
+pub(crate) use report::own_reports;
+pub use report::{Reports, report};
+pub use vote::{VoteAnswer, VoteAsked, begin_vote, vote};
+
+use crate::admit::{self, Opened, Permit};
+use crate::boot::BootIdentity;
+use crate::host::{Host, KnownKey};
+use crate::result;
+use crate::session::Members;
+use tally_domain::key::KeyRecord;
+use tally_domain::ports::store::{Step, Write};
+use tally_domain::roster::{NodeRole, Roster};
+use tally_domain::{Attempt, Digest, NodeName, Reason, Refusal, Scheme, UnixMillis};
+use tally_policy::Bundle;
+
+/// Refuses what needs a key share if this node holds none. The refusal names the nodes that do.
+///
+/// # Errors
+/// `NOT_A_SIGNER`.
+pub fn check_signer(roster: &Roster, me: &NodeName) -> Result<(), Refusal> {
+    if roster.node(me).is_some_and(|own| own.role == NodeRole::Signer) {
+        return Ok(());
+    }
+    let signers: Vec<_> = roster.signers().map(|n| n.name.as_str()).collect();
+    Err(Refusal::new(Reason::NotASigner).with("node", me.as_str()).with("signers", signers.join(",")))
+}
+
+/// Checks that a peer has the same active bundle: nodes with different rules do not sign together.
+///
+/// # Errors
+/// `BUNDLE_MISMATCH` with both digests.
+pub fn check_same_bundle(me: &NodeName, ours: Digest, peer: &NodeName, theirs: &[u8]) -> Result<(), Refusal> {
+    if Digest::from_slice(theirs) == Some(ours) {
+        return Ok(());
+    }
+    Err(Refusal::new(Reason::BundleMismatch)
+        .with("node", me.as_str())
+        .with("peer", peer.as_str())
+        .with("ours", ours.to_string())
+        .with("theirs", theirs.iter().map(|byte| format!("{byte:02x}")).collect::<String>()))
+}
+
+/// Refuses an attempt whose number no honest node reaches.
+///
+/// # Errors
+/// `PARAMETER_RANGE`.
+pub fn check_possible(attempt: Attempt) -> Result<(), Refusal> {
+    if attempt.is_possible() {
+        return Ok(());
+    }
+    let detail = format!("attempt {} is outside 1 to {}", attempt.0, Attempt::LAST.0);
+    Err(Refusal::new(Reason::ParameterRange).with("field", "attempt").with("detail", detail))
+}
+
+/// Checks a result that another node announces, and adds it to `received`, the step that takes the request id and logs
+/// the intent. The signature exists, so neither policy nor a freeze keeps this node from storing it.
+///
+/// # Errors
+/// As [`admit::subject`] and [`result::check`].
+pub fn result_step(
+    mut received: Step,
+    opened: &Opened,
+    key: Option<KnownKey>,
+    result: &[u8],
+    roster: &Roster,
+    boot: &BootIdentity,
+    now: UnixMillis,
+) -> Result<Step, Refusal> {
+    let subject = admit::subject(opened.clone(), key.as_ref().map(|(record, state)| (&**record, *state)))?;
+    let done = result::complete_step(&subject, &result::check(result, &subject, roster)?, boot, now);
+    received.writes.extend(done.writes);
+    received.leaves.extend(done.leaves);
+    Ok(received)
+}
+
+/// Decides on a request by this node's own freezes, clock and charges.
+pub(crate) fn admit_here(
+    host: &impl Host,
+    opened: Opened,
+    key: Option<&KnownKey>,
+    bundle: &Bundle,
+) -> Result<Permit, Refusal> {
+    let key = key.map(|(record, state)| (&**record, *state));
+    admit::admit_sign(opened, key, &host.freezes(), bundle, host.now(), |subject| host.charges(bundle, subject))
+}
+
+/// The write that marks a session on the disk, if a crash in its checks could tell the sender something (S-3.16).
+pub(crate) fn mark_pending_check<H: Host>(
+    host: &H,
+    seat: &mut H::Seat,
+    record: &KeyRecord,
+    members: &Members,
+) -> Option<Write> {
+    match record.scheme {
+        Scheme::EcdsaSecp256k1 => {
+            let peers = members.others().map(|(_, peer)| peer.clone()).collect();
+            Some(Write::CheckPending { session: host.mark(seat), key: record.name.clone(), epoch: record.epoch, peers })
+        }
+        Scheme::Ed25519 | Scheme::Taproot => None,
+    }
+}

@@ -1,0 +1,152 @@
+//! Answers a proposal to sign: joins, returns the result if there is one already, or refuses.
+
+use super::{admit_here, mark_pending_check};
+use crate::admit::{Opened, Subject};
+use crate::claims::holds::Hold;
+use crate::claims::{ClaimConflict, claim, lines};
+use crate::host::{Host, SessionKey};
+use crate::recovery::proves_dead;
+use crate::session::Members;
+use crate::sign_session::Start;
+use std::collections::BTreeMap;
+use tally_audit::event::Origin;
+use tally_domain::boot::Statement;
+use tally_domain::key::KeyRecord;
+use tally_domain::ports::store::AttemptState;
+use tally_domain::vote::VoteBody;
+use tally_domain::{Attempt, Claims, NodeName, PartyIndex, Reason, Refusal, SignerSet};
+
+/// A leader's proposal for a request, unchecked.
+#[derive(Debug, Clone)]
+pub struct Proposal {
+    /// The session.
+    pub session: SessionKey,
+    /// The attempt's number.
+    pub attempt: Attempt,
+    /// [`SignerSet::to_bytes`].
+    pub signers: Vec<u8>,
+    /// [`Claims::to_bytes`]; empty if no limit applies.
+    pub claims: Vec<u8>,
+    /// The signed promises that end the attempts before this one.
+    pub abandonments: Vec<Statement>,
+}
+
+/// A member's answer to a proposal. At the member itself, `S` is the session that it must now run.
+#[derive(Debug, Clone)]
+pub enum ProposalAnswer<S = ()> {
+    /// It takes part.
+    Joins(S),
+    /// It has the request's result.
+    Completed(Vec<u8>),
+    /// It has voted for claims of other requests that conflict with the proposed ones.
+    InTheWay(Vec<ClaimConflict>),
+}
+
+/// A session that this node has agreed to.
+pub struct Joined<H: Host> {
+    /// The request and its room on the limits, to keep until the session is over.
+    pub held: (H::Guard, Hold),
+    /// The session's inbox.
+    pub seat: H::Seat,
+    /// The session's inputs.
+    pub start: Start,
+}
+
+/// Answers a proposal. Before it opens the intent, the caller asks [`check_signer`](super::check_signer),
+/// [`check_same_bundle`](super::check_same_bundle) and [`check_possible`](super::check_possible).
+///
+/// # Errors
+/// A [`Refusal`].
+pub async fn join<H: Host>(
+    host: &H,
+    leader: NodeName,
+    opened: &Opened,
+    proposal: &Proposal,
+) -> Result<ProposalAnswer<Joined<H>>, Refusal> {
+    if let Some(result) = host.stored_result(opened)? {
+        return Ok(ProposalAnswer::Completed(result));
+    }
+    let (intent, origin) = (opened.intent(), Origin::Peer(leader.clone()));
+    let guard = host.try_take(intent).ok_or(Reason::Contention)?;
+    // The request may have been completed between the first look and the guard.
+    if let Some(result) = host.stored_result(opened)? {
+        return Ok(ProposalAnswer::Completed(result));
+    }
+    host.check_not_cancelled(intent)?;
+    let admitted =
+        admit_here(host, opened.clone(), host.key(&intent.key).as_ref(), &host.bundle()).and_then(|permit| {
+            let (members, signers) = read_signer_set(host, &leader, permit.subject().record(), &proposal.signers)?;
+            Ok((claim(permit, read_claims(&proposal.claims)?, host.now())?, members, signers))
+        });
+    let (claimed, members, signers) = match admitted {
+        Ok(admitted) => admitted,
+        Err(refusal) => return Err(host.log_refusal(opened, &origin, refusal).await),
+    };
+    let permit = claimed.permit();
+    check_attempt(host, permit.subject(), proposal)?;
+    let found = lines::in_the_way(host.lines(), &permit.claimant(), claimed.claims())?;
+    if !found.is_empty() {
+        return Ok(ProposalAnswer::InTheWay(found));
+    }
+    let hold = host.holds().take(&permit.claimant(), claimed.claims()).ok_or(Reason::Contention)?;
+    let record = permit.subject().record();
+    let share = host.share(record).await?;
+    // A leader that has given up meanwhile would not answer in the session.
+    host.check_deadline()?;
+    let mut seat = host.open_seat(proposal.session, &members)?;
+    let mark = mark_pending_check(host, &mut seat, record, &members);
+    host.commit_permit(permit, &origin, host.permit_step(permit, &origin, Vec::from_iter(mark))).await?;
+    host.store_approvals(permit).await?;
+    let (boot, bundle) = (host.boot().clone(), host.bundle());
+    let start = Start { claimed, share, boot, bundle, members, signers, attempt: proposal.attempt, leader };
+    Ok(ProposalAnswer::Joins(Joined { held: (guard, hold), seat, start }))
+}
+
+fn read_claims(bytes: &[u8]) -> Result<Option<Claims>, Refusal> {
+    if bytes.is_empty() {
+        return Ok(None);
+    }
+    Claims::from_bytes(bytes).map(Some).map_err(|_| Refusal::malformed("claims"))
+}
+
+/// Reads the signer set S. This node and the leader must belong to it, and nobody in it may be fenced or banned here.
+fn read_signer_set(
+    host: &impl Host,
+    leader: &NodeName,
+    record: &KeyRecord,
+    signers: &[u8],
+) -> Result<(Members, SignerSet), Refusal> {
+    let range = || Refusal::new(Reason::ParameterRange).with("field", "signers");
+    let parties: Vec<PartyIndex> =
+        signers.iter().map(|p| PartyIndex::new(*p)).collect::<Result<_, _>>().map_err(|_| range())?;
+    let set = SignerSet::new(record.threshold, &parties).map_err(|_| range())?;
+    let me = record.party(host.name()).filter(|p| set.contains(*p)).ok_or_else(range)?;
+    record.party(leader).filter(|p| set.contains(*p)).ok_or_else(range)?;
+    let names: BTreeMap<_, _> = set.iter().filter_map(|p| Some((p, record.node(p)?.clone()))).collect();
+    if let Some(fenced) = names.values().find(|n| host.is_fenced(n)) {
+        return Err(Refusal::new(Reason::RolledBack).with("peer", fenced.as_str()));
+    }
+    if let Some(banned) = names.values().find(|n| host.is_banned(&record.name, n)) {
+        return Err(Refusal::new(Reason::PeerBanned).with("peer", banned.as_str()));
+    }
+    Ok((Members::new(me, names), set))
+}
+
+/// Checks that the proposed attempt may start: this node has not voted in it or a later one, and every earlier attempt
+/// that it voted in is proved dead.
+fn check_attempt(host: &impl Host, subject: &Subject, proposal: &Proposal) -> Result<(), Refusal> {
+    let rows = host.attempts(subject.intent())?;
+    if !proposal.attempt.is_possible() || rows.iter().any(|r| r.attempt >= proposal.attempt) {
+        return Err(Reason::InDoubt.into());
+    }
+    let mut voted = Vec::new();
+    for row in rows.iter().filter(|r| !matches!(r.state, AttemptState::Abandoned(_))) {
+        let body = row.vote_body.as_deref().ok_or(Reason::Tampered)?;
+        voted.push((row.attempt, VoteBody::from_bytes(body).map_err(|_| Reason::Tampered)?.signers));
+    }
+    if proves_dead(&voted, proposal.attempt, subject, &proposal.abandonments, host.bundle().roster()) {
+        Ok(())
+    } else {
+        Err(Reason::InDoubt.into())
+    }
+}

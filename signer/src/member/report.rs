@@ -1,0 +1,64 @@
+//! Reports this node's attempts at a request to a leader that recovers.
+
+use crate::admit::Opened;
+use crate::host::Host;
+use crate::recovery::{AttemptEnd, AttemptReport};
+use crate::sign_session::abandon_step;
+use prost::Message as _;
+use tally_domain::boot::Statement;
+use tally_domain::ports::store::{AttemptRow, AttemptState};
+use tally_domain::vote::{Abandonment, Certificate, VoteBody};
+use tally_domain::{Intent, NodeName, Reason, Refusal};
+
+/// What a node has of a request. The leader checks every part.
+#[derive(Debug, Clone)]
+pub struct Reports {
+    /// The result, if the node has it.
+    pub result: Option<Vec<u8>>,
+    /// Otherwise, the attempts that it voted in.
+    pub attempts: Vec<AttemptReport>,
+}
+
+/// Reports this node's attempts at a request, after abandoning those whose partial signature it has not released.
+///
+/// # Errors
+/// `CONTENTION`, `FROZEN`, `REQUEST_ID_CONFLICT`; `STORAGE`, `TAMPERED`.
+pub async fn report(host: &impl Host, opened: &Opened) -> Result<Reports, Refusal> {
+    let intent = opened.intent();
+    // A session for the request may still complete here; it is not abandoned under its feet.
+    let _guard = host.try_take(intent).ok_or(Reason::Contention)?;
+    if let Some(result) = host.stored_result(opened)? {
+        return Ok(Reports { result: Some(result), attempts: Vec::new() });
+    }
+    // A partial that was released before the freeze may never have arrived; it must not leave the node now.
+    host.freezes().check(&intent.key)?;
+    Ok(Reports { result: None, attempts: own_reports(host, intent).await? })
+}
+
+/// This node's attempts as reports. Attempts with a vote but no released partial are abandoned first, durably.
+pub(crate) async fn own_reports(host: &impl Host, intent: &Intent) -> Result<Vec<AttemptReport>, Refusal> {
+    for row in host.attempts(intent)? {
+        if let AttemptState::Voted(_) = row.state {
+            let promise =
+                Abandonment { tenant: intent.tenant.clone(), request_id: intent.request_id, attempt: row.attempt };
+            host.commit(abandon_step(&promise, host.boot(), host.now())).await?;
+        }
+    }
+    host.attempts(intent)?.iter().filter_map(|row| own_report(host.name(), row).transpose()).collect()
+}
+
+fn own_report(me: &NodeName, row: &AttemptRow) -> Result<Option<AttemptReport>, Refusal> {
+    let Some(body) = &row.vote_body else { return Ok(None) };
+    let vote = VoteBody::from_bytes(body).map_err(|_| Reason::Tampered)?;
+    let end = match &row.state {
+        AttemptState::Voted(_) => return Ok(None),
+        AttemptState::Released { partial, certificate } => AttemptEnd::Released {
+            partial: partial.clone(),
+            certificate: Certificate::decode(certificate.as_slice()).map_err(|_| Reason::Tampered)?,
+        },
+        AttemptState::Abandoned(bytes) => {
+            AttemptEnd::Abandoned(Statement::decode(bytes.as_slice()).map_err(|_| Reason::Tampered)?)
+        }
+    };
+    Ok(Some(AttemptReport { node: me.clone(), vote, end }))
+}

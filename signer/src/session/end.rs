@@ -1,0 +1,64 @@
+//! Ends a failed session: first the ban, then the disk, then the message to the other members.
+
+use super::Failure;
+use crate::claims::ClaimConflict;
+use tally_domain::ports::store::{BanRow, Step};
+use tally_domain::{NodeName, Refusal};
+
+/// What a leader learns from a session that ended without a result.
+#[derive(Debug)]
+pub struct Failed {
+    /// For the caller.
+    pub refusal: Refusal,
+    /// Peers to leave out of the next attempt.
+    pub left_out: Vec<NodeName>,
+    /// The other members, if the failure names nobody.
+    pub suspects: Vec<NodeName>,
+    /// Claims of other requests that voters outside S found in the way.
+    pub in_the_way: Vec<ClaimConflict>,
+}
+
+impl From<Refusal> for Failed {
+    fn from(refusal: Refusal) -> Self {
+        Self { refusal, left_out: Vec::new(), suspects: Vec::new(), in_the_way: Vec::new() }
+    }
+}
+
+/// The effects with which a driver leaves one session.
+#[expect(async_fn_in_trait, reason = "the node's futures are `Send`, the simulator's are not")]
+pub trait Exit {
+    /// Puts a ban in force: no message about the key goes to the peer any more, and open sessions with it end.
+    fn ban(&self, ban: BanRow);
+    /// Makes the session's last step durable, and removes the session's mark with it.
+    async fn commit_last(&mut self, step: Step) -> Result<(), Refusal>;
+    /// Writes a ban in the background, for as long as it takes. The session's mark stays until then.
+    fn keep_writing(&mut self, ban: BanRow);
+    /// Tells a member that this node has left, unless the member is banned.
+    fn send_abort(&self, to: &NodeName);
+}
+
+/// Ends a session with `others`. A ban is in force when this function returns; the future does the rest, and the driver
+/// must run it to its end even if nobody waits for it.
+pub fn end(
+    mut exit: impl Exit,
+    failure: Failure,
+    others: Vec<NodeName>,
+    in_the_way: Vec<ClaimConflict>,
+) -> impl Future<Output = Failed> {
+    let (ban, left_out) = (failure.ban(), failure.left_out());
+    if let Some(ban) = &ban {
+        exit.ban(ban.clone());
+    }
+    async move {
+        if let Err(refusal) = exit.commit_last(failure.step).await {
+            if let Some(ban) = ban {
+                exit.keep_writing(ban);
+            }
+            // A failure that was not written must not be sent: the other members run into their time-out (S-3.15).
+            return Failed { in_the_way, ..refusal.into() };
+        }
+        others.iter().for_each(|to| exit.send_abort(to));
+        let suspects = if left_out.is_empty() { others } else { Vec::new() };
+        Failed { refusal: failure.refusal, left_out, suspects, in_the_way }
+    }
+}

@@ -1,0 +1,153 @@
+//! The simulator's side of `LeaderHost`: calls to peers as packets.
+
+use super::name_of;
+use crate::drive::{Seat, drive};
+use crate::packet::{Body, ProposeRequest};
+use crate::tasks::SimHost;
+use rand::RngExt as _;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+use tally_audit::event::Origin;
+use tally_domain::{Attempt, Intent, KeyName, NodeName, PartyIndex, Reason, Refusal};
+use tally_signer::admit::{Opened, Permit, Subject};
+use tally_signer::claims::RoomSearch;
+use tally_signer::host::{Host as _, SessionKey};
+use tally_signer::lead::LeaderHost;
+use tally_signer::member::{Proposal, ProposalAnswer, Reports};
+use tally_signer::result::SignResult;
+use tally_signer::session::Failed;
+use tally_signer::sign_session::Start;
+
+impl SimHost {
+    /// Sends each peer a question, and waits for all answers or the time-out.
+    async fn call<T>(
+        &self,
+        peers: &[NodeName],
+        question: impl Fn(u64) -> Body,
+        read: impl Fn(Body) -> Result<T, Refusal>,
+    ) -> Vec<Result<T, Refusal>> {
+        let rpc = self.with(|cluster, _| cluster.fresh_id());
+        self.with(|cluster, at| peers.iter().for_each(|peer| cluster.send(at, peer, question(rpc))));
+        self.in_time(|cluster, at| {
+            peers.iter().all(|peer| cluster.live(at).replies.contains_key(&(rpc, peer.clone()))).then_some(())
+        })
+        .await;
+        let answer = |peer: &NodeName| {
+            let reply = self.with(|cluster, at| cluster.live(at).replies.remove(&(rpc, peer.clone())));
+            if reply.is_none() {
+                self.with(|cluster, at| cluster.live(at).unreachable.insert(peer.clone()));
+            }
+            reply.map_or(Err(Reason::Signers.into()), &read).map_err(|refusal| refusal.with("node", peer.as_str()))
+        };
+        peers.iter().map(answer).collect()
+    }
+}
+
+impl LeaderHost for SimHost {
+    type Stage = ();
+
+    async fn take(&self, intent: &Intent) -> Rc<()> {
+        self.until(|cluster, at| cluster.live(at).try_take(name_of(intent))).await
+    }
+
+    async fn pause(&self, _: Duration) {
+        self.sleep().await;
+    }
+
+    async fn decide_with_approvals(
+        &self,
+        opened: &Opened,
+        origin: &Origin,
+        admit: impl Fn(Opened) -> Result<Permit, Refusal>,
+    ) -> Result<Permit, Refusal> {
+        match self.with(|cluster, at| cluster.with_stored_approvals(at, opened)).and_then(admit) {
+            Ok(permit) => Ok(permit),
+            Err(missing) if missing.reason == Reason::ApprovalsRequired => {
+                self.write(|cluster, at| cluster.wait(at, opened, origin, &missing)).await?;
+                Err(missing)
+            }
+            Err(refusal) => Err(self.log_refusal(opened, origin, refusal).await),
+        }
+    }
+
+    async fn log_no_room(&self, permit: &Permit, origin: &Origin, _: &RoomSearch, refusal: Refusal) -> Refusal {
+        self.log_refusal(permit.subject().opened(), origin, refusal).await
+    }
+
+    /// The simulation logs every permit, so the last entry is this one.
+    async fn log_room_found(&self, _: &Permit, _: &Origin) -> Result<(), Refusal> {
+        Ok(())
+    }
+
+    fn peers(&self) -> Vec<NodeName> {
+        self.with(|cluster, at| {
+            let mut peers: Vec<_> = cluster.world.names.iter().filter(|name| *name != at).cloned().collect();
+            peers.sort_by_cached_key(|peer| {
+                // A run with a cheat tests the cheat, so it is asked first.
+                let honest = cluster.cheat.as_ref().is_none_or(|cheat| cheat.node != *peer);
+                (honest, cluster.live(at).unreachable.contains(peer), cluster.rng.random::<u32>())
+            });
+            peers
+        })
+    }
+
+    fn is_reachable(&self, peer: &NodeName) -> bool {
+        self.with(|cluster, at| !cluster.live(at).unreachable.contains(peer))
+    }
+
+    async fn probe(&self, peers: &[NodeName]) {
+        self.call(peers, |rpc| Body::Probe { rpc }, Ok).await;
+    }
+
+    async fn ask_for_reports(&self, peers: &[NodeName], opened: &Opened) -> Vec<Result<Reports, Refusal>> {
+        let envelope = Arc::new(opened.envelope().clone());
+        let read = |reply| match reply {
+            Body::Recovered { answer, .. } => answer,
+            _ => panic!("the answer to another question"),
+        };
+        self.call(peers, |rpc| Body::Recover { rpc, envelope: envelope.clone() }, read).await
+    }
+
+    async fn propose(
+        &self,
+        peers: &[NodeName],
+        permit: &Permit,
+        proposal: &Proposal,
+    ) -> Vec<Result<ProposalAnswer, Refusal>> {
+        let request = Arc::new(ProposeRequest {
+            envelope: permit.subject().opened().envelope().clone(),
+            bundle: permit.bundle(),
+            statements: permit.approvals().to_vec(),
+            proposal: proposal.clone(),
+        });
+        let read = |reply| match reply {
+            Body::Proposed { answer, .. } => answer,
+            _ => panic!("the answer to another question"),
+        };
+        self.call(peers, |rpc| Body::Propose { rpc, request: request.clone() }, read).await
+    }
+
+    fn send(&self, to: &NodeName, key: &KeyName, session: SessionKey, _: PartyIndex, bytes: Vec<u8>) {
+        self.with(|cluster, at| cluster.send_in_session(at, to, key, session, bytes));
+    }
+
+    async fn run_session(&self, seat: Seat, start: Start) -> Result<SignResult, Failed> {
+        drive(self, seat, start).await
+    }
+
+    fn announce(&self, subject: &Subject, result: &[u8]) {
+        let envelope = Arc::new(subject.opened().envelope().clone());
+        self.with(|cluster, at| cluster.gossip(at, &Body::Complete { envelope, result: result.to_vec() }));
+    }
+
+    fn begin_stage(&self, _: &'static str) {}
+
+    fn note_adopted(&self, _: &KeyName) {
+        self.with(|cluster, _| cluster.history.count("adopted result"));
+    }
+
+    fn note_hopeless(&self, _: Attempt, _: &Refusal) {
+        self.with(|cluster, _| cluster.history.count("hopeless attempt"));
+    }
+}
