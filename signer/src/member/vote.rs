@@ -64,8 +64,12 @@ pub async fn vote<H: Host>(
     if !found.is_empty() {
         return Ok(VoteAnswer::InTheWay(found));
     }
-    host.store_approvals(permit).await?;
-    // The decision and the vote are written in one step: a voter waits for the disk once.
+    if !permit.approvals().is_empty() {
+        // The store takes approvals only for a request that it has, and this node may never have heard of this one.
+        host.commit_permit(permit, &origin, host.permit_step(permit, &origin, Vec::new())).await?;
+        host.store_approvals(permit).await?;
+    }
+    // Otherwise the decision and the vote are written in one step: a voter waits for the disk once.
     let (vote, voted) = concurring.vote(host.boot(), host.now());
     let mut step = host.permit_step(permit, &origin, Vec::new());
     step.writes.extend(voted.writes);
