@@ -10,15 +10,15 @@ pub mod tenants;
 pub use results::store_result;
 
 use crate::node::Node;
-use crate::wire::{self, reply};
+use crate::wire;
 use std::sync::Arc;
 use tally_audit::event::Origin;
 use tally_domain::dsse::Envelope;
 use tally_domain::key::{KeyRecord, KeyState};
-use tally_domain::ports::store::RequestState;
-use tally_domain::{KeyName, NodeName, Reason, Refusal};
+use tally_domain::{KeyName, NodeName, Refusal};
 use tally_proto::v1;
 use tally_signer::admit::{self, Opened};
+use tally_signer::recovery;
 
 /// Opens a client's intent that a peer has sent. If it cannot be opened, logs it with the refusal.
 ///
@@ -38,18 +38,7 @@ pub async fn open(node: &Arc<Node>, envelope: Option<v1::Envelope>, origin: &Ori
 /// `REQUEST_ID_CONFLICT` when the id names another intent.
 pub fn stored_result(node: &Node, opened: &Opened) -> Result<Option<Vec<u8>>, Refusal> {
     let intent = opened.intent();
-    let row = node.store.request(&intent.tenant, &intent.request_id).map_err(|e| reply::of_store(&e))?;
-    match row {
-        Some(row) if row.claim.intent_digest != opened.digest() => {
-            // The store checks this again when the request takes the id.
-            if row.yields_to(&intent.client) { Ok(None) } else { Err(Reason::RequestIdConflict.into()) }
-        }
-        Some(row) => match row.state {
-            RequestState::Completed(bytes) => Ok(Some(bytes)),
-            RequestState::Received | RequestState::Refused(_) => Ok(None),
-        },
-        None => Ok(None),
-    }
+    recovery::stored_result(node.store.request(&intent.tenant, &intent.request_id)?, opened)
 }
 
 /// Asks peers for a key's record until one has it. A witness keeps records in memory only, and has none after a

@@ -5,11 +5,29 @@
 //! needed, so one promise ends an attempt; all t partials complete it. While a member of an attempt is away and no
 //! other one has promised, the attempt is in doubt and no other may start (G3, G4 in `docs/requirements.md`).
 
+use crate::admit::{Opened, Subject};
 use std::collections::BTreeMap;
 use tally_domain::boot::Statement;
+use tally_domain::ports::store::{RequestRow, RequestState};
 use tally_domain::roster::Roster;
 use tally_domain::vote::{Abandonment, Certificate, VoteBody};
-use tally_domain::{Attempt, NodeName};
+use tally_domain::{Attempt, NodeName, Reason, Refusal};
+
+/// The request's result, if the stored row with its id has one.
+///
+/// # Errors
+/// `REQUEST_ID_CONFLICT` when the id names another intent.
+pub fn stored_result(row: Option<RequestRow>, opened: &Opened) -> Result<Option<Vec<u8>>, Refusal> {
+    let Some(row) = row else { return Ok(None) };
+    if row.claim.intent_digest != opened.digest() {
+        // The store checks this again when the request takes the id.
+        return if row.yields_to(&opened.intent().client) { Ok(None) } else { Err(Reason::RequestIdConflict.into()) };
+    }
+    match row.state {
+        RequestState::Completed(bytes) => Ok(Some(bytes)),
+        RequestState::Received | RequestState::Refused(_) => Ok(None),
+    }
+}
 
 /// What one node says it did in one attempt.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -125,7 +143,7 @@ fn undecided(vote: &VoteBody, reports: &[&AttemptReport]) -> Next {
 pub fn proves_dead(
     voted: &[(Attempt, Vec<NodeName>)],
     attempt: Attempt,
-    subject: &crate::admit::Subject,
+    subject: &Subject,
     abandonments: &[Statement],
     roster: &Roster,
 ) -> bool {

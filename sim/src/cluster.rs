@@ -6,6 +6,7 @@ use crate::drive::Inbound;
 use crate::evil::Evil;
 use crate::faults::Faults;
 use crate::genesis::Genesis;
+use crate::guards::Guard;
 use crate::history::History;
 use crate::journal::Journal;
 use crate::node::{Call, Node};
@@ -79,6 +80,8 @@ pub struct Cluster {
     pub(crate) words: Vec<PendingStatement>,
     answers: BTreeMap<Call, Result<Vec<u8>, Refusal>>,
     pub(crate) faults: Faults,
+    /// The guard that a test has switched off.
+    pub(crate) off: Option<Guard>,
     cut: BTreeSet<NodeName>,
     pub(crate) skew_ms: BTreeMap<NodeName, u64>,
     next_id: u64,
@@ -114,6 +117,7 @@ impl Cluster {
             words: Vec::new(),
             answers: BTreeMap::new(),
             faults: Faults::NONE,
+            off: None,
             cut: BTreeSet::new(),
             skew_ms: BTreeMap::new(),
             next_id: 0,
@@ -338,7 +342,7 @@ impl Cluster {
             return Err(Stop::Refused(Reason::Storage.into()));
         }
         let releases = self.history.releases_in(&step, self.now);
-        let done = self.nodes.get_mut(at).expect("a node").journal.commit(step);
+        let done = self.write(at, step);
         if done.is_ok() && !self.is_cheat(at) {
             self.history.spent(releases);
         }
@@ -363,7 +367,7 @@ impl Cluster {
 
     /// A node goes down.
     pub fn crash(&mut self, at: &NodeName) {
-        self.nodes.get_mut(at).expect("a node").live = None;
+        self.nodes.get_mut(at).expect("a node").crash();
     }
 
     pub(crate) fn start(&mut self, at: &NodeName) {

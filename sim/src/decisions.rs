@@ -4,9 +4,10 @@
 use crate::cluster::{Cluster, Stop};
 use crate::journal::RequestKey;
 use tally_audit::event::{Origin, What};
-use tally_domain::ports::store::{ClaimRequest, RequestState, Step, Write};
-use tally_domain::{NodeName, Reason, Refusal};
+use tally_domain::ports::store::{ClaimRequest, Step, Write};
+use tally_domain::{NodeName, Refusal};
 use tally_signer::admit::{self, Opened};
+use tally_signer::recovery::stored_result;
 
 /// The request that an intent names.
 pub(crate) fn request_key(opened: &Opened) -> RequestKey {
@@ -89,10 +90,6 @@ impl Cluster {
 
     /// The stored result, if the request is done here.
     pub(crate) fn completed(&self, at: &NodeName, opened: &Opened) -> Result<Option<Vec<u8>>, Refusal> {
-        match self.nodes[at].journal.request(&request_key(opened)) {
-            Some((claim, _)) if claim.intent_digest != opened.digest() => Err(Reason::RequestIdConflict.into()),
-            Some((_, RequestState::Completed(bytes))) => Ok(Some(bytes.clone())),
-            _ => Ok(None),
-        }
+        stored_result(self.journal(at).request_row(&request_key(opened)), opened)
     }
 }

@@ -3,7 +3,6 @@
 use crate::cluster::Cluster;
 use crate::packet::Body;
 use crate::tasks::SimHost;
-use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -99,7 +98,7 @@ struct Drive<'a> {
 pub(crate) async fn drive(host: &SimHost, seat: Seat, start: Start) -> Result<SignResult, Failed> {
     let key = start.claimed.permit().subject().intent().key.clone();
     host.with(|cluster, at| cluster.history.begins(at, seat.session, &start));
-    let mut rng = host.with(|cluster, _| StdRng::from_rng(&mut cluster.rng));
+    let mut rng = host.with(|cluster, _| cluster.session_rng());
     let (machine, first) = SignSession::start(start, &mut rng);
     let mut drive = Drive { host, seat, key, machine, rng, in_the_way: Vec::new() };
     match drive.run(first.into()).await {

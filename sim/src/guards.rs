@@ -2,17 +2,79 @@
 //! of the ports: no shipped program has one.
 
 use crate::cluster::Cluster;
+use crate::journal::RequestKey;
+use rand::rngs::StdRng;
+use rand::{RngExt as _, SeedableRng as _};
+use tally_domain::ports::store::{AttemptRow, Conflict, Step, Write};
 use tally_domain::{KeyName, NodeName};
 
+/// How often a write without fsync finds that the operating system has flushed the writes before it.
+const FLUSHED: f64 = 0.2;
+
+/// A guard of every node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Guard {
+    /// Without it, a node votes for claims that conflict with those of other requests.
+    ClaimCheck,
+    /// Without it, a crash loses the last steps that the disk has acknowledged.
+    Fsync,
+    /// Without it, a node writes a ban down and goes on with the peer.
+    Ban,
+    /// Without it, a node overlooks its votes, and a second vote for an attempt replaces the first.
+    SingleVote,
+    /// Without it, a node draws the same one-time material in every session. Only for FROST: `dkls23-core` draws its own.
+    SingleUse,
+}
+
 impl Cluster {
+    /// Switches a guard off at all nodes.
+    pub fn switch_off(&mut self, guard: Guard) {
+        self.off = Some(guard);
+    }
+
+    /// Writes a step to a node's journal.
+    pub(crate) fn write(&mut self, at: &NodeName, mut step: Step) -> Result<(), Conflict> {
+        let node = self.nodes.get_mut(at).expect("a node");
+        match self.off {
+            Some(Guard::ClaimCheck) => {
+                match node.journal.commit(Step { writes: step.writes.clone(), leaves: step.leaves.clone() }) {
+                    Err(Conflict::Claim { .. }) => step.writes.retain(|write| !matches!(write, Write::Claim { .. })),
+                    done => return done,
+                }
+            }
+            Some(Guard::Fsync) if node.flushed.is_none() || self.rng.random_bool(FLUSHED) => {
+                node.flushed = Some(node.journal.clone());
+            }
+            Some(Guard::SingleVote) => {
+                for write in &step.writes {
+                    if let Write::Vote { attempt, .. } = write {
+                        node.journal.forget(attempt);
+                    }
+                }
+            }
+            _ => {}
+        }
+        node.journal.commit(step)
+    }
+
+    /// The attempts at a request that a node finds on its disk.
+    pub(crate) fn read_attempts(&self, at: &NodeName, request: &RequestKey) -> Vec<AttemptRow> {
+        if self.off == Some(Guard::SingleVote) { Vec::new() } else { self.journal(at).attempts(request) }
+    }
+
+    /// The generator from which a session draws its one-time material.
+    pub(crate) fn session_rng(&mut self) -> StdRng {
+        if self.off == Some(Guard::SingleUse) { StdRng::seed_from_u64(0) } else { StdRng::from_rng(&mut self.rng) }
+    }
+
     /// Whether a node compares claims with those that it has voted for or holds.
     pub(crate) fn checks_claims(&self, at: &NodeName) -> bool {
-        !self.votes_for_all(at)
+        self.off != Some(Guard::ClaimCheck) && !self.votes_for_all(at)
     }
 
     /// Whether a node keeps a peer out of new sessions with a key.
     pub(crate) fn heeds_ban(&self, at: &NodeName, key: &KeyName, peer: &NodeName) -> bool {
-        self.nodes[at].has_banned(key, peer)
+        self.off != Some(Guard::Ban) && self.nodes[at].has_banned(key, peer)
     }
 
     /// As [`Self::heeds_ban`], for sessions that are open.

@@ -16,7 +16,7 @@ use tally_domain::claim::Claimant;
 use tally_domain::dsse::Envelope;
 use tally_domain::ports::store::{Conflict, Step, Write};
 use tally_domain::vote::{Certificate, VOTE_TYPE, VoteBody};
-use tally_domain::{Attempt, Intent, KeyName, LineClaim, NodeName, Refusal, UnixMillis};
+use tally_domain::{Attempt, Digest, Intent, KeyName, LineClaim, NodeName, Refusal, UnixMillis};
 use tally_signer::approval::envelope_of;
 use tally_signer::member::{ProposalAnswer, VoteAnswer};
 use tally_signer::recovery::{AttemptEnd, AttemptReport};
@@ -38,6 +38,9 @@ pub struct Failed {
     pub missing: Vec<NodeName>,
 }
 
+/// Version, round and session binding, which begin every message of `tally-mpc`.
+const HEADER_BYTES: usize = 34;
+
 type Part = (NodeName, RequestKey, Attempt);
 
 /// The history of a run.
@@ -53,6 +56,10 @@ pub struct History {
     promises: BTreeSet<Part>,
     /// Each node's part in each of its sessions.
     parts: BTreeMap<(NodeName, SessionKey), Part>,
+    /// The digest of each node's last protocol message in each session, which shows its one-time material.
+    materials: BTreeMap<(NodeName, SessionKey), Digest>,
+    /// The partial signature that each material has given.
+    used: BTreeMap<Digest, Vec<u8>>,
     /// The key of each session.
     keys: BTreeMap<SessionKey, KeyName>,
     /// Releases of limited requests that honest nodes have made durable.
@@ -76,6 +83,8 @@ impl History {
             partials: BTreeMap::new(),
             promises: BTreeSet::new(),
             parts: BTreeMap::new(),
+            materials: BTreeMap::new(),
+            used: BTreeMap::new(),
             keys: BTreeMap::new(),
             releases: Vec::new(),
         }
@@ -117,6 +126,10 @@ impl History {
                 Some(Message::Partial(partial)) => {
                     let part = self.parts[&(from.clone(), *key)].clone();
                     self.partial(part, node, &partial);
+                    self.used_once(from, *key, partial);
+                }
+                Some(Message::Protocol { bytes, .. }) => {
+                    self.materials.insert((from.clone(), *key), Digest::of(&bytes[HEADER_BYTES..]));
                 }
                 _ => {}
             },
@@ -294,6 +307,15 @@ impl History {
         let known = self.partials.entry(part.clone()).or_insert_with(|| bytes.to_vec());
         if known != bytes {
             self.violations.push(format!("I2: {} released two partials for one attempt", part.0));
+        }
+    }
+
+    /// I3: one-time material gives one partial signature. Certificates cannot show a second use, because a vote binds the
+    /// material together with its session.
+    fn used_once(&mut self, from: &NodeName, session: SessionKey, partial: Vec<u8>) {
+        let material = self.materials[&(from.clone(), session)];
+        if *self.used.entry(material).or_insert_with(|| partial.clone()) != partial {
+            self.broken(format!("I3: {from} released two partials from the same one-time material"));
         }
     }
 

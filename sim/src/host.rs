@@ -103,7 +103,7 @@ impl Host for SimHost {
     }
 
     fn attempts(&self, intent: &Intent) -> Result<Vec<AttemptRow>, Refusal> {
-        Ok(self.with(|cluster, at| cluster.journal(at).attempts(&name_of(intent))))
+        Ok(self.with(|cluster, at| cluster.read_attempts(at, &name_of(intent))))
     }
 
     /// The simulation's clients cancel nothing.

@@ -15,8 +15,8 @@ use tally_domain::boot::Statement;
 use tally_domain::claim::LineMemory;
 use tally_domain::key::KeyState;
 use tally_domain::ports::store::{
-    ApprovalRow, AttemptRow, AttemptState, ClaimRequest, Conflict, FreezeState, FreezeWrite, RequestState, Step,
-    StoreError, WaitingRow, Write,
+    ApprovalRow, AttemptId, AttemptRow, AttemptState, ClaimRequest, Conflict, FreezeState, FreezeWrite, RequestRow,
+    RequestState, Step, StoreError, WaitingRow, Write,
 };
 use tally_domain::{Attempt, Freeze, Incarnation, KeyName, LineId, NodeName, PersonName, RequestId, Tenant};
 use tally_signer::freeze::{Freezes, Frozen};
@@ -81,6 +81,16 @@ impl Journal {
     /// From now on this node frees a request id even after a vote outside an attempt.
     pub(crate) fn be_careless(&mut self) {
         self.rows.careless = true;
+    }
+
+    /// Loses an attempt's row, against the store's rules.
+    pub(crate) fn forget(&mut self, attempt: &AttemptId) {
+        self.rows.attempts.remove(&rows::attempt_key(attempt));
+    }
+
+    /// A request's whole row.
+    pub(crate) fn request_row(&self, key: &RequestKey) -> Option<RequestRow> {
+        self.rows.requests.get(key).cloned()
     }
 
     /// One request.

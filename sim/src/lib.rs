@@ -1,6 +1,6 @@
-//! The whole cluster in one thread, driven from a seed: the machines of `tally-signer`, a network that loses, repeats,
-//! reorders and cuts, nodes that crash before and after a write, leaders that race, members that cheat, and leaders
-//! that lie.
+//! The whole cluster in one thread, driven from a seed: the shipped leader, member and sessions of `tally-signer` and the
+//! shipped rules of the store, with a network that loses, repeats, reorders and cuts, slow disks, nodes that crash before
+//! and after a write, calls that are dropped, leaders that race, members that cheat, and leaders that lie.
 //!
 //! Does: plays a schedule, keeps a history of everything that left the nodes, and reports what breaks a rule: one
 //! digest for a request (I1), one partial for a nonce (I2, I3), certified claims disjoint and no limit exceeded (I4,
@@ -8,9 +8,17 @@
 //! the node knows to be frozen, no vote or release for a request that a person has rejected or that too few persons
 //! have approved, one result for ever (I14), logs that verify together (I15), and that every request completes after
 //! the faults have stopped. The same seed gives the same schedule.
-//! Does not: sockets, files, clocks, threads. It plays the parts of `node/` around the machines in simplified form, so
-//! it proves the machines and the order of steps, not the wiring. `dkls23-core` draws its own randomness: with ECDSA
+//! Does not: sockets, files, clocks, threads, or any code of `node/`. `dkls23-core` draws its own randomness: with ECDSA
 //! keys the schedule is the same for a seed, the bytes are not.
+//!
+//! These parts are the simulator's own, so a run proves nothing about their counterparts in `node/`:
+//! - the ports (`host`), the handlers that open an intent (`serve`), and the loop that carries out a session's actions
+//!   and stops at a ban (`drive`);
+//! - the log entries of decisions (`decisions`), and the charges of its one limit (`world`);
+//! - how approvals are stored and spread (`approve`), how freezes spread (`freeze`), greetings (`greet`), and the leader
+//!   of key generation (`genesis`). Their checks are those of `tally-signer`.
+//!
+//! It has no change of the bundle, no cancellation, and no key in an HSM.
 
 #![expect(
     clippy::expect_used,
@@ -47,4 +55,5 @@ pub use cluster::Cluster;
 pub use evil::Lie;
 pub use faults::Faults;
 pub use genesis::{Genesis, Silence};
+pub use guards::Guard;
 pub use world::World;

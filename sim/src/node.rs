@@ -23,6 +23,8 @@ pub(crate) type Call = u64;
 /// One node.
 pub(crate) struct Node {
     pub(crate) journal: Journal,
+    /// What a crash leaves of the journal, if that is not all of it.
+    pub(crate) flushed: Option<Journal>,
     pub(crate) live: Option<Live>,
 }
 
@@ -56,7 +58,15 @@ pub(crate) struct Held {
 impl Node {
     /// A node that has never been up since its journal was written.
     pub(crate) fn new(journal: Journal) -> Self {
-        Self { journal, live: None }
+        Self { journal, flushed: None, live: None }
+    }
+
+    /// Goes down, with all of its tasks.
+    pub(crate) fn crash(&mut self) {
+        self.live = None;
+        if let Some(flushed) = self.flushed.take() {
+            self.journal = flushed;
+        }
     }
 
     /// Starts: a new incarnation, a new boot key, everything else from the journal.

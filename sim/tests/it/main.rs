@@ -13,6 +13,7 @@ mod byzantine;
 mod evil;
 mod forgotten_votes;
 mod freezes;
+mod guards;
 mod limits;
 mod restored;
 mod schedules;
