@@ -9,6 +9,7 @@
 )]
 
 mod base_ot;
+mod batches;
 mod derivation;
 mod harness;
 mod hostile;

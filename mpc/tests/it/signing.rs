@@ -9,7 +9,7 @@ use tally_mpc::{Fault, SignInput, Signature, combine, partial, verify};
 const SUBSETS: [[u8; 2]; 3] = [[1, 2], [1, 3], [2, 3]];
 
 /// libsecp256k1 verifies (it refuses high s) and recovers the key.
-fn foreign_ecdsa(public_key: &[u8], digest: &[u8], signature: &Signature) {
+pub fn foreign_ecdsa(public_key: &[u8], digest: &[u8], signature: &Signature) {
     let Signature::Ecdsa { recovery_id, .. } = signature else { panic!("not ECDSA") };
     let key = PublicKey::from_slice(public_key).unwrap();
     let message = Message::from_digest(digest.try_into().unwrap());
@@ -19,7 +19,7 @@ fn foreign_ecdsa(public_key: &[u8], digest: &[u8], signature: &Signature) {
     assert_eq!(SECP256K1.recover_ecdsa(message, &recoverable).unwrap(), key);
 }
 
-fn foreign_ed25519(public_key: &[u8], message: &[u8], signature: &Signature) {
+pub fn foreign_ed25519(public_key: &[u8], message: &[u8], signature: &Signature) {
     let key = ed25519_dalek::VerifyingKey::from_bytes(public_key.try_into().unwrap()).unwrap();
     key.verify_strict(message, &ed25519_dalek::Signature::from_bytes(&signature.to_bytes())).unwrap();
 }

@@ -1,5 +1,5 @@
 use serde::Serialize;
-use tally_mpc::{KeyShare, KeygenOutput, Outgoing, Presignature};
+use tally_mpc::{KeyShare, KeygenOutput, Outgoing, Presignature, Presignatures};
 use zeroize::ZeroizeOnDrop;
 
 #[test]
@@ -25,5 +25,6 @@ const _: fn() = || {
     <KeyShare as Probe<_>>::probe();
     <KeygenOutput as Probe<_>>::probe();
     <Presignature as Probe<_>>::probe();
+    <Presignatures as Probe<_>>::probe();
     <Outgoing as Probe<_>>::probe();
 };
