@@ -20,6 +20,7 @@ pub use token::{DomainChanged, TokensUsed, digest_of};
 
 use prost::Message as _;
 use tally_domain::boot::Statement;
+use tally_domain::detached::ContentId;
 use tally_domain::dsse::Envelope;
 use tally_domain::freeze::UnfreezeCertificate;
 use tally_domain::hsm_key::HsmKeyCertificate;
@@ -36,6 +37,9 @@ pub const LEAF_VERSION: u32 = 1;
 /// Largest leaf. The largest real one carries a client's envelope (64 KiB) or a key certificate of 16 nodes (about as
 /// much); the rest is room for later kinds.
 pub const LEAF_MAX_BYTES: usize = 1024 * 1024;
+
+/// Bytes of detached content in one leaf: no more than an intent has, so that readers of the log need no larger pages.
+pub const CONTENT_PIECE_BYTES: usize = 64 * 1024;
 
 /// One leaf: which node, in which of its starts, when, and what.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -70,6 +74,14 @@ pub enum What {
         from: Origin,
         /// [`tally_domain::dsse::content_digest`] of the envelope.
         digest: Digest,
+    },
+    /// A piece of content that travelled beside an intent. The pieces follow each other, once in a log, before the first
+    /// intent that names the content.
+    Content {
+        /// Which content.
+        id: ContentId,
+        /// [`CONTENT_PIECE_BYTES`] of it, or the rest.
+        piece: Vec<u8>,
     },
     /// This node decided about an intent.
     Decided {
@@ -311,6 +323,7 @@ impl Event {
             What::Bundle(event) => event.kind(),
             What::Boot { .. } => "boot",
             What::IntentReceived { .. } => "intent-received",
+            What::Content { .. } => "content",
             What::Decided { .. } => "decided",
             What::Voted { .. } => "voted",
             What::Released { .. } => "released",

@@ -18,6 +18,7 @@ use sha2::{Digest as _, Sha256, Sha512};
 use tally_audit::event::{LoggedSignature, What};
 use tally_audit::verify::{Problem, verify_log};
 use tally_domain::key::KeyRecord;
+use tally_domain::signatures::{RawDigest, voted_digest};
 use tally_domain::*;
 use world::*;
 
@@ -64,6 +65,42 @@ fn output(internal: &[u8; 32], merkle_root: &[u8]) -> k256::schnorr::SigningKey 
     // The library keeps the scalar whose point has an even y.
     let sum = **internal.as_nonzero_scalar() + tweak;
     k256::schnorr::SigningKey::from_slice(&sum.to_repr()).unwrap()
+}
+
+#[test]
+fn a_list_of_signatures_is_the_one_that_was_asked_for_and_voted_on() {
+    let w = World::new();
+    let record = KeyRecord { name: key_name(TAP), scheme: Scheme::Taproot, ..w.record(HOT) };
+    let raw = |i: u8| RawDigest {
+        digest: Digest([i; 32]),
+        path: DerivationPath::new(vec![i.into()]).unwrap(),
+        merkle_root: None,
+    };
+    let list = [1, 2, 3].map(raw);
+    let (kind, content) = (ContentKind::RawDigests, RawDigest::encode_list(&list));
+    let intent = Intent { kind, content, path: DerivationPath::default(), ..w.intent(1, TAP) };
+    let voted = voted_digest(&list.each_ref().map(|raw| (&raw.path, raw.digest)));
+    let signed = |i: u8| {
+        let key = output(&w.child(&raw(i).path).private_key().to_bytes().into(), &[]);
+        let signature = key.sign_raw(&[i; 32], &[1; 32]).unwrap().to_bytes().to_vec();
+        let public_key = key.verifying_key().to_bytes().to_vec();
+        LoggedSignature { path: raw(i).path, signature, public_key, to_sign: vec![i; 32] }
+    };
+    let check = |signatures: Vec<_>| {
+        let (request_id, intent_digest, key) = (intent.request_id, intent.digest(), key_name(TAP));
+        let leaf = What::Completed { tenant: tenant(), request_id, intent_digest, key, signatures };
+        problems(&w, &record, &intent, &voted.0, leaf)
+    };
+    let request = request(1);
+    assert_eq!(check([1, 2, 3].map(signed).into()), []);
+    for other in [&[1, 2][..], &[1, 3, 2], &[1, 2, 4], &[1, 2, 3, 4]] {
+        let found = [Problem::IntentMismatch { request, field: "content" }, Problem::NotCertified { request }];
+        assert_eq!(check(other.iter().copied().map(signed).collect()), found);
+    }
+    let forged = LoggedSignature { signature: signed(4).signature, ..signed(3) };
+    assert_eq!(check(vec![signed(1), signed(2), forged]), [Problem::Signature { request }]);
+    let of_sibling = LoggedSignature { path: raw(3).path, ..signed(4) };
+    assert!(check(vec![signed(1), signed(2), of_sibling]).contains(&Problem::OtherKey { request, key: key_name(TAP) }));
 }
 
 #[test]

@@ -135,3 +135,19 @@ fn records_and_certificates_are_checked() {
     let other = What::HsmKeyPending { record: elsewhere.to_bytes() };
     assert_eq!(problems(&w, 0, vec![w.boot(0), other]), [Problem::OtherCluster { key: key_name(JWT) }]);
 }
+
+#[test]
+fn detached_content_is_in_the_log_before_its_intent_is_permitted() {
+    let w = World::new();
+    let detached = detached::ContentRef::of(b"a payroll");
+    let intent = Intent { kind: ContentKind::Iso20022, detached, ..message(&w, 1) };
+    let with = |pieces: &[&str]| {
+        let piece = |piece: &&str| What::Content { id: intent.content_id().unwrap(), piece: piece.as_bytes().into() };
+        let decided = vec![w.received(&intent), w.permitted(&intent)];
+        problems(&w, 0, [known(&w, 0), pieces.iter().map(piece).collect(), decided].concat())
+    };
+    assert_eq!(with(&["a pay", "roll"]), []);
+    for pieces in [&[][..], &["a pay"], &["a pay", "mole"], &["roll", "a pay"]] {
+        assert_eq!(with(pieces), [Problem::NoContent { request: request(1) }]);
+    }
+}

@@ -67,6 +67,9 @@ pub enum ChainError {
         /// The key's scheme.
         scheme: HsmScheme,
     },
+    /// A large file for an Ed25519 key.
+    #[error("an Ed25519 key signs files of up to 64 KiB; use an ECDSA or RSA key, which signs their hash")]
+    TooLargeForEd25519,
     /// A child of a key in an HSM.
     #[error("derivation is not available for keys in an HSM; use path m")]
     HsmPath,
@@ -155,7 +158,7 @@ impl ChainError {
             Self::TypedData(_) => Reason::TypedDataInvalid,
             Self::TxType { .. } | Self::TxFields | Self::TxNotCanonical => Reason::TxUnparseable,
             Self::ChainMismatch { .. } => Reason::ChainMismatch,
-            Self::KeyScheme { .. } | Self::HsmKeyScheme { .. } => Reason::KeyScheme,
+            Self::KeyScheme { .. } | Self::HsmKeyScheme { .. } | Self::TooLargeForEd25519 => Reason::KeyScheme,
             Self::RawNeedsHsm => Reason::KeyPurpose,
             Self::RawDigest
             | Self::RawOutput

@@ -52,7 +52,9 @@ fn read(
             Err(ChainError::HsmKeyScheme { scheme })
         }
         (PayloadKind::Message, _) => message(edition, scheme, content),
-        (PayloadKind::Iso20022, _) => payment(edition, scheme, content),
+        (PayloadKind::Iso20022, HsmScheme::Ed25519) => iso20022::decode(edition, Scheme::Ed25519, content),
+        // All other schemes sign the SHA-256 of the file.
+        (PayloadKind::Iso20022, _) => iso20022::decode(edition, Scheme::EcdsaSecp256k1, content),
         (PayloadKind::RawDigest, _) => raw::one(content, |digest| raw_digest(scheme, digest)),
         (PayloadKind::RawDigests, _) => {
             let decoded = raw::list(edition, content, |digest| raw_digest(scheme, digest))?;
@@ -68,14 +70,6 @@ fn message(edition: Edition, scheme: HsmScheme, content: &[u8]) -> Result<Decode
     }
     Ok(Decoded {
         facts: Facts::Message(crate::message::facts(edition, content)),
-        jobs: bytes(scheme, content).into(),
-        account_nonce: None,
-    })
-}
-
-fn payment(edition: Edition, scheme: HsmScheme, content: &[u8]) -> Result<Decoded, ChainError> {
-    Ok(Decoded {
-        facts: Facts::Payment(iso20022::payment_as(edition, content)?),
         jobs: bytes(scheme, content).into(),
         account_nonce: None,
     })

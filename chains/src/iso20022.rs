@@ -45,6 +45,7 @@ pub use xml::{DEPTH_MAX, ELEMENTS_MAX, FILE_MAX_BYTES};
 use crate::{ChainError, Decoded, ToSign};
 use sha2::{Digest as _, Sha256};
 use tally_domain::facts::{Facts, PaymentFacts};
+use tally_domain::intent::ENVELOPE_MAX_BYTES;
 use tally_domain::{Digest, Edition, Scheme};
 
 /// Reads a payment file, whatever signs it, by the newest edition. The bytes to sign are the file's own.
@@ -55,7 +56,7 @@ pub fn payment(content: &[u8]) -> Result<PaymentFacts, ChainError> {
     payment_as(Edition::NEWEST, content)
 }
 
-pub(crate) fn payment_as(edition: Edition, content: &[u8]) -> Result<PaymentFacts, ChainError> {
+fn payment_as(edition: Edition, content: &[u8]) -> Result<PaymentFacts, ChainError> {
     if content.is_empty() {
         return Err(ChainError::Empty);
     }
@@ -66,6 +67,8 @@ pub(crate) fn decode(edition: Edition, scheme: Scheme, content: &[u8]) -> Result
     let facts = Facts::Payment(payment_as(edition, content)?);
     let to_sign = match scheme {
         Scheme::EcdsaSecp256k1 | Scheme::Taproot => ToSign::Digest(Digest(Sha256::digest(content).into())),
+        // Ed25519 takes the file whole: a token in one call, and the result and its leaf repeat it.
+        Scheme::Ed25519 if content.len() > ENVELOPE_MAX_BYTES => return Err(ChainError::TooLargeForEd25519),
         Scheme::Ed25519 => ToSign::Message(content.to_vec()),
     };
     Ok(Decoded { facts, jobs: to_sign.into(), account_nonce: None })

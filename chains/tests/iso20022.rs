@@ -278,7 +278,8 @@ fn each_edition_reads_its_number_of_transfers() {
     assert_eq!((f.count(), f.total), (TRANSFERS_MAX, Amount::from(TRANSFERS_MAX as u128)));
     assert_eq!(fault(&of(TRANSFERS_MAX + 1)), Fault::TooManyTransfers);
     let (edition, kind) = (tally_domain::Edition::One, PayloadKind::Iso20022);
-    let in_first = |n| tally_chains::decode_as(edition, kind, Scheme::Ed25519, "", of(n).as_bytes());
+    let in_first = |n| tally_chains::decode_as(edition, kind, Scheme::EcdsaSecp256k1, "", of(n).as_bytes());
     assert!(in_first(256).is_ok());
     assert!(in_first(257).unwrap_err().to_string().contains("`edition = 2`, 25000 fit"));
+    assert_eq!(decode(kind, Scheme::Ed25519, "", of(1_000).as_bytes()), Err(ChainError::TooLargeForEd25519));
 }

@@ -9,6 +9,9 @@ use tally_domain::{DerivationPath, RequestId};
 /// Largest file to sign: four times what an intent may hold, so that hex of it fits too.
 pub const INPUT_MAX_BYTES: u64 = 4 * 64 * 1024;
 
+/// What errors call `-`.
+const STDIN: &str = "standard input";
+
 /// A file's bytes; `-` is standard input.
 pub fn read(path: &Path) -> anyhow::Result<Vec<u8>> {
     read_most(path, INPUT_MAX_BYTES)
@@ -16,22 +19,32 @@ pub fn read(path: &Path) -> anyhow::Result<Vec<u8>> {
 
 /// The same, if there are not more than `most`.
 pub fn read_most(path: &Path, most: u64) -> anyhow::Result<Vec<u8>> {
-    if path == Path::new("-") {
-        return limited(std::io::stdin().lock(), "standard input", most);
-    }
-    file(path, most)
+    if path == Path::new("-") { at_most(read_start(path, most + 1)?, STDIN, most) } else { file(path, most) }
+}
+
+/// The first `length` bytes of a file, or all of a shorter one; `-` is standard input.
+pub fn read_start(path: &Path, length: u64) -> anyhow::Result<Vec<u8>> {
+    if path == Path::new("-") { start(std::io::stdin().lock(), STDIN, length) } else { file_start(path, length) }
 }
 
 /// A file's bytes, if there are not more than `most`.
 pub fn file(path: &Path, most: u64) -> anyhow::Result<Vec<u8>> {
-    let name = path.display().to_string();
-    let file = std::fs::File::open(path).map_err(|e| Usage(format!("cannot read {name}: {e}")))?;
-    limited(file, &name, most)
+    at_most(file_start(path, most + 1)?, &path.display().to_string(), most)
 }
 
-fn limited(reader: impl Read, name: &str, most: u64) -> anyhow::Result<Vec<u8>> {
+fn file_start(path: &Path, length: u64) -> anyhow::Result<Vec<u8>> {
+    let name = path.display().to_string();
+    let file = std::fs::File::open(path).map_err(|e| Usage(format!("cannot read {name}: {e}")))?;
+    start(file, &name, length)
+}
+
+fn start(reader: impl Read, name: &str, length: u64) -> anyhow::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    reader.take(most + 1).read_to_end(&mut bytes).with_context(|| format!("cannot read {name}"))?;
+    reader.take(length).read_to_end(&mut bytes).with_context(|| format!("cannot read {name}"))?;
+    Ok(bytes)
+}
+
+fn at_most(bytes: Vec<u8>, name: &str, most: u64) -> anyhow::Result<Vec<u8>> {
     if bytes.len() as u64 > most {
         return Err(Usage(format!("{name} is larger than {most} bytes")).into());
     }

@@ -7,11 +7,15 @@ use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tally_client::{Client, ClientError, Exit, Order, SealedIntent};
+use tally_domain::detached::CONTENT_MAX_BYTES;
 use tally_domain::intent::ENVELOPE_MAX_BYTES;
 use tally_domain::{Reason, RequestId, UnixMillis};
 
 /// Beside the profile.
 const DIR: &str = "intents";
+
+/// Largest kept intent: its envelope, and the content beside it.
+const FILE_MAX_BYTES: u64 = (ENVELOPE_MAX_BYTES + CONTENT_MAX_BYTES) as u64;
 
 /// How long an intent is kept after it has expired: no node takes it any more, but its result can still be asked for by
 /// whoever comes back to it the next morning.
@@ -59,7 +63,7 @@ impl Kept {
         };
         let order = order.request_id(id);
         if self.path(id).exists() {
-            let bytes = crate::input::file(&self.path(id), ENVELOPE_MAX_BYTES as u64)?;
+            let bytes = crate::input::file(&self.path(id), FILE_MAX_BYTES)?;
             let intent = SealedIntent::from_bytes(&bytes, client.profile())?;
             let intent = if order.is_asked_by(&intent) { intent } else { client.seal(order)? };
             return Ok(Asked { intent, named: true });
@@ -110,7 +114,7 @@ impl Kept {
             if !written.is_ok_and(|at| at + KEPT_EXPIRED < now) {
                 continue;
             }
-            let read = crate::input::file(&path, ENVELOPE_MAX_BYTES as u64).ok();
+            let read = crate::input::file(&path, FILE_MAX_BYTES).ok();
             let kept = read.and_then(|bytes| SealedIntent::from_bytes(&bytes, client.profile()).ok());
             if kept.is_some_and(|kept| kept.intent().expires_at < long_ago) {
                 // Left behind, it does no harm.

@@ -2,6 +2,7 @@
 
 use crate::answer::{self, PendingInfo};
 use crate::client::Client;
+use crate::content::SUMMARY_MAX_BYTES;
 use crate::error::ClientError;
 use crate::times::READ;
 use tally_domain::RequestId;
@@ -40,7 +41,9 @@ impl Client {
     pub async fn summary(&self, id: RequestId) -> Result<PendingInfo, ClientError> {
         let tenant = self.profile().tenant.to_string();
         let request = v1::GetSummaryRequest { tenant, request_id: id.0.to_vec() };
-        let send = |c, r: v1::GetSummaryRequest| async move { ApprovalServiceClient::new(c).get_summary(r).await };
+        let send = |c, r: v1::GetSummaryRequest| async move {
+            ApprovalServiceClient::new(c).max_decoding_message_size(SUMMARY_MAX_BYTES).get_summary(r).await
+        };
         self.call(READ, request, send, |r| answer::pending(r.request)).await
     }
 
@@ -51,8 +54,9 @@ impl Client {
     /// [`ClientError`].
     pub async fn submit_approval(&self, approval: &Envelope) -> Result<PendingInfo, ClientError> {
         let request = v1::SubmitApprovalRequest { approval: Some(crate::order::to_wire(approval)) };
-        let send =
-            |c, r: v1::SubmitApprovalRequest| async move { ApprovalServiceClient::new(c).submit_approval(r).await };
+        let send = |c, r: v1::SubmitApprovalRequest| async move {
+            ApprovalServiceClient::new(c).max_decoding_message_size(SUMMARY_MAX_BYTES).submit_approval(r).await
+        };
         self.call(READ, request, send, |r| answer::pending(r.request)).await
     }
 }

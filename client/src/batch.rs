@@ -64,7 +64,9 @@ impl Client {
         take: &mut impl FnMut(usize, OneOutcome),
     ) -> Result<(), ClientError> {
         let broken = |status: Status| ClientError::from_status(&link.endpoint, &status);
-        let sent: Vec<usize> = open.iter().copied().collect();
+        // Detached content has to be sent first, so those intents stay open for `sign`.
+        let is_whole = |at: &usize| intents.get(*at).is_some_and(|sealed| sealed.intent().detached.is_none());
+        let sent: Vec<usize> = open.iter().copied().filter(is_whole).collect();
         let sealed = sent.iter().filter_map(|at| intents.get(*at));
         let requests: Vec<_> = sealed.map(|i| v1::BatchSignRequest { intent: Some(i.to_wire()) }).collect();
         let mut service = SigningServiceClient::new(link.channel.clone());

@@ -3,6 +3,7 @@
 use crate::answer::{self, BadField, Child, CreatedKey, KeyInfo, NodeInfo, RequestInfo, RequestPage, Signed};
 use crate::channel::{self, Link, Timed};
 use crate::clock;
+use crate::content::{SUMMARY_MAX_BYTES, upload};
 use crate::error::ClientError;
 use crate::expiry;
 use crate::homes::Homes;
@@ -115,7 +116,10 @@ impl Client {
     /// [`ClientError`]; after [`ClientError::Deadline`] or [`ClientError::Unreachable`] the request may still complete.
     pub async fn sign(&self, intent: &SealedIntent) -> Result<Signed, ClientError> {
         let request = v1::SignRequest { intent: Some(intent.to_wire()) };
-        let send = |c, r: v1::SignRequest| async move { SigningServiceClient::new(c).sign(r).await };
+        let send = |c, r: v1::SignRequest| async move {
+            upload(&c, intent.intent()).await?;
+            SigningServiceClient::new(c).sign(r).await
+        };
         let key = &intent.intent().key;
         let signers = self.signers();
         let (signed, by) = signers.call_from(signers.home_of(key), SIGN, request, send, answer::signed).await?;
@@ -142,7 +146,9 @@ impl Client {
     /// [`ClientError`], here and below.
     pub async fn request(&self, id: RequestId) -> Result<RequestInfo, ClientError> {
         let request = v1::GetRequestRequest { tenant: self.tenant(), request_id: id.0.to_vec() };
-        let send = |c, r: v1::GetRequestRequest| async move { SigningServiceClient::new(c).get_request(r).await };
+        let send = |c, r: v1::GetRequestRequest| async move {
+            SigningServiceClient::new(c).max_decoding_message_size(SUMMARY_MAX_BYTES).get_request(r).await
+        };
         self.call(READ, request, send, |r| answer::request(r.request)).await
     }
 

@@ -18,6 +18,7 @@ mod cancel;
 mod channel;
 mod client;
 mod clock;
+mod content;
 mod error;
 mod expiry;
 mod freezes;

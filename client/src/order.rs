@@ -1,5 +1,9 @@
 //! Turns orders into intents: adds a request id, times and the client's signature.
 
+mod sealed;
+
+pub use sealed::SealedIntent;
+
 use crate::error::ClientError;
 use crate::profile::Profile;
 use crate::wrap::Plain;
@@ -8,7 +12,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use tally_domain::activation::{BundleName, VetoSpec};
 use tally_domain::dsse::Envelope;
 use tally_domain::freeze::{FreezeSpec, LIFTS_MAX, UnfreezeSpec};
-use tally_domain::intent::{self, NOTE_MAX_BYTES};
+use tally_domain::intent::NOTE_MAX_BYTES;
 use tally_domain::signatures::RawDigest;
 use tally_domain::time::{APPROVED_INTENT_VALIDITY_MAX_MS, CLOCK_TOLERANCE_MS, INTENT_VALIDITY_MAX_MS};
 use tally_domain::{
@@ -72,7 +76,7 @@ impl Order {
         Self::new(Action::Sign, key, ContentKind::PersonalMessage, Purpose::Message, message)
     }
 
-    /// To sign a file of bank payments (ISO 20022 pain.001), byte for byte.
+    /// To sign a file of bank payments (ISO 20022 pain.001) of up to 16 MiB, byte for byte.
     pub fn sign_payment(key: KeyName, file: Vec<u8>) -> Self {
         Self::new(Action::Sign, key, ContentKind::Iso20022, Purpose::Transaction, file)
     }
@@ -278,6 +282,7 @@ impl Order {
             kind: self.kind,
             chain: self.chain,
             content: self.content,
+            detached: None,
             purpose: self.purpose,
             not_before: now.minus(earlier_ms(self.validity_ms)),
             expires_at: now.plus(self.validity_ms),
@@ -288,17 +293,13 @@ impl Order {
         if let Some(field) = card_field(&intent) {
             return Err(ClientError::Order { field, want: NO_CARD });
         }
-        let envelope = profile.intent_key()?.seal(intent::PAYLOAD_TYPE, intent.to_bytes());
-        if prost::Message::encoded_len(&envelope) > intent::ENVELOPE_MAX_BYTES {
-            return Err(ClientError::Order { field: "content", want: "at most 64 KiB with its signature" });
-        }
-        Ok(SealedIntent { intent, envelope })
+        SealedIntent::sign(intent, profile)
     }
 
     /// Whether the intent asks for the same as this order. Its times do not count, nor its request id unless the order
     /// names one.
     pub fn is_asked_by(&self, sealed: &SealedIntent) -> bool {
-        let intent = &sealed.intent;
+        let intent = sealed.intent();
         let asked = Self {
             action: intent.action,
             key: intent.key.clone(),
@@ -313,51 +314,6 @@ impl Order {
             validity_ms: self.validity_ms,
         };
         asked == *self
-    }
-}
-
-/// A signed intent. However often it is sent, these same bytes are sent.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SealedIntent {
-    intent: Intent,
-    envelope: Envelope,
-}
-
-impl SealedIntent {
-    /// The request id, which names the request for ever.
-    pub fn request_id(&self) -> RequestId {
-        self.intent.request_id
-    }
-
-    /// The intent that was signed.
-    pub fn intent(&self) -> &Intent {
-        &self.intent
-    }
-
-    /// The signed bytes and the signature.
-    pub fn envelope(&self) -> &Envelope {
-        &self.envelope
-    }
-
-    /// The envelope in protobuf, to be kept until the outcome is known: a request can be sent again byte for byte.
-    pub fn to_bytes(&self) -> Vec<u8> {
-        prost::Message::encode_to_vec(&self.envelope)
-    }
-
-    /// Reads kept bytes; only an intent that this profile's own key has signed is taken.
-    ///
-    /// # Errors
-    /// [`ClientError::Order`].
-    pub fn from_bytes(bytes: &[u8], profile: &Profile) -> Result<Self, ClientError> {
-        let bad =
-            || ClientError::Order { field: "kept intent", want: "an envelope that this profile's key has signed" };
-        let envelope: Envelope = prost::Message::decode(bytes).map_err(|_| bad())?;
-        let intent = Intent::open(&envelope, &profile.intent_key()?.verifying_key()).map_err(|_| bad())?;
-        Ok(Self { intent, envelope })
-    }
-
-    pub(crate) fn to_wire(&self) -> v1::Envelope {
-        to_wire(&self.envelope)
     }
 }
 

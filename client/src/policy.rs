@@ -6,9 +6,10 @@ use crate::answer::{
 };
 use crate::channel::Timed;
 use crate::client::Client;
+use crate::content::{SUMMARY_MAX_BYTES, upload};
 use crate::error::ClientError;
 use crate::order::SealedIntent;
-use crate::times::{LIFT, READ};
+use crate::times::{LIFT, READ, SIGN};
 use std::time::Duration;
 use tally_domain::{RequestId, UnixMillis};
 use tally_proto::v1;
@@ -90,8 +91,12 @@ impl Client {
     /// [`ClientError`].
     pub async fn simulate(&self, intent: &SealedIntent, draft: Option<Vec<u8>>) -> Result<JudgementInfo, ClientError> {
         let request = v1::SimulateRequest { intent: intent.intent().to_bytes(), draft: draft.unwrap_or_default() };
-        let send = |c, r: v1::SimulateRequest| async move { service(c).simulate(r).await };
-        self.call(READ, request, send, |r: v1::SimulateResponse| answer::judgement(r.judgement)).await
+        let send = |c, r: v1::SimulateRequest| async move {
+            upload(&c, intent.intent()).await?;
+            service(c).max_decoding_message_size(SUMMARY_MAX_BYTES).simulate(r).await
+        };
+        let limits = if intent.intent().detached.is_some() { SIGN } else { READ };
+        self.call(limits, request, send, |r: v1::SimulateResponse| answer::judgement(r.judgement)).await
     }
 
     /// Why the first node that answers decided about a request as it did.
@@ -101,7 +106,9 @@ impl Client {
     pub async fn explain(&self, id: RequestId) -> Result<ExplainedInfo, ClientError> {
         let tenant = self.profile().tenant.to_string();
         let request = v1::ExplainRequest { tenant, request_id: id.0.to_vec() };
-        let send = |c, r: v1::ExplainRequest| async move { service(c).explain(r).await };
+        let send = |c, r: v1::ExplainRequest| async move {
+            service(c).max_decoding_message_size(SUMMARY_MAX_BYTES).explain(r).await
+        };
         self.call(READ, request, send, answer::explained).await
     }
 

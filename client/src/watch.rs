@@ -2,6 +2,7 @@
 
 use crate::answer::{self, BadField, RequestInfo};
 use crate::client::Client;
+use crate::content::SUMMARY_MAX_BYTES;
 use crate::error::ClientError;
 use std::ops::ControlFlow;
 use std::time::Duration;
@@ -36,7 +37,7 @@ impl Client {
         let Some(link) = self.first() else { return Ok(()) };
         let broken = |status: tonic::Status| ClientError::from_status(&link.endpoint, &status);
         let request = v1::WatchRequestsRequest { tenant: self.profile().tenant.to_string(), cursor: cursor.into() };
-        let mut service = SigningServiceClient::new(link.channel.clone());
+        let mut service = SigningServiceClient::new(link.channel.clone()).max_decoding_message_size(SUMMARY_MAX_BYTES);
         let opened = timeout(OPEN_TIMEOUT, service.watch_requests(request)).await.map_err(|_| link.deadline())?;
         let mut told = opened.map_err(broken)?.into_inner();
         while let Some(one) = told.message().await.map_err(broken)? {

@@ -10,6 +10,7 @@ mod words;
 pub use content::PayloadKind;
 pub use words::{Action, ContentKind};
 
+use crate::detached::{ContentId, ContentRef};
 use crate::digest::Digest;
 use crate::dsse::{self, BadSignature, Envelope, VerifyingKey};
 use crate::ids::{ClientId, ClusterId, KeyName, RequestId, Tenant};
@@ -47,8 +48,11 @@ pub struct Intent {
     pub kind: ContentKind,
     /// The chain that a transaction or typed data is for, as CAIP-2 (`eip155:1`); empty for anything else.
     pub chain: String,
-    /// The raw unsigned transaction, message or key specification.
+    /// The raw unsigned transaction, message or key specification. Detached content is empty here until
+    /// [`Intent::attach`] has put it in.
     pub content: Vec<u8>,
+    /// Hash and size of the content, if it travels beside the intent. The client signs these in its place.
+    pub detached: Option<ContentRef>,
     /// The purpose that the client expects the key to have.
     pub purpose: Purpose,
     /// Not valid before.
@@ -134,6 +138,23 @@ struct Body {
     note: String,
     #[prost(string, tag = "15")]
     cluster: String,
+    #[prost(bytes = "vec", tag = "16")]
+    content_sha256: Vec<u8>,
+    #[prost(uint64, tag = "17")]
+    content_size: u64,
+}
+
+impl Body {
+    fn detached(&self) -> Result<Option<ContentRef>, BadIntent> {
+        if self.content_sha256.is_empty() && self.content_size == 0 {
+            return Ok(None);
+        }
+        let kind = ContentKind::from_number(self.kind).and_then(ContentKind::payload);
+        let may_be = self.action == Action::Sign.number() && kind.is_some_and(PayloadKind::may_be_detached);
+        let sha256 = Digest::from_slice(&self.content_sha256).filter(|_| may_be && self.content.is_empty());
+        let sha256 = sha256.ok_or(BadIntent::Field { field: "content_sha256" })?;
+        ContentRef::new(sha256, self.content_size).map(Some).ok_or(BadIntent::Field { field: "content_size" })
+    }
 }
 
 /// [`KeySpec`] as protobuf; field numbers are those of `KeySpecBody` in `proto/`.
@@ -203,13 +224,15 @@ impl Intent {
             path: self.path.steps().to_vec(),
             kind: self.kind.number(),
             chain: self.chain.clone(),
-            content: self.content.clone(),
+            content: if self.detached.is_some() { Vec::new() } else { self.content.clone() },
             purpose: self.purpose.number(),
             not_before_ms: self.not_before.0,
             expires_at_ms: self.expires_at.0,
             min_bundle_version: self.min_bundle_version,
             note: self.note.clone(),
             cluster: self.cluster.as_str().into(),
+            content_sha256: self.detached.iter().flat_map(|content| content.sha256().0).collect(),
+            content_size: self.detached.map_or(0, |content| content.size() as u64),
         }
         .encode_to_vec()
     }
@@ -219,12 +242,29 @@ impl Intent {
         Digest::of(&dsse::pae(PAYLOAD_TYPE, &self.to_bytes()))
     }
 
+    /// The id of the detached content, if there is any.
+    pub fn content_id(&self) -> Option<ContentId> {
+        self.detached.map(|content| content.id(&self.tenant, &self.client))
+    }
+
+    /// Puts the detached content in.
+    ///
+    /// # Errors
+    /// [`BadIntent::Field`] unless it has the hash and the size that the intent names.
+    pub fn attach(self, content: Vec<u8>) -> Result<Self, BadIntent> {
+        match self.detached {
+            Some(named) if named.matches(&content) => Ok(Self { content, ..self }),
+            _ => Err(BadIntent::Field { field: "content_sha256" }),
+        }
+    }
+
     fn from_body(b: Body) -> Result<Self, BadIntent> {
         let field = |field| move || BadIntent::Field { field };
         if b.note.len() > NOTE_MAX_BYTES || b.note.chars().any(char::is_control) {
             return Err(BadIntent::Field { field: "note" });
         }
         Ok(Self {
+            detached: b.detached()?,
             request_id: RequestId::from_slice(&b.request_id).ok_or_else(field("request_id"))?,
             tenant: Tenant::parse(&b.tenant).map_err(|_| BadIntent::Field { field: "tenant" })?,
             client: ClientId::parse(&b.client).map_err(|_| BadIntent::Field { field: "client" })?,

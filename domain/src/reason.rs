@@ -67,6 +67,7 @@ macro_rules! reasons {
                         | Self::Storage
                         | Self::Tampered
                         | Self::PeerBanned
+| Self::ContentMissing
                         | Self::KeyNotFound
                         | Self::KeyNotActive
                         | Self::BundleMismatch
@@ -96,6 +97,8 @@ reasons! {
     Malformed = "MALFORMED", InvalidArgument, "The request is not a canonical message of known, valid fields; build it with the SDK or from the .proto file.";
     /// Larger than the limit.
     Oversized = "OVERSIZED", InvalidArgument, "The request is larger than the limit; send less.";
+    /// The intent names detached content that this node does not have.
+    ContentMissing = "CONTENT_MISSING", FailedPrecondition, "This node does not have the content that the intent names by its hash; send it with PutContent, and the request to the same node within a minute.";
     /// The transaction cannot be read at all.
     TxUnparseable = "TX_UNPARSEABLE", InvalidArgument, "The content is not an unsigned transaction of a supported type; check its encoding.";
     /// The transaction's type is known, and never signed.

@@ -5,13 +5,15 @@ use crate::world;
 use std::collections::BTreeSet;
 use std::num::NonZeroU32;
 use tally_domain::activation::{BundleName, VetoSpec};
+use tally_domain::detached::ContentRef;
 use tally_domain::dsse::content_digest;
 use tally_domain::freeze::{FreezeSpec, UnfreezeSpec};
 use tally_domain::intent::{Action, BadIntent, ContentKind, PAYLOAD_TYPE};
+use tally_domain::signatures::RawDigest;
 use tally_domain::token::{Brand, Reuse, Token, TokenDomain};
 use tally_domain::{
-    Digest, DomainName, EncryptionContext, FreezeId, FreezeName, HsmKeySpec, HsmScheme, Intent, KekChange, KekNumber,
-    KekSpec, KeySpec, Purpose, RequestId, Scheme, Scope, Threshold, WrapCall, WrapSpec,
+    DerivationPath, Digest, DomainName, EncryptionContext, FreezeId, FreezeName, HsmKeySpec, HsmScheme, Intent,
+    KekChange, KekNumber, KekSpec, KeySpec, Purpose, RequestId, Scheme, Scope, Threshold, WrapCall, WrapSpec,
 };
 use tally_tokenization::call::Import;
 use tally_tokenization::pan::Form;
@@ -51,13 +53,16 @@ pub fn intents() -> Vec<Vec<u8>> {
     ];
     let signing = signing.into_iter().map(|(kind, content)| (Action::Sign, kind, content));
     let create = (Action::CreateKey, ContentKind::KeySpec, specs()[0][1..].to_vec());
-    signing.chain([create]).map(|(action, kind, content)| world::intent(action, kind, content).to_bytes()).collect()
+    let whole = signing.chain([create]).map(|(action, kind, content)| world::intent(action, kind, content));
+    let payroll = world::intent(Action::Sign, ContentKind::Iso20022, Vec::new());
+    let detached = Intent { detached: ContentRef::of(b"<Document/>"), ..payroll };
+    whole.chain([detached]).map(|intent| intent.to_bytes()).collect()
 }
 
 /// What a kind of content is read as and written from: the same bytes, or it is refused.
 type Reader = fn(&[u8]) -> Result<Vec<u8>, BadIntent>;
 
-const READERS: [(&str, Reader); 10] = [
+const READERS: [(&str, Reader); 11] = [
     ("key", |b| KeySpec::from_bytes(b).map(|spec| spec.to_bytes())),
     ("hsm-key", |b| HsmKeySpec::from_bytes(b).map(|spec| spec.to_bytes())),
     ("kek", |b| KekSpec::from_bytes(b).map(|spec| spec.to_bytes())),
@@ -68,6 +73,7 @@ const READERS: [(&str, Reader); 10] = [
     ("token", |b| TokenCall::from_bytes(b).map(|call| call.to_bytes())),
     ("change", |b| DomainChange::from_bytes(b).map(DomainChange::to_bytes)),
     ("domain", |b| domain(b).ok_or(BadIntent::NotCanonical)),
+    ("digests", |b| RawDigest::decode_list(b).map(|list| RawDigest::encode_list(&list))),
 ];
 
 fn domain(bytes: &[u8]) -> Option<Vec<u8>> {
@@ -112,6 +118,7 @@ pub fn specs() -> Vec<Vec<u8>> {
         life_s: NonZeroU32::new(86_400),
         brands: BTreeSet::from([Brand::Visa, Brand::Mastercard]),
     };
+    let raw = |merkle_root| RawDigest { digest: card, path: DerivationPath::parse("m/0/7").unwrap(), merkle_root };
     let all = [
         (0, KeySpec { scheme: Scheme::EcdsaSecp256k1, threshold, purpose: Purpose::Transaction }.to_bytes()),
         (0, KeySpec { scheme: Scheme::Taproot, threshold, purpose: Purpose::Raw }.to_bytes()),
@@ -129,6 +136,7 @@ pub fn specs() -> Vec<Vec<u8>> {
         (8, DomainChange::Retire(RotatedKey::ALL[0], 3).to_bytes()),
         (8, DomainChange::Shred.to_bytes()),
         (9, domain.to_bytes()),
+        (10, RawDigest::encode_list(&[None, Some(card)].map(raw))),
     ];
     all.into_iter().map(|(which, bytes)| [&[which], bytes.as_slice()].concat()).collect()
 }

@@ -60,13 +60,17 @@ pub fn leaves() -> Vec<Vec<u8>> {
             request_id,
             intent_digest: digest,
             key: world::key_name(),
-            signatures: vec![LoggedSignature {
-                path: DerivationPath::parse("m/0/7").unwrap(),
-                signature: vec![1; 64],
-                public_key: vec![2; 32],
-                to_sign: vec![3; 32],
-            }],
+            signatures: vec![
+                LoggedSignature {
+                    path: DerivationPath::parse("m/0/7").unwrap(),
+                    signature: vec![1; 64],
+                    public_key: vec![2; 32],
+                    to_sign: vec![3; 32],
+                };
+                2
+            ],
         },
+        What::Content { id: tally_domain::detached::ContentId(digest), piece: b"<Document/>".to_vec() },
         What::KeyPending { record: bodies::record().to_bytes() },
         What::KeyActive { certificate: KeyCertificate { statements: vec![bodies::record().sign(&key, &cert)] } },
         What::Accepted { statement: failed.clone() },

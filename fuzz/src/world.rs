@@ -87,6 +87,7 @@ pub fn intent(action: Action, kind: ContentKind, content: Vec<u8>) -> Intent {
         not_before: NOW,
         expires_at: NOW.plus(60_000),
         min_bundle_version: 1,
+        detached: None,
         note: "a note".into(),
         cluster: cluster(),
     }

@@ -102,6 +102,7 @@ fn incoming(units: u128) -> Incoming {
         not_before: UnixMillis(0),
         expires_at: NOON.plus(60_000),
         min_bundle_version: 0,
+        detached: None,
         note: String::new(),
         cluster: ClusterId::parse("example").unwrap(),
     };

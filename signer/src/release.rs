@@ -34,7 +34,7 @@ pub struct Released {
 
 /// The public input of each signing equation. All members derive the same: the entropy comes from the session's fresh
 /// nonces and from the one-time material, which were fixed after the digest was (S-3.11). INVARIANT: nothing that could
-/// be known before the digest is enough, or signatures can be forged (RUSTSEC-2025-0127); `sim/tests/schedules.rs`
+/// be known before the digest is enough, or signatures can be forged (RUSTSEC-2025-0127); `sim/tests/it/schedules.rs`
 /// holds this to it.
 pub fn sign_inputs(subject: &Subject, session: &Digest, nonce_binding: &Digest) -> Vec<SignInput> {
     let jobs = subject.jobs();

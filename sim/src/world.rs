@@ -236,6 +236,7 @@ fn blank(id: u8, key: &str) -> Intent {
         not_before: START_OF_TIME.minus(1_000),
         expires_at: START_OF_TIME.plus(9 * 60 * 1_000),
         min_bundle_version: 1,
+        detached: None,
         note: String::new(),
         cluster: ClusterId::parse("sim").expect("a name"),
     }

@@ -60,6 +60,10 @@ fn store(c: &Connection, write: &Write) -> Result<(), StoreError> {
             run(c, sql, params![tenant.as_str(), by.request.0]).map(|_| ())
         }
         Write::NameLine(named) => lines::name(c, named),
+        Write::IndexContent(id) => {
+            let sql = "INSERT INTO content (id, first_leaf) VALUES (?1, ?2) ON CONFLICT DO NOTHING";
+            run(c, sql, params![id.0.0, log_size(c)?.cast_signed()]).map(|_| ())
+        }
         Write::Release { attempt, partial, certificate } => release(c, attempt, partial, certificate),
         Write::Abandon { attempt, statement } => abandon(c, attempt, statement),
         Write::Complete { tenant, request, result, at } => complete(c, tenant, request, result, *at),

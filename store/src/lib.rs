@@ -37,6 +37,7 @@ use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use tally_domain::activation::BundleName;
 use tally_domain::claim::LineMemory;
+use tally_domain::detached::ContentId;
 use tally_domain::ports::Pending;
 use tally_domain::ports::store::{
     ApprovalRow, Approvals, AttemptRow, BanRow, BundleRow, Bundles, CancellationRow, CheckpointRow, Committed,
@@ -162,6 +163,10 @@ impl Store for SqliteStore {
 
     fn peer_kept(&self, node: &NodeName) -> Result<Option<Vec<u8>>, StoreError> {
         read::peer_kept(&self.reader(), node)
+    }
+
+    fn content_leaf(&self, id: &ContentId) -> Result<Option<u64>, StoreError> {
+        read::content_leaf(&self.reader(), id)
     }
 
     fn log_size(&self) -> Result<u64, StoreError> {

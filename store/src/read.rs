@@ -3,6 +3,7 @@
 use crate::sql::{all, column, damaged, first};
 use rusqlite::{Connection, Row, params};
 use std::str::FromStr;
+use tally_domain::detached::ContentId;
 use tally_domain::key::KeyState;
 use tally_domain::ports::store::{
     AttemptRow, AttemptState, CheckpointRow, ClaimRequest, HsmKeyRow, KeyRow, PeerHead, RequestRow, RequestState,
@@ -86,6 +87,11 @@ pub fn old_frontier(c: &Connection, size: u64) -> Result<Option<Vec<u8>>, StoreE
     let sql = "SELECT frontier FROM old_frontier WHERE place <= ?1 AND size <= ?2 ORDER BY place DESC LIMIT 1";
     let size = i64::try_from(size).unwrap_or(i64::MAX);
     first(c, sql, [size, size], |row| column(row, 0))
+}
+
+/// The first leaf of a detached content.
+pub fn content_leaf(c: &Connection, id: &ContentId) -> Result<Option<u64>, StoreError> {
+    first(c, "SELECT first_leaf FROM content WHERE id = ?1", [id.0.0], |row| number(row, 0))
 }
 
 /// Number of leaves.

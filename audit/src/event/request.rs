@@ -39,6 +39,7 @@ impl Event {
             What::SessionFailed { request_id, .. } => request_id.map(|id| (None, id)),
             What::Boot { .. }
             | What::IntentReceived { .. }
+            | What::Content { .. }
             | What::Voted { .. }
             | What::Released { .. }
             | What::Certified { .. }

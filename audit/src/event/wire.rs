@@ -13,6 +13,7 @@ mod verdict;
 use super::{BadLeaf, Event, LEAF_VERSION, Origin, What};
 use fields::{digest, key, node, request_id, tenant};
 use tally_domain::boot::Statement;
+use tally_domain::detached::ContentId;
 use tally_domain::dsse::Envelope;
 use tally_domain::freeze::UnfreezeCertificate;
 use tally_domain::hsm_key::HsmKeyCertificate;
@@ -32,7 +33,7 @@ pub(super) struct Leaf {
     time_ms: u64,
     #[prost(
         oneof = "Body",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 30, 40, 41, 42, 50, 51, 52, 60, 70, 71, 72, 80"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 30, 35, 40, 41, 42, 50, 51, 52, 60, 70, 71, 72, 80"
     )]
     body: Option<Body>,
 }
@@ -73,6 +74,8 @@ enum Body {
     Wrapped(kek::WrappedBody),
     #[prost(message, tag = "30")]
     BanLifted(BanLifted),
+    #[prost(message, tag = "35")]
+    Content(Content),
     #[prost(message, tag = "40")]
     Frozen(Statement),
     #[prost(message, tag = "41")]
@@ -115,6 +118,14 @@ struct IntentReceived {
     digest: Vec<u8>,
     #[prost(oneof = "From_", tags = "3, 4")]
     from: Option<From_>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct Content {
+    #[prost(bytes = "vec", tag = "1")]
+    id: Vec<u8>,
+    #[prost(bytes = "vec", tag = "2")]
+    piece: Vec<u8>,
 }
 
 /// [`Origin`] as protobuf.
@@ -208,6 +219,7 @@ impl From<&What> for Body {
                     limits: limits.iter().map(Into::into).collect(),
                 })
             }
+            What::Content { id, piece } => Self::Content(Content { id: id.0.0.to_vec(), piece: piece.clone() }),
             What::Voted { vote } => Self::Voted(vote.clone()),
             What::Released { tenant, request_id, attempt, certificate, partial_digest } => Self::Released(Released {
                 tenant: tenant.as_str().into(),
@@ -306,6 +318,7 @@ impl TryFrom<Body> for What {
                 summary: d.summary,
                 limits: d.limits.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?,
             },
+            Body::Content(c) => Self::Content { id: ContentId(digest("id", &c.id)?), piece: c.piece },
             Body::Voted(vote) => Self::Voted { vote },
             Body::Released(r) => Self::Released {
                 tenant: tenant(&r.tenant)?,

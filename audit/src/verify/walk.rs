@@ -2,6 +2,7 @@
 
 mod bundles;
 mod completed;
+mod contents;
 mod frozen;
 mod home;
 mod keks;
@@ -54,6 +55,7 @@ pub(super) struct Walk<'a> {
     leaf: u64,
     incarnation: Option<Incarnation>,
     intents: BTreeMap<Digest, Result<Intent, Problem>>,
+    contents: contents::Contents<'a>,
     /// Request, intent and bundle of every permit.
     permits: BTreeSet<(Request, Digest, Digest)>,
     votes: BTreeMap<(Request, Attempt), Rc<VoteBody>>,
@@ -74,7 +76,7 @@ pub(super) struct Seen {
 
 impl<'a> Walk<'a> {
     /// Walks over all leaves, then holds the checkpoint against them.
-    pub(super) fn over(basis: Basis<'a>, node: &NodeName, entries: &[Vec<u8>], note: &str) -> Self {
+    pub(super) fn over(basis: Basis<'a>, node: &NodeName, entries: &'a [Vec<u8>], note: &str) -> Self {
         let mut frontier = Frontier::new();
         entries.iter().for_each(|leaf| frontier.append(leaf_hash(leaf)));
         let report = Report {
@@ -106,6 +108,7 @@ impl<'a> Walk<'a> {
             leaf: 0,
             incarnation: None,
             intents: BTreeMap::new(),
+            contents: contents::Contents::default(),
             permits: BTreeSet::new(),
             votes: BTreeMap::new(),
             cleared: BTreeMap::new(),
@@ -116,7 +119,7 @@ impl<'a> Walk<'a> {
         this.checkpoint(node, note);
         for entry in entries {
             match Event::from_leaf(entry) {
-                Ok(event) => this.event(event),
+                Ok(event) => this.event(event, entry),
                 Err(bad) => this.find(bad),
             }
             this.leaf += 1;
@@ -163,7 +166,7 @@ impl<'a> Walk<'a> {
         self.facts.push(Seen { leaf: self.leaf, time: self.time, fact });
     }
 
-    fn event(&mut self, event: Event) {
+    fn event(&mut self, event: Event, leaf: &'a [u8]) {
         if event.node != self.report.node {
             return self.find(Problem::OtherNode { said: event.node });
         }
@@ -179,6 +182,10 @@ impl<'a> Walk<'a> {
             What::SessionFailed { .. } => Ok(()),
             What::Boot { bundle, .. } => self.booted_under(bundle),
             What::IntentReceived { envelope, digest, .. } => self.intent(&envelope, digest),
+            What::Content { id, .. } => {
+                self.contents.add(id, leaf);
+                Ok(())
+            }
             What::Decided { tenant, request_id, intent_digest, verdict, bundle, summary, .. } => {
                 self.decided((tenant, request_id), intent_digest, verdict, bundle, summary)
             }
@@ -253,6 +260,7 @@ impl<'a> Walk<'a> {
         let client = Intent::claimed_client(envelope)?;
         let known = self.roster.client(&client).ok_or(Problem::UnknownClient { client: client.clone() })?;
         let intent = Intent::open(envelope, &known.intent_key)?;
+        self.contents.check(&intent)?;
         if intent.tenant == known.tenant { Ok(intent) } else { Err(Problem::OtherTenant { client }) }
     }
 

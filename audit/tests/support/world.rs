@@ -134,6 +134,7 @@ impl World {
             not_before: UnixMillis(1),
             expires_at: UnixMillis(2),
             min_bundle_version: 1,
+            detached: None,
             note: String::new(),
             cluster: self.roster.cluster.clone(),
         }

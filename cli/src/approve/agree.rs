@@ -9,6 +9,9 @@ use tally_client::{Client, ClientError, PendingInfo, Refused, SaidInfo};
 use tally_domain::{Reason, RequestId};
 use tally_policy::summary_digest;
 
+/// Lines of a small terminal.
+const SCREEN_LINES: usize = 24;
+
 /// What they agree on.
 pub struct Agreed {
     /// As the first one tells it.
@@ -36,6 +39,10 @@ impl Agreed {
     pub fn lines(&self) -> Vec<String> {
         let mut lines = vec![field("request", self.shown.request_id)];
         lines.extend(summary_lines(&self.shown.summary));
+        if lines.len() > SCREEN_LINES {
+            // Who asks, and the total of a payroll, have left the screen by the time of the question.
+            lines.extend(self.shown.summary.lines().take(2).map(|head| field("in short", head)));
+        }
         lines.push(field("agreed by", self.nodes.join(", ")));
         lines.extend((!self.away.is_empty()).then(|| field("not shown by", self.away.join("; "))));
         lines

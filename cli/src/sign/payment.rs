@@ -1,48 +1,32 @@
-//! Reading a payment file to sign: one that is too large is told how many of its transfers a request takes.
+//! Reads a payment file to sign. For one that is too large, the error says how many of its transfers fit.
 
 use crate::input;
 use crate::output::Usage;
 use std::path::Path;
-use tally_domain::intent::ENVELOPE_MAX_BYTES;
-use tally_domain::text;
+use tally_chains::iso20022::{FILE_MAX_BYTES, TRANSFERS_MAX};
 
-/// Largest file that is looked at: payrolls of tens of thousands have about this.
-const READ_MAX_BYTES: u64 = 32 * 1024 * 1024;
+/// The end of a transfer's start tag and end tag, whatever its prefix.
+const TRANSFER: &str = "CdtTrfTxInf>";
 
-/// What an intent has beside its content, with names, a note and a signature of the greatest length.
-const AROUND_BYTES: usize = 1_536;
-
-/// The element of a transfer, whatever its prefix.
-const TRANSFER: &str = "CdtTrfTxInf";
-
-/// The file's bytes.
+/// The file's bytes. No more is read than a request takes.
 pub(super) fn read(path: &Path) -> anyhow::Result<Vec<u8>> {
-    let file = input::read_most(path, READ_MAX_BYTES)?;
-    match too_large(&file) {
-        Some(why) => Err(Usage(format!("{}: {why}", path.display())).into()),
-        None => Ok(file),
+    let file = input::read_start(path, FILE_MAX_BYTES as u64 + 1)?;
+    if file.len() <= FILE_MAX_BYTES {
+        return Ok(file);
     }
+    let size = format!("{}: the file is larger than the {} MiB of one request", path.display(), FILE_MAX_BYTES >> 20);
+    Err(Usage(match transfers_that_fit(file) {
+        0 => format!("{size}; send the payments in several files"),
+        fit => format!("{size}; {fit} of its transfers fit into one, so send them in several files"),
+    })
+    .into())
 }
 
-fn too_large(file: &[u8]) -> Option<String> {
-    let room = ENVELOPE_MAX_BYTES - AROUND_BYTES;
-    if file.len() <= room {
-        return None;
-    }
-    let size = format!("the file has {} bytes, and a request takes {room}", file.len());
-    let text = text::read(file).unwrap_or_else(|_| String::from_utf8_lossy(file));
-    // Each has a start and an end.
-    let transfers = text.matches(TRANSFER).count() / 2;
-    let (first, last) = (text.find(TRANSFER).unwrap_or_default(), text.rfind(TRANSFER).unwrap_or_default());
-    // In the bytes of the file, which may take two for each character.
-    let wide = |length: usize| length * file.len() / text.len().max(1);
-    let each = wide(last - first).div_ceil(transfers.max(1));
-    let around = file.len() - wide(last - first);
-    let fit = room.saturating_sub(around).checked_div(each).unwrap_or_default();
-    Some(match fit {
-        0 => format!("{size}; send the payments in several files"),
-        _ => format!("{size}; of its {transfers} transfers about {fit} fit into one, so send them in several files"),
-    })
+/// The whole transfers in the beginning of a file, less one that makes room for the end tags of the document.
+fn transfers_that_fit(mut start: Vec<u8>) -> usize {
+    // Without its zeros, a tag in UTF-16 is one in ASCII.
+    start.retain(|byte| *byte != 0);
+    (String::from_utf8_lossy(&start).matches(TRANSFER).count() / 2).saturating_sub(1).min(TRANSFERS_MAX)
 }
 
 #[cfg(test)]
@@ -51,15 +35,18 @@ mod tests {
 
     #[test]
     fn a_payroll_that_is_too_large_is_told_how_many_transfers_fit() {
-        let transfer = format!("<CdtTrfTxInf>{}</CdtTrfTxInf>\n", "x".repeat(322));
+        let saved = tempfile::NamedTempFile::new().unwrap();
+        let refusal = |file: Vec<u8>| {
+            std::fs::write(&saved, file).unwrap();
+            read(saved.path()).err().map(|why| why.to_string())
+        };
+        let transfer = format!("<CdtTrfTxInf>{}</CdtTrfTxInf>\n", "x".repeat(972));
         let file = |n: usize| format!("<Document>{}</Document>", transfer.repeat(n)).into_bytes();
-        assert_eq!(too_large(&file(170)), None);
-        let why = too_large(&file(200)).unwrap();
-        assert!(why.contains("of its 200 transfers about 182 fit into one") && why.contains("several files"), "{why}");
-        assert_eq!(too_large(&file(182)), None);
-        assert!(too_large(&file(184)).is_some());
-        let wide: Vec<u8> = [0xff, 0xfe].into_iter().chain(file(200).into_iter().flat_map(|b| [b, 0])).collect();
-        assert!(too_large(&wide).unwrap().contains("transfers about 9"));
-        assert!(too_large(&vec![b'x'; ENVELOPE_MAX_BYTES]).unwrap().ends_with("send the payments in several files"));
+        let why = refusal(file(20_000)).unwrap();
+        assert!(why.contains("16 MiB") && why.contains("16776 of its transfers fit into one"), "{why}");
+        assert_eq!(refusal(file(16_776)), None);
+        assert!(refusal(vec![b'x'; FILE_MAX_BYTES + 1]).unwrap().ends_with("send the payments in several files"));
+        assert_eq!(transfers_that_fit(file(20).into_iter().flat_map(|byte| [byte, 0]).collect()), 19);
+        assert_eq!(transfers_that_fit(TRANSFER.repeat(60_000).into()), TRANSFERS_MAX);
     }
 }

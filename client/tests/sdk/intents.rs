@@ -37,6 +37,7 @@ fn contract(intent: &Intent) -> v1::IntentBody {
         min_bundle_version: intent.min_bundle_version,
         note: intent.note.clone(),
         cluster: intent.cluster.to_string(),
+        ..Default::default()
     }
 }
 

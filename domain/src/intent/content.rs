@@ -27,6 +27,11 @@ pub enum PayloadKind {
 }
 
 impl PayloadKind {
+    /// Whether such a payload may travel beside its intent. The decoders of the others are made for 64 KiB.
+    pub fn may_be_detached(self) -> bool {
+        self == Self::Iso20022
+    }
+
     /// The purpose that a key must have to sign such a payload.
     pub fn purpose(self) -> Purpose {
         match self {

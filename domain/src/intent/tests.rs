@@ -18,6 +18,7 @@ fn sample() -> Intent {
         not_before: UnixMillis(1),
         expires_at: UnixMillis(2),
         min_bundle_version: 1,
+        detached: None,
         note: "invoice 7".into(),
         cluster: ClusterId::parse("prod").unwrap(),
     }
@@ -92,4 +93,26 @@ fn key_spec_reads_back_and_refuses_impossible_thresholds() {
     }
     assert!(with(Scheme::Taproot, Purpose::Raw).is_ok());
     assert_eq!(with(Scheme::Taproot, Purpose::Wrap), Err(BadIntent::Field { field: "purpose" }));
+}
+
+#[test]
+fn detached_content_is_signed_by_its_hash_and_has_one_form() {
+    let file = vec![b'x'; 2 * ENVELOPE_MAX_BYTES];
+    let whole =
+        Intent { kind: ContentKind::Iso20022, detached: ContentRef::of(&file), content: file.clone(), ..sample() };
+    let body: Body = decode_canonical(&whole.to_bytes()).unwrap();
+    let read = Intent::from_body(body.clone()).unwrap();
+    assert_eq!((read.content.len(), read.digest()), (0, whole.digest()));
+    assert!(read.clone().attach(vec![b'y'; file.len()]).is_err() && sample().attach(file.clone()).is_err());
+    assert_eq!(read.attach(file), Ok(whole));
+    for (wrong, field) in [
+        (Body { content: vec![1], ..body.clone() }, "content_sha256"),
+        (Body { content_sha256: Vec::new(), ..body.clone() }, "content_sha256"),
+        (Body { kind: ContentKind::TokenCall.number(), ..body.clone() }, "content_sha256"),
+        (Body { action: Action::Tokenize.number(), ..body.clone() }, "content_sha256"),
+        (Body { content_size: 0, ..body.clone() }, "content_size"),
+        (Body { content_size: crate::detached::CONTENT_MAX_BYTES as u64 + 1, ..body }, "content_size"),
+    ] {
+        assert_eq!(Intent::from_body(wrong), Err(BadIntent::Field { field }));
+    }
 }

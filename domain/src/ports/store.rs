@@ -23,6 +23,7 @@ pub use rows::*;
 
 use super::Pending;
 use crate::claim::{Claimant, Claims, LineMemory};
+use crate::detached::ContentId;
 use crate::digest::Digest;
 use crate::ids::{Epoch, Incarnation, KeyName, NodeName, RequestId, Tenant};
 use crate::limit::LineId;
@@ -93,6 +94,8 @@ pub enum Write {
     },
     /// Stores a line's name, for people. Writing it again changes nothing.
     NameLine(NamedLine),
+    /// The leaves of this step, from its first on, hold this detached content. An earlier place of it stays.
+    IndexContent(ContentId),
     /// The partial signature that is about to leave. Needs this node's vote. Writing the same bytes again changes
     /// nothing. Other bytes: [`Conflict::Released`]. After an abandonment, a rejection or a cancellation: as for
     /// [`Write::Vote`].
@@ -388,6 +391,12 @@ pub trait Store: Approvals + Freezes + Bundles + Send + Sync {
     /// # Errors
     /// [`StoreError`].
     fn peer_kept(&self, node: &NodeName) -> Result<Option<Vec<u8>>, StoreError>;
+
+    /// The first of the leaves that hold a detached content.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    fn content_leaf(&self, id: &ContentId) -> Result<Option<u64>, StoreError>;
 
     /// Number of leaves.
     ///

@@ -136,6 +136,7 @@ async fn signed(
         not_before: now().minus(EARLIER_MS),
         expires_at: now().plus(VALIDITY_MS),
         min_bundle_version: 0,
+        detached: None,
         note: format!("{method} at {}", endpoint.node.name()),
         cluster: endpoint.node.config.cluster.clone(),
     };

@@ -33,6 +33,7 @@ fn message(id: u8) -> Intent {
         not_before: now().minus(1_000),
         expires_at: now().plus(60_000),
         min_bundle_version: 1,
+        detached: None,
         note: String::new(),
         cluster: ClusterId::parse(CLUSTER).unwrap(),
     }

@@ -196,6 +196,7 @@ impl World {
             not_before: NOW.minus(MINUTE),
             expires_at: NOW.plus(MINUTE),
             min_bundle_version: 3,
+            detached: None,
             note: String::new(),
             cluster: ClusterId::parse("test").unwrap(),
         }

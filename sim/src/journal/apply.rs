@@ -22,22 +22,21 @@ impl Rows {
     pub fn commit(&mut self, step: Step) -> Result<Committed, StoreError> {
         // No write touches the log, which is too long to copy for each step.
         let leaves = std::mem::take(&mut self.leaves);
-        let mut next = self.clone();
-        let applied = step.writes.iter().try_for_each(|write| next.apply(write));
+        let (mut next, first_leaf) = (self.clone(), leaves.len() as u64);
+        let applied = step.writes.iter().try_for_each(|write| next.apply(write, first_leaf));
         if applied.is_ok() {
             *self = next;
         }
         self.leaves = leaves;
         applied?;
-        let first_leaf = self.leaves.len() as u64;
         self.leaves.extend(step.leaves);
         Ok(Committed { first_leaf })
     }
 
-    fn apply(&mut self, write: &Write) -> Result<(), StoreError> {
+    fn apply(&mut self, write: &Write, first_leaf: u64) -> Result<(), StoreError> {
         for edit in rules::edits(self, write)? {
             match edit {
-                Edit::Store => self.store(write.clone())?,
+                Edit::Store => self.store(write.clone(), first_leaf)?,
                 Edit::ReplaceIntent(claim) => {
                     let key = (claim.tenant.clone(), claim.request);
                     self.set_state(&key, RequestState::Received, claim.at).claim = claim.clone();
@@ -53,7 +52,7 @@ impl Rows {
         Ok(())
     }
 
-    fn store(&mut self, write: Write) -> Result<(), StoreError> {
+    fn store(&mut self, write: Write, first_leaf: u64) -> Result<(), StoreError> {
         match write {
             Write::ClaimRequest(claim) => self.reserve(claim),
             Write::Unclaim { tenant, request } => _ = self.requests.remove(&(tenant, request)),
@@ -71,6 +70,7 @@ impl Rows {
             }
             Write::Abandon { attempt, statement } => _ = self.set_attempt(&attempt, AttemptState::Abandoned(statement)),
             Write::Claim { tenant, by, claims } => self.claim(tenant, &by, &claims)?,
+            Write::IndexContent(id) => _ = self.contents.entry(id).or_insert(first_leaf),
             Write::NameLine(named) => _ = self.line_names.entry(named.line).or_insert(named),
             Write::PutPendingKey { name, request, record, sealed_share, at: updated_at } => {
                 let state = KeyState::Pending;

@@ -4,6 +4,7 @@ use super::rows::{Rows, has_ended, request_key};
 use std::sync::{Mutex, MutexGuard};
 use tally_domain::activation::BundleName;
 use tally_domain::claim::LineMemory;
+use tally_domain::detached::ContentId;
 use tally_domain::ports::Pending;
 use tally_domain::ports::store::rules::Tables as _;
 use tally_domain::ports::store::{
@@ -108,6 +109,10 @@ impl Store for JournalStore {
 
     fn peer_kept(&self, node: &NodeName) -> Result<Option<Vec<u8>>, StoreError> {
         Ok(self.rows().peers_kept.get(node).cloned())
+    }
+
+    fn content_leaf(&self, id: &ContentId) -> Result<Option<u64>, StoreError> {
+        Ok(self.rows().contents.get(id).copied())
     }
 
     fn log_size(&self) -> Result<u64, StoreError> {

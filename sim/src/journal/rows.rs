@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::activation::BundleName;
 use tally_domain::approval::Verdict;
 use tally_domain::claim::LineMemory;
+use tally_domain::detached::ContentId;
 use tally_domain::key::end::EndState;
 use tally_domain::ports::hsm::KekId;
 use tally_domain::ports::store::rules::{
@@ -57,6 +58,7 @@ pub(super) struct Rows {
     /// The first checkpoint in each part of the log.
     pub old_checkpoints: BTreeMap<u64, CheckpointRow>,
     pub leaves: Vec<Vec<u8>>,
+    pub contents: BTreeMap<ContentId, u64>,
 }
 
 pub(super) fn request_key((tenant, request): RequestRef<'_>) -> RequestKey {

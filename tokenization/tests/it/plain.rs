@@ -30,6 +30,7 @@ fn intent(kind: ContentKind, content: Vec<u8>) -> Intent {
         not_before: UnixMillis(1_795_298_460_000),
         expires_at: UnixMillis(1_795_298_760_000),
         min_bundle_version: 1,
+        detached: None,
         note: "invoice 7 of 2026-11-22".into(),
         cluster: ClusterId::parse("prod").unwrap(),
     }

@@ -75,6 +75,12 @@ pub enum Problem {
     /// The recorded digest is not that of the envelope.
     #[error("the recorded digest is not that of the intent")]
     IntentDigest,
+    /// An intent names detached content that the log does not have.
+    #[error("request {request} names its content by a hash, and the log has no content of that hash before")]
+    NoContent {
+        /// The request.
+        request: RequestId,
+    },
     /// Permitted without an intent.
     #[error("request {request} was permitted, but the log has no intent of that digest before")]
     PermitWithoutIntent {

@@ -81,6 +81,7 @@ pub fn edits<'a>(tables: &dyn Tables, write: &'a Write) -> Result<Vec<Edit<'a>>,
         // The engine asks `claim` and `vault` row by row.
         Write::Claim { .. } | Write::Vault(_) => store(),
         Write::NameLine(_)
+        | Write::IndexContent(_)
         | Write::Ban { .. }
         | Write::LiftBan { .. }
         | Write::CheckPending { .. }

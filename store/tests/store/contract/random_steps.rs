@@ -9,6 +9,7 @@ use std::collections::HashSet;
 use tally_domain::activation::BundleName;
 use tally_domain::approval::Verdict;
 use tally_domain::claim::Claimant;
+use tally_domain::detached::ContentId;
 use tally_domain::key::end::KeyEnd;
 use tally_domain::ports::hsm::{KekId, KeyCheckValue};
 use tally_domain::ports::store::*;
@@ -72,6 +73,7 @@ fn assert_same_rows(a: &dyn Store, b: &dyn Store, when: &str) {
     same!(line(&line(0)), line(&line(1)), named_lines(1), named_lines(9), all_waiting());
     same!(keys(), hsm_keys(), kek_versions(None), freezes(), unfreezes(), active_bundle(), bundles(), vetoes());
     same!(key_ends(), bans(), pending_checks(), interrupted_checks(), incarnation());
+    same!(content_leaf(&ContentId(Digest::of(&[1]))), content_leaf(&ContentId(Digest::of(&[2]))));
     same!(log_size(), leaves(size.saturating_sub(5), 9), checkpoint(), old_frontier(25_000));
 }
 
@@ -234,7 +236,7 @@ impl Draw {
     fn peer(&mut self) -> Write {
         let (key, node, epoch) = (key(self.of(KEYS)), node(self.of(NODES)), Epoch(self.of([1, 2])));
         let n = self.below(4);
-        match self.below(12) {
+        match self.below(13) {
             0 => Write::Ban { key, epoch, peer: node, what: n.to_string() },
             1 => Write::LiftBan { key, peer: node },
             2 => Write::CheckPending { session: self.digest(), key, epoch, peers: vec![node] },
@@ -246,6 +248,7 @@ impl Draw {
             8 => Write::PeerKept { node, kept: self.bytes() },
             9 => Write::FencePeer { node },
             10 => Write::AcceptPeer { node },
+            11 => Write::IndexContent(ContentId(self.digest())),
             _ => Write::Checkpoint { size: n * 10_000, note: n.to_string(), frontier: self.bytes() },
         }
     }

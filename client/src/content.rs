@@ -1,0 +1,42 @@
+//! Sends content that is too large for an intent to a node, before the call that names it.
+
+use crate::channel::Timed;
+use tally_domain::Intent;
+use tally_domain::detached::{CONTENT_MAX_BYTES, UPLOAD_PIECE_BYTES};
+use tally_proto::v1;
+use tally_proto::v1::content_service_client::ContentServiceClient;
+use tonic::{Code, Status};
+
+/// Largest answer with the text that persons approve. That has a line for each transfer of a payment file, with the
+/// payee's name from the file and from the policy.
+pub(crate) const SUMMARY_MAX_BYTES: usize = 3 * CONTENT_MAX_BYTES;
+
+/// Sends the part of the intent's detached content that the node does not have.
+pub(crate) async fn upload(channel: &Timed, intent: &Intent) -> Result<(), Status> {
+    let Some(content) = intent.detached else { return Ok(()) };
+    let mut service = ContentServiceClient::new(channel.clone());
+    let (sha256, size) = (content.sha256().0, content.size() as u64);
+    // The first call only asks: a request that waits for persons is sent many times.
+    let (mut offset, mut piece) = (0, [].as_slice());
+    loop {
+        let request = v1::PutContentRequest { sha256: sha256.into(), size, offset, piece: piece.into() };
+        let received = service.put_content(request).await.map_err(explained)?.into_inner().received;
+        if received <= offset && !piece.is_empty() {
+            return Err(Status::aborted("the node has dropped the content that it was being sent"));
+        }
+        let rest = usize::try_from(received).ok().and_then(|from| intent.content.get(from..));
+        match rest.and_then(|rest| rest.chunks(UPLOAD_PIECE_BYTES).next()) {
+            Some(next) => (offset, piece) = (received, next),
+            None => return Ok(()),
+        }
+    }
+}
+
+fn explained(status: Status) -> Status {
+    match status.code() {
+        Code::Unimplemented => {
+            Status::unimplemented("this node takes files of up to 64 KiB; update it, or send several")
+        }
+        _ => status,
+    }
+}

@@ -1,0 +1,88 @@
+//! An intent with its client's signature, and with its content where that travels beside it.
+
+use super::to_wire;
+use crate::error::ClientError;
+use crate::profile::Profile;
+use prost::Message as _;
+use tally_domain::detached::ContentRef;
+use tally_domain::dsse::Envelope;
+use tally_domain::intent::{ENVELOPE_MAX_BYTES, PAYLOAD_TYPE};
+use tally_domain::{Intent, PayloadKind, RequestId};
+use tally_proto::v1;
+
+/// A signed intent. However often it is sent, these same bytes are sent.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SealedIntent {
+    intent: Intent,
+    envelope: Envelope,
+}
+
+impl SealedIntent {
+    /// Signs an intent. Its content is detached only if it does not fit, so that nodes of every release take the rest.
+    pub(super) fn sign(mut intent: Intent, profile: &Profile) -> Result<Self, ClientError> {
+        let key = profile.intent_key()?;
+        let seal = |intent: &Intent| {
+            let body = Some(intent.to_bytes()).filter(|body| body.len() <= ENVELOPE_MAX_BYTES)?;
+            Some(key.seal(PAYLOAD_TYPE, body)).filter(|envelope| envelope.encoded_len() <= ENVELOPE_MAX_BYTES)
+        };
+        let too_large = |want| ClientError::Order { field: "content", want };
+        let mut envelope = seal(&intent);
+        if envelope.is_none() && intent.kind.payload().is_some_and(PayloadKind::may_be_detached) {
+            intent.detached = Some(ContentRef::of(&intent.content).ok_or(too_large("at most 16 MiB"))?);
+            envelope = seal(&intent);
+        }
+        Ok(Self { intent, envelope: envelope.ok_or(too_large("at most 64 KiB with its signature"))? })
+    }
+
+    /// The request id, which names the request for ever.
+    pub fn request_id(&self) -> RequestId {
+        self.intent.request_id
+    }
+
+    /// The intent that was signed.
+    pub fn intent(&self) -> &Intent {
+        &self.intent
+    }
+
+    /// The signed bytes and the signature.
+    pub fn envelope(&self) -> &Envelope {
+        &self.envelope
+    }
+
+    /// The envelope in protobuf, to be kept until the outcome is known: a request can be sent again byte for byte.
+    /// Detached content follows it.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        let mut bytes = self.envelope.encode_to_vec();
+        if self.intent.detached.is_some() {
+            bytes.extend(KeptContent { content: self.intent.content.clone() }.encode_to_vec());
+        }
+        bytes
+    }
+
+    /// Reads kept bytes; only an intent that this profile's own key has signed is taken.
+    ///
+    /// # Errors
+    /// [`ClientError::Order`].
+    pub fn from_bytes(bytes: &[u8], profile: &Profile) -> Result<Self, ClientError> {
+        let bad =
+            || ClientError::Order { field: "kept intent", want: "an envelope that this profile's key has signed" };
+        let envelope: Envelope = prost::Message::decode(bytes).map_err(|_| bad())?;
+        let mut intent = Intent::open(&envelope, &profile.intent_key()?.verifying_key()).map_err(|_| bad())?;
+        if intent.detached.is_some() {
+            intent =
+                KeptContent::decode(bytes).ok().and_then(|kept| intent.attach(kept.content).ok()).ok_or_else(bad)?;
+        }
+        Ok(Self { intent, envelope })
+    }
+
+    pub(crate) fn to_wire(&self) -> v1::Envelope {
+        to_wire(&self.envelope)
+    }
+}
+
+/// Detached content in a kept intent: one more field behind those of the envelope.
+#[derive(Clone, PartialEq, prost::Message)]
+struct KeptContent {
+    #[prost(bytes = "vec", tag = "16")]
+    content: Vec<u8>,
+}
