@@ -175,9 +175,9 @@ impl Cast {
 
     fn making(&self, scheme: Scheme, me: &NodeName) -> keygen_session::Start {
         let opened = admit::open(&self.bundle, self.world.key(scheme, threshold())).unwrap();
-        let permit = admit::admit_create(opened, None, &Freezes::default(), &self.bundle, START_OF_TIME);
+        let permit = admit::admit_create(opened, None, &Freezes::default(), me, &self.bundle, START_OF_TIME);
         keygen_session::Start {
-            permit: permit.unwrap(),
+            permit: permit.unwrap().start_uncharged().unwrap(),
             boot: self.boots[me].clone(),
             bundle: self.bundle.clone(),
             members: self.members(me),

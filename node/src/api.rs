@@ -11,6 +11,7 @@ pub mod metrics_page;
 mod peer;
 mod policy;
 mod requests;
+mod serve;
 mod signatures;
 mod suspicion;
 mod token;

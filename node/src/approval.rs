@@ -9,11 +9,10 @@ mod view;
 pub use gossip::{on_announcement, spread, tell_result};
 pub use view::{list_ended, list_waiting, view, with_approvals, with_waiting_state};
 
-use crate::node::approvals::RequestName;
-use crate::request;
-
 use crate::disk::commit;
+use crate::node::approvals::RequestName;
 use crate::node::{Node, now};
+use crate::request;
 use crate::request::decisions;
 use crate::request::tenants;
 use prost::Message as _;
@@ -26,6 +25,7 @@ use tally_domain::{Approval, NodeName, Reason, Refusal, RequestId, Tenant, UnixM
 use tally_signer::admit::{self, Opened, Subject};
 use tally_signer::approval::{Question, envelope_of, rejected_by, statement_step};
 use tally_signer::hsm_sign::{self, HsmSubject};
+use tally_signer::request::Ask;
 use tally_signer::tokens::TokenSubject;
 
 /// Most requests that wait at a node. People answer some dozens a day, and see all of them in a list. Tenants share
@@ -115,7 +115,7 @@ pub fn stored_approvals(node: &Node, tenant: &Tenant, request: RequestId) -> Res
 pub async fn decide_with_approvals<T>(
     node: &Arc<Node>,
     opened: &Opened,
-    decide: impl Fn(Opened) -> Result<T, Refusal>,
+    mut decide: impl FnMut(Opened) -> Result<T, Refusal>,
 ) -> Result<T, Refusal> {
     cancel::check_not_cancelled(node, &opened.intent().tenant, opened.intent().request_id)?;
     let missing = match decide(opened.clone()) {

@@ -7,6 +7,7 @@ pub mod gossip;
 pub mod judge;
 pub mod propose;
 pub mod same;
+pub mod veto;
 
 use crate::node::bundles::AnnouncedState;
 use crate::node::{Node, now};

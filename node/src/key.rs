@@ -7,13 +7,11 @@ pub mod names;
 pub mod shown;
 
 use crate::disk::commit;
+use crate::life::{self, Admitted, Call, Running, Turn, Work};
 use crate::log::history;
-use crate::net::deadline;
-use crate::node::hsm_keys::HsmHeld;
-use crate::request;
-use crate::request::decisions;
 use crate::sign::drive::{Failed, drive};
 use crate::wire;
+use tally_signer::request::Started;
 
 use crate::node::keys::Held;
 use crate::node::sessions::{Seat, SessionKey};
@@ -23,12 +21,10 @@ use prost::Message as _;
 use rand::Rng as _;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tally_audit::event::Origin;
-use tally_domain::dsse::Envelope;
 use tally_domain::key::{KeyCertificate, KeyRecord, KeyState};
-use tally_domain::{Action, ClientId, Intent, KeyName, NodeName, PartyIndex, Reason, Refusal};
+use tally_domain::{Action, Intent, KeyName, KeySpec, NodeName, PartyIndex, Reason, Refusal};
 use tally_proto::v1;
-use tally_signer::admit::{self, CreatePermit, Opened};
+use tally_signer::admit::{Opened, admit_create};
 use tally_signer::keygen_session::{Created, KeygenSession, Start, activate_step};
 use tally_signer::session::Members;
 
@@ -45,61 +41,56 @@ const ACTIVE_POLL: Duration = Duration::from_millis(10);
 ///
 /// # Errors
 /// A [`Refusal`].
-pub async fn create(node: &Arc<Node>, caller: ClientId, envelope: Envelope) -> Result<(v1::Key, String), Refusal> {
-    let (opened, origin) = decisions::open_intent(node, caller, envelope).await?;
-    let work = async {
-        if opened.intent().action == Action::CreateHsmKey {
-            let (held, rule) = hsm::create(node, opened, origin).await?;
-            return Ok((shown::hsm_key_out(&held), rule));
-        }
-        node.check_signer()?;
-        lead(node, opened, origin).await.map(|(held, rule)| (shown::key_out(&held, None), rule))
+pub async fn create(call: Call) -> Result<v1::CreateKeyResponse, Refusal> {
+    let request = call.open_any().await?;
+    let (key, rule) = if request.opened.intent().action == Action::CreateHsmKey {
+        hsm::create(request).await.map(|(held, rule)| (shown::hsm_key_out(&held), rule))?
+    } else {
+        request.node.check_signer()?;
+        life::run(request, admit).await.map(|(held, rule)| (shown::key_out(&held, None), rule))?
     };
-    tokio::time::timeout(CREATE_DEADLINE, work).await.unwrap_or(Err(Reason::Deadline.into()))
+    Ok(v1::CreateKeyResponse { key: Some(key), rule })
 }
 
-/// Makes a token domain for a client, or returns the one that the same intent has made already.
-///
-/// # Errors
-/// A [`Refusal`].
-pub async fn create_domain(
-    node: &Arc<Node>,
-    caller: ClientId,
-    envelope: Envelope,
-) -> Result<(HsmHeld, String), Refusal> {
-    let (opened, origin) = decisions::open_intent_for(Action::CreateDomain, node, caller, envelope).await?;
-    let work = hsm::create(node, opened, origin);
-    tokio::time::timeout(CREATE_DEADLINE, work).await.unwrap_or(Err(Reason::Deadline.into()))
+fn admit(node: &Node, opened: Opened, _: Option<&[u8]>) -> Admitted<CreateKey> {
+    let taken = taken(node, opened.intent());
+    Ok((admit_create(opened, taken, &node.freezes.known(), node.name(), &node.bundle(), now())?, CreateKey))
 }
 
-/// Creates a KEK for a client, or returns the one that the same intent has created already.
-///
-/// # Errors
-/// A [`Refusal`].
-pub async fn create_kek(node: &Arc<Node>, caller: ClientId, envelope: Envelope) -> Result<(HsmHeld, String), Refusal> {
-    let (opened, origin) = decisions::open_intent_for(Action::CreateKek, node, caller, envelope).await?;
-    let work = hsm::create(node, opened, origin);
-    tokio::time::timeout(CREATE_DEADLINE, work).await.unwrap_or(Err(Reason::Deadline.into()))
-}
+struct CreateKey;
 
-async fn lead(node: &Arc<Node>, opened: Opened, origin: Origin) -> Result<(Held, String), Refusal> {
-    let intent = opened.intent();
-    let _guard = node.inflight.take(&intent.tenant, intent.request_id).await;
-    deadline::check()?;
-    sync_key(node, &intent.key).await;
-    if request::stored_result(node, &opened)?.is_some() {
-        let held = node.keys.get(&intent.key).ok_or(Reason::Tampered)?;
-        return Ok((held, history::rule_of(node, &intent.tenant, intent.request_id)?));
+impl Work for CreateKey {
+    type Ask = KeySpec;
+    type Answer = (Held, String);
+
+    const TIME_MAX: Duration = CREATE_DEADLINE;
+
+    async fn prepare<'a>(node: &'a Arc<Node>, intent: &Intent) -> Turn<'a> {
+        sync_key(node, &intent.key).await;
+        None
     }
-    let permit = admitted(node, &opened, origin).await?;
-    let rule = permit.rule().to_owned();
+
+    fn repeat(node: &Node, intent: &Intent, _: &[u8]) -> Result<Option<Self::Answer>, Refusal> {
+        let held = node.keys.get(&intent.key).ok_or(Reason::Tampered)?;
+        Ok(Some((held, history::rule_of(node, &intent.tenant, intent.request_id)?)))
+    }
+
+    async fn work(self, node: &Arc<Node>, started: Started<Self::Ask>, _: &Running) -> Result<Self::Answer, Refusal> {
+        let rule = started.rule().to_owned();
+        Ok((lead(node, started).await?, rule))
+    }
+}
+
+/// Leads a key generation. Its session records the key and completes the request.
+async fn lead(node: &Arc<Node>, permit: Started<KeySpec>) -> Result<Held, Refusal> {
+    let name = permit.intent().key.clone();
     let members = members(node)?;
     let mut key: SessionKey = [0; 16];
     fresh_rng().fill_bytes(&mut key);
     let seat = node.sessions.open(key, &members)?;
     let request = v1::ProposeKeyRequest {
         session: key.to_vec(),
-        intent: Some(wire::envelope_out(opened.envelope())),
+        intent: Some(wire::envelope_out(permit.opened().envelope())),
         participants: members.names().iter().map(ToString::to_string).collect(),
         bundle_digest: node.bundle().digest().0.to_vec(),
     };
@@ -117,13 +108,12 @@ async fn lead(node: &Arc<Node>, opened: Opened, origin: Origin) -> Result<(Held,
         if !response.certificate.is_empty() {
             // The peer has the key active already; here it is still pending.
             let certificate = wire::key_certificate_in(response.certificate);
-            return adopt(node, &opened.intent().key, certificate).await.map(|held| (held, rule));
+            return adopt(node, &name, certificate).await;
         }
     }
     let created = take_part(node, seat, members, permit).await.map_err(|f: Failed| f.refusal)?;
-    join_all(others.iter().map(|peer| active_at(node, peer, &intent.key))).await;
-    let held = Held { record: Arc::new(created.record), state: KeyState::Active };
-    Ok((held, rule))
+    join_all(others.iter().map(|peer| active_at(node, peer, &name))).await;
+    Ok(Held { record: Arc::new(created.record), state: KeyState::Active })
 }
 
 /// Waits until a peer has activated the key too, so that a client that was told of the key finds it at every node. A
@@ -156,23 +146,6 @@ fn taken(node: &Node, intent: &Intent) -> Option<Refusal> {
     }
 }
 
-/// Decides on the request at this node, and logs the decision. The name must be free, or pending from this request.
-///
-/// # Errors
-/// A [`Refusal`].
-pub async fn admitted(node: &Arc<Node>, opened: &Opened, origin: Origin) -> Result<CreatePermit, Refusal> {
-    let taken = taken(node, opened.intent());
-    match admit::admit_create(opened.clone(), taken, &node.freezes.known(), &node.bundle(), now()) {
-        Ok(permit) => {
-            let (spec, t, n) = (permit.spec(), permit.spec().threshold.t(), permit.spec().threshold.n());
-            let summary = format!("create {} {t} of {n} for {}", spec.scheme, spec.purpose);
-            decisions::log_permit(node, opened, origin, permit.rule(), &summary, Vec::new()).await?;
-            Ok(permit)
-        }
-        Err(refusal) => Err(decisions::log_refusal(node, opened, origin, refusal).await),
-    }
-}
-
 /// All share-holders of a new key: the roster's signers, numbered in the roster's order.
 ///
 /// # Errors
@@ -195,7 +168,7 @@ pub async fn take_part(
     node: &Arc<Node>,
     seat: Seat,
     members: Members,
-    permit: CreatePermit,
+    permit: Started<KeySpec>,
 ) -> Result<Created, Failed> {
     let (me, names) = (members.me().get(), members.names());
     let key = permit.intent().key.clone();

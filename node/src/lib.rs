@@ -18,6 +18,7 @@ mod freeze;
 mod json_rpc;
 mod kek;
 mod key;
+mod life;
 mod limits;
 mod log;
 mod net;

@@ -11,23 +11,40 @@ pub mod stream;
 #[cfg(feature = "testing")]
 pub mod testing;
 
-use crate::node::vaults::Loaded;
 pub use maintain::{destroy_doomed, retire_index, rewrap, rotations, run_maintenance};
 pub use make::{draw_kek, first_keys, new_data_key, new_index_key};
 pub use rows::{OpenedRow, fingerprints, open, seal};
-use tally_domain::ports::store::tokens::IndexKeyRow;
-use tally_domain::token::TokenDomain;
 
 use crate::node::Node;
+use crate::node::vaults::Loaded;
 use std::sync::Arc;
 use tally_domain::ports::hsm::IndexKeyId;
+use tally_domain::ports::store::tokens::IndexKeyRow;
+use tally_domain::token::TokenDomain;
 use tally_domain::{DomainName, HsmKeyRecord, Reason, Refusal, SecretBytes};
+use tally_signer::admit::Opened;
+use tally_signer::tokens::DomainView;
 use tally_tokenization::{Pan, pan::Form};
 
 /// The token domain that a key's record belongs to.
 pub fn domain_of(record: &HsmKeyRecord) -> Result<TokenDomain, Refusal> {
     let name = DomainName::parse(record.name.as_str()).map_err(|_| Reason::DomainNotFound)?;
     Ok(TokenDomain { tenant: record.tenant.clone(), name })
+}
+
+/// Has `admit` decide with the domain that an intent names. Only the domain's home can load it; `admit` must refuse at
+/// any other node.
+fn with_domain<T>(
+    node: &Node,
+    opened: Opened,
+    admit: impl FnOnce(Opened, DomainView<'_>, Option<&Loaded>) -> Result<T, Refusal>,
+) -> Result<(T, Arc<Loaded>), Refusal> {
+    let held = node.hsm_keys.get(&opened.intent().key).ok_or(Reason::DomainNotFound)?;
+    let is_home = held.record.home == *node.name();
+    let loaded = if is_home { Some(node.vaults.load(&domain_of(&held.record)?)?) } else { None };
+    let (doing, freezes) = (loaded.as_ref().map(|loaded| loaded.doing), node.freezes.known());
+    let view = DomainView { record: &held.record, state: held.state(), doing, freezes: &freezes };
+    Ok((admit(opened, view, loaded.as_deref())?, loaded.ok_or(Reason::Bug)?))
 }
 
 /// An index key's id on the HSM.

@@ -8,7 +8,7 @@ pub(crate) mod payload;
 
 pub use checks::check_sign_times;
 pub(crate) use checks::{check_bundle_version, check_short, check_times, expect_action};
-pub use create::{CreatePermit, admit_create};
+pub use create::admit_create;
 
 use crate::approval::{PermittedBy, Question};
 use crate::claims;

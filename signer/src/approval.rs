@@ -4,13 +4,13 @@
 
 use crate::admit::{Opened, check_short, decided};
 use crate::boot::BootIdentity;
+use crate::request::Ask;
 use crate::words::{explained, words};
 use tally_audit::event::{Waiting, What};
 use tally_domain::approval::Verdict;
 use tally_domain::dsse::{Envelope, content_digest};
 use tally_domain::facts::Facts;
 use tally_domain::ports::store::{ApprovalRow, ApprovalWrite, Step, WaitingRow, Write};
-use tally_domain::token::TokenFacts;
 use tally_domain::{Approval, Digest, Intent, NodeName, PersonName, Reason, Refusal, UnixMillis};
 use tally_policy::{
     APPROVALS_MAX, ApprovalSubject, Approvals, Bundle, Decision, DecisionRequest, Need, PolicyAction, Shown,
@@ -52,9 +52,9 @@ impl<'a> Question<'a> {
         Self { opened, action: PolicyAction::Sign(facts) }
     }
 
-    /// An intent to do something with the cards of a domain.
-    pub(crate) fn of_tokens(opened: &'a Opened, facts: TokenFacts<'a>) -> Self {
-        Self { opened, action: PolicyAction::Token(facts) }
+    /// Any request, with the action that this node decoded from it.
+    pub fn of(opened: &'a Opened, ask: &'a impl Ask) -> Self {
+        Self { opened, action: ask.policy_action() }
     }
 
     pub(crate) fn opened(&self) -> &'a Opened {

@@ -8,19 +8,19 @@ mod ledger;
 
 pub use ledger::Freezes;
 
-use crate::admit::{Opened, check_bundle_version, check_times, decided, expect_action};
+use crate::admit::{Opened, check_bundle_version, check_times};
 use crate::boot::BootIdentity;
+use crate::request::{Ask, Permit, Started};
 use prost::Message as _;
-use std::collections::BTreeSet;
 use tally_audit::event::What;
 use tally_domain::boot::Statement;
 use tally_domain::freeze::{FreezeSpec, Unfreeze, UnfreezeCertificate, UnfreezeSpec};
 use tally_domain::ports::store::{FreezeWrite, Step, Write};
 use tally_domain::{
-    Action, ContentKind, Freeze, FreezeId, FreezeName, Intent, KeyName, NodeName, Purpose, Reason, Refusal, Scope,
-    Tenant, UnixMillis,
+    Action, Freeze, FreezeId, FreezeName, Intent, KeyName, NodeName, Purpose, Reason, Refusal, Scope, Tenant,
+    UnixMillis,
 };
-use tally_policy::{Bundle, DecisionRequest, PolicyAction, decide};
+use tally_policy::{Bundle, PolicyAction};
 
 /// Guards a step: the store refuses it if a freeze in force covers the key by then.
 #[must_use]
@@ -34,30 +34,21 @@ pub fn refusal(name: &FreezeName, scope: &Scope) -> Refusal {
     Refusal::frozen(name, scope)
 }
 
-/// This node's permission for a freeze, with the rule that gave it. Only [`admit_freeze`] mints it.
-#[derive(Debug)]
-#[must_use]
-pub struct FreezePermit {
-    opened: Opened,
-    scope: Scope,
-    rule: String,
+impl Ask for FreezeSpec {
+    fn policy_action(&self) -> PolicyAction<'_> {
+        PolicyAction::Freeze(&self.scope)
+    }
+
+    fn summary(&self, _: &Intent, _: &Bundle) -> String {
+        format!("freeze {}", self.scope)
+    }
 }
 
-impl FreezePermit {
-    /// The scope to freeze.
-    pub fn scope(&self) -> &Scope {
-        &self.scope
-    }
-
-    /// The rule that decided.
-    pub fn rule(&self) -> &str {
-        &self.rule
-    }
-
+impl Started<FreezeSpec> {
     /// Makes the freeze, with 16 fresh random bytes for its id.
     pub fn freeze(self, id: FreezeId, boot: &BootIdentity, now: UnixMillis) -> Frozen {
-        let freeze =
-            Freeze { cluster: boot.cluster.clone(), scope: self.scope, id, intent: self.opened.digest(), time: now };
+        let (scope, intent) = (self.ask().scope.clone(), self.opened().digest());
+        let freeze = Freeze { cluster: boot.cluster.clone(), scope, id, intent, time: now };
         let statement = freeze.sign(boot.key(), boot.cert());
         Frozen { by: boot.node.clone(), freeze, statement }
     }
@@ -100,51 +91,30 @@ impl Frozen {
 pub fn admit_freeze(
     opened: Opened,
     owner: Option<&Tenant>,
+    me: &NodeName,
     bundle: &Bundle,
     now: UnixMillis,
-) -> Result<FreezePermit, Refusal> {
-    let intent = opened.intent();
-    expect_action(intent, Action::Freeze)?;
-    let scope = FreezeSpec::from_bytes(&intent.content)?.scope;
-    check_form(intent, ContentKind::FreezeSpec, &scope)?;
-    check_times(intent, now)?;
-    check_bundle_version(intent, bundle)?;
-    check_owner(intent, &scope, owner)?;
-    let action = PolicyAction::Freeze(&scope);
-    let rule = decided(decide(bundle, &DecisionRequest { client: &intent.client, key: &intent.key, action }, now))?;
-    Ok(FreezePermit { scope, rule, opened })
+) -> Result<Permit<FreezeSpec>, Refusal> {
+    let spec = FreezeSpec::from_bytes(opened.intent().order(Action::Freeze)?)?;
+    check_scope(opened.intent(), &spec.scope, owner, bundle, now)?;
+    Permit::decide(opened, spec, me, bundle, now)
 }
 
-/// This node's permission to lift freezes. Only [`admit_unfreeze`] mints it.
-#[derive(Debug)]
-#[must_use]
-pub struct UnfreezePermit {
-    opened: Opened,
-    scope: Scope,
-    lifts: BTreeSet<FreezeName>,
-    rule: String,
+impl Ask for UnfreezeSpec {
+    fn policy_action(&self) -> PolicyAction<'_> {
+        PolicyAction::Unfreeze(&self.scope)
+    }
+
+    fn summary(&self, _: &Intent, _: &Bundle) -> String {
+        format!("lift {} freezes of {}", self.lifts.len(), self.scope)
+    }
 }
 
-impl UnfreezePermit {
-    /// The frozen scope.
-    pub fn scope(&self) -> &Scope {
-        &self.scope
-    }
-
-    /// Which freezes are to be lifted.
-    pub fn lifts(&self) -> &BTreeSet<FreezeName> {
-        &self.lifts
-    }
-
-    /// The rule that decided.
-    pub fn rule(&self) -> &str {
-        &self.rule
-    }
-
+impl Started<UnfreezeSpec> {
     /// This node's signed statement for lifting them, and the step that must be durable before it leaves.
     pub fn sign_statement(&self, boot: &BootIdentity, now: UnixMillis) -> (Statement, Step) {
-        let unfreeze =
-            Unfreeze { cluster: boot.cluster.clone(), intent: self.opened.digest(), lifts: self.lifts.clone() };
+        let (intent, lifts) = (self.opened().digest(), self.ask().lifts.clone());
+        let unfreeze = Unfreeze { cluster: boot.cluster.clone(), intent, lifts };
         let statement = unfreeze.sign(boot.key(), boot.cert());
         let leaf = boot.leaf(now, What::Unfreezing { statement: statement.clone() });
         (statement, Step { writes: Vec::new(), leaves: vec![leaf] })
@@ -152,7 +122,7 @@ impl UnfreezePermit {
 
     /// Whether a node's statement is for exactly this intent and these freezes.
     pub fn matches(&self, unfreeze: &Unfreeze) -> bool {
-        unfreeze.intent == self.opened.digest() && unfreeze.lifts == self.lifts
+        unfreeze.intent == self.opened().digest() && unfreeze.lifts == self.ask().lifts
     }
 }
 
@@ -166,24 +136,20 @@ pub fn admit_unfreeze(
     opened: Opened,
     owner: Option<&Tenant>,
     freezes: &Freezes,
+    me: &NodeName,
     bundle: &Bundle,
     now: UnixMillis,
-) -> Result<UnfreezePermit, Refusal> {
-    let intent = opened.intent();
-    expect_action(intent, Action::Unfreeze)?;
-    let UnfreezeSpec { scope, lifts } = UnfreezeSpec::from_bytes(&intent.content)?;
-    check_form(intent, ContentKind::UnfreezeSpec, &scope)?;
-    check_times(intent, now)?;
-    check_bundle_version(intent, bundle)?;
-    check_owner(intent, &scope, owner)?;
-    let action = PolicyAction::Unfreeze(&scope);
-    let rule = decided(decide(bundle, &DecisionRequest { client: &intent.client, key: &intent.key, action }, now))?;
-    if let Some(unknown) = lifts.iter().find(|name| !freezes.is_lifted(name) && freezes.scope(name) != Some(&scope)) {
+) -> Result<Permit<UnfreezeSpec>, Refusal> {
+    let spec = UnfreezeSpec::from_bytes(opened.intent().order(Action::Unfreeze)?)?;
+    check_scope(opened.intent(), &spec.scope, owner, bundle, now)?;
+    let permit = Permit::decide(opened, spec, me, bundle, now)?;
+    let UnfreezeSpec { scope, lifts } = permit.ask();
+    if let Some(unknown) = lifts.iter().find(|name| !freezes.is_lifted(name) && freezes.scope(name) != Some(scope)) {
         return Err(Refusal::new(Reason::FreezeNotFound)
             .with("frozen_by", unknown.by.as_str())
             .with("freeze", unknown.id.to_string()));
     }
-    Ok(UnfreezePermit { scope, lifts, rule, opened })
+    Ok(permit)
 }
 
 /// The step that lifts freezes here, with its leaf.
@@ -198,27 +164,32 @@ pub fn lift_step(unfreeze: &Unfreeze, certificate: &UnfreezeCertificate, boot: &
     Step { writes: vec![Write::Freeze(write)], leaves: vec![leaf] }
 }
 
-/// The write that answers a request of this module.
-pub fn complete_write(opened: &Opened, result: Vec<u8>, now: UnixMillis) -> Write {
-    let intent = opened.intent();
-    Write::Complete { tenant: intent.tenant.clone(), request: intent.request_id, result, at: now }
+/// Checks an order that uses no key: its purpose has a fixed value, it names `key`, and it is valid now.
+pub(crate) fn check_keyless(
+    intent: &Intent,
+    key: Option<KeyName>,
+    bundle: &Bundle,
+    now: UnixMillis,
+) -> Result<(), Refusal> {
+    if intent.purpose != Purpose::Message {
+        return Err(Refusal::malformed("kind"));
+    }
+    if key.as_ref() != Some(&intent.key) {
+        return Err(Refusal::malformed("key"));
+    }
+    check_times(intent, now)?;
+    check_bundle_version(intent, bundle)
 }
 
-/// Checks the one form of such an intent: fields that have no meaning here have fixed values.
-fn check_form(intent: &Intent, kind: ContentKind, scope: &Scope) -> Result<(), Refusal> {
-    let plain = intent.kind == kind && intent.path.is_root() && intent.chain.is_empty();
-    if !plain || intent.purpose != Purpose::Message {
-        return Err(Refusal::new(Reason::Malformed).with("field", "kind"));
-    }
-    if scope.intent_key().as_ref() == Some(&intent.key) {
-        Ok(())
-    } else {
-        Err(Refusal::new(Reason::Malformed).with("field", "key"))
-    }
-}
-
-/// A tenant learns nothing about the keys of another, and stops none of them.
-fn check_owner(intent: &Intent, scope: &Scope, owner: Option<&Tenant>) -> Result<(), Refusal> {
+fn check_scope(
+    intent: &Intent,
+    scope: &Scope,
+    owner: Option<&Tenant>,
+    bundle: &Bundle,
+    now: UnixMillis,
+) -> Result<(), Refusal> {
+    check_keyless(intent, scope.intent_key(), bundle, now)?;
+    // A tenant learns nothing about the keys of another, and stops none of them.
     match scope {
         Scope::Key(_) if owner != Some(&intent.tenant) => Err(Reason::KeyNotFound.into()),
         Scope::Key(_) | Scope::All => Ok(()),

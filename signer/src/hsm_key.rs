@@ -1,11 +1,13 @@
 //! Creating a key in an HSM, one that signs or one that wraps: the home admits the intent, its token makes the key, and
 //! a majority of nodes gives it its name. A node gives a name once, so two keys of one name are never both active.
 
-use crate::admit::{Opened, check_bundle_version, check_times, decided};
+use crate::admit::{Opened, check_bundle_version, check_times};
 use crate::boot::BootIdentity;
 use crate::freeze::Freezes;
 use crate::hsm_sign::must_be_home;
-use crate::tokens::domain_facts;
+use crate::request::{Ask, Permit, Started};
+use crate::tokens::{self, domain_facts};
+use crate::wrap;
 use prost::Message as _;
 use tally_audit::event::What;
 use tally_domain::boot::Statement;
@@ -14,10 +16,9 @@ use tally_domain::ports::hsm::ObjectId;
 use tally_domain::ports::store::{Step, Write};
 use tally_domain::roster::Roster;
 use tally_domain::{
-    Action, ContentKind, Digest, HsmKeyRecord, HsmKeySpec, Intent, KekSpec, Material, NodeName, Purpose, Reason,
-    Refusal, UnixMillis,
+    Action, Digest, HsmKeyRecord, HsmKeySpec, Intent, KekSpec, Material, NodeName, Purpose, Reason, Refusal, UnixMillis,
 };
-use tally_policy::{Bundle, DecisionRequest, PolicyAction, decide};
+use tally_policy::{Bundle, PolicyAction};
 use tally_tokenization::spec::{BadSpec, Checked, DomainSpec};
 
 /// The key or token domain that a client wants.
@@ -52,7 +53,7 @@ impl RequestedKey {
         }
     }
 
-    /// Whether the record matches the wish.
+    /// Whether the record is of the requested key.
     fn is_met_by(&self, record: &HsmKeyRecord) -> bool {
         if (self.home(), self.purpose()) != (&record.home, record.purpose) {
             return false;
@@ -66,57 +67,30 @@ impl RequestedKey {
     }
 }
 
-/// In words, for the log.
-impl std::fmt::Display for RequestedKey {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+impl Ask for RequestedKey {
+    fn policy_action(&self) -> PolicyAction<'_> {
+        match self {
+            Self::Signing(spec) => PolicyAction::CreateHsmKey(spec),
+            Self::Kek { .. } => PolicyAction::CreateKek,
+            Self::Tokens(checked) => PolicyAction::ManageDomain(domain_facts(checked.spec(), "create", "")),
+        }
+    }
+
+    fn summary(&self, intent: &Intent, _: &Bundle) -> String {
         match self {
             Self::Signing(HsmKeySpec { scheme, purpose, home }) => {
-                write!(f, "create {scheme} in the HSM of {home} for {purpose}")
+                format!("create {scheme} in the HSM of {home} for {purpose}")
             }
-            Self::Kek { home } => write!(f, "create a KEK in the HSM of {home}"),
-            Self::Tokens(checked) => {
-                let facts = domain_facts(checked.spec(), "create", "");
-                let home = &checked.spec().home;
-                write!(f, "create a token domain ({}, {}) in the HSM of {home}", facts.mode, facts.format)
-            }
+            Self::Kek { .. } => wrap::describe(intent).unwrap_or_default(),
+            Self::Tokens(_) => tokens::describe(intent).unwrap_or_default(),
         }
     }
 }
 
-/// The home's permission to create a key in its HSM. Only [`admit_create_hsm`] mints it.
-#[derive(Debug, Clone)]
-#[must_use]
-pub struct CreateHsmPermit {
-    opened: Opened,
-    requested_key: RequestedKey,
-    rule: String,
-    bundle: Digest,
-}
-
-impl CreateHsmPermit {
-    /// The request.
-    pub fn opened(&self) -> &Opened {
-        &self.opened
-    }
-
-    /// The key or token domain to create.
-    pub fn requested_key(&self) -> &RequestedKey {
-        &self.requested_key
-    }
-
-    /// The rule that decided.
-    pub fn rule(&self) -> &str {
-        &self.rule
-    }
-
-    /// The bundle that decided.
-    pub fn bundle(&self) -> Digest {
-        self.bundle
-    }
-
+impl Started<RequestedKey> {
     /// Where a signing key shall be on the token.
     pub fn object(&self) -> ObjectId {
-        ObjectId::of(&self.opened.intent().key, &self.opened.intent().request_id)
+        ObjectId::of(&self.intent().key, &self.intent().request_id)
     }
 
     /// The record of the key that the token has made.
@@ -124,47 +98,38 @@ impl CreateHsmPermit {
     /// # Errors
     /// `HSM` when the token made something else than was asked for.
     pub fn record(&self, material: Material, boot: &BootIdentity) -> Result<HsmKeyRecord, Refusal> {
-        let intent = self.opened.intent();
+        let intent = self.intent();
         let record = HsmKeyRecord {
             cluster: boot.cluster.clone(),
             name: intent.key.clone(),
             tenant: intent.tenant.clone(),
             request_id: intent.request_id,
-            purpose: self.requested_key.purpose(),
-            home: self.requested_key.home().clone(),
+            purpose: self.ask().purpose(),
+            home: self.ask().home().clone(),
             material,
         };
-        if self.requested_key.is_met_by(&record) { Ok(record) } else { Err(Reason::Hsm.into()) }
+        if self.ask().is_met_by(&record) { Ok(record) } else { Err(Reason::Hsm.into()) }
     }
 }
 
-/// Reads the wish from an intent to create a key in an HSM, without deciding on it.
+/// Reads the requested key from an intent to create a key in an HSM, without deciding on it.
 ///
 /// # Errors
 /// `MALFORMED`, `PARAMETER_RANGE`, `KEY_PURPOSE`.
 pub fn requested_key(intent: &Intent, roster: &Roster) -> Result<RequestedKey, Refusal> {
     let range = |detail: String| Refusal::new(Reason::ParameterRange).with("detail", detail);
-    let malformed = |field| Refusal::new(Reason::Malformed).with("field", field);
-    let kind = match intent.action {
-        Action::CreateHsmKey => ContentKind::HsmKeySpec,
-        Action::CreateKek => ContentKind::KekSpec,
-        Action::CreateDomain => ContentKind::DomainSpec,
-        _ => return Err(malformed("action")),
-    };
-    if intent.kind != kind || !intent.path.is_root() || !intent.chain.is_empty() {
-        return Err(malformed("kind"));
-    }
-    let requested_key = match kind {
-        ContentKind::KekSpec => match KekSpec::from_bytes(&intent.content) {
+    let order = || intent.order(intent.action);
+    let requested_key = match intent.action {
+        Action::CreateHsmKey => RequestedKey::Signing(
+            HsmKeySpec::from_bytes(order()?).map_err(|e| range(format!("not a specification of an HSM key: {e}")))?,
+        ),
+        Action::CreateKek => match KekSpec::from_bytes(order()?) {
             Ok(KekSpec::Create { home }) => RequestedKey::Kek { home },
-            Ok(KekSpec::Change(_)) => return Err(malformed("content")),
+            Ok(KekSpec::Change(_)) => return Err(Refusal::malformed("content")),
             Err(e) => return Err(range(format!("not a specification of a KEK: {e}"))),
         },
-        ContentKind::DomainSpec => RequestedKey::Tokens(checked(intent)?),
-        _ => RequestedKey::Signing(
-            HsmKeySpec::from_bytes(&intent.content)
-                .map_err(|e| range(format!("not a specification of an HSM key: {e}")))?,
-        ),
+        Action::CreateDomain => RequestedKey::Tokens(checked(intent)?),
+        _ => return Err(Refusal::malformed("action")),
     };
     if roster.node(requested_key.home()).is_none() {
         return Err(range(format!("the roster has no node `{}` to be the key's home", requested_key.home())));
@@ -178,7 +143,7 @@ pub fn requested_key(intent: &Intent, roster: &Roster) -> Result<RequestedKey, R
 /// Reads and checks the specification of a token domain: it must name the intent's own tenant and key.
 fn checked(intent: &Intent) -> Result<Checked, Refusal> {
     let range = |e: BadSpec| Refusal::new(Reason::ParameterRange).with("detail", e.to_string());
-    let spec = DomainSpec::from_bytes(&intent.content).map_err(range)?;
+    let spec = DomainSpec::from_bytes(intent.order(Action::CreateDomain)?).map_err(range)?;
     if spec.domain.tenant != intent.tenant || spec.domain.name.as_str() != intent.key.as_str() {
         return Err(Refusal::new(Reason::Malformed).with("field", "content"));
     }
@@ -196,21 +161,16 @@ pub fn admit_create_hsm(
     freezes: &Freezes,
     bundle: &Bundle,
     now: UnixMillis,
-) -> Result<CreateHsmPermit, Refusal> {
+) -> Result<Permit<RequestedKey>, Refusal> {
     let requested_key = requested_key(opened.intent(), bundle.roster())?;
     must_be_home(requested_key.home(), me, bundle.roster())?;
     let intent = opened.intent();
     check_times(intent, now)?;
     check_bundle_version(intent, bundle)?;
-    let action = match &requested_key {
-        RequestedKey::Signing(spec) => PolicyAction::CreateHsmKey(spec),
-        RequestedKey::Kek { .. } => PolicyAction::CreateKek,
-        RequestedKey::Tokens(checked) => PolicyAction::ManageDomain(domain_facts(checked.spec(), "create", "")),
-    };
-    let rule = decided(decide(bundle, &DecisionRequest { client: &intent.client, key: &intent.key, action }, now))?;
+    let permit = Permit::decide(opened, requested_key, me, bundle, now)?;
     taken.map_or(Ok(()), Err)?;
-    freezes.check(&intent.key)?;
-    Ok(CreateHsmPermit { requested_key, rule, bundle: bundle.digest(), opened })
+    freezes.check(&permit.intent().key)?;
+    Ok(permit)
 }
 
 /// Checks a home's announcement of a key: the home's statement, and a client's own intent that asks for just this key
@@ -262,9 +222,4 @@ pub fn activate_step(
     };
     let leaf = boot.leaf(now, What::HsmKeyActive { certificate: certificate.clone() });
     Step { writes: vec![write], leaves: vec![leaf] }
-}
-
-/// The write that answers the request that made the key, at its home.
-pub fn complete_write(record: &HsmKeyRecord, now: UnixMillis) -> Write {
-    Write::Complete { tenant: record.tenant.clone(), request: record.request_id, result: record.to_bytes(), at: now }
 }

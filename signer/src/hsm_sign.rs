@@ -2,20 +2,20 @@
 //! this node alone, and a result only from a signature that has verified.
 
 use crate::admit::{Opened, check_bundle_version, check_sign_times, expect_action, payload};
-use crate::approval::{Question, unless_rejected};
+use crate::approval::unless_rejected;
 use crate::boot::BootIdentity;
-use crate::claims::{self, Cleared, HomeWork, decide_home_with_approvals};
+use crate::claims::{self};
 use crate::freeze::{Freezes, unless_frozen};
+use crate::request::{Ask, Permit, Started, complete};
 use crate::result::{JobResult, SignResult, WireSignature};
 use prost::Message as _;
 use tally_chains::{Decoded, Job, Jobs, ToSign};
-use tally_domain::dsse::Envelope;
 use tally_domain::facts::Facts;
 use tally_domain::key::KeyState;
 use tally_domain::ports::store::{Step, Write};
 use tally_domain::roster::Roster;
 use tally_domain::{Action, Digest, HsmKeyRecord, HsmScheme, Intent, NodeName, PublicKey, Reason, Refusal, UnixMillis};
-use tally_policy::Bundle;
+use tally_policy::{Bundle, PolicyAction};
 
 /// A request to sign as the key's home reads it. Says nothing yet about whether it is permitted.
 #[derive(Debug, Clone)]
@@ -101,75 +101,35 @@ pub fn subject(opened: Opened, record: &HsmKeyRecord, state: KeyState) -> Result
     Ok(HsmSubject { record: record.clone(), public_key, facts, jobs, account_nonce, opened })
 }
 
-/// The home's permission for a signature, with the rule and the bundle that gave it. Only [`admit_hsm_sign`] mints it.
-#[derive(Debug)]
-#[must_use]
-pub struct HsmPermit {
-    subject: HsmSubject,
-    work: HomeWork,
-}
+impl Ask for HsmSubject {
+    const MAY_WAIT: bool = true;
 
-impl HsmPermit {
-    /// The permitted request.
-    pub fn subject(&self) -> &HsmSubject {
-        &self.subject
+    fn policy_action(&self) -> PolicyAction<'_> {
+        PolicyAction::Sign(&self.facts)
     }
 
-    /// The rule that decided.
-    pub fn rule(&self) -> &str {
-        &self.work.task().rule
+    fn summary(&self, _: &Intent, bundle: &Bundle) -> String {
+        tally_policy::summary(bundle, &self.facts)
     }
 
-    /// The approvals that the rule asked for, in the order of their persons; empty if it asks for none.
-    pub fn approvals(&self) -> &[Envelope] {
-        self.work.approvals()
+    fn digest(&self, _: &Opened) -> Digest {
+        self.digest_to_sign()
     }
 
-    /// The bundle that decided.
-    pub fn bundle(&self) -> Digest {
-        self.work.task().bundle
-    }
-
-    /// The work that limits are charged for.
-    pub fn work(&self) -> &HomeWork {
-        &self.work
-    }
-
-    /// The work that a voter, which is not the home, votes on.
-    pub fn into_work(self) -> HomeWork {
-        self.work
-    }
-
-    /// Goes on to the token, with the permission of every limit that applies.
-    ///
-    /// # Errors
-    /// `INTERNAL` when that is for other work.
-    pub fn start(self, leave: Cleared) -> Result<HsmSigning, Refusal> {
-        leave.spend(&self.work)?;
-        Ok(HsmSigning { rule: self.work.task().rule.clone(), subject: self.subject })
+    fn effect_id(&self, bundle: &Bundle) -> Option<Digest> {
+        let sender = || self.public_key.secp256k1_compressed();
+        claims::once(bundle, self.intent(), &self.facts, self.account_nonce, sender)
     }
 }
 
-/// A signature that policy and every limit permit. Only [`HsmPermit::start`] makes it.
-#[derive(Debug)]
-#[must_use]
-pub struct HsmSigning {
-    subject: HsmSubject,
-    rule: String,
-}
-
-impl HsmSigning {
-    /// The request to sign.
-    pub fn subject(&self) -> &HsmSubject {
-        &self.subject
-    }
-
+impl Started<HsmSubject> {
     /// Takes the token's signatures, one for each job. If one does not verify under the recorded key, none goes anywhere.
     ///
     /// # Errors
     /// `HSM` when it does not verify; `INTERNAL` when it does not fit the transaction.
     pub fn complete(self, signatures: Vec<Vec<u8>>) -> Result<Completed, Refusal> {
-        completed(self.subject, &self.rule, signatures)
+        let (_, subject, work) = self.into_parts();
+        completed(subject, &work.task().rule, signatures)
     }
 }
 
@@ -222,9 +182,7 @@ impl Completed {
 
     /// The write that answers the request.
     pub fn write(&self, now: UnixMillis) -> Write {
-        let intent = self.subject.intent();
-        let (tenant, request) = (intent.tenant.clone(), intent.request_id);
-        Write::Complete { tenant, request, result: self.to_bytes(), at: now }
+        complete(self.subject.intent(), self.to_bytes(), now)
     }
 
     /// The answer, byte for byte as it is stored.
@@ -245,7 +203,7 @@ pub fn admit_hsm_sign(
     freezes: &Freezes,
     bundle: &Bundle,
     now: UnixMillis,
-) -> Result<HsmPermit, Refusal> {
+) -> Result<Permit<HsmSubject>, Refusal> {
     expect_action(opened.intent(), Action::Sign)?;
     if record.tenant != opened.intent().tenant {
         return Err(Reason::KeyNotFound.into());
@@ -255,10 +213,5 @@ pub fn admit_hsm_sign(
     check_bundle_version(opened.intent(), bundle)?;
     let subject = subject(opened.under(bundle), record, state)?;
     freezes.check(&subject.intent().key)?;
-    let question = Question::new(&subject.opened, &subject.facts);
-    let sender = || subject.public_key.secp256k1_compressed();
-    let once = claims::once(bundle, subject.intent(), &subject.facts, subject.account_nonce, sender);
-    let work = decide_home_with_approvals(&question, &record.home, subject.digest_to_sign(), bundle, now)?
-        .with_effect_id(once);
-    Ok(HsmPermit { subject, work })
+    Permit::decide(subject.opened.clone(), subject, me, bundle, now)
 }

@@ -1,10 +1,12 @@
 //! Changing a key-encryption key (KEK): its home admits the intent, the version changes its state, and the log names
 //! the request. Only the end of a version whose destruction is due needs no request.
 
-use crate::admit::{Opened, check_bundle_version, check_times, decided, expect_action};
+use crate::admit::{Opened, check_bundle_version, check_times, expect_action};
 use crate::boot::BootIdentity;
 use crate::freeze::{Freezes, unless_frozen};
 use crate::hsm_sign::must_be_home;
+use crate::request::{Ask, Permit, Started, complete};
+use crate::wrap::describe;
 use prost::Message as _;
 use tally_audit::event::{Asked, KekChanged, KekMade, What};
 use tally_domain::kek::{DESTROY_DELAY_MAX_MS, KEK_VERSIONS_MAX};
@@ -12,10 +14,10 @@ use tally_domain::key::KeyState;
 use tally_domain::ports::hsm::{self, KekId};
 use tally_domain::ports::store::{KekWrite, Step, Write};
 use tally_domain::{
-    Action, ContentKind, Digest, HsmKeyRecord, Intent, KekChange, KekEvent, KekNumber, KekSpec, KekState, KekVersion,
-    KeyName, Material, NodeName, Purpose, Reason, Refusal, UnixMillis,
+    Action, HsmKeyRecord, Intent, KekChange, KekEvent, KekNumber, KekSpec, KekState, KekVersion, KeyName, Material,
+    NodeName, Purpose, Reason, Refusal, UnixMillis,
 };
-use tally_policy::{Bundle, DecisionRequest, PolicyAction, decide};
+use tally_policy::{Bundle, PolicyAction};
 
 /// A KEK as its home holds it.
 #[derive(Debug, Clone, Copy)]
@@ -45,7 +47,6 @@ impl<'a> KekView<'a> {
     pub(crate) fn check(
         &self,
         intent: &Intent,
-        kind: ContentKind,
         me: &NodeName,
         bundle: &Bundle,
         now: UnixMillis,
@@ -62,21 +63,31 @@ impl<'a> KekView<'a> {
         if self.state != KeyState::Active {
             return Err(Reason::KeyNotActive.into());
         }
-        if intent.kind != kind || !intent.path.is_root() || !intent.chain.is_empty() {
-            return Err(Refusal::new(Reason::Malformed).with("field", "kind"));
-        }
+        intent.order(intent.action)?;
         self.freezes.check(&intent.key)
     }
 }
 
-/// The home's permission to change a KEK. Only [`admit_change_kek`] mints it.
+/// A change of a KEK, planned against its versions.
 #[derive(Debug)]
-#[must_use]
-pub struct KekPermit {
-    opened: Opened,
-    plan: Plan,
-    rule: String,
-    bundle: Digest,
+pub struct KekChanging {
+    change: KekChange,
+    /// The change to carry out.
+    pub plan: Plan,
+}
+
+impl Ask for KekChanging {
+    fn policy_action(&self) -> PolicyAction<'_> {
+        let number = match self.plan {
+            Plan::Make(number) => number,
+            Plan::Replicate(version) | Plan::Move { from: version, .. } => version.number,
+        };
+        PolicyAction::ChangeKek(self.change, number)
+    }
+
+    fn summary(&self, intent: &Intent, _: &Bundle) -> String {
+        describe(intent).unwrap_or_default()
+    }
 }
 
 /// The change to carry out.
@@ -97,67 +108,30 @@ pub enum Plan {
     },
 }
 
-impl KekPermit {
-    /// The change to carry out.
-    pub fn plan(&self) -> Plan {
-        self.plan
+impl Started<KekChanging> {
+    /// The step that makes the change durable, with its leaf and its answer, unless the KEK is frozen by then.
+    /// `version` is the version afterwards; a new one may have a `transfer` for the standby token.
+    pub fn step(&self, version: &KekVersion, transfer: Option<Vec<u8>>, boot: &BootIdentity, now: UnixMillis) -> Step {
+        let (kek, number) = (&self.intent().key, version.number);
+        let changed =
+            |event| What::KekChanged(KekChanged { by: Some(asked(self.opened())), kek: kek.clone(), number, event });
+        let (write, leaf) = match self.ask().plan {
+            Plan::Make(_) => {
+                let put = KekWrite::Put { kek: kek.clone(), version: *version, transfer };
+                (Some(put), What::KekMade(made_leaf(self.opened(), version)))
+            }
+            Plan::Replicate(_) => (None, changed(KekEvent::Replicated)),
+            Plan::Move { from, event, to } => {
+                (Some(KekWrite::Change { kek: kek.clone(), number, from: from.state, to, at: now }), changed(event))
+            }
+        };
+        let writes = write.map(Write::Kek).into_iter().chain([complete(self.intent(), self.answer(version), now)]);
+        unless_frozen(Step { writes: writes.collect(), leaves: vec![boot.leaf(now, leaf)] }, kek)
     }
 
-    /// The rule that decided.
-    pub fn rule(&self) -> &str {
-        &self.rule
-    }
-
-    /// The bundle that decided.
-    pub fn bundle(&self) -> Digest {
-        self.bundle
-    }
-
-    /// The step that makes a rotation durable, with its leaf and its answer. The store refuses it if the KEK is frozen
-    /// by then, and so it does the steps of the other changes.
-    pub fn rotate_step(
-        &self,
-        version: &KekVersion,
-        transfer: Option<Vec<u8>>,
-        boot: &BootIdentity,
-        now: UnixMillis,
-    ) -> Step {
-        let kek = &self.opened.intent().key;
-        let put = Write::Kek(KekWrite::Put { kek: kek.clone(), version: *version, transfer });
-        let leaf = boot.leaf(now, What::KekMade(made_leaf(&self.opened, version)));
-        unless_frozen(Step { writes: vec![put, self.complete(version, now)], leaves: vec![leaf] }, kek)
-    }
-
-    /// The step that makes another change durable, with its leaf and its answer.
-    pub fn move_step(
-        &self,
-        from: &KekVersion,
-        event: KekEvent,
-        to: KekState,
-        boot: &BootIdentity,
-        now: UnixMillis,
-    ) -> Step {
-        let kek = self.opened.intent().key.clone();
-        let by = Some(asked(&self.opened));
-        let leaf = What::KekChanged(KekChanged { by, kek: kek.clone(), number: from.number, event });
-        let change = KekWrite::Change { kek: kek.clone(), number: from.number, from: from.state, to, at: now };
-        let complete = self.complete(&KekVersion { state: to, ..*from }, now);
-        unless_frozen(Step { writes: vec![Write::Kek(change), complete], leaves: vec![boot.leaf(now, leaf)] }, &kek)
-    }
-
-    /// The step that records that the standby token holds a version, with its leaf and its answer.
-    pub fn replicated_step(&self, version: &KekVersion, boot: &BootIdentity, now: UnixMillis) -> Step {
-        let (kek, by) = (self.opened.intent().key.clone(), Some(asked(&self.opened)));
-        let (number, event) = (version.number, KekEvent::Replicated);
-        let leaf = What::KekChanged(KekChanged { by, kek: kek.clone(), number, event });
-        unless_frozen(Step { writes: vec![self.complete(version, now)], leaves: vec![boot.leaf(now, leaf)] }, &kek)
-    }
-
-    fn complete(&self, version: &KekVersion, now: UnixMillis) -> Write {
-        let intent = self.opened.intent();
-        let result = KekResult { version: Some(WireVersion::from(version)), rule: self.rule.clone() };
-        let (tenant, request) = (intent.tenant.clone(), intent.request_id);
-        Write::Complete { tenant, request, result: result.encode_to_vec(), at: now }
+    /// The answer, byte for byte as it is stored.
+    pub fn answer(&self, version: &KekVersion) -> Vec<u8> {
+        KekResult { version: Some(version.into()), rule: self.rule().into() }.encode_to_vec()
     }
 }
 
@@ -214,21 +188,15 @@ pub fn admit_change_kek(
     me: &NodeName,
     bundle: &Bundle,
     now: UnixMillis,
-) -> Result<KekPermit, Refusal> {
+) -> Result<Permit<KekChanging>, Refusal> {
     let intent = opened.intent();
     expect_action(intent, Action::ChangeKek)?;
-    kek.check(intent, ContentKind::KekSpec, me, bundle, now)?;
+    kek.check(intent, me, bundle, now)?;
     let KekSpec::Change(change) = KekSpec::from_bytes(&intent.content)? else {
         return Err(Refusal::new(Reason::Malformed).with("field", "content"));
     };
     let plan = plan(kek, change, delay_min_ms, now)?;
-    let number = match plan {
-        Plan::Make(number) => number,
-        Plan::Replicate(version) | Plan::Move { from: version, .. } => version.number,
-    };
-    let action = PolicyAction::ChangeKek(change, number);
-    let rule = decided(decide(bundle, &DecisionRequest { client: &intent.client, key: &intent.key, action }, now))?;
-    Ok(KekPermit { opened, plan, rule, bundle: bundle.digest() })
+    Permit::decide(opened, KekChanging { change, plan }, me, bundle, now)
 }
 
 fn plan(kek: KekView<'_>, change: KekChange, delay_min_ms: u64, now: UnixMillis) -> Result<Plan, Refusal> {

@@ -5,8 +5,8 @@
 //! Hello -> Rounds -> (share sealed, durable as pending) -> Signing -> (certificate durable) -> done
 //! ```
 
-use crate::admit::CreatePermit;
 use crate::boot::BootIdentity;
+use crate::request::Started;
 use crate::session::{Action, Failure, Members, PersistId, SessionError};
 use crate::sign_session::Event;
 use crate::wire::{self, Message};
@@ -19,7 +19,7 @@ use tally_domain::boot::Statement;
 use tally_domain::key::{KEY_TYPE, KeyCertificate, KeyRecord};
 use tally_domain::ports::hsm::SealingKeyId;
 use tally_domain::ports::store::{Step, Write};
-use tally_domain::{Attempt, DerivationPath, Digest, Epoch, NodeName, PartyIndex, SecretBytes, UnixMillis};
+use tally_domain::{Attempt, DerivationPath, Digest, Epoch, KeySpec, NodeName, PartyIndex, SecretBytes, UnixMillis};
 use tally_mpc::{Fault, Keygen, KeygenOutput, Progress, Protocol, SessionContext};
 use tally_policy::Bundle;
 
@@ -45,7 +45,7 @@ impl std::fmt::Debug for SealRequest {
 /// The inputs of a key generation.
 pub struct Start {
     /// This node's own permit.
-    pub permit: CreatePermit,
+    pub permit: Started<KeySpec>,
     /// This start of this node.
     pub boot: Arc<BootIdentity>,
     /// The bundle that permitted.
@@ -241,7 +241,7 @@ impl KeygenSession {
             let what = "second hello".into();
             return Err(SessionError::Violation { from: from.clone(), stage: "hello", what });
         }
-        let spec = self.start.permit.spec();
+        let spec = *self.start.permit.ask();
         if hellos.len() < usize::from(spec.threshold.n()) {
             return Ok(Vec::new());
         }
@@ -284,7 +284,7 @@ impl KeygenSession {
 
     fn record(&self, output: KeygenOutput) -> Result<(KeyRecord, SecretBytes), Fault> {
         let intent = self.start.permit.intent();
-        let spec = self.start.permit.spec();
+        let spec = *self.start.permit.ask();
         let record = KeyRecord {
             cluster: self.start.boot.cluster.clone(),
             name: intent.key.clone(),
@@ -387,7 +387,7 @@ pub fn abort_message(failure: &Failure) -> Vec<u8> {
 
 fn context(start: &Start, nonces: BTreeMap<PartyIndex, [u8; 32]>) -> SessionContext {
     let intent = start.permit.intent();
-    let spec = start.permit.spec();
+    let spec = start.permit.ask();
     SessionContext {
         protocol: Protocol::Keygen,
         scheme: spec.scheme,

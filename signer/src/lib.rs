@@ -10,10 +10,8 @@
 //!
 //! The order of a signature is proved by types: [`admit::Opened`] -> [`admit::Permit`] -> [`claims::Claimed`] ->
 //! [`claims::Certified`] -> [`release::Unreleased`] -> [`release::Released`]. Each is minted only by the step before
-//! it. With a key in an HSM one node signs alone: [`admit::Opened`] -> [`hsm_sign::HsmPermit`] ->
-//! [`hsm_sign::HsmSigning`] -> [`hsm_sign::Completed`]. It wraps alone too: [`admit::Opened`] -> [`wrap::WrapPermit`]
-//! -> [`wrap::WrapInProgress`] -> [`wrap::WrapDone`]. Both go on from the permit only with [`claims::Cleared`], the
-//! permission of every limit that applies.
+//! it. Every other action, signing in an HSM included, goes [`admit::Opened`] -> [`request::Permit`] ->
+//! [`request::Started`], and starts only with [`claims::Cleared`], the permission of every limit that applies.
 
 pub mod admit;
 pub mod approval;
@@ -31,6 +29,7 @@ pub mod lead;
 pub mod member;
 pub mod recovery;
 pub mod release;
+pub mod request;
 pub mod result;
 pub mod session;
 pub mod sign_session;

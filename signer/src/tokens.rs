@@ -4,13 +4,13 @@
 //! No card number is kept here. [`check_beside`] checks the one that travels beside an intent against the intent's
 //! commitment; the vault does the rest.
 
-use crate::admit::{Opened, check_bundle_version, check_sign_times, check_times, decided, expect_action};
+use crate::admit::{Opened, check_bundle_version, check_sign_times, check_times, expect_action};
 use crate::approval::{Question, unless_rejected};
 use crate::boot::BootIdentity;
-use crate::claims::{Cleared, HomeWork, decide_home_with_approvals};
 use crate::freeze::{Freezes, unless_frozen};
 use crate::hsm_sign::must_be_home;
 use crate::kek::asked;
+use crate::request::{Ask, Permit, Started, complete};
 use crate::veto::while_active;
 use tally_audit::event::{DomainChanged, TokensUsed, What};
 use tally_domain::key::KeyState;
@@ -20,7 +20,7 @@ use tally_domain::{
     Action, ContentKind, Digest, HsmKeyRecord, Intent, KeyName, Material, NodeName, Purpose, Reason, Refusal, Subject,
     UnixMillis,
 };
-use tally_policy::{Bundle, DecisionRequest, PolicyAction, decide};
+use tally_policy::{Bundle, PolicyAction};
 use tally_tokenization::call::{SALT_BYTES, commitment};
 use tally_tokenization::spec::{DomainSpec, Keeping, Mode};
 use tally_tokenization::{Call, DomainChange, TokenCall};
@@ -42,10 +42,9 @@ pub struct DomainView<'a> {
 }
 
 impl DomainView<'_> {
-    fn check(
+    fn check<A: Ask>(
         &self,
         intent: &Intent,
-        kind: ContentKind,
         me: &NodeName,
         bundle: &Bundle,
         now: UnixMillis,
@@ -55,11 +54,7 @@ impl DomainView<'_> {
             return Err(Reason::DomainNotFound.into());
         }
         must_be_home(&self.record.home, me, bundle.roster())?;
-        match kind {
-            // Persons may have to approve a call, so it may be valid for longer.
-            ContentKind::TokenCall => check_sign_times(intent, now)?,
-            _ => check_times(intent, now)?,
-        }
+        if A::MAY_WAIT { check_sign_times(intent, now) } else { check_times(intent, now) }?;
         check_bundle_version(intent, bundle)?;
         if intent.purpose != Purpose::Tokenize {
             return Err(Refusal::new(Reason::KeyPurpose).with("purpose", self.record.purpose.as_str()));
@@ -67,9 +62,7 @@ impl DomainView<'_> {
         if self.state != KeyState::Active {
             return Err(Reason::KeyNotActive.into());
         }
-        if intent.kind != kind || !intent.path.is_root() || !intent.chain.is_empty() {
-            return Err(Refusal::new(Reason::Malformed).with("field", "kind"));
-        }
+        intent.order(intent.action)?;
         self.freezes.check(&intent.key)?;
         match self.doing {
             Some(DomainState::Deleted) => Err(Reason::DomainDeleted.into()),
@@ -108,52 +101,19 @@ impl TokenSubject {
 
     /// The question for policy.
     pub fn question(&self) -> Question<'_> {
-        Question::of_tokens(&self.opened, token_facts(&self.call))
+        Question::of(&self.opened, &self.call)
     }
 }
 
-/// The permission for a call. Only [`admit_token`] mints it.
-#[derive(Debug)]
-#[must_use]
-pub struct TokenPermit {
-    subject: TokenSubject,
-    work: HomeWork,
-}
+impl Ask for TokenCall {
+    const MAY_WAIT: bool = true;
 
-impl TokenPermit {
-    /// The client's call.
-    pub fn call(&self) -> &TokenCall {
-        &self.subject.call
+    fn policy_action(&self) -> PolicyAction<'_> {
+        PolicyAction::Token(token_facts(self))
     }
 
-    /// The request.
-    pub fn opened(&self) -> &Opened {
-        &self.subject.opened
-    }
-
-    /// The rule that decided.
-    pub fn rule(&self) -> &str {
-        &self.work.task().rule
-    }
-
-    /// The work that limits are charged for.
-    pub fn work(&self) -> &HomeWork {
-        &self.work
-    }
-
-    /// The work that a voter, which is not the home, votes on.
-    pub fn into_work(self) -> HomeWork {
-        self.work
-    }
-
-    /// Goes on to the vault, with the permission of every limit that applies.
-    ///
-    /// # Errors
-    /// `INTERNAL` when that is for other work.
-    pub fn start(self, leave: Cleared) -> Result<TokenUse, Refusal> {
-        leave.spend(&self.work)?;
-        let (rule, was_approved) = (self.work.task().rule.clone(), !self.work.approvals().is_empty());
-        Ok(TokenUse { subject: self.subject, rule, was_approved })
+    fn summary(&self, intent: &Intent, _: &Bundle) -> String {
+        describe(intent).unwrap_or_default()
     }
 }
 
@@ -176,39 +136,10 @@ impl Done {
     }
 }
 
-/// A call that policy and every limit permit. Only [`TokenPermit::start`] makes it.
-#[derive(Debug)]
-#[must_use]
-pub struct TokenUse {
-    subject: TokenSubject,
-    rule: String,
-    was_approved: bool,
-}
-
-impl TokenUse {
-    /// The client's call.
-    pub fn call(&self) -> &TokenCall {
-        &self.subject.call
-    }
-
-    /// The request.
-    pub fn opened(&self) -> &Opened {
-        &self.subject.opened
-    }
-
-    /// The rule that decided.
-    pub fn rule(&self) -> &str {
-        &self.rule
-    }
-
-    /// Whether persons have approved it.
-    pub fn was_approved(&self) -> bool {
-        self.was_approved
-    }
-
+impl Started<TokenCall> {
     /// The step that opens a stream. It completes the request, which therefore cannot open another stream.
     pub fn open_stream_step(&self, now: UnixMillis) -> Step {
-        let intent = self.opened().intent();
+        let intent = self.intent();
         let step = Step { writes: vec![complete(intent, OPENED.to_vec(), now)], leaves: Vec::new() };
         while_active(unless_rejected(unless_frozen(step, &intent.key), intent), self.opened().bundle())
     }
@@ -217,30 +148,29 @@ impl TokenUse {
     /// `result` completes the request.
     pub fn step(
         &self,
-        writes: Vec<Write>,
+        mut writes: Vec<Write>,
         done: Done,
         result: Option<Vec<u8>>,
         boot: &BootIdentity,
         now: UnixMillis,
     ) -> Step {
-        let intent = self.opened().intent();
+        let intent = self.intent();
         let leaf = What::TokensUsed(TokensUsed {
             by: asked(self.opened()),
             action: intent.action,
             domain: intent.key.clone(),
-            purpose: self.call().purpose.clone(),
-            form: self.call().call.form().map_or("", |form| form.as_str()).into(),
+            purpose: self.ask().purpose.clone(),
+            form: self.ask().call.form().map_or("", |form| form.as_str()).into(),
             tokens: done.tokens,
             rows: done.rows,
             refused: done.refused,
             made: done.made,
         });
-        let mut writes = writes;
         let last = result.is_some();
         writes.extend(result.map(|result| complete(intent, result, now)));
         // A running stream is not decided anew: it ends with the bundle that permitted it.
         let step = unless_frozen(Step { writes, leaves: vec![boot.leaf(now, leaf)] }, &intent.key);
-        let step = if last && self.was_approved { unless_rejected(step, intent) } else { step };
+        let step = if last && !self.approvals().is_empty() { unless_rejected(step, intent) } else { step };
         while_active(step, self.opened().bundle())
     }
 }
@@ -258,18 +188,16 @@ pub fn admit_token(
     me: &NodeName,
     bundle: &Bundle,
     now: UnixMillis,
-) -> Result<TokenPermit, Refusal> {
-    let doing = domain.check(opened.intent(), ContentKind::TokenCall, me, bundle, now)?;
-    let subject = TokenSubject::read(opened)?;
-    let (opened, call) = (&subject.opened, &subject.call.call);
-    let work = decide_home_with_approvals(&subject.question(), &domain.record.home, opened.digest(), bundle, now)?;
+) -> Result<Permit<TokenCall>, Refusal> {
+    let doing = domain.check::<TokenCall>(opened.intent(), me, bundle, now)?;
+    let TokenSubject { opened, call } = TokenSubject::read(opened)?;
+    let permit = Permit::decide(opened, call, me, bundle, now)?;
     // A suspended domain still carries out calls that take tokens out of use.
-    let stops = matches!(call, Call::Suspend { .. } | Call::Delete { .. } | Call::DeleteSubject { .. });
+    let stops = matches!(permit.ask().call, Call::Suspend { .. } | Call::Delete { .. } | Call::DeleteSubject { .. });
     if doing == DomainState::Suspended && !stops {
         return Err(Reason::DomainSuspended.into());
     }
-    let work = if before { work.without_charges() } else { work };
-    Ok(TokenPermit { subject, work })
+    Ok(permit.charged_unless(before))
 }
 
 /// Checks that the card number or subject that travels beside an intent is the one that the intent commits to.
@@ -282,31 +210,30 @@ pub fn check_beside(bound: &Digest, salt: &[u8], card: &[u8], subject: Option<&S
     if commitment(salt, card, subject) == *bound { Ok(()) } else { Err(malformed("card")) }
 }
 
-/// The home's permission to change a domain. Only [`admit_change_domain`] mints it.
+/// A change of a domain, with the domain's specification.
 #[derive(Debug)]
-#[must_use]
-pub struct DomainPermit {
-    opened: Opened,
-    change: DomainChange,
-    rule: String,
+pub struct DomainChanging {
+    /// The change to carry out.
+    pub change: DomainChange,
+    spec: DomainSpec,
 }
 
-impl DomainPermit {
-    /// The permitted change.
-    pub fn change(&self) -> DomainChange {
-        self.change
+impl Ask for DomainChanging {
+    fn policy_action(&self) -> PolicyAction<'_> {
+        let key = self.change.key().map_or("", |key| key.as_str());
+        PolicyAction::ManageDomain(domain_facts(&self.spec, self.change.as_str(), key))
     }
 
-    /// The rule that decided.
-    pub fn rule(&self) -> &str {
-        &self.rule
+    fn summary(&self, _: &Intent, _: &Bundle) -> String {
+        self.change.to_string()
     }
+}
 
+impl Started<DomainChanging> {
     /// The step that makes the change durable, with its leaf and its answer, unless the domain is frozen by then.
-    pub fn step(&self, writes: Vec<Write>, result: Vec<u8>, boot: &BootIdentity, now: UnixMillis) -> Step {
-        let intent = self.opened.intent();
-        let leaf = changed_leaf(Some(&self.opened), &intent.key, self.change.to_string());
-        let mut writes = writes;
+    pub fn step(&self, mut writes: Vec<Write>, result: Vec<u8>, boot: &BootIdentity, now: UnixMillis) -> Step {
+        let intent = self.intent();
+        let leaf = changed_leaf(Some(self.opened()), &intent.key, self.ask().change.to_string());
         writes.push(complete(intent, result, now));
         unless_frozen(Step { writes, leaves: vec![boot.leaf(now, leaf)] }, &intent.key)
     }
@@ -323,16 +250,13 @@ pub fn admit_change_domain(
     me: &NodeName,
     bundle: &Bundle,
     now: UnixMillis,
-) -> Result<DomainPermit, Refusal> {
+) -> Result<Permit<DomainChanging>, Refusal> {
     let intent = opened.intent();
     expect_action(intent, Action::ChangeDomain)?;
-    domain.check(intent, ContentKind::DomainChange, me, bundle, now)?;
+    domain.check::<DomainChanging>(intent, me, bundle, now)?;
     let change = DomainChange::from_bytes(&intent.content)?;
-    let spec = spec.ok_or(Reason::Tampered)?;
-    let key = change.key().map_or("", |key| key.as_str());
-    let action = PolicyAction::ManageDomain(domain_facts(spec, change.as_str(), key));
-    let rule = decided(decide(bundle, &DecisionRequest { client: &intent.client, key: &intent.key, action }, now))?;
-    Ok(DomainPermit { opened, change, rule })
+    let spec = spec.ok_or(Reason::Tampered)?.clone();
+    Permit::decide(opened, DomainChanging { change, spec }, me, bundle, now)
 }
 
 /// The facts of a call that rules decide on.
@@ -376,8 +300,4 @@ pub fn describe(intent: &Intent) -> Option<String> {
         }
         _ => None,
     }
-}
-
-fn complete(intent: &Intent, result: Vec<u8>, now: UnixMillis) -> Write {
-    Write::Complete { tenant: intent.tenant.clone(), request: intent.request_id, result, at: now }
 }

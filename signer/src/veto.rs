@@ -1,15 +1,17 @@
 //! Vetoes of policy bundles, and the guard against a bundle that changes while a request runs. Any node that permits a
 //! veto makes it alone.
 
-use crate::admit::{Opened, check_bundle_version, check_times, decided, expect_action};
+use crate::admit::Opened;
 use crate::boot::BootIdentity;
+use crate::freeze::check_keyless;
+use crate::request::{Ask, Permit, Started};
 use prost::Message as _;
 use tally_audit::event::{BundleEvent, What};
-use tally_domain::activation::{BundleName, BundleVeto, VetoSpec};
+use tally_domain::activation::{BundleVeto, VetoSpec};
 use tally_domain::boot::Statement;
 use tally_domain::ports::store::{BundleWrite, Step, Write};
-use tally_domain::{Action, ContentKind, Digest, NodeName, Purpose, Reason, Refusal, UnixMillis};
-use tally_policy::{Bundle, DecisionRequest, PolicyAction, decide};
+use tally_domain::{Action, Digest, Intent, NodeName, Refusal, UnixMillis};
+use tally_policy::{Bundle, PolicyAction};
 
 /// Guards a step: the store refuses it if `bundle`, which decided, is no longer the active one by then.
 #[must_use]
@@ -18,30 +20,21 @@ pub fn while_active(mut step: Step, bundle: Digest) -> Step {
     step
 }
 
-/// This node's permission for a veto, with the rule that gave it. Only [`admit_veto`] mints it.
-#[derive(Debug)]
-#[must_use]
-pub struct VetoPermit {
-    opened: Opened,
-    bundle: BundleName,
-    rule: String,
+impl Ask for VetoSpec {
+    fn policy_action(&self) -> PolicyAction<'_> {
+        PolicyAction::VetoPolicy(self.bundle.version)
+    }
+
+    fn summary(&self, _: &Intent, _: &Bundle) -> String {
+        format!("veto bundle {}", self.bundle)
+    }
 }
 
-impl VetoPermit {
-    /// The vetoed bundle.
-    pub fn bundle(&self) -> BundleName {
-        self.bundle
-    }
-
-    /// The rule that decided.
-    pub fn rule(&self) -> &str {
-        &self.rule
-    }
-
+impl Started<VetoSpec> {
     /// Makes the veto.
     pub fn veto(self, boot: &BootIdentity, now: UnixMillis) -> Vetoed {
-        let (cluster, intent) = (boot.cluster.clone(), self.opened.digest());
-        let veto = BundleVeto { cluster, bundle: self.bundle, intent, time: now };
+        let (cluster, intent) = (boot.cluster.clone(), self.opened().digest());
+        let veto = BundleVeto { cluster, bundle: self.ask().bundle, intent, time: now };
         Vetoed { by: boot.node.clone(), statement: veto.sign(boot.key(), boot.cert()), veto }
     }
 }
@@ -75,20 +68,13 @@ impl Vetoed {
 ///
 /// # Errors
 /// A [`Refusal`].
-pub fn admit_veto(opened: Opened, bundle: &Bundle, now: UnixMillis) -> Result<VetoPermit, Refusal> {
-    let intent = opened.intent();
-    expect_action(intent, Action::VetoPolicy)?;
-    let vetoed = VetoSpec::from_bytes(&intent.content)?.bundle;
-    let plain = intent.kind == ContentKind::VetoSpec && intent.path.is_root() && intent.chain.is_empty();
-    if !plain || intent.purpose != Purpose::Message {
-        return Err(Refusal::new(Reason::Malformed).with("field", "kind"));
-    }
-    if VetoSpec::intent_key().as_ref() != Some(&intent.key) {
-        return Err(Refusal::new(Reason::Malformed).with("field", "key"));
-    }
-    check_times(intent, now)?;
-    check_bundle_version(intent, bundle)?;
-    let action = PolicyAction::VetoPolicy(vetoed.version);
-    let rule = decided(decide(bundle, &DecisionRequest { client: &intent.client, key: &intent.key, action }, now))?;
-    Ok(VetoPermit { bundle: vetoed, rule, opened })
+pub fn admit_veto(
+    opened: Opened,
+    me: &NodeName,
+    bundle: &Bundle,
+    now: UnixMillis,
+) -> Result<Permit<VetoSpec>, Refusal> {
+    let spec = VetoSpec::from_bytes(opened.intent().order(Action::VetoPolicy)?)?;
+    check_keyless(opened.intent(), VetoSpec::intent_key(), bundle, now)?;
+    Permit::decide(opened, spec, me, bundle, now)
 }

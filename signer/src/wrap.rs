@@ -11,8 +11,8 @@ pub use as_voter::{FactsFromHome, admit_wrap_as_voter};
 pub use done::{WrapDone, WrapInProgress};
 
 use crate::admit::{Opened, expect_action};
-use crate::claims::{Cleared, HomeWork, decide_home};
 use crate::kek::{KekView, version_refusal};
+use crate::request::{Ask, Permit, Started};
 use tally_domain::ports::hsm::Seal;
 use tally_domain::wrap::{PLAINTEXT_MAX_BYTES, SALT_BYTES, commitment};
 use tally_domain::{
@@ -72,45 +72,37 @@ pub enum Job {
     },
 }
 
-/// The home's permission for a call. Only [`admit_wrap`] mints it.
-#[must_use]
-pub struct WrapPermit {
-    work: HomeWork,
-    home_facts: FactsFromHome,
-    job: Job,
-    in_progress: WrapInProgress,
+/// A call to a KEK, planned against its versions.
+pub struct Wrapping {
+    spec: WrapSpec,
+    planned: Planned,
 }
 
-impl WrapPermit {
-    /// The rule that decided.
-    pub fn rule(&self) -> &str {
-        &self.work.task().rule
+impl Ask for Wrapping {
+    fn policy_action(&self) -> PolicyAction<'_> {
+        PolicyAction::Wrap(facts(&self.spec, (&self.planned.label).into()))
     }
 
-    /// The bundle that decided.
-    pub fn bundle(&self) -> Digest {
-        self.work.task().bundle
+    fn summary(&self, intent: &Intent, _: &Bundle) -> String {
+        describe(intent).unwrap_or_default()
     }
 
-    /// The work that limits are charged for.
-    pub fn work(&self) -> &HomeWork {
-        &self.work
+    fn home_facts(&self) -> Option<FactsFromHome> {
+        Some((&self.planned.label).into())
     }
+}
 
-    /// The facts that voters cannot know and that the home tells them.
-    pub fn home_facts(&self) -> FactsFromHome {
-        self.home_facts
+impl Started<Wrapping> {
+    /// Hands out the token's job, and the state that makes a result of the token's answer.
+    pub fn into_job(self) -> (Job, WrapInProgress) {
+        let (opened, Wrapping { spec, planned: Planned { job, label, from } }, work) = self.into_parts();
+        (job, WrapInProgress { opened, work, call: spec.call, label, from })
     }
+}
 
-    /// Hands out the token's job, and the state that makes a result of the token's answer, with the permission of every
-    /// limit that applies.
-    ///
-    /// # Errors
-    /// `INTERNAL` when that is for other work.
-    pub fn start(self, leave: Cleared) -> Result<(Job, WrapInProgress), Refusal> {
-        leave.spend(&self.work)?;
-        Ok((self.job, self.in_progress))
-    }
+/// The facts of a call that rules decide on.
+fn facts(spec: &WrapSpec, FactsFromHome { bytes, version }: FactsFromHome) -> WrapFacts<'_> {
+    WrapFacts { kind: spec.call.kind(), context: &spec.context, bytes, plaintext: has_plaintext(&spec.call), version }
 }
 
 /// Decides whether a KEK of this node carries out a call. If this very intent was done before, `before` is the data
@@ -126,18 +118,13 @@ pub fn admit_wrap(
     me: &NodeName,
     bundle: &Bundle,
     now: UnixMillis,
-) -> Result<WrapPermit, Refusal> {
+) -> Result<Permit<Wrapping>, Refusal> {
     let intent = opened.intent();
-    let kind = WrapKind::of(intent.action).ok_or_else(|| malformed("action"))?;
-    kek.check(intent, ContentKind::WrapSpec, me, bundle, now)?;
+    WrapKind::of(intent.action).ok_or_else(|| Refusal::malformed("action"))?;
+    kek.check(intent, me, bundle, now)?;
     let spec = spec_of(intent)?;
-    let Planned { job, facts: (bytes, plaintext, version), label, from } = plan(intent, &spec, kek, attached, before)?;
-    let facts = WrapFacts { kind, context: &spec.context, bytes, plaintext, version };
-    let (home, action) = (&kek.record.home, PolicyAction::Wrap(facts));
-    let work = decide_home(&opened, home, opened.digest(), action, bundle, now)?;
-    let work = if before.is_some() { work.without_charges() } else { work };
-    let in_progress = WrapInProgress::new(opened, home.clone(), work.task().rule.clone(), kind, label, from);
-    Ok(WrapPermit { work, home_facts: FactsFromHome { bytes, version }, job, in_progress })
+    let planned = plan(intent, &spec, kek, attached, before)?;
+    Ok(Permit::decide(opened, Wrapping { spec, planned }, me, bundle, now)?.charged_unless(before.is_some()))
 }
 
 /// The specification in an intent, if it is for one of the four calls.
@@ -155,11 +142,9 @@ fn spec_of(intent: &Intent) -> Result<WrapSpec, Refusal> {
     Ok(spec)
 }
 
-/// A job with the facts that rules decide on.
+/// A job with the label whose length and version rules decide on.
 struct Planned {
     job: Job,
-    /// Length, whether a plaintext is shown, version.
-    facts: (usize, bool, KekNumber),
     /// Label of the wrapped data.
     label: WrapLabel,
     /// For a rewrap, the version that opens the old data.
@@ -182,31 +167,29 @@ fn plan(
         bytes: u16::try_from(bytes).unwrap_or(u16::MAX),
     };
     match (&spec.call, attached) {
-        (WrapCall::GenerateDataKey { plaintext, .. }, AttachedData::Nothing) if let Some(before) = before => {
+        (WrapCall::GenerateDataKey { .. }, AttachedData::Nothing) if let Some(before) = before => {
             let wrapped = WrappedKey::from_bytes(before).map_err(|_| Reason::Tampered)?;
             check_can_open(kek, &wrapped.label)?;
-            let facts = (usize::from(wrapped.label.bytes), *plaintext, wrapped.label.number);
             let job = Job::Open { under: under(&wrapped.label), sealed: wrapped.sealed };
-            Ok(Planned { job, facts, label: wrapped.label, from: None })
+            Ok(Planned { job, label: wrapped.label, from: None })
         }
         (WrapCall::GenerateDataKey { bytes, plaintext, version }, AttachedData::Nothing) => {
             let version = sealing_version(kek, *version)?;
             let label = label(version, *bytes);
             let job = Job::Draw { bytes: *bytes, under: under(&label), plaintext: *plaintext };
-            Ok(Planned { job, facts: (*bytes, *plaintext, version.number), label, from: None })
+            Ok(Planned { job, label, from: None })
         }
         (WrapCall::Wrap { commitment, version }, AttachedData::Plaintext { salt, plaintext }) => {
             check_plaintext(commitment, &salt, &plaintext)?;
             let version = sealing_version(kek, *version)?;
-            let (bytes, label) = (plaintext.len(), label(version, plaintext.len()));
+            let label = label(version, plaintext.len());
             let job = Job::Seal { plaintext, under: under(&label) };
-            Ok(Planned { job, facts: (bytes, false, version.number), label, from: None })
+            Ok(Planned { job, label, from: None })
         }
         (WrapCall::Unwrap { blob }, AttachedData::Wrapped(bytes)) => {
             let wrapped = check_wrapped(blob, &bytes, kek)?;
-            let facts = (usize::from(wrapped.label.bytes), true, wrapped.label.number);
             let job = Job::Open { under: under(&wrapped.label), sealed: wrapped.sealed };
-            Ok(Planned { job, facts, label: wrapped.label, from: None })
+            Ok(Planned { job, label: wrapped.label, from: None })
         }
         (WrapCall::Rewrap { blob, version }, AttachedData::Wrapped(bytes)) => {
             let wrapped = check_wrapped(blob, &bytes, kek)?;
@@ -215,9 +198,9 @@ fn plan(
             let (from, to) = (under(&wrapped.label), label(version, bytes));
             let job = Job::Reseal { sealed: wrapped.sealed, from, to: under(&to) };
             let from = Some(wrapped.label.number);
-            Ok(Planned { job, facts: (bytes, false, version.number), label: to, from })
+            Ok(Planned { job, label: to, from })
         }
-        (_, _) => Err(malformed("beside the intent")),
+        (_, _) => Err(Refusal::malformed("beside the intent")),
     }
 }
 
@@ -246,18 +229,18 @@ fn check_can_open(kek: KekView<'_>, label: &WrapLabel) -> Result<(), Refusal> {
 }
 
 fn check_plaintext(bound: &Digest, salt: &[u8], plaintext: &SecretBytes) -> Result<(), Refusal> {
-    let salt: &[u8; SALT_BYTES] = salt.try_into().map_err(|_| malformed("salt"))?;
+    let salt: &[u8; SALT_BYTES] = salt.try_into().map_err(|_| Refusal::malformed("salt"))?;
     if !(1..=PLAINTEXT_MAX_BYTES).contains(&plaintext.len()) {
         let detail =
             format!("what is wrapped has 1 to {PLAINTEXT_MAX_BYTES} bytes; wrap a data key and encrypt with that");
         return Err(Refusal::new(Reason::ParameterRange).with("detail", detail));
     }
-    if commitment(salt, plaintext.expose()) == *bound { Ok(()) } else { Err(malformed("plaintext")) }
+    if commitment(salt, plaintext.expose()) == *bound { Ok(()) } else { Err(Refusal::malformed("plaintext")) }
 }
 
 fn check_wrapped(bound: &Digest, bytes: &[u8], kek: KekView<'_>) -> Result<WrappedKey, Refusal> {
     if Digest::of(bytes) != *bound {
-        return Err(malformed("wrapped"));
+        return Err(Refusal::malformed("wrapped"));
     }
     let wrapped = WrappedKey::from_bytes(bytes).map_err(|_| Reason::BlobTampered)?;
     if wrapped.label.kek != kek.record.name {
@@ -273,10 +256,14 @@ fn under(intent: &Intent, label: &WrapLabel, context: &EncryptionContext) -> Sea
 
 /// Whether the answer contains a plaintext.
 pub fn shows_plaintext(intent: &Intent) -> bool {
-    match WrapSpec::from_bytes(&intent.content).map(|spec| spec.call) {
-        Ok(WrapCall::GenerateDataKey { plaintext, .. }) => plaintext,
-        Ok(WrapCall::Unwrap { .. }) => true,
-        Ok(WrapCall::Wrap { .. } | WrapCall::Rewrap { .. }) | Err(_) => false,
+    WrapSpec::from_bytes(&intent.content).is_ok_and(|spec| has_plaintext(&spec.call))
+}
+
+fn has_plaintext(call: &WrapCall) -> bool {
+    match call {
+        WrapCall::GenerateDataKey { plaintext, .. } => *plaintext,
+        WrapCall::Unwrap { .. } => true,
+        WrapCall::Wrap { .. } | WrapCall::Rewrap { .. } => false,
     }
 }
 
@@ -305,8 +292,4 @@ pub fn describe(intent: &Intent) -> Option<String> {
         WrapCall::Wrap { .. } | WrapCall::Unwrap { .. } | WrapCall::Rewrap { .. } => call.kind().as_str().into(),
     };
     Some(format!("{what} for {context}"))
-}
-
-fn malformed(field: &str) -> Refusal {
-    Refusal::new(Reason::Malformed).with("field", field)
 }

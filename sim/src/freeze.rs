@@ -41,7 +41,8 @@ impl Cluster {
     fn freeze_now(&mut self, at: &NodeName, envelope: &Envelope) {
         let opened = admit::open(&self.world.bundle, envelope.clone()).expect("clients are honest");
         let tenant = opened.intent().tenant.clone();
-        let permit = admit_freeze(opened.clone(), Some(&tenant), &self.world.bundle, self.now).expect("permitted");
+        let permit = admit_freeze(opened.clone(), Some(&tenant), at, &self.world.bundle, self.now);
+        let permit = permit.expect("permitted").start_uncharged().expect("no limit");
         let rule = permit.rule().to_owned();
         let mut step = self.decided(at, &opened, &rule);
         let (id, now) = (FreezeId(self.rng.random()), self.now);
@@ -104,8 +105,8 @@ impl Cluster {
         let mut statements = Vec::new();
         for at in by {
             let known = self.nodes[at].journal.freezes().clone();
-            let permit = admit_unfreeze(opened.clone(), Some(&tenant), &known, &self.world.bundle, self.now);
-            let permit = permit.expect("permitted, and known to all");
+            let permit = admit_unfreeze(opened.clone(), Some(&tenant), &known, at, &self.world.bundle, self.now);
+            let permit = permit.expect("permitted, and known to all").start_uncharged().expect("no limit");
             let decided = self.decided(at, &opened, permit.rule());
             let (boot, now) = (self.live(at).boot.clone(), self.now);
             let (statement, word) = permit.sign_statement(&boot, now);

@@ -10,11 +10,12 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use tally_audit::event::{Origin, What};
 use tally_domain::ports::store::{ClaimRequest, Step, Write};
-use tally_domain::{NodeName, PartyIndex, Refusal, Scheme, Threshold};
+use tally_domain::{KeySpec, NodeName, PartyIndex, Refusal, Scheme, Threshold};
 use tally_signer::admit;
 use tally_signer::boot::BootIdentity;
 use tally_signer::freeze::Freezes;
 use tally_signer::keygen_session::{Created, KeygenSession, Start, activate_step};
+use tally_signer::request::Permit;
 use tally_signer::session::{Action, Members, SessionError};
 use tally_signer::sign_session::Event;
 
@@ -204,7 +205,8 @@ impl Making {
         let signers = &self.world.names[..self.world.signers];
         let threshold = Threshold::new(t, signers.len().try_into().expect("few nodes")).expect("a threshold");
         let opened = admit::open(&self.world.bundle, self.world.key(scheme, threshold)).expect("an honest intent");
-        let permit = admit::admit_create(opened, None, &Freezes::default(), &self.world.bundle, START_OF_TIME)
+        let permit = admit::admit_create(opened, None, &Freezes::default(), name, &self.world.bundle, START_OF_TIME)
+            .and_then(Permit::start_uncharged)
             .expect("a permitted key");
         journal.commit(claim(&permit, &boot)).expect("a new request");
         let parties = threshold.parties().zip(signers.iter().cloned());
@@ -258,7 +260,7 @@ impl Making {
     }
 }
 
-fn claim(permit: &admit::CreatePermit, boot: &BootIdentity) -> Step {
+fn claim(permit: &Permit<KeySpec>, boot: &BootIdentity) -> Step {
     let (intent, opened) = (permit.intent(), permit.opened());
     let claim = ClaimRequest {
         tenant: intent.tenant.clone(),

@@ -1,9 +1,10 @@
 //! Calls about requests that wait for approvals. Any client of the tenant may make them, also for a person: what counts
 //! is the person's signature, not who brings it.
 
+use super::serve::{Effort, serve, span};
 use super::{client, same_tenant};
 use crate::approval;
-use crate::net::deadline;
+use crate::life::Call;
 use crate::node::Node;
 use crate::sign::approved;
 use crate::wire;
@@ -13,7 +14,6 @@ use tally_domain::{Reason, Refusal, Tenant};
 use tally_proto::v1;
 use tally_proto::v1::approval_service_server::{ApprovalService, ApprovalServiceServer};
 use tonic::{Request, Response, Status};
-use tracing::{Instrument as _, field};
 
 /// One node's service for approvals.
 pub struct Approving(Arc<Node>);
@@ -57,24 +57,12 @@ impl ApprovalService for Approving {
         &self,
         request: Request<v1::SubmitApprovalRequest>,
     ) -> Result<Response<v1::SubmitApprovalResponse>, Status> {
-        let (caller, tenant) = {
-            let client = client(&self.0, &request)?;
-            (client.id.clone(), client.tenant.clone())
+        let tenant = client(&self.0, &request)?.tenant;
+        let work = |Call { node, envelope, .. }, _| async move {
+            let row = approval::submit(&node, &tenant, envelope).await?;
+            approved::lead_if_approved(&node, &row).await;
+            Ok(v1::SubmitApprovalResponse { request: Some(approval::view(&node, &row).await?) })
         };
-        let span = tracing::info_span!("approval", client = %caller, request = field::Empty);
-        self.0.check_not_fenced().map_err(|r| status(&r))?;
-        let envelope = wire::envelope_in(request.into_inner().approval).map_err(|r| status(&r))?;
-        let node = self.0.clone();
-        // In a task of its own: an approval that is on the disk is announced even if the caller hangs up.
-        let work = tokio::spawn(deadline::keep_slot(
-            async move {
-                let row = approval::submit(&node, &tenant, envelope).await?;
-                approved::lead_if_approved(&node, &row).await;
-                approval::view(&node, &row).await
-            }
-            .instrument(span),
-        ));
-        let request = work.await.map_err(|_| super::refused(Reason::Bug))?.map_err(|r| status(&r))?;
-        Ok(Response::new(v1::SubmitApprovalResponse { request: Some(request) }))
+        serve(&self.0, request, span!("approval"), Effort::ToTheEnd, work).await
     }
 }

@@ -1,15 +1,15 @@
 //! Calls of clients about signatures, keys and the node's state.
 
+use super::serve::{Effort, retrying, serve, span};
 use super::visibility::{Visibility, visibility};
 use super::{
     FROZEN, certificates, client, is_stopped, load, refused, requests, same_tenant, signatures, suspicion, watch,
 };
 use crate::approval;
 use crate::approval::cancel;
-use crate::bundle::gossip::retry_on_new_bundle;
 use crate::key;
+use crate::life::Call;
 use crate::net::caller::Caller;
-use crate::net::deadline;
 use crate::node::hsm_keys::HsmHeld;
 use crate::node::{Node, now};
 use crate::peers::shares::key_signers;
@@ -24,7 +24,6 @@ use tally_proto::v1::key_service_server::{KeyService, KeyServiceServer};
 use tally_proto::v1::node_service_server::{NodeService, NodeServiceServer};
 use tally_proto::v1::signing_service_server::{SigningService, SigningServiceServer};
 use tonic::{Request, Response, Status};
-use tracing::{Instrument as _, field};
 
 /// One node's services for clients.
 pub struct Clients(Arc<Node>);
@@ -92,21 +91,13 @@ impl SigningService for Clients {
         &self,
         request: Request<v1::CancelRequestRequest>,
     ) -> Result<Response<v1::CancelRequestResponse>, Status> {
-        let caller = client(&self.0, &request)?.id;
-        let span = tracing::info_span!("cancel", client = %caller, request = field::Empty);
-        self.0.check_not_fenced().map_err(|r| status(&r))?;
-        let envelope = wire::envelope_in(request.into_inner().cancellation).map_err(|r| status(&r))?;
-        let node = self.0.clone();
-        // In a task of its own: a cancellation that is on the disk is announced even if the caller hangs up.
-        let work = async move {
-            let (tenant, id) = cancel::cancel(&node, &caller, envelope).await?;
-            let row = node.store.request(&tenant, &id)?;
-            let row = row.ok_or(Reason::RequestNotFound)?;
-            approval::with_approvals(&node, wire::request_out(row), &tenant).await
+        let work = |Call { node, client, envelope }, _| async move {
+            let (tenant, id) = cancel::cancel(&node, &client, envelope).await?;
+            let row = node.store.request(&tenant, &id)?.ok_or(Reason::RequestNotFound)?;
+            let request = approval::with_approvals(&node, wire::request_out(row), &tenant).await?;
+            Ok(v1::CancelRequestResponse { request: Some(request) })
         };
-        let work = tokio::spawn(deadline::keep_slot(work.instrument(span)));
-        let request = work.await.map_err(|_| refused(Reason::Bug))?.map_err(|r| status(&r))?;
-        Ok(Response::new(v1::CancelRequestResponse { request: Some(request) }))
+        serve(&self.0, request, span!("cancel"), Effort::ToTheEnd, work).await
     }
 
     async fn list_requests(
@@ -128,16 +119,8 @@ impl KeyService for Clients {
         &self,
         request: Request<v1::CreateKeyRequest>,
     ) -> Result<Response<v1::CreateKeyResponse>, Status> {
-        let caller = client(&self.0, &request)?.id;
-        let span = tracing::info_span!("create_key", client = %caller, request = field::Empty);
-        self.0.check_not_fenced().map_err(|r| status(&r))?;
-        let envelope = wire::envelope_in(request.into_inner().intent).map_err(|r| status(&r))?;
-        let node = self.0.clone();
-        let work =
-            async move { retry_on_new_bundle(&node, || key::create(&node, caller.clone(), envelope.clone())).await };
-        let work = tokio::spawn(deadline::propagate(work.instrument(span)));
-        let (key, rule) = work.await.map_err(|_| refused(Reason::Bug))?.map_err(|r| status(&r))?;
-        Ok(Response::new(v1::CreateKeyResponse { key: Some(key), rule }))
+        let work = |call, _| retrying(call, key::create);
+        serve(&self.0, request, span!("create_key"), Effort::WhileAwaited, work).await
     }
 
     async fn get_key(&self, request: Request<v1::GetKeyRequest>) -> Result<Response<v1::GetKeyResponse>, Status> {

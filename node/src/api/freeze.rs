@@ -1,19 +1,13 @@
 //! Calls of clients to freeze, to have freezes lifted, and to list those in force.
 
+use super::serve::{Effort, retrying, serve, span};
 use super::visibility::visibility;
-use super::{client, refused};
-use crate::bundle::gossip::retry_on_new_bundle;
 use crate::freeze;
-use crate::net::deadline;
 use crate::node::Node;
-use crate::wire;
-use crate::wire::reply::status;
 use std::sync::Arc;
-use tally_domain::Reason;
 use tally_proto::v1;
 use tally_proto::v1::freeze_service_server::{FreezeService, FreezeServiceServer};
 use tonic::{Request, Response, Status};
-use tracing::{Instrument as _, field};
 
 /// One node's service for freezes.
 pub struct Freezing(Arc<Node>);
@@ -26,29 +20,13 @@ pub fn service(node: Arc<Node>, limit: usize) -> FreezeServiceServer<Freezing> {
 #[tonic::async_trait]
 impl FreezeService for Freezing {
     async fn freeze(&self, request: Request<v1::FreezeRequest>) -> Result<Response<v1::FreezeResponse>, Status> {
-        // A node that its peers have fenced accepts this, too: what it knows may be old, but stopping needs no more.
-        let caller = client(&self.0, &request)?.id;
-        let span = tracing::info_span!("freeze", client = %caller, request = field::Empty);
-        let envelope = wire::envelope_in(request.into_inner().intent).map_err(|r| status(&r))?;
-        let node = self.0.clone();
-        // In a task of its own: a client that hangs up does not stop the freeze.
-        let work =
-            async move { retry_on_new_bundle(&node, || freeze::freeze(&node, caller.clone(), envelope.clone())).await };
-        let work = tokio::spawn(deadline::keep_slot(work.instrument(span)));
-        work.await.map_err(|_| refused(Reason::Bug))?.map(Response::new).map_err(|r| status(&r))
+        let work = |call, _| retrying(call, freeze::freeze);
+        serve(&self.0, request, span!("freeze"), Effort::EvenIfFenced, work).await
     }
 
     async fn unfreeze(&self, request: Request<v1::UnfreezeRequest>) -> Result<Response<v1::UnfreezeResponse>, Status> {
-        let caller = client(&self.0, &request)?.id;
-        let span = tracing::info_span!("unfreeze", client = %caller, request = field::Empty);
-        self.0.check_not_fenced().map_err(|r| status(&r))?;
-        let envelope = wire::envelope_in(request.into_inner().intent).map_err(|r| status(&r))?;
-        let node = self.0.clone();
-        let work = async move {
-            retry_on_new_bundle(&node, || freeze::unfreeze(&node, caller.clone(), envelope.clone())).await
-        };
-        let work = tokio::spawn(deadline::keep_slot(work.instrument(span)));
-        work.await.map_err(|_| refused(Reason::Bug))?.map(Response::new).map_err(|r| status(&r))
+        let work = |call, _| retrying(call, freeze::unfreeze);
+        serve(&self.0, request, span!("unfreeze"), Effort::ToTheEnd, work).await
     }
 
     async fn list_freezes(

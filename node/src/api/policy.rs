@@ -1,12 +1,12 @@
 //! Calls of clients about the policy bundle.
 
 use super::requests::is_reported_here;
+use super::serve::{Effort, answer, retrying, serve, span};
 use super::visibility::Visibility;
 use super::{client, refused, same_tenant};
 use crate::approval;
 use crate::bundle;
 use crate::bundle::BUNDLE_MAX_BYTES;
-use crate::bundle::gossip::retry_on_new_bundle;
 use crate::bundle::judge::Sight;
 use crate::log::explain;
 use crate::log::explain::{asked_about, explained};
@@ -21,7 +21,7 @@ use std::sync::Arc;
 use tally_domain::dsse::Envelope;
 use tally_domain::ports::store::NamedLine;
 use tally_domain::roster::RosterClient;
-use tally_domain::{Intent, Reason, Refusal, UnixMillis};
+use tally_domain::{Intent, Reason, UnixMillis};
 use tally_policy::Effect;
 use tally_proto::v1;
 use tally_proto::v1::policy_service_server::{PolicyService, PolicyServiceServer};
@@ -29,7 +29,7 @@ use tally_proto::v1::replay_response::Part;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
-use tracing::{Instrument as _, field};
+use tracing::Instrument as _;
 
 /// Most bytes of a request: a bundle, and an intent beside it. A bundle that is a little too large still fits, and gets
 /// a refusal that says so.
@@ -77,12 +77,8 @@ impl PolicyService for Policies {
         self.0.check_not_fenced().map_err(|r| status(&r))?;
         let span = tracing::info_span!("propose_policy", client = %caller);
         let (node, bytes) = (self.0.clone(), request.into_inner().bundle);
-        done(
-            tokio::spawn(deadline::keep_slot(
-                async move { bundle::propose::propose(&node, &bytes).await }.instrument(span),
-            ))
-            .await,
-        )
+        let work = async move { bundle::propose::propose(&node, &bytes).await };
+        answer(tokio::spawn(deadline::keep_slot(work.instrument(span)))).await
     }
 
     async fn activate(&self, request: Request<v1::ActivateRequest>) -> Result<Response<v1::ActivateResponse>, Status> {
@@ -90,24 +86,13 @@ impl PolicyService for Policies {
         self.0.check_not_fenced().map_err(|r| status(&r))?;
         let span = tracing::info_span!("activate_policy", client = %caller);
         let (node, version) = (self.0.clone(), request.get_ref().version);
-        done(
-            tokio::spawn(deadline::keep_slot(
-                async move { bundle::propose::activate(&node, version).await }.instrument(span),
-            ))
-            .await,
-        )
+        let work = async move { bundle::propose::activate(&node, version).await };
+        answer(tokio::spawn(deadline::keep_slot(work.instrument(span)))).await
     }
 
     async fn veto(&self, request: Request<v1::VetoRequest>) -> Result<Response<v1::VetoResponse>, Status> {
-        // A node that its peers have fenced accepts this, too: what it knows may be old, but stopping needs no more.
-        let caller = client(&self.0, &request)?.id;
-        let span = tracing::info_span!("veto_policy", client = %caller, request = field::Empty);
-        let envelope = wire::envelope_in(request.into_inner().intent).map_err(|r| status(&r))?;
-        let node = self.0.clone();
-        let work = async move {
-            retry_on_new_bundle(&node, || bundle::propose::veto(&node, caller.clone(), envelope.clone())).await
-        };
-        done(tokio::spawn(deadline::keep_slot(work.instrument(span))).await)
+        let work = |call, _| retrying(call, bundle::veto::veto);
+        serve(&self.0, request, span!("veto_policy"), Effort::EvenIfFenced, work).await
     }
 
     async fn history(&self, request: Request<v1::HistoryRequest>) -> Result<Response<v1::HistoryResponse>, Status> {
@@ -137,7 +122,7 @@ impl PolicyService for Policies {
             let judgement = bundle::judge::simulated(&node, &intent, &bundle, sight(&client), is_shown)?;
             Ok(v1::SimulateResponse { judgement: Some(judgement) })
         });
-        done(work.await)
+        answer(work).await
     }
 
     async fn explain(&self, request: Request<v1::ExplainRequest>) -> Result<Response<v1::ExplainResponse>, Status> {
@@ -157,7 +142,7 @@ impl PolicyService for Policies {
             let explained = explained(&node, &row, waits, sight(&client))?;
             Ok(v1::ExplainResponse { outcome, ..explained })
         });
-        done(work.await)
+        answer(work).await
     }
 
     type ReplayStream = ReceiverStream<Result<v1::ReplayResponse, Status>>;
@@ -188,11 +173,6 @@ impl PolicyService for Policies {
 
 fn sight(client: &RosterClient) -> Sight {
     if is_auditor(client) { Sight::Rules } else { Sight::Codes }
-}
-
-/// The answer of work that had a task of its own, so that a client that hangs up does not stop it.
-fn done<T>(outcome: Result<Result<T, Refusal>, tokio::task::JoinError>) -> Result<Response<T>, Status> {
-    outcome.map_err(|_| refused(Reason::Bug))?.map(Response::new).map_err(|r| status(&r))
 }
 
 fn effect_word(effect: Effect) -> &'static str {

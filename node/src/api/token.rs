@@ -1,27 +1,28 @@
 //! `TokenService`. A card number is moved out of the message that brought it at once, and into the answer last.
 
+use super::serve::{Effort, Signed, decoded, serve, span, with_secret};
 use super::visibility::{Visibility, visibility};
 use super::{FROZEN, client, is_stopped, refused};
 use crate::key;
+use crate::life::{Call, Reply};
 use crate::net::deadline;
 use crate::node::Node;
 use crate::node::hsm_keys::HsmHeld;
 use crate::node::vaults::Loaded;
 use crate::vault;
-use crate::vault::call::{Beside, in_time};
+use crate::vault::call::Beside;
 use crate::vault::stream::Batch;
 use crate::vault::{domain_of, rotations};
 use crate::wire;
 use crate::wire::reply::status;
 use futures_util::{Stream, StreamExt as _};
-use prost::Message as _;
 use std::pin::Pin;
 use std::sync::Arc;
 use tally_domain::intent::ENVELOPE_MAX_BYTES;
 use tally_domain::key::KeyState;
 use tally_domain::ports::store::tokens::{Rotated, RotationState};
 use tally_domain::token::DomainState;
-use tally_domain::{Action, KeyName, Reason, Refusal, SecretBytes};
+use tally_domain::{Action, KeyName, Reason};
 use tally_proto::v1;
 use tally_proto::v1::token_service_server::{TokenService, TokenServiceServer};
 use tally_signer::hsm_sign::must_be_home;
@@ -29,7 +30,6 @@ use tally_tokenization::spec::{Keeping, Mode};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
-use tracing::{Instrument as _, field};
 
 /// Largest message: an intent, or 256 rows of at most 256 bytes.
 const MESSAGE_MAX_BYTES: usize = 2 * ENVELOPE_MAX_BYTES;
@@ -61,37 +61,25 @@ impl Tokens {
         action: Action,
         envelope: impl FnOnce(M) -> Option<v1::Envelope>,
     ) -> Result<(Batch, Streaming<M>), Status> {
-        let caller = client(&self.0, &request)?.id.clone();
+        let client = client(&self.0, &request)?.id;
         self.0.check_not_fenced().map_err(|r| status(&r))?;
         let mut inbound = request.into_inner();
         let first = inbound.message().await?.ok_or_else(|| refused(Reason::Malformed))?;
         let envelope = wire::envelope_in(envelope(first)).map_err(|r| status(&r))?;
-        let batch = Batch::open(&self.0, caller, action, envelope).await.map_err(|r| status(&r))?;
+        let call = Call { node: self.0.clone(), client, envelope };
+        let batch = Batch::open(call, action).await.map_err(|r| status(&r))?;
         Ok((batch, inbound))
     }
 
-    /// Makes one call, in a task of its own: a client that hangs up does not stop it halfway.
-    async fn call<Q, T, Work>(
+    /// Makes a single call; `beside` takes the data that travels beside the intent out of the message.
+    async fn call<M: Signed>(
         &self,
-        request: Request<Q>,
+        request: Request<M>,
         action: Action,
-        envelope: impl FnOnce(&mut Q) -> Option<v1::Envelope>,
-        work: impl FnOnce(Arc<Node>, tally_domain::ClientId, tally_domain::dsse::Envelope, Q) -> Work,
-    ) -> Result<T, Status>
-    where
-        T: Send + 'static,
-        Work: Future<Output = Result<T, Refusal>> + Send + 'static,
-    {
-        let caller = client(&self.0, &request)?.id.clone();
-        let span = tracing::info_span!("token", call = action.as_str(), client = %caller, request = field::Empty);
-        self.0.check_not_fenced().map_err(|r| status(&r))?;
-        let mut request = request.into_inner();
-        let envelope = wire::envelope_in(envelope(&mut request)).map_err(|r| status(&r))?;
-        let work = work(self.0.clone(), caller, envelope, request);
-        tokio::spawn(deadline::propagate(work.instrument(span)))
-            .await
-            .map_err(|_| refused(Reason::Bug))?
-            .map_err(|r| status(&r))
+        beside: fn(M) -> Beside,
+    ) -> Result<Reply, Status> {
+        let work = |call, message| vault::call::call(call, action, beside(message));
+        serve(&self.0, request, span!("token", action), Effort::WhileAwaited, work).await.map(Response::into_inner)
     }
 
     /// A domain as clients see it, with its keys if this node is its home.
@@ -177,9 +165,8 @@ fn rotation_out(row: &tally_domain::ports::store::tokens::RotationRow) -> v1::Do
     v1::DomainRotation { key: key.into(), to_version: row.to, state: state.into(), done: row.done, shred: row.shred }
 }
 
-/// Moves what travels beside an intent out of the message.
-fn beside(salt: Vec<u8>, card: Vec<u8>, subject: String) -> Beside {
-    Beside { salt, card: SecretBytes::new(card), subject }
+fn nothing_beside<M>(_: M) -> Beside {
+    Beside::new(Vec::new(), Vec::new(), String::new())
 }
 
 #[tonic::async_trait]
@@ -191,8 +178,10 @@ impl TokenService for Tokens {
         &self,
         request: Request<v1::CreateDomainRequest>,
     ) -> Result<Response<v1::CreateDomainResponse>, Status> {
-        let work = |node, caller, envelope, _| async move { key::create_domain(&node, caller, envelope).await };
-        let (held, rule) = self.call(request, Action::CreateDomain, |r| r.intent.take(), work).await?;
+        let work = |call: Call, _| async { key::hsm::create(call.open(Action::CreateDomain).await?).await };
+        let (held, rule) = serve(&self.0, request, span!("token", Action::CreateDomain), Effort::WhileAwaited, work)
+            .await?
+            .into_inner();
         Ok(Response::new(v1::CreateDomainResponse { domain: Some(self.domain_out(&held)?), rule }))
     }
 
@@ -200,10 +189,9 @@ impl TokenService for Tokens {
         &self,
         request: Request<v1::ChangeDomainRequest>,
     ) -> Result<Response<v1::ChangeDomainResponse>, Status> {
-        let work = |node, caller, envelope, _| async move { vault::domain::change(&node, caller, envelope).await };
-        let bytes = self.call(request, Action::ChangeDomain, |r| r.intent.take(), work).await?;
-        let answer = v1::ChangeDomainResponse::decode(bytes.as_slice()).map_err(|_| refused(Reason::Tampered))?;
-        Ok(Response::new(answer))
+        let work = |call, _| vault::domain::change(call);
+        let result = serve(&self.0, request, span!("token", Action::ChangeDomain), Effort::WhileAwaited, work).await?;
+        decoded(result.get_ref())
     }
 
     async fn get_domain(
@@ -227,67 +215,40 @@ impl TokenService for Tokens {
     }
 
     async fn tokenize(&self, request: Request<v1::TokenizeRequest>) -> Result<Response<v1::TokenizeResponse>, Status> {
-        let work = |node: Arc<Node>, caller, envelope, r: v1::TokenizeRequest| {
-            let beside = beside(r.salt, r.card, r.subject);
-            async move { in_time(vault::call::tokenize(&node, caller, envelope, beside)).await }
-        };
-        Ok(Response::new(self.call(request, Action::Tokenize, |r| r.intent.take(), work).await?))
+        decoded(&self.call(request, Action::Tokenize, |r| Beside::new(r.salt, r.card, r.subject)).await?.message)
     }
 
     async fn reveal(&self, request: Request<v1::RevealRequest>) -> Result<Response<v1::RevealResponse>, Status> {
-        let work = |node: Arc<Node>, caller, envelope, _| async move {
-            in_time(vault::call::reveal(&node, caller, envelope)).await
-        };
-        let (answer, value) = self.call(request, Action::Reveal, |r| r.intent.take(), work).await?;
-        // A copy for the wire, which the transport frees without erasing it.
-        Ok(Response::new(v1::RevealResponse { value: value.expose().to_vec(), ..answer }))
+        with_secret(self.call(request, Action::Reveal, nothing_beside).await?, |answer| &mut answer.value)
     }
 
     async fn search(&self, request: Request<v1::SearchRequest>) -> Result<Response<v1::SearchResponse>, Status> {
-        let work = |node: Arc<Node>, caller, envelope, r: v1::SearchRequest| {
-            let beside = beside(r.salt, r.card, r.subject);
-            async move { in_time(vault::call::search(&node, caller, envelope, beside)).await }
-        };
-        Ok(Response::new(self.call(request, Action::SearchToken, |r| r.intent.take(), work).await?))
+        decoded(&self.call(request, Action::SearchToken, |r| Beside::new(r.salt, r.card, r.subject)).await?.message)
     }
 
     async fn get_token(&self, request: Request<v1::GetTokenRequest>) -> Result<Response<v1::GetTokenResponse>, Status> {
-        let work = |node: Arc<Node>, caller, envelope, _| async move {
-            in_time(vault::call::show(&node, caller, envelope)).await
-        };
-        Ok(Response::new(self.call(request, Action::ShowToken, |r| r.intent.take(), work).await?))
+        decoded(&self.call(request, Action::ShowToken, nothing_beside).await?.message)
     }
 
     async fn suspend_token(
         &self,
         request: Request<v1::SuspendTokenRequest>,
     ) -> Result<Response<v1::SuspendTokenResponse>, Status> {
-        let work = |node: Arc<Node>, caller, envelope, _| async move {
-            in_time(vault::call::suspend(&node, caller, Action::SuspendToken, envelope)).await
-        };
-        Ok(Response::new(self.call(request, Action::SuspendToken, |r| r.intent.take(), work).await?))
+        decoded(&self.call(request, Action::SuspendToken, nothing_beside).await?.message)
     }
 
     async fn resume_token(
         &self,
         request: Request<v1::ResumeTokenRequest>,
     ) -> Result<Response<v1::ResumeTokenResponse>, Status> {
-        let work = |node: Arc<Node>, caller, envelope, _| async move {
-            in_time(vault::call::suspend(&node, caller, Action::ResumeToken, envelope)).await
-        };
-        let done = self.call(request, Action::ResumeToken, |r| r.intent.take(), work).await?;
-        Ok(Response::new(v1::ResumeTokenResponse { rule: done.rule, home: done.home, state: done.state }))
+        decoded(&self.call(request, Action::ResumeToken, nothing_beside).await?.message)
     }
 
     async fn delete_token(
         &self,
         request: Request<v1::DeleteTokenRequest>,
     ) -> Result<Response<v1::DeleteTokenResponse>, Status> {
-        let work = |node: Arc<Node>, caller, envelope, r: v1::DeleteTokenRequest| {
-            let beside = beside(r.salt, Vec::new(), r.subject);
-            async move { in_time(vault::call::delete(&node, caller, envelope, beside)).await }
-        };
-        Ok(Response::new(self.call(request, Action::DeleteToken, |r| r.intent.take(), work).await?))
+        decoded(&self.call(request, Action::DeleteToken, |r| Beside::new(r.salt, Vec::new(), r.subject)).await?.message)
     }
 
     async fn batch_tokenize(

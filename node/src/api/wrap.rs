@@ -1,16 +1,14 @@
 //! `KeyWrapService`. A plaintext is moved out of the message that brought it at once, and into the answer last.
 
+use super::serve::{Effort, Signed, decoded, serve, span, with_secret};
 use super::visibility::visibility;
-use super::{FROZEN, client, is_stopped, refused};
+use super::{FROZEN, is_stopped, refused};
 use crate::kek;
-use crate::kek::wrap::WrapAnswer;
 use crate::key;
-use crate::net::deadline;
+use crate::life::{Call, Reply};
 use crate::node::Node;
 use crate::node::hsm_keys::HsmHeld;
-use crate::wire;
 use crate::wire::reply::status;
-use prost::Message as _;
 use std::sync::Arc;
 use tally_domain::intent::ENVELOPE_MAX_BYTES;
 use tally_domain::wrap::BLOB_MAX_BYTES;
@@ -20,7 +18,6 @@ use tally_proto::v1::key_wrap_service_server::{KeyWrapService, KeyWrapServiceSer
 use tally_signer::hsm_sign::must_be_home;
 use tally_signer::wrap::AttachedData;
 use tonic::{Request, Response, Status};
-use tracing::{Instrument as _, field};
 
 /// Largest message: an intent and wrapped data, which is larger than any plaintext, and what frames them.
 const MESSAGE_MAX_BYTES: usize = ENVELOPE_MAX_BYTES + BLOB_MAX_BYTES + 256;
@@ -34,31 +31,16 @@ pub fn service(node: Arc<Node>) -> KeyWrapServiceServer<Wrapping> {
 }
 
 impl Wrapping {
-    /// Makes one of the four calls, in a task of its own: a client that hangs up does not stop it halfway.
-    async fn call<Q, A: prost::Message + Default>(
+    /// Makes one of the four calls; `attached` takes the data that travels beside the intent out of the message.
+    async fn call<M: Signed>(
         &self,
-        request: Request<Q>,
+        request: Request<M>,
         action: Action,
-        parts: impl FnOnce(Q) -> (Option<v1::Envelope>, AttachedData),
-    ) -> Result<(A, Option<SecretBytes>), Status> {
-        let caller = client(&self.0, &request)?.id;
-        let span = tracing::info_span!("wrap", call = action.as_str(), client = %caller, request = field::Empty);
-        self.0.check_not_fenced().map_err(|r| status(&r))?;
-        let (envelope, beside) = parts(request.into_inner());
-        let envelope = wire::envelope_in(envelope).map_err(|r| status(&r))?;
-        let node = self.0.clone();
-        let work = async move { kek::wrap::call(&node, caller, action, envelope, beside).await };
-        let outcome =
-            tokio::spawn(deadline::propagate(work.instrument(span))).await.map_err(|_| refused(Reason::Bug))?;
-        let WrapAnswer { result, plaintext } = outcome.map_err(|r| status(&r))?;
-        let answer = A::decode(result.as_slice()).map_err(|_| refused(Reason::Tampered))?;
-        Ok((answer, plaintext))
+        attached: fn(M) -> AttachedData,
+    ) -> Result<Reply, Status> {
+        let work = |call, message| kek::wrap::call(call, action, attached(message));
+        serve(&self.0, request, span!("wrap", action), Effort::WhileAwaited, work).await.map(Response::into_inner)
     }
-}
-
-/// A copy for the wire, which the transport frees without erasing it.
-fn shown(plaintext: Option<&SecretBytes>) -> Vec<u8> {
-    plaintext.map(|p| p.expose().to_vec()).unwrap_or_default()
 }
 
 #[tonic::async_trait]
@@ -67,45 +49,31 @@ impl KeyWrapService for Wrapping {
         &self,
         request: Request<v1::GenerateDataKeyRequest>,
     ) -> Result<Response<v1::GenerateDataKeyResponse>, Status> {
-        let parts = |r: v1::GenerateDataKeyRequest| (r.intent, AttachedData::Nothing);
-        let (answer, plaintext): (v1::GenerateDataKeyResponse, _) =
-            self.call(request, Action::GenerateDataKey, parts).await?;
-        Ok(Response::new(v1::GenerateDataKeyResponse { plaintext: shown(plaintext.as_ref()), ..answer }))
+        let reply = self.call(request, Action::GenerateDataKey, |_| AttachedData::Nothing).await?;
+        with_secret(reply, |answer| &mut answer.plaintext)
     }
 
     async fn wrap(&self, request: Request<v1::WrapRequest>) -> Result<Response<v1::WrapResponse>, Status> {
-        let parts = |r: v1::WrapRequest| {
-            (r.intent, AttachedData::Plaintext { salt: r.salt, plaintext: SecretBytes::new(r.plaintext) })
-        };
-        let (answer, _) = self.call(request, Action::Wrap, parts).await?;
-        Ok(Response::new(answer))
+        let attached =
+            |r: v1::WrapRequest| AttachedData::Plaintext { salt: r.salt, plaintext: SecretBytes::new(r.plaintext) };
+        decoded(&self.call(request, Action::Wrap, attached).await?.message)
     }
 
     async fn unwrap(&self, request: Request<v1::UnwrapRequest>) -> Result<Response<v1::UnwrapResponse>, Status> {
-        let parts = |r: v1::UnwrapRequest| (r.intent, AttachedData::Wrapped(r.wrapped));
-        let (answer, plaintext): (v1::UnwrapResponse, _) = self.call(request, Action::Unwrap, parts).await?;
-        Ok(Response::new(v1::UnwrapResponse { plaintext: shown(plaintext.as_ref()), ..answer }))
+        let reply = self.call(request, Action::Unwrap, |r| AttachedData::Wrapped(r.wrapped)).await?;
+        with_secret(reply, |answer| &mut answer.plaintext)
     }
 
     async fn rewrap(&self, request: Request<v1::RewrapRequest>) -> Result<Response<v1::RewrapResponse>, Status> {
-        let parts = |r: v1::RewrapRequest| (r.intent, AttachedData::Wrapped(r.wrapped));
-        let (answer, _) = self.call(request, Action::Rewrap, parts).await?;
-        Ok(Response::new(answer))
+        decoded(&self.call(request, Action::Rewrap, |r| AttachedData::Wrapped(r.wrapped)).await?.message)
     }
 
     async fn create_kek(
         &self,
         request: Request<v1::CreateKekRequest>,
     ) -> Result<Response<v1::CreateKekResponse>, Status> {
-        let caller = client(&self.0, &request)?.id;
-        let span = tracing::info_span!("create_kek", client = %caller, request = field::Empty);
-        self.0.check_not_fenced().map_err(|r| status(&r))?;
-        let envelope = wire::envelope_in(request.into_inner().intent).map_err(|r| status(&r))?;
-        let node = self.0.clone();
-        let work = tokio::spawn(deadline::propagate(
-            async move { key::create_kek(&node, caller, envelope).await }.instrument(span),
-        ));
-        let (held, rule) = work.await.map_err(|_| refused(Reason::Bug))?.map_err(|r| status(&r))?;
+        let work = |call: Call, _| async { key::hsm::create(call.open(Action::CreateKek).await?).await };
+        let (held, rule) = serve(&self.0, request, span!("create_kek"), Effort::WhileAwaited, work).await?.into_inner();
         Ok(Response::new(v1::CreateKekResponse { kek: Some(self.kek_out(&held)?), rule }))
     }
 
@@ -113,17 +81,8 @@ impl KeyWrapService for Wrapping {
         &self,
         request: Request<v1::ChangeKekRequest>,
     ) -> Result<Response<v1::ChangeKekResponse>, Status> {
-        let caller = client(&self.0, &request)?.id;
-        let span = tracing::info_span!("change_kek", client = %caller, request = field::Empty);
-        self.0.check_not_fenced().map_err(|r| status(&r))?;
-        let envelope = wire::envelope_in(request.into_inner().intent).map_err(|r| status(&r))?;
-        let node = self.0.clone();
-        let work = tokio::spawn(deadline::propagate(
-            async move { kek::change(&node, caller, envelope).await }.instrument(span),
-        ));
-        let bytes = work.await.map_err(|_| refused(Reason::Bug))?.map_err(|r| status(&r))?;
-        let answer = v1::ChangeKekResponse::decode(bytes.as_slice()).map_err(|_| refused(Reason::Tampered))?;
-        Ok(Response::new(answer))
+        let work = |call, _| kek::change(call);
+        decoded(serve(&self.0, request, span!("change_kek"), Effort::WhileAwaited, work).await?.get_ref())
     }
 
     async fn get_kek(&self, request: Request<v1::GetKekRequest>) -> Result<Response<v1::GetKekResponse>, Status> {

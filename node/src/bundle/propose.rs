@@ -1,4 +1,4 @@
-//! Proposes, activates and vetoes bundles for clients. Also holds each node's own steps: write down a proposed bundle,
+//! Proposes and activates bundles for clients. Also holds each node's own steps: write down a proposed bundle,
 //! vote for it, and make it active once a quorum has voted.
 
 use crate::bundle;
@@ -7,23 +7,17 @@ use crate::bundle::gossip;
 use crate::bundle::{BUNDLE_MAX_BYTES, BundleState, KnownBundle};
 use crate::disk::commit;
 use crate::node::{Node, now};
-use crate::request;
-use crate::request::decisions;
 use prost::Message as _;
 use std::sync::Arc;
 use tally_audit::event::{BundleEvent, What};
 use tally_domain::activation::{BundleCertificate, BundleName, BundleVote, enough};
 use tally_domain::boot::Statement;
-use tally_domain::dsse::Envelope;
 use tally_domain::ports::store::{BundleWrite, Step, Write};
 use tally_domain::reason::Cause;
-use tally_domain::{Action, ClientId, Digest, Quorum, Reason, Refusal};
-use tally_policy::{
-    Bundle, OpenError, SignedBundle, Trust, changes, takes_only_from, tightened_for_0_1, tightens_only,
-};
+use tally_domain::{Digest, Quorum, Reason, Refusal};
+use tally_policy::{Bundle, OpenError, SignedBundle, Trust, changes, tightened_for_0_1, tightens_only};
 use tally_proto::v1;
-use tally_signer::freeze::complete_write;
-use tally_signer::veto::{Vetoed, admit_veto};
+use tally_signer::veto::Vetoed;
 
 /// Longest description of a bundle's fault: it goes into an error's metadata, of which gRPC accepts 8 KiB.
 const DETAIL_MAX_CHARS: usize = 1_000;
@@ -60,60 +54,6 @@ pub async fn activate(node: &Arc<Node>, version: u64) -> Result<v1::ActivateResp
         collect(node, known.row.bundle).await?;
     }
     Ok(v1::ActivateResponse { proposal: Some(proposal(node, known.row.bundle)?) })
-}
-
-/// Vetoes a bundle for a client. If this intent was already carried out here, only repeats the answer.
-///
-/// # Errors
-/// A [`Refusal`].
-pub async fn veto(node: &Arc<Node>, caller: ClientId, envelope: Envelope) -> Result<v1::VetoResponse, Refusal> {
-    let (opened, origin) = decisions::open_intent_for(Action::VetoPolicy, node, caller, envelope).await?;
-    let intent = opened.intent();
-    let guard = node.inflight.take(&intent.tenant, intent.request_id).await;
-    let done = match request::stored_result(node, &opened) {
-        Ok(done) => done.is_some(),
-        Err(refusal) => return Err(decisions::log_refusal(node, &opened, origin, refusal).await),
-    };
-    let vetoed = tally_domain::activation::VetoSpec::from_bytes(&intent.content)?.bundle;
-    let mut rule = String::new();
-    if !done {
-        let admitted = admit_veto(opened.clone(), &node.bundle(), now())
-            .and_then(|permit| open_proposal(node, permit.bundle(), &intent.client).map(|()| permit));
-        let permit = match admitted {
-            Ok(permit) => permit,
-            Err(refusal) => return Err(decisions::log_refusal(node, &opened, origin, refusal).await),
-        };
-        permit.rule().clone_into(&mut rule);
-        let summary = format!("veto bundle {}", permit.bundle());
-        decisions::log_permit(node, &opened, origin, &rule, &summary, Vec::new()).await?;
-        let vetoed = permit.veto(&node.boot, now());
-        let mut step = vetoed.step(&node.boot, now());
-        step.writes.push(complete_write(&opened, vetoed.statement.encode_to_vec(), now()));
-        let _learning = node.bundles.learning().await;
-        commit(node, step).await?;
-        tracing::warn!(bundle = %vetoed.veto.bundle, "vetoed for a client");
-    }
-    drop(guard);
-    let told = gossip::tell_all(node, vetoed).await?;
-    Ok(v1::VetoResponse { proposal: Some(proposal(node, vetoed)?), rule, told: Some(told) })
-}
-
-/// Checks that a client may veto a bundle. The node must know the bundle, or a typing error could pass for a veto, and
-/// the bundle must not be active or replaced yet. A client cannot veto a bundle that only takes powers from that
-/// client: its keys may be stolen.
-fn open_proposal(node: &Node, name: BundleName, client: &ClientId) -> Result<(), Refusal> {
-    match bundle::of_version(node, name.version)? {
-        known if known.row.bundle != name => Err(Reason::BundleNotFound.into()),
-        known if known.state.is_open() || known.state == BundleState::Vetoed => {
-            let next = bundle::reopened(node, &name.digest)?;
-            if !takes_only_from(&changes(&node.bundle(), &next), client) {
-                return Ok(());
-            }
-            let detail = "the bundle only takes powers from the client that asks; another client must veto it";
-            Err(Refusal::new(Reason::PolicyDenied).with("detail", detail))
-        }
-        known => Err(Refusal::new(Reason::BundleSettled).with("state", known.state.as_str())),
-    }
 }
 
 /// Writes down a new bundle that may follow the active one, and from when this node votes for it.

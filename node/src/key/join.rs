@@ -2,13 +2,12 @@
 
 use crate::bundle;
 use crate::key;
+use crate::life::{self, Request};
 use crate::net::deadline;
 use crate::node::Node;
-use crate::request;
 use crate::wire;
 use prost::Message as _;
 use std::sync::Arc;
-use tally_audit::event::Origin;
 use tally_domain::key::KeyState;
 use tally_domain::{NodeName, Reason, Refusal};
 use tally_proto::v1;
@@ -21,25 +20,21 @@ use tracing::Instrument as _;
 pub async fn propose_key(
     node: &Arc<Node>,
     leader: NodeName,
-    request: v1::ProposeKeyRequest,
+    proposal: v1::ProposeKeyRequest,
 ) -> Result<v1::ProposeKeyResponse, Refusal> {
-    bundle::same::check(node, &leader, &request.bundle_digest).await?;
-    let origin = Origin::Peer(leader);
-    let opened = request::open(node, request.intent, &origin).await?;
-    let intent = opened.intent();
-    tracing::Span::current().record("request", intent.request_id.to_string());
-    let guard = node.inflight.try_take(&intent.tenant, intent.request_id).ok_or(Reason::Contention)?;
-    if let Some(held) = node.keys.get(&intent.key).filter(|h| h.state == KeyState::Active) {
-        return key::certificate_for(node, &opened, &held);
+    bundle::same::check(node, &leader, &proposal.bundle_digest).await?;
+    let (request, guard) = Request::from_leader(node, leader, proposal.intent).await?;
+    if let Some(held) = node.keys.get(&request.opened.intent().key).filter(|h| h.state == KeyState::Active) {
+        return key::certificate_for(node, &request.opened, &held);
     }
-    let permit = key::admitted(node, &opened, origin).await?;
+    let permit = life::join(&request, key::admit).await?;
     let members = key::members(node)?;
-    let theirs: Vec<&str> = request.participants.iter().map(String::as_str).collect();
+    let theirs: Vec<&str> = proposal.participants.iter().map(String::as_str).collect();
     if members.names().iter().map(NodeName::as_str).ne(theirs) {
         return Err(Refusal::new(Reason::ParameterRange).with("field", "participants"));
     }
     deadline::check()?;
-    let seat = node.sessions.open(wire::session(&request.session)?, &members)?;
+    let seat = node.sessions.open(wire::session(&proposal.session)?, &members)?;
     let node = node.clone();
     let work = async move {
         let outcome = key::take_part(&node, seat, members, permit).await;

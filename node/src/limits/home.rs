@@ -105,7 +105,7 @@ pub async fn log_refusal(
 /// Logs that the request is permitted and how much of its limits is used, before voters are asked.
 ///
 /// # Errors
-/// As [`decisions::log_permit`].
+/// As [`decisions::log_permit_with_usage`].
 pub async fn log_permit(
     node: &Arc<Node>,
     opened: &Opened,
@@ -311,7 +311,7 @@ fn signature(node: &Node, opened: &Opened) -> Result<(HomeWork, String), Refusal
     let held = node.hsm_keys.get(&opened.intent().key).ok_or(Reason::KeyNotFound)?;
     let (key, known) = ((&*held.record, held.state()), node.freezes.known());
     let permit = admit_hsm_sign(opened.clone(), key, &held.record.home, &known, &node.bundle(), now())?;
-    let summary = tally_policy::summary(&node.bundle(), permit.subject().facts());
+    let summary = permit.summary(&node.bundle());
     Ok((permit.into_work(), summary))
 }
 

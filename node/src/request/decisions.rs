@@ -9,7 +9,7 @@ use std::sync::Arc;
 use tally_audit::event::{LineStood, Origin, What};
 use tally_domain::dsse::{Envelope, content_digest};
 use tally_domain::ports::store::{ApprovalWrite, ClaimRequest, Step, WaitingRow, Write};
-use tally_domain::{Action, ClientId, Intent, LimitId, Reason, Refusal};
+use tally_domain::{ClientId, Intent, LimitId, Reason, Refusal};
 use tally_signer::admit::{self, Opened, verdict};
 use tally_signer::hsm_sign;
 use tally_signer::tokens;
@@ -37,24 +37,6 @@ pub async fn open_intent(node: &Arc<Node>, caller: ClientId, envelope: Envelope)
     Err(refuse_unopened(node, &envelope, origin, refusal).await)
 }
 
-/// Like [`open_intent`], for a call with a fixed action: refuses an intent for another one, and logs that.
-///
-/// # Errors
-/// As [`open_intent`]; `MALFORMED`.
-pub async fn open_intent_for(
-    action: Action,
-    node: &Arc<Node>,
-    caller: ClientId,
-    envelope: Envelope,
-) -> Result<(Opened, Origin), Refusal> {
-    let (opened, origin) = open_intent(node, caller, envelope).await?;
-    if opened.intent().action == action {
-        return Ok((opened, origin));
-    }
-    let refusal = Refusal::new(Reason::Malformed).with("field", "action");
-    Err(log_refusal(node, &opened, origin, refusal).await)
-}
-
 /// Logs an intent that could not be opened, and gives the refusal back. If its text has a card number, logs the refusal
 /// only.
 pub async fn refuse_unopened(node: &Arc<Node>, envelope: &Envelope, from: Origin, refusal: Refusal) -> Refusal {
@@ -78,25 +60,10 @@ pub async fn refuse_unopened(node: &Arc<Node>, envelope: &Envelope, from: Origin
 }
 
 /// Logs a permit and takes the request id for this intent. Writes `also` in the same step: what else must be durable
-/// before the session begins.
+/// before the work begins. `limits` gives the usage of the request's limits, for the log.
 ///
 /// # Errors
 /// `REQUEST_ID_CONFLICT` when the id names another intent; `STORAGE`.
-pub async fn log_permit(
-    node: &Arc<Node>,
-    opened: &Opened,
-    from: Origin,
-    rule: &str,
-    summary: &str,
-    also: Vec<Write>,
-) -> Result<(), Refusal> {
-    log_permit_with_usage(node, opened, from, rule, summary, also, Vec::new).await
-}
-
-/// Like [`log_permit`], for a request that counts against limits; `limits` gives their usage for the log.
-///
-/// # Errors
-/// As [`log_permit`].
 pub async fn log_permit_with_usage(
     node: &Arc<Node>,
     opened: &Opened,

@@ -1,118 +1,102 @@
-//! Changes this node's token domains: admits the request, logs the decision, makes the change, answers. What takes
-//! long, as a rotation does, is then done in the background.
+//! Changes this node's token domains. Long work, such as a rotation, then goes on in the background.
 
-use crate::disk::commit;
-use crate::net::deadline;
+use crate::life::{self, Admitted, Call, Running, Turn, Work};
 use crate::node::{Node, now};
-use crate::request;
-use crate::request::decisions;
 use crate::vault;
-use crate::vault::{Loaded, domain_of};
+use crate::vault::Loaded;
 use prost::Message as _;
 use std::sync::Arc;
 use std::time::Duration;
-use tally_audit::event::Origin;
-use tally_domain::dsse::Envelope;
 use tally_domain::ports::store::Write;
 use tally_domain::ports::store::tokens::{CursorWrite, KeyWrite, Rotated, RotationState, VaultWrite};
 use tally_domain::token::{DataKeyNumber, DomainState, IndexKeyNumber};
-use tally_domain::{Action, ClientId, KekNumber, Reason, Refusal};
+use tally_domain::{Action, Intent, KekNumber, Reason, Refusal};
 use tally_proto::v1;
 use tally_signer::admit::Opened;
-use tally_signer::tokens::{DomainPermit, DomainView, admit_change_domain, describe};
+use tally_signer::request::Started;
+use tally_signer::tokens::{DomainChanging, admit_change_domain};
 use tally_tokenization::{DomainChange, RotatedKey};
-
-/// Longest time for one call: some keys made on the token, or destroyed.
-const CHANGE_DEADLINE: Duration = Duration::from_secs(30);
 
 /// Changes a domain for a client and returns the answer's bytes. The same intent gets the same bytes, for ever.
 ///
 /// # Errors
 /// A [`Refusal`]; `HOME_NODE` when another node has the domain: this node then logs nothing.
-pub async fn change(node: &Arc<Node>, caller: ClientId, envelope: Envelope) -> Result<Vec<u8>, Refusal> {
-    let (opened, origin) = decisions::open_intent_for(Action::ChangeDomain, node, caller, envelope).await?;
-    tokio::time::timeout(CHANGE_DEADLINE, lead(node, opened, origin)).await.unwrap_or(Err(Reason::Deadline.into()))
+pub async fn change(call: Call) -> Result<Vec<u8>, Refusal> {
+    life::run(call.open(Action::ChangeDomain).await?, admit).await
 }
 
-async fn lead(node: &Arc<Node>, opened: Opened, origin: Origin) -> Result<Vec<u8>, Refusal> {
-    let intent = opened.intent();
-    let _guard = node.inflight.take(&intent.tenant, intent.request_id).await;
-    deadline::check()?;
-    let _changing = node.vaults.change().await;
-    match request::stored_result(node, &opened) {
-        Ok(Some(bytes)) => return Ok(bytes),
-        Ok(None) => {}
-        Err(refusal) => return Err(decisions::log_refusal(node, &opened, origin, refusal).await),
+fn admit(node: &Node, opened: Opened, _: Option<&[u8]>) -> Admitted<ChangeDomain> {
+    let (permit, loaded) = vault::with_domain(node, opened, |opened, domain, loaded| {
+        let spec = loaded.map(|loaded| loaded.checked.spec());
+        admit_change_domain(opened, domain, spec, node.name(), &node.bundle(), now())
+    })?;
+    Ok((permit, ChangeDomain(loaded)))
+}
+
+struct ChangeDomain(Arc<Loaded>);
+
+impl Work for ChangeDomain {
+    type Ask = DomainChanging;
+    type Answer = Vec<u8>;
+
+    /// The token makes or destroys some keys.
+    const TIME_MAX: Duration = Duration::from_secs(30);
+
+    async fn prepare<'a>(node: &'a Arc<Node>, _: &Intent) -> Turn<'a> {
+        Some(node.vaults.change().await)
     }
-    let (permit, loaded) = match admitted(node, &opened) {
-        Ok(admitted) => admitted,
-        Err(refusal) if refusal.reason == Reason::HomeNode => return Err(refusal),
-        Err(refusal) => return Err(decisions::log_refusal(node, &opened, origin, refusal).await),
-    };
-    let summary = describe(intent).unwrap_or_default();
-    decisions::log_permit(node, &opened, origin.clone(), permit.rule(), &summary, Vec::new()).await?;
-    let answer = v1::ChangeDomainResponse { rule: permit.rule().into(), home: node.name().to_string() };
-    let outcome = make_change(node, &permit, &loaded, answer.encode_to_vec()).await;
-    node.vaults.forget(&loaded.domain);
-    match outcome {
-        Ok(()) => {}
-        // The change failed for a reason that the caller can act on, so the refusal is logged, too.
-        Err(refusal) if is_of_the_domain(refusal.reason) => {
-            return Err(decisions::log_refusal(node, &opened, origin, refusal).await);
-        }
-        Err(refusal) => return Err(refusal),
+
+    fn repeat(_: &Node, _: &Intent, result: &[u8]) -> Result<Option<Self::Answer>, Refusal> {
+        Ok(Some(result.to_vec()))
     }
-    after(node, &permit, &loaded).await?;
-    tracing::info!(domain = %intent.key, change = permit.change().as_str(), "the token domain is changed");
-    Ok(answer.encode_to_vec())
+
+    async fn work(
+        self,
+        node: &Arc<Node>,
+        started: Started<Self::Ask>,
+        running: &Running,
+    ) -> Result<Self::Answer, Refusal> {
+        let (Self(loaded), change) = (self, started.ask().change);
+        let answer = v1::ChangeDomainResponse { rule: started.rule().into(), home: node.name().to_string() };
+        let recorded = match writes_for(node, change, &loaded).await {
+            Ok(writes) => running.record(started.step(writes, answer.encode_to_vec(), &node.boot, now())).await,
+            Err(refusal) => Err(refusal),
+        };
+        node.vaults.forget(&loaded.domain);
+        recorded?;
+        follow_up(node, change, &loaded).await?;
+        tracing::info!(domain = %started.intent().key, change = change.as_str(), "the token domain is changed");
+        Ok(answer.encode_to_vec())
+    }
+
+    fn is_refusal(reason: Reason) -> bool {
+        use Reason::{DomainDeleted, DomainOneWay, Frozen, RotationState, VersionNeeded, VersionState};
+        matches!(reason, VersionNeeded | VersionState | RotationState | DomainOneWay | DomainDeleted | Frozen)
+    }
 }
 
-fn admitted(node: &Arc<Node>, opened: &Opened) -> Result<(DomainPermit, Arc<Loaded>), Refusal> {
-    let held = node.hsm_keys.get(&opened.intent().key).ok_or(Reason::DomainNotFound)?;
-    let home = held.record.home == *node.name();
-    let loaded = if home { Some(node.vaults.load(&domain_of(&held.record)?)?) } else { None };
-    let known = node.freezes.known();
-    let doing = loaded.as_ref().map(|loaded| loaded.doing);
-    let view = DomainView { record: &held.record, state: held.state(), doing, freezes: &known };
-    let spec = loaded.as_ref().map(|loaded| loaded.checked.spec());
-    let permit = admit_change_domain(opened.clone(), view, spec, node.name(), &node.bundle(), now())?;
-    Ok((permit, loaded.ok_or(Reason::Bug)?))
-}
-
-fn is_of_the_domain(reason: Reason) -> bool {
-    matches!(
-        reason,
-        Reason::VersionNeeded
-            | Reason::VersionState
-            | Reason::RotationState
-            | Reason::DomainOneWay
-            | Reason::DomainDeleted
-            | Reason::Frozen
-    )
-}
-
-/// Makes the keys that the change needs on the HSM, and stores the change with its answer.
-async fn make_change(node: &Arc<Node>, permit: &DomainPermit, loaded: &Loaded, answer: Vec<u8>) -> Result<(), Refusal> {
+/// Makes the keys that a change needs on the HSM, and gives the writes that store the change.
+async fn writes_for(node: &Arc<Node>, change: DomainChange, loaded: &Loaded) -> Result<Vec<Write>, Refusal> {
     let at = now();
     let domain = loaded.domain.clone();
     let key = |write| Write::Vault(VaultWrite::Key(write));
     let set = |what, state| {
         Write::Vault(VaultWrite::Cursor(CursorWrite::SetRotation { domain: domain.clone(), what, state, at }))
     };
-    let writes = match permit.change() {
+    let writes = match change {
         DomainChange::Rotate(RotatedKey::Kek) => {
             let kek = vault::draw_kek(node, loaded.mode().ok_or(Reason::DomainOneWay)?).await?;
             vec![key(KeyWrite::AddKek { domain: domain.clone(), kek, at })]
         }
         DomainChange::Rotate(RotatedKey::Data) => {
-            idle(node, loaded, Rotated::DataKey)?;
+            check_idle(node, loaded, Rotated::DataKey)?;
             let kek = loaded.current_kek().ok_or(Reason::DomainOneWay)?;
             let wrapped = vault::new_data_key(node, loaded, kek.kek, kek.number).await?;
             vec![key(KeyWrite::AddDataKey { domain: domain.clone(), key: wrapped, shred: false, at })]
         }
         DomainChange::Rotate(RotatedKey::Index) => {
             loaded.mode().ok_or(Reason::DomainOneWay)?;
-            idle(node, loaded, Rotated::IndexKey)?;
+            check_idle(node, loaded, Rotated::IndexKey)?;
             let object = vault::new_index_key(node).await?.0;
             vec![key(KeyWrite::AddIndexKey { domain: domain.clone(), object, shred: false, at })]
         }
@@ -135,14 +119,14 @@ async fn make_change(node: &Arc<Node>, permit: &DomainPermit, loaded: &Loaded, a
         DomainChange::Resume => vec![state(loaded, DomainState::Active)],
         DomainChange::Delete => vec![Write::Vault(VaultWrite::DeleteDomain { domain: domain.clone(), at })],
     };
-    commit(node, permit.step(writes, answer, &node.boot, now())).await
+    Ok(writes)
 }
 
 /// Makes new keys of every kind, and starts rotations that destroy the old ones.
 async fn shred(node: &Arc<Node>, loaded: &Loaded) -> Result<Vec<Write>, Refusal> {
     let mode = loaded.mode().ok_or(Reason::DomainOneWay)?;
-    idle(node, loaded, Rotated::DataKey)?;
-    idle(node, loaded, Rotated::IndexKey)?;
+    check_idle(node, loaded, Rotated::DataKey)?;
+    check_idle(node, loaded, Rotated::IndexKey)?;
     let (domain, at) = (loaded.domain.clone(), now());
     let kek = vault::draw_kek(node, mode).await?;
     let number = loaded.keks.last().map_or(KekNumber::FIRST, |last| last.number.next());
@@ -157,8 +141,8 @@ async fn shred(node: &Arc<Node>, loaded: &Loaded) -> Result<Vec<Write>, Refusal>
 }
 
 /// Does at once what the change leads to. If that fails, the background work does it later.
-async fn after(node: &Arc<Node>, permit: &DomainPermit, loaded: &Loaded) -> Result<(), Refusal> {
-    let trouble = match permit.change() {
+async fn follow_up(node: &Arc<Node>, change: DomainChange, loaded: &Loaded) -> Result<(), Refusal> {
+    let trouble = match change {
         DomainChange::Rotate(RotatedKey::Kek) => vault::rewrap(node, &*node.vaults.load(&loaded.domain)?).await,
         DomainChange::Retire(..) | DomainChange::Delete => vault::destroy_doomed(node).await,
         DomainChange::Suspend if loaded.mode().is_some() => {
@@ -174,7 +158,7 @@ async fn after(node: &Arc<Node>, permit: &DomainPermit, loaded: &Loaded) -> Resu
 }
 
 /// Refuses a rotation while another one of the same key is unfinished, before the HSM makes a key in vain.
-fn idle(node: &Node, loaded: &Loaded, what: Rotated) -> Result<(), Refusal> {
+fn check_idle(node: &Node, loaded: &Loaded, what: Rotated) -> Result<(), Refusal> {
     let going = vault::rotations(node, &loaded.domain)?;
     if going.iter().any(|row| row.what == what && row.state != RotationState::Finished) {
         return Err(Reason::RotationState.into());

@@ -2,29 +2,34 @@
 //! Only durable outcomes are answered.
 
 use crate::disk::{CommitError, write};
+use crate::life::{self, Admitted, LogPermit, Running, Work};
+use crate::node::inflight::Guard;
 use crate::node::{Node, now};
 use crate::vault;
 use crate::vault::OpenedRow;
-use crate::vault::call::{ClearedCall, admit_call, usable};
+use crate::vault::call::{CardCall, decide, usable};
 use crate::vault::issue::{Issue, IssueOutcome, card};
 use std::sync::Arc;
+use std::time::Duration;
 use tally_audit::event::digest_of;
-use tally_domain::dsse::Envelope;
 use tally_domain::ports::hsm::ROWS_MAX;
 use tally_domain::ports::store::tokens::{CursorWrite, ImportRow, TokenRow, VaultConflict, VaultWrite};
 use tally_domain::ports::store::{StoreError, Write};
-use tally_domain::token::Token;
-use tally_domain::{Action, ClientId, Reason, Refusal, SecretBytes};
+use tally_domain::token::{Token, TokenDomain};
+use tally_domain::{Action, Intent, Reason, Refusal, SecretBytes};
 use tally_proto::v1;
-use tally_signer::tokens::Done;
-use tally_tokenization::Call;
+use tally_signer::admit::Opened;
+use tally_signer::request::Started;
+use tally_signer::tokens::{Done, OPENED};
 use tally_tokenization::call::Import;
 use tally_tokenization::pan::Form;
+use tally_tokenization::{Call, TokenCall};
 
 /// An open stream.
 pub struct Batch {
-    cleared: ClearedCall,
-    client: ClientId,
+    started: Started<TokenCall>,
+    domain: TokenDomain,
+    _guard: Arc<Guard>,
     /// Rows that have come so far.
     rows: u64,
     rejected: u64,
@@ -40,26 +45,61 @@ pub struct Prepared {
     line: u64,
 }
 
+fn admit(node: &Node, opened: Opened, before: Option<&[u8]>) -> Admitted<OpenStream> {
+    let (permit, loaded) = decide(node, opened, before)?;
+    Ok((permit, OpenStream(loaded.domain.clone())))
+}
+
+struct OpenStream(TokenDomain);
+
+impl Work for OpenStream {
+    type Ask = TokenCall;
+    type Answer = Batch;
+
+    /// The opening runs in the caller's own task, and ends with the call.
+    const TIME_MAX: Duration = life::UNLIMITED;
+    const LOG_PERMIT: LogPermit = LogPermit::WithOutcome;
+
+    fn repeat(_: &Node, _: &Intent, _: &[u8]) -> Result<Option<Self::Answer>, Refusal> {
+        Ok(None)
+    }
+
+    async fn work(
+        self,
+        node: &Arc<Node>,
+        started: Started<Self::Ask>,
+        running: &Running,
+    ) -> Result<Self::Answer, Refusal> {
+        if running.before.is_some() {
+            return Err(Refusal::new(Reason::RequestIdConflict).with("detail", "an intent opens one stream, once"));
+        }
+        running.record(started.open_stream_step(now())).await?;
+        running.end_wait(OPENED);
+        let imported = match &started.ask().call {
+            Call::TokenizeMany { import: Some(import), .. } => node.vaults.store.import(&self.0, &import.id)?,
+            _ => None,
+        };
+        let (rejected, lines_done) = imported.map_or((0, 0), |row| (row.rejected, row.lines));
+        Ok(Batch { started, domain: self.0, _guard: running.guard.clone(), rows: 0, rejected, lines_done })
+    }
+
+    fn is_refusal(reason: Reason) -> bool {
+        CardCall::is_refusal(reason)
+    }
+}
+
 impl Batch {
     /// Opens a stream; one intent opens one stream.
     ///
     /// # Errors
     /// A [`Refusal`].
-    pub async fn open(node: &Arc<Node>, client: ClientId, action: Action, envelope: Envelope) -> Result<Self, Refusal> {
-        let cleared = admit_call(node, client.clone(), action, envelope).await?.open(node).await?;
-        let before = match &cleared.used.call().call {
-            Call::TokenizeMany { import: Some(import), .. } => {
-                node.vaults.store.import(&cleared.loaded.domain, &import.id)?
-            }
-            _ => None,
-        };
-        let (rejected, lines_done) = before.map_or((0, 0), |row| (row.rejected, row.lines));
-        Ok(Self { cleared, client, rows: 0, rejected, lines_done })
+    pub async fn open(call: life::Call, action: Action) -> Result<Self, Refusal> {
+        life::run(call.open(action).await?, admit).await
     }
 
     /// The rule that permitted it.
     pub fn rule(&self) -> String {
-        self.cleared.used.rule().into()
+        self.started.rule().into()
     }
 
     /// Lines of an import that were done before this stream.
@@ -68,7 +108,7 @@ impl Batch {
     }
 
     fn import(&self) -> Option<Import> {
-        match &self.cleared.used.call().call {
+        match &self.started.ask().call {
             Call::TokenizeMany { import, .. } => *import,
             _ => None,
         }
@@ -81,7 +121,7 @@ impl Batch {
     pub fn count(&mut self, rows: usize) -> Result<u64, Refusal> {
         let first = self.rows;
         self.rows = first.saturating_add(rows as u64);
-        let rows_max = self.cleared.used.call().call.rows();
+        let rows_max = self.started.ask().call.rows();
         if rows > ROWS_MAX || self.rows > u64::from(rows_max) {
             let refusal = Refusal::new(Reason::BatchRows).with("rows_max", rows_max.to_string());
             return Err(refusal.with("message_rows_max", ROWS_MAX.to_string()));
@@ -99,8 +139,8 @@ impl Batch {
         first: u64,
         cards: Vec<v1::CardRow>,
     ) -> impl Future<Output = Result<Prepared, Refusal>> + Send + use<> {
-        let (node, client) = (node.clone(), self.client.clone());
-        let loaded = node.vaults.load(&self.cleared.loaded.domain);
+        let (node, client) = (node.clone(), self.started.intent().client.clone());
+        let loaded = node.vaults.load(&self.domain);
         async move {
             let line = cards.iter().map(|row| row.line).max().unwrap_or(0);
             let read = cards.into_iter().map(|row| {
@@ -118,7 +158,7 @@ impl Batch {
     /// A refusal of all of them.
     pub async fn store(&mut self, node: &Arc<Node>, prepared: Prepared) -> Result<Vec<v1::TokenizedRow>, Refusal> {
         let Prepared { first, issue, line } = prepared;
-        let (cleared, import, rejected, lines_done) = (&self.cleared, self.import(), self.rejected, self.lines_done);
+        let (import, rejected, lines_done) = (self.import(), self.rejected, self.lines_done);
         let given = issue
             .commit(node, |mut writes, given| {
                 let tokens = given.iter().filter_map(|given| match given {
@@ -131,7 +171,7 @@ impl Batch {
                 // A client that has not seen an answer sends its lines again: these do not set the import back.
                 if let Some(Import { id, source }) = import.filter(|_| line > lines_done) {
                     writes.push(Write::Vault(VaultWrite::Cursor(CursorWrite::Imported(ImportRow {
-                        domain: cleared.loaded.domain.clone(),
+                        domain: self.domain.clone(),
                         import: id,
                         source: source.0,
                         lines: line,
@@ -140,7 +180,7 @@ impl Batch {
                     }))));
                 }
                 let done = Done { tokens: Vec::new(), rows, refused, made: Some(made) };
-                cleared.used.step(writes, done, None, &node.boot, now())
+                self.started.step(writes, done, None, &node.boot, now())
             })
             .await?;
         let rows: Vec<_> = (first..).zip(given).map(|(index, given)| tokenized(index, given)).collect();
@@ -158,8 +198,8 @@ impl Batch {
         first: u64,
         tokens: Vec<String>,
     ) -> Result<Vec<v1::RevealedRow>, Refusal> {
-        let form = self.cleared.used.call().call.form().ok_or(Reason::Bug)?;
-        let loaded = node.vaults.load(&self.cleared.loaded.domain)?;
+        let form = self.started.ask().call.form().ok_or(Reason::Bug)?;
+        let loaded = node.vaults.load(&self.domain)?;
         let read = |text: &String| {
             let token = Token::parse(text).map_err(|_| Refusal::from(Reason::TokenNotFound))?;
             usable(node, &loaded, &token, false)
@@ -179,9 +219,9 @@ impl Batch {
                 }
             }));
         }
-        let told = self.log_reveals(node, &shown).await?;
-        let rows = (first..).zip(shown.into_iter().zip(told));
-        Ok(rows.map(|(index, (row, told))| revealed(index, told.and(row), form)).collect())
+        let logged = self.log_reveals(node, &shown).await?;
+        let rows = (first..).zip(shown.into_iter().zip(logged));
+        Ok(rows.map(|(index, (row, logged))| revealed(index, logged.and(row), form)).collect())
     }
 
     /// Logs the tokens that are about to be revealed, and counts their uses: all in one step, or, if one token has just
@@ -193,19 +233,19 @@ impl Batch {
     ) -> Result<Vec<Result<(), Refusal>>, Refusal> {
         let tokens: Vec<&Token> = shown.iter().filter_map(|row| row.as_ref().ok().map(|(token, _)| token)).collect();
         let refused = shown.len() - tokens.len();
-        match self.used(node, &tokens, refused).await {
+        match self.record_uses(node, &tokens, refused).await {
             Ok(()) => Ok(shown.iter().map(|_| Ok(())).collect()),
             Err(CommitError::Store(StoreError::Vault(VaultConflict::Token(_)))) => {
                 let mut all = Vec::with_capacity(shown.len());
                 for row in shown {
                     all.push(match row {
-                        Ok((token, _)) => self.used(node, &[token], 0).await.map_err(Refusal::from),
+                        Ok((token, _)) => self.record_uses(node, &[token], 0).await.map_err(Refusal::from),
                         Err(_) => Ok(()),
                     });
                 }
-                let refused = shown.iter().zip(&all).filter(|(row, told)| row.is_err() || told.is_err()).count();
+                let refused = shown.iter().zip(&all).filter(|(row, logged)| row.is_err() || logged.is_err()).count();
                 if refused > 0 {
-                    self.used(node, &[], refused).await?;
+                    self.record_uses(node, &[], refused).await?;
                 }
                 Ok(all)
             }
@@ -213,14 +253,14 @@ impl Batch {
         }
     }
 
-    async fn used(&self, node: &Arc<Node>, tokens: &[&Token], refused: usize) -> Result<(), CommitError> {
-        let domain = &self.cleared.loaded.domain;
+    async fn record_uses(&self, node: &Arc<Node>, tokens: &[&Token], refused: usize) -> Result<(), CommitError> {
+        let domain = &self.domain;
         let uses = tokens
             .iter()
             .map(|token| Write::Vault(VaultWrite::Use { domain: domain.clone(), token: (*token).clone(), at: now() }));
         let [rows, refused] = [tokens.len() + refused, refused].map(|n| u32::try_from(n).unwrap_or(u32::MAX));
         let done = Done { tokens: tokens.iter().map(|token| (*token).clone()).collect(), rows, refused, made: None };
-        write(node, self.cleared.used.step(uses.collect(), done, None, &node.boot, now())).await
+        write(node, self.started.step(uses.collect(), done, None, &node.boot, now())).await
     }
 }
 

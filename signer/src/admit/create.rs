@@ -1,44 +1,18 @@
 //! Admission of new threshold keys.
 
-use super::{Opened, check_bundle_version, check_times, decided, expect_action};
+use super::{Opened, check_bundle_version, check_times, expect_action};
 use crate::freeze::Freezes;
-use tally_domain::{Action, ContentKind, Digest, Intent, KeySpec, Purpose, Reason, Refusal, Scheme, UnixMillis};
-use tally_policy::{Bundle, DecisionRequest, PolicyAction, decide};
+use crate::request::{Ask, Permit};
+use tally_domain::{Action, Intent, KeySpec, NodeName, Purpose, Reason, Refusal, Scheme, UnixMillis};
+use tally_policy::{Bundle, PolicyAction};
 
-/// This node's permission to create a key. Only [`admit_create`] mints it.
-#[derive(Debug, Clone)]
-#[must_use]
-pub struct CreatePermit {
-    opened: Opened,
-    spec: KeySpec,
-    rule: String,
-    bundle: Digest,
-}
-
-impl CreatePermit {
-    /// The request.
-    pub fn opened(&self) -> &Opened {
-        &self.opened
+impl Ask for KeySpec {
+    fn policy_action(&self) -> PolicyAction<'_> {
+        PolicyAction::CreateKey(self)
     }
 
-    /// The intent.
-    pub fn intent(&self) -> &Intent {
-        &self.opened.intent
-    }
-
-    /// The scheme, purpose and threshold that the client wants.
-    pub fn spec(&self) -> KeySpec {
-        self.spec
-    }
-
-    /// The rule that decided.
-    pub fn rule(&self) -> &str {
-        &self.rule
-    }
-
-    /// The bundle that decided.
-    pub fn bundle(&self) -> Digest {
-        self.bundle
+    fn summary(&self, _: &Intent, _: &Bundle) -> String {
+        format!("create {} {} of {} for {}", self.scheme, self.threshold.t(), self.threshold.n(), self.purpose)
     }
 }
 
@@ -52,17 +26,15 @@ pub fn admit_create(
     opened: Opened,
     taken: Option<Refusal>,
     freezes: &Freezes,
+    me: &NodeName,
     bundle: &Bundle,
     now: UnixMillis,
-) -> Result<CreatePermit, Refusal> {
+) -> Result<Permit<KeySpec>, Refusal> {
     let intent = &opened.intent;
     expect_action(intent, Action::CreateKey)?;
     check_times(intent, now)?;
     check_bundle_version(intent, bundle)?;
-    if intent.kind != ContentKind::KeySpec || !intent.path.is_root() || !intent.chain.is_empty() {
-        return Err(Refusal::new(Reason::Malformed).with("field", "kind"));
-    }
-    let spec = KeySpec::from_bytes(&intent.content).map_err(|_| {
+    let spec = KeySpec::from_bytes(intent.order(Action::CreateKey)?).map_err(|_| {
         Refusal::new(Reason::ParameterRange).with("detail", "scheme, purpose or threshold: 2 <= t <= n <= 16, 2t > n")
     })?;
     if spec.purpose != intent.purpose {
@@ -77,9 +49,8 @@ pub fn admit_create(
         let detail = format!("n must be {signers}, the number of signer nodes in the roster");
         return Err(Refusal::new(Reason::ParameterRange).with("detail", detail));
     }
-    let request = DecisionRequest { client: &intent.client, key: &intent.key, action: PolicyAction::CreateKey(&spec) };
-    let rule = decided(decide(bundle, &request, now))?;
+    let permit = Permit::decide(opened, spec, me, bundle, now)?;
     taken.map_or(Ok(()), Err)?;
-    freezes.check(&intent.key)?;
-    Ok(CreatePermit { spec, rule, bundle: bundle.digest(), opened })
+    freezes.check(&permit.intent().key)?;
+    Ok(permit)
 }

@@ -2,14 +2,15 @@
 
 use crate::admit::Opened;
 use crate::boot::BootIdentity;
+use crate::claims::HomeWork;
 use crate::freeze::unless_frozen;
 use crate::kek::asked;
+use crate::request::complete;
 use prost::Message as _;
 use tally_audit::event::{What, Wrapped};
 use tally_domain::ports::store::{KekWrite, Step, Write};
 use tally_domain::{
-    Digest, KekNumber, NodeName, Reason, Refusal, SecretBytes, UnixMillis, WrapCall, WrapKind, WrapLabel, WrapSpec,
-    WrappedKey,
+    Digest, KekNumber, Reason, Refusal, SecretBytes, UnixMillis, WrapCall, WrapKind, WrapLabel, WrappedKey,
 };
 
 /// The answer without its plaintext: what is stored. Field numbers are those of `UnwrapResponse` and the like in
@@ -30,26 +31,14 @@ struct WrapResult {
 #[derive(Debug)]
 #[must_use]
 pub struct WrapInProgress {
-    opened: Opened,
-    home: NodeName,
-    rule: String,
-    kind: WrapKind,
-    label: WrapLabel,
-    from: Option<KekNumber>,
+    pub(super) opened: Opened,
+    pub(super) work: HomeWork,
+    pub(super) call: WrapCall,
+    pub(super) label: WrapLabel,
+    pub(super) from: Option<KekNumber>,
 }
 
 impl WrapInProgress {
-    pub(super) fn new(
-        opened: Opened,
-        home: NodeName,
-        rule: String,
-        kind: WrapKind,
-        label: WrapLabel,
-        from: Option<KekNumber>,
-    ) -> Self {
-        Self { opened, home, rule, kind, label, from }
-    }
-
     /// Takes the data that the token has sealed.
     pub fn sealed(self, sealed: Vec<u8>) -> WrapDone {
         let wrapped = WrappedKey { label: self.label.clone(), sealed }.to_bytes();
@@ -72,16 +61,13 @@ impl WrapInProgress {
     /// As [`WrapInProgress::check`].
     pub fn opened(self, plaintext: &SecretBytes) -> Result<WrapDone, Refusal> {
         self.check(plaintext)?;
-        let blob = match WrapSpec::from_bytes(&self.opened.intent().content) {
-            Ok(WrapSpec { call: WrapCall::Unwrap { blob }, .. }) => blob,
-            _ => return Err(Reason::Bug.into()),
-        };
+        let WrapCall::Unwrap { blob } = self.call else { return Err(Reason::Bug.into()) };
         Ok(self.done(Vec::new(), blob))
     }
 
     fn done(self, wrapped: Vec<u8>, blob: Digest) -> WrapDone {
-        let Self { home, rule, label, .. } = &self;
-        let result = WrapResult { wrapped, version: label.number.0, rule: rule.clone(), home: home.as_str().into() };
+        let (task, version) = (self.work.task(), self.label.number.0);
+        let result = WrapResult { wrapped, version, rule: task.rule.clone(), home: task.home.to_string() };
         WrapDone { result: result.encode_to_vec(), blob, in_progress: self }
     }
 }
@@ -99,16 +85,14 @@ impl WrapDone {
     /// The step that makes the outcome durable, with its leaf. It is refused if the KEK is frozen by then, or a version
     /// is not enabled any more.
     pub fn step(&self, boot: &BootIdentity, now: UnixMillis) -> Step {
-        let WrapInProgress { opened, kind, label, from, .. } = &self.in_progress;
-        let intent = opened.intent();
+        let WrapInProgress { opened, call, label, from, .. } = &self.in_progress;
         let used = |number, wrapped| Write::Kek(KekWrite::Use { kek: label.kek.clone(), number, wrapped });
-        let mut writes = vec![used(label.number, *kind != WrapKind::Unwrap)];
+        let mut writes = vec![used(label.number, call.kind() != WrapKind::Unwrap)];
         writes.extend(from.filter(|from| *from != label.number).map(|from| used(from, false)));
-        let (tenant, request) = (intent.tenant.clone(), intent.request_id);
-        writes.push(Write::Complete { tenant, request, result: self.to_bytes(), at: now });
+        writes.push(complete(opened.intent(), self.to_bytes(), now));
         let leaf = What::Wrapped(Wrapped {
             by: asked(opened),
-            kind: *kind,
+            kind: call.kind(),
             kek: label.kek.clone(),
             number: label.number,
             from: *from,

@@ -199,11 +199,11 @@ fn a_new_key_must_fit_the_roster_and_the_rules() {
         };
         change(&mut intent);
         open(&w.bundle, w.seal(&intent))
-            .and_then(|o| admit_create(o, None, &Freezes::default(), &w.bundle, NOW))
+            .and_then(|o| admit_create(o, None, &Freezes::default(), &w.boots[0].node, &w.bundle, NOW))
             .map_err(|r| r.reason)
     };
     let permit = create(good, |_| {}).unwrap();
-    assert_eq!((permit.spec(), permit.rule()), (good, "make-keys"));
+    assert_eq!((*permit.ask(), permit.rule()), (good, "make-keys"));
     let refused = |spec, change| create(spec, change).map(drop).unwrap_err();
     assert_eq!(refused(good, |i| i.action = Action::Sign), Reason::Malformed);
     assert_eq!(refused(good, |i| i.kind = ContentKind::Message), Reason::Malformed);

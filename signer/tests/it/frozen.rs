@@ -9,11 +9,10 @@ use tally_domain::ports::store::{FreezeWrite, Step, Write};
 use tally_domain::time::{CLOCK_TOLERANCE_MS, INTENT_VALIDITY_MAX_MS};
 use tally_domain::*;
 use tally_signer::admit::{admit_create, admit_sign, open};
-use tally_signer::freeze::{
-    FreezePermit, Freezes, Frozen, UnfreezePermit, admit_freeze, admit_unfreeze, lift_step, unless_frozen,
-};
+use tally_signer::freeze::{Freezes, Frozen, admit_freeze, admit_unfreeze, lift_step, unless_frozen};
 use tally_signer::hsm_key::admit_create_hsm;
 use tally_signer::hsm_sign::admit_hsm_sign;
+use tally_signer::request::Permit;
 
 pub fn notes() -> Scope {
     Scope::Key(KeyName::parse("notes").unwrap())
@@ -43,18 +42,19 @@ fn acme() -> Tenant {
     Tenant::parse("acme").unwrap()
 }
 
-fn admit(w: &World, intent: &Intent) -> Result<FreezePermit, Refusal> {
-    open(&w.bundle, w.seal(intent)).and_then(|opened| admit_freeze(opened, Some(&acme()), &w.bundle, NOW))
+fn admit(w: &World, intent: &Intent) -> Result<Permit<FreezeSpec>, Refusal> {
+    open(&w.bundle, w.seal(intent))
+        .and_then(|opened| admit_freeze(opened, Some(&acme()), &w.boots[0].node, &w.bundle, NOW))
 }
 
-fn lift(w: &World, intent: &Intent, freezes: &Freezes) -> Result<UnfreezePermit, Refusal> {
+fn lift(w: &World, intent: &Intent, freezes: &Freezes) -> Result<Permit<UnfreezeSpec>, Refusal> {
     let opened = open(&w.bundle, w.seal(intent))?;
-    admit_unfreeze(opened, Some(&acme()), freezes, &w.bundle, NOW)
+    admit_unfreeze(opened, Some(&acme()), freezes, &w.boots[0].node, &w.bundle, NOW)
 }
 
 /// A freeze by node `i`.
 pub fn frozen(w: &World, i: usize, id: u8, scope: &Scope) -> Frozen {
-    admit(w, &freeze_intent(w, scope)).unwrap().freeze(FreezeId([id; 16]), &w.boots[i], NOW)
+    admit(w, &freeze_intent(w, scope)).unwrap().start_uncharged().unwrap().freeze(FreezeId([id; 16]), &w.boots[i], NOW)
 }
 
 pub fn knowing(frozen: &[&Frozen]) -> Freezes {
@@ -96,7 +96,9 @@ fn every_way_to_use_a_frozen_key_is_refused_before_policy_is_asked() {
         ..w.note()
     };
     let creates = |freezes: &Freezes| {
-        open(&w.bundle, w.seal(&create)).and_then(|o| admit_create(o, None, freezes, &w.bundle, NOW)).map(drop)
+        open(&w.bundle, w.seal(&create))
+            .and_then(|o| admit_create(o, None, freezes, &w.boots[0].node, &w.bundle, NOW))
+            .map(drop)
     };
     assert_eq!(creates(&one), Ok(()));
     assert_eq!(creates(&all).unwrap_err().reason, Reason::Frozen);
@@ -132,7 +134,7 @@ fn a_freeze_is_admitted_like_anything_else() {
     let w = World::new();
     for scope in [Scope::All, notes()] {
         let permit = admit(&w, &freeze_intent(&w, &scope)).unwrap();
-        assert_eq!((permit.scope(), permit.rule()), (&scope, "stop"));
+        assert_eq!((&permit.ask().scope, permit.rule()), (&scope, "stop"));
     }
     let refused = |change: fn(&mut Intent)| {
         let mut intent = freeze_intent(&w, &notes());
@@ -158,11 +160,11 @@ fn a_freeze_is_admitted_like_anything_else() {
     // A key that this node does not know, and one of another tenant, are the same to the caller.
     for owner in [None, Some(Tenant::parse("other").unwrap())] {
         let opened = open(&w.bundle, w.seal(&freeze_intent(&w, &notes()))).unwrap();
-        let refusal = admit_freeze(opened, owner.as_ref(), &w.bundle, NOW).unwrap_err();
+        let refusal = admit_freeze(opened, owner.as_ref(), &w.boots[0].node, &w.bundle, NOW).unwrap_err();
         assert_eq!(refusal.reason, Reason::KeyNotFound);
     }
     let opened = open(&w.bundle, w.seal(&freeze_intent(&w, &Scope::All))).unwrap();
-    assert!(admit_freeze(opened, None, &w.bundle, NOW).is_ok(), "everything is nobody's key");
+    assert!(admit_freeze(opened, None, &w.boots[0].node, &w.bundle, NOW).is_ok(), "everything is nobody's key");
 }
 
 #[test]
@@ -187,7 +189,7 @@ fn a_node_gives_its_word_only_for_freezes_that_it_knows_of_that_scope() {
     let (one, all) = (frozen(&w, 1, 7, &notes()), frozen(&w, 1, 8, &Scope::All));
     let mut freezes = knowing(&[&one, &all]);
     let permit = lift(&w, &unfreeze_intent(&w, &notes(), &[&one.name()]), &freezes).unwrap();
-    assert_eq!((permit.rule(), permit.scope()), ("go-on", &notes()));
+    assert_eq!((permit.rule(), &permit.ask().scope), ("go-on", &notes()));
     let refused = |lifts: &[&FreezeName], freezes: &Freezes| {
         lift(&w, &unfreeze_intent(&w, &notes(), lifts), freezes).unwrap_err()
     };
@@ -221,7 +223,7 @@ fn the_words_of_a_majority_lift_just_what_they_name_for_ever() {
     let (first, second) = (frozen(&w, 1, 7, &notes()), frozen(&w, 1, 8, &notes()));
     let mut freezes = knowing(&[&first, &second]);
     let intent = unfreeze_intent(&w, &notes(), &[&first.name()]);
-    let permit = lift(&w, &intent, &freezes).unwrap();
+    let permit = lift(&w, &intent, &freezes).unwrap().start_uncharged().unwrap();
     let (statements, steps): (Vec<_>, Vec<Step>) =
         w.boots.iter().take(2).map(|boot| permit.sign_statement(boot, NOW)).unzip();
     assert!(steps.iter().all(|step| step.writes.is_empty() && step.leaves.len() == 1));
@@ -229,7 +231,7 @@ fn the_words_of_a_majority_lift_just_what_they_name_for_ever() {
     let said: Unfreeze = certificate.open(w.bundle.roster()).unwrap();
     assert!(permit.matches(&said));
     let other = lift(&w, &unfreeze_intent(&w, &notes(), &[&first.name(), &second.name()]), &freezes).unwrap();
-    assert!(!other.matches(&said));
+    assert!(!other.start_uncharged().unwrap().matches(&said));
     let step = lift_step(&said, &certificate, &w.boots[2], NOW);
     assert!(matches!(&*step.writes, [Write::Freeze(FreezeWrite::Lift { lifts, .. })] if *lifts == said.lifts));
 

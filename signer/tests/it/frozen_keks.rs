@@ -9,8 +9,9 @@ use tally_domain::ports::store::{FreezeWrite, Step, Write};
 use tally_domain::*;
 use tally_signer::freeze::Freezes;
 use tally_signer::hsm_key::{admit_create_hsm, name_step};
-use tally_signer::kek::{KekPermit, KekView, Plan, admit_change_kek, end_step, new_version, with_first_version};
-use tally_signer::wrap::{AttachedData, WrapPermit, admit_wrap};
+use tally_signer::kek::{KekChanging, KekView, Plan, admit_change_kek, end_step, new_version, with_first_version};
+use tally_signer::request::Permit;
+use tally_signer::wrap::{AttachedData, Wrapping, admit_wrap};
 
 fn of_vault() -> Scope {
     Scope::Key(vault().name)
@@ -22,14 +23,14 @@ fn call(
     beside: AttachedData,
     before: Option<&[u8]>,
     freezes: &Freezes,
-) -> Result<WrapPermit, Refusal> {
+) -> Result<Permit<Wrapping>, Refusal> {
     let (record, versions) = (vault(), both());
     let kek = KekView { record: &record, state: KeyState::Active, versions: &versions, freezes };
     admit_wrap(opened(w, intent), kek, beside, before, &name(0), &w.bundle, NOW)
 }
 
 /// Asked of version 1 in a state.
-fn change(w: &World, change: KekChange, state: KekState, freezes: &Freezes) -> Result<KekPermit, Refusal> {
+fn change(w: &World, change: KekChange, state: KekState, freezes: &Freezes) -> Result<Permit<KekChanging>, Refusal> {
     let (record, versions) = (vault(), [version(1, state)]);
     let kek = KekView { record: &record, state: KeyState::Active, versions: &versions, freezes };
     let intent = change_wish(w, &KekSpec::Change(change));
@@ -116,11 +117,11 @@ fn no_step_of_a_kek_becomes_durable_once_it_is_frozen() {
 
     let made = KekMade { check_value: KeyCheckValue([3; 3]), transfer: None };
     for (wanted, state) in changes() {
-        let permit = change(&w, wanted, state, &none).unwrap();
-        asks(&match permit.plan() {
-            Plan::Make(number) => permit.rotate_step(&new_version(number, KekId([3; 16]), &made, NOW), None, boot, NOW),
-            Plan::Replicate(version) => permit.replicated_step(&version, boot, NOW),
-            Plan::Move { from, event, to } => permit.move_step(&from, event, to, boot, NOW),
+        let permit = change(&w, wanted, state, &none).unwrap().start_uncharged().unwrap();
+        asks(&match permit.ask().plan {
+            Plan::Make(number) => permit.step(&new_version(number, KekId([3; 16]), &made, NOW), None, boot, NOW),
+            Plan::Replicate(version) => permit.step(&version, None, boot, NOW),
+            Plan::Move { from, to, .. } => permit.step(&KekVersion { state: to, ..from }, None, boot, NOW),
         });
     }
     let create = opened(&w, &change_wish(&w, &KekSpec::Create { home: name(0) }));

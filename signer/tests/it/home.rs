@@ -17,7 +17,8 @@ use tally_signer::claims::{
     Ballot, Binding, HomeBallot, HomeClaim, HomeWork, NotAccepted, Unclosed, concur, decide_home, vote_body,
 };
 use tally_signer::freeze::Freezes;
-use tally_signer::hsm_sign::{HsmPermit, admit_hsm_sign};
+use tally_signer::hsm_sign::{HsmSubject, admit_hsm_sign};
+use tally_signer::request::Permit;
 use tally_signer::wrap::{FactsFromHome, admit_wrap_as_voter};
 
 const LIMITS: &str = r#"
@@ -53,7 +54,7 @@ fn note(w: &World, id: u8) -> Intent {
     Intent { request_id: RequestId([id; 16]), key: KeyName::parse("jwt").unwrap(), ..w.note() }
 }
 
-fn permit(w: &World, id: u8) -> HsmPermit {
+fn permit(w: &World, id: u8) -> Permit<HsmSubject> {
     let opened = open(&w.bundle, w.seal(&note(w, id))).unwrap();
     let known = Freezes::default();
     admit_hsm_sign(opened, (&jwt(), KeyState::Active), &name(0), &known, &w.bundle, NOW).unwrap()

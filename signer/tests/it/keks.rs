@@ -11,8 +11,9 @@ use tally_domain::*;
 use tally_signer::admit::{Opened, open};
 use tally_signer::freeze::Freezes;
 use tally_signer::hsm_key::{RequestedKey, admit_create_hsm, check_announcement};
-use tally_signer::kek::{KekPermit, KekView, Plan, admit_change_kek, end_step, new_version};
-use tally_signer::wrap::{AttachedData, Job, WrapInProgress, WrapPermit, admit_wrap, describe};
+use tally_signer::kek::{KekChanging, KekView, Plan, admit_change_kek, end_step, new_version};
+use tally_signer::request::Permit;
+use tally_signer::wrap::{AttachedData, Job, WrapInProgress, Wrapping, admit_wrap, describe};
 
 pub const HOUR: u64 = 3_600_000;
 const SALT: [u8; 32] = [4; 32];
@@ -58,16 +59,16 @@ pub fn opened(w: &World, intent: &Intent) -> Opened {
     open(&w.bundle, w.seal(intent)).unwrap()
 }
 
-fn ask(w: &World, intent: &Intent, versions: &[KekVersion], beside: AttachedData) -> Result<WrapPermit, Refusal> {
+fn ask(w: &World, intent: &Intent, versions: &[KekVersion], beside: AttachedData) -> Result<Permit<Wrapping>, Refusal> {
     let (record, freezes) = (vault(), Freezes::default());
     let kek = KekView { record: &record, state: KeyState::Active, versions, freezes: &freezes };
     admit_wrap(opened(w, intent), kek, beside, None, &name(0), &w.bundle, NOW)
 }
 
 /// Goes on where no limit applies.
-pub fn started(permit: WrapPermit) -> (Job, WrapInProgress) {
+pub fn started(permit: Permit<Wrapping>) -> (Job, WrapInProgress) {
     let leave = permit.work().uncharged().unwrap();
-    permit.start(leave).unwrap()
+    permit.start(leave).unwrap().into_job()
 }
 
 pub fn draw(version: Option<u32>) -> WrapCall {
@@ -87,7 +88,7 @@ pub fn blob(label: WrapLabel) -> Vec<u8> {
     WrappedKey { label, sealed: vec![7; 109] }.to_bytes()
 }
 
-fn open_blob(w: &World, versions: &[KekVersion], bytes: Vec<u8>) -> Result<WrapPermit, Refusal> {
+fn open_blob(w: &World, versions: &[KekVersion], bytes: Vec<u8>) -> Result<Permit<Wrapping>, Refusal> {
     let intent = wish(w, WrapCall::Unwrap { blob: Digest::of(&bytes) });
     ask(w, &intent, versions, AttachedData::Wrapped(bytes))
 }
@@ -286,7 +287,7 @@ fn a_data_key_is_shown_again_from_what_was_wrapped_and_only_if_that_is_permitted
     assert_eq!(reason(again(&both(), b"no blob", NOW)), Reason::Tampered);
 }
 
-fn change(w: &World, change: KekChange, versions: &[KekVersion]) -> Result<KekPermit, Refusal> {
+fn change(w: &World, change: KekChange, versions: &[KekVersion]) -> Result<Permit<KekChanging>, Refusal> {
     let intent = change_wish(w, &KekSpec::Change(change));
     let (record, freezes) = (vault(), Freezes::default());
     let kek = KekView { record: &record, state: KeyState::Active, versions, freezes: &freezes };
@@ -302,9 +303,9 @@ pub fn change_wish(w: &World, spec: &KekSpec) -> Intent {
 fn changes_follow_the_versions_states_and_wait_long_enough() {
     let w = World::new();
     let n = KekNumber(1);
-    let Plan::Make(next) = change(&w, KekChange::Rotate, &both()).unwrap().plan() else { panic!("no rotation") };
+    let Plan::Make(next) = change(&w, KekChange::Rotate, &both()).unwrap().ask().plan else { panic!("no rotation") };
     assert_eq!(next, KekNumber(3));
-    let to = |c, state| match change(&w, c, &[version(1, state)]).map(|p| p.plan()) {
+    let to = |c, state| match change(&w, c, &[version(1, state)]).map(|p| p.ask().plan) {
         Ok(Plan::Move { to, .. }) => Ok(to),
         Ok(Plan::Replicate(version)) => Ok(version.state),
         Ok(Plan::Make(_)) => panic!("a rotation"),
@@ -336,7 +337,7 @@ fn changes_follow_the_versions_states_and_wait_long_enough() {
     let permit = change(&w, KekChange::Rotate, &both()).unwrap();
     let made = KekMade { check_value: KeyCheckValue([3; 3]), transfer: None };
     let third = new_version(next, KekId([3; 16]), &made, NOW);
-    let step = permit.rotate_step(&third, Some(vec![1]), &w.boots[0], NOW);
+    let step = permit.start_uncharged().unwrap().step(&third, Some(vec![1]), &w.boots[0], NOW);
     assert!(matches!(&step.writes[1], Write::Kek(KekWrite::Put { version, .. }) if *version == third));
     assert!(matches!(&step.writes[2], Write::Complete { .. }));
 }
@@ -360,8 +361,8 @@ fn a_kek_is_made_and_announced_as_a_signing_key_is() {
     let w = World::new();
     let intent = change_wish(&w, &KekSpec::Create { home: name(0) });
     let permit = admit_create_hsm(opened(&w, &intent), None, &name(0), &Freezes::default(), &w.bundle, NOW).unwrap();
-    assert_eq!((permit.requested_key(), permit.rule()), (&RequestedKey::Kek { home: name(0) }, "make-keks"));
-    let record = permit.record(vault().material, &w.boots[0]).unwrap();
+    assert_eq!((permit.ask(), permit.rule()), (&RequestedKey::Kek { home: name(0) }, "make-keks"));
+    let record = permit.start_uncharged().unwrap().record(vault().material, &w.boots[0]).unwrap();
     let statement = record.sign(w.boots[0].key(), w.boots[0].cert());
     let told = check_announcement(&opened(&w, &intent), &statement, &name(0), w.bundle.roster()).unwrap();
     assert_eq!((&told, told.purpose), (&record, Purpose::Wrap));

@@ -11,7 +11,8 @@ use tally_domain::*;
 use tally_signer::admit::open;
 use tally_signer::freeze::Freezes;
 use tally_signer::hsm_key::{RequestedKey, admit_create_hsm, check_announcement};
-use tally_signer::hsm_sign::{HsmPermit, HsmSigning, admit_hsm_sign};
+use tally_signer::hsm_sign::{HsmSubject, admit_hsm_sign};
+use tally_signer::request::{Permit, Started};
 
 fn record(key: &str, purpose: Purpose, public_key: PublicKey) -> HsmKeyRecord {
     HsmKeyRecord {
@@ -41,13 +42,13 @@ fn note(w: &World) -> Intent {
     Intent { key: KeyName::parse("jwt").unwrap(), ..w.note() }
 }
 
-fn admit(w: &World, intent: &Intent, record: &HsmKeyRecord) -> Result<HsmPermit, Refusal> {
+fn admit(w: &World, intent: &Intent, record: &HsmKeyRecord) -> Result<Permit<HsmSubject>, Refusal> {
     let opened = open(&w.bundle, w.seal(intent))?;
     admit_hsm_sign(opened, (record, KeyState::Active), &name(0), &Freezes::default(), &w.bundle, NOW)
 }
 
 /// Goes on where no limit applies.
-fn started(permit: HsmPermit) -> HsmSigning {
+fn started(permit: Permit<HsmSubject>) -> Started<HsmSubject> {
     let leave = permit.work().uncharged().unwrap();
     permit.start(leave).unwrap()
 }
@@ -69,7 +70,7 @@ fn the_same_checks_as_for_a_threshold_key_give_the_same_reasons() {
     let w = World::new();
     let permit = admit(&w, &note(&w), &jwt()).unwrap();
     assert_eq!((permit.rule(), permit.bundle()), ("tokens", w.bundle.digest()));
-    assert_eq!(permit.subject().jobs().first().to_sign.to_bytes(), Digest::of(b"hello").0);
+    assert_eq!(permit.ask().jobs().first().to_sign.to_bytes(), Digest::of(b"hello").0);
 
     assert_eq!(reason(&w, |i| i.expires_at = i.not_before.plus(INTENT_VALIDITY_MAX_MS + 1)), Reason::ValidityTooLong);
     assert_eq!(reason(&w, |i| i.not_before = NOW.plus(CLOCK_TOLERANCE_MS + 1)), Reason::TooEarly);
@@ -122,7 +123,7 @@ fn raw_digests_are_signed_only_by_a_raw_key_and_a_rule_for_raw() {
         ..w.note()
     };
     let permit = admit(&w, &raw("root"), &key("root")).unwrap();
-    assert_eq!((permit.rule(), permit.subject().jobs().first().to_sign.to_bytes()), ("raw", vec![7; 32]));
+    assert_eq!((permit.rule(), permit.ask().jobs().first().to_sign.to_bytes()), ("raw", vec![7; 32]));
     // The rule `tokens` permits messages with this key, and so says nothing of digests.
     let denied = admit(&w, &raw("jwt"), &key("jwt")).unwrap_err();
     let said = &*denied.metadata["detail"];
@@ -179,7 +180,7 @@ fn a_transaction_gets_its_signature_put_in_and_its_sender_is_the_key() {
     let key = record("cold", Purpose::Transaction, PublicKey::Secp256k1(*k256().verifying_key()));
     let permit = admit(&w, &payout, &key).unwrap();
     assert_eq!(permit.rule(), "cold-payouts");
-    let digest = permit.subject().jobs().first().to_sign.to_bytes();
+    let digest = permit.ask().jobs().first().to_sign.to_bytes();
     let signature: k256::ecdsa::Signature = k256().sign_prehash(&digest).unwrap();
     let signature = signature.normalize_s();
     let completed = started(permit).complete(vec![signature.to_bytes().to_vec()]).unwrap();
@@ -216,8 +217,8 @@ fn a_new_key_must_fit_its_purpose_its_home_and_the_rules() {
         let opened = open(&w.bundle, w.seal(&intent))?;
         admit_create_hsm(opened, None, &name(0), &Freezes::default(), &w.bundle, NOW)
     };
-    let permit = create(&good, |_| {}).unwrap();
-    assert_eq!((permit.requested_key(), permit.rule()), (&RequestedKey::Signing(good.clone()), "make-hsm-keys"));
+    let permit = create(&good, |_| {}).unwrap().start_uncharged().unwrap();
+    assert_eq!((permit.ask(), permit.rule()), (&RequestedKey::Signing(good.clone()), "make-hsm-keys"));
     let made = permit.record(Material::Signing(PublicKey::P256(*p256().verifying_key())), &w.boots[0]).unwrap();
     assert_eq!((made.object(), &made.home), (permit.object(), &name(0)));
     let other_scheme = Material::Signing(PublicKey::Secp256k1(*k256().verifying_key()));

@@ -1,10 +1,11 @@
 //! The order of a signature is proved by types: nothing of the spine can be made up, copied or skipped.
 
 use tally_signer::claims::Certified;
-use tally_signer::hsm_sign::{Completed, HsmPermit};
+use tally_signer::hsm_sign::{Completed, HsmSubject};
 use tally_signer::release::{Released, Unreleased};
+use tally_signer::request::{Permit, Started};
 use tally_signer::sign_session::SignSession;
-use tally_signer::wrap::{Job, WrapDone, WrapInProgress, WrapPermit};
+use tally_signer::wrap::{Job, WrapDone, WrapInProgress, Wrapping};
 
 #[test]
 fn the_spine_cannot_be_entered_from_the_side() {
@@ -25,10 +26,11 @@ const _: fn() = || {
     <Certified as Probe<_>>::probe();
     <Unreleased as Probe<_>>::probe();
     <Released as Probe<_>>::probe();
-    <HsmPermit as Probe<_>>::probe();
+    <Permit<HsmSubject> as Probe<_>>::probe();
     <Completed as Probe<_>>::probe();
     <SignSession as Probe<_>>::probe();
-    <WrapPermit as Probe<_>>::probe();
+    <Permit<Wrapping> as Probe<_>>::probe();
+    <Started<HsmSubject> as Probe<_>>::probe();
     <Job as Probe<_>>::probe();
     <WrapInProgress as Probe<_>>::probe();
     <WrapDone as Probe<_>>::probe();

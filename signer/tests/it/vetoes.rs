@@ -6,7 +6,8 @@ use tally_domain::ports::store::{BundleWrite, Step, Write};
 use tally_domain::*;
 use tally_signer::admit::open;
 use tally_signer::judge::{ApprovalInput, KeyView, judge};
-use tally_signer::veto::{VetoPermit, admit_veto, while_active};
+use tally_signer::request::Permit;
+use tally_signer::veto::{admit_veto, while_active};
 
 fn vetoed() -> BundleName {
     BundleName { version: 7, digest: Digest::of(b"bundle") }
@@ -23,19 +24,19 @@ fn veto_intent(w: &World) -> Intent {
     }
 }
 
-fn admitted(w: &World, change: impl FnOnce(&mut Intent)) -> Result<VetoPermit, Reason> {
+fn admitted(w: &World, change: impl FnOnce(&mut Intent)) -> Result<Permit<VetoSpec>, Reason> {
     let mut intent = veto_intent(w);
     change(&mut intent);
     let opened = open(&w.bundle, w.seal(&intent)).unwrap();
-    admit_veto(opened, &w.bundle, NOW).map_err(|r| r.reason)
+    admit_veto(opened, &w.boots[0].node, &w.bundle, NOW).map_err(|r| r.reason)
 }
 
 #[test]
 fn a_veto_that_a_rule_permits_is_the_nodes_own_word() {
     let w = World::new();
     let permit = admitted(&w, |_| {}).unwrap();
-    assert_eq!((permit.rule(), permit.bundle()), ("veto", vetoed()));
-    let made = permit.veto(&w.boots[0], NOW);
+    assert_eq!((permit.rule(), permit.ask().bundle), ("veto", vetoed()));
+    let made = permit.start_uncharged().unwrap().veto(&w.boots[0], NOW);
     let (by, said) = BundleVeto::open(&made.statement, w.bundle.roster()).unwrap();
     assert_eq!((by, said.bundle, said.intent), (w.boots[0].node.clone(), vetoed(), veto_intent(&w).digest()));
     let step = made.step(&w.boots[0], NOW);

@@ -1,7 +1,9 @@
-use tally_signer::tokens::{TokenSubject, TokenUse};
+use tally_domain::UnixMillis;
+use tally_signer::request::Permit;
+use tally_tokenization::TokenCall;
 
-fn forge(subject: TokenSubject) -> TokenUse {
-    TokenUse { subject, rule: "cards".into(), was_approved: false }
+fn without_leave(permit: Permit<TokenCall>, now: UnixMillis) {
+    permit.open_stream_step(now);
 }
 
 fn main() {}

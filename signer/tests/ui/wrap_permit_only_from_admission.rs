@@ -1,8 +1,6 @@
-use tally_signer::claims::HomeWork;
-use tally_signer::wrap::{FactsFromHome, Job, WrapInProgress, WrapPermit};
+use tally_signer::request::Permit;
+use tally_signer::wrap::Wrapping;
 
-fn forge(work: HomeWork, home_facts: FactsFromHome, job: Job, in_progress: WrapInProgress) -> WrapPermit {
-    WrapPermit { work, home_facts, job, in_progress }
+fn main() {
+    let _without_the_checks = Permit::<Wrapping>::decide;
 }
-
-fn main() {}

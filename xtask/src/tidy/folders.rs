@@ -7,7 +7,7 @@ use super::purity::without_tests;
 use super::tree::SourceFile;
 
 /// The folders of `node/src`, each with what it is for in ARCHITECTURE.md. A folder may use those after it.
-const ORDER: [&str; 23] = [
+const ORDER: [&str; 24] = [
     "boot",
     "testing",
     "json_rpc",
@@ -20,6 +20,7 @@ const ORDER: [&str; 23] = [
     "log",
     "bundle",
     "freeze",
+    "life",
     "limits",
     "approval",
     "request",

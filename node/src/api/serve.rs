@@ -1,0 +1,111 @@
+//! The one wrapper of handlers whose message has a signed statement.
+
+use super::{client, refused};
+use crate::bundle::gossip::retry_on_new_bundle;
+use crate::life::{Call, Reply};
+use crate::net::deadline;
+use crate::node::Node;
+use crate::wire;
+use crate::wire::reply::status;
+use futures_util::FutureExt as _;
+use std::sync::Arc;
+use tally_domain::{ClientId, Reason, Refusal};
+use tally_proto::v1;
+use tokio::task::JoinHandle;
+use tonic::{Request, Response, Status};
+use tracing::{Instrument as _, Span};
+
+/// How hard a node tries to carry a call out.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Effort {
+    /// It begins nothing new once the caller's deadline has passed.
+    WhileAwaited,
+    /// It finishes without the caller, because other nodes must hear of the outcome.
+    ToTheEnd,
+    /// It finishes, and accepts the call although it is fenced: its state may be old, but stopping needs no newer one.
+    EvenIfFenced,
+}
+
+/// A message with a signed statement.
+pub trait Signed {
+    /// Takes the statement out.
+    fn take_envelope(&mut self) -> Option<v1::Envelope>;
+}
+
+macro_rules! signed {
+    ($field:ident: $($message:ident),+) => {$(
+        impl Signed for v1::$message {
+            fn take_envelope(&mut self) -> Option<v1::Envelope> {
+                self.$field.take()
+            }
+        }
+    )+};
+}
+
+signed!(intent: CreateKeyRequest, FreezeRequest, UnfreezeRequest, VetoRequest);
+signed!(intent: CreateKekRequest, ChangeKekRequest, GenerateDataKeyRequest, WrapRequest, UnwrapRequest, RewrapRequest);
+signed!(intent: CreateDomainRequest, ChangeDomainRequest, TokenizeRequest, RevealRequest, SearchRequest);
+signed!(intent: GetTokenRequest, SuspendTokenRequest, ResumeTokenRequest, DeleteTokenRequest);
+signed!(approval: SubmitApprovalRequest);
+signed!(cancellation: CancelRequestRequest);
+
+/// Makes a call's span for [`serve`]. A macro, because the name of a span must be a constant.
+macro_rules! span {
+    ($name:literal $(, $action:expr)?) => {
+        |client| tracing::info_span!($name, $(call = $action.as_str(),)? %client, request = tracing::field::Empty)
+    };
+}
+pub(super) use span;
+
+/// Identifies the caller, and does `work` in a task of its own: a client that hangs up does not stop it halfway. `work`
+/// also gets the rest of the message.
+pub async fn serve<M: Signed, T: Send + 'static, W: Future<Output = Result<T, Refusal>> + Send + 'static>(
+    node: &Arc<Node>,
+    request: Request<M>,
+    span: impl FnOnce(&ClientId) -> Span,
+    effort: Effort,
+    work: impl FnOnce(Call, M) -> W,
+) -> Result<Response<T>, Status> {
+    let client = client(node, &request)?.id;
+    let span = span(&client);
+    if effort != Effort::EvenIfFenced {
+        node.check_not_fenced().map_err(|r| status(&r))?;
+    }
+    let mut message = request.into_inner();
+    let envelope = wire::envelope_in(message.take_envelope()).map_err(|r| status(&r))?;
+    // Boxed, so that the code of a task is compiled once for each type of answer.
+    let work = work(Call { node: node.clone(), client, envelope }, message).instrument(span);
+    let work = match effort {
+        Effort::WhileAwaited => deadline::propagate(work).boxed(),
+        Effort::ToTheEnd | Effort::EvenIfFenced => deadline::keep_slot(work).boxed(),
+    };
+    answer(tokio::spawn(work)).await
+}
+
+/// Does `work`, and again if another bundle has become active meanwhile.
+pub async fn retrying<T, W: Future<Output = Result<T, Refusal>>>(
+    call: Call,
+    work: fn(Call) -> W,
+) -> Result<T, Refusal> {
+    retry_on_new_bundle(&call.node, || work(call.clone())).await
+}
+
+/// The answer of a task.
+pub async fn answer<T>(task: JoinHandle<Result<T, Refusal>>) -> Result<Response<T>, Status> {
+    task.await.map_err(|_| refused(Reason::Bug))?.map(Response::new).map_err(|r| status(&r))
+}
+
+/// Decodes an answer that this node has encoded, now or for the store.
+pub fn decoded<T: prost::Message + Default>(bytes: &[u8]) -> Result<Response<T>, Status> {
+    T::decode(bytes).map(Response::new).map_err(|_| refused(Reason::Tampered))
+}
+
+/// Decodes an answer, and copies its secret into `field`. The transport frees this copy without erasing it.
+pub fn with_secret<T: prost::Message + Default>(
+    reply: Reply,
+    field: fn(&mut T) -> &mut Vec<u8>,
+) -> Result<Response<T>, Status> {
+    let mut answer = decoded(&reply.message)?;
+    *field(answer.get_mut()) = reply.secret.map(|secret| secret.expose().to_vec()).unwrap_or_default();
+    Ok(answer)
+}

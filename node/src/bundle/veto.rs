@@ -1,0 +1,78 @@
+//! Vetoes bundles for clients. One node vetoes alone and at once, and then tells the others.
+
+use crate::bundle::propose::proposal;
+use crate::bundle::{self, BundleState, gossip};
+use crate::life::{self, Admitted, Call, Running, Work};
+use crate::node::{Node, now};
+use prost::Message as _;
+use std::sync::Arc;
+use std::time::Duration;
+use tally_domain::activation::{BundleName, VetoSpec};
+use tally_domain::{Action, ClientId, Intent, Reason, Refusal};
+use tally_policy::{changes, takes_only_from};
+use tally_proto::v1;
+use tally_signer::admit::Opened;
+use tally_signer::request::Started;
+use tally_signer::veto::admit_veto;
+
+/// Vetoes a bundle for a client. If this intent was already carried out here, only repeats the answer.
+///
+/// # Errors
+/// A [`Refusal`].
+pub async fn veto(call: Call) -> Result<v1::VetoResponse, Refusal> {
+    let node = call.node.clone();
+    let (vetoed, rule) = life::run(call.open(Action::VetoPolicy).await?, admit).await?;
+    let told = gossip::tell_all(&node, vetoed).await?;
+    Ok(v1::VetoResponse { proposal: Some(proposal(&node, vetoed)?), rule, told: Some(told) })
+}
+
+fn admit(node: &Node, opened: Opened, _: Option<&[u8]>) -> Admitted<Veto> {
+    let permit = admit_veto(opened, node.name(), &node.bundle(), now())?;
+    check_may_veto(node, permit.ask().bundle, &permit.intent().client)?;
+    Ok((permit, Veto))
+}
+
+struct Veto;
+
+impl Work for Veto {
+    type Ask = VetoSpec;
+    type Answer = (BundleName, String);
+
+    const TIME_MAX: Duration = life::UNLIMITED;
+
+    fn repeat(_: &Node, intent: &Intent, _: &[u8]) -> Result<Option<Self::Answer>, Refusal> {
+        Ok(Some((VetoSpec::from_bytes(&intent.content)?.bundle, String::new())))
+    }
+
+    async fn work(
+        self,
+        node: &Arc<Node>,
+        started: Started<Self::Ask>,
+        running: &Running,
+    ) -> Result<Self::Answer, Refusal> {
+        let rule = started.rule().to_owned();
+        let vetoed = started.veto(&node.boot, now());
+        let _learning = node.bundles.learning().await;
+        running.complete(vetoed.step(&node.boot, now()), vetoed.statement.encode_to_vec()).await?;
+        tracing::warn!(bundle = %vetoed.veto.bundle, "vetoed for a client");
+        Ok((vetoed.veto.bundle, rule))
+    }
+}
+
+/// Checks that a client may veto a bundle. The node must know the bundle, or a typing error could pass for a veto, and
+/// the bundle must not be active or replaced yet. A client cannot veto a bundle that only takes powers from that
+/// client: its keys may be stolen.
+fn check_may_veto(node: &Node, name: BundleName, client: &ClientId) -> Result<(), Refusal> {
+    match bundle::of_version(node, name.version)? {
+        known if known.row.bundle != name => Err(Reason::BundleNotFound.into()),
+        known if known.state.is_open() || known.state == BundleState::Vetoed => {
+            let next = bundle::reopened(node, &name.digest)?;
+            if !takes_only_from(&changes(&node.bundle(), &next), client) {
+                return Ok(());
+            }
+            let detail = "the bundle only takes powers from the client that asks; another client must veto it";
+            Err(Refusal::new(Reason::PolicyDenied).with("detail", detail))
+        }
+        known => Err(Refusal::new(Reason::BundleSettled).with("state", known.state.as_str())),
+    }
+}

@@ -1,0 +1,175 @@
+//! The life of a request: open, decide (persons included), hold against limits, work, record, answer. [`run`] walks it
+//! for every action but threshold signing. An action brings a function that admits it, and its [`Work`].
+
+pub mod majority;
+mod open;
+mod running;
+
+pub use open::{Call, Request};
+pub use running::Running;
+
+use crate::approval;
+use crate::limits::home;
+use crate::net::deadline;
+use crate::node::Node;
+use crate::request::{self, decisions};
+use running::UnloggedPermit;
+use std::sync::Arc;
+use std::time::Duration;
+use tally_domain::{Intent, Reason, Refusal, SecretBytes};
+use tally_signer::admit::Opened;
+use tally_signer::request::{Ask, Permit, Started};
+use tokio::sync::MutexGuard;
+
+/// The time limit of work that must not be cut off halfway.
+pub const UNLIMITED: Duration = Duration::MAX;
+
+/// The outcome of admission: the permit, and the work with everything that admission has read for it.
+pub type Admitted<W> = Result<(Permit<<W as Work>::Ask>, W), Refusal>;
+
+/// The lock of an action whose requests run one at a time.
+pub type Turn<'a> = Option<MutexGuard<'a, ()>>;
+
+/// An answer that may show a secret.
+pub struct Reply {
+    /// The encoded answer without the secret.
+    pub message: Vec<u8>,
+    /// A plaintext or a card number, which no node stores.
+    pub secret: Option<SecretBytes>,
+}
+
+/// When a permit goes into the log.
+#[derive(PartialEq, Eq)]
+pub enum LogPermit {
+    /// In a step of its own, before the work.
+    First,
+    /// In the step that records the outcome, which saves a wait for the disk. Only for work that leaves no trace before
+    /// that step. A permit with charges is still logged first, because other nodes vote on it.
+    WithOutcome,
+}
+
+/// The work of one action at this node.
+pub trait Work: Sized + Send {
+    /// The action as policy decides it.
+    type Ask: Ask + Send + Sync;
+    /// The answer to the client.
+    type Answer;
+
+    /// Longest time for one request, all waits included.
+    const TIME_MAX: Duration;
+    /// When the permit goes into the log.
+    const LOG_PERMIT: LogPermit = LogPermit::First;
+
+    /// Readies the state that the decision reads: fetches it from peers, or locks it until the request ends.
+    fn prepare<'a>(_node: &'a Arc<Node>, _intent: &Intent) -> impl Future<Output = Turn<'a>> + Send {
+        async { None }
+    }
+
+    /// The answer to an intent that was completed before with this `result`. `None` has it decided and worked again:
+    /// secrets are not stored, and a client may have lost the right to see them.
+    fn repeat(node: &Node, intent: &Intent, result: &[u8]) -> Result<Option<Self::Answer>, Refusal>;
+
+    /// Does the work, records the outcome with [`Running::record`], and gives the answer.
+    fn work(
+        self,
+        node: &Arc<Node>,
+        started: Started<Self::Ask>,
+        running: &Running,
+    ) -> impl Future<Output = Result<Self::Answer, Refusal>> + Send;
+
+    /// Whether work that ends with this reason has refused the request, which is then logged, or has only failed.
+    fn is_refusal(_reason: Reason) -> bool {
+        false
+    }
+}
+
+/// Carries out a client's request. `admit` checks it and asks policy; its last argument is the stored result, if the
+/// same intent was completed before.
+///
+/// # Errors
+/// A [`Refusal`]; `HOME_NODE` when the request is for another node: this node then logs nothing.
+pub async fn run<W: Work>(
+    request: Request,
+    admit: impl FnMut(&Node, Opened, Option<&[u8]>) -> Admitted<W>,
+) -> Result<W::Answer, Refusal> {
+    let node = &request.node.clone();
+    let life = async {
+        let intent = request.opened.intent();
+        let guard = node.inflight.take(&intent.tenant, intent.request_id).await;
+        deadline::check()?;
+        let _turn = W::prepare(node, intent).await;
+        let before = request.or_log(request::stored_result(node, &request.opened)).await?;
+        if let Some(result) = &before
+            && let Some(answer) = W::repeat(node, intent, result)?
+        {
+            return Ok(answer);
+        }
+        let (permit, work) = decide(&request, before.as_deref(), admit).await?;
+        let (started, unlogged) = hold_against_limits(&request, permit, W::LOG_PERMIT).await?;
+        let was_approved = !started.approvals().is_empty();
+        let running = Running { request, before, unlogged, was_approved, guard: Arc::new(guard) };
+        let refusal = match work.work(node, started, &running).await {
+            Err(refusal) if W::is_refusal(refusal.reason) => refusal,
+            outcome => return outcome,
+        };
+        Err(running.log_refusal(refusal).await)
+    };
+    tokio::time::timeout(W::TIME_MAX, life).await.unwrap_or_else(|_| Err(Reason::Deadline.into()))
+}
+
+/// Decides, with the approvals that this node has. A request that lacks some waits for them; other refusals are logged.
+async fn decide<W: Work>(
+    Request { node, opened, origin }: &Request,
+    before: Option<&[u8]>,
+    mut admit: impl FnMut(&Node, Opened, Option<&[u8]>) -> Admitted<W>,
+) -> Admitted<W> {
+    let admitted = if W::Ask::MAY_WAIT {
+        approval::decide_with_approvals(node, opened, |opened| admit(node, opened, before)).await
+    } else {
+        admit(node, opened.clone(), before)
+    };
+    // A completed request does not wait again, so a refusal now is final.
+    let may_wait = W::Ask::MAY_WAIT && before.is_none();
+    match admitted {
+        Ok(admitted) => Ok(admitted),
+        Err(refusal) if refusal.reason == Reason::HomeNode => Err(refusal),
+        Err(refusal) if may_wait => Err(approval::wait_or_refuse(node, opened, origin.clone(), refusal).await),
+        Err(refusal) => Err(decisions::log_refusal(node, opened, origin.clone(), refusal).await),
+    }
+}
+
+/// Logs the permit, unless it goes with the outcome, and gets the leave of every limit that applies.
+async fn hold_against_limits<A: Ask>(
+    Request { node, opened, origin }: &Request,
+    permit: Permit<A>,
+    log: LogPermit,
+) -> Result<(Started<A>, Option<UnloggedPermit>), Refusal> {
+    let (work, summary) = (permit.work(), permit.summary(&node.bundle()));
+    if log == LogPermit::WithOutcome && work.charges().is_empty() {
+        let unlogged = UnloggedPermit { rule: permit.rule().into(), summary };
+        return Ok((permit.start_uncharged()?, Some(unlogged)));
+    }
+    home::log_permit(node, opened, origin.clone(), work, &summary).await?;
+    let leave = match home::certify(node, opened, work, permit.ask().home_facts()).await {
+        Ok(leave) => leave,
+        Err(refusal) => return Err(home::log_refusal(node, opened, origin.clone(), refusal, work).await),
+    };
+    home::log_room_found(node, opened, origin, work, &summary).await?;
+    Ok((permit.start(leave)?, None))
+}
+
+/// Takes part in a request that another node leads, for an action that limits do not count: logs this node's own
+/// decision, and the approvals that it rests on.
+///
+/// # Errors
+/// A [`Refusal`].
+pub async fn join<W: Work>(
+    request: &Request,
+    admit: impl FnOnce(&Node, Opened, Option<&[u8]>) -> Admitted<W>,
+) -> Result<Started<W::Ask>, Refusal> {
+    let Request { node, opened, origin } = request;
+    let (permit, _) = request.or_log(admit(node, opened.clone(), None)).await?;
+    home::log_permit(node, opened, origin.clone(), permit.work(), &permit.summary(&node.bundle())).await?;
+    approval::store_approvals(node, opened, permit.approvals()).await?;
+    permit.start_uncharged()
+}

@@ -1,0 +1,82 @@
+//! Opens a request: a client's own, or one that a leader has passed on.
+
+use crate::node::Node;
+use crate::node::inflight::Guard;
+use crate::request::{self, decisions};
+use std::sync::Arc;
+use tally_audit::event::Origin;
+use tally_domain::dsse::Envelope;
+use tally_domain::{Action, ClientId, NodeName, Reason, Refusal};
+use tally_proto::v1;
+use tally_signer::admit::Opened;
+
+/// A client's call with a signed statement that is not checked yet.
+#[derive(Clone)]
+pub struct Call {
+    /// The node that is called.
+    pub node: Arc<Node>,
+    /// The client that TLS has identified.
+    pub client: ClientId,
+    /// The signed statement.
+    pub envelope: Envelope,
+}
+
+impl Call {
+    /// Opens the caller's intent, which must be for `action`.
+    ///
+    /// # Errors
+    /// As [`decisions::open_intent`]; `MALFORMED`. The refusal is logged.
+    pub async fn open(self, action: Action) -> Result<Request, Refusal> {
+        let request = self.open_any().await?;
+        if request.opened.intent().action == action {
+            return Ok(request);
+        }
+        request.or_log(Err(Refusal::malformed("action"))).await
+    }
+
+    /// Opens the caller's intent, for a call that serves several actions.
+    ///
+    /// # Errors
+    /// As [`decisions::open_intent`].
+    pub async fn open_any(self) -> Result<Request, Refusal> {
+        let (opened, origin) = decisions::open_intent(&self.node, self.client, self.envelope).await?;
+        Ok(Request { node: self.node, opened, origin })
+    }
+}
+
+/// A request whose signature this node has checked.
+pub struct Request {
+    /// This node.
+    pub node: Arc<Node>,
+    /// The intent.
+    pub opened: Opened,
+    /// Its sender, for the log.
+    pub origin: Origin,
+}
+
+impl Request {
+    /// Opens an intent that a leader has passed on, and takes the right to work on it.
+    ///
+    /// # Errors
+    /// As [`request::open`]; `CONTENTION` when another task has the request: two leaders must not wait for each other.
+    pub async fn from_leader(
+        node: &Arc<Node>,
+        leader: NodeName,
+        intent: Option<v1::Envelope>,
+    ) -> Result<(Self, Guard), Refusal> {
+        let origin = Origin::Peer(leader);
+        let opened = request::open(node, intent, &origin).await?;
+        let intent = opened.intent();
+        tracing::Span::current().record("request", intent.request_id.to_string());
+        let guard = node.inflight.try_take(&intent.tenant, intent.request_id).ok_or(Reason::Contention)?;
+        Ok((Self { node: node.clone(), opened, origin }, guard))
+    }
+
+    /// Passes an outcome on, and logs it if it is a refusal.
+    pub(super) async fn or_log<T>(&self, outcome: Result<T, Refusal>) -> Result<T, Refusal> {
+        match outcome {
+            Ok(value) => Ok(value),
+            Err(refusal) => Err(decisions::log_refusal(&self.node, &self.opened, self.origin.clone(), refusal).await),
+        }
+    }
+}

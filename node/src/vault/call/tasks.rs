@@ -1,0 +1,190 @@
+//! The vault's work for each single call. Every task records its outcome, and gives the encoded answer.
+
+use super::{find, life_of};
+use crate::life::{Reply, Running};
+use crate::node::vaults::Loaded;
+use crate::node::{Node, now};
+use crate::vault::issue::{Card, Issue, IssueOutcome};
+use crate::vault::{self, OpenedRow};
+use prost::Message as _;
+use std::sync::Arc;
+use tally_domain::ports::store::Write;
+use tally_domain::ports::store::tokens::{TokenRow, VaultWrite};
+use tally_domain::token::{StoredState, Token};
+use tally_domain::{Reason, Refusal, Subject};
+use tally_proto::v1;
+use tally_signer::request::Started;
+use tally_signer::tokens::Done;
+use tally_tokenization::pan::Form;
+use tally_tokenization::{Pan, TokenCall};
+
+/// Most tokens in the answer to a search.
+const FOUND_MAX: u32 = 100;
+
+/// Tokens of a subject that are shredded in one step.
+const SHREDDED_MAX: u32 = 1_000;
+
+/// A started call with its domain.
+pub struct Worker<'a> {
+    pub node: &'a Arc<Node>,
+    pub loaded: Arc<Loaded>,
+    pub started: Started<TokenCall>,
+    pub running: &'a Running,
+}
+
+impl Worker<'_> {
+    /// Stores a card number and gives a token for it.
+    pub async fn tokenize(&self, card: Card) -> Result<Vec<u8>, Refusal> {
+        let Self { node, loaded, started, running } = self;
+        let answer = |token: &Token, created| {
+            let (rule, home) = self.rule_and_home();
+            v1::TokenizeResponse { token: token.to_string(), created, rule, home }.encode_to_vec()
+        };
+        let issue = Issue::prepare(node, &started.intent().client, loaded.clone(), vec![Ok(card)]).await?;
+        issue.refusal().map_or(Ok(()), Err)?;
+        let step = |writes, outcomes: &[IssueOutcome]| {
+            let (done, result) = match outcomes.first() {
+                Some(IssueOutcome::Token { token, created }) => {
+                    (Done::one(token.clone()), Some(answer(token, *created)))
+                }
+                _ => (Done { tokens: vec![], rows: 1, refused: 1, made: None }, None),
+            };
+            running.with_permit(started.step(writes, done, result, &node.boot, now()))
+        };
+        match issue.commit(node, step).await?.pop().ok_or(Reason::Bug)? {
+            IssueOutcome::Token { token, created } => Ok(answer(&token, created)),
+            IssueOutcome::Refused(refusal) => Err(refusal),
+        }
+    }
+
+    /// Reveals a card number, or part of it. The same intent reveals it again, is logged again, and counts as one use.
+    pub async fn reveal(&self, row: TokenRow, form: Form) -> Result<Reply, Refusal> {
+        let token = row.token.clone();
+        let pan = self.open(row).await?;
+        let (rule, home) = self.rule_and_home();
+        let message = v1::RevealResponse { rule, home, value: Vec::new() }.encode_to_vec();
+        let first = self.running.before.is_none();
+        let count = VaultWrite::Use { domain: self.loaded.domain.clone(), token: token.clone(), at: now() };
+        self.record(first.then_some(count), Done::one(token), first.then(|| message.clone())).await?;
+        self.running.end_wait(&message);
+        Ok(Reply { message, secret: Some(vault::shown(pan, form)) })
+    }
+
+    /// Opens a row; once more if the domain's keys have changed since it was loaded.
+    async fn open(&self, row: TokenRow) -> Result<Pan, Refusal> {
+        let (rows, mut loaded) = ([row], self.loaded.clone());
+        for _ in 0..2 {
+            match vault::open(self.node, &loaded, &rows).await?.pop() {
+                Some(OpenedRow::Pan(pan)) => return Ok(pan),
+                Some(OpenedRow::Tampered | OpenedRow::Nothing) | None => break,
+                Some(OpenedRow::OtherKeys) => {
+                    self.node.vaults.forget(&loaded.domain);
+                    loaded = self.node.vaults.load(&loaded.domain)?;
+                }
+            }
+        }
+        Err(Reason::Tampered.into())
+    }
+
+    /// Finds the tokens of a card number.
+    pub async fn search(&self, card: Card) -> Result<Vec<u8>, Refusal> {
+        let Self { node, loaded, .. } = self;
+        let key = loaded.current_index().ok_or(Reason::Tampered)?;
+        // Whether or not tokens are found, the HSM and the store are asked once each, and one step is written.
+        let prints = vault::fingerprints(node, loaded, key, &[&card.pan]).await?;
+        let print = (key.number, prints.first().copied().ok_or(Reason::Hsm)?);
+        let found = node.vaults.store.tokens_of_card(&loaded.domain, print, card.subject.as_ref(), FOUND_MAX)?;
+        let tokens = found.iter().map(ToString::to_string).collect();
+        let (rule, home) = self.rule_and_home();
+        // The stored answer leaves the tokens out: they may be shredded, and the same intent finds them again.
+        let stored = v1::SearchResponse { rule, home, tokens: Vec::new() };
+        let done = Done { tokens: found, rows: 1, refused: 0, made: None };
+        self.record(None, done, Some(stored.encode_to_vec())).await?;
+        Ok(v1::SearchResponse { tokens, ..stored }.encode_to_vec())
+    }
+
+    /// Shows a token's row, except the card number.
+    pub async fn show(&self, token: Token) -> Result<Vec<u8>, Refusal> {
+        let row = find(self.node, &self.loaded, &token)?;
+        let (rule, home) = self.rule_and_home();
+        let stored = v1::GetTokenResponse { rule, home, token: None };
+        self.record(None, Done::one(token), Some(stored.encode_to_vec())).await?;
+        Ok(v1::GetTokenResponse { token: Some(info(&row)), ..stored }.encode_to_vec())
+    }
+
+    /// Suspends or resumes a token. A reveal that is not durable before a suspension is refused.
+    pub async fn suspend(&self, token: Token, suspended: bool) -> Result<Vec<u8>, Refusal> {
+        let row = find(self.node, &self.loaded, &token)?;
+        if row.state == StoredState::Shredded {
+            return Err(Reason::TokenShredded.into());
+        }
+        let state = if suspended { StoredState::Suspended } else { StoredState::Active };
+        let state = life_of(&TokenRow { state, ..row }).as_str().into();
+        let (rule, home) = self.rule_and_home();
+        // `ResumeTokenResponse` has the same fields.
+        let answer = v1::SuspendTokenResponse { rule, home, state }.encode_to_vec();
+        let write = VaultWrite::Suspend { domain: self.loaded.domain.clone(), token: token.clone(), suspended };
+        self.record(Some(write), Done::one(token), Some(answer.clone())).await?;
+        Ok(answer)
+    }
+
+    /// Destroys the card number of a token. If it was destroyed before, the request is completed all the same.
+    pub async fn delete(&self, token: Token) -> Result<Vec<u8>, Refusal> {
+        let is_left = find(self.node, &self.loaded, &token)?.state != StoredState::Shredded;
+        self.shred_last(is_left.then_some(token).into_iter().collect(), 0).await
+    }
+
+    /// Destroys a subject's card numbers step by step. The same intent resumes after a crash. The answer then counts
+    /// the rows of this run; the log has those of every step.
+    pub async fn delete_subject(&self, subject: &Subject) -> Result<Vec<u8>, Refusal> {
+        let mut deleted = 0;
+        loop {
+            let tokens = self.node.vaults.store.tokens_of_subject(&self.loaded.domain, subject, None, SHREDDED_MAX)?;
+            if tokens.len() < SHREDDED_MAX as usize {
+                return self.shred_last(tokens, deleted).await;
+            }
+            deleted += tokens.len() as u64;
+            self.shred(tokens, None).await?;
+        }
+    }
+
+    /// The last step of a deletion, which stores the answer; `earlier` counts the rows of the steps before.
+    async fn shred_last(&self, tokens: Vec<Token>, earlier: u64) -> Result<Vec<u8>, Refusal> {
+        let (rule, home) = self.rule_and_home();
+        let answer = v1::DeleteTokenResponse { rule, home, deleted: earlier + tokens.len() as u64 }.encode_to_vec();
+        self.shred(tokens, Some(answer.clone())).await?;
+        vault::forget_log(self.node).await;
+        Ok(answer)
+    }
+
+    async fn shred(&self, tokens: Vec<Token>, result: Option<Vec<u8>>) -> Result<(), Refusal> {
+        let rows = u32::try_from(tokens.len()).unwrap_or(u32::MAX);
+        let shred = VaultWrite::Shred { domain: self.loaded.domain.clone(), tokens: tokens.clone() };
+        self.record(Some(shred), Done { tokens, rows, refused: 0, made: None }, result).await
+    }
+
+    async fn record(&self, write: Option<VaultWrite>, done: Done, result: Option<Vec<u8>>) -> Result<(), Refusal> {
+        let writes = write.into_iter().map(Write::Vault).collect();
+        self.running.record(self.started.step(writes, done, result, &self.node.boot, now())).await
+    }
+
+    fn rule_and_home(&self) -> (String, String) {
+        (self.started.rule().into(), self.node.name().to_string())
+    }
+}
+
+fn info(row: &TokenRow) -> v1::TokenInfo {
+    let about = row.about.as_ref();
+    v1::TokenInfo {
+        token: row.token.to_string(),
+        state: life_of(row).as_str().into(),
+        brand: about.map(|a| a.brand.as_str().into()).unwrap_or_default(),
+        bin: about.map(|a| a.bin.as_str().into()).unwrap_or_default(),
+        last4: about.map(|a| a.last4.as_str().into()).unwrap_or_default(),
+        digits: about.map(|a| u32::from(a.digits)).unwrap_or_default(),
+        subject: row.subject.as_ref().map(ToString::to_string).unwrap_or_default(),
+        made_at_ms: row.made_at.0,
+        expires_at_ms: row.expires_at.map(|at| at.0).unwrap_or_default(),
+        uses_left: row.uses_left,
+    }
+}
