@@ -26,6 +26,7 @@ use tally_domain::freeze::UnfreezeCertificate;
 use tally_domain::hsm_key::HsmKeyCertificate;
 use tally_domain::intent::decode_canonical;
 use tally_domain::key::KeyCertificate;
+use tally_domain::key::end::KeyEndCertificate;
 use tally_domain::vote::Certificate;
 use tally_domain::{
     Attempt, ClientId, DerivationPath, Digest, Epoch, Incarnation, KeyName, NodeName, RequestId, Tenant, UnixMillis,
@@ -186,6 +187,21 @@ pub enum What {
         /// Their words.
         certificate: UnfreezeCertificate,
     },
+    /// This node votes to retire or to destroy a key.
+    KeyEndVoted {
+        /// Its vote.
+        vote: Statement,
+    },
+    /// A majority of nodes has retired a key, or has ordered its destruction.
+    KeyEndCertified {
+        /// Their votes.
+        certificate: KeyEndCertificate,
+    },
+    /// This node holds nothing of a destroyed key's secret any more.
+    KeyErased {
+        /// The key.
+        key: KeyName,
+    },
     /// A request waits for persons.
     Waiting(Waiting),
     /// What a person has said of a request, approval or rejection; checked by this node.
@@ -342,6 +358,9 @@ impl Event {
             What::Frozen { .. } => "frozen",
             What::Unfreezing { .. } => "unfreezing",
             What::Unfrozen { .. } => "unfrozen",
+            What::KeyEndVoted { .. } => "key-end-voted",
+            What::KeyEndCertified { .. } => "key-end-certified",
+            What::KeyErased { .. } => "key-erased",
             What::Waiting(_) => "waiting",
             What::Said { .. } => "said",
             What::Cancelled { .. } => "cancelled",

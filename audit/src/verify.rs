@@ -24,15 +24,16 @@ pub use absence::{CLOCK_SLACK_MS, EXPORT_SLACK_MS};
 pub use basis::{Approvers, Basis};
 pub use bundles::{BundleFacts, Bundles, envelopes};
 pub use finding::{
-    ApprovalProblem, BundleProblem, Finding, FreezeProblem, HomeProblem, KekProblem, Problem, RestoreProblem,
-    TokenProblem, Witness,
+    ApprovalProblem, BundleProblem, Finding, FreezeProblem, HomeProblem, KekProblem, KeyEndProblem, Problem,
+    RestoreProblem, TokenProblem, Witness,
 };
 pub use warning::{Oddity, Warning};
 
 use ledger::{Ledger, Scope};
 use std::collections::BTreeSet;
+use tally_domain::key::end::EndState;
 use tally_domain::roster::NodeRole;
-use tally_domain::{Digest, NodeName, RequestId, Tenant};
+use tally_domain::{Digest, KeyName, NodeName, RequestId, Tenant, UnixMillis};
 use walk::Walk;
 
 /// Most findings that are collected from one log: a damaged log is as wrong with a thousand of them as with a million.
@@ -59,6 +60,8 @@ pub struct Report {
     pub signatures: u64,
     /// Keys that all their participants certified.
     pub keys: u64,
+    /// Retirements and destructions of keys, in order.
+    pub key_ends: Vec<KeyEndLine>,
     /// What KEKs have wrapped or opened.
     pub wraps: u64,
     /// Cards and tokens that token domains have done something with.
@@ -80,6 +83,21 @@ pub struct PermitLine {
     pub rule: String,
     /// What it does, as the node decoded it.
     pub summary: String,
+}
+
+/// One step of a key's end at one node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct KeyEndLine {
+    /// Index of the leaf.
+    pub leaf: u64,
+    /// Time of the leaf.
+    pub time: UnixMillis,
+    /// The key.
+    pub key: KeyName,
+    /// The state that the node has reached.
+    pub state: EndState,
+    /// The request that asked for it.
+    pub request_id: RequestId,
 }
 
 /// One refused request.
@@ -183,6 +201,7 @@ fn conclude(walks: Vec<Walk>, nodes: usize, scope: Scope) -> Result<Vec<Report>,
     warnings.extend(not_yet);
     let (unsaid, unsaid_yet) = words::check(&walks, nodes);
     warnings.extend(unsaid_yet);
+    warnings.extend(walk::signed_unaware(&walks));
     let changed = bundles::check(&walks);
     let mut findings = Vec::new();
     let mut reports = Vec::new();

@@ -12,6 +12,8 @@
 mod frozen;
 #[path = "support/keks.rs"]
 mod keks;
+#[path = "frozen/key_ends.rs"]
+mod key_ends;
 #[path = "support/resident.rs"]
 mod resident;
 #[path = "support/world.rs"]

@@ -6,6 +6,7 @@ pub mod export;
 use crate::bundle::OfBundle;
 use crate::output::{Progress, Shown, Usage, field};
 use crate::profile::ProfileArg;
+use crate::words::utc;
 use crate::{input, policy};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
@@ -160,6 +161,12 @@ fn good(reports: &[Report], verbose: bool) -> Shown {
     let mut lines = Vec::new();
     for report in reports {
         lines.push(format!("{}: verified, {}", report.node, counts(report)));
+        for end in &report.key_ends {
+            lines.push(field(
+                end.state.as_str(),
+                format!("{} at {}, request {}", end.key, utc(end.time), end.request_id),
+            ));
+        }
         if verbose {
             lines.push(field("root", report.root));
             lines.extend(
@@ -191,6 +198,12 @@ fn to_json(report: &Report) -> Value {
             "summary": p.summary,
         })
     });
+    let key_ends = report.key_ends.iter().map(|end| {
+        json!({
+            "leaf": end.leaf, "time": utc(end.time), "key": end.key.as_str(), "state": end.state.as_str(),
+            "request_id": end.request_id.to_string(),
+        })
+    });
     let refusals = report.refusals.iter().map(|r| {
         json!({
             "leaf": r.leaf, "tenant": r.tenant.as_str(), "request_id": r.request_id.to_string(), "reason": r.reason,
@@ -202,6 +215,7 @@ fn to_json(report: &Report) -> Value {
         "intents": report.intents, "permits": permits.collect::<Vec<_>>(), "refusals": refusals.collect::<Vec<_>>(),
         "waiting_for_persons": waiting(report),
         "releases": report.releases, "signatures": report.signatures, "keys": report.keys,
+        "key_ends": key_ends.collect::<Vec<_>>(),
         "wraps": report.wraps,
         "cards": report.tokens,
         "warnings": report.warnings.iter().map(ToString::to_string).collect::<Vec<_>>(),
@@ -230,6 +244,7 @@ mod tests {
             root: Digest([0; 32]),
             intents: 3,
             permits: Vec::new(),
+            key_ends: Vec::new(),
             refusals: [Reason::ApprovalsRequired, Reason::PolicyDenied, Reason::ApprovalsRequired].map(refused).into(),
             releases: 0,
             signatures: 0,

@@ -9,6 +9,7 @@ use tally_domain::cancel::Cancellation;
 use tally_domain::dsse::{Envelope, VerifyingKey};
 use tally_domain::freeze::{Freeze, Unfreeze};
 use tally_domain::key::KeyRecord;
+use tally_domain::key::end::{KeyEnd, KeyEndVote};
 use tally_domain::limit::{Charge, LineId};
 use tally_domain::ports::hsm::{KekId, KeyCheckValue};
 use tally_domain::restored::{Acceptance, Start};
@@ -106,6 +107,19 @@ pub fn freeze() -> Freeze {
 pub fn unfreeze() -> Unfreeze {
     let lifts = BTreeSet::from([1, 2].map(|i| FreezeName { by: world::node(i), id: FreezeId([5; 16]) }));
     Unfreeze { cluster: world::cluster(), intent: Digest([1; 32]), lifts }
+}
+
+pub fn key_end() -> KeyEndVote {
+    let KeyRecord { cluster, name: key, tenant, request_id, .. } = record();
+    KeyEndVote {
+        cluster,
+        key,
+        record: Digest([2; 32]),
+        end: KeyEnd::Destroy,
+        tenant,
+        request_id,
+        intent: Digest([1; 32]),
+    }
 }
 
 fn bundle_name() -> BundleName {

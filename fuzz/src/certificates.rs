@@ -11,6 +11,7 @@ use tally_domain::evidence::prove;
 use tally_domain::freeze::UnfreezeCertificate;
 use tally_domain::hsm_key::HsmKeyCertificate;
 use tally_domain::key::KeyCertificate;
+use tally_domain::key::end::KeyEndCertificate;
 use tally_domain::roster::Roster;
 use tally_domain::vote::Certificate;
 use tally_domain::{Digest, RequestId};
@@ -27,6 +28,7 @@ static SIGNED: LazyLock<BTreeSet<Vec<u8>>> = LazyLock::new(|| {
         bodies::hsm_record().to_bytes(),
         bodies::unfreeze().to_bytes(),
         bodies::bundle_vote().to_bytes(),
+        bodies::key_end().to_bytes(),
     ])
 });
 
@@ -42,6 +44,10 @@ const READERS: [(&str, Reader); 6] = [
     ("bundle", |b| of(b, |c: BundleCertificate| c.open(&ROSTER).map(|vote| vote.to_bytes()))),
 ];
 
+/// Its first byte comes after that of the proof, which released examples have.
+const KEY_END: (u8, (&str, Reader)) =
+    (7, ("key end", |b| of(b, |c: KeyEndCertificate| c.open(&ROSTER).map(|vote| vote.to_bytes()))));
+
 fn of<C: Message + Default, E: ToString>(
     bytes: &[u8],
     open: impl FnOnce(C) -> Result<Vec<u8>, E>,
@@ -52,7 +58,8 @@ fn of<C: Message + Default, E: ToString>(
 /// The first byte says as what the rest is read: a certificate, or, beyond them, the proof that a node has voted twice.
 pub fn certificate(bytes: &[u8]) -> Verdict {
     let Some((which, bytes)) = bytes.split_first() else { return Verdict::said("nothing") };
-    let Some((name, read)) = READERS.get(usize::from(*which)) else { return evidence(bytes) };
+    let reader = if *which == KEY_END.0 { Some(&KEY_END.1) } else { READERS.get(usize::from(*which)) };
+    let Some((name, read)) = reader else { return evidence(bytes) };
     match read(bytes) {
         None => Verdict::said("not protobuf"),
         Some(Ok(body)) => {
@@ -87,6 +94,7 @@ pub fn certificates() -> Vec<Vec<u8>> {
     let hsm_record = all(&|i| bodies::hsm_record().sign(&boots[i].0, &boots[i].1));
     let unfreeze = all(&|i| bodies::unfreeze().sign(&boots[i].0, &boots[i].1));
     let bundle = all(&|i| bodies::bundle_vote().sign(&boots[i].0, &boots[i].1));
+    let key_end = all(&|i| bodies::key_end().sign(&boots[i].0, &boots[i].1));
     let other = tally_domain::vote::VoteBody { digest: Digest([0x22; 32]), ..bodies::vote(&[1, 2]) };
     let elsewhere = tally_domain::vote::VoteBody { request_id: RequestId([8; 16]), ..bodies::vote(&[1, 2]) };
     let by_one = [bodies::vote(&[1, 2]), other].map(|vote| vote.sign(&boots[0].0, &boots[0].1));
@@ -102,6 +110,7 @@ pub fn certificates() -> Vec<Vec<u8>> {
         (4, UnfreezeCertificate { statements: unfreeze }.encode_to_vec()),
         (5, BundleCertificate { votes: bundle }.encode_to_vec()),
         (6, Certificate { votes: by_one.to_vec() }.encode_to_vec()),
+        (KEY_END.0, KeyEndCertificate { votes: key_end }.encode_to_vec()),
     ];
     examples.into_iter().map(|(which, bytes)| [&[which], bytes.as_slice()].concat()).collect()
 }

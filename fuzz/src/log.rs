@@ -9,6 +9,7 @@ use tally_domain::boot::Statement;
 use tally_domain::dsse::content_digest;
 use tally_domain::intent::{Action, ContentKind, PAYLOAD_TYPE};
 use tally_domain::key::KeyCertificate;
+use tally_domain::key::end::KeyEndCertificate;
 use tally_domain::vote::Certificate;
 use tally_domain::{Attempt, ClientId, DerivationPath, Digest, Epoch, Incarnation, RequestId};
 
@@ -73,6 +74,9 @@ pub fn leaves() -> Vec<Vec<u8>> {
         What::Content { id: tally_domain::detached::ContentId(digest), piece: b"<Document/>".to_vec() },
         What::KeyPending { record: bodies::record().to_bytes() },
         What::KeyActive { certificate: KeyCertificate { statements: vec![bodies::record().sign(&key, &cert)] } },
+        What::KeyEndVoted { vote: bodies::key_end().sign(&key, &cert) },
+        What::KeyEndCertified { certificate: KeyEndCertificate { votes: vec![bodies::key_end().sign(&key, &cert)] } },
+        What::KeyErased { key: world::key_name() },
         What::Accepted { statement: failed.clone() },
         What::Frozen { statement: failed },
         What::Banned { key: world::key_name(), epoch: Epoch(1), peer: world::node(2), what: "a check failed".into() },

@@ -13,7 +13,8 @@ use crate::decide::{Decision, DecisionRequest, PolicyAction, decide_approved};
 use crate::error::BundleError;
 use std::collections::BTreeMap;
 use tally_domain::facts::Facts;
-use tally_domain::{ClientId, HsmKeySpec, KeyName, KeySpec, Reason, UnixMillis};
+use tally_domain::key::end::{KeyEnd, KeyFacts, KeyShape};
+use tally_domain::{ClientId, KeyName, Reason, UnixMillis};
 
 /// A request that is made up, and the decision that its author expects.
 pub struct Case {
@@ -29,8 +30,8 @@ pub struct Case {
 
 enum Asked {
     Sign(Facts),
-    CreateKey(KeySpec),
-    CreateHsmKey(HsmKeySpec),
+    CreateKey(KeyShape),
+    EndKey(KeyEnd, KeyFacts),
 }
 
 /// The expected decision. What is not given may be anything.
@@ -72,8 +73,9 @@ impl Case {
     pub fn run(&self, bundle: &Bundle) -> CaseReport {
         let action = match &self.asked {
             Asked::Sign(facts) => PolicyAction::Sign(facts),
-            Asked::CreateKey(spec) => PolicyAction::CreateKey(spec),
-            Asked::CreateHsmKey(spec) => PolicyAction::CreateHsmKey(spec),
+            Asked::CreateKey(KeyShape::Threshold(spec)) => PolicyAction::CreateKey(spec),
+            Asked::CreateKey(KeyShape::Hsm(spec)) => PolicyAction::CreateHsmKey(spec),
+            Asked::EndKey(end, key) => PolicyAction::EndKey(*end, key),
         };
         let request = DecisionRequest { client: &self.client, key: &self.key, action };
         let decision = decide_approved(bundle, &request, &self.approvals, self.at);

@@ -121,10 +121,11 @@ fn moves<'a>(bundle: &'a Bundle, action: PolicyAction<'a>) -> Vec<Moves<'a>> {
             Action::ShowToken | Action::SuspendToken | Action::ResumeToken | Action::DeleteToken => Vec::new(),
             _ => one(facts.rule_action(), What::Cards(facts.rows)),
         },
-        // Limits bound the use of keys. Rules alone say who may make or freeze a key, and a freeze must not wait until
+        // Limits bound the use of keys. Rules alone say who may make, end or freeze a key, and a freeze must not wait until
         // a window has passed.
         PolicyAction::CreateKey(_)
         | PolicyAction::CreateHsmKey(_)
+        | PolicyAction::EndKey(..)
         | PolicyAction::CreateKek
         | PolicyAction::ChangeKek(..)
         | PolicyAction::ManageDomain(_)

@@ -16,8 +16,9 @@ use crate::bundle::{Asset, Bundle};
 use crate::charges::charges;
 use crate::summary::MESSAGE_SHOWN_MAX_BYTES;
 use cedar_policy::{Context, Request, RestrictedExpression};
-use records::{bundle_record, hsm_spec_record, message_record, raw_record, scope_record, spec_record};
+use records::{bundle_record, hsm_spec_record, key_record, message_record, raw_record, scope_record, spec_record};
 use tally_domain::facts::{Amount, AssetRef, Facts, MessageFacts, Movement, OpaqueFacts, TransactionFacts};
+use tally_domain::key::end::{KeyEnd, KeyFacts};
 use tally_domain::token::{DomainFacts, TokenFacts};
 use tally_domain::{
     ClientId, Edition, HsmKeySpec, KekChange, KekNumber, KeyName, KeySpec, LimitId, PersonName, Reason, Scope,
@@ -97,6 +98,8 @@ pub enum PolicyAction<'a> {
     CreateKey(&'a KeySpec),
     /// Create a key like this in an HSM.
     CreateHsmKey(&'a HsmKeySpec),
+    /// Retire or destroy this key.
+    EndKey(KeyEnd, &'a KeyFacts),
     /// Have a KEK draw, wrap, unwrap or rewrap a key.
     Wrap(WrapFacts<'a>),
     /// Create a KEK.
@@ -187,6 +190,7 @@ fn by_rules(bundle: &Bundle, request: &DecisionRequest<'_>, approvals: &Approval
         PolicyAction::Sign(Facts::TypedData(typed)) => case.typed_data(typed),
         PolicyAction::CreateKey(spec) => case.ask("create_key", "spec", spec_record(spec)),
         PolicyAction::CreateHsmKey(spec) => case.ask("create_key", "spec", hsm_spec_record(spec)),
+        PolicyAction::EndKey(end, key) => case.ask(end.action().as_str(), "key", key_record(&key.shape)),
         PolicyAction::Wrap(facts) => case.wrap(&facts),
         PolicyAction::CreateKek => case.create_kek(),
         PolicyAction::ChangeKek(change, version) => case.change_kek(change, version),

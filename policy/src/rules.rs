@@ -4,6 +4,7 @@
 mod comparisons;
 mod conditions;
 mod contradictions;
+mod key_ends;
 mod literals;
 mod ranges;
 mod references;
@@ -313,8 +314,9 @@ fn approvals(policy: &Policy, approvers: &Groups) -> Result<Vec<Quorum>, Problem
     }
 }
 
-/// An action of a permit that cannot wait for approvals, if there is one. A request to sign or to reveal says all that
-/// will be done, so it can be carried out later. Any other is carried out while the client is there, or not at all.
+/// An action of a permit that cannot wait for approvals, if there is one. A request to sign, to reveal or to end a key
+/// says all that will be done, so it can be carried out later. Any other is carried out
+/// while the client is there, or not at all.
 fn unsigned_action(policy: &Policy) -> Option<String> {
     let actions = match policy.action_constraint() {
         ActionConstraint::Any => Vec::new(),
@@ -322,13 +324,17 @@ fn unsigned_action(policy: &Policy) -> Option<String> {
         ActionConstraint::In(actions) => actions,
     };
     let mut names = actions.iter().map(|action| action.id().unescaped().to_owned());
-    names.find(|name| name != "sign" && !name.starts_with("sign_") && !is_call(name) && name != "reveal")
+    let waits = |name: &str| name == "reveal" || key_ends::ACTIONS.contains(&name);
+    names.find(|name| name != "sign" && !name.starts_with("sign_") && !is_call(name) && !waits(name))
 }
 
 /// Strict validation. A warning is an error here: a rule that can never match does not do what its author meant.
 fn validate(file: &File<'_>, schema: &Schema, set: &PolicySet, drafts: &[Draft<'_>]) -> Result<(), BundleError> {
     let result = Validator::new(schema.clone()).validate(set, ValidationMode::Strict);
-    let errors = result.validation_errors().map(|e| (e.policy_id(), DetailedError::from(e)));
+    let mut invalid: BTreeSet<_> = result.validation_errors().map(|e| e.policy_id()).collect();
+    invalid.retain(|id| !set.policy(id).is_some_and(|rule| key_ends::is_valid_for_the_others(rule, schema)));
+    let errors = result.validation_errors().filter(|e| invalid.contains(e.policy_id()));
+    let errors = errors.map(|e| (e.policy_id(), DetailedError::from(e)));
     let warnings = result.validation_warnings().map(|w| (w.policy_id(), DetailedError::from(w)));
     let found = errors.chain(warnings).filter_map(|(id, e)| {
         let position = drafts.iter().position(|d| PolicyId::new(&d.id) == *id)?;
@@ -340,7 +346,7 @@ fn validate(file: &File<'_>, schema: &Schema, set: &PolicySet, drafts: &[Draft<'
     let first = found.min_by_key(|(order, e)| (*order, e.place.map(|p| (p.line, p.column))));
     match first {
         Some((_, e)) => Err(e),
-        None if result.validation_passed() => Ok(()),
+        None if invalid.is_empty() => Ok(()),
         None => Err(BundleError::whole(file.name, Problem::Internal { what: "validation" })),
     }
 }

@@ -46,6 +46,9 @@ pub fn shown_with(bundle: &Bundle, request: &DecisionRequest<'_>, words: &Words<
             let (scheme, home, purpose) = (spec.scheme, &spec.home, spec.purpose);
             format!("client {client} asks to create key {key}\n{scheme} in the HSM of {home} for {purpose}")
         }
+        PolicyAction::EndKey(end, facts) => {
+            format!("client {client} asks to {} key {key}\n{facts}\n{}", end.as_str(), end.consequence())
+        }
         PolicyAction::Wrap(facts) => {
             let (call, version) = (facts.kind.as_str(), facts.version);
             let seen = if facts.plaintext { ", and to see what is inside" } else { "" };

@@ -3,6 +3,8 @@
 
 #[path = "common/bundle.rs"]
 mod common;
+#[path = "freeze/key_ends.rs"]
+mod key_ends;
 
 use common::*;
 use tally_domain::{ClientId, KeyName, Scope};

@@ -2,6 +2,8 @@
 //! decoders and the decision of admission; nothing here mints a permit.
 
 use crate::claims::once;
+use crate::key_end::EndKey;
+use crate::request::Ask as _;
 use crate::words::{explained, words};
 use crate::{admit, tokens};
 use std::collections::BTreeSet;
@@ -122,6 +124,7 @@ pub fn judge(
             own_scope(intent, &scope, owns)?;
             ask(PolicyAction::Unfreeze(&scope))
         }
+        Action::RetireKey | Action::DestroyKey => ask(EndKey::read(intent, key)?.policy_action()),
         Action::VetoPolicy => ask(PolicyAction::VetoPolicy(VetoSpec::from_bytes(&intent.content)?.bundle.version)),
         Action::CreateDomain => {
             let bad = || Refusal::new(Reason::Malformed).with("field", "content");

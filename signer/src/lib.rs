@@ -24,6 +24,7 @@ pub mod hsm_key;
 pub mod hsm_sign;
 pub mod judge;
 pub mod kek;
+pub mod key_end;
 pub mod keygen_session;
 pub mod lead;
 pub mod member;

@@ -36,6 +36,10 @@ impl Event {
                 let record = HsmKeyRecord::from_bytes(payload(certificate.statements.first()?)?).ok()?;
                 of(&record.tenant, &record.request_id)
             }
+            What::KeyEndCertified { certificate } => {
+                let vote = certificate.claimed().ok()?;
+                of(&vote.tenant, &vote.request_id)
+            }
             What::SessionFailed { request_id, .. } => request_id.map(|id| (None, id)),
             What::Boot { .. }
             | What::IntentReceived { .. }
@@ -49,6 +53,8 @@ impl Event {
             | What::Frozen { .. }
             | What::Unfreezing { .. }
             | What::Unfrozen { .. }
+            | What::KeyEndVoted { .. }
+            | What::KeyErased { .. }
             | What::Bundle(_)
             | What::Accepted { .. }
             | What::Banned { .. }

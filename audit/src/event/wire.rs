@@ -18,6 +18,7 @@ use tally_domain::dsse::Envelope;
 use tally_domain::freeze::UnfreezeCertificate;
 use tally_domain::hsm_key::HsmKeyCertificate;
 use tally_domain::key::KeyCertificate;
+use tally_domain::key::end::KeyEndCertificate;
 use tally_domain::vote::Certificate;
 use tally_domain::{Attempt, ClientId, Epoch, Incarnation, UnixMillis};
 
@@ -33,7 +34,7 @@ pub(super) struct Leaf {
     time_ms: u64,
     #[prost(
         oneof = "Body",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 30, 35, 40, 41, 42, 50, 51, 52, 60, 70, 71, 72, 80"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 30, 35, 40, 41, 42, 43, 44, 45, 50, 51, 52, 60, 70, 71, 72, 80"
     )]
     body: Option<Body>,
 }
@@ -82,6 +83,12 @@ enum Body {
     Unfreezing(Statement),
     #[prost(message, tag = "42")]
     Unfrozen(UnfreezeCertificate),
+    #[prost(message, tag = "43")]
+    KeyEndVoted(Statement),
+    #[prost(message, tag = "44")]
+    KeyEndCertified(KeyEndCertificate),
+    #[prost(string, tag = "45")]
+    KeyErased(String),
     #[prost(message, tag = "50")]
     Waiting(approval::WaitingBody),
     #[prost(message, tag = "51")]
@@ -245,6 +252,9 @@ impl From<&What> for Body {
             What::Frozen { statement } => Self::Frozen(statement.clone()),
             What::Unfreezing { statement } => Self::Unfreezing(statement.clone()),
             What::Unfrozen { certificate } => Self::Unfrozen(certificate.clone()),
+            What::KeyEndVoted { vote } => Self::KeyEndVoted(vote.clone()),
+            What::KeyEndCertified { certificate } => Self::KeyEndCertified(certificate.clone()),
+            What::KeyErased { key } => Self::KeyErased(key.as_str().into()),
             What::Waiting(waiting) => Self::Waiting(waiting.into()),
             What::Said { approval } => Self::Said(approval.clone()),
             What::Cancelled { cancellation } => Self::Cancelled(cancellation.clone()),
@@ -342,6 +352,9 @@ impl TryFrom<Body> for What {
             Body::Frozen(statement) => Self::Frozen { statement },
             Body::Unfreezing(statement) => Self::Unfreezing { statement },
             Body::Unfrozen(certificate) => Self::Unfrozen { certificate },
+            Body::KeyEndVoted(vote) => Self::KeyEndVoted { vote },
+            Body::KeyEndCertified(certificate) => Self::KeyEndCertified { certificate },
+            Body::KeyErased(name) => Self::KeyErased { key: key(&name)? },
             Body::Waiting(waiting) => Self::Waiting(waiting.try_into()?),
             Body::Said(approval) => Self::Said { approval },
             Body::Cancelled(cancellation) => Self::Cancelled { cancellation },

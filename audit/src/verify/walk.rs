@@ -6,12 +6,14 @@ mod contents;
 mod frozen;
 mod home;
 mod keks;
+mod key_ends;
 mod keys;
 mod restored;
 mod said;
 mod tokens;
 
 pub(super) use frozen::Word;
+pub(super) use key_ends::signed_unaware;
 
 use super::bundles::Bundles;
 use super::finding::{Finding, Problem};
@@ -25,9 +27,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use tally_domain::boot::{BootCert, Statement};
 use tally_domain::dsse::{Envelope, content_digest};
+use tally_domain::key::end::EndState;
 use tally_domain::roster::Roster;
 use tally_domain::vote::{Abandonment, Certificate, VOTE_TYPE, VoteBody};
-use tally_domain::{Attempt, Digest, Incarnation, Intent, KeyName, NodeName, UnixMillis};
+use tally_domain::{Attempt, Digest, Incarnation, Intent, KeyName, NodeName, RequestId, UnixMillis};
 
 /// Leaves say when their step was made, and stand in the order in which steps became durable: of two that wait for the disk
 /// together either may be the first. A disk takes less than this, or the node says that it has none.
@@ -64,6 +67,8 @@ pub(super) struct Walk<'a> {
     /// The number of signatures of each completed request.
     signatures: BTreeMap<Request, u64>,
     keys: BTreeSet<KeyName>,
+    /// The state of each retired key, and the request that led to it.
+    key_ends: BTreeMap<KeyName, (EndState, RequestId)>,
     keks: keks::Keks,
 }
 
@@ -89,6 +94,7 @@ impl<'a> Walk<'a> {
             releases: 0,
             signatures: 0,
             keys: 0,
+            key_ends: Vec::new(),
             wraps: 0,
             tokens: 0,
             warnings: Vec::new(),
@@ -114,6 +120,7 @@ impl<'a> Walk<'a> {
             cleared: BTreeMap::new(),
             signatures: BTreeMap::new(),
             keys: BTreeSet::new(),
+            key_ends: BTreeMap::new(),
             keks: keks::Keks::default(),
         };
         this.checkpoint(node, note);
@@ -210,6 +217,9 @@ impl<'a> Walk<'a> {
             What::Frozen { statement } => self.frozen(&statement),
             What::Unfreezing { statement } => self.unfreezing(&statement),
             What::Unfrozen { certificate } => self.unfrozen(&certificate),
+            What::KeyEndVoted { vote } => self.key_end_voted(&vote),
+            What::KeyEndCertified { certificate } => self.key_end_certified(&certificate),
+            What::KeyErased { key } => self.key_erased(key),
             What::Waiting(waiting) => self.waiting(&waiting),
             What::Said { approval } => self.said(&approval),
             What::Cancelled { cancellation } => self.cancelled(&cancellation),

@@ -31,6 +31,16 @@ pub enum Oddity {
         /// How far.
         ms: u64,
     },
+    /// The node signed with a key that other nodes had retired, and its log does not have the retirement before.
+    #[error(
+        "the node signed request {request} with key {key} after other nodes had retired it; ask whether it was cut off"
+    )]
+    SignedAfterRetirement {
+        /// The key.
+        key: KeyName,
+        /// The request.
+        request: RequestId,
+    },
     /// A peer was banned.
     #[error("{peer} was banned for key {key}")]
     Banned {
@@ -80,9 +90,9 @@ pub enum Oddity {
         /// Which try.
         attempt: Attempt,
     },
-    /// The node gave its word about freezes, and its log no longer has it.
+    /// The node gave its word about freezes or a key's end, and its log no longer has it.
     #[error(
-        "{node} has forgotten its word about freezes: it was restored from an older copy, which operators have accepted"
+        "{node} has forgotten its word about freezes or a key's end: it was restored from an older copy, which operators have accepted"
     )]
     WordForgotten {
         /// Who.
@@ -101,8 +111,10 @@ pub enum Oddity {
         /// Which try.
         attempt: Attempt,
     },
-    /// A node gave its word about freezes at the very end of these logs, and its own log ends before that.
-    #[error("{node}'s log ends just before its word about freezes; no harm in exports of running nodes, export again")]
+    /// A node gave its word about freezes or a key's end at the very end of these logs, and its own log ends before that.
+    #[error(
+        "{node}'s log ends just before its word about freezes or a key's end; no harm in exports of running nodes, export again"
+    )]
     WordNotYetInOwnLog {
         /// Who.
         node: NodeName,

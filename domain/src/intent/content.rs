@@ -71,6 +71,7 @@ impl Action {
             Self::CreateKek | Self::ChangeKek => ContentKind::KekSpec,
             Self::Freeze => ContentKind::FreezeSpec,
             Self::Unfreeze => ContentKind::UnfreezeSpec,
+            Self::RetireKey | Self::DestroyKey => ContentKind::KeyEnd,
             Self::VetoPolicy => ContentKind::VetoSpec,
             Self::CreateDomain => ContentKind::DomainSpec,
             Self::ChangeDomain => ContentKind::DomainChange,

@@ -28,6 +28,10 @@ pub enum Action {
     Freeze,
     /// Lift freezes; the content is a [`crate::freeze::UnfreezeSpec`].
     Unfreeze,
+    /// Retire the key: it signs nothing any more.
+    RetireKey,
+    /// Destroy the secret of a retired key.
+    DestroyKey,
     /// Veto a policy bundle; the content is a [`crate::activation::VetoSpec`].
     VetoPolicy,
     /// Create a token domain in a node's HSM; the content is the domain's specification.
@@ -55,6 +59,9 @@ pub enum Action {
 }
 
 impl Action {
+    /// The actions that can wait for persons, and that their client can cancel.
+    pub const CANCELLABLE: [Self; 4] = [Self::Sign, Self::Reveal, Self::RetireKey, Self::DestroyKey];
+
     /// The name in answers, logs and commands.
     pub fn as_str(self) -> &'static str {
         match self {
@@ -69,6 +76,8 @@ impl Action {
             Self::ChangeKek => "change_kek",
             Self::Freeze => "freeze",
             Self::Unfreeze => "unfreeze",
+            Self::RetireKey => "retire_key",
+            Self::DestroyKey => "destroy_key",
             Self::VetoPolicy => "veto_policy",
             Self::CreateDomain => "create_domain",
             Self::ChangeDomain => "change_domain",
@@ -110,6 +119,8 @@ pub enum ContentKind {
     FreezeSpec,
     /// A [`crate::freeze::UnfreezeSpec`].
     UnfreezeSpec,
+    /// The order to retire or to destroy a key. It is empty: action and key say all.
+    KeyEnd,
     /// A [`crate::activation::VetoSpec`].
     VetoSpec,
     /// Specification of a token domain.
@@ -155,6 +166,8 @@ numbers!(Action {
     ChangeKek = 9,
     Freeze = 20,
     Unfreeze = 21,
+    RetireKey = 22,
+    DestroyKey = 23,
     VetoPolicy = 30,
     CreateDomain = 40,
     ChangeDomain = 41,
@@ -179,6 +192,7 @@ numbers!(ContentKind {
     KekSpec = 8,
     FreezeSpec = 20,
     UnfreezeSpec = 21,
+    KeyEnd = 22,
     VetoSpec = 30,
     DomainSpec = 40,
     DomainChange = 41,

@@ -5,9 +5,10 @@ use crate::boot::{BadStatement, Statement};
 use crate::dsse::{Envelope, SigningKey};
 use crate::intent::decode_canonical;
 use crate::roster::Roster;
-use crate::{ClusterId, Digest, KeyName, NodeName, RequestId, Tenant};
+use crate::{Action, ClusterId, Digest, HsmKeySpec, KeyName, KeySpec, NodeName, RequestId, Tenant};
 use prost::Message as _;
 use std::collections::BTreeSet;
+use std::fmt;
 
 /// DSSE payload type of a node's vote to retire or to destroy a key.
 pub const KEY_END_TYPE: &str = "application/vnd.tally.key-end.v1+protobuf";
@@ -22,6 +23,27 @@ pub enum KeyEnd {
 }
 
 impl KeyEnd {
+    /// The step that an action asks for.
+    pub fn of(action: Action) -> Option<Self> {
+        [Self::Retire, Self::Destroy].into_iter().find(|end| end.action() == action)
+    }
+
+    /// The action that asks for it.
+    pub fn action(self) -> Action {
+        match self {
+            Self::Retire => Action::RetireKey,
+            Self::Destroy => Action::DestroyKey,
+        }
+    }
+
+    /// The warning for people. Approvers sign it, so it changes only with a new edition.
+    pub fn consequence(self) -> &'static str {
+        match self {
+            Self::Retire => "the key never signs again, at any path, and nobody can move what its addresses hold",
+            Self::Destroy => "the key's secret is erased at every node, and nothing brings it back",
+        }
+    }
+
     /// The verb in commands and summaries.
     pub fn as_str(self) -> &'static str {
         match self {
@@ -36,6 +58,44 @@ impl KeyEnd {
             Self::Retire => EndState::Retired,
             Self::Destroy => EndState::Destroying,
         }
+    }
+}
+
+/// The key that is to end, as rules and persons see it.
+#[derive(Debug, Clone)]
+pub struct KeyFacts {
+    /// How it was made.
+    pub shape: KeyShape,
+    /// Its public key, as `GetKey` gives it.
+    pub public_key: Vec<u8>,
+    /// Its own EVM address, if it has one.
+    pub evm_address: Option<String>,
+}
+
+/// The specification of a signing key.
+#[derive(Debug, Clone)]
+pub enum KeyShape {
+    /// Nodes hold shares.
+    Threshold(KeySpec),
+    /// One node's HSM holds it.
+    Hsm(HsmKeySpec),
+}
+
+impl fmt::Display for KeyShape {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Threshold(KeySpec { scheme, purpose, threshold }) => {
+                write!(f, "{scheme} {} of {} for {purpose}", threshold.t(), threshold.n())
+            }
+            Self::Hsm(HsmKeySpec { scheme, purpose, home }) => write!(f, "{scheme} in the HSM of {home} for {purpose}"),
+        }
+    }
+}
+
+impl fmt::Display for KeyFacts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}\npublic key {}", self.shape, hex::encode(&self.public_key))?;
+        self.evm_address.iter().try_for_each(|address| write!(f, "\naddress {address}"))
     }
 }
 

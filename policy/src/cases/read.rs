@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::facts::{
     Amount, CreditTransfer, Facts, MessageFacts, OpaqueFacts, PaymentBlock, PaymentFacts, PaymentTerms, RawFacts,
 };
+use tally_domain::key::end::{KeyEnd, KeyFacts, KeyShape};
 use tally_domain::{
     Account, Backing, ClientId, Currency, Edition, HsmKeySpec, HsmScheme, KeyName, KeySpec, NodeName, PersonName,
     Purpose, Reason, Scheme, Threshold, UnixMillis,
@@ -51,7 +52,9 @@ struct CaseToml {
     message: Option<MessageFactsToml>,
     raw: Option<RawToml>,
     opaque: Option<OpaqueToml>,
-    create_key: Option<CreateKeyToml>,
+    create_key: Option<KeyToml>,
+    retire_key: Option<KeyToml>,
+    destroy_key: Option<KeyToml>,
     #[serde(default)]
     approved: Vec<Spanned<String>>,
     #[serde(default)]
@@ -101,7 +104,7 @@ struct OpaqueToml {
 
 #[derive(serde::Deserialize)]
 #[serde(deny_unknown_fields)]
-struct CreateKeyToml {
+struct KeyToml {
     backing: Spanned<String>,
     scheme: Spanned<String>,
     purpose: Spanned<String>,
@@ -238,7 +241,13 @@ impl Reader<'_> {
             asked.push(Asked::Sign(Facts::Opaque(OpaqueFacts { chain, to, why: "a case says so".into(), call: None })));
         }
         if let Some(spec) = &row.create_key {
-            asked.push(self.create_key(spec)?);
+            asked.push(Asked::CreateKey(self.key_shape(spec)?));
+        }
+        for (end, key) in [(KeyEnd::Retire, &row.retire_key), (KeyEnd::Destroy, &row.destroy_key)] {
+            if let Some(key) = key {
+                let facts = KeyFacts { shape: self.key_shape(key)?, public_key: Vec::new(), evm_address: None };
+                asked.push(Asked::EndKey(end, facts));
+            }
         }
         match <[Asked; 1]>::try_from(asked) {
             Ok([one]) => Ok(one),
@@ -291,7 +300,7 @@ impl Reader<'_> {
         })
     }
 
-    fn create_key(&self, row: &CreateKeyToml) -> Result<Asked, BundleError> {
+    fn key_shape(&self, row: &KeyToml) -> Result<KeyShape, BundleError> {
         let backing = self.source.value(&row.backing, "backing", "`threshold` or `hsm`", |s| Backing::parse(s).ok())?;
         let purpose = "`transaction`, `message` or `raw`";
         let purpose = self.source.value(&row.purpose, "purpose", purpose, |s| Purpose::parse(s).ok())?;
@@ -303,12 +312,12 @@ impl Reader<'_> {
                     self.source.error(t, Problem::Value { what: "threshold", given, want: "t of n with 2t > n" })
                 })?;
                 let scheme = self.source.value(&row.scheme, "scheme", scheme, |s| Scheme::parse(s).ok())?;
-                Ok(Asked::CreateKey(KeySpec { scheme, threshold, purpose }))
+                Ok(KeyShape::Threshold(KeySpec { scheme, threshold, purpose }))
             }
             (Backing::Hsm, None, None, Some(home)) => {
                 let scheme = self.source.value(&row.scheme, "scheme", scheme, |s| HsmScheme::parse(s).ok())?;
                 let home = self.source.value(home, "node name", NAME_FORM, |s| NodeName::parse(s).ok())?;
-                Ok(Asked::CreateHsmKey(HsmKeySpec { scheme, purpose, home }))
+                Ok(KeyShape::Hsm(HsmKeySpec { scheme, purpose, home }))
             }
             _ => Err(self.source.error(&row.backing, Problem::CaseKeySpec)),
         }

@@ -1,8 +1,9 @@
-//! What rules are asked about messages, raw digests, new keys, freezes and vetoes: one record of fields each.
+//! What rules are asked about messages, raw digests, keys, freezes and vetoes: one record of fields each.
 
 use super::{Fields, text};
 use cedar_policy::RestrictedExpression;
 use tally_domain::facts::{MessageFacts, RawFacts};
+use tally_domain::key::end::KeyShape;
 use tally_domain::{Backing, HsmKeySpec, KeySpec, Scope};
 
 pub(super) fn message_record(message: &MessageFacts) -> Fields {
@@ -26,6 +27,13 @@ pub(super) fn hsm_spec_record(spec: &HsmKeySpec) -> Fields {
         ("t".into(), RestrictedExpression::new_long(1)),
         ("n".into(), RestrictedExpression::new_long(1)),
     ]
+}
+
+pub(super) fn key_record(shape: &KeyShape) -> Fields {
+    match shape {
+        KeyShape::Threshold(spec) => spec_record(spec),
+        KeyShape::Hsm(spec) => hsm_spec_record(spec),
+    }
 }
 
 pub(super) fn bundle_record(version: u64) -> Fields {

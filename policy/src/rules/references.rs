@@ -85,6 +85,11 @@ impl Known<'_> {
             }
             "Address" => return address(id).map(|problem| Wrong::new(id, problem, Edition::One)),
             "Account" => return account(id),
+            // Nodes of the first release cannot read such a rule; the edition keeps the bundle from leaving them behind.
+            "Action" if super::key_ends::ACTIONS.contains(&id) && self.doubts.edition() < Edition::Two => {
+                let problem = Problem::LaterEdition { what: "a rule for `retire_key` or `destroy_key`" };
+                return Some(Wrong::new(id, problem, Edition::One));
+            }
             "Key" => return self.key(id),
             "Domain" if plain_name(id).is_none() => {
                 let problem = Problem::Value { what: "name of a token domain", given: id.into(), want: NAME_FORM };

@@ -1,13 +1,17 @@
 //! The freezes that a node knows, and the refusals that follow from them.
 
 use super::{Frozen, refusal};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::freeze::{IN_FORCE_MAX, Unfreeze};
 use tally_domain::{FreezeName, KeyName, NodeName, Reason, Refusal, Scope};
 
-/// All freezes that a node knows. One that is lifted stays lifted.
+/// All freezes that a node knows. One that is lifted stays lifted. A retirement stops a key as a freeze that is never
+/// lifted would, so retired keys are here too.
 #[derive(Debug, Clone, Default)]
-pub struct Freezes(BTreeMap<FreezeName, KnownFreeze>);
+pub struct Freezes {
+    known: BTreeMap<FreezeName, KnownFreeze>,
+    retired: BTreeSet<KeyName>,
+}
 
 /// The known state of one freeze.
 #[derive(Debug, Clone)]
@@ -17,11 +21,29 @@ enum KnownFreeze {
 }
 
 impl Freezes {
-    /// Refuses the use of a key that a freeze in force covers.
+    /// Refuses the use of a key that is retired or frozen.
+    ///
+    /// # Errors
+    /// `KEY_RETIRED`; as [`Self::check_unfrozen`].
+    pub fn check(&self, key: &KeyName) -> Result<(), Refusal> {
+        if self.is_retired(key) { Err(Reason::KeyRetired.into()) } else { self.check_unfrozen(key) }
+    }
+
+    /// Whether the key is retired or destroyed.
+    pub fn is_retired(&self, key: &KeyName) -> bool {
+        self.retired.contains(key)
+    }
+
+    /// Notes a retirement, after it is durable.
+    pub fn note_retired(&mut self, key: KeyName) {
+        self.retired.insert(key);
+    }
+
+    /// Refuses a key that a freeze in force covers.
     ///
     /// # Errors
     /// `FROZEN` with scope, who froze, and the freeze's id.
-    pub fn check(&self, key: &KeyName) -> Result<(), Refusal> {
+    pub fn check_unfrozen(&self, key: &KeyName) -> Result<(), Refusal> {
         match self.in_force().find(|frozen| frozen.freeze.scope.covers(key)) {
             Some(frozen) => Err(refusal(&frozen.name(), &frozen.freeze.scope)),
             None => Ok(()),
@@ -41,17 +63,17 @@ impl Freezes {
 
     /// Whether this node knows the freeze, in force or lifted.
     pub fn knows(&self, name: &FreezeName) -> bool {
-        self.0.contains_key(name)
+        self.known.contains_key(name)
     }
 
     /// Whether the freeze has been lifted.
     pub fn is_lifted(&self, name: &FreezeName) -> bool {
-        matches!(self.0.get(name), Some(KnownFreeze::Lifted))
+        matches!(self.known.get(name), Some(KnownFreeze::Lifted))
     }
 
     /// The scope of the freeze, while it is in force.
     pub fn scope(&self, name: &FreezeName) -> Option<&Scope> {
-        match self.0.get(name)? {
+        match self.known.get(name)? {
             KnownFreeze::InForce(frozen) => Some(&frozen.freeze.scope),
             KnownFreeze::Lifted => None,
         }
@@ -59,7 +81,7 @@ impl Freezes {
 
     /// All that are in force, by who made them and their ids.
     pub fn in_force(&self) -> impl Iterator<Item = &Frozen> {
-        self.0.values().filter_map(|known| match known {
+        self.known.values().filter_map(|known| match known {
             KnownFreeze::InForce(frozen) => Some(&**frozen),
             KnownFreeze::Lifted => None,
         })
@@ -81,7 +103,7 @@ impl Freezes {
 
     /// Notes a freeze, after it is durable. A known freeze keeps its state.
     pub fn note(&mut self, frozen: Frozen) {
-        self.0.entry(frozen.name()).or_insert_with(|| KnownFreeze::InForce(Box::new(frozen)));
+        self.known.entry(frozen.name()).or_insert_with(|| KnownFreeze::InForce(Box::new(frozen)));
     }
 
     /// Notes the freezes that a majority has lifted, after that is durable.
@@ -91,6 +113,6 @@ impl Freezes {
 
     /// Notes that one freeze is lifted.
     pub fn note_lifted(&mut self, name: FreezeName) {
-        self.0.insert(name, KnownFreeze::Lifted);
+        self.known.insert(name, KnownFreeze::Lifted);
     }
 }

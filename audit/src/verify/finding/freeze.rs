@@ -43,9 +43,9 @@ pub enum FreezeProblem {
         /// Whose.
         by: NodeName,
     },
-    /// The node gave its word about freezes, but its own log, which goes on after that, does not hold it.
+    /// The node gave its word about freezes or a key's end, but its own log, which goes on after that, does not hold it.
     #[error(
-        "{by} gave its word about freezes, as {shown_by} shows, but its own log does not hold it; leaves were removed"
+        "{by} gave its word about freezes or a key's end, as {shown_by} shows, but its own log does not hold it; leaves were removed"
     )]
     WordRemoved {
         /// Who.
@@ -55,7 +55,7 @@ pub enum FreezeProblem {
     },
     /// The log ends before a word that the node gave, while others go on for long after it.
     #[error(
-        "the log ends before {by}'s word about freezes, as {shown_by} shows it; its end was cut, or it is an older export"
+        "the log ends before {by}'s word about freezes or a key's end, as {shown_by} shows it; its end was cut, or it is an older export"
     )]
     EndsEarly {
         /// Who.

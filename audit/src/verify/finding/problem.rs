@@ -373,6 +373,9 @@ pub enum Problem {
     /// About freezes.
     #[error("{0}")]
     Freeze(#[from] FreezeProblem),
+    /// About a key's end.
+    #[error(transparent)]
+    KeyEnd(#[from] super::KeyEndProblem),
     /// About approvals.
     #[error("{0}")]
     Approval(#[from] ApprovalProblem),

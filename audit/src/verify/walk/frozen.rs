@@ -77,8 +77,9 @@ impl Walk<'_> {
         missing
     }
 
-    /// Nothing is done for a request whose key this node has written down as frozen.
+    /// Nothing is done for a request whose key this node has written down as frozen or retired.
     pub(super) fn is_not_frozen(&self, key: &KeyName, request: RequestId) -> Result<(), Problem> {
+        self.is_not_retired(key, request)?;
         match self.freeze_of(key).cloned() {
             Some(freeze) => Err(FreezeProblem::UsedWhileFrozen { request, key: key.clone(), freeze }.into()),
             None => Ok(()),
@@ -93,7 +94,7 @@ impl Walk<'_> {
         }
     }
 
-    fn freeze_of(&self, key: &KeyName) -> Option<&FreezeName> {
+    pub(super) fn freeze_of(&self, key: &KeyName) -> Option<&FreezeName> {
         self.freezes.in_force.iter().find(|(_, scope)| scope.covers(key)).map(|(freeze, _)| freeze)
     }
 
@@ -105,17 +106,21 @@ impl Walk<'_> {
         }
     }
 
-    fn word(&mut self, by: NodeName, statement: &Statement) {
-        let digest = digest(statement);
+    pub(super) fn word(&mut self, by: NodeName, statement: &Statement) {
         if by == self.report.node {
-            self.freezes.own.insert(digest);
+            self.freezes.own.insert(digest(statement));
         } else {
-            self.freezes.others.push(Word { by, digest, time: self.time, leaf: self.leaf });
+            self.shown_word(by, statement);
         }
     }
 
+    /// Notes a statement that its signer's own log must hold.
+    pub(super) fn shown_word(&mut self, by: NodeName, statement: &Statement) {
+        self.freezes.others.push(Word { by, digest: digest(statement), time: self.time, leaf: self.leaf });
+    }
+
     /// An own word needs an intent that asks for just that, and a permit of it.
-    fn was_asked(&self, digest: Digest, asked: impl Fn(&Intent) -> bool) -> Result<(), Problem> {
+    pub(super) fn was_asked(&self, digest: Digest, asked: impl Fn(&Intent) -> bool) -> Result<(), Problem> {
         let intent = self.intents.get(&digest).and_then(|intent| intent.as_ref().ok());
         let permitted = intent.is_some_and(|intent| {
             asked(intent) && self.has_permitted(&(intent.tenant.clone(), intent.request_id), digest)

@@ -1,0 +1,33 @@
+//! What can be wrong about the end of a key.
+
+use tally_domain::boot::BadStatement;
+use tally_domain::{KeyName, RequestId};
+
+/// What is wrong about a key's retirement or destruction, or in spite of it.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum KeyEndProblem {
+    /// The certificate has too few votes, or different ones.
+    #[error("a key was retired or destroyed without the same votes of a majority of nodes: {0}")]
+    NoMajority(BadStatement),
+    /// The node used a key after it had written down its retirement.
+    #[error("request {request} was served with key {key} after the key was retired here")]
+    UsedAfterRetirement {
+        /// The request.
+        request: RequestId,
+        /// The key.
+        key: KeyName,
+    },
+    /// The node voted for a destruction that it had to refuse.
+    #[error("the node voted to destroy key {key} while the key was frozen, or not retired, here")]
+    NotDestroyable {
+        /// The key.
+        key: KeyName,
+    },
+    /// The node erased a secret by itself.
+    #[error("the node erased key {key} without a certificate for its destruction")]
+    ErasedUncertified {
+        /// The key.
+        key: KeyName,
+    },
+}

@@ -1,0 +1,31 @@
+//! The actions that end keys are newer than bundles in use. No such bundle permits them, because a permit must name its
+//! actions. A forbid may leave its action open: it covers these too, and must still load.
+
+use super::references;
+use cedar_policy::{ActionConstraint, Policy, PolicySet, Schema, ValidationMode, Validator};
+use serde_json::json;
+
+/// Their names.
+pub(super) const ACTIONS: [&str; 2] = ["retire_key", "destroy_key"];
+
+/// Whether a rule does not name these actions, and is valid for all others. It may then read facts that these lack; such an
+/// error denies the request.
+pub(super) fn is_valid_for_the_others(policy: &Policy, schema: &Schema) -> bool {
+    without_them(policy).is_some_and(|set| {
+        Validator::new(schema.clone()).validate(&set, ValidationMode::Strict).validation_passed_without_warnings()
+    })
+}
+
+fn without_them(policy: &Policy) -> Option<PolicySet> {
+    let mut rule = policy.to_json().ok()?;
+    let names_one = references::named("Action", &rule).iter().any(|name| ACTIONS.contains(name));
+    if names_one || policy.action_constraint() != ActionConstraint::Any {
+        return None;
+    }
+    let exceptions = ACTIONS.map(|id| {
+        let action = json!({ "Value": { "__entity": { "type": "Action", "id": id } } });
+        json!({ "kind": "unless", "body": { "==": { "left": { "Var": "action" }, "right": action } } })
+    });
+    rule.get_mut("conditions")?.as_array_mut()?.splice(0..0, exceptions);
+    PolicySet::from_policies([Policy::from_json(None, rule).ok()?]).ok()
+}

@@ -1,0 +1,150 @@
+//! Retires and destroys signing keys: a node's admission of the request, and its vote. A majority of votes is the certificate
+//! on which every node acts.
+
+use crate::admit::{Opened, check_bundle_version, check_sign_times};
+use crate::boot::BootIdentity;
+use crate::freeze::Freezes;
+use crate::judge::KeyView;
+use crate::request::{Ask, Permit, Started};
+use crate::veto::while_active;
+use tally_audit::event::What;
+use tally_domain::boot::Statement;
+use tally_domain::key::KeyRecord;
+use tally_domain::key::end::{KeyEnd, KeyEndVote, KeyFacts, KeyShape};
+use tally_domain::ports::store::{AttemptId, KeyEndWrite, Step, Write};
+use tally_domain::{
+    Attempt, ClusterId, DerivationPath, Digest, HsmKeyRecord, HsmKeySpec, Intent, KeyName, KeySpec, Material, NodeName,
+    Purpose, Reason, Refusal, Scheme, UnixMillis,
+};
+use tally_policy::{Bundle, PolicyAction};
+
+/// A request to retire or to destroy a key of the client's tenant.
+#[derive(Debug)]
+pub struct EndKey {
+    end: KeyEnd,
+    facts: KeyFacts,
+    cluster: ClusterId,
+    record: Digest,
+}
+
+impl EndKey {
+    /// Reads the request, with this node's record of the key that it names.
+    ///
+    /// # Errors
+    /// `MALFORMED`; `KEY_NOT_FOUND`, also for another tenant's key; `KEY_PURPOSE` for a KEK or a token domain.
+    pub fn read(intent: &Intent, key: KeyView<'_>) -> Result<Self, Refusal> {
+        let end = KeyEnd::of(intent.action).ok_or_else(|| Refusal::malformed("action"))?;
+        if !intent.order(intent.action)?.is_empty() {
+            return Err(Refusal::malformed("content"));
+        }
+        let (facts, cluster, record) = match key {
+            KeyView::Threshold(key) if key.tenant == intent.tenant => (of_shares(key)?, &key.cluster, key.to_bytes()),
+            KeyView::Hsm(key) if key.tenant == intent.tenant => (of_hsm(key)?, &key.cluster, key.to_bytes()),
+            KeyView::Threshold(_) | KeyView::Hsm(_) | KeyView::None => return Err(Reason::KeyNotFound.into()),
+        };
+        Ok(Self { end, facts, cluster: cluster.clone(), record: Digest::of(&record) })
+    }
+}
+
+impl Ask for EndKey {
+    const MAY_WAIT: bool = true;
+
+    fn policy_action(&self) -> PolicyAction<'_> {
+        PolicyAction::EndKey(self.end, &self.facts)
+    }
+
+    fn summary(&self, intent: &Intent, _: &Bundle) -> String {
+        format!("{} key {}: {}", self.end.as_str(), intent.key, self.facts.shape)
+    }
+}
+
+fn of_shares(key: &KeyRecord) -> Result<KeyFacts, Refusal> {
+    let own = tally_mpc::derive(key.scheme, &key.public_key, &key.chain_code, &DerivationPath::default());
+    let public_key = own.map_err(|_| Reason::Tampered)?.public_key;
+    let evm_address = tally_chains::evm_address(&public_key).ok().filter(|_| key.scheme == Scheme::EcdsaSecp256k1);
+    let spec = KeySpec { scheme: key.scheme, purpose: key.purpose, threshold: key.threshold };
+    Ok(KeyFacts { shape: KeyShape::Threshold(spec), public_key, evm_address })
+}
+
+fn of_hsm(key: &HsmKeyRecord) -> Result<KeyFacts, Refusal> {
+    let other = |detail| Refusal::new(Reason::KeyPurpose).with("purpose", key.purpose.as_str()).with("detail", detail);
+    let public = match &key.material {
+        Material::Signing(public) => public,
+        Material::Kek { .. } => {
+            return Err(other("a KEK ends version by version: `tally wrap disable`, `tally wrap destroy`"));
+        }
+        Material::Tokens { .. } => return Err(other("a token domain ends with `tally domain delete`")),
+    };
+    let point = public.secp256k1_compressed().filter(|_| key.purpose == Purpose::Transaction);
+    let evm_address = point.and_then(|point| tally_chains::evm_address(&point).ok());
+    let spec = HsmKeySpec { scheme: public.scheme(), purpose: key.purpose, home: key.home.clone() };
+    Ok(KeyFacts { shape: KeyShape::Hsm(spec), public_key: public.to_spki(), evm_address })
+}
+
+/// Checks that a key may take this step now. A frozen key can be retired: a key that was abused need not sign again first.
+///
+/// # Errors
+/// `KEY_NOT_RETIRED`, `FROZEN`.
+pub fn check_step(end: KeyEnd, key: &KeyName, freezes: &Freezes) -> Result<(), Refusal> {
+    match end {
+        KeyEnd::Retire => Ok(()),
+        KeyEnd::Destroy if freezes.is_retired(key) => freezes.check_unfrozen(key),
+        KeyEnd::Destroy => Err(Reason::KeyNotRetired.into()),
+    }
+}
+
+/// Admits a request to retire or to destroy a key. The key's state comes before policy, so that no person is asked in vain.
+///
+/// # Errors
+/// A [`Refusal`].
+pub fn admit_end(
+    opened: Opened,
+    key: KeyView<'_>,
+    freezes: &Freezes,
+    me: &NodeName,
+    bundle: &Bundle,
+    now: UnixMillis,
+) -> Result<Permit<EndKey>, Refusal> {
+    let intent = opened.intent();
+    check_sign_times(intent, now)?;
+    check_bundle_version(intent, bundle)?;
+    let ask = EndKey::read(intent, key)?;
+    check_step(ask.end, &intent.key, freezes)?;
+    Permit::decide(opened, ask, me, bundle, now)
+}
+
+impl Started<EndKey> {
+    /// What every node votes for that permits the request.
+    pub fn vote(&self) -> KeyEndVote {
+        let (ask, intent) = (self.ask(), self.intent());
+        KeyEndVote {
+            cluster: ask.cluster.clone(),
+            key: intent.key.clone(),
+            record: ask.record,
+            end: ask.end,
+            tenant: intent.tenant.clone(),
+            request_id: intent.request_id,
+            intent: self.opened().digest(),
+        }
+    }
+
+    /// Signs this node's vote, and gives the step that must be durable before the vote leaves.
+    ///
+    /// The vote is this node's part of the result, so it is stored as a release: the store refuses it after a rejection or
+    /// a cancellation, and a later cancellation finds that it has left.
+    pub fn sign_vote(&self, boot: &BootIdentity, now: UnixMillis) -> (Statement, Step) {
+        let vote = self.vote();
+        let (statement, body) = (vote.sign(boot.key(), boot.cert()), vote.to_bytes());
+        let attempt = AttemptId { tenant: vote.tenant, request: vote.request_id, attempt: Attempt(1) };
+        // The rows hold the unsigned bytes, so that the node can repeat its vote with the boot key of a later start.
+        let mut writes = vec![
+            Write::Vote { attempt: attempt.clone(), statement: body.clone(), body: body.clone() },
+            Write::Release { attempt, partial: body, certificate: Vec::new() },
+        ];
+        if vote.end == KeyEnd::Destroy {
+            writes.push(Write::KeyEnd(vote.key, KeyEndWrite::Destroyable));
+        }
+        let leaves = vec![boot.leaf(now, What::KeyEndVoted { vote: statement.clone() })];
+        (statement, while_active(Step { writes, leaves }, self.bundle()))
+    }
+}
