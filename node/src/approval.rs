@@ -1,6 +1,6 @@
 //! Requests that wait for approvals: writes them down, checks the approvals and rejections that persons have signed,
 //! and decides again with these. `sign/approved.rs` signs a request when it has enough approvals. Card numbers are
-//! revealed only when the client repeats its request.
+//! revealed, and keys ended, only when the client repeats its request.
 
 pub mod cancel;
 mod gossip;
@@ -20,19 +20,20 @@ use std::sync::Arc;
 use tally_audit::event::{Origin, What};
 use tally_domain::approval::Verdict;
 use tally_domain::dsse::Envelope;
+use tally_domain::key::end::{KeyEnd, KeyEndCertificate};
 use tally_domain::ports::store::{ApprovalRow, RequestRow, RequestState, Step, WaitingRow};
 use tally_domain::{Approval, NodeName, Reason, Refusal, RequestId, Tenant, UnixMillis};
 use tally_signer::admit::{self, Opened, Subject};
 use tally_signer::approval::{Question, envelope_of, rejected_by, statement_step};
 use tally_signer::hsm_sign::{self, HsmSubject};
-use tally_signer::request::Ask;
+use tally_signer::key_end::EndKey;
 use tally_signer::tokens::TokenSubject;
 
 /// Most requests that wait at a node. People answer some dozens a day, and see all of them in a list. Tenants share
 /// these places.
 pub const WAITING_MAX: usize = 1_000;
 
-/// A decoded request to sign or to reveal.
+/// A decoded request that can wait.
 pub enum DecodedRequest {
     /// To sign with a threshold key.
     Threshold(Box<Subject>),
@@ -40,6 +41,8 @@ pub enum DecodedRequest {
     Hsm(Box<HsmSubject>),
     /// To reveal cards of some node's token domain.
     Tokens(Box<TokenSubject>),
+    /// To retire or destroy a key, with the votes that this takes.
+    KeyEnd(Box<Opened>, EndKey, u32),
 }
 
 impl DecodedRequest {
@@ -49,6 +52,7 @@ impl DecodedRequest {
             Self::Threshold(subject) => Question::new(subject.opened(), subject.facts()),
             Self::Hsm(subject) => Question::new(subject.opened(), subject.facts()),
             Self::Tokens(subject) => subject.question(),
+            Self::KeyEnd(opened, ask, _) => Question::of(opened, ask),
         }
     }
 
@@ -58,24 +62,34 @@ impl DecodedRequest {
             Self::Threshold(subject) => subject.opened(),
             Self::Hsm(subject) => subject.opened(),
             Self::Tokens(subject) => subject.opened(),
+            Self::KeyEnd(opened, ..) => opened,
         }
     }
 
-    /// How many nodes it takes to sign or to reveal.
+    /// How many nodes it takes to carry it out.
     pub fn signers(&self) -> u32 {
         match self {
             Self::Threshold(subject) => subject.record().threshold.t().into(),
             Self::Hsm(_) | Self::Tokens(_) => 1,
+            Self::KeyEnd(.., votes) => *votes,
         }
     }
 }
 
-/// Decodes a request to sign or to reveal. A node without a share asks `whom` for the key's certificate.
+/// Decodes a request that can wait. A node without a share asks `whom` for the key's certificate.
 ///
 /// # Errors
 /// As [`admit::subject`].
 pub async fn decode(node: &Arc<Node>, opened: Opened, whom: &NodeName) -> Result<DecodedRequest, Refusal> {
     let name = opened.intent().key.clone();
+    if KeyEnd::of(opened.intent().action).is_some() {
+        if node.hsm_keys.get(&name).is_none() {
+            request::learn_key(node, &name).await;
+        }
+        let ask = node.with_key(&name, |key| EndKey::read(opened.intent(), key))?;
+        let votes = u32::try_from(KeyEndCertificate::votes_needed(node.bundle().roster())).unwrap_or(u32::MAX);
+        return Ok(DecodedRequest::KeyEnd(Box::new(opened), ask, votes));
+    }
     if let Some(held) = node.hsm_keys.get(&name) {
         if held.is_domain() {
             if held.record.tenant != opened.intent().tenant {

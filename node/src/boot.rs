@@ -31,6 +31,7 @@ use crate::node::fences::Fences;
 use crate::node::freezes::Freezes;
 use crate::node::hsm_keys::HsmKeys;
 use crate::node::keks::Keks;
+use crate::node::key_ends::KeyEnds;
 use crate::node::keys::Keys;
 use crate::node::last_signed::LastSigned;
 use crate::node::last_written::LastWritten;
@@ -97,7 +98,7 @@ pub async fn boot(config: Config) -> anyhow::Result<(Arc<Node>, Tls, Unread)> {
     let (keys, bans) = (Keys::load(&*store)?, Bans::load(&*store)?);
     let hsm_keys = HsmKeys::load(&*store)?;
     let keks = Keks::load(&*store)?;
-    let freezes = Freezes::load(&*store)?;
+    let (freezes, key_ends) = (Freezes::load(&*store)?, KeyEnds::load(&*store)?);
     let last_signed = LastSigned::load(&*store).context("cannot read the end of the log")?;
     let peers = Peers::new(&config.name, &roster, &tls)?;
     let fences = Fences::load(&*store, &config.name, &roster).context("cannot read what peers have signed")?;
@@ -115,6 +116,7 @@ pub async fn boot(config: Config) -> anyhow::Result<(Arc<Node>, Tls, Unread)> {
         keks,
         vaults,
         freezes,
+        key_ends,
         approvals: Approvals::default(),
         tls: tls.clone(),
         connections: Connections::new(metrics.clone()),

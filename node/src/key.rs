@@ -1,6 +1,8 @@
 //! Creates keys. For a threshold key, all signer nodes of the roster admit the request, generate and certify the key;
 //! otherwise there is no key. Keys in an HSM are in `hsm`, the side of a node that another one leads in `join`.
 
+pub mod end;
+pub mod erase;
 pub mod hsm;
 pub mod join;
 pub mod names;

@@ -12,6 +12,7 @@ pub mod freezes;
 pub mod hsm_keys;
 pub mod inflight;
 pub mod keks;
+pub mod key_ends;
 pub mod keys;
 pub mod last_signed;
 pub mod last_written;
@@ -40,6 +41,7 @@ use freezes::Freezes;
 use hsm_keys::HsmKeys;
 use inflight::Inflight;
 use keks::Keks;
+use key_ends::KeyEnds;
 use keys::Keys;
 use last_signed::{LastSigned, Part};
 use last_written::LastWritten;
@@ -60,6 +62,7 @@ use tally_policy::Bundle;
 use tally_proto::v1;
 use tally_signer::boot::BootIdentity;
 use tally_signer::claims::holds::Holds;
+use tally_signer::judge::KeyView;
 use tally_signer::member;
 use vaults::Vaults;
 
@@ -89,6 +92,8 @@ pub struct Node {
     pub vaults: Vaults,
     /// Freezes, this node's own and those of others.
     pub freezes: Freezes,
+    /// Retired and destroyed keys.
+    pub key_ends: KeyEnds,
     /// Requests that wait for approvals.
     pub approvals: Approvals,
     /// This node's certificates.
@@ -135,6 +140,15 @@ pub struct Node {
 }
 
 impl Node {
+    /// Gives `read` this node's record of a key, whatever backs the key.
+    pub fn with_key<T>(&self, name: &KeyName, read: impl FnOnce(KeyView<'_>) -> T) -> T {
+        match (self.hsm_keys.get(name), self.keys.get(name)) {
+            (Some(held), _) => read(KeyView::Hsm(&held.record)),
+            (None, Some(held)) => read(KeyView::Threshold(&held.record)),
+            (None, None) => read(KeyView::None),
+        }
+    }
+
     /// The active policy bundle.
     pub fn bundle(&self) -> Arc<Bundle> {
         self.bundles.active()

@@ -7,6 +7,7 @@
 
 pub mod bans;
 mod given;
+pub mod key_ends;
 pub mod shares;
 
 use crate::bundle;
@@ -108,6 +109,7 @@ async fn exchange(node: &Arc<Node>, peer: &NodeName) -> Result<FollowUp, Refusal
     settle(node, &format!("{peer} has shown more than it has"));
     if answer.refusal.is_empty() {
         check_greeting(node, peer, answer.greeting).await?;
+        key_ends::heard(node, peer, &answer.key_ends).await;
     } else if node.check_not_fenced().is_ok() {
         tracing::warn!(peer = %peer, reason = answer.refusal, "the peer refuses this node, which has all that it has signed; its operator can accept it");
     }
@@ -167,6 +169,7 @@ pub async fn answer(
         acceptance: given::acceptance(node, peer),
         refusal,
         shares: node.shares.list(),
+        key_ends: node.key_ends.digest().0.to_vec(),
     })
 }
 

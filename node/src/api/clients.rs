@@ -18,6 +18,7 @@ use crate::wire::reply::status;
 use prost::Message as _;
 use std::sync::Arc;
 use tally_domain::key::KeyCertificate;
+use tally_domain::key::end::KeyEnd;
 use tally_domain::{DerivationPath, KeyName, NodeName, Quorum, Reason, Refusal, Tenant};
 use tally_proto::v1;
 use tally_proto::v1::key_service_server::{KeyService, KeyServiceServer};
@@ -121,6 +122,24 @@ impl KeyService for Clients {
     ) -> Result<Response<v1::CreateKeyResponse>, Status> {
         let work = |call, _| retrying(call, key::create);
         serve(&self.0, request, span!("create_key"), Effort::WhileAwaited, work).await
+    }
+
+    async fn retire_key(
+        &self,
+        request: Request<v1::RetireKeyRequest>,
+    ) -> Result<Response<v1::RetireKeyResponse>, Status> {
+        let work = |call, _| retrying(call, |call| key::end::end(call, KeyEnd::Retire));
+        let answer = serve(&self.0, request, span!("retire_key"), Effort::ToTheEnd, work).await?;
+        Ok(answer.map(|end| v1::RetireKeyResponse { end: Some(end) }))
+    }
+
+    async fn destroy_key(
+        &self,
+        request: Request<v1::DestroyKeyRequest>,
+    ) -> Result<Response<v1::DestroyKeyResponse>, Status> {
+        let work = |call, _| retrying(call, |call| key::end::end(call, KeyEnd::Destroy));
+        let answer = serve(&self.0, request, span!("destroy_key"), Effort::ToTheEnd, work).await?;
+        Ok(answer.map(|end| v1::DestroyKeyResponse { end: Some(end) }))
     }
 
     async fn get_key(&self, request: Request<v1::GetKeyRequest>) -> Result<Response<v1::GetKeyResponse>, Status> {
@@ -253,7 +272,10 @@ fn quorum(node: &Node) -> v1::Quorum {
 }
 
 fn as_it_is(node: &Node, mut key: v1::Key) -> v1::Key {
-    if KeyName::parse(&key.name).is_ok_and(|name| is_stopped(node, &name, &key.state)) {
+    let Ok(name) = KeyName::parse(&key.name) else { return key };
+    if let Some(end) = node.key_ends.state(&name) {
+        key.state = end.as_str().into();
+    } else if is_stopped(node, &name, &key.state) {
         key.state = FROZEN.into();
     }
     key

@@ -25,7 +25,8 @@ pub fn key_uses(node: &Node, visibility: &Visibility) -> Vec<v1::KeyUse> {
 
 fn key_use(node: &Node, name: &KeyName, state: KeyState) -> v1::KeyUse {
     let last_signature_ms = node.last_signed.last(name).map(|UnixMillis(ms)| ms);
-    v1::KeyUse { name: name.to_string(), state: state.as_str().into(), last_signature_ms }
+    let state = node.key_ends.state(name).map_or(state.as_str(), |end| end.as_str()).into();
+    v1::KeyUse { name: name.to_string(), state, last_signature_ms }
 }
 
 /// How many calls and requests are in progress.

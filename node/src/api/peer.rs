@@ -143,6 +143,36 @@ impl PeerService for Peer {
         answer(tokio::spawn(work.instrument(span)).await)
     }
 
+    async fn propose_key_end(
+        &self,
+        request: Request<v1::ProposeKeyEndRequest>,
+    ) -> Result<Response<v1::ProposeKeyEndResponse>, Status> {
+        let from = partner(&self.0, &request)?;
+        let span = tracing::info_span!("join_key_end", leader = %from, request = field::Empty);
+        let node = self.0.clone();
+        let work = async move { key::end::on_proposal(&node, from, request.into_inner()).await };
+        answer(tokio::spawn(work.instrument(span)).await)
+    }
+
+    async fn announce_key_end(
+        &self,
+        request: Request<v1::AnnounceKeyEndRequest>,
+    ) -> Result<Response<v1::AnnounceKeyEndResponse>, Status> {
+        let from = partner(&self.0, &request)?;
+        let span = tracing::info_span!("announced_key_end", %from);
+        let node = self.0.clone();
+        let work = async move { key::end::on_announcement(&node, request.into_inner()).await };
+        answer(tokio::spawn(work.instrument(span)).await)
+    }
+
+    async fn fetch_key_ends(
+        &self,
+        request: Request<v1::FetchKeyEndsRequest>,
+    ) -> Result<Response<v1::FetchKeyEndsResponse>, Status> {
+        partner(&self.0, &request)?;
+        Ok(Response::new(peers::key_ends::page(&self.0, &request.get_ref().after)))
+    }
+
     async fn announce_approval(
         &self,
         request: Request<v1::AnnounceApprovalRequest>,

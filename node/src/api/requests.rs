@@ -4,6 +4,7 @@ use crate::approval;
 use crate::node::Node;
 use crate::wire;
 use std::sync::Arc;
+use tally_domain::key::end::KeyEnd;
 use tally_domain::ports::store::{RequestRow, RequestState};
 use tally_domain::{ClientId, KeyName, Purpose, Reason, Refusal, RequestId, Tenant};
 use tally_proto::v1;
@@ -17,6 +18,8 @@ const PAGE_MAX: u32 = 200;
 pub fn is_reported_here(node: &Node, row: &RequestRow) -> bool {
     // Only the tenant's own keys count: a request that names another tenant's is refused here, as one that names none.
     let home = node.hsm_keys.of(&row.claim.tenant, &row.claim.key).map(|held| held.record.home.clone());
+    // A key's end is the work of all nodes, wherever the key is.
+    let home = home.filter(|_| KeyEnd::of(row.claim.action).is_none());
     matches!(row.state, RequestState::Completed(_)) || home.is_none_or(|home| home == *node.name())
 }
 

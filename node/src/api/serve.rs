@@ -42,7 +42,7 @@ macro_rules! signed {
     )+};
 }
 
-signed!(intent: CreateKeyRequest, FreezeRequest, UnfreezeRequest, VetoRequest);
+signed!(intent: CreateKeyRequest, RetireKeyRequest, DestroyKeyRequest, FreezeRequest, UnfreezeRequest, VetoRequest);
 signed!(intent: CreateKekRequest, ChangeKekRequest, GenerateDataKeyRequest, WrapRequest, UnwrapRequest, RewrapRequest);
 signed!(intent: CreateDomainRequest, ChangeDomainRequest, TokenizeRequest, RevealRequest, SearchRequest);
 signed!(intent: GetTokenRequest, SuspendTokenRequest, ResumeTokenRequest, DeleteTokenRequest);

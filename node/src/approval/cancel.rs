@@ -1,6 +1,7 @@
 //! Cancels requests. A signature needs the released parts of t nodes, so it becomes impossible once n - t + 1 nodes
 //! have promised in writing, before they released anything for it, that they never will. For a key in an HSM and for a
-//! token domain, the promise of its home node is enough.
+//! token domain, the promise of its home node is enough. A key's end needs the promises of so many nodes that no
+//! majority is left.
 
 use crate::disk::{CommitError, write};
 use crate::node::approvals::RequestName;
@@ -14,6 +15,7 @@ use std::time::Duration;
 use tally_audit::event::What;
 use tally_domain::cancel::{BadCancellation, Cancellation};
 use tally_domain::dsse::Envelope;
+use tally_domain::key::end::{KeyEnd, KeyEndCertificate};
 use tally_domain::ports::store::{
     ApprovalWrite, AttemptState, CancellationRow, ClaimRequest, Conflict, RequestState, Step, StoreError, Write,
 };
@@ -145,8 +147,8 @@ fn open(node: &Node, envelope: &Envelope) -> Result<Cancellation, Refusal> {
     if asked.tenant != known.tenant || asked.cluster != roster.cluster {
         return Err(Reason::Acl.into());
     }
-    if !matches!(asked.action, Action::Sign | Action::Reveal) {
-        let detail = "only what is to be signed or revealed can be cancelled";
+    if !Action::CANCELLABLE.contains(&asked.action) {
+        let detail = "only what is to be signed or revealed, and a key's end, can be cancelled";
         return Err(Refusal::new(Reason::ParameterRange).with("detail", detail));
     }
     Ok(asked)
@@ -199,6 +201,18 @@ fn step(node: &Node, envelope: &Envelope, asked: &Cancellation) -> Step {
 /// The nodes that could release a part of the result, and how many of them must promise not to, so that there can be no
 /// result.
 async fn deciders(node: &Arc<Node>, asked: &Cancellation) -> Result<(Vec<NodeName>, usize), Refusal> {
+    let holders = key_holders(node, asked).await?;
+    if KeyEnd::of(asked.action).is_none() {
+        return Ok(holders);
+    }
+    let bundle = node.bundle();
+    let all: Vec<_> = bundle.roster().nodes.iter().map(|n| n.name.clone()).collect();
+    let needed = all.len().saturating_sub(KeyEndCertificate::votes_needed(bundle.roster())) + 1;
+    Ok((all, needed))
+}
+
+/// The deciders of a key's use.
+async fn key_holders(node: &Arc<Node>, asked: &Cancellation) -> Result<(Vec<NodeName>, usize), Refusal> {
     if let Some(held) = node.hsm_keys.get(&asked.key) {
         let own = held.record.tenant == asked.tenant;
         return if own { Ok((vec![held.record.home.clone()], 1)) } else { Err(Reason::KeyNotFound.into()) };

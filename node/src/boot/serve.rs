@@ -114,11 +114,13 @@ pub async fn run(config: Config) -> anyhow::Result<()> {
     let rpc = rpc.map(|(rpc, listener)| (rpc.clone(), tokio::spawn(rpc.serve(listener, tls, places))));
     let vaults = tokio::spawn(vault::run_maintenance(node.clone()));
     let shares = tokio::spawn(shares::maintain(node.clone()));
+    let erasing = tokio::spawn(key::erase::maintain(node.clone()));
     let log = tokio::spawn(read_log(node.clone(), unread));
     server.await.context("the server crashed")?.context("the server failed")?;
     housekeeping.abort();
     vaults.abort();
     shares.abort();
+    erasing.abort();
     if let Some((rpc, serving)) = rpc {
         rpc.stop(&serving).await;
     }

@@ -7,12 +7,14 @@ use crate::limits;
 use crate::node::{Node, now};
 use std::sync::Arc;
 use tally_audit::event::LineStood;
+use tally_domain::key::end::KeyEnd;
 use tally_domain::ports::store::NamedLine;
 use tally_domain::{Action, Charge, ClusterId, Intent, Reason, Refusal, UnixMillis};
 use tally_policy::{Bundle, Decision, Denied, Need, SignedBundle, Trust};
 use tally_proto::v1;
 use tally_signer::admit::NO_RULE;
-use tally_signer::judge::{ApprovalInput, Judged, KeyView, judge};
+use tally_signer::judge::{ApprovalInput, Judged, judge};
+use tally_signer::key_end::check_step;
 
 /// How much of a simulated decision a caller may see.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -99,7 +101,8 @@ fn refusal_details(refused: &Refusal) -> Vec<String> {
 fn check_freezes(node: &Node, intent: &Intent, judged: Option<&Judged>) -> Result<(), Refusal> {
     let known = node.freezes.known();
     match intent.action {
-        Action::Freeze | Action::Unfreeze | Action::VetoPolicy => Ok(()),
+        Action::Freeze | Action::Unfreeze | Action::VetoPolicy | Action::RetireKey => Ok(()),
+        Action::DestroyKey => check_step(KeyEnd::Destroy, &intent.key, &known),
         Action::CreateKey | Action::CreateHsmKey | Action::CreateKek | Action::CreateDomain => {
             match judged.map(|judged| &judged.decision) {
                 Some(Decision::Permit { .. }) => known.check_making(),
@@ -121,12 +124,7 @@ pub fn judged(
     bundle: &Bundle,
     now: UnixMillis,
 ) -> Result<Option<Judged>, Refusal> {
-    if let Some(held) = node.hsm_keys.get(&intent.key) {
-        return judge(intent, KeyView::Hsm(&held.record), people, bundle, now);
-    }
-    let held = node.keys.get(&intent.key);
-    let key = held.as_ref().map_or(KeyView::None, |held| KeyView::Threshold(&held.record));
-    judge(intent, key, people, bundle, now)
+    node.with_key(&intent.key, |key| judge(intent, key, people, bundle, now))
 }
 
 /// Encodes a decision for a client. With the usage of limits in `usage`, a permit that finds no room becomes a denial.

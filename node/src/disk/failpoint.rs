@@ -3,7 +3,9 @@
 
 use tally_domain::KekState;
 use tally_domain::ports::store::tokens::{CursorWrite, KeyWrite, VaultWrite};
-use tally_domain::ports::store::{ApprovalWrite, BundleWrite, FreezeWrite, KekWrite, Step, StoreError, Write};
+use tally_domain::ports::store::{
+    ApprovalWrite, BundleWrite, FreezeWrite, KekWrite, KeyEndWrite, Step, StoreError, Write,
+};
 
 /// Before or after the step is durable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -23,7 +25,8 @@ pub struct Failpoint(
 impl Failpoint {
     /// The name of a step: `vote`, `concur`, `release`, `complete`, `name`, `activate`, `wrap`, `rotate`, `destroying`,
     /// `destroyed`, `freeze`, `lift`, `await`, `said`, `bundle-seen`, `bundle-vote`, `bundle-veto`, `bundle-active`, `keep`,
-    /// `shred`, `page`, `turn`, `turned`, `retire`, `gone`, `promise`, `share`, `ban`, `start`, or none of them.
+    /// `shred`, `page`, `turn`, `turned`, `retire`, `gone`, `promise`, `share`, `ban`, `start`, `key-end`, `erase`,
+    /// `erased`, or none of them.
     pub fn of(step: &Step) -> Self {
         let name = step.writes.iter().find_map(|w| match w {
             Write::Kek(write) => kek(write),
@@ -37,6 +40,9 @@ impl Failpoint {
             Write::PutPendingKey { .. } => Some("share"),
             Write::PutHsmKey { .. } => Some("name"),
             Write::ActivateHsmKey { .. } => Some("activate"),
+            Write::KeyEnd(_, KeyEndWrite::Certified { .. }) => Some("key-end"),
+            Write::KeyEnd(_, KeyEndWrite::EraseShare) => Some("erase"),
+            Write::KeyEnd(_, KeyEndWrite::Erased) => Some("erased"),
             Write::Freeze(FreezeWrite::Put { .. }) => Some("freeze"),
             Write::Freeze(FreezeWrite::Lift { .. }) => Some("lift"),
             Write::Approval(ApprovalWrite::Await(_)) => Some("await"),

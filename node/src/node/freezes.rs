@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use tally_domain::boot::Statement;
 use tally_domain::freeze::{Unfreeze, UnfreezeCertificate};
 use tally_domain::ports::store::{FreezeState, Store};
-use tally_domain::{Digest, Freeze, FreezeName, NodeName, Reason, Refusal};
+use tally_domain::{Digest, Freeze, FreezeName, KeyName, NodeName, Reason, Refusal};
 use tally_signer::freeze::{Freezes as Ledger, Frozen};
 
 /// A statement that every node must have.
@@ -58,6 +58,7 @@ impl Freezes {
                 }
             }
         }
+        store.key_ends()?.into_iter().for_each(|row| ledger.note_retired(row.key));
         let mut lifts = BTreeMap::new();
         for row in store.unfreezes()? {
             let certificate = UnfreezeCertificate::decode(row.certificate.as_slice()).map_err(|_| Reason::Tampered)?;
@@ -74,6 +75,11 @@ impl Freezes {
     /// Notes a freeze, after it is durable.
     pub fn note(&self, frozen: Frozen) {
         Arc::make_mut(&mut self.ledger.write().unwrap_or_else(PoisonError::into_inner)).note(frozen);
+    }
+
+    /// Notes a retirement, after it is durable.
+    pub fn note_retired(&self, key: KeyName) {
+        Arc::make_mut(&mut self.ledger.write().unwrap_or_else(PoisonError::into_inner)).note_retired(key);
     }
 
     /// Notes a certificate that lifts freezes, after it is durable.

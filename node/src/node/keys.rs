@@ -1,4 +1,4 @@
-//! Threshold keys of this node: their records, and its shares, each opened once and kept for the life of the process.
+//! Threshold keys of this node: their records, and its shares, each opened once and kept until its key is retired.
 
 use crate::wire::reply;
 use std::collections::HashMap;
@@ -22,7 +22,8 @@ pub struct Held {
 #[derive(Default)]
 pub struct Keys {
     held: RwLock<HashMap<KeyName, Held>>,
-    shares: RwLock<HashMap<KeyName, Arc<KeyShare>>>,
+    /// `None` for a share that must not be kept any more.
+    shares: RwLock<HashMap<KeyName, Option<Arc<KeyShare>>>>,
 }
 
 impl Keys {
@@ -69,11 +70,17 @@ impl Keys {
         hsm: &dyn Hsm,
     ) -> Result<Arc<KeyShare>, Refusal> {
         if let Some(share) = self.shares.read().unwrap_or_else(PoisonError::into_inner).get(&record.name) {
-            return Ok(share.clone());
+            return Ok(share.clone().ok_or(Reason::KeyRetired)?);
         }
         let share = Arc::new(self.unseal(record, me, store, hsm).await?);
-        self.shares.write().unwrap_or_else(PoisonError::into_inner).insert(record.name.clone(), share.clone());
-        Ok(share)
+        let mut shares = self.shares.write().unwrap_or_else(PoisonError::into_inner);
+        Ok(shares.entry(record.name.clone()).or_insert(Some(share)).clone().ok_or(Reason::KeyRetired)?)
+    }
+
+    /// Drops the opened share of a retired key, also one that the token is opening now. A running session drops its own when
+    /// the store refuses its next step.
+    pub fn close(&self, name: &KeyName) {
+        self.shares.write().unwrap_or_else(PoisonError::into_inner).insert(name.clone(), None);
     }
 
     /// Like [`Self::share`], but always reads and opens the stored share, and does not keep it.

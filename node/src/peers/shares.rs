@@ -30,11 +30,14 @@ const KEYS_MAX: usize = 100_000;
 /// Tries this node's shares whenever they are due, one after the other, until the runtime ends.
 pub async fn maintain(node: Arc<Node>) {
     loop {
-        for held in node.keys.all().into_iter().filter(|held| held.state == KeyState::Active) {
+        for held in signers::active(&node) {
             if node.shares.is_due(&held.record.name) {
                 // The opened share is dropped at once.
                 let opened = node.keys.unseal(&held.record, node.name(), &*node.store, &*node.hsm).await.map(drop);
-                node.shares.note(&held.record.name, found(&opened));
+                // A share that was destroyed during the trial is not lost.
+                if node.key_ends.get(&held.record.name).is_none() {
+                    node.shares.note(&held.record.name, found(&opened));
+                }
             }
         }
         tokio::time::sleep(TICK).await;

@@ -106,6 +106,8 @@ fn turn(node: &Node, read: &DecodedRequest, owner: &NodeName) -> Option<Duration
         DecodedRequest::Hsm(subject) => (subject.record().home == *me).then_some(Duration::ZERO),
         // A card number or token goes only to the client, which calls again once the request is approved.
         DecodedRequest::Tokens(_) => None,
+        // The client has the last word on what cannot be undone, and needs the answer of each node.
+        DecodedRequest::KeyEnd(..) => None,
         DecodedRequest::Threshold(subject) => {
             let holders = &subject.record().participants;
             if !holders.contains(me) {

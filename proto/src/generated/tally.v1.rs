@@ -31,7 +31,7 @@ pub struct IntentBody {
     #[prost(string, tag = "3")]
     pub client: ::prost::alloc::string::String,
     /// 1 = sign, 2 = create key, 3 = create key in an HSM, 4 = generate data key, 5 = wrap, 6 = unwrap, 7 = rewrap,
-    /// 8 = create KEK, 9 = change KEK, 20 = freeze, 21 = unfreeze.
+    /// 8 = create KEK, 9 = change KEK, 20 = freeze, 21 = unfreeze, 22 = retire key, 23 = destroy key.
     #[prost(uint32, tag = "4")]
     pub action: u32,
     #[prost(string, tag = "5")]
@@ -41,7 +41,8 @@ pub struct IntentBody {
     pub path: ::prost::alloc::vec::Vec<u32>,
     /// 1 = raw unsigned EVM transaction, 2 = message, 3 = KeySpecBody, 4 = raw digest (32 bytes, HSM keys of purpose raw only),
     /// 5 = file of bank payments (ISO 20022 pain.001), 6 = HsmKeySpecBody, 7 = WrapSpecBody, 8 = KekSpecBody,
-    /// 20 = FreezeSpecBody, 21 = UnfreezeSpecBody, 50 = typed data (EIP-712, JSON), 51 = message under the EIP-191 prefix,
+    /// 20 = FreezeSpecBody, 21 = UnfreezeSpecBody, 22 = no content, to retire or destroy a key,
+    /// 50 = typed data (EIP-712, JSON), 51 = message under the EIP-191 prefix,
     /// 52 = RawDigestList (from edition 2 of the policy bundle on).
     #[prost(uint32, tag = "7")]
     pub kind: u32,
@@ -179,6 +180,12 @@ pub struct Statement {
 /// One vote of each signer, all for the same thing.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Certificate {
+    #[prost(message, repeated, tag = "1")]
+    pub votes: ::prost::alloc::vec::Vec<Statement>,
+}
+/// The votes of a majority of nodes to retire a key, or to destroy it.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct KeyEndCertificate {
     #[prost(message, repeated, tag = "1")]
     pub votes: ::prost::alloc::vec::Vec<Statement>,
 }
@@ -2147,6 +2154,54 @@ pub struct DeriveKeyResponse {
     pub evm_address: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RetireKeyRequest {
+    /// An envelope around an IntentBody with action 22, kind 22 and no content.
+    #[prost(message, optional, tag = "1")]
+    pub intent: ::core::option::Option<Envelope>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RetireKeyResponse {
+    #[prost(message, optional, tag = "1")]
+    pub end: ::core::option::Option<KeyEnd>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DestroyKeyRequest {
+    /// An envelope around an IntentBody with action 23, kind 22 and no content.
+    #[prost(message, optional, tag = "1")]
+    pub intent: ::core::option::Option<Envelope>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DestroyKeyResponse {
+    #[prost(message, optional, tag = "1")]
+    pub end: ::core::option::Option<KeyEnd>,
+}
+/// A certified, and so final, retirement or destruction. It is finished only when every node has the state that was asked for.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct KeyEnd {
+    /// The rule that permitted it; empty if it was certified before this call.
+    #[prost(string, tag = "1")]
+    pub rule: ::prost::alloc::string::String,
+    /// Of the key's last certified step.
+    #[prost(bytes = "vec", tag = "2")]
+    pub request_id: ::prost::alloc::vec::Vec<u8>,
+    #[prost(message, optional, tag = "3")]
+    pub certificate: ::core::option::Option<KeyEndCertificate>,
+    /// Every node of the roster.
+    #[prost(message, repeated, tag = "4")]
+    pub nodes: ::prost::alloc::vec::Vec<KeyEndAtNode>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyEndAtNode {
+    #[prost(string, tag = "1")]
+    pub node: ::prost::alloc::string::String,
+    /// "retired", "destroying" or "destroyed", as the node reports it; empty if it has not.
+    #[prost(string, tag = "2")]
+    pub state: ::prost::alloc::string::String,
+    /// What holds the node up, as a reason's word: such as FROZEN or HSM; SIGNERS if it is away; BUNDLE_EDITION if it must be updated.
+    #[prost(string, tag = "3")]
+    pub reason: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Key {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
@@ -2161,6 +2216,7 @@ pub struct Key {
     #[prost(uint32, tag = "6")]
     pub epoch: u32,
     /// "pending", "active", or "frozen": active, and a freeze in force at this node covers it.
+    /// At its end: "retired", then "destroying" until this node has erased its part, then "destroyed".
     #[prost(string, tag = "7")]
     pub state: ::prost::alloc::string::String,
     #[prost(string, repeated, tag = "8")]
@@ -2204,7 +2260,7 @@ pub mod key_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Creates and shows keys.
+    /// Creates, shows and ends keys.
     #[derive(Debug, Clone)]
     pub struct KeyServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -2381,6 +2437,57 @@ pub mod key_service_client {
                 .insert(GrpcMethod::new("tally.v1.KeyService", "DeriveKey"));
             self.inner.unary(req, path, codec).await
         }
+        /// A signing key never signs again. A majority of nodes must permit it. After APPROVALS_REQUIRED, send the same intent again once
+        /// persons have approved. For a key that is retired already the call only brings the nodes up to date that are behind.
+        pub async fn retire_key(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RetireKeyRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RetireKeyResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.KeyService/RetireKey",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.KeyService", "RetireKey"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Every node erases its part of a retired key that is not frozen; otherwise as RetireKey. Name and public key stay.
+        pub async fn destroy_key(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DestroyKeyRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DestroyKeyResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.KeyService/DestroyKey",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.KeyService", "DestroyKey"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -2424,8 +2531,25 @@ pub mod key_service_server {
             tonic::Response<super::DeriveKeyResponse>,
             tonic::Status,
         >;
+        /// A signing key never signs again. A majority of nodes must permit it. After APPROVALS_REQUIRED, send the same intent again once
+        /// persons have approved. For a key that is retired already the call only brings the nodes up to date that are behind.
+        async fn retire_key(
+            &self,
+            request: tonic::Request<super::RetireKeyRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RetireKeyResponse>,
+            tonic::Status,
+        >;
+        /// Every node erases its part of a retired key that is not frozen; otherwise as RetireKey. Name and public key stay.
+        async fn destroy_key(
+            &self,
+            request: tonic::Request<super::DestroyKeyRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DestroyKeyResponse>,
+            tonic::Status,
+        >;
     }
-    /// Creates and shows keys.
+    /// Creates, shows and ends keys.
     #[derive(Debug)]
     pub struct KeyServiceServer<T> {
         inner: Arc<T>,
@@ -2665,6 +2789,96 @@ pub mod key_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = DeriveKeySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tally.v1.KeyService/RetireKey" => {
+                    #[allow(non_camel_case_types)]
+                    struct RetireKeySvc<T: KeyService>(pub Arc<T>);
+                    impl<
+                        T: KeyService,
+                    > tonic::server::UnaryService<super::RetireKeyRequest>
+                    for RetireKeySvc<T> {
+                        type Response = super::RetireKeyResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RetireKeyRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as KeyService>::retire_key(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RetireKeySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tally.v1.KeyService/DestroyKey" => {
+                    #[allow(non_camel_case_types)]
+                    struct DestroyKeySvc<T: KeyService>(pub Arc<T>);
+                    impl<
+                        T: KeyService,
+                    > tonic::server::UnaryService<super::DestroyKeyRequest>
+                    for DestroyKeySvc<T> {
+                        type Response = super::DestroyKeyResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DestroyKeyRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as KeyService>::destroy_key(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DestroyKeySvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -3841,6 +4055,9 @@ pub struct GreetResponse {
     /// Another number each time that the peer's shares are in another state, for FetchShares; 0 if it does not tell.
     #[prost(uint64, tag = "20")]
     pub shares: u64,
+    /// Digest of which keys the peer knows to be retired or destroyed, for FetchKeyEnds; empty if it does not tell.
+    #[prost(bytes = "vec", tag = "21")]
+    pub key_ends: ::prost::alloc::vec::Vec<u8>,
     /// What the peer has of the caller.
     #[prost(message, optional, tag = "2")]
     pub signed: ::core::option::Option<SignedByNode>,
@@ -4131,6 +4348,49 @@ pub struct ProposeUnfreezeRequest {
 pub struct ProposeUnfreezeResponse {
     #[prost(message, optional, tag = "1")]
     pub statement: ::core::option::Option<Statement>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ProposeKeyEndRequest {
+    #[prost(message, optional, tag = "1")]
+    pub intent: ::core::option::Option<Envelope>,
+    #[prost(bytes = "vec", tag = "2")]
+    pub bundle_digest: ::prost::alloc::vec::Vec<u8>,
+    /// Approvals under which the proposer was permitted, by person; at most 32.
+    #[prost(message, repeated, tag = "3")]
+    pub approvals: ::prost::alloc::vec::Vec<Envelope>,
+    /// With a destruction, for a peer that has missed the retirement.
+    #[prost(message, optional, tag = "4")]
+    pub retirement: ::core::option::Option<KeyEndCertificate>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ProposeKeyEndResponse {
+    #[prost(message, optional, tag = "1")]
+    pub vote: ::core::option::Option<Statement>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AnnounceKeyEndRequest {
+    #[prost(message, optional, tag = "1")]
+    pub certificate: ::core::option::Option<KeyEndCertificate>,
+}
+/// As in KeyEndAtNode.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AnnounceKeyEndResponse {
+    #[prost(string, tag = "1")]
+    pub state: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub reason: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FetchKeyEndsRequest {
+    /// The last key of the page before.
+    #[prost(string, tag = "1")]
+    pub after: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FetchKeyEndsResponse {
+    /// By key; fewer than 8 on the last page.
+    #[prost(message, repeated, tag = "1")]
+    pub certificates: ::prost::alloc::vec::Vec<KeyEndCertificate>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AnnounceApprovalRequest {
@@ -4595,6 +4855,81 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("tally.v1.PeerService", "ProposeUnfreeze"));
             self.inner.unary(req, path, codec).await
         }
+        /// Asks for the peer's vote to retire or destroy a key. The peer admits the intent by itself before it answers.
+        pub async fn propose_key_end(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ProposeKeyEndRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ProposeKeyEndResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PeerService/ProposeKeyEnd",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.PeerService", "ProposeKeyEnd"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// The peer stores the certificate and acts on it before it answers.
+        pub async fn announce_key_end(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AnnounceKeyEndRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AnnounceKeyEndResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PeerService/AnnounceKeyEnd",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.PeerService", "AnnounceKeyEnd"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// The last certificate of each retired or destroyed key, for a node that was away.
+        pub async fn fetch_key_ends(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FetchKeyEndsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FetchKeyEndsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PeerService/FetchKeyEnds",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.PeerService", "FetchKeyEnds"));
+            self.inner.unary(req, path, codec).await
+        }
         /// A request that waits for persons, and what they have said: the peer has it on its disk when it answers.
         pub async fn announce_approval(
             &mut self,
@@ -4820,6 +5155,30 @@ pub mod peer_service_server {
             request: tonic::Request<super::ProposeUnfreezeRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ProposeUnfreezeResponse>,
+            tonic::Status,
+        >;
+        /// Asks for the peer's vote to retire or destroy a key. The peer admits the intent by itself before it answers.
+        async fn propose_key_end(
+            &self,
+            request: tonic::Request<super::ProposeKeyEndRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ProposeKeyEndResponse>,
+            tonic::Status,
+        >;
+        /// The peer stores the certificate and acts on it before it answers.
+        async fn announce_key_end(
+            &self,
+            request: tonic::Request<super::AnnounceKeyEndRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AnnounceKeyEndResponse>,
+            tonic::Status,
+        >;
+        /// The last certificate of each retired or destroyed key, for a node that was away.
+        async fn fetch_key_ends(
+            &self,
+            request: tonic::Request<super::FetchKeyEndsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FetchKeyEndsResponse>,
             tonic::Status,
         >;
         /// A request that waits for persons, and what they have said: the peer has it on its disk when it answers.
@@ -5462,6 +5821,141 @@ pub mod peer_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ProposeUnfreezeSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tally.v1.PeerService/ProposeKeyEnd" => {
+                    #[allow(non_camel_case_types)]
+                    struct ProposeKeyEndSvc<T: PeerService>(pub Arc<T>);
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::ProposeKeyEndRequest>
+                    for ProposeKeyEndSvc<T> {
+                        type Response = super::ProposeKeyEndResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ProposeKeyEndRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as PeerService>::propose_key_end(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ProposeKeyEndSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tally.v1.PeerService/AnnounceKeyEnd" => {
+                    #[allow(non_camel_case_types)]
+                    struct AnnounceKeyEndSvc<T: PeerService>(pub Arc<T>);
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::AnnounceKeyEndRequest>
+                    for AnnounceKeyEndSvc<T> {
+                        type Response = super::AnnounceKeyEndResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AnnounceKeyEndRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as PeerService>::announce_key_end(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AnnounceKeyEndSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tally.v1.PeerService/FetchKeyEnds" => {
+                    #[allow(non_camel_case_types)]
+                    struct FetchKeyEndsSvc<T: PeerService>(pub Arc<T>);
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::FetchKeyEndsRequest>
+                    for FetchKeyEndsSvc<T> {
+                        type Response = super::FetchKeyEndsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FetchKeyEndsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as PeerService>::fetch_key_ends(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FetchKeyEndsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -83,8 +83,12 @@ fn barred(node: &Node, held: &Held, name: &NodeName) -> &'static str {
     }
 }
 
-fn active(node: &Node) -> impl Iterator<Item = Held> {
-    node.keys.all().into_iter().filter(|held| held.state == KeyState::Active)
+/// The keys that sign. Nobody misses a share of a retired one.
+pub(super) fn active(node: &Node) -> impl Iterator<Item = Held> {
+    node.keys
+        .all()
+        .into_iter()
+        .filter(|held| held.state == KeyState::Active && node.key_ends.get(&held.record.name).is_none())
 }
 
 /// Groups keys whose share-holders are in the same state. Those that are nearest to being lost come first.

@@ -1,0 +1,175 @@
+//! Retires and destroys keys for clients. A majority of nodes votes, each by its own policy. The leader then gives every node
+//! the certificate, and answers with how far each has come.
+
+use super::erase::erase;
+use crate::bundle;
+use crate::disk::commit;
+use crate::life::{self, Admitted, Call, Request, Running, Turn, Work, majority};
+use crate::node::{Node, now};
+use crate::peers::key_ends::{certificate_in, certificate_out, learn};
+use crate::request;
+use crate::wire;
+use futures_util::future::join_all;
+use std::sync::Arc;
+use std::time::Duration;
+use tally_domain::boot::Statement;
+use tally_domain::key::KeyState;
+use tally_domain::key::end::{EndState, KeyEnd, KeyEndCertificate, KeyEndVote};
+use tally_domain::reason::Cause;
+use tally_domain::{Edition, Intent, KeyName, NodeName, Reason, Refusal};
+use tally_proto::v1;
+use tally_signer::admit::Opened;
+use tally_signer::approval::Question;
+use tally_signer::key_end::{EndKey, admit_end};
+use tally_signer::request::Started;
+
+/// Retires or destroys a key for a client. If that step is certified already, only finishes it at the nodes that are behind.
+///
+/// # Errors
+/// A [`Refusal`]; `PARTICIPANTS` when fewer than a majority of nodes permit it.
+pub async fn end(call: Call, end: KeyEnd) -> Result<v1::KeyEnd, Refusal> {
+    let request = call.open(end.action()).await?;
+    let (node, key) = (&request.node.clone(), &request.opened.intent().key.clone());
+    let rule = if is_certified(&request, end).await { String::new() } else { life::run(request, admit).await? };
+    let ended = node.key_ends.get(key).ok_or(Reason::Tampered)?;
+    let (bundle, certificate) = (node.bundle(), certificate_out(&ended.certificate));
+    let nodes = join_all(bundle.roster().nodes.iter().map(|at| announce(node, &at.name, key, &certificate))).await;
+    Ok(v1::KeyEnd { rule, request_id: ended.vote.request_id.0.to_vec(), certificate: Some(certificate), nodes })
+}
+
+/// Whether the step is certified already, and the client is one that may ask for it. Nothing is left to vote on or to
+/// approve then.
+async fn is_certified(Request { node, opened, .. }: &Request, end: KeyEnd) -> bool {
+    let intent = opened.intent();
+    if node.key_ends.state(&intent.key) < Some(end.certified()) || request::stored_result(node, opened).is_err() {
+        return false;
+    }
+    let _turn = Certify::prepare(node, intent).await;
+    let ask = node.with_key(&intent.key, |key| EndKey::read(intent, key));
+    let decided = ask.and_then(|ask| Question::of(opened, &ask).decide(&node.bundle(), now()));
+    decided.err().is_none_or(|refusal| refusal.reason == Reason::ApprovalsRequired)
+}
+
+fn admit(node: &Node, opened: Opened, _: Option<&[u8]>) -> Admitted<Certify> {
+    let (name, freezes) = (opened.intent().key.clone(), node.freezes.known());
+    let permit = node.with_key(&name, |key| admit_end(opened, key, &freezes, node.name(), &node.bundle(), now()))?;
+    // The name of a pending key may yet go to another record.
+    let state = node.hsm_keys.get(&name).map(|held| held.state()).or_else(|| Some(node.keys.get(&name)?.state));
+    if state == Some(KeyState::Active) { Ok((permit, Certify)) } else { Err(Reason::KeyNotActive.into()) }
+}
+
+struct Certify;
+
+impl Work for Certify {
+    type Ask = EndKey;
+    /// The rule that permitted it.
+    type Answer = String;
+
+    const TIME_MAX: Duration = life::UNLIMITED;
+
+    /// Learns the record of a threshold key: a witness has none of its own.
+    async fn prepare<'a>(node: &'a Arc<Node>, intent: &Intent) -> Turn<'a> {
+        if node.hsm_keys.get(&intent.key).is_none() {
+            request::learn_key(node, &intent.key).await;
+        }
+        None
+    }
+
+    fn repeat(_: &Node, _: &Intent, _: &[u8]) -> Result<Option<String>, Refusal> {
+        Ok(Some(String::new()))
+    }
+
+    async fn work(self, node: &Arc<Node>, started: Started<EndKey>, running: &Running) -> Result<String, Refusal> {
+        let (own, vote) = (cast(node, &started).await?, started.vote());
+        let proposal = &v1::ProposeKeyEndRequest {
+            intent: Some(wire::envelope_out(started.opened().envelope())),
+            bundle_digest: started.bundle().0.to_vec(),
+            approvals: started.approvals().iter().map(wire::envelope_out).collect(),
+            retirement: node.key_ends.get(&vote.key).map(|ended| certificate_out(&ended.certificate)),
+        };
+        let ask = |peer| async move {
+            check_updated(node, &peer)?;
+            Ok(node.peers.ask(&peer, |mut p| async move { p.propose_key_end(proposal.clone()).await }).await?.vote)
+        };
+        let votes = majority::collect(node, own, ask, |statement, roster| {
+            KeyEndVote::open(statement, roster).ok().and_then(|(by, theirs)| (theirs == vote).then_some(by))
+        });
+        let (votes, needed) = (votes.await?, KeyEndCertificate::votes_needed(node.bundle().roster()));
+        if votes.len() < needed {
+            return Err(Refusal::new(Reason::Participants).because(Cause::TooFew { needed, available: votes.len() }));
+        }
+        learn(node, KeyEndCertificate { votes }).await?;
+        // `learn` has completed the request, unless another request for the same step came first.
+        running.complete(Default::default(), vote.to_bytes()).await?;
+        Ok(started.rule().to_owned())
+    }
+}
+
+/// Answers a leader with this node's vote, if this node's policy permits the request.
+///
+/// # Errors
+/// A [`Refusal`].
+pub async fn on_proposal(
+    node: &Arc<Node>,
+    leader: NodeName,
+    proposal: v1::ProposeKeyEndRequest,
+) -> Result<v1::ProposeKeyEndResponse, Refusal> {
+    bundle::same::check(node, &leader, &proposal.bundle_digest).await?;
+    if let Some(retirement) = proposal.retirement {
+        learn(node, certificate_in(retirement)).await?;
+    }
+    let (mut request, _guard) = Request::from_leader(node, leader, proposal.intent).await?;
+    let approvals = proposal.approvals.into_iter().map(|approval| wire::envelope_in(Some(approval)));
+    request.opened = request.opened.with_approvals(approvals.collect::<Result<_, _>>()?);
+    let _turn = Certify::prepare(node, request.opened.intent()).await;
+    let vote = cast(node, &life::join(&request, admit).await?).await?;
+    Ok(v1::ProposeKeyEndResponse { vote: Some(wire::statement_out(&vote)) })
+}
+
+/// Signs this node's vote. It is on the disk before it is returned.
+async fn cast(node: &Node, started: &Started<EndKey>) -> Result<Statement, Refusal> {
+    let (vote, step) = started.sign_vote(&node.boot, now());
+    commit(node, step).await?;
+    Ok(vote)
+}
+
+/// Has one node act on a certificate, and gives its own report, or why there is none.
+async fn announce(node: &Node, to: &NodeName, key: &KeyName, certificate: &v1::KeyEndCertificate) -> v1::KeyEndAtNode {
+    let answer = async {
+        if to == node.name() {
+            return Ok(finish(node, key).await);
+        }
+        check_updated(node, to)?;
+        let request = v1::AnnounceKeyEndRequest { certificate: Some(certificate.clone()) };
+        node.peers.ask(to, |mut p| async move { p.announce_key_end(request).await }).await
+    };
+    let (state, reason) = match answer.await {
+        Ok(answer) => (EndState::parse(&answer.state), Reason::parse(&answer.reason)),
+        Err(refusal) => (None, Some(refusal.reason)),
+    };
+    let (state, reason) = (state.map_or("", EndState::as_str).into(), reason.map_or("", Reason::as_str).into());
+    v1::KeyEndAtNode { node: to.to_string(), state, reason }
+}
+
+/// Acts on a certificate that a peer has sent, and answers with how far this node has come.
+///
+/// # Errors
+/// As [`learn`].
+pub async fn on_announcement(
+    node: &Node,
+    request: v1::AnnounceKeyEndRequest,
+) -> Result<v1::AnnounceKeyEndResponse, Refusal> {
+    let key = learn(node, certificate_in(request.certificate.unwrap_or_default())).await?;
+    Ok(finish(node, &key).await)
+}
+
+async fn finish(node: &Node, key: &KeyName) -> v1::AnnounceKeyEndResponse {
+    let reason = erase(node, key).await.err().map_or("", |refusal| refusal.reason.as_str()).into();
+    v1::AnnounceKeyEndResponse { state: node.key_ends.state(key).map_or("", EndState::as_str).into(), reason }
+}
+
+/// Refuses for a peer of the first release, which lacks these calls and would pass for one that is away.
+fn check_updated(node: &Node, peer: &NodeName) -> Result<(), Refusal> {
+    let is_older = node.peers.status(peer).edition == Some(Edition::One.number());
+    if is_older { Err(Reason::BundleEdition.into()) } else { Ok(()) }
+}

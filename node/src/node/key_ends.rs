@@ -1,0 +1,77 @@
+//! Retired and destroyed keys as this node knows them.
+
+use prost::Message as _;
+use std::collections::BTreeMap;
+use std::sync::{Arc, PoisonError, RwLock};
+use tally_domain::digest::TaggedHash;
+use tally_domain::key::end::{EndState, KeyEndCertificate, KeyEndVote};
+use tally_domain::ports::store::Store;
+use tally_domain::{Digest, KeyName, Reason, Refusal};
+
+/// The last certified step of a key's end.
+#[derive(Clone)]
+pub struct Ended {
+    /// How far this node has come.
+    pub state: EndState,
+    /// What the certificate says.
+    pub vote: KeyEndVote,
+    /// The certificate.
+    pub certificate: KeyEndCertificate,
+}
+
+/// All retired and destroyed keys.
+#[derive(Default)]
+pub struct KeyEnds {
+    ended: RwLock<BTreeMap<KeyName, Arc<Ended>>>,
+    /// Held while a certificate is checked and written, so that it is logged once even if several peers send it.
+    pub learning: tokio::sync::Mutex<()>,
+    /// Held while a secret is erased. A lock of its own, so that a slow token delays no retirement.
+    pub erasing: tokio::sync::Mutex<()>,
+}
+
+impl KeyEnds {
+    /// Reads all from the store.
+    ///
+    /// # Errors
+    /// When a stored row does not read, or does not fit its certificate.
+    pub fn load(store: &dyn Store) -> Result<Self, Refusal> {
+        let ends = Self::default();
+        for row in store.key_ends()? {
+            let certificate = KeyEndCertificate::decode(row.certificate.as_slice()).map_err(|_| Reason::Tampered)?;
+            let vote = certificate.claimed().map_err(|_| Reason::Tampered)?;
+            if vote.key != row.key || vote.end.certified() != row.state.min(EndState::Destroying) {
+                return Err(Reason::Tampered.into());
+            }
+            ends.put(Ended { state: row.state, vote, certificate });
+        }
+        Ok(ends)
+    }
+
+    /// Notes a step, after it is durable.
+    pub fn put(&self, ended: Ended) {
+        self.ended.write().unwrap_or_else(PoisonError::into_inner).insert(ended.vote.key.clone(), Arc::new(ended));
+    }
+
+    /// One key, if it is retired or destroyed.
+    pub fn get(&self, key: &KeyName) -> Option<Arc<Ended>> {
+        self.ended.read().unwrap_or_else(PoisonError::into_inner).get(key).cloned()
+    }
+
+    /// How far this node has come with a key's end.
+    pub fn state(&self, key: &KeyName) -> Option<EndState> {
+        self.get(key).map(|ended| ended.state)
+    }
+
+    /// All of them by name.
+    pub fn all(&self) -> Vec<Arc<Ended>> {
+        self.ended.read().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
+    }
+
+    /// A digest that is the same at all nodes that know of the same steps.
+    pub fn digest(&self) -> Digest {
+        let add = |hash: TaggedHash, ended: &Arc<Ended>| {
+            hash.field(ended.vote.key.as_str().as_bytes()).field(ended.vote.end.as_str().as_bytes())
+        };
+        self.all().iter().fold(TaggedHash::new("tally/v1/key-ends"), add).finish()
+    }
+}
