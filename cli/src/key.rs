@@ -1,7 +1,8 @@
-//! `tally key`: creates and shows keys.
+//! `tally key`: creates, shows and ends keys.
 
 mod create;
 mod csr;
+mod end;
 mod public;
 mod show;
 
@@ -12,10 +13,12 @@ use crate::output::{Shown, Usage};
 use crate::profile::ProfileArg;
 use create::Create;
 use csr::Csr;
+use end::End;
 use public::Format;
 use serde_json::json;
 use tally_chains::{BitcoinNetwork, taproot_address};
 use tally_client::{Client, KeyBacking};
+use tally_domain::key::end::KeyEnd;
 use tally_domain::{DerivationPath, KeyName, Scheme};
 
 pub use public::jwk;
@@ -53,6 +56,10 @@ pub enum Key {
     },
     /// A certificate signing request (PKCS#10), signed by the key itself: policy decides about it as about any message.
     Csr(Csr),
+    /// Retire a signing key: it never signs again. Move what it holds first.
+    Retire(End),
+    /// Destroy a retired key: every node erases its share, or the HSM its key. Name and public key stay.
+    Destroy(End),
 }
 
 /// Families of chains with one form of address.
@@ -113,6 +120,8 @@ impl Key {
             }
             Self::Address { name, path, chain } => address(&client, &name, &path, chain).await,
             Self::Export { name, format } => public::export(&client.key(&name).await?, format),
+            Self::Retire(end) => end.run(&client, &Kept::beside(profile.path()?), KeyEnd::Retire).await,
+            Self::Destroy(end) => end.run(&client, &Kept::beside(profile.path()?), KeyEnd::Destroy).await,
             Self::Csr(csr) => csr.run(&client, &Kept::beside(profile.path()?)).await,
         }
     }

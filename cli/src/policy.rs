@@ -15,6 +15,7 @@ mod show;
 mod sign;
 mod test;
 
+pub use ask::simulated;
 pub use limits::left as limits_left;
 pub use read::{Read, any, now};
 

@@ -13,9 +13,6 @@ use tally_domain::{Action, ClientId, Reason, RequestId};
 /// Most requests of one page; the nodes' own limit.
 const PAGE_MAX: u32 = 200;
 
-/// What can be taken back.
-const CANCELLED: [Action; 2] = [Action::Sign, Action::Reveal];
-
 /// What nodes say of a request that enough persons have approved.
 const APPROVED: &str = "approved";
 
@@ -85,7 +82,7 @@ fn planned(request: &RequestInfo, me: &ClientId) -> Shown {
         _ if request.client != *me => (false, format!("it is of {}, who alone can cancel it", request.client)),
         RequestState::Completed(_) => (false, "it is done, and stays so".into()),
         RequestState::Refused(word) if word == Reason::Cancelled.as_str() => (false, "it is cancelled already".into()),
-        _ if !CANCELLED.iter().any(|action| action.as_str() == request.action) => {
+        _ if !Action::CANCELLABLE.iter().any(|action| action.as_str() == request.action) => {
             (false, format!("{} is nothing that can be cancelled", request.action))
         }
         RequestState::Received | RequestState::AwaitingApproval(_) | RequestState::Refused(_) => {

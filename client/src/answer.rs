@@ -58,7 +58,7 @@ pub struct KeyInfo {
     pub backing: KeyBacking,
     /// Its one purpose.
     pub purpose: Purpose,
-    /// `pending`, `active` or `frozen`; later versions have more words.
+    /// `pending`, `active`, `frozen`, `retired`, `destroying` or `destroyed`; later versions have more words.
     pub state: String,
     /// Of a threshold key: secp256k1 33 bytes compressed, Ed25519 32 bytes, Taproot the output key, 32 bytes. Of a key
     /// in an HSM: its SubjectPublicKeyInfo in DER. Empty for a KEK.

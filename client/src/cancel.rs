@@ -24,9 +24,8 @@ impl Client {
     /// The signed cancellation of a request.
     fn cancellation(&self, request: &RequestInfo) -> Result<Envelope, ClientError> {
         let profile = self.profile();
-        let none = ClientError::Order { field: "action", want: "a request to sign or to reveal" };
-        let action =
-            [Action::Sign, Action::Reveal].into_iter().find(|action| action.as_str() == request.action).ok_or(none)?;
+        let none = ClientError::Order { field: "action", want: "a request to sign, to reveal or to end a key" };
+        let action = Action::CANCELLABLE.into_iter().find(|action| action.as_str() == request.action).ok_or(none)?;
         let cancellation = Cancellation {
             cluster: profile.cluster.clone(),
             tenant: profile.tenant.clone(),

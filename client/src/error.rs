@@ -247,6 +247,9 @@ impl ClientError {
         match code {
             Code::DeadlineExceeded | Code::Cancelled => Self::Deadline { endpoint },
             _ if broken => Self::Unreachable { endpoint, what: innermost(status) },
+            Code::Unimplemented if status.message().is_empty() => {
+                Self::Status { endpoint, code, message: "the node's version lacks this call; update the node".into() }
+            }
             _ => Self::Status { endpoint, code, message: status.message().to_owned() },
         }
     }

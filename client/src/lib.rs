@@ -23,6 +23,7 @@ mod error;
 mod expiry;
 mod freezes;
 mod homes;
+mod key_ends;
 mod limits;
 mod order;
 mod policy;
@@ -50,6 +51,7 @@ pub use answer::{
 pub use audit::LogCheckpoint;
 pub use client::Client;
 pub use error::{ClientError, Exit, Refused};
+pub use key_ends::{EndedKey, KeyEndAtNode};
 pub use order::{APPROVAL_TIME_MAX_MS, Order, SealedIntent, VALIDITY_MS};
 pub use profile::{ENDPOINTS_MAX, Profile, ProfileError, signing_key};
 pub use retry::ATTEMPTS_MAX;

@@ -186,6 +186,16 @@ impl Order {
         Self::about(scope, Action::Unfreeze, ContentKind::UnfreezeSpec, content)
     }
 
+    /// To retire a signing key: it never signs again, at any path.
+    pub fn retire_key(key: KeyName) -> Self {
+        Self::new(Action::RetireKey, key, ContentKind::KeyEnd, Purpose::Message, Vec::new())
+    }
+
+    /// To have every node erase its part of a retired key.
+    pub fn destroy_key(key: KeyName) -> Self {
+        Self::new(Action::DestroyKey, key, ContentKind::KeyEnd, Purpose::Message, Vec::new())
+    }
+
     /// To have a policy bundle vetoed.
     ///
     /// # Errors

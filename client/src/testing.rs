@@ -21,7 +21,7 @@ pub enum Answered {
 type Reader = fn(&[u8]) -> Answered;
 
 /// Every answer that a node gives, by name.
-pub const ANSWERS: [(&str, Reader); 23] = [
+pub const ANSWERS: [(&str, Reader); 24] = [
     ("signed", |b| of(b, answer::signed)),
     ("key", |b| of(b, |k: v1::Key| answer::key(Some(k)))),
     ("request", |b| of(b, |r: v1::Request| answer::request(Some(r)))),
@@ -45,6 +45,7 @@ pub const ANSWERS: [(&str, Reader); 23] = [
     ("data key", |b| of(b, |r| answer::data_key(r).map(|key| key.wrapped))),
     ("unwrapped", |b| of(b, |r| answer::unwrapped(r).map(|opened| opened.by))),
     ("kek", |b| of(b, |k: v1::Kek| answer::kek(Some(k)))),
+    ("ended", |b| of(b, |end: v1::KeyEnd| crate::key_ends::ended(Some(end)))),
 ];
 
 fn of<M: Message + Default, T: Debug>(bytes: &[u8], read: impl FnOnce(M) -> Result<T, BadField>) -> Answered {

@@ -229,10 +229,16 @@ pub fn answers() -> Vec<Vec<u8>> {
                 .encode_to_vec(),
         ),
         ("kek", kek().encode_to_vec()),
+        ("ended", ended().encode_to_vec()),
     ];
     let numbered = |(name, bytes): (&str, Vec<u8>)| {
         let which = ANSWERS.iter().position(|(known, _)| *known == name).unwrap();
         [&[which as u8], bytes.as_slice()].concat()
     };
     all.into_iter().map(numbered).collect()
+}
+
+fn ended() -> v1::KeyEnd {
+    let nodes = vec![v1::KeyEndAtNode { node: "node-1".into(), state: "destroying".into(), reason: "FROZEN".into() }];
+    v1::KeyEnd { request_id: vec![7; 16], nodes, ..Default::default() }
 }

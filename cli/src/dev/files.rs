@@ -102,6 +102,13 @@ when { context.message.text && context.message.bytes <= 4096 };
 @id("operators-create-keys")
 permit (principal in Group::"operators", action == Action::"create_key", resource);
 
+@id("operators-retire-keys")
+permit (principal in Group::"operators", action == Action::"retire_key", resource);
+
+@id("operators-destroy-keys")
+@approvals("2 of treasury")
+permit (principal in Group::"operators", action == Action::"destroy_key", resource);
+
 @id("vault-keys")
 permit (principal in Group::"payouts",
         action in [Action::"generate_data_key", Action::"wrap", Action::"unwrap", Action::"rewrap"],
@@ -345,6 +352,8 @@ mod tests {
             "bitcoin-messages",
             "tokens",
             "operators-create-keys",
+            "operators-retire-keys",
+            "operators-destroy-keys",
             "vault-keys",
             "operators-create-keks",
             "operators-change-keks",

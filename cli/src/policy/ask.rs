@@ -10,7 +10,7 @@ use crate::sign::Content;
 use crate::words::utc;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
-use tally_client::{Exit, ReplayedChange};
+use tally_client::{Client, Exit, Order, ReplayedChange};
 use tally_domain::time::parse_span;
 use tally_domain::{DerivationPath, KeyName, Reason};
 use tally_policy::{SignedBundle, VALIDITY_MAX_MS, Validity};
@@ -40,16 +40,26 @@ impl Simulate {
         let client = profile.client()?;
         let order = self.content.order(&client, self.key, self.path).await?;
         let draft = self.draft.as_deref().map(envelope).transpose()?;
-        let judgement = client.simulate(&client.seal(order)?, draft).await?;
-        let exit = match judgement.verdict.as_str() {
-            "permit" => Exit::Done,
-            "needs-approval" => Exit::NeedsApproval,
-            _ => judgement.reason.as_deref().and_then(Reason::parse).map_or(Exit::Denied, Exit::of),
-        };
-        let mut lines = judgement::lines(&judgement, When::Now(read::now()));
-        lines.extend((!judgement.charges.is_empty()).then(|| LIMITS_AS.to_owned()));
-        Ok(Shown::with_exit(exit, lines.join("\n"), judgement::to_json(&judgement)))
+        let (exit, lines, json) = simulated(&client, order, draft).await?;
+        Ok(Shown::with_exit(exit, lines.join("\n"), json))
     }
+}
+
+/// What a node would decide: the exit code of the real request, the lines for people, and the JSON.
+pub async fn simulated(
+    client: &Client,
+    order: Order,
+    draft: Option<Vec<u8>>,
+) -> anyhow::Result<(Exit, Vec<String>, Value)> {
+    let judgement = client.simulate(&client.seal(order)?, draft).await?;
+    let exit = match judgement.verdict.as_str() {
+        "permit" => Exit::Done,
+        "needs-approval" => Exit::NeedsApproval,
+        _ => judgement.reason.as_deref().and_then(Reason::parse).map_or(Exit::Denied, Exit::of),
+    };
+    let mut lines = judgement::lines(&judgement, When::Now(read::now()));
+    lines.extend((!judgement.charges.is_empty()).then(|| LIMITS_AS.to_owned()));
+    Ok((exit, lines, judgement::to_json(&judgement)))
 }
 
 /// A draft as nodes read it; a directory is packed, and signed by nobody.

@@ -32,6 +32,7 @@ mod evm;
 mod freezes;
 mod frozen_keks;
 mod full_disk;
+mod key_ends;
 mod harness {
     pub mod admins;
     pub mod anvil;

@@ -51,7 +51,7 @@ const TAKEN: Gets = Refusal(Reason::KeyExists);
 const NO_NAME: Gets = NotThere(Reason::PolicyDenied);
 
 /// The method; another tenant's client, one of the tenant in no group, another tenant's auditor.
-const TABLE: [(&str, [Gets; 3]); 67] = [
+const TABLE: [(&str, [Gets; 3]); 72] = [
     ("SigningService/Sign", [NO_KEY, NO_RULE, NO_KEY]),
     ("SigningService/BatchSign", [NO_KEY, NO_RULE, NO_KEY]),
     ("SigningService/GetRequest", [NO_REQUEST, Theirs, NO_REQUEST]),
@@ -62,6 +62,8 @@ const TABLE: [(&str, [Gets; 3]); 67] = [
     ("ApprovalService/GetSummary", [NO_REQUEST, Theirs, NO_REQUEST]),
     ("ApprovalService/SubmitApproval", [NO_REQUEST, Theirs, NO_REQUEST]),
     ("KeyService/CreateKey", [TAKEN, NO_NAME, NO_NAME]),
+    ("KeyService/RetireKey", [NO_KEY, NO_RULE, NO_KEY]),
+    ("KeyService/DestroyKey", [NO_KEY, Refusal(Reason::KeyNotRetired), NO_KEY]),
     ("KeyService/GetKey", [NO_KEY, Theirs, Theirs]),
     ("KeyService/ListKeys", [Nothing, Theirs, Theirs]),
     ("KeyService/DeriveKey", [NO_KEY, Answer, Answer]),
@@ -114,6 +116,9 @@ const TABLE: [(&str, [Gets; 3]); 67] = [
     ("PeerService/AnnounceFreeze", [NO_NODE; 3]),
     ("PeerService/FetchFreezes", [NO_NODE; 3]),
     ("PeerService/ProposeUnfreeze", [NO_NODE; 3]),
+    ("PeerService/ProposeKeyEnd", [NO_NODE; 3]),
+    ("PeerService/AnnounceKeyEnd", [NO_NODE; 3]),
+    ("PeerService/FetchKeyEnds", [NO_NODE; 3]),
     ("PeerService/AnnounceApproval", [NO_NODE; 3]),
     ("PeerService/TellBundle", [NO_NODE; 3]),
     ("PeerService/FetchBundle", [NO_NODE; 3]),

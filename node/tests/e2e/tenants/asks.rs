@@ -157,6 +157,8 @@ impl Caller {
             "GetKey" | "DeriveKey" => {
                 return of.signs.map(|name| v1::GetKeyRequest { name: name.into() }.encode_to_vec()).into();
             }
+            "RetireKey" => return of.signs.map(|name| self.sealed(Order::retire_key(key(name)))).into(),
+            "DestroyKey" => return of.signs.map(|name| self.sealed(Order::destroy_key(key(name)))).into(),
             "ListKeys" | "ListFreezes" => Vec::new(),
             "Freeze" => self.sealed(Order::freeze(&scope(of.signs[0])).unwrap()),
             "Unfreeze" => self.sealed(Order::unfreeze(&scope(of.frozen), [of.freeze.clone()].into()).unwrap()),

@@ -1,0 +1,90 @@
+//! `tally key retire` and `tally key destroy`.
+
+use crate::input;
+use crate::intents::Kept;
+use crate::output::{Shown, Usage, field};
+use crate::policy::simulated;
+use serde_json::json;
+use tally_client::{Client, EndedKey, Exit, KeyEndAtNode, Order};
+use tally_domain::key::end::{EndState, KeyEnd};
+use tally_domain::{KeyName, Reason, RequestId};
+
+/// The arguments of both commands.
+#[derive(Debug, clap::Args)]
+pub struct End {
+    /// The key.
+    name: KeyName,
+    /// Only show the key, and what policy would decide.
+    #[arg(long, conflicts_with = "yes")]
+    dry_run: bool,
+    /// Do it. It cannot be undone.
+    #[arg(long)]
+    yes: bool,
+    /// Names the request: 32 hex digits. Give it again once persons have approved.
+    #[arg(long, value_parser = input::request_id, value_name = "HEX32")]
+    request_id: Option<RequestId>,
+    /// How long persons may take to approve it, as for `tally sign`.
+    #[arg(long, value_parser = input::span, value_name = "SPAN")]
+    valid_for: Option<u64>,
+    /// For people: goes into every log.
+    #[arg(long, default_value = "")]
+    note: String,
+}
+
+impl End {
+    /// Runs it. Ends with 5 while a node has not done its part.
+    pub async fn run(self, client: &Client, kept: &Kept, end: KeyEnd) -> anyhow::Result<Shown> {
+        let Self { name, dry_run, yes, request_id, valid_for, note } = self;
+        let order = match end {
+            KeyEnd::Retire => Order::retire_key(name.clone()),
+            KeyEnd::Destroy => Order::destroy_key(name.clone()),
+        };
+        let order = valid_for.into_iter().fold(order, Order::valid_for).note(&note);
+        if dry_run {
+            let (exit, lines, judgement) = simulated(client, order, None).await?;
+            let json = json!({ "dry_run": true, "key": name.as_str(), "judgement": judgement });
+            return Ok(Shown::with_exit(exit, format!("{}\nA dry run: nothing has changed.", lines.join("\n")), json));
+        }
+        if !yes {
+            return Err(Usage(format!("{name}: {}; see it with --dry-run, do it with --yes", end.consequence())).into());
+        }
+        let asked = kept.seal(client, order, request_id)?;
+        let (outcome, goal) = match end {
+            KeyEnd::Retire => (client.retire_key(&asked.intent).await, EndState::Retired),
+            KeyEnd::Destroy => (client.destroy_key(&asked.intent).await, EndState::Destroyed),
+        };
+        Ok(shown(&name, goal, &kept.settle(&asked, outcome)?))
+    }
+}
+
+fn shown(name: &KeyName, goal: EndState, ended: &EndedKey) -> Shown {
+    let missing: Vec<_> = ended.missing(goal).into_iter().map(|node| node.as_str()).collect();
+    let (exit, verdict) =
+        if missing.is_empty() { (Exit::Done, goal.as_str()) } else { (Exit::Unavailable, "unfinished") };
+    let (all, done) = (ended.nodes.len(), ended.nodes.len() - missing.len());
+    let mut lines = vec![format!("{}: {name} is {} at {done} of {all} nodes", verdict.to_uppercase(), goal.as_str())];
+    lines.extend(ended.nodes.iter().map(|at| field(at.node.as_str(), progress(at))));
+    lines.extend(ended.rule.iter().map(|rule| field("rule", rule)));
+    lines.push(field("request", ended.certified_by));
+    if !missing.is_empty() {
+        lines.push("It is certified and final. The other nodes follow when they can; the same command again finishes and shows it.".into());
+    }
+    let nodes = ended.nodes.iter().map(|at| {
+        json!({ "node": at.node.as_str(), "state": at.state.map(EndState::as_str), "reason": at.reason.map(Reason::as_str) })
+    });
+    let json = json!({
+        "verdict": verdict, "key": name.as_str(), "rule": ended.rule, "request_id": ended.certified_by.to_string(),
+        "nodes": nodes.collect::<Vec<_>>(), "missing": missing,
+    });
+    Shown::with_exit(exit, lines.join("\n"), json)
+}
+
+fn progress(at: &KeyEndAtNode) -> String {
+    let state = at.state.map_or("unknown", EndState::as_str);
+    match at.reason {
+        None => state.into(),
+        Some(Reason::Signers) => format!("{state}: the node does not answer"),
+        Some(Reason::BundleEdition) => format!("{state}: the node's program cannot end keys; update it"),
+        Some(reason) => format!("{state}: held up by {}", reason.as_str()),
+    }
+}

@@ -1,0 +1,313 @@
+//! The end of keys on real nodes: a retired key signs nothing, and a destroyed one is in no file and on no token, whoever was
+//! away or died meanwhile.
+
+use crate::cards_keys::at_token;
+use crate::freezes::{freeze, of_key, unfreeze};
+use crate::harness::cluster::{Cluster, Makeup};
+use crate::harness::orders::*;
+use crate::harness::people::*;
+use crate::harness::{cards, raw, released, vault, watch};
+use crate::main_job::logs_of;
+use serde_json::{Value, json};
+use tally_audit::verify::{Basis, verify_together};
+use tally_client::{Client, ClientError, EndedKey, Order, RequestState};
+use tally_domain::approval::Verdict;
+use tally_domain::key::KeyRecord;
+use tally_domain::key::end::EndState;
+use tally_domain::ports::hsm::{Hsm as _, HsmError, SealingKeyId};
+use tally_domain::{HsmKeyRecord, HsmScheme, Purpose, Reason, Scheme};
+use tally_proto::v1;
+use tally_proto::v1::peer_service_client::PeerServiceClient;
+
+const WITNESS: usize = 3;
+
+const RULES: &str = r#"
+@id("retire")
+permit (principal in Group::"operators", action == Action::"retire_key", resource) unless { resource == Key::"kept" };
+
+@id("destroy")
+permit (principal in Group::"operators", action == Action::"destroy_key", resource) unless { resource == Key::"board" };
+
+@id("destroy-board") @approvals("2 of treasury")
+permit (principal in Group::"operators", action == Action::"destroy_key", resource == Key::"board");
+"#;
+
+fn permit_ends(cluster: &Cluster) {
+    let policy = cluster.dir.path().join("policy");
+    std::fs::write(policy.join("bundle.toml"), "version = 1\nedition = 2\n").unwrap();
+    let rules = std::fs::read_to_string(policy.join("policy.cedar")).unwrap();
+    std::fs::write(policy.join("policy.cedar"), rules + RULES).unwrap();
+}
+
+async fn retire(client: &Client, name: &str) -> Result<EndedKey, ClientError> {
+    client.retire_key(&client.seal(Order::retire_key(key(name))).unwrap()).await
+}
+
+async fn destroy(client: &Client, name: &str) -> Result<EndedKey, ClientError> {
+    client.destroy_key(&client.seal(Order::destroy_key(key(name))).unwrap()).await
+}
+
+fn missing(ended: &EndedKey, state: EndState) -> Vec<&str> {
+    ended.missing(state).into_iter().map(|node| node.as_str()).collect()
+}
+
+/// The exit code and the JSON of a command.
+fn tally(cluster: &Cluster, words: &str) -> (i32, Value) {
+    let mut command = std::process::Command::new(released::todays("tally"));
+    command.arg("--json").args(words.split(' ')).current_dir(cluster.dir.path());
+    let done = command.env("TALLY_PROFILE", "payouts-1/profile.toml").output().unwrap();
+    (done.status.code().unwrap(), serde_json::from_slice(&done.stdout).unwrap())
+}
+
+/// A cell of a key's row at a node.
+fn stored(cluster: &Cluster, i: usize, cell: &str, name: &str) -> Vec<u8> {
+    let file = rusqlite::Connection::open(cluster.nodes[i].dir.join("data/tally.db")).unwrap();
+    file.query_row(&format!("SELECT {cell} WHERE name = ?1"), [name], |row| row.get(0)).unwrap()
+}
+
+async fn start(cluster: &mut Cluster, i: usize, env: &[(&str, &str)]) {
+    cluster.launch(i, env);
+    cluster.serving(i).await;
+    let all_there = async |c: Client| {
+        c.node()
+            .await
+            .ok()
+            .filter(|node| node.peers.iter().all(|peer| peer.reachable || peer.node.as_str() != cluster.nodes[i].name))
+    };
+    until(cluster, 0, "it must reach the node", all_there).await;
+}
+
+async fn comes_to(cluster: &Cluster, i: usize, name: &str, state: &str) {
+    until(cluster, i, state, async |c: Client| c.key(&key(name)).await.ok().filter(|key| key.state == state)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn keys_are_retired_and_destroyed() {
+    let mut cluster = Cluster::prepare_as(Makeup { signers: 3, witnesses: 1, limits: None });
+    permit_ends(&cluster);
+    (0..4).for_each(|i| cluster.launch(i, &[]));
+    cluster.all_serving().await;
+    only_a_majority_that_permits_it_ends_a_signing_key(&cluster).await;
+    persons_see_the_key_and_decide(&cluster).await;
+    a_retired_key_signs_nothing_and_stays_known(&mut cluster).await;
+    a_destroyed_share_is_nowhere(&mut cluster).await;
+    a_home_that_was_away_destroys_its_key_once_no_freeze_holds_it(&mut cluster).await;
+
+    sign(&cluster.client("payouts-1"), Order::sign_message(key("kept"), b"still".to_vec())).await.unwrap();
+    for i in 0..3 {
+        assert!(!cluster.log_of(i).contains("for who can still sign"), "node {i} misses a share");
+        assert_eq!(watch::number(&cluster, i, "tally_shares_lost{node=\"node-3\"}"), 0.0);
+        let watched = cluster.at(i).node().await.unwrap().key_signers.into_iter().flat_map(|group| group.keys);
+        assert_eq!(watched.collect::<Vec<_>>(), [key("kept")]);
+    }
+    let bundle = tally_node::load_bundle(&cluster.dir.path().join("policy")).unwrap();
+    let (persons, logs) = (OfBundle(&bundle), logs_of(&cluster).await);
+    for report in verify_together(Basis::from(bundle.roster()).with_approvers(&[&persons]), &logs).unwrap() {
+        let destroyed = report.key_ends.iter().filter(|line| line.state == EndState::Destroyed);
+        assert_eq!(destroyed.map(|line| line.key.as_str()).collect::<Vec<_>>(), ["board", "fast", "jwt"]);
+    }
+}
+
+async fn only_a_majority_that_permits_it_ends_a_signing_key(cluster: &Cluster) {
+    let client = cluster.client("payouts-1");
+    for name in ["kept", "fast"] {
+        create(&client, name, Scheme::Ed25519, Purpose::Message).await;
+    }
+    vault::create_kek(&client, "vault", 0).await.unwrap();
+    cards::make_domain(&client, &cards::spec("cards", cards::hybrid())).await.unwrap();
+    for (name, command) in [("vault", "tally wrap destroy"), ("cards", "tally domain delete")] {
+        let error = retire(&client, name).await.unwrap_err();
+        assert!(error.refused().unwrap().metadata["detail"].contains(command), "{error:?}");
+    }
+    assert_eq!(reason(retire(&client, "kept").await), Reason::PolicyDenied);
+    assert_eq!(reason(retire(&client, "none").await), Reason::KeyNotFound);
+    assert_eq!(reason(destroy(&client, "fast").await), Reason::KeyNotRetired);
+
+    // A peer decides by itself, and its one vote is no certificate, however often it is shown.
+    let mut peer = PeerServiceClient::new(raw::as_node(cluster, 0, 1).await);
+    let denied = proposal(cluster, Order::retire_key(key("kept")));
+    assert_eq!(raw::typed(peer.propose_key_end(denied).await).1, Reason::PolicyDenied);
+    let vote = peer
+        .propose_key_end(proposal(cluster, Order::retire_key(key("fast"))))
+        .await
+        .unwrap()
+        .into_inner()
+        .vote
+        .unwrap();
+    for times in [0, 1, 3] {
+        let certificate = Some(v1::KeyEndCertificate { votes: vec![vote.clone(); times] });
+        let answer = peer.announce_key_end(v1::AnnounceKeyEndRequest { certificate }).await;
+        assert_eq!(raw::typed(answer).1, Reason::ProtocolViolation);
+    }
+
+    assert_eq!(tally(cluster, "key retire fast").0, 2);
+    assert_eq!(tally(cluster, "key retire kept --dry-run").0, 3);
+    assert_eq!(tally(cluster, "key destroy fast --dry-run").1["judgement"]["reason"], "KEY_NOT_RETIRED");
+    assert_eq!(tally(cluster, "key retire fast --dry-run").0, 0);
+    sign(&cluster.at(1), say("not retired")).await.unwrap();
+}
+
+fn proposal(cluster: &Cluster, order: Order) -> v1::ProposeKeyEndRequest {
+    let bundle_digest = tally_node::load_bundle(&cluster.dir.path().join("policy")).unwrap().digest().0.to_vec();
+    let intent = Some(raw::envelope_of(&cluster.at(0).seal(order).unwrap()));
+    v1::ProposeKeyEndRequest { intent, bundle_digest, ..Default::default() }
+}
+
+async fn persons_see_the_key_and_decide(cluster: &Cluster) {
+    let client = cluster.at(0);
+    let public_key: String = create_board(&client).await.iter().map(|byte| format!("{byte:02x}")).collect();
+    retire(&cluster.at(WITNESS), "board").await.unwrap();
+    let mut peer = PeerServiceClient::new(raw::as_node(cluster, 0, 1).await);
+    let unapproved = peer.propose_key_end(proposal(cluster, Order::destroy_key(key("board")))).await;
+    assert_eq!(raw::typed(unapproved).1, Reason::ApprovalsRequired);
+
+    let [rejected, cancelled, approved] =
+        [(); 3].map(|()| client.seal(Order::destroy_key(key("board")).valid_for(3_600_000)).unwrap());
+    for intent in [&rejected, &cancelled, &approved] {
+        assert_eq!(reason(client.destroy_key(intent).await), Reason::ApprovalsRequired);
+        approves(&client, intent.request_id(), "alice").await.unwrap();
+    }
+    says(&client, rejected.request_id(), "bob", Verdict::Reject).await.unwrap();
+    assert_eq!(reason(client.destroy_key(&rejected).await), Reason::Rejected);
+    approves(&client, cancelled.request_id(), "bob").await.unwrap();
+    client.cancel_request(cancelled.request_id()).await.unwrap();
+    assert_eq!(reason(client.destroy_key(&cancelled).await), Reason::Cancelled);
+
+    let id = approved.request_id();
+    let summary = holds(cluster, WITNESS, id, 1).await.summary;
+    let expected =
+        format!("client payouts-1 asks to destroy key board\ned25519 2 of 3 for message\npublic key {public_key}\n");
+    assert!(summary.starts_with(&expected), "{summary}");
+    assert_eq!(reason(client.destroy_key(&approved).await), Reason::ApprovalsRequired);
+    approves(&client, id, "bob").await.unwrap();
+    let ended = client.destroy_key(&approved).await.unwrap();
+    assert_eq!((ended.rule.as_deref(), missing(&ended, EndState::Destroyed)), (Some("destroy-board"), vec![]));
+    for i in 0..4 {
+        assert_eq!(cluster.at(i).request(id).await.unwrap().state, RequestState::Completed(None));
+    }
+    let (_, explained) = tally(cluster, &format!("policy explain {id}"));
+    assert!(explained.to_string().contains("destroy-board"), "{explained}");
+    assert_eq!(destroy(&client, "board").await.unwrap().certified_by, id, "nobody is asked a second time");
+}
+
+async fn a_retired_key_signs_nothing_and_stays_known(cluster: &mut Cluster) {
+    let client = cluster.at(0);
+    let (before, old) = (client.key(&key("fast")).await.unwrap(), client.seal(say("before")).unwrap());
+    let signed = client.sign(&old).await.unwrap();
+    cluster.kill(2);
+    cluster.kill(WITNESS);
+    let intent = client.seal(Order::retire_key(key("fast"))).unwrap();
+    assert_eq!(reason(client.retire_key(&intent).await), Reason::Participants);
+    sign(&client, say("two of four retire nothing")).await.unwrap();
+    start(cluster, WITNESS, &[]).await;
+    // A node repeats its vote after a restart.
+    cluster.kill(1);
+    start(cluster, 1, &[]).await;
+    assert_eq!(missing(&client.retire_key(&intent).await.unwrap(), EndState::Retired), ["node-3"]);
+
+    start(cluster, 2, &[]).await;
+    comes_to(cluster, 2, "fast", "retired").await;
+    for i in 0..3 {
+        assert_eq!(reason(sign(&cluster.at(i), say("after")).await), Reason::KeyRetired, "node {i}");
+        assert_eq!(cluster.at(i).key(&key("fast")).await.unwrap().public_key, before.public_key);
+    }
+    assert_eq!(client.sign(&old).await.unwrap(), signed);
+    let (exit, again) = tally(cluster, "key retire fast --yes");
+    assert_eq!((exit, &again["verdict"], &again["missing"]), (0, &json!("retired"), &json!([])));
+}
+
+async fn a_destroyed_share_is_nowhere(cluster: &mut Cluster) {
+    let client = cluster.at(0);
+    let frozen = freeze(&client, &of_key("fast")).await.unwrap();
+    assert_eq!(reason(destroy(&client, "fast").await), Reason::Frozen);
+    unfreeze(&client, &of_key("fast"), &[&frozen]).await.unwrap();
+    let shares = [0, 1, 2].map(|i| stored(cluster, i, "sealed_share FROM key", "fast"));
+    assert!(!vault::found_in_files(cluster, &shares[0][..48]).is_empty());
+
+    // The third node dies at each step in turn.
+    cluster.kill(2);
+    start(cluster, 2, &[("TALLY_FAILPOINT", "key-end.after")]).await;
+    let (exit, first) = tally(cluster, "key destroy fast --yes");
+    assert_eq!((exit, &first["verdict"], &first["missing"]), (5, &json!("unfinished"), &json!(["node-3"])), "{first}");
+    cluster.died(2).await;
+    for failpoint in ["erase.after", "erased.before"] {
+        cluster.launch(2, &[("TALLY_FAILPOINT", failpoint)]);
+        cluster.died(2).await;
+    }
+    let record = KeyRecord::from_bytes(&stored(cluster, 0, "record FROM key", "fast")).unwrap();
+    let id = SealingKeyId::of(&record.name, record.epoch, &record.request_id);
+    let token = tokio::task::block_in_place(|| at_token(&cluster.nodes[2].token));
+    let opened = token.open(id, record.share_aad(&vault::home(2)).0.to_vec(), shares[2].clone()).await;
+    assert!(matches!(opened, Err(HsmError::KeyNotFound { .. })), "a backup's share still opens");
+    drop(token);
+
+    start(cluster, 2, &[]).await;
+    let (exit, again) = tally(cluster, "key destroy fast --yes");
+    assert_eq!((exit, &again["verdict"], &again["request_id"]), (0, &json!("destroyed"), &first["request_id"]));
+    for share in shares {
+        assert_eq!(vault::found_in_files(cluster, &share[..48]), [""; 0]);
+    }
+    assert_eq!(reason(sign(&cluster.at(2), say("gone")).await), Reason::KeyRetired);
+    let same_name = create_hsm(&client, "fast", &in_hsm_of(0, HsmScheme::Ed25519, Purpose::Message)).await;
+    assert_eq!(reason(same_name), Reason::KeyExists);
+}
+
+async fn a_home_that_was_away_destroys_its_key_once_no_freeze_holds_it(cluster: &mut Cluster) {
+    let (client, scheme) = (cluster.at(0), HsmScheme::EcdsaP256);
+    create_hsm(&cluster.at(1), "jwt", &in_hsm_of(1, scheme, Purpose::Message)).await.unwrap();
+    let object = HsmKeyRecord::from_bytes(&stored(cluster, 1, "record FROM hsm_key", "jwt")).unwrap().object();
+    let token_signs = async |cluster: &Cluster| {
+        let token = tokio::task::block_in_place(|| at_token(&cluster.nodes[1].token));
+        token.sign(object, scheme, vec![1; 32]).await
+    };
+    for i in [0, 2, WITNESS] {
+        comes_to(cluster, i, "jwt", "active").await;
+    }
+    cluster.kill(1);
+    retire(&client, "jwt").await.unwrap();
+    assert_eq!(missing(&destroy(&client, "jwt").await.unwrap(), EndState::Destroyed), ["node-2"]);
+    let frozen = freeze(&client, &of_key("jwt")).await.unwrap();
+
+    start(cluster, 1, &[]).await;
+    let home = destroy(&client, "jwt").await.unwrap().nodes.remove(1);
+    assert_eq!((home.state, home.reason), (Some(EndState::Destroying), Some(Reason::Frozen)));
+    assert_eq!(
+        reason(sign(&cluster.at(1), Order::sign_message(key("jwt"), b"late".to_vec())).await),
+        Reason::KeyRetired
+    );
+    token_signs(cluster).await.unwrap();
+    unfreeze(&client, &of_key("jwt"), &[&frozen]).await.unwrap();
+    comes_to(cluster, 1, "jwt", "destroyed").await;
+    assert!(matches!(token_signs(cluster).await, Err(HsmError::KeyNotFound { .. })));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_of_the_release_is_named_and_follows_after_its_update() {
+    let mut cluster = released::prepare_unsigned();
+    (0..3).for_each(|i| cluster.launch(i, &[]));
+    cluster.all_serving().await;
+    create_fast(&cluster.client("payouts-1")).await;
+    let unknown = retire(&cluster.at(2), "fast").await.unwrap_err().to_string();
+    assert!(unknown.contains(&cluster.nodes[2].port.to_string()) && unknown.contains("update"), "{unknown}");
+
+    // A directory of rules can leave a node behind; a signed bundle of edition 2 waits for it.
+    permit_ends(&cluster);
+    let update = async |cluster: &mut Cluster, i: usize| {
+        cluster.stop(i);
+        cluster.nodes[i].program = released::todays("tallyd");
+        start(cluster, i, &[]).await;
+    };
+    update(&mut cluster, 0).await;
+    let all_greeted = async |c: Client| c.node().await.ok().filter(|n| n.peers.iter().all(|p| p.edition.is_some()));
+    until(&cluster, 0, "it must know its peers", all_greeted).await;
+    let error = retire(&cluster.at(0), "fast").await.unwrap_err();
+    let refused = error.refused().unwrap();
+    assert_eq!((refused.reason, &*refused.metadata["refused"]), (Reason::Participants, "BUNDLE_EDITION"));
+
+    update(&mut cluster, 1).await;
+    retire(&cluster.client("payouts-1").only(0).unwrap(), "fast").await.unwrap();
+    let third = destroy(&cluster.at(0), "fast").await.unwrap().nodes.remove(2);
+    assert_eq!((third.state, third.reason), (None, Some(Reason::BundleEdition)));
+    update(&mut cluster, 2).await;
+    comes_to(&cluster, 2, "fast", "destroyed").await;
+}
