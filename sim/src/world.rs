@@ -9,9 +9,10 @@ use tally_domain::dsse::{Envelope, SigningKey};
 use tally_domain::facts::Amount;
 use tally_domain::freeze::{FreezeSpec, UnfreezeSpec};
 use tally_domain::intent::PAYLOAD_TYPE;
+use tally_domain::signatures::RawDigest;
 use tally_domain::{
-    Action, Charge, ClientId, ClusterId, ContentKind, DerivationPath, FreezeName, Intent, KeyName, KeySpec, LimitId,
-    LineId, NodeName, Purpose, Reason, Refusal, RequestId, Scheme, Scope, Tenant, Threshold, UnixMillis,
+    Action, Charge, ClientId, ClusterId, ContentKind, DerivationPath, Digest, FreezeName, Intent, KeyName, KeySpec,
+    LimitId, LineId, NodeName, Purpose, Reason, Refusal, RequestId, Scheme, Scope, Tenant, Threshold, UnixMillis,
 };
 use tally_policy::Bundle;
 use tally_signer::admit::Subject;
@@ -42,6 +43,9 @@ when { context.message.bytes <= 1024 };
 @id("payouts")
 permit (principal in Group::"payouts", action == Action::"sign", resource == Key::"hot")
 when { context.tx.asset == "ETH" && context.tx.amount.lessThanOrEqual(decimal("1")) };
+
+@id("inputs")
+permit (principal in Group::"payouts", action == Action::"sign_raw", resource == Key::"notes");
 
 @id("stop")
 permit (principal in Group::"payouts", action == Action::"freeze", resource);
@@ -79,6 +83,8 @@ pub struct World {
     pub signers: usize,
     /// The limit, if there is one.
     pub limit: Option<Limit>,
+    /// Whether the key signs lists of raw digests in place of messages.
+    signs_lists: bool,
     client: SigningKey,
     desk: SigningKey,
 }
@@ -86,6 +92,15 @@ pub struct World {
 impl World {
     /// A cluster of so many signers and witnesses.
     pub fn new(signers: u8, witnesses: u8, limit: Option<Limit>) -> Self {
+        Self::of(signers, witnesses, limit, false)
+    }
+
+    /// A cluster whose Taproot key signs three digests of each [note](Self::note), each with another child.
+    pub fn of_lists(signers: u8) -> Self {
+        Self::of(signers, 0, None, true)
+    }
+
+    fn of(signers: u8, witnesses: u8, limit: Option<Limit>, signs_lists: bool) -> Self {
         let (client, desk) = (SigningKey::ed25519(&[200; 32]), SigningKey::ed25519(&[201; 32]));
         let names: Vec<_> = (1..=signers + witnesses).map(node_name).collect();
         let mut roster = String::from("cluster = \"sim\"\ngroups = [\"payouts\"]\n");
@@ -116,10 +131,10 @@ impl World {
             file("assets.toml", ASSETS),
             file("roster.toml", &roster),
             file("groups.toml", &persons::groups()),
-            file("bundle.toml", "version = 1\n"),
+            file("bundle.toml", if signs_lists { "version = 1\nedition = 2\n" } else { "version = 1\n" }),
         ]);
         let bundle = Arc::new(Bundle::load(&files).expect("the simulation's bundle loads"));
-        Self { bundle, names, signers: usize::from(signers), limit, client, desk }
+        Self { bundle, names, signers: usize::from(signers), limit, signs_lists, client, desk }
     }
 
     /// The charges that every node computes for a request: a message takes as many units as it has bytes.
@@ -143,6 +158,15 @@ impl World {
 
     /// A request to sign a message, which needs nobody's approval.
     pub fn note(&self, id: u8, text: &str) -> Envelope {
+        if self.signs_lists {
+            let raw = |child| RawDigest {
+                digest: Digest::of(format!("{text} {child}").as_bytes()),
+                path: DerivationPath::new(vec![child]).expect("a short path"),
+                merkle_root: (child == 1).then_some(Digest([id; 32])),
+            };
+            let (kind, content) = (ContentKind::RawDigests, RawDigest::encode_list(&[0, 1, 2].map(raw)));
+            return self.seal(&Intent { kind, content, purpose: Purpose::Raw, ..blank(id, NOTES) });
+        }
         let steps = if id.is_multiple_of(2) { Vec::new() } else { vec![0, id.into()] };
         let path = DerivationPath::new(steps).expect("a short path");
         self.seal(&Intent { path, content: text.as_bytes().to_vec(), ..blank(id, NOTES) })
@@ -183,6 +207,7 @@ impl World {
     pub fn key(&self, scheme: Scheme, threshold: Threshold) -> Envelope {
         let (name, purpose) = match scheme {
             Scheme::EcdsaSecp256k1 => (HOT, Purpose::Transaction),
+            Scheme::Taproot if self.signs_lists => (NOTES, Purpose::Raw),
             Scheme::Ed25519 | Scheme::Taproot => (NOTES, Purpose::Message),
         };
         self.seal(&Intent {

@@ -13,6 +13,9 @@ use tally_proto::v1;
 const PAGE_DEFAULT: u32 = 50;
 const PAGE_MAX: u32 = 200;
 
+/// Most bytes of results on a page, well below the 4 MiB that gRPC's clients take: a list of signatures has up to 90 KB.
+const PAGE_MAX_BYTES: usize = 3 * 1024 * 1024;
+
 /// Whether this node reports a request. Work that another node does alone is reported there: this node has at most
 /// voted on it, and never hears how it ended.
 pub fn is_reported_here(node: &Node, row: &RequestRow) -> bool {
@@ -76,8 +79,14 @@ pub fn page(
         "" => None,
         token => Some(page_start(node, tenant, token)?),
     };
-    let rows = node.store.requests(tenant, before, size)?;
-    let full = rows.len() == usize::try_from(size).unwrap_or(usize::MAX);
+    let mut rows = node.store.requests(tenant, before, size)?;
+    let totals = rows.iter().scan(0, |total, row| {
+        *total += if let RequestState::Completed(result) = &row.state { result.len() } else { 0 };
+        Some(*total)
+    });
+    let fitting = totals.take_while(|total| *total <= PAGE_MAX_BYTES).count();
+    let full = fitting < rows.len() || rows.len() == usize::try_from(size).unwrap_or(usize::MAX);
+    rows.truncate(fitting);
     let next_page_token = rows.last().filter(|_| full).map(|row| row.claim.request.to_string()).unwrap_or_default();
     let told = rows.into_iter().filter(|row| is_reported_here(node, row));
     let requests = told.map(|row| approval::with_waiting_state(node, shown_to(client, node, row), tenant));

@@ -40,7 +40,7 @@ fn tally(cluster: &Cluster, args: &[&str]) -> (Option<i32>, String) {
     (output.status.code(), String::from_utf8(printed).unwrap())
 }
 
-fn tally_json(cluster: &Cluster, args: &[&str]) -> (Option<i32>, Value) {
+pub fn tally_json(cluster: &Cluster, args: &[&str]) -> (Option<i32>, Value) {
     let (code, printed) = tally(cluster, &[args, &["--json"]].concat());
     (code, serde_json::from_str(&printed).unwrap_or_else(|e| panic!("{e}: {printed}")))
 }

@@ -15,7 +15,7 @@ pub fn tagged(tag: &str, bytes: &[u8]) -> [u8; 32] {
 }
 
 /// The output that libsecp256k1 makes of the child that a stock BIP-32 derives from the key's xpub.
-async fn output(client: &Client, name: &str, steps: &[u32], merkle_root: &[u8]) -> XOnlyPublicKey {
+pub async fn output(client: &Client, name: &str, steps: &[u32], merkle_root: &[u8]) -> XOnlyPublicKey {
     let xpub: bip32::XPub = client.key(&key(name)).await.unwrap().xpub().unwrap().parse().unwrap();
     let child = steps.iter().fold(xpub, |k, i| k.derive_child(bip32::ChildNumber(*i)).unwrap());
     let (internal, _) = secp256k1::PublicKey::from_slice(&child.to_bytes()).unwrap().x_only_public_key();
@@ -62,6 +62,9 @@ async fn children_of_ed25519_and_outputs_of_taproot_keys_sign_and_the_logs_prove
     signs(&client, for_scripts(), [7; 32], &scripts).await;
     assert_eq!(reason(sign(&client, Order::sign_raw(key("root"), [0; 32])).await), Reason::ParameterRange);
     assert_eq!(reason(sign(&client, Order::sign_raw(key("tap"), [7; 32])).await), Reason::KeyPurpose);
+
+    // Under the first edition nodes may run that read no lists.
+    assert_eq!(reason(sign(&client, crate::lists::order(&crate::lists::digests(2))).await), Reason::ParameterRange);
 
     // From sealed shares.
     for i in 0..3 {

@@ -10,7 +10,7 @@ const PLACES: [&str; 6] =
     ["vote.before", "vote.after", "release.before", "release.after", "complete.before", "complete.after"];
 
 /// Kills `victim` at `place` while node 1 leads, with all three nodes up or only the two that sign.
-async fn killed_at(cluster: &mut Cluster, id: RequestId, order: Order, place: &str, victim: usize, third: bool) {
+pub async fn killed_at(cluster: &mut Cluster, id: RequestId, order: Order, place: &str, victim: usize, third: bool) {
     let client = cluster.client("payouts-1");
     let intent = client.seal(order.request_id(id)).unwrap();
     cluster.kill(victim);

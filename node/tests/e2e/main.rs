@@ -54,6 +54,7 @@ mod home_limits;
 mod kills;
 mod limits;
 mod limits_votes;
+mod lists;
 mod main_job;
 mod outages;
 mod overload;

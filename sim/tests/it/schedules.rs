@@ -11,7 +11,7 @@ use tally_domain::vote::VoteBody;
 use tally_domain::{Attempt, NodeName, Reason, RequestId, Scheme, Tenant};
 use tally_signer::admit;
 use tally_signer::release::sign_inputs;
-use tally_sim::world::NIGHT;
+use tally_sim::world::{NIGHT, World};
 use tally_sim::{Cluster, Faults, Genesis};
 
 /// S-3.11: what re-randomises a presignature must not be known before the digest, or signatures can be forged (RUSTSEC-2025-0127).
@@ -128,6 +128,11 @@ fn ed25519_by_three_of_five_survives_every_schedule() {
 #[test]
 fn taproot_by_two_of_three_survives_every_schedule() {
     play_all(&TAPROOT, 40, 3);
+}
+
+#[test]
+fn several_signatures_under_one_request_survive_every_schedule() {
+    play_all(&Genesis::of(World::of_lists(3), Scheme::Taproot, 2, 1), 24, 2);
 }
 
 #[test]

@@ -84,6 +84,17 @@ impl Cluster {
         cluster
     }
 
+    /// Nodes that serve under the second edition, with `rules` beside the usual ones.
+    pub async fn of_edition_two(makeup: Makeup<'_>, rules: &str) -> Self {
+        let mut cluster = Self::prepare_as(makeup);
+        let policy = cluster.dir.path().join("policy");
+        std::fs::write(policy.join("bundle.toml"), "version = 1\nedition = 2\n").unwrap();
+        std::fs::write(policy.join("policy.cedar"), [include_str!("policy.cedar"), rules].concat()).unwrap();
+        (0..cluster.nodes.len()).for_each(|i| cluster.launch(i, &[]));
+        cluster.all_serving().await;
+        cluster
+    }
+
     /// Everything on disk, nothing running.
     pub fn prepare(n: usize) -> Self {
         Self::prepare_as(Makeup { signers: n, witnesses: 0, limits: None })

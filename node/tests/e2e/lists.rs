@@ -1,0 +1,107 @@
+//! Several signatures under one request: one decision, one vote, one charge, one leaf; all signatures or none.
+
+use crate::cancelled::tally_json;
+use crate::children::output;
+use crate::harness::cluster::{Cluster, Makeup};
+use crate::harness::orders::*;
+use crate::kills::killed_at;
+use crate::main_job::logs_of;
+use secp256k1::schnorr;
+use tally_audit::event::Event;
+use tally_audit::verify::verify_together;
+use tally_client::Order;
+use tally_domain::signatures::RawDigest;
+use tally_domain::{DerivationPath, Digest, HsmScheme, Purpose, Reason, RequestId, Scheme};
+
+const RULES: &str = r#"
+@id("without-scripts")
+permit (principal in Group::"payouts", action == Action::"sign_raw", resource)
+when { (resource == Key::"counted" || resource == Key::"stamp") && context.raw.bytes == 32 };
+"#;
+
+const LIMITS: &str = r#"
+[[limit]]
+id = "five"
+client = "payouts-2"
+action = "sign_raw"
+by = ["key"]
+count = 5
+per = "1h"
+"#;
+
+/// Digests for the children of `m/0`; every fourth is of an output with scripts.
+pub fn digests(count: u8) -> Vec<RawDigest> {
+    let raw = |i: u8| RawDigest {
+        digest: Digest([i; 32]),
+        path: DerivationPath::new(vec![0, i.into()]).unwrap(),
+        merkle_root: i.is_multiple_of(4).then_some(Digest([!i; 32])),
+    };
+    (1..=count).map(raw).collect()
+}
+
+pub fn order(digests: &[RawDigest]) -> Order {
+    Order::sign_raw_list(key("root"), digests)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_list_of_digests_is_signed_whole_under_one_vote_and_charged_for_each() {
+    let mut cluster = Cluster::of_edition_two(Makeup { signers: 3, witnesses: 0, limits: Some(LIMITS) }, RULES).await;
+    let client = cluster.client("payouts-1");
+    create(&client, "root", Scheme::Taproot, Purpose::Raw).await;
+    let (asked, account) = (digests(12), DerivationPath::parse("m/0").unwrap());
+    let signed = sign(&cluster.at(0), order(&asked).path(account)).await.unwrap();
+    assert_eq!((signed.signatures.len(), &signed.signatures[0].signature), (12, &signed.signature));
+    for (raw, made) in asked.iter().zip(signed.signatures) {
+        let key = output(&client, "root", raw.path.steps(), &raw.to_bytes()[32..]).await;
+        schnorr::Signature::from_byte_array(made.signature.try_into().unwrap()).verify(&raw.digest.0, &key).unwrap();
+        assert_eq!((&made.path, made.public_key), (&raw.path, key.serialize().into()));
+    }
+    let log = logs_of(&cluster).await.remove(0).entries;
+    let kinds: Vec<_> = log.iter().map(|leaf| Event::from_leaf(leaf).unwrap().kind()).collect();
+    assert!(
+        kinds.ends_with(&["key-active", "intent-received", "decided", "voted", "released", "completed"]),
+        "{kinds:?}"
+    );
+
+    let zero = [digests(1), vec![RawDigest { digest: Digest([0; 32]), ..digests(1).remove(0) }]].concat();
+    for (wrong, why) in [
+        (order(&digests(101)), "101 signatures, and 100 fit"),
+        (order(&[]), "empty"),
+        (order(&zero), "digest 2:"),
+        (order(&asked).path(DerivationPath::parse("m/1").unwrap()), "m/0/1 does not begin with the request's path m/1"),
+    ] {
+        let error = sign(&client, wrong).await.unwrap_err();
+        assert!(error.refused().unwrap().metadata["detail"].contains(why), "{error}");
+    }
+    rules_and_limits_see_each_digest(&cluster).await;
+
+    let file = cluster.dir.path().join("digests.txt");
+    std::fs::write(&file, (1..=100).map(|i| format!("{i:064x}\r\n")).collect::<String>()).unwrap();
+    let (code, printed) = tally_json(&cluster, &["sign", "stamp", "--raw-digests", file.to_str().unwrap()]);
+    assert_eq!((code, &printed["signatures"][99]["signed_bytes"]), (Some(0), &format!("{:064x}", 100).into()));
+
+    for (n, (place, victim)) in (1..).zip([("release.before", 1), ("release.after", 1), ("complete.before", 0)]) {
+        killed_at(&mut cluster, RequestId([n; 16]), order(&digests(4)), place, victim, false).await;
+    }
+    let bundle = tally_node::load_bundle(&cluster.dir.path().join("policy")).unwrap();
+    let reports = verify_together(bundle.roster(), &logs_of(&cluster).await).unwrap();
+    assert_eq!(reports[0].signatures, 12 + 2 * 5 + 100 + 3 * 4);
+}
+
+async fn rules_and_limits_see_each_digest(cluster: &Cluster) {
+    let client = cluster.client("payouts-2");
+    create(&client, "counted", Scheme::Taproot, Purpose::Raw).await;
+    create_hsm(&client, "stamp", &in_hsm_of(0, HsmScheme::EcdsaP256, Purpose::Raw)).await.unwrap();
+    let signs = async |name, digests: &[RawDigest]| sign(&client, Order::sign_raw_list(key(name), digests)).await;
+    assert_eq!(reason(signs("counted", &digests(4)).await), Reason::PolicyDenied, "the fourth has scripts");
+    assert_eq!(reason(signs("stamp", &digests(2)).await), Reason::ParameterRange, "an HSM's key has no children");
+    let three: Vec<_> =
+        digests(3).into_iter().map(|raw| RawDigest { path: DerivationPath::default(), ..raw }).collect();
+    for name in ["counted", "stamp"] {
+        assert_eq!(signs(name, &three).await.unwrap().signatures.len(), 3);
+        assert_eq!(reason(signs(name, &three).await), Reason::VelocityLimit);
+        for one in three[..2].chunks(1) {
+            assert_eq!(signs(name, one).await.unwrap().signatures.len(), 1);
+        }
+    }
+}
