@@ -1,6 +1,7 @@
 //! `tally bench`: how fast, beside a floor from the same run: bare calls over the same connections by as many workers.
 
 mod load;
+mod payroll;
 mod stages;
 mod token;
 mod wrap;
@@ -15,7 +16,8 @@ use std::time::Duration;
 use tally_chains::{Eip1559, eip1559_unsigned, parse_evm_address};
 use tally_client::{Client, ClientError, Exit, Order};
 use tally_domain::facts::Amount;
-use tally_domain::{KeyName, Purpose};
+use tally_domain::signatures::RawDigest;
+use tally_domain::{DerivationPath, Digest, KeyName, Purpose};
 
 /// How long the floor is measured, as a share of the whole.
 const FLOOR_SHARE: f64 = 0.2;
@@ -49,6 +51,12 @@ pub struct Sign {
     /// Sign native transfers of nothing to the first vendor of the development policy instead of messages.
     #[arg(long)]
     evm: bool,
+    /// Sign payment files of so many transfers instead of messages. Every node's log keeps each file.
+    #[arg(long, value_name = "N", conflicts_with = "evm", value_parser = clap::value_parser!(u16).range(1..))]
+    transfers: Option<u16>,
+    /// Sign lists of so many raw digests instead of messages.
+    #[arg(long, value_name = "N", conflicts_with_all = ["evm", "transfers"], value_parser = clap::value_parser!(u8).range(1..))]
+    digests: Option<u8>,
 }
 
 impl Bench {
@@ -65,10 +73,14 @@ impl Bench {
 impl Sign {
     async fn run(self, client: &Client) -> anyhow::Result<Shown> {
         let key = client.key(&self.key).await?;
-        let fits = (key.purpose == Purpose::Transaction) == self.evm;
+        let of_transactions = self.evm || self.transfers.is_some();
+        let (fits, hint) = match key.purpose {
+            Purpose::Transaction => (of_transactions, "give --evm, or --transfers"),
+            Purpose::Raw => (self.digests.is_some(), "give --digests"),
+            _ => (!of_transactions && self.digests.is_none(), "leave --evm out, and --transfers and --digests"),
+        };
         if !fits {
-            let hint = if self.evm { "leave --evm out" } else { "give --evm" };
-            return Err(Usage(format!("key {} is for {}s: {hint}", key.name, key.purpose)).into());
+            return Err(Usage(format!("key {} has the purpose {}: {hint}", key.name, key.purpose)).into());
         }
         let (seconds, concurrency) = (self.seconds, self.concurrency);
         let sign = Arc::new(self);
@@ -85,6 +97,16 @@ impl Sign {
 
     /// A request that no other one is like.
     fn order(&self, number: u64) -> Order {
+        if let Some(count) = self.transfers {
+            // With the time in it, no log has the file from an earlier run.
+            let unique = u128::from(crate::policy::now().0) << 64 | u128::from(number);
+            return Order::sign_payment(self.key.clone(), payroll::file(unique, count).into_bytes());
+        }
+        if let Some(count) = self.digests {
+            let digests = (0..count).map(|index| Digest::of(format!("bench {number} {index}").as_bytes()));
+            let list = digests.map(|digest| RawDigest { digest, path: DerivationPath::default(), merkle_root: None });
+            return Order::sign_raw_list(self.key.clone(), &list.collect::<Vec<_>>());
+        }
         if !self.evm {
             // Text, which is all that some policies permit.
             let mut message = format!("{number:016x}").repeat(usize::from(self.message_bytes).div_ceil(16));
@@ -105,9 +127,11 @@ impl Sign {
     }
 
     fn shown(&self, floor: &Outcome, signing: &Outcome, stages: &Stages) -> Shown {
-        let did = format!("{} signatures with {} by {} workers", signing.done(), self.key, self.concurrency);
+        let what = self.digests.map_or("signatures".into(), |count| format!("lists of {count} signatures"));
+        let did = format!("{} {what} with {} by {} workers", signing.done(), self.key, self.concurrency);
         let json = json!({
             "key": self.key.as_str(), "concurrency": self.concurrency, "evm": self.evm,
+            "transfers": self.transfers, "digests": self.digests,
             "signing": signing.to_json(), "floor": floor.to_json(), "p50_to_floor": to_floor(floor, signing),
             "stages": stages.to_json(),
         });

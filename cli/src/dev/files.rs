@@ -95,6 +95,13 @@ permit (principal in Group::"payouts", action == Action::"sign_message", resourc
 @id("bitcoin-messages")
 permit (principal in Group::"payouts", action == Action::"sign_message", resource == Key::"tap");
 
+@id("digests")
+permit (principal in Group::"payouts", action == Action::"sign_raw", resource == Key::"spend");
+
+@id("payroll")
+permit (principal in Group::"payouts", action == Action::"sign_payment", resource == Key::"bank")
+when { context.payment.currency == "EUR" && context.payment.amount.lessThanOrEqual(decimal("10000")) };
+
 @id("tokens")
 permit (principal in Group::"payouts", action == Action::"sign_message", resource == Key::"jwt")
 when { context.message.text && context.message.bytes <= 4096 };
