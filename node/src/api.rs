@@ -4,6 +4,7 @@ mod approval;
 mod audit;
 mod certificates;
 mod clients;
+mod content;
 mod freeze;
 mod limits;
 mod load;
@@ -23,6 +24,7 @@ pub use approval::service as approval;
 pub use audit::service as audit;
 pub use certificates::first_ends;
 pub use clients::{key, node, signing};
+pub use content::service as content;
 pub use freeze::service as freeze;
 pub use limits::service as limits;
 pub use peer::service as peer;
@@ -41,8 +43,9 @@ use tally_domain::{KeyName, Reason, Refusal, Tenant};
 use tonic::{Request, Status};
 
 /// Full names, for health checks of one service.
-pub const NAMES: [&str; 11] = [
+pub const NAMES: [&str; 12] = [
     "tally.v1.SigningService",
+    "tally.v1.ContentService",
     "tally.v1.ApprovalService",
     "tally.v1.KeyService",
     "tally.v1.KeyWrapService",

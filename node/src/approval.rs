@@ -111,7 +111,8 @@ pub async fn decode(node: &Arc<Node>, opened: Opened, whom: &NodeName) -> Result
 /// `TAMPERED` when a stored row does not read; as [`decode`].
 pub async fn decode_row(node: &Arc<Node>, row: &WaitingRow) -> Result<DecodedRequest, Refusal> {
     let envelope = Envelope::decode(row.intent.as_slice()).map_err(|_| Reason::Tampered)?;
-    decode(node, admit::open(&node.bundle(), envelope)?, &row.owner).await
+    let opened = request::content::open_with_content(node, envelope, &Origin::Peer(row.owner.clone())).await?;
+    decode(node, opened, &row.owner).await
 }
 
 /// The approvals and rejections of a request.

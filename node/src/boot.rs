@@ -27,6 +27,7 @@ use crate::node::approvals::Approvals;
 use crate::node::bans::Bans;
 use crate::node::bundles::Bundles;
 use crate::node::checkpoints::Checkpoints;
+use crate::node::contents::Contents;
 use crate::node::fences::Fences;
 use crate::node::freezes::Freezes;
 use crate::node::hsm_keys::HsmKeys;
@@ -125,6 +126,7 @@ pub async fn boot(config: Config) -> anyhow::Result<(Arc<Node>, Tls, Unread)> {
         earlier_starts,
         last_written: LastWritten::default(),
         sessions: Arc::default(),
+        contents: Contents::default(),
         inflight: Arc::default(),
         room_search: tokio::sync::Mutex::default(),
         holds: Arc::default(),

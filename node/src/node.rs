@@ -6,6 +6,7 @@ pub mod backoff;
 pub mod bans;
 pub mod bundles;
 pub mod checkpoints;
+pub mod contents;
 pub mod data_keys;
 pub mod fences;
 pub mod freezes;
@@ -36,6 +37,7 @@ use approvals::Approvals;
 use bans::Bans;
 use bundles::Bundles;
 use checkpoints::Checkpoints;
+use contents::Contents;
 use fences::Fences;
 use freezes::Freezes;
 use hsm_keys::HsmKeys;
@@ -111,6 +113,8 @@ pub struct Node {
     pub last_written: LastWritten,
     /// Sessions that this node takes part in.
     pub sessions: Arc<Sessions>,
+    /// Detached content on its way into the log.
+    pub contents: Contents,
     /// Requests that are being worked on.
     pub inflight: Arc<Inflight>,
     /// Lets one request at a time look for room within limits, for what this node does alone.

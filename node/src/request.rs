@@ -3,6 +3,7 @@
 
 pub mod auditors;
 mod clocks;
+pub mod content;
 pub mod decisions;
 mod results;
 pub mod tenants;
@@ -17,7 +18,7 @@ use tally_domain::dsse::Envelope;
 use tally_domain::key::{KeyRecord, KeyState};
 use tally_domain::{KeyName, NodeName, Refusal};
 use tally_proto::v1;
-use tally_signer::admit::{self, Opened};
+use tally_signer::admit::Opened;
 use tally_signer::recovery;
 
 /// Opens a client's intent that a peer has sent. If it cannot be opened, logs it with the refusal.
@@ -26,7 +27,7 @@ use tally_signer::recovery;
 /// A [`Refusal`].
 pub async fn open(node: &Arc<Node>, envelope: Option<v1::Envelope>, origin: &Origin) -> Result<Opened, Refusal> {
     let envelope: Envelope = wire::envelope_in(envelope)?;
-    match admit::open(&node.bundle(), envelope.clone()) {
+    match content::open_with_content(node, envelope.clone(), origin).await {
         Ok(opened) => Ok(opened),
         Err(refusal) => Err(decisions::refuse_unopened(node, &envelope, origin.clone(), refusal).await),
     }

@@ -13,6 +13,7 @@ pub use create::admit_create;
 use crate::approval::{PermittedBy, Question};
 use crate::claims;
 use crate::freeze::Freezes;
+use std::sync::Arc;
 use tally_audit::event::Verdict;
 use tally_chains::{Decoded, Jobs};
 use tally_domain::claim::Claimant;
@@ -30,7 +31,8 @@ use tally_tokenization::plain::card_field;
 #[derive(Debug, Clone)]
 #[must_use]
 pub struct Opened {
-    intent: Intent,
+    /// Shared by clones: its content may have megabytes.
+    intent: Arc<Intent>,
     envelope: Envelope,
     digest: Digest,
     approvals: Vec<Envelope>,
@@ -52,6 +54,14 @@ impl Opened {
     /// Digest of the signed bytes.
     pub fn digest(&self) -> Digest {
         self.digest
+    }
+
+    /// Puts in the content that travelled beside the intent. Without it the payload is empty, and nothing signs that.
+    ///
+    /// # Errors
+    /// `MALFORMED` unless it has the hash that the client signed.
+    pub fn with_content(self, content: Vec<u8>) -> Result<Self, Refusal> {
+        Ok(Self { intent: Arc::new(Arc::unwrap_or_clone(self.intent).attach(content)?), ..self })
     }
 
     /// Adds the persons' approvals that came with the request. They are not checked here; the decision checks them.
@@ -99,7 +109,14 @@ pub fn open(bundle: &Bundle, envelope: Envelope) -> Result<Opened, Refusal> {
         return Err(Refusal::new(Reason::CardInText).with("field", field));
     }
     let digest = dsse::content_digest(&envelope);
-    Ok(Opened { intent, envelope, digest, approvals: Vec::new(), bundle: bundle.digest(), edition: bundle.edition() })
+    Ok(Opened {
+        intent: Arc::new(intent),
+        envelope,
+        digest,
+        approvals: Vec::new(),
+        bundle: bundle.digest(),
+        edition: bundle.edition(),
+    })
 }
 
 /// A request to sign as this node reads it: the key, the facts and what is to be signed. Says nothing yet about

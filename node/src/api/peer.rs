@@ -209,6 +209,14 @@ impl PeerService for Peer {
         bundle::gossip::piece(&self.0, request.get_ref()).map(Response::new).map_err(|r| status(&r))
     }
 
+    async fn fetch_content(
+        &self,
+        request: Request<v1::FetchContentRequest>,
+    ) -> Result<Response<v1::FetchContentResponse>, Status> {
+        peer(&self.0, &request)?;
+        request::content::on_fetch(&self.0, request.get_ref()).map(Response::new).map_err(|r| status(&r))
+    }
+
     async fn fetch_activations(
         &self,
         request: Request<v1::FetchActivationsRequest>,

@@ -15,6 +15,7 @@ use crate::net::caller::Caller;
 use crate::net::deadline;
 use crate::node::Node;
 use crate::request::auditors::is_auditor;
+use crate::request::content;
 use crate::wire;
 use crate::wire::reply::status;
 use std::sync::Arc;
@@ -113,6 +114,7 @@ impl PolicyService for Policies {
             if intent.tenant != client.tenant || (intent.client != client.id && !auditor) {
                 return Err(Reason::Acl.into());
             }
+            let intent = content::attached(&node, &intent, &client.id)?.unwrap_or(intent);
             let bundle = match asked.draft.as_slice() {
                 [] => node.bundle(),
                 draft => bundle::judge::draft(&node, draft)?,

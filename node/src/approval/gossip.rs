@@ -124,7 +124,8 @@ pub async fn on_announcement(
     if request.cancelled.is_some() {
         return Ok((cancel::on_cancellation(node, &wire::envelope_in(request.cancelled)?).await?, None));
     }
-    let opened = admit::open(&node.bundle(), wire::envelope_in(request.intent)?)?;
+    let envelope = wire::envelope_in(request.intent)?;
+    let opened = request::content::open_with_content(node, envelope, &Origin::Peer(from.clone())).await?;
     let intent = opened.intent();
     tracing::Span::current().record("request", intent.request_id.to_string());
     admit::check_sign_times(intent, now())?;

@@ -91,6 +91,7 @@ pub async fn run(config: Config) -> anyhow::Result<()> {
         .add_service(reflection)
         .add_service(reflection_alpha)
         .add_service(api::signing(node.clone(), limit))
+        .add_service(api::content(node.clone()))
         .add_service(api::key(node.clone(), limit))
         .add_service(api::wrap(node.clone()))
         .add_service(api::token(node.clone()))
@@ -184,6 +185,7 @@ async fn keep_house(node: Arc<Node>) {
     let mut kek_maintenance = KekMaintenance::default();
     loop {
         tick.tick().await;
+        node.contents.expire(std::time::Instant::now());
         for peer in node.peers.by_reachability() {
             let node = node.clone();
             tokio::spawn(async move { peers::greet(&node, &peer).await });

@@ -5,6 +5,7 @@ use crate::bundle;
 use crate::bundle::propose::refusal;
 use crate::limits;
 use crate::node::{Node, now};
+use crate::request::content;
 use std::sync::Arc;
 use tally_audit::event::LineStood;
 use tally_domain::key::end::KeyEnd;
@@ -124,6 +125,8 @@ pub fn judged(
     bundle: &Bundle,
     now: UnixMillis,
 ) -> Result<Option<Judged>, Refusal> {
+    let whole = content::attached(node, intent, &intent.client)?;
+    let intent = whole.as_ref().unwrap_or(intent);
     node.with_key(&intent.key, |key| judge(intent, key, people, bundle, now))
 }
 

@@ -1,6 +1,7 @@
 //! Logs each received intent and the decision about it, refusals too, before the node answers.
 
 use super::clocks;
+use super::content::open_with_content;
 use crate::disk::commit;
 use crate::node::logged_decisions::Decision;
 use crate::node::{Node, now};
@@ -25,18 +26,16 @@ const SUMMARY_MAX_CHARS: usize = 512;
 /// Opens an intent that a client has sent, which must be its own. If it cannot be opened, logs it with the refusal.
 ///
 /// # Errors
-/// As [`admit::open`].
+/// As [`open_with_content`].
 pub async fn open_intent(node: &Arc<Node>, caller: ClientId, envelope: Envelope) -> Result<(Opened, Origin), Refusal> {
-    let origin = Origin::Client(caller.clone());
-    let refusal = match admit::open(&node.bundle(), envelope.clone()) {
-        Ok(opened) if opened.intent().client == caller => {
+    let origin = Origin::Client(caller);
+    match open_with_content(node, envelope.clone(), &origin).await {
+        Ok(opened) => {
             tracing::Span::current().record("request", opened.intent().request_id.to_string());
-            return Ok((opened, origin));
+            Ok((opened, origin))
         }
-        Ok(_) => Reason::UnknownClient.into(),
-        Err(refusal) => refusal,
-    };
-    Err(refuse_unopened(node, &envelope, origin, refusal).await)
+        Err(refusal) => Err(refuse_unopened(node, &envelope, origin, refusal).await),
+    }
 }
 
 /// Logs an intent that could not be opened, and gives the refusal back. If its text has a card number, logs the refusal

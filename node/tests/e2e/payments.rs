@@ -1,9 +1,17 @@
 //! Files of bank payments: decoded, decided and signed byte for byte, or refused.
 
-use crate::harness::cluster::Cluster;
+use crate::cancelled::tally_json;
+use crate::harness::cluster::{Cluster, Makeup};
 use crate::harness::orders::*;
+use crate::harness::people::{OfBundle, approves, asked, done, holds};
+use crate::harness::raw;
+use crate::main_job::logs_of;
+use tally_audit::event::{Event, What};
+use tally_audit::verify::{Basis, verify_together};
 use tally_client::Order;
-use tally_domain::{Digest, Reason};
+use tally_domain::detached::CONTENT_MAX_BYTES;
+use tally_domain::{Digest, HsmScheme, Purpose, Reason};
+use tally_proto::v1::{self, content_service_client::ContentServiceClient};
 
 const FILE: &str = include_str!("../../../chains/tests/samples/pain.001.001.03.xml");
 
@@ -31,7 +39,104 @@ async fn a_payment_file_is_signed_by_its_rule_and_a_wrong_one_is_refused() {
     assert_eq!(reason(sign(&client, payment(&entity)).await), Reason::PaymentInvalid);
     let dollars = FILE.replace("\"EUR\"", "\"USD\"").replace("<Ccy>EUR</Ccy>", "<Ccy>USD</Ccy>");
     assert_eq!(reason(sign(&client, payment(&dollars)).await), Reason::PolicyDenied);
+    let too_large = sign(&client, payment(&payroll(300, 1))).await.unwrap_err();
+    assert!(too_large.refused().unwrap().metadata["detail"].contains("`edition = 2`"), "{too_large}");
     create_fast(&client).await;
     let as_message_key = Order::sign_payment(key("fast"), FILE.as_bytes().to_vec());
     assert_eq!(reason(sign(&client, as_message_key).await), Reason::KeyPurpose);
+}
+
+const PAYROLL_RULES: &str = r#"
+@id("payroll") @approvals("1 of treasury")
+permit (principal in Group::"payouts", action == Action::"sign_payment", resource)
+when { context.payment.amount.lessThanOrEqual(decimal("5000")) };
+"#;
+
+const PAYROLL_LIMITS: &str = r#"
+[[limit]]
+id = "transfers"
+key = "hot"
+action = "sign_payment"
+count = 1000
+per = "1h"
+"#;
+
+/// A file that pays each of `count` persons so many euros.
+fn payroll(count: usize, euros: u32) -> String {
+    let one = include_str!("../../../chains/tests/samples/pain.001.001.11.xml");
+    let one = one.replace("\"USD\">0.01", &format!("\"EUR\">{euros}"));
+    let (head, rest) = one.split_at(one.find("<CdtTrfTxInf>").unwrap());
+    let (transfer, tail) = rest.split_at(rest.find("</PmtInf>").unwrap());
+    let transfers: String = (1..=count).map(|i| transfer.replace("87-65/4", &format!("7{i:05}"))).collect();
+    head.replace("<NbOfTxs>1<", &format!("<NbOfTxs>{count}<")) + &transfers + tail
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_payroll_travels_beside_its_intent_and_each_log_has_it_once() {
+    let makeup = Makeup { signers: 3, witnesses: 1, limits: Some(PAYROLL_LIMITS) };
+    let mut cluster = Cluster::of_edition_two(makeup, PAYROLL_RULES).await;
+    let client = cluster.client("payouts-1");
+    let hot = create_hot(&client).await;
+    // More than one piece of an upload, and than one answer to a peer.
+    let small = payroll(300, 1) + &format!("<!--{}-->", " ".repeat(1_000_000));
+    let intent = client.seal(payment(&small)).unwrap();
+    let send = async |node, intent| raw::sign(raw::as_client(&cluster, node).await, intent).await;
+    assert_eq!(raw::typed(send(0, raw::envelope_of(&intent)).await).1, Reason::ContentMissing);
+    assert_eq!(client.simulate(&intent, None).await.unwrap().verdict, "permit");
+    let signed = client.sign(&intent).await.unwrap();
+    assert_eq!((recovered(&signed), &signed.signed_bytes[..]), (hot.clone(), &Digest::of(small.as_bytes()).0[..]));
+    assert_eq!(cluster.at(2).batch_sign(std::slice::from_ref(&intent)).await.remove(0).unwrap(), signed);
+    let explained = client.explain(intent.request_id()).await.unwrap();
+    assert_eq!(explained.decisions[0].again.as_ref().unwrap().verdict, "permit");
+    uploads_are_checked_and_private(&cluster, &small).await;
+
+    // The command line keeps the file with the intent, and sends both again under the same id.
+    let (file, id) = (cluster.dir.path().join("payroll.xml"), "07".repeat(16));
+    std::fs::write(&file, &small).unwrap();
+    create_hsm(&client, "bank", &in_hsm_of(1, HsmScheme::EcdsaP256, Purpose::Transaction)).await.unwrap();
+    let by_hsm = || tally_json(&cluster, &["sign", "bank", "--payment", file.to_str().unwrap(), "--request-id", &id]);
+    assert_eq!((Some(0), by_hsm().1), by_hsm());
+
+    // Persons see every transfer at any node, and the nodes sign without the client, also after a restart.
+    let large = payroll(400, 3_000);
+    let id = asked(&client, payment(&large)).await.request_id();
+    assert!(holds(&cluster, 2, id, 0).await.summary.contains("/700400"));
+    cluster.kill(0);
+    cluster.launch(0, &[]);
+    cluster.serving(0).await;
+    approves(&cluster.at(2), id, "alice").await.unwrap();
+    assert_eq!(recovered(&done(&cluster, 0, id).await), hot);
+    assert_eq!(reason(sign(&client, payment(&payroll(301, 1))).await), Reason::VelocityLimit);
+
+    let (logs, bundle) =
+        (logs_of(&cluster).await, tally_node::load_bundle(&cluster.dir.path().join("policy")).unwrap());
+    verify_together(Basis::from(bundle.roster()).with_approvers(&[&OfBundle(&bundle)]), &logs).unwrap();
+    for log in &logs[..3] {
+        let pieces = log.entries.iter().filter_map(|leaf| match Event::from_leaf(leaf).unwrap().what {
+            What::Content { id, piece } if Some(id) == intent.intent().content_id() => Some(piece),
+            _ => None,
+        });
+        assert!(pieces.collect::<Vec<_>>().concat() == small.as_bytes(), "{}", log.node);
+    }
+}
+
+/// `logged` is a file that `payouts-1` has had signed.
+async fn uploads_are_checked_and_private(cluster: &Cluster, logged: &str) {
+    let channel = raw::connect(cluster, 0, &cluster.clients["payouts-2"].tls).await.unwrap();
+    let put = async |whole: &str, size: usize, offset, piece: &str| {
+        let sha256 = Digest::of(whole.as_bytes()).0.into();
+        let request = v1::PutContentRequest { sha256, size: size as u64, offset, piece: piece.into() };
+        let answer = ContentServiceClient::new(channel.clone()).put_content(request).await;
+        answer.map(|answer| answer.into_inner().received).map_err(|status| raw::typed::<()>(Err(status)).1)
+    };
+    assert_eq!(put(logged, logged.len(), 0, "").await, Ok(0));
+    let by_its_hash = raw::envelope_of(&cluster.client("payouts-2").seal(payment(logged)).unwrap());
+    assert_eq!(raw::typed(raw::sign(channel.clone(), by_its_hash).await).1, Reason::ContentMissing);
+    assert_eq!(put("", CONTENT_MAX_BYTES + 1, 0, "").await, Err(Reason::Oversized));
+    let wrong = Err(Reason::Malformed);
+    for (offset, piece, received) in
+        [(0, "ab", Ok(2)), (0, "ab", Ok(2)), (3, "d", Ok(2)), (2, "xx", wrong), (0, "abcde", wrong), (0, "abcd", Ok(4))]
+    {
+        assert_eq!(put("abcd", 4, offset, piece).await, received, "{piece} at {offset}");
+    }
 }

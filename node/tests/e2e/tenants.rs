@@ -51,13 +51,14 @@ const TAKEN: Gets = Refusal(Reason::KeyExists);
 const NO_NAME: Gets = NotThere(Reason::PolicyDenied);
 
 /// The method; another tenant's client, one of the tenant in no group, another tenant's auditor.
-const TABLE: [(&str, [Gets; 3]); 72] = [
+const TABLE: [(&str, [Gets; 3]); 74] = [
     ("SigningService/Sign", [NO_KEY, NO_RULE, NO_KEY]),
     ("SigningService/BatchSign", [NO_KEY, NO_RULE, NO_KEY]),
     ("SigningService/GetRequest", [NO_REQUEST, Theirs, NO_REQUEST]),
     ("SigningService/ListRequests", [Nothing, Theirs, Nothing]),
     ("SigningService/CancelRequest", [NO_KEY, Theirs, NO_KEY]),
     ("SigningService/WatchRequests", [Nothing, Theirs, Nothing]),
+    ("ContentService/PutContent", [Refusal(Reason::Oversized); 3]),
     ("ApprovalService/ListPending", [Nothing, Theirs, Nothing]),
     ("ApprovalService/GetSummary", [NO_REQUEST, Theirs, NO_REQUEST]),
     ("ApprovalService/SubmitApproval", [NO_REQUEST, Theirs, NO_REQUEST]),
@@ -122,6 +123,7 @@ const TABLE: [(&str, [Gets; 3]); 72] = [
     ("PeerService/AnnounceApproval", [NO_NODE; 3]),
     ("PeerService/TellBundle", [NO_NODE; 3]),
     ("PeerService/FetchBundle", [NO_NODE; 3]),
+    ("PeerService/FetchContent", [NO_NODE; 3]),
     ("PeerService/FetchActivations", [NO_NODE; 3]),
     ("PeerService/FetchShares", [NO_NODE; 3]),
 ];

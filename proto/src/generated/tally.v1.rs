@@ -4448,6 +4448,21 @@ pub struct FetchBundleResponse {
     pub piece: ::prost::alloc::vec::Vec<u8>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FetchContentRequest {
+    /// A hash over tenant, client, and the content's SHA-256 and size.
+    #[prost(bytes = "vec", tag = "1")]
+    pub id: ::prost::alloc::vec::Vec<u8>,
+    /// From 0; a piece has 64 KiB.
+    #[prost(uint32, tag = "2")]
+    pub first_piece: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FetchContentResponse {
+    /// Four pieces, or the rest.
+    #[prost(bytes = "vec", tag = "1")]
+    pub pieces: ::prost::alloc::vec::Vec<u8>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FetchActivationsRequest {
     /// The bundle that is active at the caller.
     #[prost(bytes = "vec", tag = "1")]
@@ -5006,6 +5021,31 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("tally.v1.PeerService", "FetchBundle"));
             self.inner.unary(req, path, codec).await
         }
+        /// Pieces of the detached content of an intent that the peer has sent.
+        pub async fn fetch_content(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FetchContentRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FetchContentResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PeerService/FetchContent",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.PeerService", "FetchContent"));
+            self.inner.unary(req, path, codec).await
+        }
         /// What became active after a bundle, in order, for a node that was away.
         pub async fn fetch_activations(
             &mut self,
@@ -5204,6 +5244,14 @@ pub mod peer_service_server {
             request: tonic::Request<super::FetchBundleRequest>,
         ) -> std::result::Result<
             tonic::Response<super::FetchBundleResponse>,
+            tonic::Status,
+        >;
+        /// Pieces of the detached content of an intent that the peer has sent.
+        async fn fetch_content(
+            &self,
+            request: tonic::Request<super::FetchContentRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FetchContentResponse>,
             tonic::Status,
         >;
         /// What became active after a bundle, in order, for a node that was away.
@@ -6091,6 +6139,51 @@ pub mod peer_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = FetchBundleSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tally.v1.PeerService/FetchContent" => {
+                    #[allow(non_camel_case_types)]
+                    struct FetchContentSvc<T: PeerService>(pub Arc<T>);
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::FetchContentRequest>
+                    for FetchContentSvc<T> {
+                        type Response = super::FetchContentResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FetchContentRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as PeerService>::fetch_content(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FetchContentSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

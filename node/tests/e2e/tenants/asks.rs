@@ -108,6 +108,10 @@ impl Caller {
             ("KeyWrapService", _) => self.about_keks(call, of),
             ("TokenService", _) => self.about_cards(call, of),
             ("PolicyService", _) => self.about_policy(call, of),
+            // The first edition takes no content; `payments` shows that an upload is its client's alone.
+            ("ContentService", "PutContent") => {
+                vec![v1::PutContentRequest { sha256: vec![1; 32], size: 1, ..Default::default() }.encode_to_vec()]
+            }
             ("LimitService", "GetLimits")
             | ("AuditService", "ReadEntries" | "GetCheckpoint")
             | ("NodeService", "GetStatus" | "ListPeers")

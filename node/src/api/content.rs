@@ -1,0 +1,52 @@
+//! The handler of `ContentService`: takes the pieces of a client's detached content.
+
+use super::client;
+use crate::node::Node;
+use crate::node::contents::Piece;
+use crate::request::content::check_edition;
+use crate::wire::reply::status;
+use std::sync::Arc;
+use std::time::Instant;
+use tally_domain::detached::{CONTENT_MAX_BYTES, ContentRef, UPLOAD_PIECE_BYTES};
+use tally_domain::roster::RosterClient;
+use tally_domain::{Digest, Reason, Refusal};
+use tally_proto::v1;
+use tally_proto::v1::content_service_server::{ContentService, ContentServiceServer};
+use tonic::{Request, Response, Status};
+
+/// A piece, and the three small fields beside it.
+const MESSAGE_MAX_BYTES: usize = UPLOAD_PIECE_BYTES + 128;
+
+/// The service's state.
+pub struct Uploading(Arc<Node>);
+
+/// The service.
+pub fn service(node: Arc<Node>) -> ContentServiceServer<Uploading> {
+    ContentServiceServer::new(Uploading(node)).max_decoding_message_size(MESSAGE_MAX_BYTES)
+}
+
+#[tonic::async_trait]
+impl ContentService for Uploading {
+    async fn put_content(
+        &self,
+        request: Request<v1::PutContentRequest>,
+    ) -> Result<Response<v1::PutContentResponse>, Status> {
+        let client = client(&self.0, &request)?;
+        let received = put(&self.0, &client, request.get_ref()).map_err(|r| status(&r))?;
+        Ok(Response::new(v1::PutContentResponse { received: received as u64 }))
+    }
+}
+
+fn put(node: &Node, client: &RosterClient, request: &v1::PutContentRequest) -> Result<usize, Refusal> {
+    let sha256 = Digest::from_slice(&request.sha256).ok_or_else(|| Refusal::malformed("sha256"))?;
+    let of = ContentRef::new(sha256, request.size).ok_or_else(|| {
+        let detail = format!("the content has {} bytes, and 1 to {CONTENT_MAX_BYTES} fit", request.size);
+        Refusal::new(Reason::Oversized).with("field", "size").with("detail", detail)
+    })?;
+    let id = of.id(&client.tenant, &client.id);
+    if node.store.content_leaf(&id)?.is_some() {
+        return Ok(of.size());
+    }
+    check_edition(node.bundle().edition())?;
+    node.contents.put(id, &client.id, &Piece { of, offset: request.offset, bytes: &request.piece }, Instant::now())
+}

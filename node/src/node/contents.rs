@@ -1,0 +1,144 @@
+//! Detached content on its way into the log: clients' uploads, which are in memory until a signed intent names them,
+//! and the locks under which content is fetched and written.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+use tally_domain::detached::{CONTENT_MAX_BYTES, ContentId, ContentRef, UPLOAD_PIECE_BYTES};
+use tally_domain::{ClientId, NodeName, Reason, Refusal};
+use tokio::sync::OwnedMutexGuard;
+
+/// How long an upload is kept after its last piece: longer than a client tries to send one request.
+const UPLOAD_LIFE: Duration = Duration::from_secs(60);
+
+/// Memory for all uploads, and for those of one client, so that one client leaves room for others.
+const ALL_MAX_BYTES: usize = 8 * CONTENT_MAX_BYTES;
+const OF_CLIENT_MAX_BYTES: usize = 2 * CONTENT_MAX_BYTES;
+
+/// What an upload counts as at least, which bounds their number.
+const COUNTED_MIN_BYTES: usize = UPLOAD_PIECE_BYTES / 4;
+
+/// Detached content that is not in the log yet.
+#[derive(Default)]
+pub struct Contents {
+    uploads: Mutex<HashMap<ContentId, Upload>>,
+    fetching: Mutex<HashMap<NodeName, Arc<tokio::sync::Mutex<()>>>>,
+    /// Held from the look into the log to the write, so that the log gets each content once.
+    pub logging: tokio::sync::Mutex<()>,
+}
+
+struct Upload {
+    client: ClientId,
+    size: usize,
+    bytes: Vec<u8>,
+    touched: Instant,
+    /// Whether a call has read it. It then gives way to new uploads.
+    used: bool,
+}
+
+/// A piece of a client's upload.
+pub struct Piece<'a> {
+    /// The whole content.
+    pub of: ContentRef,
+    /// Where the piece begins.
+    pub offset: u64,
+    /// Its bytes.
+    pub bytes: &'a [u8],
+}
+
+impl Contents {
+    /// Adds a piece if it is the next one, and gives the number of bytes that the upload has.
+    ///
+    /// # Errors
+    /// `OVERLOADED` without room for a new upload. `MALFORMED` when the whole has another size or hash; it is dropped.
+    pub fn put(&self, id: ContentId, client: &ClientId, piece: &Piece<'_>, now: Instant) -> Result<usize, Refusal> {
+        let (mut uploads, size) = (self.uploads(), piece.of.size());
+        let mut bytes = match uploads.remove(&id) {
+            Some(upload) => upload.bytes,
+            None => make_room(&mut uploads, client, size)?,
+        };
+        if piece.offset == bytes.len() as u64 && !piece.bytes.is_empty() {
+            bytes.extend_from_slice(piece.bytes);
+            if bytes.len() >= size && !piece.of.matches(&bytes) {
+                let detail = "the pieces together have another size or SHA-256; send the content again from offset 0";
+                return Err(Refusal::malformed("sha256").with("detail", detail));
+            }
+        }
+        let received = bytes.len();
+        uploads.insert(id, Upload { client: client.clone(), size, bytes, touched: now, used: false });
+        Ok(received)
+    }
+
+    /// The bytes of an upload, if it is complete.
+    pub fn uploaded(&self, id: ContentId) -> Option<Vec<u8>> {
+        let mut uploads = self.uploads();
+        let upload = uploads.get_mut(&id).filter(|upload| upload.bytes.len() == upload.size)?;
+        upload.used = true;
+        Some(upload.bytes.clone())
+    }
+
+    /// Drops an upload that the log has.
+    pub fn forget(&self, id: ContentId) {
+        self.uploads().remove(&id);
+    }
+
+    /// Drops the uploads whose time is over.
+    pub fn expire(&self, now: Instant) {
+        self.uploads().retain(|_, upload| now.duration_since(upload.touched) < UPLOAD_LIFE);
+    }
+
+    /// The right to fetch from a peer. One content at a time bounds the memory, and a slow peer delays no other.
+    pub async fn fetch_from(&self, peer: &NodeName) -> OwnedMutexGuard<()> {
+        let lock =
+            self.fetching.lock().unwrap_or_else(PoisonError::into_inner).entry(peer.clone()).or_default().clone();
+        lock.lock_owned().await
+    }
+
+    fn uploads(&self) -> MutexGuard<'_, HashMap<ContentId, Upload>> {
+        self.uploads.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The buffer for a new upload, if there is room for it, at the cost of uploads that have been used.
+fn make_room(uploads: &mut HashMap<ContentId, Upload>, client: &ClientId, size: usize) -> Result<Vec<u8>, Refusal> {
+    let fits = |uploads: &HashMap<ContentId, Upload>| {
+        let counted = |upload: &Upload| upload.size.max(COUNTED_MIN_BYTES);
+        let own: usize = uploads.values().filter(|upload| upload.client == *client).map(counted).sum();
+        own + size <= OF_CLIENT_MAX_BYTES && uploads.values().map(counted).sum::<usize>() + size <= ALL_MAX_BYTES
+    };
+    if !fits(uploads) {
+        uploads.retain(|_, upload| !upload.used);
+    }
+    let detail = "too much uploaded content waits for its requests; send those first, or wait a minute";
+    fits(uploads)
+        .then(|| Vec::with_capacity(size))
+        .ok_or_else(|| Refusal::new(Reason::Overloaded).with("detail", detail))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tally_domain::Digest;
+
+    #[test]
+    fn uploads_are_bounded_for_each_client_and_for_all_until_they_are_used_or_expire() {
+        let (contents, now) = (Contents::default(), Instant::now());
+        let id = |n| ContentId(Digest([n; 32]));
+        let put = |n, client, of, bytes| {
+            let put = contents.put(id(n), &ClientId::parse(client).unwrap(), &Piece { of, offset: 0, bytes }, now);
+            put.map_err(|refusal| refusal.reason)
+        };
+        let largest = ContentRef::new(Digest([0; 32]), CONTENT_MAX_BYTES as u64).unwrap();
+        let begin = |n, client| put(n, client, largest, b"");
+        assert_eq!(put(0, "a", ContentRef::of(b"small").unwrap(), b"small"), Ok(5));
+        assert_eq!([begin(1, "a"), begin(2, "a")], [Ok(0), Err(Reason::Overloaded)]);
+        assert_eq!([contents.uploaded(id(0)), contents.uploaded(id(1))], [Some(b"small".to_vec()), None]);
+        for (n, client) in (2..).zip(["a", "b", "b", "c", "c", "d", "d"]) {
+            assert_eq!(begin(n, client), Ok(0));
+        }
+        contents.expire(now + UPLOAD_LIFE / 2);
+        assert_eq!(begin(9, "e"), Err(Reason::Overloaded));
+        contents.expire(now + UPLOAD_LIFE);
+        assert_eq!(begin(9, "e"), Ok(0));
+    }
+}

@@ -1,0 +1,136 @@
+//! Content that travels beside its intent. A client uploads it to one node; every other node fetches it from the peer
+//! that brought the intent. A node checks it against the hash that the client signed, writes it into its log once, and
+//! reads it from there ever after.
+
+use crate::disk::commit;
+use crate::net::links::PEER_MESSAGE_MAX_BYTES;
+use crate::node::Node;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use std::sync::Arc;
+use tally_audit::event::{CONTENT_PIECE_BYTES, Event, Origin, What};
+use tally_domain::detached::{ContentId, ContentRef};
+use tally_domain::dsse::Envelope;
+use tally_domain::ports::store::{Step, Write};
+use tally_domain::{ClientId, Digest, Edition, Intent, NodeName, Reason, Refusal};
+use tally_proto::v1;
+use tally_signer::admit::{self, Opened};
+
+/// Leaves in one answer to a peer.
+const FETCH_PIECES: usize = PEER_MESSAGE_MAX_BYTES / CONTENT_PIECE_BYTES;
+
+/// Calls to a peer at once: the largest content takes eight round trips.
+const FETCHES_AT_ONCE: usize = 8;
+
+/// Opens an intent, which must be the sender's own if that is a client. Puts its detached content in if it names any;
+/// the content is in the log afterwards.
+///
+/// # Errors
+/// As [`admit::open`]; `CONTENT_MISSING`, `OVERSIZED`, `STORAGE`, `TAMPERED`.
+pub async fn open_with_content(node: &Arc<Node>, envelope: Envelope, from: &Origin) -> Result<Opened, Refusal> {
+    let opened = admit::open(&node.bundle(), envelope)?;
+    let intent = opened.intent();
+    if matches!(from, Origin::Client(caller) if *caller != intent.client) {
+        return Err(Reason::UnknownClient.into());
+    }
+    let Some((named, id)) = intent.detached.zip(intent.content_id()) else { return Ok(opened) };
+    if node.store.content_leaf(&id)?.is_none() {
+        check_edition(opened.edition())?;
+        match from {
+            // The client is sent on to the key's home, and this node keeps nothing of the request.
+            Origin::Client(_) if has_other_home(node, intent) => {
+                node.contents.forget(id);
+                return Ok(opened);
+            }
+            Origin::Client(_) => log(node, id, || node.contents.uploaded(id)).await?,
+            Origin::Peer(peer) => fetch(node, peer.clone(), named, id).await?,
+        }
+    }
+    opened.with_content(read(node, named, id)?).map_err(|_| Reason::Tampered.into())
+}
+
+/// Refuses detached content under a bundle of the first edition, where nodes may run that do not read it.
+///
+/// # Errors
+/// `OVERSIZED`.
+pub fn check_edition(edition: Edition) -> Result<(), Refusal> {
+    let detail =
+        "a file of more than 64 KiB needs a policy bundle with `edition = 2`; until then 256 transfers fit at most";
+    if edition < Edition::Two { Err(Refusal::new(Reason::Oversized).with("detail", detail)) } else { Ok(()) }
+}
+
+fn has_other_home(node: &Node, intent: &Intent) -> bool {
+    node.hsm_keys.of(&intent.tenant, &intent.key).is_some_and(|held| held.record.home != *node.name())
+}
+
+/// A copy of an intent with its detached content, for a question to policy; `None` if it lacks none. The content is
+/// the one that `sender` has uploaded or had logged.
+///
+/// # Errors
+/// `CONTENT_MISSING`, `STORAGE`, `TAMPERED`.
+pub fn attached(node: &Node, intent: &Intent, sender: &ClientId) -> Result<Option<Intent>, Refusal> {
+    let Some(named) = intent.detached.filter(|_| intent.content.is_empty()) else { return Ok(None) };
+    let id = named.id(&intent.tenant, sender);
+    let content = node.contents.uploaded(id).map_or_else(|| read(node, named, id), Ok)?;
+    intent.clone().attach(content).map(Some).map_err(|_| Reason::Tampered.into())
+}
+
+/// Answers a peer that fetches a content.
+///
+/// # Errors
+/// `MALFORMED`, `CONTENT_MISSING`, `STORAGE`, `TAMPERED`.
+pub fn on_fetch(node: &Node, request: &v1::FetchContentRequest) -> Result<v1::FetchContentResponse, Refusal> {
+    let id = Digest::from_slice(&request.id).map(ContentId).ok_or_else(|| Refusal::malformed("id"))?;
+    Ok(v1::FetchContentResponse { pieces: read_pieces(node, id, request.first_piece, FETCH_PIECES)? })
+}
+
+/// A content from the log; the caller checks its hash.
+fn read(node: &Node, named: ContentRef, id: ContentId) -> Result<Vec<u8>, Refusal> {
+    read_pieces(node, id, 0, named.size().div_ceil(CONTENT_PIECE_BYTES))
+}
+
+/// Up to `count` pieces of a content from the log, joined.
+fn read_pieces(node: &Node, id: ContentId, first: u32, count: usize) -> Result<Vec<u8>, Refusal> {
+    let first_leaf = node.store.content_leaf(&id)?.ok_or(Reason::ContentMissing)?;
+    let mut bytes = Vec::with_capacity(count * CONTENT_PIECE_BYTES);
+    for leaf in node.store.leaves(first_leaf + u64::from(first), count.try_into().map_err(|_| Reason::Bug)?)? {
+        match Event::from_leaf(&leaf).map_err(|_| Reason::Tampered)?.what {
+            What::Content { id: of, piece } if of == id => bytes.extend(piece),
+            _ => break,
+        }
+    }
+    Ok(bytes)
+}
+
+/// Writes a content into the log, unless it is there.
+async fn log(node: &Arc<Node>, id: ContentId, content: impl FnOnce() -> Option<Vec<u8>>) -> Result<(), Refusal> {
+    let _logging = node.contents.logging.lock().await;
+    if node.store.content_leaf(&id)?.is_none() {
+        let leaf = |piece: &[u8]| node.leaf(What::Content { id, piece: piece.to_vec() });
+        let leaves = content().ok_or(Reason::ContentMissing)?.chunks(CONTENT_PIECE_BYTES).map(leaf).collect();
+        commit(node, Step { writes: vec![Write::IndexContent(id)], leaves }).await?;
+    }
+    node.contents.forget(id);
+    Ok(())
+}
+
+/// Fetches a content into the log. That goes on if the peer's call ends first, so that over a slow link its next call
+/// finds the content here.
+async fn fetch(node: &Arc<Node>, peer: NodeName, named: ContentRef, id: ContentId) -> Result<(), Refusal> {
+    let (node, turn) = (node.clone(), node.contents.fetch_from(&peer).await);
+    if node.store.content_leaf(&id)?.is_some() {
+        return Ok(());
+    }
+    let work = tokio::spawn(async move {
+        let _turn = turn;
+        let calls = named.size().div_ceil(FETCH_PIECES * CONTENT_PIECE_BYTES);
+        let answers = stream::iter((0..).step_by(FETCH_PIECES).take(calls)).map(|first_piece| {
+            let request = v1::FetchContentRequest { id: id.0.0.to_vec(), first_piece };
+            node.peers.call(&peer, |mut p| async move { p.fetch_content(request).await })
+        });
+        let fetched = answers.buffered(FETCHES_AT_ONCE).map_ok(|answer| answer.pieces).try_concat().await;
+        let content =
+            fetched.inspect_err(|refusal| tracing::warn!(%peer, %refusal, "cannot fetch a request's content"));
+        log(&node, id, || content.ok().filter(|content| named.matches(content))).await
+    });
+    work.await.map_err(|_| Reason::Bug)?
+}
