@@ -342,9 +342,16 @@ impl Cluster {
             return Err(Stop::Refused(Reason::Storage.into()));
         }
         let releases = self.history.releases_in(&step, self.now);
+        let released = step.writes.iter().find_map(|write| match write {
+            Write::Release { attempt, .. } => Some((attempt.tenant.clone(), attempt.request)),
+            _ => None,
+        });
         let done = self.write(at, step);
         if done.is_ok() && !self.is_cheat(at) {
             self.history.spent(releases);
+            if let Some(request) = released {
+                self.history.approved(at, &self.nodes[at], &request);
+            }
         }
         match done {
             Ok(()) if crash => {

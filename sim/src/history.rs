@@ -198,9 +198,10 @@ impl History {
         }
     }
 
-    /// S-2.2 step 13: for a request that persons must approve, nothing leaves a node before enough approvals are on its
-    /// own disk, nor after a rejection is.
-    fn approved(&mut self, from: &NodeName, node: &Node, request: &RequestKey) {
+    /// S-2.2 step 13: for a request that persons must approve, a node votes and releases nothing before enough approvals
+    /// are on its own disk, nor after a rejection is. A release counts when it is written: after a crash the node cannot
+    /// know whether the partial has left, and gives it out again.
+    pub(crate) fn approved(&mut self, from: &NodeName, node: &Node, request: &RequestKey) {
         let (claimed, _) = node.journal.request(request).expect("a request that was taken");
         if claimed.client.as_str() != DESK {
             return;
@@ -294,10 +295,6 @@ impl History {
         self.count("partial");
         let (from, request, attempt) = &part;
         self.not_frozen(from, node, request);
-        // A partial that left before a rejection may leave again.
-        if !self.partials.contains_key(&part) {
-            self.approved(from, node, request);
-        }
         if node.journal.vote(request, *attempt).is_none() || node.journal.released(request, *attempt) != Some(bytes) {
             self.violations.push(format!("I7: {from} releases what is not on its disk"));
         }
