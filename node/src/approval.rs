@@ -18,13 +18,12 @@ use crate::request::tenants;
 use prost::Message as _;
 use std::sync::Arc;
 use tally_audit::event::{Origin, What};
-use tally_domain::approval::Verdict;
 use tally_domain::dsse::Envelope;
 use tally_domain::key::end::{KeyEnd, KeyEndCertificate};
 use tally_domain::ports::store::{ApprovalRow, RequestRow, RequestState, Step, WaitingRow};
 use tally_domain::{Approval, NodeName, Reason, Refusal, RequestId, Tenant, UnixMillis};
 use tally_signer::admit::{self, Opened, Subject};
-use tally_signer::approval::{Question, envelope_of, rejected_by, statement_step};
+use tally_signer::approval::{Question, check_not_rejected, envelope_of, new_approvals_step, statement_step};
 use tally_signer::hsm_sign::{self, HsmSubject};
 use tally_signer::key_end::EndKey;
 use tally_signer::tokens::TokenSubject;
@@ -162,10 +161,6 @@ pub async fn wait_or_refuse(node: &Arc<Node>, opened: &Opened, origin: Origin, r
 pub fn check_open(node: &Node, tenant: &Tenant, request: RequestId, rows: &[ApprovalRow]) -> Result<(), Refusal> {
     check_not_rejected(rows)?;
     cancel::check_not_cancelled(node, tenant, request)
-}
-
-fn check_not_rejected(rows: &[ApprovalRow]) -> Result<(), Refusal> {
-    rows.iter().find(|row| row.verdict == Verdict::Reject).map_or(Ok(()), |row| Err(rejected_by(&row.person)))
 }
 
 /// Makes a client's request wait for approvals, and tells every node; gives the refusal for the client.
@@ -326,15 +321,6 @@ pub async fn store_approvals(node: &Arc<Node>, opened: &Opened, approvals: &[Env
     }
     let intent = opened.intent();
     let rows = stored_approvals(node, &intent.tenant, intent.request_id)?;
-    check_not_rejected(&rows)?;
-    let known: Vec<_> = rows.iter().filter_map(envelope_of).collect();
-    let mut step = Step::default();
-    for envelope in approvals.iter().filter(|e| !known.contains(e)) {
-        // The approvals were checked before; this only reads them again.
-        let approval = Approval::read_checked(envelope).map_err(|_| Reason::Bug)?;
-        let one = statement_step(&approval, envelope, &node.boot, now());
-        step.writes.extend(one.writes);
-        step.leaves.extend(one.leaves);
-    }
+    let step = new_approvals_step(approvals, &rows, &node.boot, now())?;
     if step.writes.is_empty() { Ok(()) } else { commit(node, step).await }
 }

@@ -166,9 +166,7 @@ impl<'a> Question<'a> {
             denied @ Decision::Deny(_) => return decided(denied).and(Err(Reason::NotWaiting.into())),
         }
         if approval.verdict == Verdict::Approve {
-            if let Some(rejected) = known.iter().find(|row| row.verdict == Verdict::Reject) {
-                return Err(rejected_by(&rejected.person));
-            }
+            check_not_rejected(known)?;
             let counts = |row: &&ApprovalRow| {
                 row.person == approval.person
                     && envelope_of(row).is_some_and(|e| check_approval(bundle, &subject, &e, now).is_ok())
@@ -256,9 +254,35 @@ pub fn digests(approvals: &[Envelope]) -> Vec<Digest> {
     approvals.iter().map(content_digest).collect()
 }
 
-/// The refusal that the caller gets after a person's rejection.
-pub fn rejected_by(person: &PersonName) -> Refusal {
-    Refusal::rejected_by(person)
+/// Checks that none of a request's stored statements is a rejection.
+///
+/// # Errors
+/// `REJECTED`.
+pub fn check_not_rejected(rows: &[ApprovalRow]) -> Result<(), Refusal> {
+    rows.iter().find(|row| row.verdict == Verdict::Reject).map_or(Ok(()), |row| Err(Refusal::rejected_by(&row.person)))
+}
+
+/// The step that records those of a permit's approvals that are not among the stored `rows`; it may be empty.
+///
+/// # Errors
+/// `REJECTED`.
+pub fn new_approvals_step(
+    approvals: &[Envelope],
+    rows: &[ApprovalRow],
+    boot: &BootIdentity,
+    now: UnixMillis,
+) -> Result<Step, Refusal> {
+    check_not_rejected(rows)?;
+    let known: Vec<_> = rows.iter().filter_map(envelope_of).collect();
+    let mut step = Step::default();
+    for envelope in approvals.iter().filter(|e| !known.contains(e)) {
+        // The approvals were checked for the permit; this only reads them again.
+        let approval = Approval::read_checked(envelope).map_err(|_| Reason::Bug)?;
+        let one = statement_step(&approval, envelope, boot, now);
+        step.writes.extend(one.writes);
+        step.leaves.extend(one.leaves);
+    }
+    Ok(step)
 }
 
 fn void_refusal(void: &VoidApproval) -> Refusal {

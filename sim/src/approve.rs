@@ -12,9 +12,11 @@ use std::sync::Arc;
 use tally_audit::event::Origin;
 use tally_domain::dsse::Envelope;
 use tally_domain::ports::store::{ApprovalRow, RequestState, Step};
-use tally_domain::{Approval, NodeName, Reason, Refusal};
+use tally_domain::{NodeName, Reason, Refusal};
 use tally_signer::admit::{self, Opened, Subject};
-use tally_signer::approval::{ApprovalState, Question, envelope_of, statement_step};
+use tally_signer::approval::{
+    ApprovalState, Question, check_not_rejected, envelope_of, new_approvals_step, statement_step,
+};
 
 /// Tries of one person at one node: it may not have heard of the request yet, or be down.
 const TRIES_MAX: u32 = 20;
@@ -206,9 +208,7 @@ impl Cluster {
         if statements.is_empty() {
             return Ok(opened.clone());
         }
-        if let Some(person) = self.nodes[at].journal.rejected_by(&key) {
-            return Err(Refusal::rejected_by(&person));
-        }
+        check_not_rejected(&statements)?;
         let (subject, now) = (self.subject(at, opened)?, self.clock(at));
         Ok(opened.clone().with_approvals(question(&subject).valid_approvals(&self.world.bundle, &statements, now)))
     }
@@ -224,19 +224,8 @@ impl Cluster {
         if approvals.is_empty() {
             return Ok(());
         }
-        let key = request_key(opened);
-        if let Some(person) = self.nodes[at].journal.rejected_by(&key) {
-            return Err(Refusal::rejected_by(&person).into());
-        }
-        let known: Vec<_> = self.nodes[at].journal.statements(&key).iter().filter_map(envelope_of).collect();
-        let now = self.now;
-        let mut step = Step::default();
-        for statement in approvals.iter().filter(|e| !known.contains(e)) {
-            let approval = Approval::read_checked(statement).expect("it has been checked");
-            let Step { writes, leaves } = statement_step(&approval, statement, &self.live(at).boot, now);
-            step.writes.extend(writes);
-            step.leaves.extend(leaves);
-        }
+        let (rows, now) = (self.journal(at).statements(&request_key(opened)), self.now);
+        let step = new_approvals_step(approvals, &rows, &self.live(at).boot, now)?;
         if step.writes.is_empty() { Ok(()) } else { self.commit(at, step) }
     }
 

@@ -74,7 +74,22 @@ pub async fn log_permit_with_usage(
     also: Vec<Write>,
     limits: impl FnOnce() -> Vec<LineStood>,
 ) -> Result<(), Refusal> {
-    match commit(node, permit_step(node, opened, from.clone(), rule, summary, also, limits)).await {
+    let step = permit_step(node, opened, from.clone(), rule, summary, also, limits);
+    commit_permit(node, opened, from, rule, step).await
+}
+
+/// Makes a step durable that contains a [`permit_step`]; logs the conflict if the store refuses it.
+///
+/// # Errors
+/// `REQUEST_ID_CONFLICT` when the id names another intent; `BUNDLE_MISMATCH`, `STORAGE`.
+pub async fn commit_permit(
+    node: &Arc<Node>,
+    opened: &Opened,
+    from: Origin,
+    rule: &str,
+    step: Step,
+) -> Result<(), Refusal> {
+    match commit(node, step).await {
         Ok(_) => {
             note_permit(node, opened, rule);
             Ok(())
@@ -85,7 +100,7 @@ pub async fn log_permit_with_usage(
 }
 
 /// The step of [`log_permit_with_usage`], for a caller that adds to it. The store accepts it only while the bundle that
-/// decided is active. After the step is durable, the caller must call [`note_permit`]. A permit that is in the log
+/// decided is active. The caller makes it durable with [`commit_permit`]. A permit that is in the log
 /// already is not logged again.
 pub fn permit_step(
     node: &Node,
@@ -105,7 +120,7 @@ pub fn permit_step(
 }
 
 /// Remembers that a permit is in the log.
-pub fn note_permit(node: &Node, opened: &Opened, rule: &str) {
+fn note_permit(node: &Node, opened: &Opened, rule: &str) {
     let permit = Decision::of(opened, Ok(rule));
     if node.logged_decisions.is_news(opened, &permit) {
         node.logged_decisions.note(opened, permit);

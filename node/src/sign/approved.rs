@@ -5,7 +5,6 @@ use crate::disk::commit;
 use crate::node::approvals::{RequestName, WhyNot};
 use crate::node::{Node, now};
 use crate::request::decisions;
-use crate::wire::reply;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tally_audit::event::Origin;
@@ -24,7 +23,7 @@ pub async fn maintain_waiting(node: &Arc<Node>) {
     let rows = match node.store.all_waiting() {
         Ok(rows) => rows,
         Err(error) => {
-            return tracing::warn!(reason = reply::of_store(&error).reason.as_str(), "cannot read what waits");
+            return tracing::warn!(reason = Refusal::from(error).reason.as_str(), "cannot read what waits");
         }
     };
     node.approvals.keep(&rows.iter().map(name).collect::<Vec<_>>());

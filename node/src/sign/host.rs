@@ -15,7 +15,7 @@ use std::sync::Arc;
 use tally_audit::event::Origin;
 use tally_domain::key::KeyRecord;
 use tally_domain::ports::store::{AttemptRow, Step, Write};
-use tally_domain::{Charge, Digest, Intent, KeyName, NodeName, Reason, Refusal, UnixMillis};
+use tally_domain::{Charge, Digest, Intent, KeyName, NodeName, Refusal, UnixMillis};
 use tally_mpc::KeyShare;
 use tally_policy::Bundle;
 use tally_signer::admit::{Opened, Permit, Subject};
@@ -135,15 +135,7 @@ impl Host for NodeHost {
     }
 
     async fn commit_permit(&self, permit: &Permit, origin: &Origin, step: Step) -> Result<(), Refusal> {
-        let (node, opened) = (&self.node, permit.subject().opened());
-        match commit(node, step).await {
-            Ok(()) => {
-                decisions::note_permit(node, opened, permit.rule());
-                Ok(())
-            }
-            Err(changed) if changed.reason == Reason::BundleMismatch => Err(changed),
-            Err(conflict) => Err(decisions::log_conflict(node, opened, origin.clone(), conflict).await),
-        }
+        decisions::commit_permit(&self.node, permit.subject().opened(), origin.clone(), permit.rule(), step).await
     }
 
     async fn log_refusal(&self, opened: &Opened, origin: &Origin, refusal: Refusal) -> Refusal {

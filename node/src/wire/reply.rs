@@ -4,7 +4,6 @@
 use std::collections::HashMap;
 use std::time::Duration;
 use tally_domain::ports::hsm::HsmError;
-use tally_domain::ports::store::StoreError;
 use tally_domain::reason::{Class, ERROR_DOMAIN};
 use tally_domain::{Reason, Refusal};
 use tonic::{Code, Status};
@@ -60,11 +59,6 @@ fn code(class: Class) -> Code {
         Class::DataLoss => Code::DataLoss,
         Class::Internal => Code::Internal,
     }
-}
-
-/// What a caller is told of a store's error.
-pub fn of_store(error: &StoreError) -> Refusal {
-    error.clone().into()
 }
 
 /// What a caller is told of an error of the PKCS#11 token.
