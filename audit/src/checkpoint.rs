@@ -29,7 +29,7 @@ impl Checkpoint {
         Self { origin: origin(cluster, node), size: frontier.size(), root: frontier.root() }
     }
 
-    /// What the identity key signs: three lines, each with its newline.
+    /// The text that the identity key signs: three lines, each with its newline.
     pub fn unsigned_note(&self) -> Vec<u8> {
         self.text().into_bytes()
     }

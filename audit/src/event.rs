@@ -1,4 +1,4 @@
-//! What a leaf of a node's log says. Written before anything that it speaks of leaves the node (S-3.3, S-5.1).
+//! The events of a node's log. A node writes each one before its effect leaves the node (S-3.3, S-5.1).
 //!
 //! A leaf is canonical protobuf behind a version field: [`Event::from_leaf`] accepts exactly what [`Event::to_leaf`]
 //! gives, so a leaf has one reading and a reading has one leaf. No field can hold a share, a nonce, a partial signature or
@@ -51,11 +51,11 @@ pub struct Event {
     pub incarnation: Incarnation,
     /// The node's own clock.
     pub time: UnixMillis,
-    /// What happened.
+    /// The event's kind and data.
     pub what: What,
 }
 
-/// What happened.
+/// The kinds of events, each with its data.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum What {
     /// The node started; the first leaf of every incarnation.
@@ -71,7 +71,7 @@ pub enum What {
     IntentReceived {
         /// The envelope, as received.
         envelope: Envelope,
-        /// Who brought it.
+        /// The client or peer that sent it.
         from: Origin,
         /// [`tally_domain::dsse::content_digest`] of the envelope.
         digest: Digest,
@@ -96,7 +96,7 @@ pub enum What {
         verdict: Verdict,
         /// The policy bundle that decided.
         bundle: Digest,
-        /// What the node itself decoded, in words for people.
+        /// The request as this node decoded it, in words for people.
         summary: String,
         /// The lines that it is charged on; none where no limit applies.
         limits: Vec<LineStood>,
@@ -204,14 +204,14 @@ pub enum What {
     },
     /// A request waits for persons.
     Waiting(Waiting),
-    /// What a person has said of a request, approval or rejection; checked by this node.
+    /// A person's approval or rejection of a request; checked by this node.
     Said {
-        /// What the person signed: a [`tally_domain::Approval`].
+        /// The person's signed [`tally_domain::Approval`].
         approval: Envelope,
     },
     /// The client has taken a request back; checked by this node.
     Cancelled {
-        /// What the client signed: a [`tally_domain::cancel::Cancellation`].
+        /// The client's signed [`tally_domain::cancel::Cancellation`].
         cancellation: Envelope,
     },
     /// Something happened with a policy bundle.
@@ -227,7 +227,7 @@ pub enum What {
         key: KeyName,
         /// Generation of its shares.
         epoch: Epoch,
-        /// Who is banned.
+        /// The banned peer.
         peer: NodeName,
         /// The check that failed, in words.
         what: String,
@@ -236,7 +236,7 @@ pub enum What {
     BanLifted {
         /// The key.
         key: KeyName,
-        /// Who was banned.
+        /// The peer that was banned.
         peer: NodeName,
     },
     /// A session ended without a result.
@@ -245,9 +245,9 @@ pub enum What {
         request_id: Option<RequestId>,
         /// A [`tally_domain::Reason`] word.
         what: String,
-        /// Who is to blame, where the protocol can tell.
+        /// The node at fault, if the protocol identifies one.
         culprit: Option<NodeName>,
-        /// Who was not heard in time, or has said that it cannot go on: that may be nobody's fault.
+        /// Nodes that timed out or gave up. They need not be at fault.
         missing: Vec<NodeName>,
     },
 }
@@ -266,7 +266,7 @@ pub struct LoggedSignature {
     pub to_sign: Vec<u8>,
 }
 
-/// Who brought an intent to this node.
+/// The sender of an intent.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Origin {
     /// The client itself: this node leads.
@@ -275,7 +275,7 @@ pub enum Origin {
     Peer(NodeName),
 }
 
-/// What this node decided.
+/// This node's decision.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
     /// A rule permits it.
@@ -313,7 +313,7 @@ pub enum BadLeaf {
 }
 
 impl Event {
-    /// The leaf: what is hashed into the log.
+    /// The bytes that are hashed into the log.
     pub fn to_leaf(&self) -> Vec<u8> {
         wire::Leaf::from(self).encode_to_vec()
     }

@@ -23,7 +23,7 @@ pub enum BadEntries {
     Oversized {
         /// Where the entry starts.
         offset: usize,
-        /// What it says.
+        /// The stated length.
         length: u32,
     },
 }

@@ -24,7 +24,7 @@ fn empty_root() -> Digest {
     Digest::of(b"")
 }
 
-/// What is needed to append and to know the root, without the leaves: the roots of the perfect subtrees, largest and
+/// Enough of a tree to append and to compute the root, without the leaves: the roots of the perfect subtrees, largest and
 /// leftmost first, one for each bit that is set in the size.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Frontier {
@@ -181,7 +181,7 @@ pub fn consistency_proof(leaf_hashes: &[Digest], old_size: u64) -> Result<Vec<Di
 }
 
 /// Which leaves stand behind each hash of a consistency proof. Those before `old_size` are subtrees of the frontier there:
-/// whoever has that frontier reads only the leaves after it.
+/// a caller that has that frontier reads only the leaves after it.
 pub fn consistency_ranges(old_size: u64, size: u64) -> Vec<Range<u64>> {
     if old_size == 0 {
         return Vec::new();

@@ -39,7 +39,7 @@ use walk::Walk;
 /// Most findings that are collected from one log: a damaged log is as wrong with a thousand of them as with a million.
 pub const FINDINGS_MAX: usize = 1_000;
 
-/// What a checked log contains.
+/// The contents of a checked log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Report {
     /// Whose log.
@@ -50,9 +50,9 @@ pub struct Report {
     pub root: Digest,
     /// Intents that came in.
     pub intents: u64,
-    /// What was permitted, in order.
+    /// Permitted requests, in order.
     pub permits: Vec<PermitLine>,
-    /// What was refused, in order.
+    /// Refused requests, in order.
     pub refusals: Vec<RefusalLine>,
     /// Partial signatures that were released.
     pub releases: u64,
@@ -62,11 +62,11 @@ pub struct Report {
     pub keys: u64,
     /// Retirements and destructions of keys, in order.
     pub key_ends: Vec<KeyEndLine>,
-    /// What KEKs have wrapped or opened.
+    /// How often KEKs have wrapped or opened data.
     pub wraps: u64,
     /// Cards and tokens that token domains have done something with.
     pub tokens: u64,
-    /// What is allowed but worth a look.
+    /// Events that are allowed but worth a look.
     pub warnings: Vec<Warning>,
 }
 
@@ -81,7 +81,7 @@ pub struct PermitLine {
     pub request_id: RequestId,
     /// The rule that permitted it.
     pub rule: String,
-    /// What it does, as the node decoded it.
+    /// The request, as the node decoded it.
     pub summary: String,
 }
 
@@ -115,7 +115,7 @@ pub struct RefusalLine {
     pub rule: String,
     /// The condition that failed, if any.
     pub condition: String,
-    /// What it would have done, as the node decoded it.
+    /// The request, as the node decoded it.
     pub summary: String,
 }
 

@@ -1,4 +1,4 @@
-//! `tally approve`, `tally reject` and `tally approvals`: what persons sign. Shown is what every node decodes by itself; if
+//! `tally approve`, `tally reject` and `tally approvals`. A person sees the summary that each node decodes by itself; if
 //! two differ, or too few answer, nothing is signed.
 
 mod agree;

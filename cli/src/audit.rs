@@ -81,7 +81,7 @@ pub enum Extent {
     Partial,
 }
 
-/// Verifies all logs in a directory: what they contain, or what is wrong.
+/// Verifies all logs in a directory, and gives their reports or their faults.
 pub fn verify(dir: &Path, first: &policy::Read, extent: Extent) -> anyhow::Result<Result<Vec<Report>, Vec<String>>> {
     let (mut logs, mut damaged, mut unread) = (Vec::new(), Vec::new(), Vec::new());
     let entries = std::fs::read_dir(dir).map_err(|e| Usage(format!("cannot read {}: {e}", dir.display())))?;

@@ -54,7 +54,7 @@ impl Batch {
                 "this batch was interrupted before; it goes on with the same requests, and nothing is signed twice",
             );
         }
-        let mut told = Told::of(lines.into_iter().zip(intents.iter().map(SealedIntent::request_id)), out);
+        let mut told = Outcomes::of(lines.into_iter().zip(intents.iter().map(SealedIntent::request_id)), out);
         let work = async {
             let expired = sign(&client, &intents, again, &mut told).await;
             // Of these there is no result, and no node takes them any more.
@@ -126,7 +126,7 @@ fn items(text: &str) -> Vec<(usize, &str)> {
 }
 
 /// Signs all; gives the places of those whose time is over, if they were signed for before: these are asked for anew.
-async fn sign(client: &Client, intents: &[SealedIntent], again: bool, told: &mut Told) -> Vec<usize> {
+async fn sign(client: &Client, intents: &[SealedIntent], again: bool, told: &mut Outcomes) -> Vec<usize> {
     let mut expired = Vec::new();
     let is_over = |e: &ClientError| e.refused().is_some_and(|refused| refused.reason == Reason::Expired);
     let each = |at: usize, outcome: Result<Signed, ClientError>| match intents.get(at) {
@@ -204,7 +204,7 @@ async fn stopped() {
 }
 
 /// What became of each line, printed as soon as it is known; in JSON in the order of the lines.
-struct Told {
+struct Outcomes {
     out: Out,
     lines: Vec<Line>,
     /// Lines whose outcome is in the document.
@@ -218,7 +218,7 @@ struct Line {
     outcome: Option<Outcome>,
 }
 
-impl Told {
+impl Outcomes {
     fn of(lines: impl Iterator<Item = (usize, RequestId)>, out: Out) -> Self {
         Self {
             out,
@@ -253,7 +253,7 @@ impl Told {
             let head = if self.printed == 0 { "{ \"outcomes\": [\n" } else { "" };
             self.printed += 1;
             let comma = if self.printed < self.lines.len() { "," } else { "" };
-            // What comes at the end tells whether it can be written.
+            // If the output cannot be written, the last write reports it.
             drop(self.out.json_part(&format!("{head}{}{comma}", line.to_json())));
         }
     }
@@ -389,7 +389,7 @@ mod tests {
     #[test]
     fn an_interrupted_batch_says_which_lines_have_no_answer() {
         let lines = [1, 2, 4, 5, 6, 9].map(|number| (number, RequestId([number as u8; 16])));
-        let mut told = Told::of(lines.into_iter(), Out::new(false));
+        let mut told = Outcomes::of(lines.into_iter(), Out::new(false));
         assert_eq!(told.exit(), Exit::Unavailable);
         told.take(1, Err(Unsigned::Wrong("no signature".into())));
         let shown = format!("{:?}", told.end(true).unwrap());

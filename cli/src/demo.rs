@@ -44,7 +44,7 @@ impl Demo {
         // Dropping the tour stops its nodes.
         tokio::select! {
             shown = self.tour(out) => shown,
-            () = stop.told() => anyhow::bail!("stopped half-way"),
+            () = stop.requested() => anyhow::bail!("stopped half-way"),
         }
     }
 

@@ -25,7 +25,7 @@ const ASK_EVERY: Duration = Duration::from_millis(250);
 /// `tally domain ...`
 #[derive(Debug, clap::Subcommand)]
 pub enum Domain {
-    /// Make a token domain in the HSM of one node. What it is never changes.
+    /// Make a token domain in the HSM of one node. Its settings never change.
     Create(Create),
     /// All domains.
     List,
@@ -119,7 +119,7 @@ pub struct Rotate {
     /// kek, data or index.
     #[arg(long, value_parser = rotated, required_unless_present = "shred", conflicts_with = "shred")]
     key: Option<RotatedKey>,
-    /// Rotate all of them, destroy the old ones, and wait for it: what was deleted is then gone from old copies, too.
+    /// Rotate all of them, destroy the old ones, and wait for it: deleted cards are then gone from old copies, too.
     #[arg(long)]
     shred: bool,
     /// Wait until it is done.
@@ -196,7 +196,7 @@ impl Create {
             life_s: self.life,
             brands: self.brands.into_iter().collect::<BTreeSet<_>>(),
         };
-        // What cannot be is said before anyone is asked.
+        // Refuse an invalid specification before calling a node.
         let checked = spec.check().map_err(|bad| Usage(bad.to_string()))?;
         let order = Order::create_domain(checked.spec())?.note(&self.request.note);
         let asked = kept.seal(client, order, self.request.request_id)?;

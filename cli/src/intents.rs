@@ -18,7 +18,7 @@ const DIR: &str = "intents";
 const FILE_MAX_BYTES: u64 = (ENVELOPE_MAX_BYTES + CONTENT_MAX_BYTES) as u64;
 
 /// How long an intent is kept after it has expired: no node takes it any more, but its result can still be asked for by
-/// whoever comes back to it the next morning.
+/// a user who comes back to it the next morning.
 const KEPT_EXPIRED: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Where a profile's intents are kept.
@@ -74,11 +74,11 @@ impl Kept {
         Ok(Asked { intent, named: true })
     }
 
-    /// Notes an outcome. A final one needs no repeating, unless the user named the id in order to. What was signed for too
-    /// long a time nodes never take: with its id another is signed.
+    /// Notes an outcome. A final one needs no repeating, unless the user named the id in order to. Nodes never accept an
+    /// intent whose validity is too long, so a new one is signed under its id.
     pub fn settle<T>(&self, asked: &Asked, outcome: Result<T, ClientError>) -> Result<T, Failed> {
         let request_id = asked.intent.request_id();
-        // What waits for persons is asked for again once they have approved.
+        // A request that waits for persons is sent again once they have approved.
         let waits = |e: &ClientError| e.is_transient() || e.exit() == Exit::NeedsApproval;
         let open = outcome.as_ref().is_err_and(waits);
         let path = self.path(request_id);
@@ -103,7 +103,7 @@ impl Kept {
         write().with_context(|| format!("cannot keep the signed intent in {}", path.display()))
     }
 
-    /// Removes intents that expired long ago. What cannot be read as one of this profile's stays.
+    /// Removes intents that expired long ago. Files that are not this profile's intents stay.
     fn prune(&self, client: &Client) {
         let Ok(entries) = std::fs::read_dir(&self.dir) else { return };
         let now = SystemTime::now();

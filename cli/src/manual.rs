@@ -70,7 +70,7 @@ mod tests {
         arguments::hold(crate::Args::command(), "tally.arguments");
     }
 
-    /// gRPC's codes that were wrong in the release (`google/rpc/code.proto`): whoever reads them does not repeat a call after
+    /// gRPC's codes that were wrong in the release (`google/rpc/code.proto`): a client does not repeat a call after
     /// `FAILED_PRECONDITION`, and looks for damage after `DATA_LOSS`.
     const CORRECTED: [&str; 3] =
         ["BUNDLE_MISMATCH FailedPrecondition 5", "STALE_INCARNATION FailedPrecondition 5", "BLOB_TAMPERED DataLoss 1"];

@@ -12,7 +12,7 @@ use crate::policy::now;
 use futures_util::future::join_all;
 use health::{Answer, Validity, Votes, clocks_off, is_off, troubles};
 use serde_json::{Value, json};
-use signers::{Standing, standings};
+use signers::{SignerHealth, signer_health};
 use tally_client::{Client, ClientError, Exit, HsmInfo, LatencyInfo, NodeInfo};
 use tally_domain::time::{most_are_apart, offset_words, span_words};
 use tally_domain::{KeyName, UnixMillis};
@@ -41,10 +41,10 @@ impl Node {
 }
 
 /// Who can sign with a key, by all endpoints that answer; nothing if none says so.
-pub async fn signers_of(client: &Client, key: &KeyName) -> Option<Standing> {
+pub async fn signers_of(client: &Client, key: &KeyName) -> Option<SignerHealth> {
     let asked = client.endpoints().enumerate().filter_map(|(i, endpoint)| Some((endpoint, client.only(i)?)));
     let answers = join_all(asked.map(async |(endpoint, one)| (endpoint, one.once().node().await))).await;
-    standings(&answers).into_iter().find(|standing| standing.is_of(key))
+    signer_health(&answers).into_iter().find(|standing| standing.is_of(key))
 }
 
 /// A node's clock minus this machine's.
@@ -56,9 +56,9 @@ fn apart(there: UnixMillis, here: UnixMillis) -> i64 {
 fn shown(answers: &[Answer<'_>], own_off_ms: i64) -> Shown {
     let (wrong, votes) = (troubles(answers), Votes::of(answers));
     let exit = if wrong.is_empty() { Exit::Done } else { Exit::Unavailable };
-    let keys = standings(answers);
+    let keys = signer_health(answers);
     // First what an operator must know: which keys sign, with whom, and what the next loss would do.
-    let line = |keys: &Standing| if keys.is_well() { keys.line() } else { format!("NOT WELL: {}", keys.line()) };
+    let line = |keys: &SignerHealth| if keys.is_well() { keys.line() } else { format!("NOT WELL: {}", keys.line()) };
     let mut text: Vec<_> = keys.iter().map(line).collect();
     text.extend(answers.iter().map(|(endpoint, answer)| record(endpoint, answer)));
     // Where they do not suffice it is said below.
@@ -74,7 +74,7 @@ fn shown(answers: &[Answer<'_>], own_off_ms: i64) -> Shown {
     let document = json!({
         "well": wrong.is_empty(), "not_well": wrong, "clocks_off": clocks, "own_clock_off_ms": own_off_ms,
         "limits_served": votes.as_ref().is_some_and(Votes::suffice), "nodes": nodes,
-        "keys": keys.iter().map(Standing::to_json).collect::<Vec<_>>(),
+        "keys": keys.iter().map(SignerHealth::to_json).collect::<Vec<_>>(),
     });
     Shown::with_exit(exit, text.join("\n"), document)
 }

@@ -22,7 +22,7 @@ pub struct Shown {
     text: String,
     json: Value,
     exit: Exit,
-    /// Whether the text goes to standard error: what was asked for is not there, and standard output may be the next
+    /// Whether the text goes to standard error: the command has no result, and standard output may be the next
     /// program's input.
     is_error: bool,
 }
@@ -154,7 +154,7 @@ fn fact(name: &str, value: &str) -> String {
     }
 }
 
-/// What is wrong, then why. Causes that the text before has named already are not named again.
+/// The error, then its causes. A cause that the text has named already is left out.
 pub fn sentence(error: &anyhow::Error) -> String {
     let mut text = String::new();
     for cause in error.chain().map(ToString::to_string) {
@@ -179,7 +179,7 @@ fn error_document(exit: Exit, message: &str) -> Value {
     json!({ "verdict": "error", "error": { "kind": kind, "message": message } })
 }
 
-/// What is said instead of a long number that was given in the wrong place.
+/// The note that replaces a long number that was given in the wrong place.
 const NOT_AN_ARGUMENT: &str = "note: a long number is not repeated here, as it may be a card number, and a card number is never an \
 argument: it comes on standard input. Other users may have seen the command line, and the shell may keep it.";
 
@@ -202,7 +202,7 @@ pub fn misread(wrong: &clap::Error) -> ExitCode {
 
 /// A line of a record: name, then value, aligned.
 pub fn field(name: &str, value: impl std::fmt::Display) -> String {
-    // What comes from elsewhere must not move the cursor or break the line.
+    // Foreign text must not move the cursor or break the line.
     let value: String = value.to_string().chars().map(|c| if c.is_control() { ' ' } else { c }).collect();
     format!("  {name:<16} {value}")
 }
@@ -221,7 +221,7 @@ impl Out {
     /// A line of text as it happens; nothing if JSON was asked for.
     pub fn say(self, line: &str) {
         if !self.json {
-            // What comes at the end tells whether it can be written.
+            // If the output cannot be written, the last write reports it.
             drop(stdout(line));
         }
     }
@@ -273,7 +273,7 @@ impl Out {
     }
 }
 
-/// Whoever reads it may have gone away, as `head` does; that it could not be written, to a full disk for example, is an error.
+/// Writes to standard output. A closed pipe, as `head` leaves it, is fine; any other failure is an error.
 fn stdout(text: &str) -> std::io::Result<()> {
     let mut out = std::io::stdout().lock();
     match writeln!(out, "{text}").and_then(|()| out.flush()) {
@@ -298,7 +298,7 @@ impl Progress {
         Self::ticking(move || progress_line(&what, began.elapsed(), of))
     }
 
-    /// Shows `what` and how much of `all` is done; whoever does it counts.
+    /// Shows `what` and how much of `all` is done; the worker advances the counter.
     pub fn counted(what: &str, all: u64) -> (Self, Arc<AtomicU64>) {
         let (what, done) = (what.to_owned(), Arc::new(AtomicU64::new(0)));
         let counter = Arc::clone(&done);

@@ -1,4 +1,4 @@
-//! `tally policy`: what a bundle says, before nodes get it, how they get it, and how much of its limits is taken.
+//! `tally policy`: inspects bundles, brings them to the nodes, and shows the usage of their limits.
 
 mod advice;
 mod ask;

@@ -1,4 +1,4 @@
-//! `tally request`: what became of requests.
+//! `tally request`: shows, watches and cancels requests.
 
 mod watch;
 
@@ -136,7 +136,7 @@ fn word(state: &RequestState) -> String {
     }
 }
 
-/// What is true of a request that a node has taken up, and neither refused nor done since: whatever it was refused for before.
+/// The text for a request that a node has taken up and not ended since, even if an earlier try was refused.
 const OPEN: &str = "The request has no result yet: it is worked on at this moment, or the last try ended without one because \
                     nodes were away. Sent again with the same id it goes on.";
 

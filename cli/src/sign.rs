@@ -152,7 +152,7 @@ fn shown(intent: &SealedIntent, signed: &Signed, verified: &Verified) -> Shown {
     Shown::done(lines.join("\n"), document)
 }
 
-/// What is signed beside the text that people see, and whoever verifies the text alone misses.
+/// Notes on invisible bytes that are signed too: a verifier with only the visible text would fail.
 fn unseen(kind: ContentKind, content: &[u8]) -> Vec<&'static str> {
     if !matches!(kind, ContentKind::Message | ContentKind::PersonalMessage) {
         return Vec::new();

@@ -201,7 +201,7 @@ impl OfToken {
         let order = Order::tokens(domain.clone(), "", Call::Show { token: self.token }).note(&note);
         let asked = kept.seal(client, order, request_id)?;
         let (info, by) = kept.settle(&asked, client.token(&asked.intent).await)?;
-        let (fields, document) = told(&info);
+        let (fields, document) = to_fields_and_json(&info);
         Ok(done(&domain, &asked.intent.request_id(), &by, fields, document))
     }
 }
@@ -255,7 +255,7 @@ fn drawn(client: &Client, given: Option<RequestId>) -> anyhow::Result<RequestId>
     })
 }
 
-/// A card number, without the end of its line and whatever a program that saved it has put around it.
+/// Reads a card number, without the line's end and the marks that editors put around text.
 fn card_on_stdin() -> anyhow::Result<SecretBytes> {
     let bytes = Zeroizing::new(input::read(Path::new("-"))?);
     let text = Zeroizing::new(text::read(&bytes).map_err(|e| Usage(format!("standard input: {e}")))?.into_owned());
@@ -272,7 +272,7 @@ fn card_on_stdin() -> anyhow::Result<SecretBytes> {
     }
 }
 
-fn told(t: &TokenInfo) -> (Vec<String>, Value) {
+fn to_fields_and_json(t: &TokenInfo) -> (Vec<String>, Value) {
     let mut fields = vec![field("token", &t.token), field("state", &t.state), field("made", utc(t.made_at))];
     fields.extend(t.brand.as_ref().map(|brand| field("brand", brand)));
     if let (Some(bin), Some(last4)) = (&t.bin, &t.last4) {

@@ -1,4 +1,4 @@
-//! What a leaf says of a request that waits for persons.
+//! The event of a request that waits for approvals.
 
 use tally_domain::{Digest, NodeName, RequestId, Tenant, UnixMillis};
 
@@ -13,7 +13,7 @@ pub struct Waiting {
     pub intent_digest: Digest,
     /// The policy bundle under which it waits.
     pub bundle: Digest,
-    /// Digest of what this node shows of it: what an approval must be over.
+    /// Digest of the summary that this node shows; an approval must sign it.
     pub summary_digest: Digest,
     /// The node that the client asked.
     pub owner: NodeName,

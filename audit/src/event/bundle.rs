@@ -1,9 +1,9 @@
-//! What a leaf says of policy bundles.
+//! Events of policy bundles.
 
 use tally_domain::activation::BundleCertificate;
 use tally_domain::boot::Statement;
 
-/// What happened with a policy bundle.
+/// A step in the life of a policy bundle.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum BundleEvent {
     /// The node begins with this signed bundle, which its configuration pins.

@@ -1,4 +1,4 @@
-//! What the log says of KEKs. Nothing that was wrapped is in it, only digests of wrapped data.
+//! Events of KEKs. They hold digests of wrapped data, never the data.
 
 use tally_domain::ports::hsm::{KekId, KeyCheckValue};
 use tally_domain::{Digest, KekEvent, KekNumber, KeyName, RequestId, Tenant, WrapKind};
@@ -17,7 +17,7 @@ pub struct Asked {
 /// A new version of a KEK is on this node's token. Of the first one it is not told yet that the KEK has its name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KekMade {
-    /// Who wanted it.
+    /// The request.
     pub by: Asked,
     /// The KEK.
     pub kek: KeyName,
@@ -32,22 +32,22 @@ pub struct KekMade {
 /// Something became of a version of a KEK.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KekChanged {
-    /// Who wanted it; nobody, when its time has come.
+    /// The request; `None` for a destruction that has become due.
     pub by: Option<Asked>,
     /// The KEK.
     pub kek: KeyName,
     /// Which version.
     pub number: KekNumber,
-    /// What.
+    /// The change.
     pub event: KekEvent,
 }
 
 /// A KEK has wrapped or opened something, and the client is about to be told.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Wrapped {
-    /// Who wanted it.
+    /// The request.
     pub by: Asked,
-    /// What was done.
+    /// The operation.
     pub kind: WrapKind,
     /// The KEK.
     pub kek: KeyName,
@@ -55,6 +55,6 @@ pub struct Wrapped {
     pub number: KekNumber,
     /// The version that has opened what was wrapped anew.
     pub from: Option<KekNumber>,
-    /// SHA-256 of the wrapped data: what was made, or to unwrap what was opened.
+    /// SHA-256 of the wrapped data: the output, or for an unwrap the input.
     pub blob: Digest,
 }

@@ -1,9 +1,9 @@
-//! What a decision says of limits.
+//! The usage of limits that is logged with a decision.
 
 use tally_domain::{LimitId, LineId, UnixMillis};
 
 /// How a line of a limit stood when a node decided about a request that is charged on it, as far as that node knew. It
-/// explains the decision and proves nothing: what was taken of lines, votes and certificates say.
+/// explains the decision and proves nothing: votes and certificates prove the charges.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LineStood {
     /// The limit.
@@ -14,9 +14,9 @@ pub struct LineStood {
     pub max: u128,
     /// The window.
     pub window_ms: u64,
-    /// What the request takes.
+    /// The request's charge.
     pub amount: u128,
-    /// What others had taken.
+    /// The charges of other requests.
     pub taken: u128,
     /// Where there was no room: from when there was to be, if nothing else was taken.
     pub room_at: Option<UnixMillis>,

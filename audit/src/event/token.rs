@@ -1,4 +1,4 @@
-//! What the log says of token domains. No card number is in it, no fingerprint, and no subject.
+//! Events of token domains. They hold no card number, fingerprint or subject.
 
 use super::Asked;
 use tally_domain::intent::Action;
@@ -8,24 +8,24 @@ use tally_domain::{Digest, KeyName};
 /// Something became of a token domain.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DomainChanged {
-    /// Who wanted it; nobody, when it is what an earlier wish has led to.
+    /// The request; `None` for background work that an earlier request has caused.
     pub by: Option<Asked>,
     /// The domain.
     pub domain: KeyName,
-    /// What, in words.
+    /// The change, in words.
     pub what: String,
 }
 
 /// Something was done with cards and tokens, and the client is about to be told.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TokensUsed {
-    /// Who wanted it.
+    /// The request.
     pub by: Asked,
-    /// What, as the intent says.
+    /// The intent's action.
     pub action: Action,
     /// The domain.
     pub domain: KeyName,
-    /// What for.
+    /// The purpose that the client has stated.
     pub purpose: String,
     /// How much of card numbers was shown; empty where nothing was.
     pub form: String,

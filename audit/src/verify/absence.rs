@@ -1,5 +1,5 @@
-//! What one log shows that another leaves out: a node signs its own checkpoints, so that it can sign one over a shorter
-//! log too. What it did with others stands in their logs, and must stand in its own (S-5.1).
+//! Finds events that a log leaves out. A node signs its own checkpoints, so it can sign one over a shortened log too.
+//! Its work with other nodes is in their logs, and must be in its own (S-5.1).
 
 use super::FINDINGS_MAX;
 use super::finding::{Finding, Problem, Witness};
@@ -21,7 +21,7 @@ pub const EXPORT_SLACK_MS: u64 = 60_000;
 /// One try of one request.
 type Try = (Request, Attempt);
 
-/// What a node's own log holds of its doings.
+/// A node's actions according to its own log.
 struct Own<'a> {
     walk: &'a Walk<'a>,
     /// Time of its last leaf; nothing if it has none.
@@ -44,7 +44,7 @@ impl Shown<'_> {
     }
 }
 
-/// What a log should hold and does not.
+/// An event that is missing from a log.
 enum Absent {
     Vote,
     Release,
@@ -163,7 +163,7 @@ impl<'a> Absence<'a> {
             // Where no attempt is whole, the one that lacks least is taken for the one that led to the signature.
             let Some((without, what)) = lacking.min_by_key(|(without, _)| without.len()) else { continue };
             for signer in without {
-                // Who lacks the vote too has been found already.
+                // A log that lacks the vote too has its finding already.
                 if self.own.get(signer).is_some_and(|own| own.votes.contains(&what)) {
                     self.judge(signer, what.clone(), &shown, Absent::Release);
                 }

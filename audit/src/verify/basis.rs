@@ -1,4 +1,4 @@
-//! What the check is held against: who takes part, and what the bundle of the log's time says of persons.
+//! The trusted inputs of the check: the roster, and the persons and rules of the log's bundles.
 
 use super::bundles::{self, Bundles};
 use std::collections::BTreeSet;
@@ -6,7 +6,7 @@ use tally_domain::dsse::VerifyingKey;
 use tally_domain::roster::Roster;
 use tally_domain::{ClientId, Digest, PersonName};
 
-/// What a policy bundle says of approvals. This crate does not read bundles: whoever does tells it.
+/// A policy bundle's persons and approval rules. The caller implements it, because this crate reads no bundles.
 pub trait Approvers {
     /// Which bundle.
     fn bundle(&self) -> Digest;
@@ -28,7 +28,7 @@ pub struct Basis<'a> {
 }
 
 impl<'a> Basis<'a> {
-    /// With the persons and rules of these bundles: what was decided under one of them is held against it.
+    /// Adds the persons and rules of these bundles. Each decision is checked against its own bundle.
     #[must_use]
     pub fn with_approvers(self, approvers: &'a [&'a dyn Approvers]) -> Self {
         Self { approvers, ..self }

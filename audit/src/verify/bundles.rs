@@ -1,5 +1,5 @@
-//! The policy bundles of a log's time. This crate reads no policy: whoever calls opens the signed bundles that the leaves
-//! hold ([`envelopes`]), each after the one before it, and says here what is in them.
+//! The policy bundles of a log's time. This crate reads no policy: the caller opens the signed bundles that the leaves
+//! hold ([`envelopes`]), each after the one before it, and passes their contents here.
 
 use super::finding::{BundleProblem, Finding, Problem};
 use super::walk::Walk;
@@ -9,12 +9,12 @@ use tally_domain::activation::BundleName;
 use tally_domain::roster::Roster;
 use tally_domain::{Digest, NodeName};
 
-/// What the check needs of a signed bundle whose admins' signatures are good.
+/// The parts of a bundle that the check needs. The caller has verified the admins' signatures.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BundleFacts {
     /// Which.
     pub name: BundleName,
-    /// Who took part.
+    /// Its nodes and clients.
     pub roster: Roster,
     /// How long what loosens this one waits.
     pub loosening_delay_ms: u64,
@@ -38,7 +38,7 @@ impl Bundles {
         Self { first: Some(first), known: known.into_iter().map(|facts| (facts.name.digest, facts)).collect() }
     }
 
-    /// Also those of another branch: what was signed and never became active.
+    /// Adds the bundles of another branch, which were signed and never became active.
     #[must_use]
     pub fn and(mut self, others: Self) -> Self {
         self.known.extend(others.known);
@@ -59,7 +59,7 @@ impl Bundles {
     }
 }
 
-/// The signed bundles that leaves hold, encoded. What does not read is for the check to find.
+/// The signed bundles that leaves hold, encoded. Skips unreadable leaves, which the check reports.
 pub fn envelopes(entries: &[Vec<u8>]) -> impl Iterator<Item = Vec<u8>> {
     entries.iter().filter_map(|leaf| match Event::from_leaf(leaf).ok()?.what {
         What::Bundle(

@@ -1,4 +1,4 @@
-//! What can be wrong with a log, in words that a person can act on.
+//! Faults of a log, in words that a person can act on.
 
 mod approval;
 mod bundle;
@@ -32,7 +32,7 @@ pub struct Finding {
     pub node: NodeName,
     /// Index of the leaf; nothing for the log as a whole.
     pub leaf: Option<u64>,
-    /// What is wrong.
+    /// The fault.
     pub problem: Problem,
 }
 

@@ -1,4 +1,4 @@
-//! What may be so only once: over all leaves of a log, and over all logs that are checked together.
+//! Checks facts that must be unique, over all leaves of a log and over all logs that are checked together.
 
 use super::FINDINGS_MAX;
 use super::finding::{Finding, KekProblem, Problem};
@@ -13,17 +13,17 @@ use tally_domain::ports::hsm::{KekId, KeyCheckValue};
 use tally_domain::vote::VoteBody;
 use tally_domain::{Attempt, Digest, HsmKeyRecord, KeyName, Material, NodeName, RequestId, Scheme, Tenant};
 
-/// What names one digest for ever.
+/// A request's name, which stands for one digest for ever.
 pub(super) type Request = (Tenant, RequestId);
 
 /// How much can be told from what is missing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Scope {
-    /// One log: what is not in it may be in another.
+    /// One log: a missing event may be in another.
     OneLog,
     /// Several logs, but not of all share-holders.
     SomeLogs,
-    /// The logs of all share-holders: what is in none of them is nowhere.
+    /// The logs of all share-holders: an event that none of them has is missing.
     AllSigners,
 }
 
@@ -45,11 +45,11 @@ pub(super) enum Fact {
     Name { voter: NodeName, record: Rc<HsmKeyRecord> },
     /// A key in an HSM whose name a majority gave it.
     HsmKey { record: Rc<HsmKeyRecord> },
-    /// A KEK does its work; what the log says of its first version.
+    /// A KEK was used; with its first version according to the log.
     KekUse { kek: KeyName, first: FirstVersion },
 }
 
-/// What a log says of a KEK's first version, if it says anything.
+/// A KEK's first version, if the log has it.
 pub(super) type FirstVersion = Option<(KekId, KeyCheckValue)>;
 
 /// Who signed.
@@ -74,14 +74,14 @@ pub(super) struct Completion {
 
 /// Where something was seen.
 #[derive(Clone)]
-pub(super) struct Place {
+pub(super) struct LeafPosition {
     node: NodeName,
     leaf: u64,
 }
 
 /// One signature as some leaf has it.
 struct Signed {
-    place: Place,
+    place: LeafPosition,
     request: Request,
     intent_digest: Digest,
     completion: Rc<Completion>,
@@ -92,22 +92,22 @@ struct Signed {
 pub(super) struct Ledger {
     scope: Scope,
     votes: BTreeMap<(NodeName, Request, Attempt), Rc<VoteBody>>,
-    digests: BTreeMap<Request, (Rc<VoteBody>, Place)>,
+    digests: BTreeMap<Request, (Rc<VoteBody>, LeafPosition)>,
     nonces: BTreeMap<Digest, Rc<VoteBody>>,
     partials: BTreeMap<(NodeName, Digest), Digest>,
     /// Releases and promises not to, by who, what, and which of the two.
     ends: BTreeMap<(NodeName, Request, Attempt), End>,
-    signatures: BTreeMap<Request, (Rc<Completion>, Place)>,
+    signatures: BTreeMap<Request, (Rc<Completion>, LeafPosition)>,
     /// First half of a signature: r, or R of Ed25519. With it the digest of the whole signature and what it is over.
     nonce_points: BTreeMap<(KeyName, Vec<u8>), (Request, Digest)>,
-    keys: BTreeMap<KeyName, (Rc<KeyRecord>, Place)>,
+    keys: BTreeMap<KeyName, (Rc<KeyRecord>, LeafPosition)>,
     names: BTreeMap<(NodeName, KeyName), Rc<HsmKeyRecord>>,
-    hsm_keys: BTreeMap<KeyName, (Rc<HsmKeyRecord>, Place)>,
+    hsm_keys: BTreeMap<KeyName, (Rc<HsmKeyRecord>, LeafPosition)>,
     signed: Vec<Signed>,
-    /// What is certified of limits, and what each node has voted for.
+    /// The certified claims on limits, and the claims that each node has voted for.
     certified: Lines,
     voted: BTreeMap<NodeName, Lines>,
-    kek_uses: Vec<(Place, KeyName, FirstVersion)>,
+    kek_uses: Vec<(LeafPosition, KeyName, FirstVersion)>,
     findings: Vec<Finding>,
     warnings: Vec<Warning>,
 }
@@ -144,7 +144,7 @@ impl Ledger {
 
     /// Compares one fact with all before it.
     pub(super) fn enter(&mut self, node: &NodeName, leaf: u64, fact: &Fact) {
-        let place = Place { node: node.clone(), leaf };
+        let place = LeafPosition { node: node.clone(), leaf };
         let checked = match fact {
             Fact::Vote { voter, body } => {
                 self.voted.entry(voter.clone()).or_default().add(body, &place);
@@ -217,13 +217,13 @@ impl Ledger {
         }
     }
 
-    fn find(&mut self, place: &Place, problem: Problem) {
+    fn find(&mut self, place: &LeafPosition, problem: Problem) {
         if self.findings.len() < FINDINGS_MAX {
             self.findings.push(Finding { node: place.node.clone(), leaf: Some(place.leaf), problem });
         }
     }
 
-    fn warn(&mut self, place: &Place, what: Oddity) {
+    fn warn(&mut self, place: &LeafPosition, what: Oddity) {
         self.warnings.push(Warning { node: place.node.clone(), leaf: place.leaf, what });
     }
 
@@ -241,7 +241,7 @@ impl Ledger {
     }
 
     /// One digest for a request over all its attempts.
-    fn certified_digest(&mut self, body: &Rc<VoteBody>, place: &Place) -> Result<(), Problem> {
+    fn certified_digest(&mut self, body: &Rc<VoteBody>, place: &LeafPosition) -> Result<(), Problem> {
         let request = (body.tenant.clone(), body.request_id);
         let (first, at) = self.digests.entry(request).or_insert_with(|| (Rc::clone(body), place.clone()));
         if (first.digest, first.intent_digest) == (body.digest, body.intent_digest) {
@@ -290,7 +290,7 @@ impl Ledger {
     }
 
     /// One result for a request.
-    fn completion(&mut self, request: &Request, c: &Rc<Completion>, place: &Place) -> Result<(), Problem> {
+    fn completion(&mut self, request: &Request, c: &Rc<Completion>, place: &LeafPosition) -> Result<(), Problem> {
         let (first, at) = self.signatures.entry(request.clone()).or_insert_with(|| (Rc::clone(c), place.clone()));
         if first.signatures == c.signatures {
             return Ok(());
@@ -299,7 +299,7 @@ impl Ledger {
     }
 
     /// One key for a name. Its shares may be of a new epoch; the key and its chain code stay what they are.
-    fn key(&mut self, record: &Rc<KeyRecord>, place: &Place) -> Result<(), Problem> {
+    fn key(&mut self, record: &Rc<KeyRecord>, place: &LeafPosition) -> Result<(), Problem> {
         let (first, at) = self.keys.entry(record.name.clone()).or_insert_with(|| (Rc::clone(record), place.clone()));
         let same_key = first.public_key == record.public_key
             && first.chain_code == record.chain_code
@@ -324,7 +324,7 @@ impl Ledger {
         Err(Problem::NameGivenTwice { voter: voter.clone(), key: record.name.clone() })
     }
 
-    fn hsm_key(&mut self, record: &Rc<HsmKeyRecord>, place: &Place) -> Result<(), Problem> {
+    fn hsm_key(&mut self, record: &Rc<HsmKeyRecord>, place: &LeafPosition) -> Result<(), Problem> {
         let first = self.hsm_keys.entry(record.name.clone()).or_insert_with(|| (Rc::clone(record), place.clone()));
         let other = match self.keys.get(&record.name) {
             Some((_, at)) => at,
@@ -386,7 +386,7 @@ impl Ledger {
     }
 
     /// The home's own log has the record of its KEK, so it is missing nowhere.
-    fn used_at_home(&self, place: &Place, kek: KeyName, first: FirstVersion) -> Result<(), KekProblem> {
+    fn used_at_home(&self, place: &LeafPosition, kek: KeyName, first: FirstVersion) -> Result<(), KekProblem> {
         match self.hsm_keys.get(&kek) {
             None => Err(KekProblem::NoKek { kek }),
             Some((record, _)) if record.home != place.node => {

@@ -1,19 +1,19 @@
 //! Units of limits' lines: within a horizon each is one claimant's, in what is certified and in what any one node votes for.
 
-use super::ledger::{Place, Request};
+use super::ledger::{LeafPosition, Request};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use tally_domain::claim::horizon_ms;
 use tally_domain::vote::VoteBody;
 use tally_domain::{Digest, Interval, LineId, UnixMillis};
 
-/// What is taken of lines, in no order.
+/// Claims on the lines of limits, in no order.
 #[derive(Default)]
 pub(super) struct Lines(BTreeMap<LineId, Vec<Taken>>);
 
 /// Two requests that took one unit, for things that can both happen, and where the later one was seen.
 pub(super) struct Overlap {
-    pub(super) place: Place,
+    pub(super) place: LeafPosition,
     pub(super) line: LineId,
     pub(super) request: Request,
     pub(super) other: Request,
@@ -26,12 +26,12 @@ struct Taken {
     window_ms: u64,
     once: Digest,
     request: Rc<Request>,
-    place: Place,
+    place: LeafPosition,
 }
 
 impl Lines {
     /// Adds what a vote or a certificate takes.
-    pub(super) fn add(&mut self, body: &VoteBody, place: &Place) {
+    pub(super) fn add(&mut self, body: &VoteBody, place: &LeafPosition) {
         let Some(claims) = &body.claims else { return };
         let request = Rc::new((body.tenant.clone(), body.request_id));
         let once = body.claimant().once;
@@ -54,8 +54,8 @@ impl Lines {
     }
 }
 
-/// Goes through time with the last taker of each unit: whoever is in the way of a later claim at all is in its way
-/// through the last one, which is nearest to it.
+/// Walks through time and keeps the last claim on each unit: if any earlier claim conflicts with a later one, the
+/// last one shows it, because it is the nearest.
 fn sweep(line: LineId, mut all: Vec<Taken>) -> Vec<Overlap> {
     all.sort_by(|a, b| (a.issued_at, &a.request, a.once).cmp(&(b.issued_at, &b.request, b.once)));
     let mut last: BTreeMap<u128, Taken> = BTreeMap::new();
@@ -75,7 +75,7 @@ fn sweep(line: LineId, mut all: Vec<Taken>) -> Vec<Overlap> {
     found
 }
 
-/// Takes these units out of whatever holds them; gives those that held some.
+/// Removes these units from the claims that hold them, and gives those claims.
 fn carve(last: &mut BTreeMap<u128, Taken>, hole: Interval) -> Vec<Taken> {
     let from = last.range(..hole.from()).next_back().filter(|(_, t)| t.interval.overlaps(hole)).map(|(from, _)| *from);
     let starts: Vec<u128> = last.range(from.unwrap_or(hole.from())..hole.to()).map(|(from, _)| *from).collect();

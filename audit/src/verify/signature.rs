@@ -14,7 +14,7 @@ use tally_domain::key::KeyRecord;
 use tally_domain::signatures::voted_digest;
 use tally_domain::{DerivationPath, Digest, HsmKeyRecord, HsmScheme, PublicKey, Scheme};
 
-/// What a signature that verifies was made with.
+/// The kind of key that made a valid signature.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum MadeWith {
     Threshold(Scheme),
@@ -26,7 +26,7 @@ pub(super) fn is_key(record: &HsmKeyRecord, path: &DerivationPath, public_key: &
     path.is_root() && record.public_key().is_some_and(|key| key.to_spki() == public_key)
 }
 
-/// What the signatures of one request were made with, if all verify, and all as the same.
+/// The kind of key that made a request's signatures, if all verify and agree on it.
 pub(super) fn all_verify(signatures: &[LoggedSignature]) -> Option<MadeWith> {
     let mut each = signatures.iter().map(|one| verifies(&one.public_key, &one.to_sign, &one.signature));
     let first = each.next()?;
@@ -45,7 +45,7 @@ pub(super) fn digest_in_votes(made: MadeWith, signatures: &[LoggedSignature]) ->
     Some(voted_digest(&each.collect::<Option<Vec<_>>>()?))
 }
 
-/// What a signature verifies as: ECDSA over the 32-byte digest with low s, RSA-PSS over the digest, Ed25519 over the message,
+/// Verifies a signature as ECDSA over the 32-byte digest with low s, RSA-PSS over the digest, Ed25519 over the message,
 /// or BIP-340 over the digest, after which the Merkle root of the output's scripts may stand. The public key's length tells
 /// which, but for the last two; no signature is both.
 fn verifies(public_key: &[u8], to_sign: &[u8], signature: &[u8]) -> Option<MadeWith> {
@@ -87,7 +87,7 @@ fn ecdsa_verifies(public_key: &[u8], to_sign: &[u8], signature: &[u8]) -> Option
     key.verify_prehash(digest, &signature).ok()
 }
 
-/// What votes call the digest of `to_sign`: ECDSA and BIP-340 sign a digest already; for Ed25519 it is SHA-256 of the message,
+/// The digest of `to_sign` in votes: ECDSA and BIP-340 sign a digest already; for Ed25519 it is SHA-256 of the message,
 /// for an output with scripts SHA-256 of the digest and their Merkle root.
 fn digest_to_sign(scheme: Scheme, to_sign: &[u8]) -> Option<Digest> {
     match scheme {

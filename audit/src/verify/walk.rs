@@ -36,24 +36,24 @@ use tally_domain::{Attempt, Digest, Incarnation, Intent, KeyName, NodeName, Requ
 /// together either may be the first. A disk takes less than this, or the node says that it has none.
 const DISORDER_MS: u64 = 1_000;
 
-/// What one log says, and what is wrong with it by itself.
+/// The check of one log by itself.
 pub(super) struct Walk<'a> {
     roster: &'a Roster,
     approvers: &'a [&'a dyn Approvers],
     said: said::Trace,
     known: &'a Bundles,
-    /// What the log contains.
+    /// The log's contents.
     pub(super) report: Report,
-    /// What is wrong.
+    /// The faults found so far.
     pub(super) findings: Vec<Finding>,
-    /// What must hold across leaves and logs, and where it stands.
+    /// Facts to check across leaves and logs, with their positions.
     pub(super) facts: Vec<Seen>,
     /// Time of the last leaf that was read.
     pub(super) time: UnixMillis,
-    /// What it says of freezes and of bundles.
+    /// The log's freezes and bundles.
     pub(super) freezes: frozen::Trace,
     pub(super) bundles: bundles::Trace,
-    /// What it says of restores from older copies.
+    /// The log's restores from older copies.
     pub(super) restores: restored::Trace,
     leaf: u64,
     incarnation: Option<Incarnation>,
@@ -62,7 +62,7 @@ pub(super) struct Walk<'a> {
     /// Request, intent and bundle of every permit.
     permits: BTreeSet<(Request, Digest, Digest)>,
     votes: BTreeMap<(Request, Attempt), Rc<VoteBody>>,
-    /// What a quorum has certified of this node's own work.
+    /// This node's own work that a quorum has certified.
     cleared: BTreeMap<Request, Digest>,
     /// The number of signatures of each completed request.
     signatures: BTreeMap<Request, u64>,

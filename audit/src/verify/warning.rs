@@ -1,4 +1,4 @@
-//! What is allowed but worth a look, in words that a person can act on.
+//! Events that are allowed but worth a look, in words that a person can act on.
 
 use std::fmt;
 use tally_domain::time::span_words;
@@ -11,7 +11,7 @@ pub struct Warning {
     pub node: NodeName,
     /// Index of the leaf.
     pub leaf: u64,
-    /// What it is.
+    /// The event.
     pub what: Oddity,
 }
 
@@ -21,7 +21,7 @@ impl fmt::Display for Warning {
     }
 }
 
-/// What is worth a look.
+/// An event that is worth a look.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Oddity {
@@ -44,7 +44,7 @@ pub enum Oddity {
     /// A peer was banned.
     #[error("{peer} was banned for key {key}")]
     Banned {
-        /// Who.
+        /// The peer.
         peer: NodeName,
         /// For which key.
         key: KeyName,
@@ -52,7 +52,7 @@ pub enum Oddity {
     /// The operator of the node has lifted a ban.
     #[error("the ban of {peer} for key {key} was lifted by the node's operator; ask why")]
     BanLifted {
-        /// Who was banned.
+        /// The peer that was banned.
         peer: NodeName,
         /// For which key.
         key: KeyName,
@@ -83,7 +83,7 @@ pub enum Oddity {
         .attempt.0
     )]
     Forgotten {
-        /// Who.
+        /// The node.
         node: NodeName,
         /// The request.
         request: RequestId,
@@ -95,7 +95,7 @@ pub enum Oddity {
         "{node} has forgotten its word about freezes or a key's end: it was restored from an older copy, which operators have accepted"
     )]
     WordForgotten {
-        /// Who.
+        /// The node.
         node: NodeName,
     },
     /// A node took part in something at the very end of these logs, and its own log ends before that.
@@ -104,7 +104,7 @@ pub enum Oddity {
         .attempt.0
     )]
     NotYetInOwnLog {
-        /// Who.
+        /// The node.
         node: NodeName,
         /// The request.
         request: RequestId,
@@ -116,7 +116,7 @@ pub enum Oddity {
         "{node}'s log ends just before its word about freezes or a key's end; no harm in exports of running nodes, export again"
     )]
     WordNotYetInOwnLog {
-        /// Who.
+        /// The node.
         node: NodeName,
     },
     /// A node voted for a bundle that loosens before the active one's wait was over.

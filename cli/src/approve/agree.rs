@@ -67,7 +67,7 @@ fn agree(answers: Vec<Answer>) -> anyhow::Result<Agreed> {
     let (mut trouble, mut over) = (None::<ClientError>, None);
     for (endpoint, answer) in answers {
         match answer {
-            // What reaches a terminal must not steer it, whoever wrote it.
+            // No node's text may send control characters to the terminal.
             Ok(pending) if pending.summary.chars().any(|c| c.is_control() && c != '\n') => {
                 bail!("{endpoint} shows a text with control characters; do not approve, and tell its operator")
             }
@@ -115,7 +115,7 @@ fn agree(answers: Vec<Answer>) -> anyhow::Result<Agreed> {
     Ok(Agreed { shown: first, endpoint: first_endpoint.unwrap_or_default(), said, nodes, away })
 }
 
-/// What a node says of a request about which nobody is asked any more.
+/// A node's refusal, if it says that the request no longer waits.
 fn is_over(error: &ClientError) -> Option<Box<Refused>> {
     let over = |r: &&Refused| matches!(r.reason, Reason::NotWaiting | Reason::Rejected | Reason::Expired);
     error.refused().filter(over).cloned().map(Box::new)
@@ -229,7 +229,7 @@ pub mod tests {
             let refused = error.downcast_ref::<ClientError>().and_then(ClientError::refused).unwrap();
             assert_eq!(refused.reason, Reason::NotWaiting);
         }
-        // Whoever is enough without it is not kept from deciding by one node that says so.
+        // One node that calls the request done cannot block a decision while enough others agree.
         assert!(agree(vec![told("node-1", "pay bob"), done("node-2"), told("node-3", "pay bob")]).is_ok());
         let in_hsm = |node| changed(told(node, "pay bob"), |p| p.signers = 1);
         assert!(agree(vec![in_hsm("node-1"), away("node-2")]).is_ok());

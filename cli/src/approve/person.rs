@@ -106,7 +106,7 @@ mod tests {
         let other_key = why(11);
         assert_eq!((other_key.reason, &*other_key.metadata["person"]), (Reason::AlreadyApproved, "alice"));
         assert_eq!(other_key.metadata["at"], "2026-11-21T22:01:00.000Z");
-        // Whoever has approved may still reject, with any key.
+        // A person who has approved may still reject, with any key.
         assert!(matches!(of(&request(), &key(11), Verdict::Reject), Ok(Person::Asked(_))));
         assert!(matches!(of(&request(), &key(2), Verdict::Approve), Ok(Person::Asked(_))));
     }

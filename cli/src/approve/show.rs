@@ -111,7 +111,7 @@ fn why_not(p: &PendingInfo) -> Option<String> {
     Some(why)
 }
 
-/// Columns of a terminal that what a client has written may take, so that no terminal breaks it: what came at the beginning of a
+/// Most columns for a client's own text, so that no terminal wraps it: the wrapped part at the beginning of a
 /// row could pass for a line of ours.
 const QUOTED_COLUMNS: usize = 72;
 

@@ -32,7 +32,7 @@ struct Answered {
 pub async fn export(client: &Client, out: &Path) -> anyhow::Result<Vec<Exported>> {
     private_dir(out, true)?;
     if std::fs::read_dir(out).with_context(|| format!("cannot read {}", out.display()))?.next().is_some() {
-        // What is there may be evidence; it is not written over or mixed with.
+        // Existing files may be evidence: do not overwrite them or mix others in.
         return Err(Usage(format!("{} is not empty; export to a new directory", out.display())).into());
     }
     let endpoints = client.endpoints().enumerate().filter_map(|(i, endpoint)| Some((endpoint, client.only(i)?.once())));

@@ -16,7 +16,7 @@ const PREFIX: &str = "batch-";
 /// Most that is read: ten thousand ordinary transactions have a quarter of it.
 const FILE_MAX_BYTES: u64 = 64 * 1024 * 1024;
 
-/// How long an interrupted batch is kept: whoever comes back the next morning finds what was signed.
+/// How long an interrupted batch is kept: long enough to resume it the next morning.
 const KEPT: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Where the intents of one batch are kept.
@@ -99,7 +99,7 @@ mod tests {
         let ids = |intents: &[SealedIntent]| intents.iter().map(SealedIntent::request_id).collect::<Vec<_>>();
         let (second, again) = Kept::of(&path, &[b"fast", b"one two"]).seal(&profile, &orders).unwrap();
         assert_eq!((ids(&second), again), (ids(&first), true));
-        // Whatever is in the file, what is sent is what was asked for.
+        // A kept file never replaces the orders of this run.
         assert!(!kept.seal(&profile, &[order("one"), order("three")]).unwrap().1);
         std::fs::write(&kept.0, "torn").unwrap();
         assert!(!kept.seal(&profile, &orders).unwrap().1);

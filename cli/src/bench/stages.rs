@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tally_client::Client;
 
-/// Stages in the order in which a signature goes through them; what is not named here comes after them.
+/// Stages in the order in which a signature goes through them; other stages come last.
 const ORDER: [&str; 8] = ["admit", "propose", "hello", "offline", "vote", "quorum", "combine", "record"];
 
 /// The session that signs.

@@ -1,7 +1,7 @@
 //! The step in which persons decide.
 
 use super::sign;
-use super::tour::{Told, Tour};
+use super::tour::{StepReport, Tour};
 use crate::approve::decide;
 use anyhow::{Context as _, bail, ensure};
 use std::path::PathBuf;
@@ -18,7 +18,7 @@ const SIGNED_MAX: Duration = Duration::from_secs(30);
 const LOOK: Duration = Duration::from_millis(50);
 
 /// 2500 USDC wait; alice alone is not enough, carol operates the client, bob is the second. 2600 are rejected.
-pub async fn approved(tour: &Tour) -> Told {
+pub async fn approved(tour: &Tour) -> StepReport {
     let (client, hot) = (tour.client()?, tour.hot()?);
     let order = |nonce, whole| -> anyhow::Result<Order> {
         let payload = sign::usdc_transfer(nonce, whole)?;

@@ -1,14 +1,14 @@
 //! Keys below a key: of Ed25519, and the outputs of a key for Taproot.
 
-use super::tour::{Told, Tour, create};
+use super::tour::{StepReport, Tour, create};
 use crate::foreign;
 use anyhow::{Context as _, ensure};
 use tally_chains::{BitcoinNetwork, taproot_address};
 use tally_client::{Client, KeyBacking, Order};
 use tally_domain::{DerivationPath, KeyName, Purpose, Scheme};
 
-/// A message by a child of each; what every node says the child is, libraries that no node uses compute from the root.
-pub async fn signed(tour: &Tour) -> Told {
+/// Signs a message with a child of each key. Independent libraries derive the same child from the root.
+pub async fn signed(tour: &Tour) -> StepReport {
     let client = tour.client()?;
     let path = DerivationPath::parse("m/0/7")?;
     let fast = client.key(&KeyName::parse("fast")?).await?;

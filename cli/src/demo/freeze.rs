@@ -1,14 +1,14 @@
 //! The step with a key that is frozen.
 
 use super::sign;
-use super::tour::{Told, Tour};
+use super::tour::{StepReport, Tour};
 use anyhow::{Context as _, bail, ensure};
 use std::collections::BTreeSet;
 use tally_client::{ClientError, Order};
 use tally_domain::{Reason, Scope};
 
 /// Frozen at one node, refused at another, lifted by a majority, signed with again.
-pub async fn frozen(tour: &Tour) -> Told {
+pub async fn frozen(tour: &Tour) -> StepReport {
     let (client, hot) = (tour.client()?, tour.hot()?);
     let scope = Scope::Key(hot.name.clone());
     let at_another = client.rotated(1);

@@ -1,6 +1,6 @@
 //! The step with a key in an HSM.
 
-use super::tour::{Told, Tour};
+use super::tour::{StepReport, Tour};
 use crate::key;
 use anyhow::{Context as _, bail, ensure};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
@@ -15,7 +15,7 @@ use tally_domain::{HsmKeySpec, HsmScheme, KeyName, Purpose};
 const VALID_SECONDS: u64 = 300;
 
 /// A JWT by a key in the HSM of one node, asked for at another.
-pub async fn signed(tour: &Tour) -> Told {
+pub async fn signed(tour: &Tour) -> StepReport {
     let client = tour.client()?;
     let home = client.node().await?.node;
     let spec = HsmKeySpec { scheme: HsmScheme::EcdsaP256, purpose: Purpose::Message, home };

@@ -1,7 +1,7 @@
 //! The step with a limit that is reached.
 
 use super::sign;
-use super::tour::{Told, Tour};
+use super::tour::{StepReport, Tour};
 use crate::dev::files::{SECOND_VENDOR, VENDOR_DAY};
 use crate::dev::init::SIGNERS;
 use crate::{foreign, policy};
@@ -20,8 +20,8 @@ const ASKED: u64 = VENDOR_DAY / SMALL * 3 / 2;
 /// How often a caller tries one that lost against others.
 const TRIES_MAX: usize = 20;
 
-/// Many at once through all leaders: what is signed is the limit, to the last unit.
-pub async fn reached(tour: &Tour) -> Told {
+/// Sends many requests at once through all leaders: the signed ones add up to exactly the limit.
+pub async fn reached(tour: &Tour) -> StepReport {
     let (client, hot) = (tour.client()?, tour.hot()?);
     let mut callers = JoinSet::new();
     for number in 0..ASKED {

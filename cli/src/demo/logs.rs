@@ -1,6 +1,6 @@
 //! The step that takes the logs home.
 
-use super::tour::{Told, Tour};
+use super::tour::{StepReport, Tour};
 use crate::audit::{self, Extent};
 use crate::policy;
 use anyhow::{Context as _, bail, ensure};
@@ -10,7 +10,7 @@ use tally_audit::verify::Report;
 use tally_domain::Reason;
 
 /// Exports, verifies, damages a copy, and expects that to be found.
-pub async fn verified(tour: &Tour) -> Told {
+pub async fn verified(tour: &Tour) -> StepReport {
     let client = tour.client()?;
     let (good, bad) = (tour.dir.join("logs"), tour.dir.join("logs-damaged"));
     audit::export::export(client, &good).await?;

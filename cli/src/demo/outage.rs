@@ -1,6 +1,6 @@
 //! Steps with nodes and tokens that are away.
 
-use super::tour::{Told, Tour};
+use super::tour::{StepReport, Tour};
 use super::{jwt, sign};
 use anyhow::{Context as _, bail, ensure};
 use std::time::{Duration, Instant};
@@ -14,7 +14,7 @@ const TOKEN_BACK_MAX: Duration = Duration::from_secs(60);
 const TOKEN_POLL: Duration = Duration::from_millis(100);
 
 /// Two of three are enough.
-pub async fn one_down(tour: &mut Tour) -> Told {
+pub async fn one_down(tour: &mut Tour) -> StepReport {
     tour.cluster()?.0.stop(2).await?;
     let mut lines = vec!["node-3 is stopped".to_owned()];
     lines.extend(sign::one_transfer(tour, 10).await?);
@@ -22,7 +22,7 @@ pub async fn one_down(tour: &mut Tour) -> Told {
 }
 
 /// One of three is not. The request stays open and completes when nodes are back.
-pub async fn two_down(tour: &mut Tour) -> Told {
+pub async fn two_down(tour: &mut Tour) -> StepReport {
     tour.cluster()?.0.stop(1).await?;
     let client = tour.client()?.clone();
     let order = Order::sign_evm(tour.hot()?.name.clone(), "eip155:1", sign::usdc_transfer(11, 20)?);
@@ -64,8 +64,8 @@ pub async fn two_down(tour: &mut Tour) -> Told {
     Ok(lines)
 }
 
-/// A token whose files are away for a while: what needs it fails at once and says why, all else goes on.
-pub async fn token_lost(tour: &mut Tour) -> Told {
+/// Takes a token's files away for a while: calls that need it fail at once and say why, the others go on.
+pub async fn token_lost(tour: &mut Tour) -> StepReport {
     let (here, away) = (tour.dir.join("node-1/tokens"), tour.dir.join("node-1/tokens.away"));
     let client = tour.client()?.clone();
     std::fs::rename(&here, &away).context("cannot take the token away")?;
@@ -90,7 +90,7 @@ async fn jwt_refused(client: &Client) -> anyhow::Result<String> {
                 return Ok(format!("UNAVAILABLE {} for the key `jwt`", refused.reason.as_str()));
             }
             Err(other) => return Err(other).context("expected UNAVAILABLE HSM"),
-            // What the module has read already it may still use for a moment.
+            // The module may use its cache for a moment.
             Ok(_) => ensure!(began.elapsed() < TOKEN_BACK_MAX, "the key signs without its token"),
         }
         tokio::time::sleep(TOKEN_POLL).await;
@@ -98,7 +98,7 @@ async fn jwt_refused(client: &Client) -> anyhow::Result<String> {
 }
 
 /// Every node forgets what was in memory.
-pub async fn restart(tour: &mut Tour) -> Told {
+pub async fn restart(tour: &mut Tour) -> StepReport {
     let (cluster, client) = tour.cluster()?;
     cluster.stop_all().await?;
     cluster.start_all()?;

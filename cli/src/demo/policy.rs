@@ -1,7 +1,7 @@
 //! The step in which the policy changes.
 
 use super::sign;
-use super::tour::{Told, Tour};
+use super::tour::{StepReport, Tour};
 use crate::dev::files::ADMINS;
 use crate::policy::now;
 use anyhow::{Context as _, bail, ensure};
@@ -19,7 +19,7 @@ forbid (principal, action == Action::"sign_message", resource) when { context.me
 "#;
 
 /// Tightened and denied at once; loosened, not permitted, vetoed.
-pub async fn changed(tour: &Tour) -> Told {
+pub async fn changed(tour: &Tour) -> StepReport {
     let client = tour.client()?;
     let large = || anyhow::Ok(Order::sign_message(KeyName::parse("fast")?, vec![b'x'; LARGE]));
     client.sign(&client.seal(large()?)?).await.context("a large message is permitted so far")?;

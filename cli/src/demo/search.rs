@@ -2,7 +2,7 @@
 
 use super::collector::Collector;
 use super::token::CARD;
-use super::tour::{Told, Tour};
+use super::tour::{StepReport, Tour};
 use crate::dev::cluster::NODE_LOG;
 use anyhow::{Context as _, ensure};
 use std::fmt::Write as _;
@@ -38,7 +38,7 @@ pub fn watch(dir: &Path, collector: &Collector) -> anyhow::Result<()> {
 }
 
 /// The last step: everything that the tour has left behind, after the nodes have sent their last spans and started anew.
-pub async fn everything(tour: &Tour) -> Told {
+pub async fn everything(tour: &Tour) -> StepReport {
     let traces = tour.collector()?.bytes()?;
     ensure!(holds(&traces, TRACED), "the traces do not have the calls with the card");
     ensure!(!holds(&traces, CARD), "the card number is in the traces");

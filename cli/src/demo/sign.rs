@@ -1,6 +1,6 @@
 //! Steps that sign, or must not.
 
-use super::tour::{Done, Told, Tour};
+use super::tour::{Done, StepReport, Tour};
 use crate::dev::files::{USDC, USDC_UNIT, VENDOR};
 use crate::dev::init::SIGNERS;
 use crate::foreign;
@@ -14,7 +14,7 @@ use tally_domain::{KeyName, Reason, RequestId};
 const TENTH_OF_ETHER: u128 = 100_000_000_000_000_000;
 
 /// Two transfers that policy permits.
-pub async fn transfers(tour: &mut Tour) -> Told {
+pub async fn transfers(tour: &mut Tour) -> StepReport {
     let (client, hot) = (tour.client()?, tour.hot()?);
     let mut lines = Vec::new();
     let usdc = client.seal(Order::sign_evm(hot.name.clone(), "eip155:1", usdc_transfer(0, 250)?))?;
@@ -28,7 +28,7 @@ pub async fn transfers(tour: &mut Tour) -> Told {
 }
 
 /// A message with the other key.
-pub async fn message(tour: &Tour) -> Told {
+pub async fn message(tour: &Tour) -> StepReport {
     let client = tour.client()?;
     let text = b"two halves of a tiger".to_vec();
     let intent = client.seal(Order::sign_message(KeyName::parse("fast")?, text))?;
@@ -43,7 +43,7 @@ pub async fn message(tour: &Tour) -> Told {
 }
 
 /// Over the rule's amount.
-pub async fn too_much(tour: &Tour) -> Told {
+pub async fn too_much(tour: &Tour) -> StepReport {
     let refused = refusal(tour, usdc_transfer(2, 5_000)?).await?;
     ensure!(refused.reason == Reason::PolicyDenied, "denied for {}", refused.reason.as_str());
     let (rule, condition) = (fact(&refused, "rule"), fact(&refused, "condition"));
@@ -53,7 +53,7 @@ pub async fn too_much(tour: &Tour) -> Told {
 }
 
 /// Call data that no decoder here knows.
-pub async fn unknown(tour: &Tour) -> Told {
+pub async fn unknown(tour: &Tour) -> StepReport {
     let refused = refusal(tour, to_usdc(3, hex::decode("deadbeef")?)?).await?;
     ensure!(refused.reason == Reason::TxOpaque, "denied for {}", refused.reason.as_str());
     let facts: Vec<_> = refused.metadata.iter().map(|(name, value)| format!("{name}: {value}")).collect();
@@ -61,7 +61,7 @@ pub async fn unknown(tour: &Tour) -> Told {
 }
 
 /// The same request elsewhere, and its id with other content.
-pub async fn again(tour: &Tour) -> Told {
+pub async fn again(tour: &Tour) -> StepReport {
     let client = tour.client()?;
     let Some(done) = &tour.transfer else { bail!("there is no signed transfer") };
     for index in 0..usize::from(SIGNERS) {

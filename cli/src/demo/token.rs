@@ -1,7 +1,7 @@
 //! The step with a card.
 
 use super::search;
-use super::tour::{Told, Tour};
+use super::tour::{StepReport, Tour};
 use crate::domain::settled;
 use anyhow::{bail, ensure};
 use std::collections::BTreeSet;
@@ -16,7 +16,7 @@ use tally_tokenization::{Call, DomainChange, DomainSpec, Format, RotatedKey};
 pub const CARD: &str = "4242424242424242";
 
 /// A card that is kept, found, shown, refused, carried over to another key, and shredded; and then is in no file.
-pub async fn kept(tour: &Tour) -> Told {
+pub async fn kept(tour: &Tour) -> StepReport {
     let dir = tour.dir.clone();
     let client = tour.client()?;
     let (domain, home, rule) = created(client).await?;

@@ -12,7 +12,7 @@ use tally_client::{Client, KeyBacking, KeyInfo, Order, SealedIntent, Signed};
 use tally_domain::{DerivationPath, KeyName, KeySpec, Purpose, Scheme, Threshold};
 
 /// What a step has to tell, line by line; an error is an expectation that did not hold.
-pub type Told = anyhow::Result<Vec<String>>;
+pub type StepReport = anyhow::Result<Vec<String>>;
 
 /// One step.
 #[derive(Debug, Clone, Copy)]
@@ -121,7 +121,7 @@ impl Tour {
     }
 
     /// Takes one step.
-    pub async fn take(&mut self, step: Step) -> Told {
+    pub async fn take(&mut self, step: Step) -> StepReport {
         match step {
             Step::Start => self.start().await,
             Step::Keys => self.keys().await,
@@ -175,7 +175,7 @@ impl Tour {
         self.hot.as_ref().context("there is no key `hot`")
     }
 
-    async fn start(&mut self) -> Told {
+    async fn start(&mut self) -> StepReport {
         let init = Init {
             dir: self.dir.clone(),
             nodes: SIGNERS,
@@ -195,7 +195,7 @@ impl Tour {
         Ok(vec![addresses.join(", ")])
     }
 
-    async fn keys(&mut self) -> Told {
+    async fn keys(&mut self) -> StepReport {
         let client = self.client()?;
         let (hot, hot_line) = create(client, "hot", Scheme::EcdsaSecp256k1, Purpose::Transaction).await?;
         let (_, fast_line) = create(client, "fast", Scheme::Ed25519, Purpose::Message).await?;

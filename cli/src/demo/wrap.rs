@@ -1,6 +1,6 @@
 //! The step with a key that wraps others.
 
-use super::tour::{Told, Tour};
+use super::tour::{StepReport, Tour};
 use anyhow::{bail, ensure};
 use tally_client::{Client, ClientError, Order, Wrapped};
 use tally_domain::{EncryptionContext, KekChange, KekNumber, KeyName, NodeName, Reason};
@@ -9,7 +9,7 @@ use tally_domain::{EncryptionContext, KekChange, KekNumber, KeyName, NodeName, R
 const A_DAY: u32 = 24 * 3_600;
 
 /// A data key that is wrapped, wrapped anew after a rotation, and opened again; and what does not open.
-pub async fn opened(tour: &Tour) -> Told {
+pub async fn opened(tour: &Tour) -> StepReport {
     let client = tour.client()?;
     let vault = KeyName::parse("vault")?;
     let home = client.node().await?.node;
@@ -40,10 +40,10 @@ pub async fn opened(tour: &Tour) -> Told {
     let pending = changed(client, &vault, KekChange::Destroy(first, A_DAY)).await?;
     let cancelled = changed(client, &vault, KekChange::Cancel(first)).await?;
     ensure!((pending.as_str(), cancelled.as_str()) == ("pending-destruction", "disabled"), "{pending}, {cancelled}");
-    Ok(told(&home, &made.rule, &key.wrapped, &anew, wrong))
+    Ok(report(&home, &made.rule, &key.wrapped, &anew, wrong))
 }
 
-fn told(home: &NodeName, rule: &str, first: &Wrapped, anew: &Wrapped, wrong: Reason) -> Vec<String> {
+fn report(home: &NodeName, rule: &str, first: &Wrapped, anew: &Wrapped, wrong: Reason) -> Vec<String> {
     vec![
         format!("vault: AES-256 in the HSM of {home} by rule {rule}"),
         format!("a data key of 32 bytes: PERMITTED by rule {}, {} bytes wrapped", first.by.rule, first.blob.len()),

@@ -143,7 +143,7 @@ impl Cluster {
                 tokio::time::sleep(TICK).await;
             }
         }
-        // What answered may be a stranger on the port, while the node itself could not have it.
+        // Another program on the port may have answered, while the node failed to bind it.
         self.ensure_none_exited()
     }
 
@@ -215,7 +215,7 @@ impl Drop for Cluster {
         for node in &mut self.nodes {
             if let State::Running(child) = &mut node.state {
                 any = true;
-                // The way out after an error: what cannot be killed has gone already.
+                // Cleans up after an error. A process that cannot be killed has exited already.
                 let _ = child.kill();
                 let _ = child.wait();
             }

@@ -1,4 +1,4 @@
-//! Which processes are the nodes of a directory, for whoever wants to stop them later.
+//! Records the process ids of a directory's nodes, so that a later command can stop them.
 
 use crate::output::{Shown, Usage};
 use crate::words::quoted;

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use zeroize::Zeroizing;
 
-/// What to do when it is not there.
+/// The advice when SoftHSM is not installed.
 const MISSING: &str = "SoftHSM is missing: run `apt-get install softhsm2`";
 
 /// Where distributions put the module.

@@ -39,7 +39,7 @@ impl Up {
         let starting = Progress::start("starting", None);
         tokio::select! {
             ready = cluster.ready(&client) => ready?,
-            () = stop.told() => return Ok(Shown::nothing(Exit::Done)),
+            () = stop.requested() => return Ok(Shown::nothing(Exit::Done)),
         }
         drop(starting);
         out.say(&hints(&self.dir, &client, Keys::Unknown));
@@ -70,7 +70,7 @@ fn ensure_free(client: &Client) -> anyhow::Result<()> {
 async fn watch(cluster: &mut Cluster, stop: &mut Stop, out: Out) -> anyhow::Result<Exit> {
     loop {
         tokio::select! {
-            () = stop.told() => return Ok(Exit::Done),
+            () = stop.requested() => return Ok(Exit::Done),
             () = tokio::time::sleep(TICK) => {}
         }
         for (name, status) in cluster.exited()? {
@@ -96,7 +96,7 @@ impl Stop {
     }
 
     /// Ends when one has come.
-    pub async fn told(&mut self) {
+    pub async fn requested(&mut self) {
         tokio::select! {
             _ = self.interrupt.recv() => {}
             _ = self.terminate.recv() => {}

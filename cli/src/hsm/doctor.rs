@@ -16,7 +16,7 @@ use tokio::process::Command;
 /// are left alone; what is made lives in a session and is removed again. Ends with 0 if a node can use the token, else with 1.
 #[derive(Debug, clap::Args)]
 pub struct Doctor {
-    /// The PKCS#11 library. What it needs from its environment, it gets from this command's.
+    /// The PKCS#11 library. It inherits this command's environment.
     #[arg(long)]
     module: PathBuf,
     /// The token's label.

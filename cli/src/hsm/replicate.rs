@@ -58,7 +58,7 @@ impl Replicate {
                 Outcome::PrimaryOnly if wraps(kek, version) && exit == Exit::Done => exit = Exit::Other,
                 _ => {}
             }
-            let (line, row) = told(kek, version, &outcome);
+            let (line, row) = to_line_and_json(kek, version, &outcome);
             lines.push(line);
             rows.push(row);
         }
@@ -86,7 +86,7 @@ async fn given(client: &Client, kek: &KekInfo, version: &KekVersionInfo) -> Outc
     changed.map_or_else(Outcome::Failed, |changed| Outcome::Replicated(changed.version.check_value))
 }
 
-fn told(kek: &KekInfo, version: &KekVersionInfo, outcome: &Outcome) -> (String, Value) {
+fn to_line_and_json(kek: &KekInfo, version: &KekVersionInfo, outcome: &Outcome) -> (String, Value) {
     let home = &kek.home;
     let (word, text) = match outcome {
         Outcome::Replicated(check_value) => {

@@ -1,7 +1,7 @@
 //! Keys for people and for scripts.
 
 use crate::freeze;
-use crate::node::signers::Standing;
+use crate::node::signers::SignerHealth;
 use crate::output::{Shown, field};
 use serde_json::{Value, json};
 use tally_client::{FreezeInfo, KeyBacking, KeyInfo};
@@ -35,7 +35,7 @@ pub fn list(keys: &[KeyInfo]) -> Shown {
 }
 
 /// One, with the freezes that stop it, and who can sign with it now.
-pub fn one(k: &KeyInfo, freezes: &[FreezeInfo], signers: Option<&Standing>) -> Shown {
+pub fn one(k: &KeyInfo, freezes: &[FreezeInfo], signers: Option<&SignerHealth>) -> Shown {
     let stopping: Vec<_> = freezes.iter().filter(|f| f.scope.covers(&k.name)).collect();
     let mut lines = vec![record(k)];
     lines.extend(signers.map(|signers| field(if signers.is_well() { "now" } else { "NOT WELL" }, signers.words())));
@@ -43,7 +43,7 @@ pub fn one(k: &KeyInfo, freezes: &[FreezeInfo], signers: Option<&Standing>) -> S
     let mut document = to_json(k);
     if let Value::Object(members) = &mut document {
         members.insert("freezes".into(), stopping.into_iter().map(freeze::to_json).collect());
-        members.insert("signers".into(), signers.map(Standing::to_json).into());
+        members.insert("signers".into(), signers.map(SignerHealth::to_json).into());
     }
     Shown::done(lines.join("\n"), document)
 }

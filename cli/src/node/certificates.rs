@@ -1,4 +1,4 @@
-//! Certificates that end soon: whoever's has expired is nobody to the nodes.
+//! Warns of certificates that end soon: nodes refuse a caller whose certificate has expired.
 
 use super::health::Answer;
 use crate::output::field;

@@ -1,7 +1,7 @@
 //! What is not well with nodes: each in a sentence, so that `tally node status` says why it does not end with 0.
 
 use super::certificates::expired;
-use super::signers::{Standing, standings};
+use super::signers::{SignerHealth, signer_health};
 use std::collections::{BTreeMap, BTreeSet};
 use tally_client::{ClientError, NodeInfo, QuorumInfo};
 use tally_domain::claim::ISSUED_AT_TOLERANCE_MS;
@@ -81,7 +81,7 @@ pub fn troubles(answers: &[Answer<'_>]) -> Vec<String> {
         }
     }
     found.extend(expired(answers));
-    found.extend(standings(answers).iter().filter(|keys| !keys.is_well()).map(Standing::line));
+    found.extend(signer_health(answers).iter().filter(|keys| !keys.is_well()).map(SignerHealth::line));
     if bundles.len() > 1 {
         found.push("the nodes decide by different policy bundles".into());
     }
@@ -94,7 +94,7 @@ pub fn troubles(answers: &[Answer<'_>]) -> Vec<String> {
     found
 }
 
-/// Nodes whose clock is further from the others' than a limit's vote may be, and how far. Who is right, most clocks say.
+/// Nodes whose clock is further from the majority's than votes on limits allow, and how far.
 pub fn clocks_off(answers: &[Answer<'_>]) -> BTreeMap<NodeName, i64> {
     let mut off = BTreeMap::new();
     for node in answers.iter().filter_map(|(_, answer)| answer.as_ref().ok()) {

@@ -38,9 +38,9 @@ impl Holder {
 
 /// Keys that the same can be said of.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Standing {
+pub struct SignerHealth {
     keys: Vec<KeyName>,
-    /// Whether a node has frozen them, whoever could sign.
+    /// Whether a node has frozen the keys.
     frozen: bool,
     t: u32,
     holders: Vec<Holder>,
@@ -55,7 +55,7 @@ type Views<'a> = Vec<(&'a NodeName, &'a KeySigners)>;
 type Places = Vec<(usize, usize)>;
 
 /// How all keys stand that the nodes name, the worst first.
-pub fn standings(answers: &[Answer<'_>]) -> Vec<Standing> {
+pub fn signer_health(answers: &[Answer<'_>]) -> Vec<SignerHealth> {
     let nodes: Vec<_> = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok()).collect();
     let mut said: BTreeMap<&KeyName, Places> = BTreeMap::new();
     for (by, node) in nodes.iter().enumerate() {
@@ -73,8 +73,8 @@ pub fn standings(answers: &[Answer<'_>]) -> Vec<Standing> {
         Some((&node.node, node.key_signers.get(*at)?))
     };
     let views = |by: &[(usize, usize)]| by.iter().filter_map(view).collect::<Views<'_>>();
-    let mut all: Vec<Standing> = Vec::new();
-    for standing in alike.into_iter().filter_map(|((frozen, by), keys)| Standing::of(keys, frozen, &views(&by))) {
+    let mut all: Vec<SignerHealth> = Vec::new();
+    for standing in alike.into_iter().filter_map(|((frozen, by), keys)| SignerHealth::of(keys, frozen, &views(&by))) {
         match all.iter_mut().find(|other| {
             (other.frozen, other.t, &other.holders, &other.sets)
                 == (standing.frozen, standing.t, &standing.holders, &standing.sets)
@@ -88,7 +88,7 @@ pub fn standings(answers: &[Answer<'_>]) -> Vec<Standing> {
     all
 }
 
-impl Standing {
+impl SignerHealth {
     fn of(keys: Vec<KeyName>, frozen: bool, views: &Views<'_>) -> Option<Self> {
         let (_, first) = views.first()?;
         let holders: Vec<_> = first.signers.iter().map(|signer| holder(&signer.node, views)).collect();
@@ -228,7 +228,7 @@ fn holder(node: &NodeName, views: &Views<'_>) -> Holder {
     Holder { node: node.clone(), share: own.and_then(|own| own.share).or_else(|| told.max()), out }
 }
 
-/// Whether `a` would sign with `b`, as far as it has said. Who has answered is not away, only not heard of yet by `a`.
+/// Whether `a` would sign with `b`, by its status. A node that has answered us is up, even if `a` has not heard of it.
 fn sees(views: &Views<'_>, a: &Holder, b: &Holder) -> bool {
     let answers = |holder: &Holder| views.iter().find(|(by, _)| **by == holder.node);
     let view = answers(a).and_then(|(_, view)| of(view, &b.node));
@@ -260,7 +260,7 @@ mod tests {
 
     fn verdict(nodes: Vec<NodeInfo>) -> (bool, String) {
         let answers: Vec<Answer<'_>> = nodes.into_iter().map(|node| ("a", Ok(node))).collect();
-        let all = standings(&answers);
+        let all = signer_health(&answers);
         assert_eq!(all.len(), 1, "{all:?}");
         (all[0].is_well(), all[0].line())
     }
@@ -285,7 +285,7 @@ mod tests {
 
     #[test]
     fn a_lost_share_is_said_before_the_next_one_is_lost() {
-        // A node's own word counts, whatever others have heard.
+        // A node's report on itself outweighs the reports of others.
         let views = vec![says("node-1", [GOOD; 3]), says("node-3", [GOOD, GOOD, ("unsealable", "")])];
         let line = "key hot: signs only with node-1 and node-2: one more loss, and it is gone; node-3 has lost its share: its \
                     token does not have the key that sealed it";
@@ -316,6 +316,6 @@ mod tests {
 
     #[test]
     fn nodes_that_say_nothing_make_no_verdict() {
-        assert!(standings(&[("a", Ok(node("node-1")))]).is_empty());
+        assert!(signer_health(&[("a", Ok(node("node-1")))]).is_empty());
     }
 }

@@ -38,7 +38,7 @@ pub fn warnings(bundle: &Bundle, files: &Files) -> Vec<String> {
     found
 }
 
-/// What a permit lets clients do to tenants that are not theirs.
+/// The warning for a permit that lets clients affect other tenants.
 fn sweeping(rule: &str, action: &str) -> String {
     let how = match action {
         "veto_policy" => "the bundle of all tenants: if that is meant, say so with `resource == Key::\"*\"`",

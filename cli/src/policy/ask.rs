@@ -1,4 +1,4 @@
-//! `tally policy simulate|replay`: what a bundle would say of a request, and would have said of those of the past.
+//! `tally policy simulate|replay`: how a bundle would decide one request, or past requests.
 
 use super::judgement::{self, When, charge, charge_json};
 use super::read;

@@ -27,7 +27,7 @@ pub fn run(dir: &Path) -> anyhow::Result<Shown> {
     Ok(Shown::done(lines.join("\n"), json))
 }
 
-/// An edition, and what it asks of whoever wants it.
+/// Describes an edition and its requirements.
 fn edition(edition: Edition) -> String {
     let newest = Edition::NEWEST;
     match edition {

@@ -59,7 +59,7 @@ fn shown(change: &Change) -> Vec<String> {
     lines
 }
 
-/// Whoever is to sign reads what another admin wrote: nothing in it moves the cursor or hides a part.
+/// Makes another admin's text safe to review: nothing in it moves the cursor or hides a part.
 fn printable(line: &str) -> String {
     let hides = |c: char| {
         c.is_control()
@@ -89,7 +89,7 @@ impl<'a> Split<'a> {
     fn of(changes: &'a [Change]) -> Self {
         let disarming = changes.iter().filter(|change| change.only_disarms());
         let waiting: BTreeSet<_> = disarming.flat_map(|change| &change.takes).map(|taken| &taken.client).collect();
-        // What stops a client goes with the client, and not before: it would have its rights back.
+        // A rule that stops a client goes only with that client, which would otherwise get its rights back.
         let alone = |change: &&Change| change.gone_with.as_ref().is_none_or(|client| !waiting.contains(client));
         let tighter = changes.iter().filter(|change| change.direction == Direction::Tighter);
         let first = if tighter.clone().count() < changes.len() { tighter.filter(alone).collect() } else { Vec::new() };
@@ -132,7 +132,7 @@ impl<'a> Split<'a> {
     }
 }
 
-/// Forbids a client all but what protects: that tightens, whoever the client is.
+/// Forbids a client all but protective actions. That tightens the policy for any client.
 fn stop(client: &ClientId) -> String {
     format!(
         "@id(\"stop-{client}\")\nforbid (principal == Client::\"{client}\", action, resource)\nunless {{ action in \

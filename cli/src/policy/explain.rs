@@ -77,7 +77,7 @@ fn node_lines(node: &str, explained: &ExplainedInfo, now: UnixMillis) -> Vec<Str
         Some(outcome) => lines.push(format!("{node}: {}", outcome_words(outcome, now))),
         None => lines.push(format!("{node}: has voted on it; its home tells what became of it")),
     }
-    // In the order of the log; what was decoded is said once, for it does not change.
+    // In the order of the log. The decoded request does not change, so it is shown once.
     let mut told: Vec<(u64, Vec<String>)> = Vec::new();
     for (nth, decided) in explained.decisions.iter().enumerate() {
         told.push((decided.leaf, decided_lines(decided, nth == 0)));
@@ -106,7 +106,7 @@ fn decided_lines(d: &DecidedInfo, with_facts: bool) -> Vec<String> {
         None if with_facts => lines.push(field("facts", &d.summary)),
         None => {}
     }
-    // What was not written down is what the bundle of that time says.
+    // Where the log has no limits, the bundle of that time supplies them.
     let written = !d.limits.is_empty();
     let charges = if written { &d.limits } else { d.again.as_ref().map_or(&d.limits, |again| &again.charges) };
     lines.extend(charges.iter().map(|c| field("limit", charge(c, When::Then(d.time)))));
@@ -165,12 +165,12 @@ mod tests {
         assert_eq!(outcome_words(&outcome("expired", Some("EXPIRED")), now), "EXPIRED");
         let waits = outcome("awaiting-approval", Some("APPROVALS_REQUIRED"));
         assert_eq!(outcome_words(&waits, now), "AWAITING APPROVAL APPROVALS_REQUIRED");
-        // Whoever has the result knows more than whoever still waits.
+        // A node with the result knows more than one that still waits.
         let all = [waits, outcome("received", None), outcome("completed", None), full];
         assert_eq!(all.iter().min_by_key(|o| rank(o)).unwrap().state, "completed");
     }
 
-    /// Nodes that have not heard yet still lead it; what is final at one of them is final.
+    /// Nodes that have not heard yet still lead it; a final state at one node is final for all.
     #[test]
     fn whoever_knows_of_a_rejection_or_a_cancellation_is_believed() {
         let told = |node: &str, state: &str, reason: Reason| {

@@ -24,7 +24,7 @@ pub fn lines(j: &JudgementInfo, when: When) -> Vec<String> {
         "needs-approval" => "NEED APPROVALS".to_owned(),
         verdict => verdict.to_uppercase(),
     };
-    // No rule was asked: what is to be done is said as when it is to be signed.
+    // No rule was asked: give the same advice as a real request would get.
     let known = j.reason.as_deref().filter(|_| j.facts.is_empty()).and_then(Reason::parse);
     let sentence = known.map(|reason| format!(": {}", reason.sentence())).unwrap_or_default();
     let mut lines = vec![format!("WOULD {verdict}{reason}{rules}{sentence}")];

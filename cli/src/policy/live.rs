@@ -11,14 +11,14 @@ use std::path::Path;
 use tally_client::{Client, ClientError, Code, Exit, NodeInfo, NotActive, Order, ProposalInfo, Proposed, Refused};
 use tally_domain::{NodeName, Reason};
 
-/// What nodes say of a bundle that is to become active at once, and is not.
+/// The state of a bundle whose wait is over and that is not active yet.
 const READY: &str = "ready";
 
 /// `tally policy propose FILE`
 pub async fn propose(profile: &ProfileArg, file: &Path) -> anyhow::Result<Shown> {
     let signed = read::signed(file)?;
     let client = profile.client()?;
-    // Whoever cannot read the history may propose all the same.
+    // A client that cannot read the history may still propose.
     let before = client.policy_history().await.unwrap_or_default();
     let progress = Progress::start("proposing", None);
     let proposed = client.propose(signed.to_bytes()).await;
@@ -43,7 +43,7 @@ fn outcome(proposed: &Proposed, before: &[ProposalInfo]) -> Shown {
         lines.push(field("what to do", next));
         lines.push(field("who has what", "tally policy show --active"));
     }
-    // Vetoed or overtaken it never becomes active, whoever proposes it again. What loosens is to wait, and does.
+    // A vetoed or overtaken bundle never becomes active, even if proposed again. A loosening one is meant to wait.
     let exit = match p.state.as_str() {
         "active" | "waiting" => Exit::Done,
         READY => Exit::Unavailable,

@@ -1,4 +1,4 @@
-//! `tally policy check --prove`: what holds for every request there could be, by Cedar's verified symbolic compiler and
+//! `tally policy check --prove`: proves properties for all possible requests, with Cedar's verified symbolic compiler and
 //! the solver cvc5. Membership of lists and groups is left open, so that what is proven holds for every list; limits are not
 //! looked at. Of people it is counted, without the solver, whether enough may approve.
 
@@ -49,7 +49,7 @@ pub async fn run(dir: &Path, against: Option<&Path>) -> anyhow::Result<Shown> {
         }
     }
     for rule in old.iter().flat_map(Bundle::rules_in_full) {
-        // What it denied by failing, the solver would take for permitted.
+        // A rule that fails denies the request, but the solver would count that request as permitted.
         if prover.fails(&policy(rule)?).await?.is_some() {
             bail!("rule `{}` of the old bundle can fail, so that nothing can be proven against it", rule.id);
         }

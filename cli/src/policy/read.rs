@@ -14,7 +14,7 @@ pub struct Read {
     pub signed: Option<SignedBundle>,
 }
 
-/// Reads a directory or a file. Of a signed bundle, signatures and time are left to whoever relies on them.
+/// Reads a directory or a file. The caller must check a signed bundle's signatures and validity if it relies on them.
 pub fn any(path: &Path) -> anyhow::Result<Read> {
     if path.is_dir() {
         let files = bundle::files(path)?;

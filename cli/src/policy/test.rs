@@ -45,7 +45,7 @@ pub fn run(dir: &Path) -> anyhow::Result<Shown> {
             "file": t.file, "line": t.place.line, "column": t.place.column, "is": t.is, "could_be": t.could_be,
         })).collect::<Vec<_>>(),
     });
-    // What was not tried has not passed.
+    // A run without any test does not pass.
     let exit = if failed == 0 && !reports.is_empty() { Exit::Done } else { Exit::Other };
     Ok(Shown::with_exit(exit, lines.join("\n"), json))
 }

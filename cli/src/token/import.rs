@@ -23,7 +23,7 @@ use domain::Asked;
 use lines::{Line, Lines};
 use names::Role;
 use rows::{Bad, Card, Read};
-use said::Said;
+use said::ColumnOptions;
 use serde_json::{Value, json};
 use std::collections::VecDeque;
 use std::fs::File;
@@ -60,7 +60,7 @@ pub struct Import {
     #[arg(long, default_value = "")]
     note: String,
     #[command(flatten)]
-    said: Said,
+    said: ColumnOptions,
     /// Show what would be read, and send nothing of it. With --domain, a node is asked whether the domain keeps subjects.
     #[arg(long)]
     dry_run: bool,
@@ -210,7 +210,7 @@ impl Survey {
     }
 }
 
-/// Whoever writes over the cards, or tokens among the rejects, has lost them.
+/// Refuses to use one file twice: that would overwrite the cards, or mix tokens with rejects.
 fn check_files(paths: [&Path; 3]) -> Result<(), Usage> {
     let ids = paths.map(|path| std::fs::metadata(path).map(|m| (m.dev(), m.ino())));
     let same = |a: usize, b: usize| matches!((ids.get(a), ids.get(b)), (Some(Ok(a)), Some(Ok(b))) if a == b);
@@ -228,7 +228,7 @@ struct Message {
     bad: Vec<(u64, Bad)>,
 }
 
-/// A card as it is sent. What is none is sent all the same: the node says why.
+/// A card as it is sent. An invalid number is sent too, so that the node says what is wrong.
 fn sent(card: Card, line: u64) -> CardRow {
     let number = match card.number {
         Number::Card(pan) => SecretBytes::new(pan.expose().to_vec()),
@@ -290,7 +290,7 @@ async fn all(
             out.set_len(0).and_then(|()| rejects.set_len(0))?;
             return Err(domain::keeps_no_subject(&survey.reading).into());
         }
-        let (good, bad) = told(message, answered, tally);
+        let (good, bad) = to_output_and_rejects(message, answered, tally);
         rejects.write_all(bad.as_bytes()).and_then(|()| out.write_all(good.as_bytes()))?;
     }
     if whole && lines.digest() != survey.digest {
@@ -305,7 +305,7 @@ fn refused(reason: Reason, why: &str) -> String {
 }
 
 /// What goes into the two files of a message.
-fn told(message: Message, answered: Vec<Row<GivenToken>>, tally: &mut Tally) -> (String, String) {
+fn to_output_and_rejects(message: Message, answered: Vec<Row<GivenToken>>, tally: &mut Tally) -> (String, String) {
     let mut good = String::new();
     let mut bad: Vec<(u64, String)> =
         message.bad.into_iter().map(|(line, why)| (line, refused(why.reason(), &why.to_string()))).collect();
@@ -325,7 +325,7 @@ fn told(message: Message, answered: Vec<Row<GivenToken>>, tally: &mut Tally) -> 
 }
 
 /// The same file into the same domain, read in the same way, is the same import.
-fn import_id(domain: &KeyName, source: &tally_domain::Digest, said: &Said) -> anyhow::Result<RequestId> {
+fn import_id(domain: &KeyName, source: &tally_domain::Digest, said: &ColumnOptions) -> anyhow::Result<RequestId> {
     let mut hash = tally_domain::digest::TaggedHash::new("tally/v1/token-import")
         .field(domain.as_str().as_bytes())
         .field(&source.0);

@@ -1,9 +1,9 @@
-//! What can be wrong about approvals.
+//! Findings about approvals.
 
 use tally_domain::approval::BadApproval;
 use tally_domain::{PersonName, RequestId};
 
-/// What is wrong about what persons have said, or in spite of it.
+/// An invalid approval or rejection, or an action that ignores the persons' decision.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ApprovalProblem {
@@ -37,7 +37,7 @@ pub enum ApprovalProblem {
         request: RequestId,
         /// The person.
         person: PersonName,
-        /// What does not fit.
+        /// The field that does not match.
         field: &'static str,
     },
     /// Signed for although a person had rejected it.

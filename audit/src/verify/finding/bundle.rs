@@ -1,10 +1,10 @@
-//! What can be wrong about policy bundles.
+//! Findings about policy bundles.
 
 use tally_domain::activation::BundleName;
 use tally_domain::boot::BadStatement;
 use tally_domain::{Digest, NodeName, RequestId};
 
-/// What is wrong about the bundles that a log speaks of.
+/// A fault in a log's policy bundles.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BundleProblem {
@@ -14,18 +14,18 @@ pub enum BundleProblem {
     /// Activated by too few votes, or by different ones.
     #[error("a policy bundle became active without the same votes of a quorum of nodes: {0}")]
     NoQuorum(BadStatement),
-    /// What became active does not follow what was.
+    /// The activated bundle is not the successor of the active one.
     #[error("policy bundle {bundle} became active after {active}, which is not the one before it")]
     BrokenChain {
-        /// What became active.
+        /// The activated bundle.
         bundle: BundleName,
-        /// What was.
+        /// The bundle that was active before.
         active: Digest,
     },
     /// The version went back.
     #[error("policy bundle {bundle} became active after version {before}; a node never goes back")]
     WentBack {
-        /// What became active.
+        /// The activated bundle.
         bundle: BundleName,
         /// The version before.
         before: u64,
@@ -47,7 +47,7 @@ pub enum BundleProblem {
     /// The log begins with another bundle than the one that is pinned.
     #[error("the log begins with policy bundle {found}, not {pinned}")]
     NotPinned {
-        /// What was given.
+        /// The bundle that the auditor has pinned.
         pinned: Digest,
         /// With what it begins.
         found: Digest,
@@ -62,7 +62,7 @@ pub enum BundleProblem {
         /// The one that should have.
         active: Digest,
     },
-    /// What loosens was taken for something that tightens.
+    /// The node treated a loosening bundle as one that only tightens.
     #[error("policy bundle {bundle} loosens, but the node took it for one that only tightens, which does not wait")]
     FalselyTight {
         /// Which.
@@ -86,7 +86,7 @@ pub enum BundleProblem {
     /// Two votes for what follows one bundle.
     #[error("{voter} voted for two policy bundles to follow {previous}")]
     TwoVotes {
-        /// Who.
+        /// The voter.
         voter: NodeName,
         /// The bundle before them.
         previous: Digest,

@@ -1,10 +1,10 @@
-//! What can be wrong about freezes.
+//! Findings about freezes.
 
 use super::Witness;
 use tally_domain::boot::BadStatement;
 use tally_domain::{FreezeName, KekNumber, KeyName, NodeName, RequestId};
 
-/// What is wrong about a freeze, or in spite of one.
+/// An invalid freeze or lift, or an action that ignores a freeze.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum FreezeProblem {
@@ -48,7 +48,7 @@ pub enum FreezeProblem {
         "{by} gave its word about freezes or a key's end, as {shown_by} shows, but its own log does not hold it; leaves were removed"
     )]
     WordRemoved {
-        /// Who.
+        /// The node that signed it.
         by: NodeName,
         /// Where its word is.
         shown_by: Witness,
@@ -58,7 +58,7 @@ pub enum FreezeProblem {
         "the log ends before {by}'s word about freezes or a key's end, as {shown_by} shows it; its end was cut, or it is an older export"
     )]
     EndsEarly {
-        /// Who.
+        /// The node that signed it.
         by: NodeName,
         /// Where its word is.
         shown_by: Witness,

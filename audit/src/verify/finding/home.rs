@@ -1,8 +1,8 @@
-//! What can be wrong with what a log says of limited work that its node does alone.
+//! Findings about work under limits that one node does alone.
 
 use tally_domain::{NodeName, RequestId};
 
-/// What is wrong.
+/// A fault in such work or its votes.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum HomeProblem {

@@ -1,8 +1,8 @@
-//! What can be wrong with what a log says of KEKs.
+//! Findings about KEKs.
 
 use tally_domain::{KekNumber, KeyName, NodeName, RequestId};
 
-/// What is wrong.
+/// A fault in the life or use of a KEK.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum KekProblem {
@@ -53,7 +53,7 @@ pub enum KekProblem {
         kek: KeyName,
         /// The version.
         number: KekNumber,
-        /// What it was.
+        /// The version's state.
         state: &'static str,
     },
     /// A change that cannot be.
@@ -63,9 +63,9 @@ pub enum KekProblem {
         kek: KeyName,
         /// The version.
         number: KekNumber,
-        /// What it was.
+        /// The version's state.
         state: &'static str,
-        /// What is said to have become of it.
+        /// The logged change.
         event: &'static str,
     },
     /// A version was destroyed before its time.

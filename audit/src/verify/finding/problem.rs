@@ -11,7 +11,7 @@ use tally_domain::intent::BadIntent;
 use tally_domain::vote::BadCertificate;
 use tally_domain::{Attempt, ClientId, Digest, Incarnation, KeyName, NodeName, RequestId};
 
-/// What is wrong.
+/// A fault of a log.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Problem {
@@ -30,17 +30,17 @@ pub enum Problem {
     /// The checkpoint is for another number of leaves.
     #[error("the checkpoint is over {checkpoint} leaves, the log has {entries}; leaves are missing or were added")]
     Size {
-        /// What the checkpoint says.
+        /// The size in the checkpoint.
         checkpoint: u64,
-        /// What is there.
+        /// The number of entries.
         entries: u64,
     },
     /// The leaves are not those of the checkpoint.
     #[error("the leaves have root {found}, the checkpoint says {checkpoint}; a leaf was changed or moved")]
     Root {
-        /// What the checkpoint says.
+        /// The root in the checkpoint.
         checkpoint: Digest,
-        /// What is there.
+        /// The root of the entries.
         found: Digest,
     },
     /// Not a leaf.
@@ -125,7 +125,7 @@ pub enum Problem {
     /// The vote of another node or start, recorded as its own.
     #[error("the vote is by {voter}, not by this node in this start")]
     OtherVoter {
-        /// Who signed it.
+        /// The voter.
         voter: NodeName,
     },
     /// A vote for what the node had not permitted.
@@ -137,7 +137,7 @@ pub enum Problem {
     /// Two different votes for one object.
     #[error("{voter} signed two different votes for request {request}, attempt {}: keep both logs as evidence", .attempt.0)]
     TwoVotes {
-        /// Who.
+        /// The voter.
         voter: NodeName,
         /// The request.
         request: RequestId,
@@ -159,7 +159,7 @@ pub enum Problem {
         "{voter} voted for one unit of a limit for both requests {request} and {other}: it lies or was restored from an older copy; keep its votes as evidence"
     )]
     ClaimedTwice {
-        /// Who.
+        /// The voter.
         voter: NodeName,
         /// The request.
         request: RequestId,
@@ -218,7 +218,7 @@ pub enum Problem {
     /// Released although promised not to.
     #[error("{node} released for request {request}, attempt {}, which it had promised to abandon", .attempt.0)]
     ReleasedAndAbandoned {
-        /// Who.
+        /// The node.
         node: NodeName,
         /// The request.
         request: RequestId,
@@ -264,7 +264,7 @@ pub enum Problem {
     /// One node, one name, two keys.
     #[error("{voter} gave the name {key} to two different keys: keep both logs as evidence")]
     NameGivenTwice {
-        /// Who.
+        /// The voter.
         voter: NodeName,
         /// The name.
         key: KeyName,
@@ -325,7 +325,7 @@ pub enum Problem {
         .attempt.0
     )]
     VoteRemoved {
-        /// Who.
+        /// The voter.
         voter: NodeName,
         /// The request.
         request: RequestId,
@@ -340,7 +340,7 @@ pub enum Problem {
         .attempt.0
     )]
     ReleaseRemoved {
-        /// Who.
+        /// The signer.
         signer: NodeName,
         /// The request.
         request: RequestId,
@@ -355,13 +355,13 @@ pub enum Problem {
         .attempt.0
     )]
     EndsEarly {
-        /// Who.
+        /// The node.
         node: NodeName,
         /// The request.
         request: RequestId,
         /// Which try.
         attempt: Attempt,
-        /// What shows it.
+        /// The evidence.
         shown_by: Witness,
     },
     /// Something about a KEK.

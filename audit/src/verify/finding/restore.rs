@@ -1,9 +1,9 @@
-//! What can be wrong about the word that a node is accepted after a restore.
+//! Findings about the acceptance of a restored node.
 
 use tally_domain::NodeName;
 use tally_domain::boot::BadStatement;
 
-/// What is wrong with the word of another node's operator.
+/// A fault in the acceptance by another node's operator.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RestoreProblem {

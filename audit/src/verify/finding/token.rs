@@ -1,8 +1,8 @@
-//! What can be wrong with what a log says of token domains.
+//! Findings about token domains.
 
 use tally_domain::{KeyName, RequestId};
 
-/// What is wrong.
+/// A fault in the change or use of a token domain.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TokenProblem {

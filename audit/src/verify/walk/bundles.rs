@@ -1,4 +1,4 @@
-//! What one log says of policy bundles: each follows the active one by the votes of a quorum, and decisions are under it.
+//! Checks one log's policy bundles: each follows the active one by a quorum's votes, and decisions use the active one.
 
 use super::Walk;
 use crate::event::BundleEvent;
@@ -11,7 +11,7 @@ use tally_domain::boot::Statement;
 use tally_domain::dsse::{Envelope, content_digest};
 use tally_domain::{Action, Digest, Intent, NodeName, RequestId, UnixMillis};
 
-/// What a log says of bundles.
+/// The bundles of a log.
 #[derive(Default)]
 pub(in crate::verify) struct Trace {
     active: Option<Digest>,
@@ -37,7 +37,7 @@ impl Walk<'_> {
         }
     }
 
-    /// Who takes part is from here on what the active bundle says.
+    /// Takes the roster of the bundle that has become active.
     fn follow(&mut self, bundle: Digest) {
         if let Some(facts) = self.known.get(&bundle) {
             self.roster = &facts.roster;

@@ -1,4 +1,4 @@
-//! What one log says of freezes: nothing that a freeze in force stops is done after it, and every word has its reason.
+//! Checks one log's freezes: the node does nothing that a freeze in force stops, and signs only permitted statements.
 
 use super::Walk;
 use crate::verify::finding::{FreezeProblem, Problem, Witness};
@@ -10,7 +10,7 @@ use tally_domain::{
     Action, Digest, Freeze, FreezeName, Intent, KekNumber, KeyName, NodeName, RequestId, Scope, UnixMillis,
 };
 
-/// What a log says of freezes.
+/// The freezes of a log.
 #[derive(Default)]
 pub(in crate::verify) struct Trace {
     in_force: BTreeMap<FreezeName, Scope>,
@@ -21,7 +21,7 @@ pub(in crate::verify) struct Trace {
     pub(in crate::verify) others: Vec<Word>,
 }
 
-/// What another node said, and where it stands.
+/// Another node's statement, and its position in the log.
 pub(in crate::verify) struct Word {
     pub(in crate::verify) by: NodeName,
     pub(in crate::verify) digest: Digest,

@@ -1,4 +1,4 @@
-//! What one log says of limited work that its node does alone: a vote of its own, then the certificate of a quorum, and only
+//! Checks work under limits that a log's node does alone: first its own vote, then the certificate of a quorum, and only
 //! then the work.
 
 use super::Walk;
@@ -27,7 +27,7 @@ impl Walk<'_> {
         self.intent_is_not_frozen(body.intent_digest)
     }
 
-    /// Whoever has asked for votes on its work has it certified before it does it.
+    /// Checks that a node that has asked for votes has their certificate before it does the work.
     pub(super) fn is_cleared(&self, request: &Request, done: Option<Digest>) -> Result<(), Problem> {
         let mut own = self.votes.range((request.clone(), Attempt(0))..=(request.clone(), Attempt(u32::MAX)));
         match self.cleared.get(request) {

@@ -1,4 +1,4 @@
-//! What one log says of KEKs: their versions go their way, and are used only as clients asked and while enabled.
+//! Checks one log's KEKs: versions change state in order, and are used only on request and while enabled.
 
 use super::Walk;
 use crate::event::{Asked, KekChanged, KekMade, Wrapped};

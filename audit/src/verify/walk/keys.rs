@@ -1,4 +1,4 @@
-//! What one log says of keys: which it has given a name, and which are certified.
+//! Checks one log's keys: the names that its node has given, and their certificates.
 
 use super::Walk;
 use crate::verify::finding::Problem;

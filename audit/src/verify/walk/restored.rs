@@ -1,5 +1,5 @@
-//! A node that was restored from an older copy, and whose operators have accepted it: what it did between the copy and its
-//! next start stands in other logs and not in its own. That is told, and is no tampering; without their word it is.
+//! Checks restores from an older copy. The node's work between the copy and its next start is in other logs only. If
+//! operators have accepted the restore, this gap is reported as a warning; otherwise it counts as tampering.
 
 use super::Walk;
 use crate::event::Event;
@@ -18,11 +18,11 @@ struct Boot {
     between: (UnixMillis, UnixMillis),
 }
 
-/// What a log says of restores.
+/// The restores of a log.
 #[derive(Default)]
 pub(in crate::verify) struct Trace {
     boots: Vec<Boot>,
-    /// Who has accepted the node, and from when to when it has forgotten what it did.
+    /// Each peer that has accepted the node, with the period that the node has forgotten.
     forgotten: Vec<(NodeName, (UnixMillis, UnixMillis))>,
 }
 

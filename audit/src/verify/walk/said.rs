@@ -1,4 +1,4 @@
-//! What one log says of persons' approvals: nothing is voted for or signed under a rule that asks persons without those
+//! Checks one log's approvals: nothing is voted for or signed under a rule that asks persons without those
 //! persons' own signatures before it in the same log, and nothing after a rejection, or after the client has taken it back.
 
 use super::{Request, Walk};
@@ -13,7 +13,7 @@ use tally_domain::time::CLOCK_TOLERANCE_MS;
 use tally_domain::vote::VoteBody;
 use tally_domain::{Approval, Digest, PersonName, RequestId};
 
-/// What a log says of approvals.
+/// The approvals of a log.
 #[derive(Default)]
 pub(super) struct Trace {
     /// By the digest that votes name them by.
@@ -117,7 +117,7 @@ impl Walk<'_> {
         self.are_enough(request, body.intent_digest, &body.rule, body.bundle, &persons)
     }
 
-    /// A key in an HSM signs without votes: what the log holds before must be enough.
+    /// A key in an HSM signs without votes, so the approvals earlier in the log must be enough.
     pub(super) fn resident_is_approved(&self, request: &Request, intent: Digest) -> Result<(), Problem> {
         self.is_not_rejected(request)?;
         let Some((rule, bundle)) = self.said.permitted_by.get(request) else { return Ok(()) };

@@ -1,4 +1,4 @@
-//! What one log says of token domains: everything was asked for by an intent that the node had permitted, of that domain,
+//! Checks one log's token domains: each use or change follows a permitted intent for that domain, and happens
 //! while nothing froze it.
 
 use super::Walk;
@@ -14,7 +14,7 @@ impl Walk<'_> {
             Some(by) => {
                 self.domain_asked(&by, &domain, |action| matches!(action, Action::CreateDomain | Action::ChangeDomain))
             }
-            // What a wish has led to; the wish stands before it.
+            // Background work; the request that caused it is earlier in the log.
             None => Ok(()),
         }
     }

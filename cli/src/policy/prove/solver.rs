@@ -51,7 +51,7 @@ impl Prover {
             let found = self.compiler.check_implies_with_counterexample_opt(&new_compiled, &old_compiled).await;
             if let Some(env) = found.context("cvc5 has no answer")? {
                 let decide = |set| Authorizer::new().is_authorized(&env.request, set, &env.entities).decision();
-                // What the solver says is tried out.
+                // Confirm the solver's example with a real decision.
                 if (decide(new), decide(old)) != (Decision::Allow, Decision::Deny) {
                     bail!("the solver gave an example that is none; please report it:\n{env}");
                 }

@@ -29,7 +29,7 @@ pub fn resumed(path: &Path, heading: &str, last: Option<u64>) -> anyhow::Result<
         .open(path)
         .with_context(|| format!("cannot write {shown}"))?;
     let mut text = Zeroizing::new(String::new());
-    // What is in a file that is not ours may be cards: it is neither changed nor shown.
+    // A file that is not ours may hold cards: neither change nor show it.
     let others = || Usage(format!("{shown} is not of an import of this very file into this domain; give a new file"));
     file.read_to_string(&mut text).map_err(|_| others())?;
     let Some(lines) = text.strip_prefix(heading) else {

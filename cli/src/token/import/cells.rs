@@ -83,7 +83,7 @@ fn is_blank(c: char) -> bool {
 }
 
 /// The text of a cell, without quotes, and without what makes a spreadsheet keep a number's digits: `="4111…"`, `'4111…`.
-/// Nothing if a quote is left over: what is used of a line has none.
+/// `None` if a quote is left over: no cell that the import uses has one.
 pub fn text(cell: &str) -> Option<&str> {
     let cell = cell.trim_matches(is_blank);
     let mut text = match cell.strip_prefix('"') {

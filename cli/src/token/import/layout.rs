@@ -4,7 +4,7 @@
 
 use super::cells::{self, SEPARATORS};
 use super::names::{self, Role, plain};
-use super::said::{Said, in_line, no_number, option, secret, shown, told, unknown};
+use super::said::{ColumnOptions, in_line, no_number, option, secret, shown, told, unknown};
 use crate::output::Usage;
 use zeroize::Zeroizing;
 
@@ -33,7 +33,7 @@ pub struct Layout {
 impl Layout {
     /// Of the names in a line of headings; `below` has the cells of the first card, if it was seen already.
     fn of_headings(
-        said: &Said,
+        said: &ColumnOptions,
         (cells, below): (&[&str], &[&str]),
         separator: Option<char>,
         first: u64,
@@ -92,7 +92,7 @@ impl Layout {
     }
 
     /// Of a first line that is a card already.
-    fn of_places(said: &Said, cells: &[&str], separator: Option<char>, first: u64) -> Result<Self, Usage> {
+    fn of_places(said: &ColumnOptions, cells: &[&str], separator: Option<char>, first: u64) -> Result<Self, Usage> {
         if let Some((_, name)) = said.all().find(|(_, name)| name.trim().parse::<usize>().is_err()) {
             let name = shown(name).unwrap_or("a column");
             return Err(Usage(format!(
@@ -168,7 +168,7 @@ impl Layout {
     ///
     /// # Errors
     /// [`Usage`] if they are others than those above, or name what nobody may keep.
-    pub fn is_heading(&self, said: &Said, cells: &[&str]) -> Result<bool, Usage> {
+    pub fn is_heading(&self, said: &ColumnOptions, cells: &[&str]) -> Result<bool, Usage> {
         let names: Vec<&str> = cells.iter().map(|cell| cells::text(cell).unwrap_or_default()).collect();
         let secrets = names.iter().enumerate().find(|(_, name)| said.role(name, None) == Role::Secret);
         if let Some((place, name)) = secrets {
@@ -208,7 +208,7 @@ fn settle_card(columns: &mut [Column], has_card: &dyn Fn(usize) -> bool) {
 
 /// What stands above a table, until its headings or its first card is found.
 pub struct Top<'a> {
-    said: &'a Said,
+    said: &'a ColumnOptions,
     /// What a first line `sep=;` says, as spreadsheets read it.
     separator: Option<char>,
     /// The last line with several columns, which may have headings that are not known, and its number.
@@ -217,7 +217,7 @@ pub struct Top<'a> {
 
 impl<'a> Top<'a> {
     /// Before the first line.
-    pub fn new(said: &'a Said) -> Self {
+    pub fn new(said: &'a ColumnOptions) -> Self {
         Self { said, separator: None, above: None }
     }
 

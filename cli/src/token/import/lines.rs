@@ -160,7 +160,7 @@ impl<R: Read> Lines<R> {
     /// The next line, with those that a cell in quotes (RFC 4180, section 2, rule 6) or a JSON object goes on in; nothing at the end.
     ///
     /// # Errors
-    /// [`Usage`] if the file is no text; what the disk says.
+    /// [`Usage`] if the file is no text; errors of the disk.
     pub fn next(&mut self) -> anyhow::Result<Option<Line>> {
         let Some(first) = self.ahead(0)? else { return Ok(None) };
         let Some(text) = first.text.as_deref().filter(|text| is_open(text)) else {
@@ -231,7 +231,7 @@ impl<R: Read> Lines<R> {
 
     fn line(&mut self, bytes: &[u8], long: bool) -> Line {
         self.number += 1;
-        // What is not UTF-8 is marked, and matters only in a column that is read.
+        // Invalid UTF-8 is marked, and matters only in a column that is read.
         let text = (!long).then(|| Zeroizing::new(String::from_utf8_lossy(bytes).into_owned()));
         Line { number: self.number, text }
     }

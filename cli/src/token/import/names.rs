@@ -31,10 +31,10 @@ const NUMBERS: &str = "\
     numerodellacarta numerodellacartadicredito ncarta \
     numerkarty nrkarty cislokarty kartnumarasi kartno номеркарты номеркартки 卡号 卡號 银行卡号 信用卡号 カード番号 クレジットカード番号 카드번호";
 
-/// Words for a card, which exports also put above brands: what is in the column decides.
+/// Words for a card, which exports also put above brands: the column's content decides.
 const CARDS: &str = "karte carte tarjeta cartao carta kaart kort kortti karta kart карта картка";
 
-/// Names that mean a customer's number, or a person's name: what is in the column decides.
+/// Names that mean a customer's number, or a person's name: the column's content decides.
 const PERSONS: &str = "customer kunde client klant kund cliente";
 
 /// Names that clearly mean a customer's number.
@@ -119,7 +119,7 @@ fn words(name: &str) -> Vec<String> {
 /// What a column of that name has.
 pub fn role(name: &str) -> Role {
     match name {
-        // What a large file has in each of its lines.
+        // A shortcut for the names that a large file repeats in every line.
         "pan" => return Role::Number,
         "subject" => return Role::Subject,
         _ => {}

@@ -4,7 +4,7 @@ use super::cells::{self, Look, Number};
 use super::layout::Layout;
 use super::names::{self, Role};
 use super::object::{Object, Value};
-use super::said::{self, Said};
+use super::said::{self, ColumnOptions};
 use crate::output::Usage;
 use tally_domain::{Reason, Subject};
 use tally_tokenization::pan::BadPan;
@@ -30,7 +30,7 @@ pub struct Card {
     pub subject: Option<Subject>,
 }
 
-/// Why a line is not sent. What is in it is never repeated.
+/// Why a line is not sent. The message never repeats the line's content.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Bad {
     /// Longer than any card with what is written around it.
@@ -119,7 +119,7 @@ fn ordinal(place: usize) -> String {
 /// How a file is read.
 pub struct Reading {
     /// What the user says of it.
-    pub said: Said,
+    pub said: ColumnOptions,
     /// The table, if there is one.
     pub layout: Option<Layout>,
     /// The first line with a JSON object, if there is one.

@@ -1,4 +1,4 @@
-//! What the user says of columns, and how messages name them: with the option that helps.
+//! The options that name columns, and messages about columns, each with the option that helps.
 
 use super::names::{self, Role, plain};
 use crate::output::Usage;
@@ -6,9 +6,9 @@ use crate::output::Usage;
 /// Longest name that is repeated in a message.
 const SHOWN_MAX: usize = 40;
 
-/// What the user says of columns, by name or, from 1, by place.
+/// The columns that the user has named, by heading or, from 1, by place.
 #[derive(Debug, Clone, Default, clap::Args)]
-pub struct Said {
+pub struct ColumnOptions {
     /// The column with card numbers, by its heading or its place (from 1); usually it is found by its name.
     #[arg(long, value_name = "COLUMN")]
     pub number_column: Option<String>,
@@ -20,7 +20,7 @@ pub struct Said {
     pub ignore_column: Vec<String>,
 }
 
-impl Said {
+impl ColumnOptions {
     /// All that is said, each behind what it is said of.
     pub fn all(&self) -> impl Iterator<Item = (&'static str, &str)> {
         let number = self.number_column.iter().map(|name| ("number", name.as_str()));
@@ -28,7 +28,7 @@ impl Said {
         number.chain(subject).chain(self.ignore_column.iter().map(|name| ("ignore", name.as_str())))
     }
 
-    /// What is in a column, or a member, of that name. Nothing that is said makes a secret anything else.
+    /// The role of a column or member with that name. No option overrides the role of a secret.
     pub fn role(&self, name: &str, place: Option<usize>) -> Role {
         let known = names::role(name);
         let is = |said: &String| {

@@ -1,11 +1,11 @@
-//! The first time that a file is read, before anything is sent: what its columns are, what is in it, and whether something in it
-//! shows that it is not what it is taken for.
+//! The first pass over a file, before anything is sent: finds its columns, counts their contents, and looks for signs
+//! that a column is misread.
 
 use super::cells::{Look, Number, is_cut, is_doubtful, look};
 use super::layout::{Layout, Top};
 use super::lines::{Encoding, Line, Lines};
 use super::rows::{Bad, Read, Reading, object_in};
-use super::said::{Said, in_line, option};
+use super::said::{ColumnOptions, in_line, option};
 use crate::output::Usage;
 use std::fmt::Display;
 use std::io;
@@ -294,7 +294,7 @@ impl Found {
 ///
 /// # Errors
 /// [`Usage`] if it is not to be imported, with the reason and the way out.
-pub fn survey(source: impl io::Read, said: &Said, read: &AtomicU64) -> anyhow::Result<Survey> {
+pub fn survey(source: impl io::Read, said: &ColumnOptions, read: &AtomicU64) -> anyhow::Result<Survey> {
     let (mut lines, mut top, mut found) = (Lines::new(source), Top::new(said), Found::default());
     let mut settled_late = false;
     let mut reading = Reading { said: said.clone(), layout: None, objects: None, is_cut: false };

@@ -11,7 +11,7 @@ type Sent = (u64, String, Option<String>);
 type Kept = (u64, String);
 
 /// What is sent of a file, and what is not; or why nothing of it is.
-fn read_as(file: &[u8], said: &Said) -> Result<(Vec<Sent>, Vec<Kept>), String> {
+fn read_as(file: &[u8], said: &ColumnOptions) -> Result<(Vec<Sent>, Vec<Kept>), String> {
     let survey = survey(file, said, &AtomicU64::new(0)).map_err(|error| error.to_string())?;
     let (mut lines, mut cards, mut bad) = (Lines::new(file), Vec::new(), Vec::new());
     while let Some(Line { number, text }) = lines.next().unwrap() {
@@ -35,7 +35,7 @@ fn read_as(file: &[u8], said: &Said) -> Result<(Vec<Sent>, Vec<Kept>), String> {
 }
 
 fn file(bytes: &[u8]) -> Verdict {
-    match read_as(bytes, &Said::default()) {
+    match read_as(bytes, &ColumnOptions::default()) {
         Err(why) => Verdict::said(why.split("--").next().unwrap_or_default()),
         Ok((cards, bad)) => {
             for (_, number, _) in &cards {
@@ -90,9 +90,9 @@ fn any_file_is_read_as_it_was_surveyed_or_refused() {
 const VISA: &str = "4111111111111111";
 const OTHER: &str = "5555555555554444";
 
-fn of_names(number: Option<&str>, subject: Option<&str>, ignore: &[&str]) -> Said {
+fn of_names(number: Option<&str>, subject: Option<&str>, ignore: &[&str]) -> ColumnOptions {
     let own = |name: &str| name.to_owned();
-    Said {
+    ColumnOptions {
         number_column: number.map(own),
         subject_column: subject.map(own),
         ignore_column: ignore.iter().copied().map(own).collect(),
@@ -101,7 +101,7 @@ fn of_names(number: Option<&str>, subject: Option<&str>, ignore: &[&str]) -> Sai
 
 /// The subjects of a file with [`VISA`] alone.
 fn visa(file: &[u8]) -> Vec<Option<String>> {
-    let (cards, bad) = read_as(file, &Said::default()).unwrap_or_else(|why| panic!("{why}: {file:?}"));
+    let (cards, bad) = read_as(file, &ColumnOptions::default()).unwrap_or_else(|why| panic!("{why}: {file:?}"));
     assert!(bad.is_empty() && cards.iter().all(|(_, digits, _)| digits == VISA), "{cards:?} {bad:?}");
     cards.into_iter().map(|(_, _, subject)| subject).collect()
 }
@@ -189,7 +189,9 @@ fn what_nobody_may_keep_is_refused_whatever_is_said() {
             format!("{{\"pan\":\"{VISA}\",\"{name}\":\"408\"}}\n"),
             format!("{{\"pan\":\"{VISA}\"}}\n{{\"pan\":\"{VISA}\",\"{name}\":408}}\n"),
         ] {
-            for said in [Said::default(), of_names(None, Some(name), &[]), of_names(None, None, &[name, "1", "2"])] {
+            for said in
+                [ColumnOptions::default(), of_names(None, Some(name), &[]), of_names(None, None, &[name, "1", "2"])]
+            {
                 let why = read_as(text.as_bytes(), &said).unwrap_err();
                 assert!(
                     why.contains("nobody may keep") && !why.contains("408") && !why.contains(VISA),
@@ -210,7 +212,7 @@ fn what_is_not_known_is_left_out_only_when_that_is_said() {
         (format!(",pan\n0,{VISA}\n"), vec!["1"]),
         (format!("{VISA},408\n"), vec!["2"]),
     ] {
-        let why = read_as(text.as_bytes(), &Said::default()).unwrap_err();
+        let why = read_as(text.as_bytes(), &ColumnOptions::default()).unwrap_err();
         assert!(["--ignore-column", "take it out", "no heading"].iter().any(|way| why.contains(way)), "{why}");
         assert!(!why.contains("12/27") && !why.contains("408"), "{why}");
         let (cards, bad) = read_as(text.as_bytes(), &of_names(None, None, &ignored)).unwrap();
@@ -227,7 +229,7 @@ fn columns_can_be_named() {
         (format!("\nc-1,{VISA}\n"), of_names(Some("2"), Some("1"), &[])),
         (format!("\n{{\"card\":\"{VISA}\",\"who\":\"c-1\"}}\n"), of_names(Some("card"), Some("who"), &[])),
     ] {
-        assert!(read_as(text.as_bytes(), &Said::default()).unwrap_err().contains("-column"), "{text}");
+        assert!(read_as(text.as_bytes(), &ColumnOptions::default()).unwrap_err().contains("-column"), "{text}");
         assert_eq!(read_as(text.as_bytes(), &said).unwrap(), (vec![card.clone()], vec![]), "{text}");
     }
     for (text, said) in [
@@ -246,12 +248,15 @@ fn a_column_called_card_is_that_of_card_numbers_if_it_has_them() {
         assert_eq!(visa(text.as_bytes()), [Some("c-1".to_owned()), Some("c-1".to_owned())], "{text}");
     }
     let brands = format!("Karte;Konto\nVisa;{VISA}\n");
-    assert!(read_as(brands.as_bytes(), &Said::default()).unwrap_err().contains("column 2 (`Konto`) holds them"));
+    assert!(
+        read_as(brands.as_bytes(), &ColumnOptions::default()).unwrap_err().contains("column 2 (`Konto`) holds them")
+    );
 }
 
 #[test]
 fn headings_that_are_not_known_are_told_of_with_their_line_and_the_column_that_has_the_cards() {
-    let why = read_as(format!("Export\nKunde;Konto 1\nc-1;{VISA}\n").as_bytes(), &Said::default()).unwrap_err();
+    let why =
+        read_as(format!("Export\nKunde;Konto 1\nc-1;{VISA}\n").as_bytes(), &ColumnOptions::default()).unwrap_err();
     let wanted = "line 2: no heading is one known for card numbers, but column 2 (`Konto 1`) holds them: name it with \
                   --number-column 'Konto 1'";
     assert_eq!(why, wanted);
@@ -268,7 +273,7 @@ fn a_second_column_without_a_name_is_no_customers_number_when_it_looks_like_some
         (["122027", "012028", "112029"], "dates"),
         (["VISA", "Mastercard", "visa"], "brands"),
     ] {
-        let why = read_as(lines(second).as_bytes(), &Said::default()).unwrap_err();
+        let why = read_as(lines(second).as_bytes(), &ColumnOptions::default()).unwrap_err();
         assert!(why.contains(word) && why.contains("--subject-column 2"), "{why}");
     }
     for second in [["408", "10408", "7"], ["c-1", "2", "3"], ["K-2027", "K-12", ""]] {
@@ -287,7 +292,7 @@ fn a_file_with_codes_behind_the_numbers_is_refused() {
         format!("subject;pan\nc-1;{VISA} 12/27 408\n"),
         format!("{{\"pan\":\"{VISA} 003\"}}\n"),
     ] {
-        let why = read_as(text.as_bytes(), &Said::default()).unwrap_err();
+        let why = read_as(text.as_bytes(), &ColumnOptions::default()).unwrap_err();
         assert!(why.contains("line ") && why.contains("nobody may keep") && !why.contains("003"), "{text}: {why}");
     }
 }
@@ -296,10 +301,11 @@ fn a_file_with_codes_behind_the_numbers_is_refused() {
 fn many_peoples_no_customer_is_no_customer() {
     for nobody in ["NULL", "N/A", "-", "none", "TRUE", "#N/A", "undefined", "\\N", "NaN"] {
         let text = format!("pan,subject\n{VISA},c-1\n{VISA},{nobody}\n{OTHER},{nobody}\n");
-        let why = read_as(text.as_bytes(), &Said::default()).unwrap_err();
+        let why = read_as(text.as_bytes(), &ColumnOptions::default()).unwrap_err();
         assert!(why.contains("line 3 and 1 more") && why.contains("--ignore-column subject"), "{nobody}: {why}");
     }
-    let why = read_as(format!("{{\"pan\":\"{VISA}\",\"subject\":\"null\"}}").as_bytes(), &Said::default()).unwrap_err();
+    let why = read_as(format!("{{\"pan\":\"{VISA}\",\"subject\":\"null\"}}").as_bytes(), &ColumnOptions::default())
+        .unwrap_err();
     assert!(why.contains("leave such cells empty"), "{why}");
 }
 
@@ -311,7 +317,7 @@ fn customers_numbers_that_were_cut_are_told_of_once() {
         ["1234567890123450", "1234567890123460"],
     ] {
         let text = format!("pan,customer id\n{VISA},{a}\n{OTHER},{b}\n");
-        let why = read_as(text.as_bytes(), &Said::default()).unwrap_err();
+        let why = read_as(text.as_bytes(), &ColumnOptions::default()).unwrap_err();
         assert!(why.contains("line 2 and 1 more") && why.contains("--subject-column 'customer id'"), "{a}: {why}");
     }
     let text = format!("pan,subject\n{VISA},123456789012345000\n");
@@ -332,7 +338,7 @@ fn headings_that_may_mean_names_are_decided_by_what_is_below() {
         assert_eq!(visa(text.as_bytes()), [Some("c-1".to_owned())], "{text}");
     }
     let text = format!("Customer,Card\nSmith,{VISA}\n");
-    let why = read_as(text.as_bytes(), &Said::default()).unwrap_err();
+    let why = read_as(text.as_bytes(), &ColumnOptions::default()).unwrap_err();
     assert!(why.contains("has names") && why.contains("--ignore-column Customer") && !why.contains("Smith"), "{why}");
     assert_eq!(read_as(text.as_bytes(), &of_names(None, Some("Customer"), &[])).unwrap().0.len(), 1);
 }
@@ -344,12 +350,12 @@ fn digits_that_a_spreadsheet_has_cut_are_told_of_once() {
         "pan\n4.11111E+15\n5,55556E+15\n",
         "4111111111111110\n",
     ] {
-        let why = read_as(text.as_bytes(), &Said::default()).unwrap_err();
+        let why = read_as(text.as_bytes(), &ColumnOptions::default()).unwrap_err();
         assert!(why.contains("spreadsheet keeps 15") && why.contains("as text"), "{why}");
     }
     // One among others is one line's matter. The long one passes the check by chance, and is not to be trusted.
     let text = format!("{VISA}\n{OTHER}\n4.11111E+15\n{VISA}\n5000000000000020000\n");
-    let (cards, bad) = read_as(text.as_bytes(), &Said::default()).unwrap();
+    let (cards, bad) = read_as(text.as_bytes(), &ColumnOptions::default()).unwrap();
     assert_eq!((cards.len(), bad.len()), (3, 2), "{bad:?}");
     assert!(bad.iter().all(|(_, why)| why.contains("a spreadsheet keeps 15")), "{bad:?}");
 }
@@ -378,21 +384,21 @@ fn a_file_of_which_nothing_is_read_is_refused_with_the_cause() {
         (b"4111111111111111,5555555555554444\n", "the subject is a card number"),
         (b"pan,subject\n4111111111111111,31.0\n", "ends in .0"),
     ] {
-        let said = read_as(text, &Said::default()).unwrap_err();
+        let said = read_as(text, &ColumnOptions::default()).unwrap_err();
         assert!(said.contains(why), "{:?}: {said}", String::from_utf8_lossy(text));
     }
     let many = format!("{VISA},s-1\n").repeat(3_000);
     let utf16: Vec<u8> = format!("\u{feff}{many}").encode_utf16().flat_map(u16::to_be_bytes).collect();
     assert_eq!(visa(&utf16).len(), 3_000);
     let long = format!("{VISA}\n{}\n{OTHER}\n", "1".repeat(3 * 64 * 1024));
-    let (cards, bad) = read_as(long.as_bytes(), &Said::default()).unwrap();
+    let (cards, bad) = read_as(long.as_bytes(), &ColumnOptions::default()).unwrap();
     assert_eq!((cards.len(), bad[0].0), (2, 2));
 }
 
 #[test]
 fn a_damaged_first_card_is_no_title() {
     for (text, wrong) in [("4111 1111\n", 1), ("41x1y11z11w111\n", 1), ("{\"pan\":\n", 1), ("Cards\n", 0)] {
-        let (cards, bad) = read_as(format!("{text}{VISA}\n").as_bytes(), &Said::default()).unwrap();
+        let (cards, bad) = read_as(format!("{text}{VISA}\n").as_bytes(), &ColumnOptions::default()).unwrap();
         assert_eq!((cards.len(), bad.len()), (1, wrong), "{text}");
     }
 }
@@ -402,7 +408,7 @@ fn a_line_that_is_no_card_stops_no_other() {
     let text = format!(
         "pan,subject\n\"{VISA},c-1\n{VISA}\",c-1\n\"4111\" \"1111\",\n{VISA},c-1,c-2\n{VISA},\"c 1\"\nnothing\n{OTHER},c-1\npan,subject\n{VISA}\n"
     );
-    let (cards, bad) = read_as(text.as_bytes(), &Said::default()).unwrap();
+    let (cards, bad) = read_as(text.as_bytes(), &ColumnOptions::default()).unwrap();
     let words = ["a quote", "a quote", "a quote", "column 3", "the second column is no subject"];
     assert_eq!(bad.len(), words.len(), "{bad:?}");
     assert!(bad.iter().zip(words).all(|((_, why), word)| why.contains(word)), "{bad:?}");
@@ -417,7 +423,7 @@ fn a_cell_in_quotes_may_have_several_lines_and_a_quote_too_many_takes_no_card_al
     let (cards, bad) = read_as(text.as_bytes(), &said).unwrap();
     assert_eq!((cards.iter().map(|(line, ..)| *line).collect::<Vec<_>>(), bad.len()), (vec![2, 4], 0));
     let text = format!("pan\n\"{VISA}\n{VISA}\n{OTHER}\n{OTHER}\"\n{VISA}\n");
-    let (cards, bad) = read_as(text.as_bytes(), &Said::default()).unwrap();
+    let (cards, bad) = read_as(text.as_bytes(), &ColumnOptions::default()).unwrap();
     assert_eq!((cards.len(), bad.iter().map(|(line, _)| *line).collect::<Vec<_>>()), (3, vec![2, 5]));
 }
 
