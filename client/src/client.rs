@@ -368,7 +368,7 @@ impl Client {
     /// The endpoint of the home that a refusal names. `None` if this client has no such endpoint; it then asks them
     /// all.
     fn home_in(&self, error: &ClientError) -> Option<usize> {
-        let address = error.refused()?.metadata.get("address")?;
+        let address = error.refused()?.home_address()?;
         self.links.iter().position(|link| link.endpoint.strip_prefix("https://") == Some(address))
     }
 

@@ -3,16 +3,14 @@
 
 use crate::error::ClientError;
 use crate::order::now;
+use tally_domain::UnixMillis;
 use tally_domain::claim::ISSUED_AT_TOLERANCE_MS;
 use tally_domain::time::offset_between;
-use tally_domain::{Reason, UnixMillis};
 
 /// Adds to a refusal how far this machine's clock is from the node's, if the intent's times are the reason.
 pub(crate) fn explained(mut error: ClientError) -> ClientError {
     let ClientError::Refused(refused) = &mut error else { return error };
-    let of_time = matches!(refused.reason, Reason::TooEarly | Reason::Expired);
-    let there = refused.metadata.get("node_time_ms").filter(|_| of_time).and_then(|ms| ms.parse().ok());
-    if let Some(clock) = there.and_then(|there| apart(now(), UnixMillis(there), refused.metadata.get("node")?)) {
+    if let Some(clock) = refused.node_clock().and_then(|(node, there)| apart(now(), there, node)) {
         refused.metadata.insert("clock".into(), clock);
     }
     error

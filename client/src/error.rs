@@ -3,6 +3,7 @@
 use crate::profile::ProfileError;
 use std::collections::BTreeMap;
 use std::time::Duration;
+use tally_domain::UnixMillis;
 use tally_domain::reason::{Class, ERROR_DOMAIN, Reason};
 use tonic::Code;
 use tonic_types::StatusExt as _;
@@ -109,6 +110,18 @@ impl Refused {
     /// What is wrong and what to do.
     pub fn sentence(&self) -> &'static str {
         self.reason.sentence()
+    }
+
+    /// For `HOME_NODE`, the address of the node that has the key.
+    pub(crate) fn home_address(&self) -> Option<&str> {
+        self.metadata.get("address").filter(|_| self.reason == Reason::HomeNode).map(String::as_str)
+    }
+
+    /// For `TOO_EARLY` and `EXPIRED`, the refusing node and the time on its clock.
+    pub(crate) fn node_clock(&self) -> Option<(&str, UnixMillis)> {
+        let is_of_time = matches!(self.reason, Reason::TooEarly | Reason::Expired);
+        let time = self.metadata.get("node_time_ms").filter(|_| is_of_time)?.parse().ok()?;
+        Some((self.metadata.get("node")?, UnixMillis(time)))
     }
 }
 

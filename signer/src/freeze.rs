@@ -29,11 +29,6 @@ pub fn unless_frozen(mut step: Step, key: &KeyName) -> Step {
     step
 }
 
-/// The refusal that a caller gets because of a freeze.
-pub fn refusal(name: &FreezeName, scope: &Scope) -> Refusal {
-    Refusal::frozen(name, scope)
-}
-
 impl Ask for FreezeSpec {
     fn policy_action(&self) -> PolicyAction<'_> {
         PolicyAction::Freeze(&self.scope)

@@ -1,5 +1,6 @@
 //! Calls of other nodes. The sender is the node that its TLS certificate names.
 
+use super::serve::answer;
 use crate::approval;
 use crate::bundle;
 use crate::freeze;
@@ -15,7 +16,7 @@ use crate::sign::approved;
 use crate::wire;
 use crate::wire::reply::status;
 use std::sync::Arc;
-use tally_domain::{NodeName, Reason, Refusal};
+use tally_domain::NodeName;
 use tally_proto::v1;
 use tally_proto::v1::peer_service_server::{PeerService, PeerServiceServer};
 use tonic::{Request, Response, Status};
@@ -56,7 +57,7 @@ impl PeerService for Peer {
         let node = self.0.clone();
         // In a task of its own: what has been written down is finished even if the leader hangs up.
         let work = async move { sign::join::propose_sign(&node, from, request.into_inner()).await };
-        answer(tokio::spawn(deadline::propagate(work.instrument(span))).await)
+        answer(tokio::spawn(deadline::propagate(work.instrument(span)))).await
     }
 
     async fn propose_key(
@@ -67,7 +68,7 @@ impl PeerService for Peer {
         let span = tracing::info_span!("join_key", leader = %from, request = field::Empty);
         let node = self.0.clone();
         let work = async move { key::join::propose_key(&node, from, request.into_inner()).await };
-        answer(tokio::spawn(deadline::propagate(work.instrument(span))).await)
+        answer(tokio::spawn(deadline::propagate(work.instrument(span)))).await
     }
 
     async fn vote(&self, request: Request<v1::VoteRequest>) -> Result<Response<v1::VoteResponse>, Status> {
@@ -75,7 +76,7 @@ impl PeerService for Peer {
         let span = tracing::info_span!("vote", leader = %from, request = field::Empty);
         let node = self.0.clone();
         let work = async move { sign::join::vote(&node, from, request.into_inner()).await };
-        answer(tokio::spawn(deadline::propagate(work.instrument(span))).await)
+        answer(tokio::spawn(deadline::propagate(work.instrument(span)))).await
     }
 
     async fn deliver(&self, request: Request<v1::DeliverRequest>) -> Result<Response<v1::DeliverResponse>, Status> {
@@ -91,15 +92,15 @@ impl PeerService for Peer {
         let from = partner(&self.0, &request)?;
         let node = self.0.clone();
         let work = async move { sign::join::recover(&node, from, request.into_inner()).await };
-        answer(tokio::spawn(work).await)
+        answer(tokio::spawn(work)).await
     }
 
     async fn complete(&self, request: Request<v1::CompleteRequest>) -> Result<Response<v1::CompleteResponse>, Status> {
         let from = partner(&self.0, &request)?;
         let (node, mut request) = (self.0.clone(), request.into_inner());
         node.fences.keep_leaf(&from, request.leaf.take().map(wire::statement_in));
-        let work = async move { request::store_result(&node, from, request).await };
-        answer(tokio::spawn(work).await.map(|r| r.map(|()| v1::CompleteResponse {})))
+        let work = async move { request::store_result(&node, from, request).await.map(|()| v1::CompleteResponse {}) };
+        answer(tokio::spawn(work)).await
     }
 
     async fn announce_key(
@@ -110,7 +111,7 @@ impl PeerService for Peer {
         let span = tracing::info_span!("announced", home = %from, request = field::Empty);
         let node = self.0.clone();
         let work = async move { key::names::on_announcement(&node, from, request.into_inner()).await };
-        answer(tokio::spawn(work.instrument(span)).await)
+        answer(tokio::spawn(work.instrument(span))).await
     }
 
     async fn announce_freeze(
@@ -120,8 +121,12 @@ impl PeerService for Peer {
         // A fenced node may announce freezes, too: whatever stops work is believed.
         let from = peer(&self.0, &request)?;
         let node = self.0.clone();
-        let work = async move { freeze::gossip::on_announcement(&node, from, request.into_inner()).await };
-        answer(tokio::spawn(work).await.map(|r| r.map(|()| v1::AnnounceFreezeResponse {})))
+        let work = async move {
+            freeze::gossip::on_announcement(&node, from, request.into_inner())
+                .await
+                .map(|()| v1::AnnounceFreezeResponse {})
+        };
+        answer(tokio::spawn(work)).await
     }
 
     async fn fetch_freezes(
@@ -140,7 +145,7 @@ impl PeerService for Peer {
         let span = tracing::info_span!("join_unfreeze", leader = %from, request = field::Empty);
         let node = self.0.clone();
         let work = async move { freeze::propose_unfreeze(&node, from, request.into_inner()).await };
-        answer(tokio::spawn(work.instrument(span)).await)
+        answer(tokio::spawn(work.instrument(span))).await
     }
 
     async fn propose_key_end(
@@ -151,7 +156,7 @@ impl PeerService for Peer {
         let span = tracing::info_span!("join_key_end", leader = %from, request = field::Empty);
         let node = self.0.clone();
         let work = async move { key::end::on_proposal(&node, from, request.into_inner()).await };
-        answer(tokio::spawn(work.instrument(span)).await)
+        answer(tokio::spawn(work.instrument(span))).await
     }
 
     async fn announce_key_end(
@@ -162,7 +167,7 @@ impl PeerService for Peer {
         let span = tracing::info_span!("announced_key_end", %from);
         let node = self.0.clone();
         let work = async move { key::end::on_announcement(&node, request.into_inner()).await };
-        answer(tokio::spawn(work.instrument(span)).await)
+        answer(tokio::spawn(work.instrument(span))).await
     }
 
     async fn fetch_key_ends(
@@ -187,7 +192,7 @@ impl PeerService for Peer {
             }
             Ok(answer)
         };
-        answer(tokio::spawn(work.instrument(span)).await)
+        answer(tokio::spawn(work.instrument(span))).await
     }
 
     async fn tell_bundle(
@@ -196,9 +201,8 @@ impl PeerService for Peer {
     ) -> Result<Response<v1::TellBundleResponse>, Status> {
         let from = partner(&self.0, &request)?;
         let node = self.0.clone();
-        answer(
-            tokio::spawn(async move { bundle::gossip::on_announcement(&node, from, request.into_inner()).await }).await,
-        )
+        answer(tokio::spawn(async move { bundle::gossip::on_announcement(&node, from, request.into_inner()).await }))
+            .await
     }
 
     async fn fetch_bundle(
@@ -237,13 +241,4 @@ impl PeerService for Peer {
         partner(&self.0, &request)?;
         key::join::fetch_key(&self.0, request.get_ref()).map(Response::new).map_err(|r| status(&r))
     }
-}
-
-fn answer<T>(outcome: Result<Result<T, Refusal>, tokio::task::JoinError>) -> Result<Response<T>, Status> {
-    let refusal = match outcome {
-        Ok(Ok(response)) => return Ok(Response::new(response)),
-        Ok(Err(refusal)) => refusal,
-        Err(_) => Reason::Bug.into(),
-    };
-    Err(status(&refusal))
 }

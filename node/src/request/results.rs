@@ -7,12 +7,13 @@ use crate::node::last_signed::Part;
 use crate::node::{Node, now};
 use std::sync::Arc;
 use tally_audit::event::Origin;
-use tally_domain::ports::store::{Step, Write};
+use tally_domain::ports::store::Step;
 use tally_domain::{NodeName, Reason, Refusal};
 use tally_proto::v1;
 use tally_signer::admit::Opened;
 use tally_signer::hsm_sign;
 use tally_signer::member;
+use tally_signer::request::complete;
 
 /// Keeps the result of a request that another node has completed, if it is valid.
 ///
@@ -76,8 +77,7 @@ async fn of_cards(
     if held.record.home != *peer || held.record.tenant != intent.tenant {
         return Err(Refusal::new(Reason::ProtocolViolation).with("round", "complete"));
     }
-    let (tenant, request) = (intent.tenant.clone(), intent.request_id);
-    let done = Write::Complete { tenant, request, result, at: now() };
+    let done = complete(intent, result, now());
     let leaves = vec![decisions::received(node, opened, Origin::Peer(peer.clone()))];
     commit(node, Step { writes: vec![decisions::claim(opened), done], leaves }).await.map(|_| ())
 }

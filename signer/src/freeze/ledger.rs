@@ -1,6 +1,6 @@
 //! The freezes that a node knows, and the refusals that follow from them.
 
-use super::{Frozen, refusal};
+use super::Frozen;
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::freeze::{IN_FORCE_MAX, Unfreeze};
 use tally_domain::{FreezeName, KeyName, NodeName, Reason, Refusal, Scope};
@@ -45,7 +45,7 @@ impl Freezes {
     /// `FROZEN` with scope, who froze, and the freeze's id.
     pub fn check_unfrozen(&self, key: &KeyName) -> Result<(), Refusal> {
         match self.in_force().find(|frozen| frozen.freeze.scope.covers(key)) {
-            Some(frozen) => Err(refusal(&frozen.name(), &frozen.freeze.scope)),
+            Some(frozen) => Err(Refusal::frozen(&frozen.name(), &frozen.freeze.scope)),
             None => Ok(()),
         }
     }
@@ -56,7 +56,7 @@ impl Freezes {
     /// `FROZEN` where everything is frozen.
     pub fn check_making(&self) -> Result<(), Refusal> {
         match self.in_force().find(|frozen| frozen.freeze.scope == Scope::All) {
-            Some(frozen) => Err(refusal(&frozen.name(), &frozen.freeze.scope)),
+            Some(frozen) => Err(Refusal::frozen(&frozen.name(), &frozen.freeze.scope)),
             None => Ok(()),
         }
     }
