@@ -4,6 +4,7 @@
 use super::erase::erase;
 use crate::bundle;
 use crate::disk::commit;
+use crate::freeze;
 use crate::life::{self, Admitted, Call, Request, Running, Turn, Work, majority};
 use crate::node::{Node, now};
 use crate::peers::key_ends::{certificate_in, certificate_out, learn};
@@ -134,12 +135,21 @@ async fn cast(node: &Node, started: &Started<EndKey>) -> Result<Statement, Refus
 }
 
 /// Has one node act on a certificate, and gives its own report, or why there is none.
-async fn announce(node: &Node, to: &NodeName, key: &KeyName, certificate: &v1::KeyEndCertificate) -> v1::KeyEndAtNode {
+async fn announce(
+    node: &Arc<Node>,
+    to: &NodeName,
+    key: &KeyName,
+    certificate: &v1::KeyEndCertificate,
+) -> v1::KeyEndAtNode {
     let answer = async {
         if to == node.name() {
             return Ok(finish(node, key).await);
         }
         check_updated(node, to)?;
+        if node.freezes.known().check_unfrozen(key).is_err() {
+            // The peer must not erase the key because it has missed the freeze.
+            freeze::gossip::tell(node, to).await;
+        }
         let request = v1::AnnounceKeyEndRequest { certificate: Some(certificate.clone()) };
         node.peers.ask(to, |mut p| async move { p.announce_key_end(request).await }).await
     };

@@ -2,10 +2,12 @@
 //! was away, or was restored from an older copy, fetches them before it serves.
 
 use crate::disk::commit;
+use crate::freeze;
 use crate::node::key_ends::Ended;
 use crate::node::{Node, now};
 use crate::wire;
 use prost::Message as _;
+use std::sync::Arc;
 use tally_audit::event::What;
 use tally_domain::key::end::{KeyEndCertificate, KeyEndVote};
 use tally_domain::ports::store::{KeyEndWrite, Step, Write};
@@ -43,7 +45,7 @@ pub async fn learn(node: &Node, certificate: KeyEndCertificate) -> Result<KeyNam
 }
 
 /// Fetches a peer's certificates if its digest of them differs from this node's. Nodes of older versions send none.
-pub async fn heard(node: &Node, peer: &NodeName, digest: &[u8]) {
+pub async fn heard(node: &Arc<Node>, peer: &NodeName, digest: &[u8]) {
     if !digest.is_empty()
         && digest != node.key_ends.digest().0
         && let Err(refusal) = fetch(node, peer).await
@@ -52,7 +54,9 @@ pub async fn heard(node: &Node, peer: &NodeName, digest: &[u8]) {
     }
 }
 
-async fn fetch(node: &Node, peer: &NodeName) -> Result<(), Refusal> {
+async fn fetch(node: &Arc<Node>, peer: &NodeName) -> Result<(), Refusal> {
+    // A node that has missed a destruction may also have missed the freeze that holds it up.
+    freeze::gossip::fetch(node, peer).await;
     let mut after = String::new();
     loop {
         let request = v1::FetchKeyEndsRequest { after: after.clone() };
