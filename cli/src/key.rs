@@ -9,7 +9,7 @@ mod show;
 use crate::input;
 use crate::intents::Kept;
 use crate::node::signers_of;
-use crate::output::{Shown, Usage};
+use crate::output::{Out, Shown, Usage};
 use crate::profile::ProfileArg;
 use create::Create;
 use csr::Csr;
@@ -18,7 +18,7 @@ use public::Format;
 use serde_json::json;
 use tally_chains::{BitcoinNetwork, taproot_address};
 use tally_client::{Client, KeyBacking};
-use tally_domain::key::end::KeyEnd;
+use tally_domain::key::end::{EndState, KeyEnd};
 use tally_domain::{DerivationPath, KeyName, Scheme};
 
 pub use public::jwk;
@@ -73,8 +73,15 @@ pub enum Chain {
     BitcoinTestnet,
 }
 
-async fn address(client: &Client, name: &KeyName, path: &DerivationPath, chain: Chain) -> anyhow::Result<Shown> {
+async fn address(
+    client: &Client,
+    name: &KeyName,
+    path: &DerivationPath,
+    chain: Chain,
+    out: Out,
+) -> anyhow::Result<Shown> {
     let child = client.derive(name, path).await?;
+    let key = client.key(name).await?;
     let (chain, network) = match chain {
         Chain::Evm => ("evm", None),
         Chain::Bitcoin => ("bitcoin", Some(BitcoinNetwork::Main)),
@@ -87,7 +94,6 @@ async fn address(client: &Client, name: &KeyName, path: &DerivationPath, chain: 
             Usage(what.into())
         })?,
         Some(network) => {
-            let key = client.key(name).await?;
             if !matches!(key.backing, KeyBacking::Threshold { scheme: Scheme::Taproot, .. }) {
                 let what = "the key has no Bitcoin address: keys of scheme";
                 return Err(Usage(format!("{what} {} do", Scheme::Taproot)).into());
@@ -95,16 +101,19 @@ async fn address(client: &Client, name: &KeyName, path: &DerivationPath, chain: 
             taproot_address(&child.public_key, network)?
         }
     };
+    if EndState::parse(&key.state).is_some() {
+        out.note(&format!("key {name} is {}: what is sent to this address is lost", key.state));
+    }
     let json = json!({
         "key": name.as_str(), "path": path.to_string(), "chain": chain, "address": address,
-        "public_key": hex::encode(child.public_key),
+        "public_key": hex::encode(child.public_key), "state": key.state,
     });
     Ok(Shown::done(address, json))
 }
 
 impl Key {
     /// Runs it.
-    pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<Shown> {
+    pub async fn run(self, profile: &ProfileArg, out: Out) -> anyhow::Result<Shown> {
         let client = profile.client()?;
         match self {
             Self::Create(create) => create.run(&client, &Kept::beside(profile.path()?)).await,
@@ -118,7 +127,7 @@ impl Key {
                 };
                 Ok(show::one(&key, &freezes, signers.as_ref()))
             }
-            Self::Address { name, path, chain } => address(&client, &name, &path, chain).await,
+            Self::Address { name, path, chain } => address(&client, &name, &path, chain, out).await,
             Self::Export { name, format } => public::export(&client.key(&name).await?, format),
             Self::Retire(end) => end.run(&client, &Kept::beside(profile.path()?), KeyEnd::Retire).await,
             Self::Destroy(end) => end.run(&client, &Kept::beside(profile.path()?), KeyEnd::Destroy).await,

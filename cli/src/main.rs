@@ -122,7 +122,7 @@ async fn run(command: Command, profile: &profile::ProfileArg, out: Out) -> anyho
     match command {
         Command::Demo(demo) => demo.run(out).await,
         Command::Dev(dev) => dev.run(out).await,
-        Command::Key(key) => key.run(profile).await,
+        Command::Key(key) => key.run(profile, out).await,
         Command::Freeze(freeze) => freeze.run(profile).await,
         Command::Unfreeze(unfreeze) => unfreeze.run(profile).await,
         Command::Sign(sign) => sign.run(profile).await,
