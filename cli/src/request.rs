@@ -123,13 +123,19 @@ async fn list(client: &Client, limit: u32) -> anyhow::Result<Shown> {
 
 fn line(r: &RequestInfo) -> String {
     let (key, client) = (r.key.as_str(), r.client.as_str());
-    format!("{}  {:<17} {key:<16} {client:<16} {}", r.request_id, r.action, word(&r.state))
+    format!("{}  {:<17} {key:<16} {client:<16} {}", r.request_id, r.action, word(r))
 }
 
-fn word(state: &RequestState) -> String {
-    match state {
+fn word(r: &RequestInfo) -> String {
+    match &r.state {
         RequestState::Received => "received".into(),
-        RequestState::AwaitingApproval(Some(pending)) if pending.state == APPROVED => "approved, not signed yet".into(),
+        RequestState::AwaitingApproval(Some(pending)) if pending.state == APPROVED => {
+            if r.action == Action::Sign.as_str() {
+                "approved, not signed yet".into()
+            } else {
+                "approved, its client must ask again".into()
+            }
+        }
         RequestState::AwaitingApproval(_) => "awaiting approval".into(),
         RequestState::Refused(reason) => format!("refused {reason}"),
         RequestState::Completed(_) => "completed".into(),
@@ -150,7 +156,7 @@ fn why(state: &RequestState) -> Option<&'static str> {
 }
 
 fn record(r: &RequestInfo) -> String {
-    let mut lines = vec![format!("request {}", r.request_id), field("state", word(&r.state))];
+    let mut lines = vec![format!("request {}", r.request_id), field("state", word(r))];
     lines.extend(why(&r.state).map(|sentence| field("why", sentence)));
     lines.extend([
         field("action", &r.action),
