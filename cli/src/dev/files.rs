@@ -357,6 +357,8 @@ mod tests {
             "payouts-cancel",
             "messages",
             "bitcoin-messages",
+            "digests",
+            "payroll",
             "tokens",
             "operators-create-keys",
             "operators-retire-keys",
