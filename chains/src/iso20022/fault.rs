@@ -6,7 +6,7 @@ use super::{DEPTH_MAX, ELEMENTS_MAX, FILE_MAX_BYTES, TRANSFERS_MAX};
 use tally_domain::account::{BadIban, Hidden};
 
 /// Longest part of a wrong value that an error repeats.
-const SHOWN_MAX_CHARS: usize = 64;
+pub(super) const SHOWN_MAX_CHARS: usize = 64;
 
 /// A payment file is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

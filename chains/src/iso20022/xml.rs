@@ -1,7 +1,7 @@
 //! Reads bytes into a tree of elements. Takes the part of XML on which all readers agree, within limits.
 
 use super::encoding;
-use super::fault::{BadPayment, Fault, shown};
+use super::fault::{BadPayment, Fault, SHOWN_MAX_CHARS, shown};
 use quick_xml::Reader;
 use quick_xml::errors::SyntaxError;
 use quick_xml::events::{BytesDecl, BytesRef, BytesStart, Event};
@@ -13,7 +13,7 @@ pub const FILE_MAX_BYTES: usize = tally_domain::detached::CONTENT_MAX_BYTES;
 /// Deepest nesting. The deepest element of pain.001, in the lines of a structured remittance, is at 14.
 pub const DEPTH_MAX: usize = 24;
 
-/// Most elements, which bounds the memory of the tree. An element of a real file takes more than 20 bytes on average.
+/// Most elements and attributes, which bounds the memory of the tree. Those of real files take over 20 bytes on average.
 pub const ELEMENTS_MAX: usize = FILE_MAX_BYTES / 16;
 
 /// Longest namespace of the root, which every element is compared with. Those of the standard have under 100 bytes.
@@ -141,10 +141,7 @@ impl Tree {
         if self.root.is_some() {
             return Err(malformed("there is a second element after the first"));
         }
-        self.elements += 1;
-        if self.elements > ELEMENTS_MAX {
-            return Err(Fault::TooManyElements);
-        }
+        self.count()?;
         if self.open.len() >= DEPTH_MAX {
             return Err(Fault::TooDeep);
         }
@@ -157,7 +154,8 @@ impl Tree {
         }
         let namespace = self.namespace(prefix)?;
         let mut element = Element {
-            name: name.to_owned(),
+            // Errors repeat the name, and none of the standard is long enough to be cut.
+            name: name.get(..SHOWN_MAX_CHARS).unwrap_or(name).to_owned(),
             line,
             attributes,
             text: String::new(),
@@ -179,10 +177,17 @@ impl Tree {
         Ok(())
     }
 
+    /// Counts an element or an attribute.
+    fn count(&mut self) -> Result<(), Fault> {
+        self.elements += 1;
+        if self.elements > ELEMENTS_MAX { Err(Fault::TooManyElements) } else { Ok(()) }
+    }
+
     /// Binds the namespaces of a tag, and reads its other attributes.
     fn attributes(&mut self, tag: &BytesStart<'_>) -> Result<Vec<(String, String)>, Fault> {
         let mut others = Vec::new();
         for attribute in tag.attributes() {
+            self.count()?;
             let attribute = attribute.map_err(|e| Fault::NotXml { message: e.to_string() })?;
             if attribute.value.contains('<') {
                 return Err(malformed("there is a `<` in an attribute"));
