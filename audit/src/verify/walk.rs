@@ -258,8 +258,11 @@ impl<'a> Walk<'a> {
         if content_digest(envelope) != digest {
             return Err(Problem::IntentDigest);
         }
-        let believed = self.believe(envelope);
         // The digest is not over the signatures: of several envelopes with it, one good one is enough.
+        if self.intents.get(&digest).is_some_and(Result::is_ok) {
+            return Ok(());
+        }
+        let believed = self.believe(envelope);
         if believed.is_ok() || !self.intents.contains_key(&digest) {
             self.intents.insert(digest, believed);
         }

@@ -131,7 +131,12 @@ fn differs(a: &PendingInfo, b: &PendingInfo) -> anyhow::Result<()> {
     } else {
         return Ok(());
     };
-    let texts: Vec<_> = [a, b].iter().map(|p| format!("{}:\n{}", p.node, p.summary)).collect();
+    // Of a long text, a screen from just before the first difference.
+    let same = a.summary.lines().zip(b.summary.lines()).take_while(|(of_a, of_b)| of_a == of_b).count();
+    let texts = [a, b].map(|p| {
+        let lines: Vec<_> = p.summary.lines().skip(same.saturating_sub(SCREEN_LINES / 2)).take(SCREEN_LINES).collect();
+        format!("{}:\n{}", p.node, lines.join("\n"))
+    });
     bail!("{} and {} {what}; do not approve, and tell their operators\n{}", a.node, b.node, texts.join("\n"))
 }
 

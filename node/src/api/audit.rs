@@ -53,15 +53,19 @@ impl AuditService for Audit {
         let (out, stream) = mpsc::channel(READ_AHEAD);
         let node = self.0.clone();
         tokio::spawn(async move {
-            let mut next = wanted.from;
+            let (mut next, mut at_once) = (wanted.from, u64::from(READ_BATCH));
             while next < end {
-                let batch = still_auditor(&node, &caller).map_err(|r| status(&r)).and_then(|()| read(&node, next, end));
+                let batch = still_auditor(&node, &caller)
+                    .map_err(|r| status(&r))
+                    .and_then(|()| read(&node, next, end.min(next + at_once)));
                 let count = batch.as_ref().map(|b| b.leaves.len() as u64).unwrap_or_default();
                 // The reader has gone, or the batch was empty or an error.
                 if out.send(batch).await.is_err() || count == 0 {
                     return;
                 }
                 next += count;
+                // Few large leaves fit into a message, and the rest of a batch is read again.
+                at_once = 2 * count;
             }
         });
         Ok(Response::new(ReceiverStream::new(stream)))

@@ -116,6 +116,11 @@ impl Story {
             let lines = again.as_ref().map(|(judged, _)| judged.lines.as_slice()).unwrap_or_default();
             out.limits = lines_out(bundle.as_deref(), lines, &logged.limits);
             out.again = again.map(|(judged, bundle)| judgement_out(bundle, &judged, None, sight));
+            let is_large = logged.intent.as_ref().is_some_and(|intent| intent.detached.is_some());
+            if let Some(again) = out.again.as_mut().filter(|_| is_large && !self.decisions.is_empty()) {
+                // The first decision has the line of each transfer.
+                again.facts.clear();
+            }
         }
         out
     }
