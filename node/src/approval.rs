@@ -283,16 +283,24 @@ pub async fn submit(node: &Arc<Node>, tenant: &Tenant, envelope: Envelope) -> Re
 
 /// Checks and writes down a signed approval or rejection, unless this node has it already; gives whether it is news.
 async fn learn_approval(node: &Arc<Node>, row: &WaitingRow, envelope: &Envelope) -> Result<bool, Refusal> {
-    let read = decode_row(node, row).await?;
-    let _learning = node.approvals.learning().await;
-    let known = stored_approvals(node, &row.tenant, row.request)?;
-    if known.iter().filter_map(envelope_of).any(|e| e == *envelope) {
+    let has_it = |known: &[ApprovalRow]| known.iter().filter_map(envelope_of).any(|e| e == *envelope);
+    // Every peer announces every statement, and the request may be large: look before decoding it, too.
+    if has_it(&stored_approvals(node, &row.tenant, row.request)?) {
         return Ok(false);
     }
-    let approval = read.question().check(&node.bundle(), envelope, &known, now())?;
-    commit(node, statement_step(&approval, envelope, &node.boot, now())).await?;
-    tracing::info!(person = %approval.person, verdict = ?approval.verdict, "a person has decided");
-    Ok(true)
+    let learn = async {
+        let read = decode_row(node, row).await?;
+        let _learning = node.approvals.learning().await;
+        let known = stored_approvals(node, &row.tenant, row.request)?;
+        if has_it(&known) {
+            return Ok(false);
+        }
+        let approval = read.question().check(&node.bundle(), envelope, &known, now())?;
+        commit(node, statement_step(&approval, envelope, &node.boot, now())).await?;
+        tracing::info!(person = %approval.person, verdict = ?approval.verdict, "a person has decided");
+        Ok(true)
+    };
+    request::aside_for_row(node, row, learn).await
 }
 
 /// Logs the refusal of an approval or rejection.

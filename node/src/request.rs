@@ -1,6 +1,7 @@
 //! Steps that all kinds of requests share: opening a signed intent, logging the decision about it, and finding or
 //! keeping its result.
 
+mod aside;
 pub mod auditors;
 mod clocks;
 pub mod content;
@@ -8,6 +9,7 @@ pub mod decisions;
 mod results;
 pub mod tenants;
 
+pub use aside::{aside, aside_for_row, aside_if};
 pub use results::store_result;
 
 use crate::node::Node;

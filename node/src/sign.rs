@@ -10,7 +10,7 @@ mod messages;
 pub mod pending_checks;
 
 use crate::node::Node;
-use crate::request::decisions;
+use crate::request::{aside_if, decisions};
 use host::NodeHost;
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,11 +37,12 @@ pub async fn sign(node: &Arc<Node>, caller: ClientId, envelope: Envelope) -> Res
 /// # Errors
 /// A [`Refusal`].
 pub async fn sign_opened(node: &Arc<Node>, opened: Opened, origin: Origin) -> Result<Vec<u8>, Refusal> {
+    let is_large = opened.intent().detached.is_some();
     let work = async {
         match node.hsm_keys.of(&opened.intent().tenant, &opened.intent().key) {
             Some(held) => hsm::sign(node, opened, origin, held).await,
             None => lead::sign(&NodeHost::new(node), &opened, &origin).await,
         }
     };
-    tokio::time::timeout(SIGN_DEADLINE, work).await.unwrap_or(Err(Reason::Deadline.into()))
+    tokio::time::timeout(SIGN_DEADLINE, aside_if(node, is_large, work)).await.unwrap_or(Err(Reason::Deadline.into()))
 }

@@ -6,6 +6,7 @@ use crate::admit::{Opened, check_short, decided};
 use crate::boot::BootIdentity;
 use crate::request::Ask;
 use crate::words::{explained, words};
+use std::cell::LazyCell;
 use tally_audit::event::{Waiting, What};
 use tally_domain::approval::Verdict;
 use tally_domain::dsse::{Envelope, content_digest};
@@ -121,7 +122,8 @@ impl<'a> Question<'a> {
 
     /// The approvals that count now, one for each person; void ones are left out.
     pub fn valid_approvals(&self, bundle: &Bundle, statements: &[ApprovalRow], now: UnixMillis) -> Vec<Envelope> {
-        let subject = self.subject(bundle);
+        // Only if there is a statement to check: the summary of a payroll has megabytes.
+        let subject = LazyCell::new(|| self.subject(bundle));
         let envelopes = statements.iter().filter(|row| row.verdict == Verdict::Approve).filter_map(envelope_of);
         envelopes.filter(|e| check_approval(bundle, &subject, e, now).is_ok()).take(APPROVALS_MAX).collect()
     }

@@ -15,7 +15,7 @@ use crate::net::caller::Caller;
 use crate::net::deadline;
 use crate::node::Node;
 use crate::request::auditors::is_auditor;
-use crate::request::content;
+use crate::request::{aside_if, content};
 use crate::wire;
 use crate::wire::reply::status;
 use std::sync::Arc;
@@ -39,14 +39,21 @@ const MESSAGE_MAX_BYTES: usize = BUNDLE_MAX_BYTES + 256 * 1024;
 /// How many changes a replay may be ahead of its reader.
 const STREAMED_AHEAD: usize = 16;
 
-/// One node's service for its policy; one replay at a time, because each reads the whole log.
-pub struct Policies(Arc<Node>, Arc<Semaphore>);
+/// Explanations at once; others wait. Each may decode a large file from the log.
+const EXPLANATIONS_MAX: usize = 4;
+
+/// One node's service for its policy.
+pub struct Policies {
+    node: Arc<Node>,
+    /// One replay at a time, because each reads the whole log.
+    replays: Arc<Semaphore>,
+    explanations: Arc<Semaphore>,
+}
 
 /// `PolicyService`.
 pub fn service(node: Arc<Node>) -> PolicyServiceServer<Policies> {
-    PolicyServiceServer::new(Policies(node, Arc::new(Semaphore::new(1))))
-        .max_decoding_message_size(MESSAGE_MAX_BYTES)
-        .max_encoding_message_size(MESSAGE_MAX_BYTES)
+    let [replays, explanations] = [1, EXPLANATIONS_MAX].map(|places| Arc::new(Semaphore::new(places)));
+    PolicyServiceServer::new(Policies { node, replays, explanations }).max_decoding_message_size(MESSAGE_MAX_BYTES)
 }
 
 #[tonic::async_trait]
@@ -55,8 +62,8 @@ impl PolicyService for Policies {
         &self,
         request: Request<v1::GetActiveRequest>,
     ) -> Result<Response<v1::GetActiveResponse>, Status> {
-        client(&self.0, &request)?;
-        let bundle = self.0.bundle();
+        client(&self.node, &request)?;
+        let bundle = self.node.bundle();
         let rules = bundle.rules().map(|(id, effect)| v1::Rule { id: id.into(), effect: effect_word(effect).into() });
         let validity = bundle.header().validity;
         let whole = request.get_ref().whole && validity.is_some();
@@ -65,7 +72,7 @@ impl PolicyService for Policies {
             version: bundle.version(),
             rules: rules.collect(),
             bundle: match whole {
-                true => bundle::bytes(&self.0, &bundle.digest()).map_err(|r| status(&r))?,
+                true => bundle::bytes(&self.node, &bundle.digest()).map_err(|r| status(&r))?,
                 false => Vec::new(),
             },
             not_after_ms: validity.map_or(0, |v| v.not_after.0),
@@ -74,42 +81,42 @@ impl PolicyService for Policies {
     }
 
     async fn propose(&self, request: Request<v1::ProposeRequest>) -> Result<Response<v1::ProposeResponse>, Status> {
-        let caller = client(&self.0, &request)?.id;
-        self.0.check_not_fenced().map_err(|r| status(&r))?;
+        let caller = client(&self.node, &request)?.id;
+        self.node.check_not_fenced().map_err(|r| status(&r))?;
         let span = tracing::info_span!("propose_policy", client = %caller);
-        let (node, bytes) = (self.0.clone(), request.into_inner().bundle);
+        let (node, bytes) = (self.node.clone(), request.into_inner().bundle);
         let work = async move { bundle::propose::propose(&node, &bytes).await };
         answer(tokio::spawn(deadline::keep_slot(work.instrument(span)))).await
     }
 
     async fn activate(&self, request: Request<v1::ActivateRequest>) -> Result<Response<v1::ActivateResponse>, Status> {
-        let caller = client(&self.0, &request)?.id;
-        self.0.check_not_fenced().map_err(|r| status(&r))?;
+        let caller = client(&self.node, &request)?.id;
+        self.node.check_not_fenced().map_err(|r| status(&r))?;
         let span = tracing::info_span!("activate_policy", client = %caller);
-        let (node, version) = (self.0.clone(), request.get_ref().version);
+        let (node, version) = (self.node.clone(), request.get_ref().version);
         let work = async move { bundle::propose::activate(&node, version).await };
         answer(tokio::spawn(deadline::keep_slot(work.instrument(span)))).await
     }
 
     async fn veto(&self, request: Request<v1::VetoRequest>) -> Result<Response<v1::VetoResponse>, Status> {
         let work = |call, _| retrying(call, bundle::veto::veto);
-        serve(&self.0, request, span!("veto_policy"), Effort::EvenIfFenced, work).await
+        serve(&self.node, request, span!("veto_policy"), Effort::EvenIfFenced, work).await
     }
 
     async fn history(&self, request: Request<v1::HistoryRequest>) -> Result<Response<v1::HistoryResponse>, Status> {
-        client(&self.0, &request)?;
-        let known = bundle::all(&self.0).map_err(|r| status(&r))?;
-        let proposals = known.iter().map(|known| bundle::encode::proposal_out(&self.0, known)).collect();
+        client(&self.node, &request)?;
+        let known = bundle::all(&self.node).map_err(|r| status(&r))?;
+        let proposals = known.iter().map(|known| bundle::encode::proposal_out(&self.node, known)).collect();
         Ok(Response::new(v1::HistoryResponse { proposals }))
     }
 
     async fn simulate(&self, request: Request<v1::SimulateRequest>) -> Result<Response<v1::SimulateResponse>, Status> {
-        let client = client(&self.0, &request)?;
-        let (node, asked) = (self.0.clone(), request.into_inner());
-        // Loading a draft is work for a thread of its own.
-        let work = tokio::task::spawn_blocking(move || {
-            let envelope = Envelope { payload: asked.intent, ..Envelope::default() };
-            let intent = Intent::read_unverified(&envelope)?;
+        let client = client(&self.node, &request)?;
+        let (node, asked) = (self.node.clone(), request.into_inner());
+        let envelope = Envelope { payload: asked.intent, ..Envelope::default() };
+        let intent = Intent::read_unverified(&envelope).map_err(|bad| status(&bad.into()))?;
+        let is_large = intent.detached.is_some();
+        let work = move || {
             let auditor = is_auditor(&client);
             if intent.tenant != client.tenant || (intent.client != client.id && !auditor) {
                 return Err(Reason::Acl.into());
@@ -123,24 +130,30 @@ impl PolicyService for Policies {
             let is_shown = |line: &NamedLine| visibility.charged(&node, line);
             let judgement = bundle::judge::simulated(&node, &intent, &bundle, sight(&client), is_shown)?;
             Ok(v1::SimulateResponse { judgement: Some(judgement) })
-        });
-        answer(work).await
+        };
+        if is_large {
+            return aside_if(&self.node, true, async { work() }).await.map(Response::new).map_err(|r| status(&r));
+        }
+        // Loading a draft is work for a thread of its own.
+        answer(tokio::task::spawn_blocking(work)).await
     }
 
     async fn explain(&self, request: Request<v1::ExplainRequest>) -> Result<Response<v1::ExplainResponse>, Status> {
-        let client = client(&self.0, &request)?;
+        let client = client(&self.node, &request)?;
         let asked = request.into_inner();
         let (tenant, id) = wire::request_name(&asked.tenant, &asked.request_id).map_err(|r| status(&r))?;
         same_tenant(&client, &tenant)?;
-        let row = asked_about(&self.0, &tenant, id).map_err(|r| status(&r))?;
-        let outcome = match is_reported_here(&self.0, &row) || approval::is_known(&self.0, &row) {
-            true => Some(approval::with_approvals(&self.0, wire::request_out(row.clone()), &tenant).await),
+        let row = asked_about(&self.node, &tenant, id).map_err(|r| status(&r))?;
+        let outcome = match is_reported_here(&self.node, &row) || approval::is_known(&self.node, &row) {
+            true => Some(approval::with_approvals(&self.node, wire::request_out(row.clone()), &tenant).await),
             false => None,
         };
         let outcome = outcome.transpose().map_err(|r| status(&r))?.map(|request| explain::outcome(&request));
         let waits = outcome.as_ref().is_some_and(|o| matches!(o.state.as_str(), "awaiting-approval" | "approved"));
-        let node = self.0.clone();
+        let node = self.node.clone();
+        let place = self.explanations.clone().acquire_owned().await;
         let work = tokio::task::spawn_blocking(move || {
+            let _place = place;
             let explained = explained(&node, &row, waits, sight(&client))?;
             Ok(v1::ExplainResponse { outcome, ..explained })
         });
@@ -150,12 +163,12 @@ impl PolicyService for Policies {
     type ReplayStream = ReceiverStream<Result<v1::ReplayResponse, Status>>;
 
     async fn replay(&self, request: Request<v1::ReplayRequest>) -> Result<Response<Self::ReplayStream>, Status> {
-        if !is_auditor(&client(&self.0, &request)?) {
+        if !is_auditor(&client(&self.node, &request)?) {
             return Err(refused(Reason::Acl));
         }
-        let Ok(only) = self.1.clone().try_acquire_owned() else { return Err(refused(Reason::Overloaded)) };
+        let Ok(only) = self.replays.clone().try_acquire_owned() else { return Err(refused(Reason::Overloaded)) };
         let caller = request.extensions().get::<Caller>().cloned().unwrap_or_else(Caller::unknown);
-        let (node, asked) = (self.0.clone(), request.into_inner());
+        let (node, asked) = (self.node.clone(), request.into_inner());
         let (out, stream) = mpsc::channel(STREAMED_AHEAD);
         tokio::task::spawn_blocking(move || {
             let replayed = bundle::judge::draft(&node, &asked.draft)

@@ -138,8 +138,14 @@ pub async fn on_announcement(
     }
     let name = (intent.tenant.clone(), intent.request_id);
     let owner = NodeName::parse(&request.owner).ok().filter(|owner| node.bundle().roster().node(owner).is_some());
-    let read = decode(node, opened.clone(), &from).await?;
-    let mut news = taken(node, &read, &from, owner.as_ref().unwrap_or(&from)).await?;
+    let take = async {
+        let read = decode(node, opened.clone(), &from).await?;
+        taken(node, &read, &from, owner.as_ref().unwrap_or(&from)).await
+    };
+    // A witness that has restarted learns the key here, from a peer that is up; the request's owner may be away.
+    let has_key = node.keys.get(&intent.key).is_some() || node.hsm_keys.get(&intent.key).is_some();
+    let is_known = has_key && waiting(node, &name.0, name.1)?.is_some();
+    let mut news = !is_known && request::aside(node, intent, take).await?;
     let held = v1::AnnounceApprovalResponse::default();
     let Some(row) = waiting(node, &name.0, name.1)? else { return Ok((held, None)) };
     for envelope in request.said {

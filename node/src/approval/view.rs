@@ -3,6 +3,7 @@
 use super::{DecodedRequest, decode_row, stored_approvals};
 use crate::node::approvals::WhyNot;
 use crate::node::{Node, now};
+use crate::request::aside_for_row;
 use std::sync::Arc;
 use tally_domain::approval::Verdict;
 use tally_domain::ports::store::{ApprovalRow, WaitingRow};
@@ -19,9 +20,16 @@ const APPROVED: &str = "approved";
 /// # Errors
 /// A [`Refusal`] when this node cannot decode it.
 pub async fn view(node: &Arc<Node>, row: &WaitingRow) -> Result<v1::PendingRequest, Refusal> {
-    let read = decode_row(node, row).await?;
     let approvals = stored_approvals(node, &row.tenant, row.request)?;
-    Ok(pending_out(node, row, &read, &approvals))
+    view_with(node, row, &approvals).await
+}
+
+async fn view_with(
+    node: &Arc<Node>,
+    row: &WaitingRow,
+    approvals: &[ApprovalRow],
+) -> Result<v1::PendingRequest, Refusal> {
+    aside_for_row(node, row, async { Ok(pending_out(node, row, &decode_row(node, row).await?, approvals)) }).await
 }
 
 /// The tenant's waiting requests, without the summaries that persons approve. Leaves out requests that this node cannot
@@ -37,13 +45,12 @@ pub async fn list_waiting(node: &Arc<Node>, tenant: &Tenant) -> Result<Vec<v1::P
         !super::is_past(row, at) && crate::approval::cancel::check_not_cancelled(node, &row.tenant, row.request).is_ok()
     };
     for row in rows.iter().filter(|row| row.tenant == *tenant).filter(open) {
-        if let Ok(read) = decode_row(node, row).await {
-            let approvals = stored_approvals(node, &row.tenant, row.request)?;
+        if let Ok(whole) = view_with(node, row, &stored_approvals(node, &row.tenant, row.request)?).await {
             all.push(v1::PendingRequest {
                 summary: String::new(),
                 approvers: Vec::new(),
                 initiators: Vec::new(),
-                ..pending_out(node, row, &read, &approvals)
+                ..whole
             });
         }
     }

@@ -32,6 +32,8 @@ struct WaitingRequest {
     next_review: Instant,
     /// Since when this node has seen enough approvals.
     ready: Option<Instant>,
+    /// Before this, the node has nothing to do with the approved request: it is not its turn to lead or to announce it.
+    idle_until: Instant,
     announced_at: Instant,
     leading: Backoff,
     why_not: Option<WhyNot>,
@@ -78,11 +80,16 @@ impl WaitingRequest {
             peers: BTreeMap::new(),
             next_review: now,
             ready: None,
+            idle_until: now,
             announced_at: now,
             leading: Backoff::default(),
             why_not: None,
             led: false,
         }
+    }
+
+    fn may_act(&self, now: Instant) -> bool {
+        self.idle_until <= now && !self.led && self.leading.is_due(now)
     }
 }
 
@@ -136,8 +143,8 @@ impl Approvals {
         waiting.peers.entry(peer.clone()).or_default().refusing.failed(why, Instant::now())
     }
 
-    /// Whether to decide a request anew: when its time has come, which sets the next one, and always while it has
-    /// enough approvals.
+    /// Whether to decide a request anew: when its time has come, which sets the next one, and when it has enough
+    /// approvals and this node could act on them.
     pub fn is_review_due(&self, name: &RequestName) -> bool {
         let now = Instant::now();
         match self.all().get_mut(name) {
@@ -145,7 +152,7 @@ impl Approvals {
                 waiting.next_review = now + REVIEW_INTERVAL;
                 true
             }
-            Some(waiting) => waiting.ready.is_some(),
+            Some(waiting) => waiting.ready.is_some() && waiting.may_act(now),
             None => false,
         }
     }
@@ -161,19 +168,24 @@ impl Approvals {
     /// Has the request sent to every peer once more if the last such round is long enough ago.
     pub fn tell_again(&self, name: &RequestName) {
         let now = Instant::now();
-        if let Some(waiting) = self.all().get_mut(name).filter(|waiting| waiting.announced_at + REVIEW_INTERVAL <= now)
-        {
+        let mut all = self.all();
+        let Some(waiting) = all.get_mut(name) else { return };
+        if waiting.announced_at + REVIEW_INTERVAL <= now {
             waiting.announced_at = now;
             waiting.peers.clear();
         }
+        waiting.idle_until = waiting.announced_at + REVIEW_INTERVAL;
     }
 
-    /// Claims the lead of a request that has enough approvals. Gives `false` while this node leads it already, or must
-    /// wait after a failure.
-    pub fn begin_leading(&self, name: &RequestName) -> bool {
+    /// Claims the lead of a request that has enough approvals. Gives `false` before its `turn`, while this node leads it
+    /// already, and while it must wait after a failure.
+    pub fn begin_leading(&self, name: &RequestName, turn: Instant) -> bool {
         let mut all = self.all();
-        let free = all.get_mut(name).filter(|waiting| !waiting.led && waiting.leading.is_due(Instant::now()));
-        free.map(|waiting| waiting.led = true).is_some()
+        let Some(waiting) = all.get_mut(name) else { return false };
+        waiting.idle_until = turn;
+        let begins = waiting.may_act(Instant::now());
+        waiting.led |= begins;
+        begins
     }
 
     /// Why this node's last try to sign the request has failed, if it has.

@@ -1,12 +1,12 @@
 //! Detached content on its way into the log: clients' uploads, which are in memory until a signed intent names them,
-//! and the locks under which content is fetched and written.
+//! and the locks under which content is fetched, written and decoded.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tally_domain::detached::{CONTENT_MAX_BYTES, ContentId, ContentRef, UPLOAD_PIECE_BYTES};
 use tally_domain::{ClientId, NodeName, Reason, Refusal};
-use tokio::sync::OwnedMutexGuard;
+use tokio::sync::{OwnedMutexGuard, Semaphore};
 
 /// How long an upload is kept after its last piece: longer than a client tries to send one request.
 const UPLOAD_LIFE: Duration = Duration::from_secs(60);
@@ -18,6 +18,9 @@ const OF_CLIENT_MAX_BYTES: usize = 2 * CONTENT_MAX_BYTES;
 /// What an upload counts as at least, which bounds their number.
 const COUNTED_MIN_BYTES: usize = UPLOAD_PIECE_BYTES / 4;
 
+/// Large requests that are decoded or decided at once. One takes a core, and some ten times its size in memory.
+const TURNS: usize = 2;
+
 /// Detached content that is not in the log yet.
 #[derive(Default)]
 pub struct Contents {
@@ -25,6 +28,17 @@ pub struct Contents {
     fetching: Mutex<HashMap<NodeName, Arc<tokio::sync::Mutex<()>>>>,
     /// Held from the look into the log to the write, so that the log gets each content once.
     pub logging: tokio::sync::Mutex<()>,
+    /// Held while a large request is computed on.
+    pub turns: Turns,
+}
+
+/// See [`TURNS`].
+pub struct Turns(pub Semaphore);
+
+impl Default for Turns {
+    fn default() -> Self {
+        Self(Semaphore::new(TURNS))
+    }
 }
 
 struct Upload {

@@ -2,6 +2,7 @@
 //! that brought the intent. A node checks it against the hash that the client signed, writes it into its log once, and
 //! reads it from there ever after.
 
+use super::aside_if;
 use crate::disk::commit;
 use crate::net::links::PEER_MESSAGE_MAX_BYTES;
 use crate::node::Node;
@@ -18,14 +19,15 @@ use tally_signer::admit::{self, Opened};
 /// Leaves in one answer to a peer.
 const FETCH_PIECES: usize = PEER_MESSAGE_MAX_BYTES / CONTENT_PIECE_BYTES;
 
-/// Calls to a peer at once: the largest content takes eight round trips.
+/// Calls to a peer at once: the largest content takes eight round trips. Their 2 MiB must arrive within the
+/// time of one call, which takes a link of 4 Mbit/s.
 const FETCHES_AT_ONCE: usize = 8;
 
 /// Opens an intent, which must be the sender's own if that is a client. Puts its detached content in if it names any;
 /// the content is in the log afterwards.
 ///
 /// # Errors
-/// As [`admit::open`]; `CONTENT_MISSING`, `OVERSIZED`, `STORAGE`, `TAMPERED`.
+/// As [`admit::open`]; `CONTENT_MISSING`, `OVERSIZED`, `SIGNERS`, `STORAGE`, `TAMPERED`.
 pub async fn open_with_content(node: &Arc<Node>, envelope: Envelope, from: &Origin) -> Result<Opened, Refusal> {
     let opened = admit::open(&node.bundle(), envelope)?;
     let intent = opened.intent();
@@ -33,11 +35,21 @@ pub async fn open_with_content(node: &Arc<Node>, envelope: Envelope, from: &Orig
         return Err(Reason::UnknownClient.into());
     }
     let Some((named, id)) = intent.detached.zip(intent.content_id()) else { return Ok(opened) };
+    aside_if(node, true, Box::pin(attach(node, opened, named, id, from))).await
+}
+
+async fn attach(
+    node: &Arc<Node>,
+    opened: Opened,
+    named: ContentRef,
+    id: ContentId,
+    from: &Origin,
+) -> Result<Opened, Refusal> {
     if node.store.content_leaf(&id)?.is_none() {
         check_edition(opened.edition())?;
         match from {
             // The client is sent on to the key's home, and this node keeps nothing of the request.
-            Origin::Client(_) if has_other_home(node, intent) => {
+            Origin::Client(_) if has_other_home(node, opened.intent()) => {
                 node.contents.forget(id);
                 return Ok(opened);
             }
@@ -94,7 +106,7 @@ fn read_pieces(node: &Node, id: ContentId, first: u32, count: usize) -> Result<V
     let mut bytes = Vec::with_capacity(count * CONTENT_PIECE_BYTES);
     for leaf in node.store.leaves(first_leaf + u64::from(first), count.try_into().map_err(|_| Reason::Bug)?)? {
         match Event::from_leaf(&leaf).map_err(|_| Reason::Tampered)?.what {
-            What::Content { id: of, piece } if of == id => bytes.extend(piece),
+            What::Content { id: of, piece } if of == id => bytes.extend_from_slice(&piece),
             _ => break,
         }
     }
@@ -128,9 +140,20 @@ async fn fetch(node: &Arc<Node>, peer: NodeName, named: ContentRef, id: ContentI
             node.peers.call(&peer, |mut p| async move { p.fetch_content(request).await })
         });
         let fetched = answers.buffered(FETCHES_AT_ONCE).map_ok(|answer| answer.pieces).try_concat().await;
-        let content =
-            fetched.inspect_err(|refusal| tracing::warn!(%peer, %refusal, "cannot fetch a request's content"));
-        log(&node, id, || content.ok().filter(|content| named.matches(content))).await
+        // The client can mend nothing here: this node is one that cannot take part for now.
+        let away = |why: Reason| {
+            tracing::warn!(%peer, reason = why.as_str(), "cannot fetch a request's content");
+            Refusal::new(Reason::Signers).with("detail", format!("the content did not arrive from {peer}"))
+        };
+        let content = fetched.map_err(|refusal| away(refusal.reason))?;
+        let checked = async {
+            if named.matches(&content) {
+                log(&node, id, || Some(content)).await
+            } else {
+                Err(away(Reason::ProtocolViolation))
+            }
+        };
+        aside_if(&node, true, checked).await
     });
     work.await.map_err(|_| Reason::Bug)?
 }

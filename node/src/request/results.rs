@@ -1,6 +1,6 @@
 //! Checks and keeps the results of requests that other nodes have completed.
 
-use super::{decisions, open, stored_result};
+use super::{aside, decisions, open, stored_result};
 use crate::disk::commit;
 use crate::node::hsm_keys::HsmHeld;
 use crate::node::last_signed::Part;
@@ -20,23 +20,27 @@ use tally_signer::request::complete;
 /// # Errors
 /// A [`Refusal`].
 pub async fn store_result(node: &Arc<Node>, peer: NodeName, request: v1::CompleteRequest) -> Result<(), Refusal> {
+    let opened = open(node, request.intent, &Origin::Peer(peer.clone())).await?;
+    aside(node, opened.intent(), store(node, &opened, peer, request.result)).await
+}
+
+async fn store(node: &Arc<Node>, opened: &Opened, peer: NodeName, result: Vec<u8>) -> Result<(), Refusal> {
     let origin = Origin::Peer(peer.clone());
-    let opened = open(node, request.intent, &origin).await?;
     let intent = opened.intent();
     let _guard = node.inflight.take(&intent.tenant, intent.request_id).await;
-    if stored_result(node, &opened)?.is_some() {
+    if stored_result(node, opened)?.is_some() {
         return Ok(());
     }
     if let Some(held) = node.hsm_keys.get(&intent.key) {
         if held.is_domain() {
-            return of_cards(node, &opened, &peer, &held, request.result).await;
+            return of_cards(node, opened, &peer, &held, result).await;
         }
-        return of_hsm(node, &opened, origin, &held, &request.result).await;
+        return of_hsm(node, opened, origin, &held, &result).await;
     }
     let key = node.keys.get(&intent.key).map(|held| (held.record, held.state));
     let received =
-        Step { writes: vec![decisions::claim(&opened)], leaves: vec![decisions::received(node, &opened, origin)] };
-    let step = member::result_step(received, &opened, key, &request.result, node.bundle().roster(), &node.boot, now())?;
+        Step { writes: vec![decisions::claim(opened)], leaves: vec![decisions::received(node, opened, origin)] };
+    let step = member::result_step(received, opened, key, &result, node.bundle().roster(), &node.boot, now())?;
     commit(node, step).await?;
     node.note_signed(&intent.key, Part::Heard);
     Ok(())

@@ -4,9 +4,9 @@ use crate::approval::{DecodedRequest, check_open, decode_row, stored_approvals};
 use crate::disk::commit;
 use crate::node::approvals::{RequestName, WhyNot};
 use crate::node::{Node, now};
-use crate::request::decisions;
+use crate::request::{aside_for_row, decisions};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tally_audit::event::Origin;
 use tally_domain::ports::store::WaitingRow;
 use tally_domain::time::CLOCK_TOLERANCE_MS;
@@ -31,7 +31,7 @@ pub async fn maintain_waiting(node: &Arc<Node>) {
         let outcome = if now() > row.expires_at.plus(CLOCK_TOLERANCE_MS) {
             decisions::log_expired(node, row).await
         } else if row.bundle != node.bundle().digest() {
-            ask_anew(node, row).await
+            aside_for_row(node, row, ask_anew(node, row)).await
         } else {
             Ok(())
         };
@@ -66,14 +66,14 @@ pub async fn lead_if_approved(node: &Arc<Node>, row: &WaitingRow) {
     if !node.approvals.is_review_due(&name) {
         return;
     }
-    let standing = async {
+    let review = async {
         let read = decode_row(node, row).await?;
         let said = stored_approvals(node, &row.tenant, row.request)?;
         let open = check_open(node, &row.tenant, row.request, &said).is_ok();
         let approved = open && read.question().approval_state(&node.bundle(), &said, now()) == ApprovalState::Approved;
         Ok::<_, Refusal>((read, approved))
     };
-    let (read, approved) = match standing.await {
+    let (read, approved) = match aside_for_row(node, row, review).await {
         Ok(looked) => looked,
         Err(refusal) => {
             tracing::debug!(request = %row.request, reason = refusal.reason.as_str(), "a waiting request does not read");
@@ -89,7 +89,7 @@ pub async fn lead_if_approved(node: &Arc<Node>, row: &WaitingRow) {
         }
         return;
     };
-    if since + turn <= Instant::now() && node.approvals.begin_leading(&name) {
+    if node.approvals.begin_leading(&name, since + turn) {
         tokio::spawn(lead(node.clone(), read, name, row.owner.clone()));
     }
 }

@@ -7,7 +7,7 @@ use crate::bundle;
 use crate::limits;
 use crate::node::Node;
 use crate::node::last_signed::Part;
-use crate::request;
+use crate::request::{self, aside};
 use crate::wire;
 use std::sync::Arc;
 use tally_audit::event::Origin;
@@ -40,7 +40,7 @@ pub async fn propose_sign(
         abandonments: request.abandonments.into_iter().map(wire::statement_in).collect(),
     };
     let mut response = v1::ProposeSignResponse::default();
-    match member::join(&NodeHost::new(node), leader, &opened, &proposal).await? {
+    match aside(node, opened.intent(), member::join(&NodeHost::new(node), leader, &opened, &proposal)).await? {
         ProposalAnswer::Joins(joined) => drop(tokio::spawn(take_part(node.clone(), joined).in_current_span())),
         ProposalAnswer::Completed(result) => response.result = result,
         ProposalAnswer::InTheWay(found) => response.in_the_way = limits::in_the_way_out(&found),
@@ -71,10 +71,11 @@ pub async fn vote(node: &Arc<Node>, leader: NodeName, request: v1::VoteRequest) 
     let host = NodeHost::new(node);
     let asked = member::begin_vote(&host, &opened, &request.vote)?;
     if asked.body.home().is_some() {
-        return limits::home::vote(node, &leader, &opened, &asked.body, request.told).await;
+        let vote = limits::home::vote(node, &leader, &opened, &asked.body, request.told);
+        return aside(node, opened.intent(), vote).await;
     }
     let key = request::known_key(node, &leader, &opened.intent().key).await;
-    Ok(match member::vote(&host, leader, &opened, key, asked).await? {
+    Ok(match aside(node, opened.intent(), member::vote(&host, leader, &opened, key, asked)).await? {
         VoteAnswer::Vote(vote) => {
             v1::VoteResponse { vote: Some(wire::statement_out(&vote)), in_the_way: Vec::new(), leaf: node.last_leaf() }
         }

@@ -1,0 +1,67 @@
+//! Keeps work on large requests off the runtime's workers. To decode and decide a payroll takes tenths of a second. A
+//! worker that is busy for so long delays every other call, freezes too, and callers take the node for one that hangs.
+
+use crate::node::Node;
+use futures_util::future::Either;
+use prost::Message as _;
+use std::future::poll_fn;
+use std::task::Poll;
+use tally_domain::Intent;
+use tally_domain::dsse::Envelope;
+use tally_domain::ports::store::WaitingRow;
+use tokio::sync::Semaphore;
+use tokio::task::block_in_place;
+
+tokio::task_local! {
+    /// Set while work runs aside, so that its parts do not wait for a second turn.
+    static HAS_TURN: ();
+}
+
+/// Does `work` on a request, aside if the request has detached content.
+pub fn aside<W: Future>(node: &Node, intent: &Intent, work: W) -> impl Future<Output = W::Output> {
+    aside_if(node, intent.detached.is_some(), work)
+}
+
+/// The same for a request that waits for approvals.
+pub fn aside_for_row<W: Future>(node: &Node, row: &WaitingRow, work: W) -> impl Future<Output = W::Output> {
+    let intent = Envelope::decode(row.intent.as_slice()).ok().and_then(|sealed| Intent::read_unverified(&sealed).ok());
+    aside_if(node, intent.is_some_and(|intent| intent.detached.is_some()), work)
+}
+
+/// The same, if `is_large`.
+pub fn aside_if<W: Future>(node: &Node, is_large: bool, work: W) -> impl Future<Output = W::Output> {
+    if is_large { Either::Left(by_turns(&node.contents.turns.0, Box::pin(work))) } else { Either::Right(work) }
+}
+
+/// Gives the thread's other tasks away while `work` computes. It holds a turn only that long, never while it waits for
+/// a peer, so two nodes that lead large requests cannot block each other.
+async fn by_turns<W: Future>(turns: &Semaphore, mut work: std::pin::Pin<Box<W>>) -> W::Output {
+    if HAS_TURN.try_with(|()| ()).is_ok() {
+        return work.await;
+    }
+    let mut next_turn = Box::pin(turns.acquire());
+    poll_fn(|context| {
+        let Poll::Ready(_turn) = next_turn.as_mut().poll(context) else { return Poll::Pending };
+        next_turn.set(turns.acquire());
+        block_in_place(|| HAS_TURN.sync_scope((), || work.as_mut().poll(context)))
+    })
+    .await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn large_work_blocks_no_worker_and_holds_no_turn_while_it_waits() {
+        static TURNS: Semaphore = Semaphore::const_new(1);
+        let work = async {
+            let (say, hear) = std::sync::mpsc::sync_channel(1);
+            tokio::spawn(async move { say.send(TURNS.available_permits()) });
+            assert_eq!(hear.recv_timeout(std::time::Duration::from_secs(60)), Ok(0));
+            let other = tokio::spawn(by_turns(&TURNS, Box::pin(async { 7 })));
+            by_turns(&TURNS, Box::pin(other)).await.unwrap()
+        };
+        assert_eq!(tokio::spawn(by_turns(&TURNS, Box::pin(work))).await.unwrap(), 7);
+    }
+}
