@@ -84,7 +84,7 @@ pub trait Work: Sized + Send {
 }
 
 /// Carries out a client's request. `admit` checks it and asks policy; its last argument is the stored result, if the
-/// same intent was completed before.
+/// same intent was completed before. `admit` is dropped with the decision, and with it any secret input that it owns.
 ///
 /// # Errors
 /// A [`Refusal`]; `HOME_NODE` when the request is for another node: this node then logs nothing.

@@ -54,6 +54,7 @@ pub fn empty_log(c: &Connection) -> Result<(), StoreError> {
     if busy == 0 {
         Ok(())
     } else {
+        tracing::warn!("the write-ahead log is in use, and is not emptied");
         Err(StoreError::Unavailable { what: "the write-ahead log is in use; ask again".into() })
     }
 }

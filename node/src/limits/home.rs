@@ -84,7 +84,8 @@ fn room_search(node: &Node, work: &HomeWork) -> RoomSearch {
     RoomSearch::new(work.charges()).beginning_with(LinePart { number, of })
 }
 
-/// Logs the refusal if a limit is full or the key is frozen. Other reasons for missing votes pass, and are no decision.
+/// Logs the refusal if a limit is full or the key is frozen or retired. Other reasons for missing votes pass, and are
+/// no decision.
 pub async fn log_refusal(
     node: &Arc<Node>,
     opened: &Opened,
@@ -97,7 +98,7 @@ pub async fn log_refusal(
             let lines = usage::after_own_refusal(node, &work.claimant(), work.charges(), &refusal);
             decisions::log_refusal_with_usage(node, opened, origin, refusal, lines).await
         }
-        Reason::Frozen => decisions::log_refusal(node, opened, origin, refusal).await,
+        Reason::Frozen | Reason::KeyRetired => decisions::log_refusal(node, opened, origin, refusal).await,
         _ => refusal,
     }
 }
