@@ -1,7 +1,7 @@
 //! Cancels requests. A signature needs the released parts of t nodes, so it becomes impossible once n - t + 1 nodes
 //! have promised in writing, before they released anything for it, that they never will. For a key in an HSM and for a
 //! token domain, the promise of its home node is enough. A key's end needs the promises of so many nodes that no
-//! majority is left.
+//! majority is left, even if the faulty ones among them vote all the same.
 
 use crate::disk::{CommitError, write};
 use crate::node::approvals::RequestName;
@@ -207,7 +207,9 @@ async fn deciders(node: &Arc<Node>, asked: &Cancellation) -> Result<(Vec<NodeNam
     }
     let bundle = node.bundle();
     let all: Vec<_> = bundle.roster().nodes.iter().map(|n| n.name.clone()).collect();
-    let needed = all.len().saturating_sub(KeyEndCertificate::votes_needed(bundle.roster())) + 1;
+    let honest = all.len().saturating_sub(KeyEndCertificate::votes_needed(bundle.roster())) + 1;
+    // A faulty node may promise, and vote all the same.
+    let needed = honest + usize::from(bundle.roster().tolerance.faulty);
     Ok((all, needed))
 }
 
