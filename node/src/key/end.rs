@@ -2,12 +2,13 @@
 //! the certificate, and answers with how far each has come.
 
 use super::erase::erase;
+use crate::approval::{cancel, stored_approvals};
 use crate::bundle;
 use crate::disk::commit;
 use crate::freeze;
 use crate::life::{self, Admitted, Call, Request, Running, Turn, Work, majority};
 use crate::node::{Node, now};
-use crate::peers::key_ends::{certificate_in, certificate_out, learn};
+use crate::peers::key_ends::{certificate_in, certificate_out, learn, own_record};
 use crate::request;
 use crate::wire;
 use futures_util::future::join_all;
@@ -19,8 +20,8 @@ use tally_domain::key::end::{EndState, KeyEnd, KeyEndCertificate, KeyEndVote};
 use tally_domain::reason::Cause;
 use tally_domain::{Edition, Intent, KeyName, NodeName, Reason, Refusal};
 use tally_proto::v1;
-use tally_signer::admit::Opened;
-use tally_signer::approval::Question;
+use tally_signer::admit::{Opened, check_sign_times};
+use tally_signer::approval::{Question, check_not_rejected};
 use tally_signer::key_end::{EndKey, admit_end};
 use tally_signer::request::Started;
 
@@ -33,6 +34,7 @@ pub async fn end(call: Call, end: KeyEnd) -> Result<v1::KeyEnd, Refusal> {
     let (node, key) = (&request.node.clone(), &request.opened.intent().key.clone());
     let rule = if is_certified(&request, end).await { String::new() } else { life::run(request, admit).await? };
     let ended = node.key_ends.get(key).ok_or(Reason::Tampered)?;
+    own_record(node, &ended.vote)?;
     let (bundle, certificate) = (node.bundle(), certificate_out(&ended.certificate));
     let nodes = join_all(bundle.roster().nodes.iter().map(|at| announce(node, &at.name, key, &certificate))).await;
     Ok(v1::KeyEnd { rule, request_id: ended.vote.request_id.0.to_vec(), certificate: Some(certificate), nodes })
@@ -42,13 +44,24 @@ pub async fn end(call: Call, end: KeyEnd) -> Result<v1::KeyEnd, Refusal> {
 /// approve then.
 async fn is_certified(Request { node, opened, .. }: &Request, end: KeyEnd) -> bool {
     let intent = opened.intent();
-    if node.key_ends.state(&intent.key) < Some(end.certified()) || request::stored_result(node, opened).is_err() {
+    if node.key_ends.state(&intent.key) < Some(end.certified()) || check_stands(node, opened).is_err() {
         return false;
     }
     let _turn = Certify::prepare(node, intent).await;
     let ask = node.with_key(&intent.key, |key| EndKey::read(intent, key));
     let decided = ask.and_then(|ask| Question::of(opened, &ask).decide(&node.bundle(), now()));
     decided.err().is_none_or(|refusal| refusal.reason == Reason::ApprovalsRequired)
+}
+
+/// Checks that a request is completed, or else is in time and neither cancelled nor rejected.
+fn check_stands(node: &Node, opened: &Opened) -> Result<(), Refusal> {
+    if request::stored_result(node, opened)?.is_some() {
+        return Ok(());
+    }
+    let intent = opened.intent();
+    check_sign_times(intent, now())?;
+    cancel::check_not_cancelled(node, &intent.tenant, intent.request_id)?;
+    check_not_rejected(&stored_approvals(node, &intent.tenant, intent.request_id)?)
 }
 
 fn admit(node: &Node, opened: Opened, _: Option<&[u8]>) -> Admitted<Certify> {
@@ -166,7 +179,7 @@ async fn announce(
 /// # Errors
 /// As [`learn`].
 pub async fn on_announcement(
-    node: &Node,
+    node: &Arc<Node>,
     request: v1::AnnounceKeyEndRequest,
 ) -> Result<v1::AnnounceKeyEndResponse, Refusal> {
     let key = learn(node, certificate_in(request.certificate.unwrap_or_default())).await?;

@@ -4,14 +4,17 @@
 use crate::disk::commit;
 use crate::node::Node;
 use crate::node::key_ends::Ended;
-use crate::wire::reply;
+use crate::peers::key_ends::own_record;
+use crate::wire::{self, reply};
 use std::sync::Arc;
 use std::time::Duration;
 use tally_audit::event::What;
+use tally_domain::key::KeyRecord;
 use tally_domain::key::end::{EndState, KeyEndVote};
 use tally_domain::ports::hsm::{HsmError, SealingKeyId};
 use tally_domain::ports::store::{KeyEndWrite, Step, Write};
-use tally_domain::{Digest, KeyName, Reason, Refusal};
+use tally_domain::{Digest, HsmKeyRecord, KeyName, Reason, Refusal};
+use tally_proto::v1;
 
 /// How often the node looks for destructions that it has learned of, or that a freeze has held up.
 const TICK: Duration = Duration::from_secs(2);
@@ -38,7 +41,8 @@ pub async fn maintain(node: Arc<Node>) {
 /// Erases what this node holds of a key, if that is certified and not done yet.
 ///
 /// # Errors
-/// `FROZEN`, `HSM`, `STORAGE`.
+/// `FROZEN`, `HSM`, `STORAGE`; `KEY_EXISTS` when the name is another key's here; `KEY_NOT_FOUND` while no node gives the
+/// key's record.
 pub async fn erase(node: &Node, key: &KeyName) -> Result<(), Refusal> {
     let due = || node.key_ends.get(key).filter(|ended| ended.state == EndState::Destroying);
     if due().is_none() {
@@ -48,10 +52,14 @@ pub async fn erase(node: &Node, key: &KeyName) -> Result<(), Refusal> {
     let Some(ended) = due() else { return Ok(()) };
     // The certificate may come from the disk, where it must not be enough to change a row.
     let vote = ended.certificate.open(node.bundle().roster()).map_err(|_| Reason::Tampered)?;
+    let record = match own_record(node, &vote)? {
+        Some(record) => record,
+        None => fetch_record(node, &vote).await.ok_or(Reason::KeyNotFound)?,
+    };
     let step = |write, leaves| Step { writes: vec![Write::KeyEnd(key.clone(), write)], leaves };
     // The store refuses this step during a freeze, so it also guards the token.
     commit(node, step(KeyEndWrite::EraseShare, Vec::new())).await?;
-    destroy_on_token(node, &vote).await.map_err(|error| reply::of_hsm(&error))?;
+    destroy_on_token(node, &record).await?;
     let store = node.vaults.store.clone();
     tokio::task::spawn_blocking(move || store.forget()).await.map_err(|_| Reason::Bug)??;
     commit(node, step(KeyEndWrite::Erased, vec![node.leaf(What::KeyErased { key: key.clone() })])).await?;
@@ -60,24 +68,35 @@ pub async fn erase(node: &Node, key: &KeyName) -> Result<(), Refusal> {
     Ok(())
 }
 
-async fn destroy_on_token(node: &Node, vote: &KeyEndVote) -> Result<(), HsmError> {
-    let is_meant = |record: Vec<u8>| Digest::of(&record) == vote.record;
-    if let Some(key) = node.keys.get(&vote.key).map(|held| held.record)
-        && key.participants.contains(node.name())
-        && is_meant(key.to_bytes())
-    {
+/// The key's record from any peer; the certified digest vouches for it. A node that was restored from an older database
+/// has no record, and its token may hold the key all the same.
+async fn fetch_record(node: &Node, vote: &KeyEndVote) -> Option<Vec<u8>> {
+    for peer in node.peers.by_reachability() {
+        let request = v1::FetchKeyRequest { name: vote.key.to_string() };
+        let answer = node.peers.ask(&peer, |mut p| async move { p.fetch_key(request).await }).await;
+        let signed = answer.ok().and_then(|mut answer| wire::statement_in(answer.certificate.pop()?).signed);
+        if let Some(signed) = signed.filter(|signed| Digest::of(&signed.payload) == vote.record) {
+            return Some(signed.payload);
+        }
+    }
+    None
+}
+
+/// Destroys what the token holds of a key, unless the record shows that it holds nothing.
+async fn destroy_on_token(node: &Node, record: &[u8]) -> Result<(), Refusal> {
+    let outcome = match (KeyRecord::from_bytes(record), HsmKeyRecord::from_bytes(record)) {
         // Without its sealing key the share opens from no copy of the database either.
-        return match node.hsm.destroy_sealing_key(SealingKeyId::of(&key.name, key.epoch, &key.request_id)).await {
-            Err(HsmError::KeyNotFound { .. }) => Ok(()),
-            outcome => outcome,
-        };
+        (Ok(key), _) if key.participants.contains(node.name()) => {
+            node.hsm.destroy_sealing_key(SealingKeyId::of(&key.name, key.epoch, &key.request_id)).await
+        }
+        (_, Ok(key)) if key.home == *node.name() => {
+            node.hsm.destroy_signing_key(key.object(), key.public_key().ok_or(Reason::Tampered)?.scheme()).await
+        }
+        (Ok(_), _) | (_, Ok(_)) => Ok(()),
+        (Err(_), Err(_)) => return Err(Reason::Tampered.into()),
+    };
+    match outcome {
+        Ok(()) | Err(HsmError::KeyNotFound { .. }) => Ok(()),
+        Err(error) => Err(reply::of_hsm(&error)),
     }
-    if let Some(key) = node.hsm_keys.get(&vote.key).map(|held| held.record)
-        && let Some(public) = key.public_key()
-        && key.home == *node.name()
-        && is_meant(key.to_bytes())
-    {
-        return node.hsm.destroy_signing_key(key.object(), public.scheme()).await;
-    }
-    Ok(())
 }

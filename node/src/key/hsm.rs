@@ -41,7 +41,7 @@ fn admit(node: &Node, opened: Opened, _: Option<&[u8]>) -> Admitted<CreateHsmKey
     let intent = opened.intent();
     let own = |held: &HsmHeld| (&held.record.tenant, held.record.request_id) == (&intent.tenant, intent.request_id);
     let free = node.keys.get(&intent.key).is_none() && node.hsm_keys.get(&intent.key).is_none_or(|held| own(&held));
-    let taken = (!free).then(|| Refusal::from(Reason::KeyExists));
+    let taken = (!free || node.key_ends.get(&intent.key).is_some()).then(|| Refusal::from(Reason::KeyExists));
     Ok((admit_create_hsm(opened, taken, node.name(), &node.freezes.known(), &node.bundle(), now())?, CreateHsmKey))
 }
 

@@ -53,6 +53,12 @@ pub async fn propose_key(
 /// `KEY_NOT_FOUND`, `KEY_NOT_ACTIVE`, `STORAGE`, `TAMPERED`.
 pub fn fetch_key(node: &Node, request: &v1::FetchKeyRequest) -> Result<v1::FetchKeyResponse, Refusal> {
     let name = tally_domain::KeyName::parse(&request.name).map_err(|_| Reason::KeyNotFound)?;
+    // A home that has lost the record of an ended key needs it to find the key on its token.
+    if let Some(certificate) = node.key_ends.get(&name).and_then(|_| node.hsm_keys.get(&name)?.certificate) {
+        return Ok(v1::FetchKeyResponse {
+            certificate: certificate.statements.iter().map(wire::statement_out).collect(),
+        });
+    }
     let row = node.store.key(&name)?.ok_or(Reason::KeyNotFound)?;
     let active = node.keys.get(&name).is_some_and(|held| held.state == KeyState::Active);
     let bytes = row.certificate.filter(|_| active).ok_or(Reason::KeyNotActive)?;

@@ -6,7 +6,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 use tally_domain::digest::TaggedHash;
 use tally_domain::key::end::{EndState, KeyEndCertificate, KeyEndVote};
 use tally_domain::ports::store::Store;
-use tally_domain::{Digest, KeyName, Reason, Refusal};
+use tally_domain::{Digest, KeyName, NodeName, Reason, Refusal};
 
 /// The last certified step of a key's end.
 #[derive(Clone)]
@@ -23,6 +23,8 @@ pub struct Ended {
 #[derive(Default)]
 pub struct KeyEnds {
     ended: RwLock<BTreeMap<KeyName, Arc<Ended>>>,
+    /// Each peer's digest when its certificates were last fetched. It never equals this node's if one was skipped.
+    fetched: RwLock<BTreeMap<NodeName, Digest>>,
     /// Held while a certificate is checked and written, so that it is logged once even if several peers send it.
     pub learning: tokio::sync::Mutex<()>,
     /// Held while a secret is erased. A lock of its own, so that a slow token delays no retirement.
@@ -60,6 +62,22 @@ impl KeyEnds {
     /// How far this node has come with a key's end.
     pub fn state(&self, key: &KeyName) -> Option<EndState> {
         self.get(key).map(|ended| ended.state)
+    }
+
+    /// Whether a key of this name has ended whose record is not `record`.
+    pub fn is_of_other(&self, key: &KeyName, record: Digest) -> bool {
+        self.get(key).is_some_and(|ended| ended.vote.record != record)
+    }
+
+    /// Whether a peer with this digest may have certificates that this node has not seen.
+    pub fn has_news(&self, peer: &NodeName, digest: Digest) -> bool {
+        digest != self.digest()
+            && self.fetched.read().unwrap_or_else(PoisonError::into_inner).get(peer) != Some(&digest)
+    }
+
+    /// Notes that this node has seen all certificates behind a peer's digest.
+    pub fn note_fetched(&self, peer: &NodeName, digest: Digest) {
+        self.fetched.write().unwrap_or_else(PoisonError::into_inner).insert(peer.clone(), digest);
     }
 
     /// All of them by name.

@@ -3,6 +3,7 @@
 
 use crate::disk::commit;
 use crate::freeze;
+use crate::key::names;
 use crate::node::key_ends::Ended;
 use crate::node::{Node, now};
 use crate::wire;
@@ -11,7 +12,7 @@ use std::sync::Arc;
 use tally_audit::event::What;
 use tally_domain::key::end::{KeyEndCertificate, KeyEndVote};
 use tally_domain::ports::store::{KeyEndWrite, Step, Write};
-use tally_domain::{KeyName, NodeName, Reason, Refusal};
+use tally_domain::{Digest, KeyName, NodeName, Reason, Refusal};
 use tally_proto::v1;
 
 /// Certificates on one page: with 16 votes of 1 KiB each they take half of the largest message between nodes.
@@ -21,14 +22,20 @@ const PAGE: usize = 8;
 /// here.
 ///
 /// # Errors
-/// `PROTOCOL_VIOLATION`; `STORAGE`.
-pub async fn learn(node: &Node, certificate: KeyEndCertificate) -> Result<KeyName, Refusal> {
-    let _learning = node.key_ends.learning.lock().await;
-    let KeyEndVote { key, end, .. } = certificate.claimed().map_err(|_| violation())?;
-    if node.key_ends.state(&key) >= Some(end.certified()) {
+/// `PROTOCOL_VIOLATION`; as [`own_record`].
+pub async fn learn(node: &Arc<Node>, certificate: KeyEndCertificate) -> Result<KeyName, Refusal> {
+    let KeyEndVote { key, end, record, .. } = certificate.claimed().map_err(|_| violation())?;
+    let is_known = || node.key_ends.get(&key).is_some_and(|e| e.vote.record == record && e.state >= end.certified());
+    if is_known() {
         return Ok(key);
     }
     let vote = certificate.open(node.bundle().roster()).map_err(|_| violation())?;
+    names::look_up(node, &key).await;
+    let _learning = node.key_ends.learning.lock().await;
+    if is_known() {
+        return Ok(key);
+    }
+    own_record(node, &vote)?;
     let mut writes =
         vec![Write::KeyEnd(key.clone(), KeyEndWrite::Certified { end, certificate: certificate.encode_to_vec() })];
     let (tenant, request) = (vote.tenant.clone(), vote.request_id);
@@ -44,13 +51,31 @@ pub async fn learn(node: &Node, certificate: KeyEndCertificate) -> Result<KeyNam
     Ok(key)
 }
 
-/// Fetches a peer's certificates if its digest of them differs from this node's. Nodes of older versions send none.
-pub async fn heard(node: &Arc<Node>, peer: &NodeName, digest: &[u8]) {
-    if !digest.is_empty()
-        && digest != node.key_ends.digest().0
-        && let Err(refusal) = fetch(node, peer).await
+/// This node's encoded record of the key that a vote ends, if it has one. A lying node can have two keys given one
+/// name, so the name alone ends nothing. A pending key counts: it may be active at its other nodes.
+///
+/// # Errors
+/// `KEY_EXISTS` when the name is another key's here; `STORAGE`.
+pub fn own_record(node: &Node, vote: &KeyEndVote) -> Result<Option<Vec<u8>>, Refusal> {
+    let key = &vote.key;
+    let stored = node.store.key(key)?.map(|row| row.record).or(node.store.hsm_key(key)?.map(|row| row.record));
+    let record = stored.or_else(|| Some(node.keys.get(key)?.record.to_bytes()));
+    if record.as_ref().is_some_and(|own| Digest::of(own) != vote.record) || node.key_ends.is_of_other(key, vote.record)
     {
-        tracing::warn!(%peer, %refusal, "cannot learn the peer's retired keys");
+        tracing::warn!(%key, "a certificate ends another key of this name; this node's key stays");
+        return Err(Reason::KeyExists.into());
+    }
+    Ok(record)
+}
+
+/// Fetches a peer's certificates if its digest of them is new to this node. Nodes of older versions send none.
+pub async fn heard(node: &Arc<Node>, peer: &NodeName, digest: &[u8]) {
+    let Some(digest) = Digest::from_slice(digest).filter(|digest| node.key_ends.has_news(peer, *digest)) else {
+        return;
+    };
+    match fetch(node, peer).await {
+        Ok(()) => node.key_ends.note_fetched(peer, digest),
+        Err(refusal) => tracing::warn!(%peer, %refusal, "cannot learn the peer's retired keys"),
     }
 }
 
@@ -62,8 +87,13 @@ async fn fetch(node: &Arc<Node>, peer: &NodeName) -> Result<(), Refusal> {
         let request = v1::FetchKeyEndsRequest { after: after.clone() };
         let page = node.peers.call(peer, |mut p| async move { p.fetch_key_ends(request).await }).await?.certificates;
         let is_last = page.len() < PAGE;
-        for certificate in page {
-            let key = learn(node, certificate_in(certificate)).await?.to_string();
+        for certificate in page.into_iter().map(certificate_in) {
+            let key = certificate.claimed().map_err(|_| violation())?.key.to_string();
+            if let Err(refusal) = learn(node, certificate).await
+                && refusal.reason != Reason::KeyExists
+            {
+                return Err(refusal);
+            }
             // Each key has really ended and names must ascend, so a peer cannot make this endless.
             if key <= after {
                 return Err(violation());

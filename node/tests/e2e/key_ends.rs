@@ -15,7 +15,7 @@ use tally_domain::approval::Verdict;
 use tally_domain::key::KeyRecord;
 use tally_domain::key::end::EndState;
 use tally_domain::ports::hsm::{Hsm as _, HsmError, SealingKeyId};
-use tally_domain::{HsmKeyRecord, HsmScheme, Purpose, Reason, Scheme};
+use tally_domain::{HsmKeyRecord, HsmScheme, Purpose, Reason, RequestId, Scheme};
 use tally_proto::v1;
 use tally_proto::v1::peer_service_client::PeerServiceClient;
 
@@ -88,8 +88,8 @@ async fn keys_are_retired_and_destroyed() {
     (0..4).for_each(|i| cluster.launch(i, &[]));
     cluster.all_serving().await;
     only_a_majority_that_permits_it_ends_a_signing_key(&cluster).await;
-    persons_see_the_key_and_decide(&cluster).await;
-    a_retired_key_signs_nothing_and_stays_known(&mut cluster).await;
+    let waiting = persons_see_the_key_and_decide(&cluster).await;
+    a_retired_key_signs_nothing_and_stays_known(&mut cluster, waiting).await;
     a_destroyed_share_is_nowhere(&mut cluster).await;
     a_home_that_was_away_destroys_its_key_once_no_freeze_holds_it(&mut cluster).await;
 
@@ -106,6 +106,62 @@ async fn keys_are_retired_and_destroyed() {
         let destroyed = report.key_ends.iter().filter(|line| line.state == EndState::Destroyed);
         assert_eq!(destroyed.map(|line| line.key.as_str()).collect::<Vec<_>>(), ["board", "fast", "jwt"]);
     }
+
+    // These change databases, so they come after the audit.
+    a_certificate_ends_no_other_key_of_its_name(&mut cluster).await;
+    a_home_without_the_record_destroys_its_key(&mut cluster).await;
+}
+
+/// Restarts a node without some rows.
+async fn forget(cluster: &mut Cluster, i: usize, rows: &str) {
+    cluster.kill(i);
+    let file = cluster.nodes[i].dir.join("data/tally.db");
+    rusqlite::Connection::open(file).unwrap().execute(&format!("DELETE FROM {rows}"), []).unwrap();
+    start(cluster, i, &[]).await;
+}
+
+async fn a_certificate_ends_no_other_key_of_its_name(cluster: &mut Cluster) {
+    for name in ["double", "taken"] {
+        create(&cluster.client("payouts-1"), name, Scheme::Ed25519, Purpose::Message).await;
+        comes_to(cluster, 2, name, "active").await;
+    }
+    let share = stored(cluster, 2, "sealed_share FROM key", "double");
+    for i in [1, 0] {
+        forget(cluster, i, "key WHERE name IN ('double', 'taken')").await;
+    }
+    for i in [0, 1, WITNESS] {
+        let all_there = async |c: Client| c.node().await.ok().filter(|n| n.peers.iter().all(|peer| peer.reachable));
+        until(cluster, i, "it must reach its peers", all_there).await;
+    }
+    let (client, spec) = (cluster.at(0), in_hsm_of(0, HsmScheme::Ed25519, Purpose::Message));
+    assert_eq!(reason(create_hsm(&client, "taken", &spec).await), Reason::KeyExists, "the others ask the holder");
+
+    cluster.kill(2);
+    for name in ["double", "later"] {
+        create_hsm(&client, name, &spec).await.unwrap();
+        for i in [1, WITNESS] {
+            comes_to(cluster, i, name, "active").await;
+        }
+        retire(&client, name).await.unwrap();
+    }
+    destroy(&client, "double").await.unwrap();
+    start(cluster, 2, &[]).await;
+    // Certificates come in the order of their names.
+    comes_to(cluster, 2, "later", "retired").await;
+    let holder = destroy(&client, "double").await.unwrap().nodes.remove(2);
+    assert_eq!((holder.state, holder.reason), (None, Some(Reason::KeyExists)));
+    assert_eq!(cluster.at(2).key(&key("double")).await.unwrap().state, "active");
+    assert_eq!(stored(cluster, 2, "sealed_share FROM key", "double"), share);
+}
+
+async fn a_home_without_the_record_destroys_its_key(cluster: &mut Cluster) {
+    let object = HsmKeyRecord::from_bytes(&stored(cluster, 0, "record FROM hsm_key", "later")).unwrap().object();
+    forget(cluster, 0, "hsm_key WHERE name = 'later'").await;
+    let everywhere =
+        async |c: Client| destroy(&c, "later").await.ok().filter(|e| e.missing(EndState::Destroyed).is_empty());
+    until(cluster, 1, "all must destroy it", everywhere).await;
+    let token = tokio::task::block_in_place(|| at_token(&cluster.nodes[0].token));
+    assert!(matches!(token.sign(object, HsmScheme::Ed25519, vec![1; 32]).await, Err(HsmError::KeyNotFound { .. })));
 }
 
 async fn only_a_majority_that_permits_it_ends_a_signing_key(cluster: &Cluster) {
@@ -153,7 +209,8 @@ fn proposal(cluster: &Cluster, order: Order) -> v1::ProposeKeyEndRequest {
     v1::ProposeKeyEndRequest { intent, bundle_digest, ..Default::default() }
 }
 
-async fn persons_see_the_key_and_decide(cluster: &Cluster) {
+/// Gives a request that still waits.
+async fn persons_see_the_key_and_decide(cluster: &Cluster) -> RequestId {
     let client = cluster.at(0);
     let public_key: String = create_board(&client).await.iter().map(|byte| format!("{byte:02x}")).collect();
     retire(&cluster.at(WITNESS), "board").await.unwrap();
@@ -161,9 +218,9 @@ async fn persons_see_the_key_and_decide(cluster: &Cluster) {
     let unapproved = peer.propose_key_end(proposal(cluster, Order::destroy_key(key("board")))).await;
     assert_eq!(raw::typed(unapproved).1, Reason::ApprovalsRequired);
 
-    let [rejected, cancelled, approved] =
-        [(); 3].map(|()| client.seal(Order::destroy_key(key("board")).valid_for(3_600_000)).unwrap());
-    for intent in [&rejected, &cancelled, &approved] {
+    let [rejected, cancelled, approved, waiting] =
+        [(); 4].map(|()| client.seal(Order::destroy_key(key("board")).valid_for(3_600_000)).unwrap());
+    for intent in [&rejected, &cancelled, &approved, &waiting] {
         assert_eq!(reason(client.destroy_key(intent).await), Reason::ApprovalsRequired);
         approves(&client, intent.request_id(), "alice").await.unwrap();
     }
@@ -188,9 +245,12 @@ async fn persons_see_the_key_and_decide(cluster: &Cluster) {
     let (_, explained) = tally(cluster, &format!("policy explain {id}"));
     assert!(explained.to_string().contains("destroy-board"), "{explained}");
     assert_eq!(destroy(&client, "board").await.unwrap().certified_by, id, "nobody is asked a second time");
+    assert_eq!(reason(client.destroy_key(&rejected).await), Reason::Rejected);
+    assert_eq!(reason(client.destroy_key(&cancelled).await), Reason::Cancelled);
+    waiting.request_id()
 }
 
-async fn a_retired_key_signs_nothing_and_stays_known(cluster: &mut Cluster) {
+async fn a_retired_key_signs_nothing_and_stays_known(cluster: &mut Cluster, waiting: RequestId) {
     let client = cluster.at(0);
     let (before, old) = (client.key(&key("fast")).await.unwrap(), client.seal(say("before")).unwrap());
     let signed = client.sign(&old).await.unwrap();
@@ -199,7 +259,10 @@ async fn a_retired_key_signs_nothing_and_stays_known(cluster: &mut Cluster) {
     let intent = client.seal(Order::retire_key(key("fast"))).unwrap();
     assert_eq!(reason(client.retire_key(&intent).await), Reason::Participants);
     sign(&client, say("two of four retire nothing")).await.unwrap();
+    // If one of the two lies, it makes a majority with the two that are away.
+    assert_eq!(reason(client.cancel_request(waiting).await), Reason::InDoubt);
     start(cluster, WITNESS, &[]).await;
+    client.cancel_request(waiting).await.unwrap();
     // A node repeats its vote after a restart.
     cluster.kill(1);
     start(cluster, 1, &[]).await;
