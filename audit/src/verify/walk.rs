@@ -1,5 +1,6 @@
 //! One log from its first leaf to its last: each leaf by itself, and against what the same node wrote before it.
 
+mod approvals;
 mod bundles;
 mod completed;
 mod contents;
@@ -9,7 +10,6 @@ mod keks;
 mod key_ends;
 mod keys;
 mod restored;
-mod said;
 mod tokens;
 
 pub(super) use frozen::Word;
@@ -40,7 +40,7 @@ const DISORDER_MS: u64 = 1_000;
 pub(super) struct Walk<'a> {
     roster: &'a Roster,
     approvers: &'a [&'a dyn Approvers],
-    said: said::Trace,
+    said: approvals::Trace,
     known: &'a Bundles,
     /// The log's contents.
     pub(super) report: Report,
@@ -102,7 +102,7 @@ impl<'a> Walk<'a> {
         let mut this = Self {
             roster: basis.roster,
             approvers: basis.approvers,
-            said: said::Trace::default(),
+            said: approvals::Trace::default(),
             known: basis.bundles,
             report,
             findings: Vec::new(),

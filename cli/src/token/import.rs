@@ -5,13 +5,13 @@
 
 mod answers;
 mod cells;
+mod columns;
 mod domain;
 mod layout;
 mod lines;
 mod names;
 mod object;
 mod rows;
-mod said;
 mod survey;
 
 use crate::output::{Progress, Shown, Usage, field};
@@ -19,11 +19,11 @@ use crate::profile::ProfileArg;
 use answers::{quoted, resumed};
 use anyhow::Context as _;
 use cells::Number;
+use columns::ColumnOptions;
 use domain::Asked;
 use lines::{Line, Lines};
 use names::Role;
 use rows::{Bad, Card, Read};
-use said::ColumnOptions;
 use serde_json::{Value, json};
 use std::collections::VecDeque;
 use std::fs::File;
@@ -173,7 +173,7 @@ impl Survey {
         let Some(layout) = &self.reading.layout else { return Vec::new() };
         let of = |name: &str, role: Role| {
             let all = layout.columns.iter().enumerate().filter(|(_, column)| column.role == role);
-            let all: Vec<_> = all.map(|(place, column)| said::told(&column.name, Some(place))).collect();
+            let all: Vec<_> = all.map(|(place, column)| columns::told(&column.name, Some(place))).collect();
             (!all.is_empty()).then(|| field(name, all.join(", ")))
         };
         let left_out = &self.found.left_out;

@@ -1,7 +1,7 @@
 //! Whether the token domain keeps whose a card is. A dry run asks for the domain; an import learns it from the first answers.
 
+use super::columns::option;
 use super::rows::Reading;
-use super::said::option;
 use super::survey::Survey;
 use crate::output::Usage;
 use crate::profile::ProfileArg;

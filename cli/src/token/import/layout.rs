@@ -3,8 +3,8 @@
 //! number, a verification code would be kept in clear.
 
 use super::cells::{self, SEPARATORS};
+use super::columns::{ColumnOptions, in_line, no_number, option, secret, shown, told, unknown};
 use super::names::{self, Role, plain};
-use super::said::{ColumnOptions, in_line, no_number, option, secret, shown, told, unknown};
 use crate::output::Usage;
 use zeroize::Zeroizing;
 

@@ -1,10 +1,10 @@
 //! A card out of a line: a row of a table, or a JSON object.
 
 use super::cells::{self, Look, Number};
+use super::columns::{self, ColumnOptions};
 use super::layout::Layout;
 use super::names::{self, Role};
 use super::object::{Object, Value};
-use super::said::{self, ColumnOptions};
 use crate::output::Usage;
 use tally_domain::{Reason, Subject};
 use tally_tokenization::pan::BadPan;
@@ -220,7 +220,7 @@ impl Reading {
             _ if is_said => Ok(None),
             _ if cells::is_quantity(text) => Ok(Some(Bad::SubjectShortened)),
             _ if names::may_be_persons(name) && !text.contains(|c: char| c.is_ascii_digit()) => {
-                Err(said::persons(name, place))
+                Err(columns::persons(name, place))
             }
             _ => Ok(None),
         }
@@ -242,7 +242,7 @@ impl Reading {
         let (mut number, mut subject, mut unknown) = (None, None, Vec::new());
         for (name, value) in &members {
             let place = match self.said.role(name, None) {
-                Role::Secret => return Err(said::secret(name, None)),
+                Role::Secret => return Err(columns::secret(name, None)),
                 Role::Ignored => continue,
                 Role::Unknown => {
                     unknown.push((name.as_str(), None));
@@ -256,9 +256,9 @@ impl Reading {
             }
         }
         if !unknown.is_empty() {
-            return Err(said::unknown(&unknown));
+            return Err(columns::unknown(&unknown));
         }
-        let no_text = |name| Ok(Read::Bad(Bad::Member { name: said::told(name, None) }));
+        let no_text = |name| Ok(Read::Bad(Bad::Member { name: columns::told(name, None) }));
         let number = match number {
             Some((_, Value::Text(number))) => cells::text(number).unwrap_or(number),
             Some((name, Value::Other)) => return no_text(name),

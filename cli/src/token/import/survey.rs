@@ -2,10 +2,10 @@
 //! that a column is misread.
 
 use super::cells::{Look, Number, is_cut, is_doubtful, look};
+use super::columns::{ColumnOptions, in_line, option};
 use super::layout::{Layout, Top};
 use super::lines::{Encoding, Line, Lines};
 use super::rows::{Bad, Read, Reading, object_in};
-use super::said::{ColumnOptions, in_line, option};
 use crate::output::Usage;
 use std::fmt::Display;
 use std::io;
