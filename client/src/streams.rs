@@ -98,7 +98,7 @@ impl Client {
                     let (endpoint, rule, lines_done) = (link.endpoint.to_string(), opened.rule, opened.lines_done);
                     return Ok(CardStream { to: Some(to), from, endpoint, rule, lines_done });
                 }
-                Ok(Err(status)) => refused = Some(more_telling(refused, self.elsewhere(&link.endpoint, &status)?)),
+                Ok(Err(status)) => refused = Some(more_telling(refused, self.retriable(&link.endpoint, &status)?)),
                 Err(late) => refused = Some(more_telling(refused, late)),
             }
         }
@@ -130,7 +130,7 @@ impl Client {
                         rule: opened.rule,
                     });
                 }
-                Ok(Err(status)) => refused = Some(more_telling(refused, self.elsewhere(&link.endpoint, &status)?)),
+                Ok(Err(status)) => refused = Some(more_telling(refused, self.retriable(&link.endpoint, &status)?)),
                 Err(late) => refused = Some(more_telling(refused, late)),
             }
         }
@@ -149,7 +149,7 @@ impl Client {
 
     /// Returns the error if another node should be asked: this one is not the home, or cannot be reached. Fails with
     /// any other.
-    fn elsewhere(&self, endpoint: &str, status: &Status) -> Result<ClientError, ClientError> {
+    fn retriable(&self, endpoint: &str, status: &Status) -> Result<ClientError, ClientError> {
         let error = ClientError::from_status(endpoint, status);
         let home = error.refused().is_some_and(|refused| refused.reason == Reason::HomeNode);
         if home || matches!(error, ClientError::Unreachable { .. }) { Ok(error) } else { Err(error) }

@@ -13,8 +13,8 @@ use tally_domain::ports::store::tokens::{
     WrappedKey,
 };
 use tally_domain::ports::store::{
-    ApprovalRow, ApprovalWrite, AttemptId, BundleWrite, CancellationRow, ClaimRequest, FreezeWrite, KekWrite,
-    NamedLine, Step, WaitingRow, Write,
+    ApprovalRow, ApprovalWrite, AttemptId, BundleWrite, CancellationRow, FreezeWrite, KekWrite, NamedLine, ReserveId,
+    Step, WaitingRow, Write,
 };
 use tally_domain::token::{Bin, Brand, DataKeyNumber, Fingerprint, IndexKeyNumber, Last4, Reuse, Token, TokenDomain};
 use tally_domain::{
@@ -31,8 +31,8 @@ fn attempt(n: u8) -> AttemptId {
     AttemptId { tenant: world::tenant(), request: request(n), attempt: Attempt(1) }
 }
 
-fn claim_request(n: u8) -> Write {
-    Write::ClaimRequest(ClaimRequest {
+fn reserve_id(n: u8) -> Write {
+    Write::ReserveId(ReserveId {
         tenant: world::tenant(),
         request: request(n),
         intent_digest: Digest([n; 32]),
@@ -112,17 +112,17 @@ fn attempts() -> Vec<Write> {
     let by = vec![("context.tx.to".to_owned(), "0x07".to_owned())];
     let tenant = world::tenant();
     vec![
-        claim_request(1),
+        reserve_id(1),
         Write::Vote { attempt: attempt(1), statement: bytes("vote"), body: bytes("body") },
         claim(1, 0, 100),
         Write::NameLine(NamedLine { line: line(), limit, by }),
         Write::Release { attempt: attempt(1), partial: bytes("partial"), certificate: bytes("certificate") },
         Write::Complete { tenant: tenant.clone(), request: request(1), result: bytes("result"), at: NOW },
-        claim_request(2),
+        reserve_id(2),
         Write::Vote { attempt: attempt(2), statement: bytes("vote"), body: bytes("body") },
         claim(2, 200, 300),
         Write::Abandon { attempt: attempt(2), statement: bytes("abandoned") },
-        claim_request(3),
+        reserve_id(3),
         Write::Refuse { tenant, request: request(3), reason: "EXPIRED".into(), at: NOW },
     ]
 }
@@ -149,10 +149,10 @@ fn waiting() -> Vec<Write> {
     };
     let cancelled = CancellationRow { tenant, request: request(5), envelope: bytes("cancellation"), at: NOW };
     vec![
-        claim_request(4),
+        reserve_id(4),
         Write::Approval(ApprovalWrite::Await(waiting)),
         Write::Approval(ApprovalWrite::Put(approval)),
-        claim_request(5),
+        reserve_id(5),
         Write::Approval(ApprovalWrite::Cancel(cancelled)),
     ]
 }
@@ -246,7 +246,7 @@ fn cards() -> Vec<Write> {
 pub fn next() -> Step {
     let writes = vec![
         Write::Vault(VaultWrite::Use { domain: domain(), token: token(1).token, at: NOW }),
-        claim_request(6),
+        reserve_id(6),
         Write::Vote { attempt: attempt(6), statement: b"vote".to_vec(), body: b"body".to_vec() },
         claim(6, 400, 500),
     ];

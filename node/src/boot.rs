@@ -21,7 +21,7 @@ use crate::disk;
 use crate::log::checkpoint;
 use crate::net::connections::Connections;
 use crate::net::links::Peers;
-use crate::net::load::Admission;
+use crate::net::load::Load;
 use crate::net::tls::Tls;
 use crate::node::approvals::Approvals;
 use crate::node::bans::Bans;
@@ -134,7 +134,7 @@ pub async fn boot(config: Config) -> anyhow::Result<(Arc<Node>, Tls, Unread)> {
         named_lines: NamedLines::default(),
         logged_decisions: LoggedDecisions::default(),
         checkpoints: Checkpoints::default(),
-        admission: Arc::new(Admission::new(metrics.clone())),
+        load: Arc::new(Load::new(metrics.clone())),
         metrics,
         reload: LastReload::default(),
         last_signed,

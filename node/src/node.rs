@@ -29,7 +29,7 @@ pub use crate::clock::now;
 use crate::config::Config;
 use crate::net::connections::Connections;
 use crate::net::links::Peers;
-use crate::net::load::Admission;
+use crate::net::load::Load;
 use crate::net::tls::Tls;
 pub use crate::randomness::fresh_rng;
 use crate::watch::metrics::{Metrics, names};
@@ -136,7 +136,7 @@ pub struct Node {
     /// How the last reload ended.
     pub reload: LastReload,
     /// Bounds the calls that the node works on and those that wait.
-    pub admission: Arc<Admission>,
+    pub load: Arc<Load>,
     /// When this start began.
     pub started_at: UnixMillis,
     /// This node was restored from an older copy, and its peers' operators have not accepted it.

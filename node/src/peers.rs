@@ -48,7 +48,7 @@ async fn own(node: &Arc<Node>, seen: u64) -> Result<v1::Greeting, Refusal> {
         edition: Edition::NEWEST.number(),
         proof: log::proof::proof(node, seen, size).await?,
         earlier: wire::starts_out(&node.earlier_starts),
-        bans: bans::told(node),
+        bans: bans::for_greeting(node),
     })
 }
 

@@ -14,14 +14,14 @@ pub struct BundleError {
     /// The file, by its path in the bundle.
     pub file: String,
     /// Where in the file; none when it is about the file as a whole.
-    pub place: Option<Place>,
+    pub place: Option<SourceLocation>,
     /// What is wrong.
     pub problem: Problem,
 }
 
 /// A position in a text file, both counted from 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Place {
+pub struct SourceLocation {
     /// Line.
     pub line: usize,
     /// Column, in characters.
@@ -31,7 +31,7 @@ pub struct Place {
 impl fmt::Display for BundleError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.place {
-            Some(Place { line, column }) => write!(f, "{}:{line}:{column}: {}", self.file, self.problem),
+            Some(SourceLocation { line, column }) => write!(f, "{}:{line}:{column}: {}", self.file, self.problem),
             None => write!(f, "{}: {}", self.file, self.problem),
         }
     }
@@ -47,11 +47,11 @@ impl BundleError {
 
     /// About what is at a byte of the file's text.
     pub(crate) fn at(file: &str, text: &str, byte: usize, problem: Problem) -> Self {
-        Self { file: file.into(), place: Some(Place::of_byte(text, byte)), problem }
+        Self { file: file.into(), place: Some(SourceLocation::of_byte(text, byte)), problem }
     }
 }
 
-impl Place {
+impl SourceLocation {
     pub(crate) fn of_byte(text: &str, byte: usize) -> Self {
         // A position inside a character is that of the character.
         let end = (0..=byte.min(text.len())).rev().find(|b| text.is_char_boundary(*b)).unwrap_or(0);

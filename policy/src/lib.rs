@@ -48,7 +48,7 @@ pub use decide::{
     decide_approved,
 };
 pub use diff::{Change, Direction, Taken, changes, takes_only_from, tightened_for_0_1, tightens_only};
-pub use error::{BundleError, OpenError, Place, Problem};
+pub use error::{BundleError, OpenError, Problem, SourceLocation};
 pub use example::EXAMPLE;
 pub use limits_shown::LimitShown;
 pub use rules::{DEPTH_MAX, Effect, RULE_MAX_BYTES, RULES_MAX, Rule};

@@ -54,7 +54,7 @@ fn what_is_not_as_expected_is_shown_beside_what_was() {
 #[test]
 fn thresholds_that_no_case_meets_are_named() {
     let files = changed(CASES, "amount = \"1001\"", "amount = \"1002\"");
-    let place = |line, column| tally_policy::Place { line, column };
+    let place = |line, column| tally_policy::SourceLocation { line, column };
     let expected =
         Threshold { file: "policy.cedar".into(), place: place(8, 54), is: "1000".into(), could_be: "1001".into() };
     assert_eq!(missed(&files), [expected]);

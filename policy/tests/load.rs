@@ -19,7 +19,9 @@ use common::bundle::*;
 use proptest::prelude::*;
 use tally_domain::Edition;
 use tally_domain::quorum::Tolerance;
-use tally_policy::{BUNDLE_MAX_BYTES, Bundle, DEPTH_MAX, Effect, FILES_MAX, Place, Problem, RULE_MAX_BYTES, RULES_MAX};
+use tally_policy::{
+    BUNDLE_MAX_BYTES, Bundle, DEPTH_MAX, Effect, FILES_MAX, Problem, RULE_MAX_BYTES, RULES_MAX, SourceLocation,
+};
 
 #[test]
 fn the_example_loads_and_is_summed_up() {
@@ -78,7 +80,7 @@ fn sizes_are_limited() {
     let rules = |n| (0..n).map(rule).collect::<String>();
     assert_eq!(bundle(&with("policy.cedar", &rules(RULES_MAX))).rules().count(), RULES_MAX);
     let e = refused(&with("policy.cedar", &rules(RULES_MAX + 1)));
-    assert_eq!(e.place, Some(Place { line: RULES_MAX + 1, column: 1 }));
+    assert_eq!(e.place, Some(SourceLocation { line: RULES_MAX + 1, column: 1 }));
     let described = |n| format!("@id(\"r\") @description(\"{}\") forbid (principal, action, resource);", "x".repeat(n));
     let room = RULE_MAX_BYTES - described(0).len();
     bundle(&with("policy.cedar", &described(room)));

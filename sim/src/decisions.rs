@@ -4,7 +4,7 @@
 use crate::cluster::{Cluster, Stop};
 use crate::journal::RequestKey;
 use tally_audit::event::{Origin, What};
-use tally_domain::ports::store::{ClaimRequest, Step, Write};
+use tally_domain::ports::store::{ReserveId, Step, Write};
 use tally_domain::{NodeName, Refusal};
 use tally_signer::admit::{self, Opened};
 use tally_signer::recovery::stored_result;
@@ -77,7 +77,7 @@ impl Cluster {
 
     pub(crate) fn claim(&self, opened: &Opened) -> Write {
         let intent = opened.intent();
-        Write::ClaimRequest(ClaimRequest {
+        Write::ReserveId(ReserveId {
             tenant: intent.tenant.clone(),
             request: intent.request_id,
             intent_digest: opened.digest(),

@@ -9,7 +9,7 @@ use rand::{RngExt as _, SeedableRng as _};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use tally_audit::event::{Origin, What};
-use tally_domain::ports::store::{ClaimRequest, Step, Write};
+use tally_domain::ports::store::{ReserveId, Step, Write};
 use tally_domain::{KeySpec, NodeName, PartyIndex, Refusal, Scheme, Threshold};
 use tally_signer::admit;
 use tally_signer::boot::BootIdentity;
@@ -262,7 +262,7 @@ impl Making {
 
 fn claim(permit: &Permit<KeySpec>, boot: &BootIdentity) -> Step {
     let (intent, opened) = (permit.intent(), permit.opened());
-    let claim = ClaimRequest {
+    let claim = ReserveId {
         tenant: intent.tenant.clone(),
         request: intent.request_id,
         intent_digest: opened.digest(),
@@ -286,5 +286,5 @@ fn claim(permit: &Permit<KeySpec>, boot: &BootIdentity) -> Step {
         limits: Vec::new(),
     };
     let leaves = vec![boot.leaf(START_OF_TIME, received), boot.leaf(START_OF_TIME, decided)];
-    Step { writes: vec![Write::ClaimRequest(claim)], leaves }
+    Step { writes: vec![Write::ReserveId(claim)], leaves }
 }

@@ -15,8 +15,8 @@ use tally_domain::boot::Statement;
 use tally_domain::claim::LineMemory;
 use tally_domain::key::KeyState;
 use tally_domain::ports::store::{
-    ApprovalRow, AttemptId, AttemptRow, AttemptState, ClaimRequest, Conflict, FreezeState, FreezeWrite, RequestRow,
-    RequestState, Step, StoreError, WaitingRow, Write,
+    ApprovalRow, AttemptId, AttemptRow, AttemptState, Conflict, FreezeState, FreezeWrite, RequestRow, RequestState,
+    ReserveId, Step, StoreError, WaitingRow, Write,
 };
 use tally_domain::{Attempt, Freeze, Incarnation, KeyName, LineId, NodeName, PersonName, RequestId, Tenant};
 use tally_signer::freeze::{Freezes, Frozen};
@@ -94,7 +94,7 @@ impl Journal {
     }
 
     /// One request.
-    pub fn request(&self, key: &RequestKey) -> Option<(&ClaimRequest, &RequestState)> {
+    pub fn request(&self, key: &RequestKey) -> Option<(&ReserveId, &RequestState)> {
         self.rows.requests.get(key).map(|row| (&row.claim, &row.state))
     }
 

@@ -29,7 +29,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use tally_audit::{Event, What};
 use tally_domain::ports::store::tokens::Vault as _;
-use tally_domain::ports::store::{AttemptId, ClaimRequest, Step, Store as _, Write};
+use tally_domain::ports::store::{AttemptId, ReserveId, Step, Store as _, Write};
 use tally_domain::{Action, Attempt, ClientId, Digest, Incarnation, NodeName, RequestId, UnixMillis};
 use tally_store::SqliteStore;
 
@@ -72,7 +72,7 @@ fn step(n: u64, nth: usize) -> Step {
     let (tenant, request) = (tenant(), id(n));
     let attempt = AttemptId { tenant: tenant.clone(), request, attempt: Attempt(1) };
     let write = match nth {
-        0 => Write::ClaimRequest(ClaimRequest {
+        0 => Write::ReserveId(ReserveId {
             tenant,
             request,
             intent_digest: Digest::of(&request.0),

@@ -16,7 +16,7 @@ use crate::vault;
 use rusqlite::{Connection, params};
 use tally_domain::key::KeyState;
 use tally_domain::ports::store::rules::{self, Edit, FRONTIER_EVERY};
-use tally_domain::ports::store::{AttemptId, ClaimRequest, Committed, Step, StoreError, Write};
+use tally_domain::ports::store::{AttemptId, Committed, ReserveId, Step, StoreError, Write};
 use tally_domain::{Digest, Incarnation, KeyName, NodeName, RequestId, Tenant, UnixMillis};
 
 /// Applies a step; at the first error the rest is left.
@@ -48,7 +48,7 @@ fn make(c: &Connection, write: &Write, edit: Edit<'_>) -> Result<(), StoreError>
 
 fn store(c: &Connection, write: &Write) -> Result<(), StoreError> {
     match write {
-        Write::ClaimRequest(claim) => claim_request(c, claim),
+        Write::ReserveId(claim) => reserve_id(c, claim),
         Write::Unclaim { tenant, request } => unclaim(c, tenant, request),
         // The rules turn these into other edits.
         Write::Refuse { .. } | Write::CheckInterrupted { .. } => Ok(()),
@@ -93,7 +93,7 @@ fn store(c: &Connection, write: &Write) -> Result<(), StoreError> {
     }
 }
 
-fn claim_request(c: &Connection, w: &ClaimRequest) -> Result<(), StoreError> {
+fn reserve_id(c: &Connection, w: &ReserveId) -> Result<(), StoreError> {
     let sql = "INSERT INTO request (tenant, request, intent_digest, client, key, action, claimed_at, updated_at, voted)
                VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?7, 0)";
     let (tenant, key, at) = (w.tenant.as_str(), w.key.as_str(), w.at.0.cast_signed());
@@ -101,7 +101,7 @@ fn claim_request(c: &Connection, w: &ClaimRequest) -> Result<(), StoreError> {
         .map(|_| ())
 }
 
-fn replace_intent(c: &Connection, w: &ClaimRequest) -> Result<(), StoreError> {
+fn replace_intent(c: &Connection, w: &ReserveId) -> Result<(), StoreError> {
     let sql = "UPDATE request SET intent_digest = ?3, key = ?4, action = ?5, claimed_at = ?6, updated_at = ?6,
                refused = NULL WHERE tenant = ?1 AND request = ?2";
     let (tenant, key, at) = (w.tenant.as_str(), w.key.as_str(), w.at.0.cast_signed());

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use tally_domain::detached::ContentId;
 use tally_domain::key::KeyState;
 use tally_domain::ports::store::{
-    AttemptRow, AttemptState, CheckpointRow, ClaimRequest, HsmKeyRow, KeyRow, PeerHead, RequestRow, RequestState,
+    AttemptRow, AttemptState, CheckpointRow, HsmKeyRow, KeyRow, PeerHead, RequestRow, RequestState, ReserveId,
     StoreError,
 };
 use tally_domain::{Action, Attempt, Digest, Incarnation, KeyName, NodeName, RequestId, Tenant, UnixMillis};
@@ -128,7 +128,7 @@ fn request_row(row: &Row<'_>) -> Result<RequestRow, StoreError> {
         (None, None) => RequestState::Received,
     };
     Ok(RequestRow {
-        claim: ClaimRequest {
+        claim: ReserveId {
             tenant: name(row, 0)?,
             request: RequestId(column(row, 1)?),
             intent_digest: Digest(column(row, 2)?),

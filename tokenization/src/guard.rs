@@ -25,7 +25,7 @@ const GUESSES: u64 = 100_000;
 /// First digits of most cards that are known from elsewhere, such as receipts.
 const KNOWN_ELSEWHERE: usize = 6;
 
-/// Most places (client, first digits, last digits) that are remembered: some 60 MB at worst. A card number has up to
+/// Most buckets (client, first digits, last digits) that are remembered: some 60 MB at worst. A card number has up to
 /// two.
 pub const PLACES_MAX: usize = 200_000;
 
@@ -36,7 +36,7 @@ pub struct GuardLimits {
     pub distinct_max: usize,
     /// Within this time, or longer if few card numbers share those digits.
     pub window_ms: u64,
-    /// Most places (client, first digits, last digits) to remember.
+    /// Most buckets (client, first digits, last digits) to remember.
     pub places_max: usize,
 }
 
@@ -58,14 +58,14 @@ pub struct Guarded {
 pub struct Guard {
     limits: GuardLimits,
     secret: SecretBytes,
-    places: BTreeMap<Place, Vec<Seen>>,
-    /// The places, the first to forget at the beginning: the one with the fewest card numbers, and of those the one
-    /// longest unasked. A client that wants its own place forgotten has to fill all others to the same height.
-    order: BTreeSet<(usize, UnixMillis, Place)>,
+    buckets: BTreeMap<Bucket, Vec<Seen>>,
+    /// The buckets, the first to forget at the beginning: the one with the fewest card numbers, and of those the one
+    /// longest unasked. A client that wants its own bucket forgotten has to fill all others to the same height.
+    order: BTreeSet<(usize, UnixMillis, Bucket)>,
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-struct Place {
+struct Bucket {
     client: ClientId,
     kept: String,
 }
@@ -78,7 +78,7 @@ struct Seen {
 impl Guard {
     /// Starts with an empty memory. `secret` is drawn for this process, and never stored.
     pub fn new(limits: GuardLimits, secret: SecretBytes) -> Self {
-        Self { limits, secret, places: BTreeMap::new(), order: BTreeSet::new() }
+        Self { limits, secret, buckets: BTreeMap::new(), order: BTreeSet::new() }
     }
 
     /// Counts a client's question about a card number. One that it already asked about within the window does not
@@ -91,12 +91,12 @@ impl Guard {
         // Receipts of other companies show six digits at most; this product shows up to eight.
         let shown = pan.shown_first();
         let known = BTreeSet::from([shown.min(KNOWN_ELSEWHERE), shown]);
-        let places = known.into_iter().map(|digits| {
+        let buckets = known.into_iter().map(|digits| {
             let kept = format!("{}*{}", pan.first(digits), pan.last());
-            (Place { client: client.clone(), kept }, self.limits.window_ms.saturating_mul(longer(pan, digits)))
+            (Bucket { client: client.clone(), kept }, self.limits.window_ms.saturating_mul(longer(pan, digits)))
         });
-        let places: Vec<_> = places.collect();
-        let mut all: Vec<_> = places.into_iter().map(|(place, ms)| (self.take(&place), place, ms)).collect();
+        let buckets: Vec<_> = buckets.collect();
+        let mut all: Vec<_> = buckets.into_iter().map(|(bucket, ms)| (self.take(&bucket), bucket, ms)).collect();
         let mut refused: Option<Guarded> = None;
         for (seen, _, window_ms) in &mut all {
             seen.retain(|s| s.at.plus(*window_ms) > now);
@@ -106,20 +106,20 @@ impl Guard {
                 refused = Some(Guarded { retry_at });
             }
         }
-        for (mut seen, place, _) in all {
+        for (mut seen, bucket, _) in all {
             match seen.iter_mut().find(|s| s.mark == mark) {
                 _ if refused.is_some() => {}
                 Some(known) => known.at = known.at.max(now),
                 None => seen.push(Seen { mark, at: now }),
             }
-            self.put(place, seen);
+            self.put(bucket, seen);
         }
         refused.map_or(Ok(()), Err)
     }
 
-    /// How many places (client, first digits, last digits) are remembered.
-    pub fn places(&self) -> usize {
-        self.places.len()
+    /// How many buckets (client, first digits, last digits) are remembered.
+    pub fn buckets(&self) -> usize {
+        self.buckets.len()
     }
 
     fn mark(&self, pan: &Pan) -> [u8; 8] {
@@ -129,18 +129,18 @@ impl Guard {
         mark
     }
 
-    fn take(&mut self, place: &Place) -> Vec<Seen> {
-        let seen = self.places.remove(place).unwrap_or_default();
-        self.order.remove(&rank(place.clone(), &seen));
+    fn take(&mut self, bucket: &Bucket) -> Vec<Seen> {
+        let seen = self.buckets.remove(bucket).unwrap_or_default();
+        self.order.remove(&rank(bucket.clone(), &seen));
         seen
     }
 
-    fn put(&mut self, place: Place, seen: Vec<Seen>) {
-        self.order.insert(rank(place.clone(), &seen));
-        self.places.insert(place, seen);
-        while self.places.len() > self.limits.places_max {
+    fn put(&mut self, bucket: Bucket, seen: Vec<Seen>) {
+        self.order.insert(rank(bucket.clone(), &seen));
+        self.buckets.insert(bucket, seen);
+        while self.buckets.len() > self.limits.places_max {
             let Some((.., least)) = self.order.pop_first() else { break };
-            self.places.remove(&least);
+            self.buckets.remove(&least);
         }
     }
 }
@@ -153,6 +153,6 @@ fn longer(pan: &Pan, first: usize) -> u64 {
     (GUESSES / 10_u64.checked_pow(free).unwrap_or(GUESSES)).max(1)
 }
 
-fn rank(place: Place, seen: &[Seen]) -> (usize, UnixMillis, Place) {
-    (seen.len(), seen.iter().map(|s| s.at).max().unwrap_or(UnixMillis(0)), place)
+fn rank(bucket: Bucket, seen: &[Seen]) -> (usize, UnixMillis, Bucket) {
+    (seen.len(), seen.iter().map(|s| s.at).max().unwrap_or(UnixMillis(0)), bucket)
 }

@@ -22,20 +22,20 @@ pub enum Rotation {
 /// A running rotation.
 #[derive(Debug, PartialEq, Eq)]
 #[must_use]
-pub struct Running(Place);
+pub struct Running(Position);
 
 /// A paused rotation.
 #[derive(Debug, PartialEq, Eq)]
 #[must_use]
-pub struct Paused(Place);
+pub struct Paused(Position);
 
 /// A finished rotation. What is left under the old key can now be counted, and the key retired.
 #[derive(Debug, PartialEq, Eq)]
 #[must_use]
-pub struct Finished(Place);
+pub struct Finished(Position);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Place {
+struct Position {
     domain: TokenDomain,
     row: RotationRow,
 }
@@ -49,18 +49,20 @@ impl Rotation {
     /// The rotation that a stored row describes.
     pub fn of(domain: TokenDomain, row: RotationRow) -> Self {
         let state = row.state;
-        let place = Place { domain, row };
+        let position = Position { domain, row };
         match state {
-            RotationState::Running => Self::Running(Running(place)),
-            RotationState::Paused => Self::Paused(Paused(place)),
-            RotationState::Finished => Self::Finished(Finished(place)),
+            RotationState::Running => Self::Running(Running(position)),
+            RotationState::Paused => Self::Paused(Paused(position)),
+            RotationState::Finished => Self::Finished(Finished(position)),
         }
     }
 
     /// The row to store.
     pub fn row(&self) -> &RotationRow {
         match self {
-            Self::Running(Running(place)) | Self::Paused(Paused(place)) | Self::Finished(Finished(place)) => &place.row,
+            Self::Running(Running(position)) | Self::Paused(Paused(position)) | Self::Finished(Finished(position)) => {
+                &position.row
+            }
         }
     }
 }
@@ -79,7 +81,7 @@ impl Running {
         if self.after().is_some_and(|after| last <= *after) {
             return Err(Backwards);
         }
-        let Place { domain, row } = &mut self.0;
+        let Position { domain, row } = &mut self.0;
         row.done = row.done.saturating_add(u64::from(tokens));
         row.after = Some(last.clone());
         row.updated_at = at;
@@ -89,22 +91,22 @@ impl Running {
 
     /// Pauses the rotation.
     pub fn pause(self, at: UnixMillis) -> (Paused, CursorWrite) {
-        let (place, write) = self.0.become_state(RotationState::Paused, at);
-        (Paused(place), write)
+        let (position, write) = self.0.become_state(RotationState::Paused, at);
+        (Paused(position), write)
     }
 
     /// Finishes the rotation, because there is no token behind the last one.
     pub fn finish(self, at: UnixMillis) -> (Finished, CursorWrite) {
-        let (place, write) = self.0.become_state(RotationState::Finished, at);
-        (Finished(place), write)
+        let (position, write) = self.0.become_state(RotationState::Finished, at);
+        (Finished(position), write)
     }
 }
 
 impl Paused {
     /// Resumes the rotation.
     pub fn resume(self, at: UnixMillis) -> (Running, CursorWrite) {
-        let (place, write) = self.0.become_state(RotationState::Running, at);
-        (Running(place), write)
+        let (position, write) = self.0.become_state(RotationState::Running, at);
+        (Running(position), write)
     }
 }
 
@@ -115,7 +117,7 @@ impl Finished {
     }
 }
 
-impl Place {
+impl Position {
     fn become_state(mut self, state: RotationState, at: UnixMillis) -> (Self, CursorWrite) {
         self.row.state = state;
         self.row.updated_at = at;

@@ -40,7 +40,7 @@ const DISORDER_MS: u64 = 1_000;
 pub(super) struct Walk<'a> {
     roster: &'a Roster,
     approvers: &'a [&'a dyn Approvers],
-    said: approvals::Trace,
+    approvals: approvals::Trace,
     known: &'a Bundles,
     /// The log's contents.
     pub(super) report: Report,
@@ -102,7 +102,7 @@ impl<'a> Walk<'a> {
         let mut this = Self {
             roster: basis.roster,
             approvers: basis.approvers,
-            said: approvals::Trace::default(),
+            approvals: approvals::Trace::default(),
             known: basis.bundles,
             report,
             findings: Vec::new(),
@@ -221,7 +221,7 @@ impl<'a> Walk<'a> {
             What::KeyEndCertified { certificate } => self.key_end_certified(&certificate),
             What::KeyErased { key } => self.key_erased(key),
             What::Waiting(waiting) => self.waiting(&waiting),
-            What::Said { approval } => self.said(&approval),
+            What::Said { approval } => self.approval(&approval),
             What::Cancelled { cancellation } => self.cancelled(&cancellation),
             What::Bundle(event) => self.bundle(&event),
             What::Accepted { statement } => self.accepted(&statement),
@@ -300,7 +300,7 @@ impl<'a> Walk<'a> {
                 if (&intent.tenant, intent.request_id) != (&tenant, request_id) {
                     return Err(Problem::IntentMismatch { request: request_id, field: "request_id" });
                 }
-                self.said.permitted((tenant.clone(), request_id), &rule, bundle);
+                self.approvals.permitted((tenant.clone(), request_id), &rule, bundle);
                 self.permits.insert(((tenant.clone(), request_id), intent_digest, bundle));
                 self.report.permits.push(PermitLine { leaf, tenant, request_id, rule, summary });
                 Ok(())

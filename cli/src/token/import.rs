@@ -143,7 +143,7 @@ impl Import {
             field("rejected", format!("{rejected}, in {}", rejects_path.display())),
             field("lines before", from),
         ];
-        text.extend(survey.columns_told());
+        text.extend(survey.column_lines());
         let document = json!({
             "verdict": "permitted", "rule": stream.rule, "import": id.to_string(), "tokens": tally.tokens,
             "created": tally.created, "rejected": rejected, "lines_before": from,
@@ -169,11 +169,11 @@ impl Survey {
     }
 
     /// What was read as what, for people.
-    fn columns_told(&self) -> Vec<String> {
+    fn column_lines(&self) -> Vec<String> {
         let Some(layout) = &self.reading.layout else { return Vec::new() };
         let of = |name: &str, role: Role| {
             let all = layout.columns.iter().enumerate().filter(|(_, column)| column.role == role);
-            let all: Vec<_> = all.map(|(place, column)| columns::told(&column.name, Some(place))).collect();
+            let all: Vec<_> = all.map(|(place, column)| columns::label(&column.name, Some(place))).collect();
             (!all.is_empty()).then(|| field(name, all.join(", ")))
         };
         let left_out = &self.found.left_out;
@@ -193,7 +193,7 @@ impl Survey {
         let mut text =
             vec![format!("{file} can be imported; nothing was sent"), field("encoding", self.encoding.name())];
         text.extend(asked.map(|asked| field("domain", &asked.told)));
-        text.extend(self.columns_told());
+        text.extend(self.column_lines());
         let masked =
             first.as_ref().map_or_else(String::new, |(line, card)| format!(", the first {card} in line {line}"));
         text.push(field("cards", format!("{}{masked}", self.found.good())));

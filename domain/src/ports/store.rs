@@ -49,7 +49,7 @@ pub enum Write {
     /// With another digest: [`Conflict::RequestDigest`]. But if the request [yields](RequestRow::yields_to), and this
     /// node has neither voted nor claimed anything for it and knows no person's verdict on it, the new intent takes
     /// over the id.
-    ClaimRequest(ClaimRequest),
+    ReserveId(ReserveId),
     /// Frees a request id that this node reserved for one intent while other nodes reserved it for another. Does
     /// nothing once this node has voted for the request, in an attempt or outside one, has a result or knows a person's
     /// verdict on it.

@@ -32,7 +32,7 @@ fn key_use(node: &Node, name: &KeyName, state: KeyState) -> v1::KeyUse {
 /// How many calls and requests are in progress.
 pub fn load(node: &Node) -> v1::Load {
     let count = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
-    let (calls, queued) = node.admission.counts();
+    let (calls, queued) = node.load.counts();
     v1::Load { calls: count(calls), queued: count(queued), requests: count(node.inflight.count()) }
 }
 

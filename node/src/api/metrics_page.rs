@@ -115,10 +115,10 @@ impl Page {
     async fn read(&self) {
         let node = &self.node;
         let set = |metric, value: f64| node.metrics.set(metric, &[], value);
-        let (calls, queued) = node.admission.counts();
+        let (calls, queued) = node.load.counts();
         set(&names::CALLS_PENDING, number(calls));
         set(&names::CALLS_QUEUED, number(queued));
-        set(&names::CALLS_LIMIT, number(node.admission.room()));
+        set(&names::CALLS_LIMIT, number(node.load.room()));
         set(&names::SESSIONS, number(node.sessions.count()));
         set(&names::REQUESTS, number(node.inflight.count()));
         set(&names::LAST_SIGNATURE, node.last_signed.latest().map_or(0.0, |at| seconds(at.0)));

@@ -100,7 +100,7 @@ async fn sign_in_slot(
 ) -> Result<v1::SignResponse, Status> {
     let end = Instant::now() + deadline::CALL_MAX;
     let work = async {
-        let slot = node.admission.take_signature_slot(caller).await.map_err(|r| status(&r))?;
+        let slot = node.load.take_signature_slot(caller).await.map_err(|r| status(&r))?;
         deadline::run_until(end, slot, sign_one(node, client, intent)).await
     };
     tokio::time::timeout_at(end, work).await.unwrap_or_else(|_| Err(refused(Reason::Deadline)))

@@ -17,7 +17,7 @@ use tally_domain::cancel::{BadCancellation, Cancellation};
 use tally_domain::dsse::Envelope;
 use tally_domain::key::end::{KeyEnd, KeyEndCertificate};
 use tally_domain::ports::store::{
-    ApprovalWrite, AttemptState, CancellationRow, ClaimRequest, Conflict, RequestState, Step, StoreError, Write,
+    ApprovalWrite, AttemptState, CancellationRow, Conflict, RequestState, ReserveId, Step, StoreError, Write,
 };
 use tally_domain::{Action, ClientId, NodeName, Reason, Refusal, RequestId, Tenant};
 use tally_proto::v1;
@@ -182,7 +182,7 @@ async fn learn(node: &Arc<Node>, envelope: &Envelope, asked: &Cancellation) -> R
 
 fn step(node: &Node, envelope: &Envelope, asked: &Cancellation) -> Step {
     let (tenant, request, at) = (asked.tenant.clone(), asked.request_id, now());
-    let claim = ClaimRequest {
+    let claim = ReserveId {
         tenant: tenant.clone(),
         request,
         intent_digest: asked.intent_digest,
@@ -193,7 +193,7 @@ fn step(node: &Node, envelope: &Envelope, asked: &Cancellation) -> Step {
     };
     let row = CancellationRow { tenant, request, envelope: envelope.encode_to_vec(), at };
     Step {
-        writes: vec![Write::ClaimRequest(claim), Write::Approval(ApprovalWrite::Cancel(row))],
+        writes: vec![Write::ReserveId(claim), Write::Approval(ApprovalWrite::Cancel(row))],
         leaves: vec![node.leaf(What::Cancelled { cancellation: envelope.clone() })],
     }
 }

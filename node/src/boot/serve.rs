@@ -19,7 +19,7 @@ use crate::net::connections::accept;
 use crate::net::expiry::Expiring;
 use crate::net::gate::Gate;
 use crate::net::links::PEER_MESSAGE_MAX_BYTES;
-use crate::net::load::Admitted;
+use crate::net::load::Shedding;
 use crate::net::stop_signal;
 use crate::net::typed_errors::TypedErrors;
 use crate::node::Node;
@@ -84,7 +84,7 @@ pub async fn run(config: Config) -> anyhow::Result<()> {
         .layer(Counted(node.metrics.clone()))
         .layer(Traced)
         .layer(Expiring)
-        .layer(Admitted(node.admission.clone()))
+        .layer(Shedding(node.load.clone()))
         .layer(Gate(gate))
         .layer(TypedErrors)
         .add_service(health_service)

@@ -140,7 +140,7 @@ async fn signed(
         note: format!("{method} at {}", endpoint.node.name()),
         cluster: endpoint.node.config.cluster.clone(),
     };
-    let slot = timeout_at(until, endpoint.node.admission.take_signature_slot(caller)).await.map_err(late)?;
+    let slot = timeout_at(until, endpoint.node.load.take_signature_slot(caller)).await.map_err(late)?;
     let slot = slot.map_err(refused)?;
     let envelope = endpoint.key.seal(PAYLOAD_TYPE, intent.to_bytes());
     let (node, client) = (endpoint.node.clone(), client.id.clone());

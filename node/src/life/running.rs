@@ -50,7 +50,7 @@ impl Running {
     pub fn with_permit(&self, mut step: Step) -> Step {
         let Request { node, opened, origin } = &self.request;
         if let Some(UnloggedPermit { rule, summary }) = &self.unlogged {
-            step.writes.insert(0, decisions::claim(opened));
+            step.writes.insert(0, decisions::reserve_id(opened));
             step.leaves.splice(0..0, decisions::permit_leaves(node, opened, origin.clone(), rule, summary));
         }
         step

@@ -67,7 +67,7 @@ const WORK: [&str; 18] = [
 const PEER: &str = "/tally.v1.PeerService/";
 
 /// Counts the calls of all callers, and gives out slots for work.
-pub struct Admission {
+pub struct Load {
     metrics: Arc<Metrics>,
     /// Calls of each caller.
     callers: Mutex<HashMap<String, Arc<AtomicUsize>>>,
@@ -97,7 +97,7 @@ impl Drop for Held {
     }
 }
 
-impl Admission {
+impl Load {
     /// Starts without calls.
     pub fn new(metrics: Arc<Metrics>) -> Self {
         Self { metrics, callers: Mutex::default(), work: Arc::default(), queued: Arc::default() }
@@ -165,24 +165,24 @@ impl Admission {
 
 /// Wraps a service: each call begins when there is a slot for it, and ends with the caller's deadline.
 #[derive(Clone)]
-pub struct Admitted(pub Arc<Admission>);
+pub struct Shedding(pub Arc<Load>);
 
-/// See [`Admitted`].
+/// See [`Shedding`].
 #[derive(Clone)]
-pub struct Admitting<S> {
+pub struct Shedder<S> {
     inner: S,
-    admission: Arc<Admission>,
+    load: Arc<Load>,
 }
 
-impl<S> Layer<S> for Admitted {
-    type Service = Admitting<S>;
+impl<S> Layer<S> for Shedding {
+    type Service = Shedder<S>;
 
-    fn layer(&self, inner: S) -> Admitting<S> {
-        Admitting { inner, admission: self.0.clone() }
+    fn layer(&self, inner: S) -> Shedder<S> {
+        Shedder { inner, load: self.0.clone() }
     }
 }
 
-impl<S, B> Service<http::Request<B>> for Admitting<S>
+impl<S, B> Service<http::Request<B>> for Shedder<S>
 where
     S: Service<http::Request<B>, Response = http::Response<Body>> + Clone + Send + 'static,
     S::Future: Send,
@@ -201,14 +201,14 @@ where
         let clone = self.inner.clone();
         // The instance that was polled ready must take the call, not its clone.
         let mut inner = std::mem::replace(&mut self.inner, clone);
-        let admission = self.admission.clone();
+        let load = self.load.clone();
         let caller = request.extensions().get::<Caller>().map(|caller| caller.key().to_owned()).unwrap_or_default();
         let path = request.uri().path().to_owned();
         let end = Instant::now() + deadline::from_headers(request.headers());
         Box::pin(async move {
             let late = || Ok(reply::status(&Reason::Deadline.into()).into_http());
             let work = async {
-                match admission.take_slot(&caller, &path).await {
+                match load.take_slot(&caller, &path).await {
                     // The slot came too late: the caller has gone.
                     Ok(_) if Instant::now() >= end => late(),
                     Ok(slot) => deadline::run_until(end, Arc::new(slot), inner.call(request)).await,
@@ -228,8 +228,8 @@ mod tests {
     const WORK_OF_ONE_MAX: usize = WORK_MAX / 4 * 3;
     use tokio::task::JoinSet;
 
-    fn admission() -> Arc<Admission> {
-        Arc::new(Admission::new(Arc::default()))
+    fn load() -> Arc<Load> {
+        Arc::new(Load::new(Arc::default()))
     }
 
     /// Lets all tasks come as far as they can.
@@ -240,17 +240,12 @@ mod tests {
     }
 
     /// Calls that never end: those that have or wait for a slot, and how many were refused.
-    async fn flood(
-        admission: &Arc<Admission>,
-        caller: &'static str,
-        path: &'static str,
-        calls: usize,
-    ) -> (JoinSet<()>, usize) {
+    async fn flood(load: &Arc<Load>, caller: &'static str, path: &'static str, calls: usize) -> (JoinSet<()>, usize) {
         let (mut tasks, refused) = (JoinSet::new(), Arc::new(AtomicUsize::new(0)));
         for _ in 0..calls {
-            let (admission, refused) = (admission.clone(), refused.clone());
+            let (load, refused) = (load.clone(), refused.clone());
             tasks.spawn(async move {
-                match admission.take_slot(caller, path).await {
+                match load.take_slot(caller, path).await {
                     Ok(_slot) => std::future::pending().await,
                     Err(refusal) => {
                         assert_eq!(refusal.reason, Reason::Overloaded);
@@ -265,41 +260,41 @@ mod tests {
 
     #[tokio::test]
     async fn one_client_that_floods_leaves_room_for_another_and_for_peers() {
-        let admission = admission();
-        let (_hog, refused) = flood(&admission, "hog", SIGN, 1_000).await;
+        let load = load();
+        let (_hog, refused) = flood(&load, "hog", SIGN, 1_000).await;
         assert_eq!(refused, 1_000 - CALLS_OF_ONE_MAX);
-        assert_eq!(admission.counts(), (CALLS_OF_ONE_MAX, CALLS_OF_ONE_MAX - WORK_OF_ONE_MAX));
+        assert_eq!(load.counts(), (CALLS_OF_ONE_MAX, CALLS_OF_ONE_MAX - WORK_OF_ONE_MAX));
         // At once: not after what waits.
-        let now = |caller, path| admission.take_slot(caller, path).now_or_never().expect("this waits").map(drop);
+        let now = |caller, path| load.take_slot(caller, path).now_or_never().expect("this waits").map(drop);
         now("honest", SIGN).unwrap();
         now("node-2", "/tally.v1.PeerService/ProposeSign").unwrap();
-        let (_peer, refused) = flood(&admission, "node-2", "/tally.v1.PeerService/Deliver", 300).await;
+        let (_peer, refused) = flood(&load, "node-2", "/tally.v1.PeerService/Deliver", 300).await;
         assert_eq!(refused, 300 - CALLS_OF_A_PEER_MAX);
     }
 
     #[tokio::test]
     async fn when_all_wait_the_queue_ends_and_freezes_do_not_wait() {
-        let admission = admission();
+        let load = load();
         let (mut hogs, mut refused) = (Vec::new(), 0);
         for hog in ["a", "b", "c", "d"] {
-            let (tasks, more) = flood(&admission, hog, SIGN, CALLS_OF_ONE_MAX).await;
+            let (tasks, more) = flood(&load, hog, SIGN, CALLS_OF_ONE_MAX).await;
             hogs.push(tasks);
             refused += more;
         }
-        assert_eq!(admission.counts(), (WORK_MAX + QUEUE_MAX, QUEUE_MAX));
+        assert_eq!(load.counts(), (WORK_MAX + QUEUE_MAX, QUEUE_MAX));
         assert_eq!(refused, 4 * CALLS_OF_ONE_MAX - WORK_MAX - QUEUE_MAX);
-        let now = |path| admission.take_slot("honest", path).now_or_never().expect("this waits").map(drop);
+        let now = |path| load.take_slot("honest", path).now_or_never().expect("this waits").map(drop);
         assert_eq!(now(SIGN).unwrap_err().reason, Reason::Overloaded);
         now("/tally.v1.FreezeService/Freeze").unwrap();
         drop(hogs);
         settle().await;
-        assert_eq!(admission.counts(), (0, 0));
+        assert_eq!(load.counts(), (0, 0));
         now(SIGN).unwrap();
     }
 
     #[tokio::test]
     async fn what_a_caller_no_longer_waits_for_is_not_begun() {
-        let admission = admission();
+        let load = load();
         let (begun, seen) = (Arc::new(AtomicUsize::new(0)), Arc::new(Mutex::new(None)));
         let (count, left) = (begun.clone(), seen.clone());
         let service = tower::service_fn(move |_: http::Request<()>| {
@@ -310,7 +305,7 @@ mod tests {
                 Ok::<_, std::convert::Infallible>(http::Response::new(Body::empty()))
             }
         });
-        let service = Admitted(admission.clone()).layer(service);
+        let service = Shedding(load.clone()).layer(service);
         let call = async |time: &str| {
             let request = http::Request::post(SIGN).header("grpc-timeout", time).body(()).unwrap();
             let response = service.clone().call(request).await.unwrap();
@@ -319,11 +314,11 @@ mod tests {
         // Its time is over when it comes.
         assert_eq!(call("0n").await, Some(tonic::Code::DeadlineExceeded));
         // Its time is over while it waits for a slot.
-        let (busy, _) = flood(&admission, "", SIGN, WORK_OF_ONE_MAX).await;
+        let (busy, _) = flood(&load, "", SIGN, WORK_OF_ONE_MAX).await;
         assert_eq!(call("20m").await, Some(tonic::Code::DeadlineExceeded));
         drop(busy);
         settle().await;
-        assert_eq!((begun.load(Ordering::Relaxed), admission.counts()), (0, (0, 0)));
+        assert_eq!((begun.load(Ordering::Relaxed), load.counts()), (0, (0, 0)));
         // Whoever still waits is worked for, until then.
         assert_eq!(call("9S").await, None);
         let left = seen.lock().unwrap().unwrap();
@@ -332,11 +327,11 @@ mod tests {
 
     #[tokio::test]
     async fn who_leaves_the_queue_gives_up_the_place() {
-        let admission = admission();
-        let (_a, _) = flood(&admission, "a", SIGN, WORK_OF_ONE_MAX).await;
-        let (_b, _) = flood(&admission, "b", SIGN, WORK_OF_ONE_MAX).await;
-        assert!(admission.take_slot("c", SIGN).now_or_never().is_none());
-        assert_eq!(admission.counts().1, 2 * WORK_OF_ONE_MAX - WORK_MAX);
-        assert_eq!(admission.calls_of("c").load(Ordering::Relaxed), 0);
+        let load = load();
+        let (_a, _) = flood(&load, "a", SIGN, WORK_OF_ONE_MAX).await;
+        let (_b, _) = flood(&load, "b", SIGN, WORK_OF_ONE_MAX).await;
+        assert!(load.take_slot("c", SIGN).now_or_never().is_none());
+        assert_eq!(load.counts().1, 2 * WORK_OF_ONE_MAX - WORK_MAX);
+        assert_eq!(load.calls_of("c").load(Ordering::Relaxed), 0);
     }
 }

@@ -16,7 +16,7 @@ const WRITE_PAUSE: Duration = Duration::from_secs(5);
 const TOLD_MAX: usize = 64;
 
 /// This node's bans, for a greeting.
-pub fn told(node: &Node) -> Vec<v1::ToldBan> {
+pub fn for_greeting(node: &Node) -> Vec<v1::ToldBan> {
     let out = |ban: BanRow| v1::ToldBan { key: ban.key.to_string(), node: ban.peer.to_string() };
     node.bans.all().into_iter().take(TOLD_MAX).map(out).collect()
 }

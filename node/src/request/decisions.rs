@@ -9,7 +9,7 @@ use crate::watch::metrics::names::REFUSALS;
 use std::sync::Arc;
 use tally_audit::event::{LineStood, Origin, What};
 use tally_domain::dsse::{Envelope, content_digest};
-use tally_domain::ports::store::{ApprovalWrite, ClaimRequest, Step, WaitingRow, Write};
+use tally_domain::ports::store::{ApprovalWrite, ReserveId, Step, WaitingRow, Write};
 use tally_domain::{ClientId, Intent, LimitId, Reason, Refusal};
 use tally_signer::admit::{self, Opened, verdict};
 use tally_signer::hsm_sign;
@@ -111,7 +111,7 @@ pub fn permit_step(
     also: Vec<Write>,
     limits: impl FnOnce() -> Vec<LineStood>,
 ) -> Step {
-    let writes = std::iter::once(claim(opened)).chain(also).collect();
+    let writes = std::iter::once(reserve_id(opened)).chain(also).collect();
     let leaves = match node.logged_decisions.is_news(opened, &Decision::of(opened, Ok(rule))) {
         true => leaves(node, opened, from, Ok(rule), summary, limits()),
         false => Vec::new(),
@@ -178,7 +178,7 @@ pub async fn log_refusal_with_usage(
         true => leaves(node, opened, from.clone(), Err(&refusal), &summary(node, opened), limits),
         false => Vec::new(),
     };
-    let step = Step { writes: vec![claim(opened), refuse], leaves };
+    let step = Step { writes: vec![reserve_id(opened), refuse], leaves };
     match commit(node, while_active(step, opened.bundle())).await {
         Ok(_) => {
             node.logged_decisions.note(opened, decision);
@@ -212,7 +212,7 @@ pub async fn log_waiting(
     missing: &Refusal,
     step: Step,
 ) -> Result<(), Refusal> {
-    let writes = std::iter::once(claim(opened)).chain(step.writes).collect();
+    let writes = std::iter::once(reserve_id(opened)).chain(step.writes).collect();
     let decision = Decision::of(opened, Err(missing));
     let mut leaves = match node.logged_decisions.is_news(opened, &decision) {
         true => leaves(node, opened, from.clone(), Err(missing), &summary(node, opened), Vec::new()),
@@ -268,9 +268,9 @@ pub async fn log_conflict(node: &Arc<Node>, opened: &Opened, from: Origin, confl
 }
 
 /// The write that takes a request id for an intent.
-pub fn claim(opened: &Opened) -> Write {
+pub fn reserve_id(opened: &Opened) -> Write {
     let intent = opened.intent();
-    Write::ClaimRequest(ClaimRequest {
+    Write::ReserveId(ReserveId {
         tenant: intent.tenant.clone(),
         request: intent.request_id,
         intent_digest: opened.digest(),

@@ -39,7 +39,7 @@ async fn store(node: &Arc<Node>, opened: &Opened, peer: NodeName, result: Vec<u8
     }
     let key = node.keys.get(&intent.key).map(|held| (held.record, held.state));
     let received =
-        Step { writes: vec![decisions::claim(opened)], leaves: vec![decisions::received(node, opened, origin)] };
+        Step { writes: vec![decisions::reserve_id(opened)], leaves: vec![decisions::received(node, opened, origin)] };
     let step = member::result_step(received, opened, key, &result, node.bundle().roster(), &node.boot, now())?;
     commit(node, step).await?;
     node.note_signed(&intent.key, Part::Heard);
@@ -60,7 +60,7 @@ async fn of_hsm(
     let subject = hsm_sign::subject(opened.clone(), &held.record, held.state())?;
     let completed = hsm_sign::check_others(subject, result)?;
     let leaves = vec![decisions::received(node, opened, origin)];
-    commit(node, Step { writes: vec![decisions::claim(opened), completed.write(now())], leaves }).await?;
+    commit(node, Step { writes: vec![decisions::reserve_id(opened), completed.write(now())], leaves }).await?;
     node.note_signed(&held.record.name, Part::Heard);
     Ok(())
 }
@@ -83,5 +83,5 @@ async fn of_cards(
     }
     let done = complete(intent, result, now());
     let leaves = vec![decisions::received(node, opened, Origin::Peer(peer.clone()))];
-    commit(node, Step { writes: vec![decisions::claim(opened), done], leaves }).await.map(|_| ())
+    commit(node, Step { writes: vec![decisions::reserve_id(opened), done], leaves }).await.map(|_| ())
 }

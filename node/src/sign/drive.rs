@@ -227,7 +227,7 @@ impl<M: Machine> Drive<M> {
             };
             let outcome = catch_unwind(AssertUnwindSafe(handle));
             let stage = this.machine.waiting_for().0;
-            this.node.admission.turn_took(turn.ends());
+            this.node.load.turn_took(turn.ends());
             this.stages.at(stage);
             match outcome.unwrap_or(Err(SessionError::Crashed { stage })) {
                 Ok(actions) => Ok((this, actions)),

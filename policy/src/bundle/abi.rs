@@ -9,7 +9,7 @@ mod signatures;
 pub(crate) use kind::{Kind, Value, record_schema};
 
 use super::reading::{self, plain_name};
-use crate::error::{BundleError, Place, Problem};
+use crate::error::{BundleError, Problem, SourceLocation};
 use alloy_dyn_abi::JsonAbiExt as _;
 use alloy_json_abi::{JsonAbi, StateMutability};
 use kind::Unread;
@@ -144,6 +144,6 @@ fn parse(file: &str, text: &str) -> Result<JsonAbi, BundleError> {
 fn not_json(file: &str, e: &serde_json::Error) -> BundleError {
     let message = e.to_string();
     let message = message.split(" at line ").next().unwrap_or_default().to_owned();
-    let place = Some(Place { line: e.line().max(1), column: e.column().max(1) });
+    let place = Some(SourceLocation { line: e.line().max(1), column: e.column().max(1) });
     BundleError { file: file.into(), place, problem: Problem::Abi { message } }
 }

@@ -3,7 +3,7 @@
 
 use super::Case;
 use crate::bundle::{Bundle, Files, LIMITS, POLICY, file_text, limit_numbers};
-use crate::error::{BundleError, Place};
+use crate::error::{BundleError, SourceLocation};
 use crate::rules::rule_numbers;
 use std::ops::Range;
 
@@ -13,7 +13,7 @@ pub struct Threshold {
     /// The file.
     pub file: String,
     /// Where in it.
-    pub place: Place,
+    pub place: SourceLocation,
     /// The number.
     pub is: String,
     /// The other.
@@ -42,7 +42,7 @@ pub fn unnoticed(files: &Files, cases: &[Case]) -> Result<Vec<Threshold>, Bundle
             // Files that do not load cannot come about by oversight.
             let Ok(bundle) = Bundle::load(&changed) else { continue };
             if cases.iter().all(|case| case.run(&bundle).wrong.is_none()) {
-                let place = Place::of_byte(file_text(files, file)?, range.start);
+                let place = SourceLocation::of_byte(file_text(files, file)?, range.start);
                 found.push(Threshold { file: file.into(), place, is: is.into(), could_be });
             }
         }

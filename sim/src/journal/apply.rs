@@ -8,10 +8,9 @@ use tally_domain::key::KeyState;
 use tally_domain::key::end::EndState;
 use tally_domain::ports::store::rules::{self, ActiveBundle, Edit, FRONTIER_EVERY, StoredAttempt};
 use tally_domain::ports::store::{
-    ApprovalWrite, AttemptId, AttemptRow, AttemptState, BanRow, BundleRow, BundleWrite, CheckpointRow, ClaimRequest,
-    Committed, Conflict, ENDED_MAX, FreezeState, FreezeWrite, HsmKeyRow, KekVersionRow, KekWrite, KeyEndRow,
-    KeyEndWrite, KeyRow, PeerHead, PendingCheck, RequestRow, RequestState, Step, StoreError, UnfreezeRow, VetoRow,
-    Write,
+    ApprovalWrite, AttemptId, AttemptRow, AttemptState, BanRow, BundleRow, BundleWrite, CheckpointRow, Committed,
+    Conflict, ENDED_MAX, FreezeState, FreezeWrite, HsmKeyRow, KekVersionRow, KekWrite, KeyEndRow, KeyEndWrite, KeyRow,
+    PeerHead, PendingCheck, RequestRow, RequestState, ReserveId, Step, StoreError, UnfreezeRow, VetoRow, Write,
 };
 use tally_domain::{Digest, KeyName, NodeName, Tenant, UnixMillis};
 
@@ -54,7 +53,7 @@ impl Rows {
 
     fn store(&mut self, write: Write, first_leaf: u64) -> Result<(), StoreError> {
         match write {
-            Write::ClaimRequest(claim) => self.reserve(claim),
+            Write::ReserveId(claim) => self.reserve(claim),
             Write::Unclaim { tenant, request } => _ = self.requests.remove(&(tenant, request)),
             // The rules turn these into other edits.
             Write::Refuse { .. } | Write::CheckInterrupted { .. } => {}
@@ -115,7 +114,7 @@ impl Rows {
         Ok(())
     }
 
-    fn reserve(&mut self, claim: ClaimRequest) {
+    fn reserve(&mut self, claim: ReserveId) {
         let place = self.requests.values().map(|row| row.place).max().unwrap_or(0) + 1;
         let key = (claim.tenant.clone(), claim.request);
         self.requests.insert(key, RequestRow { updated_at: claim.at, claim, state: RequestState::Received, place });

@@ -72,7 +72,7 @@ fn claims_of_an_older_program_are_in_everybodys_way_and_their_requests_stay_take
             "whether it was voted for is not known of the second"
         );
         fits(&s, refuse(n, "VALIDITY_TOO_LONG"));
-        clashes(&s, Write::ClaimRequest(claim_of(n, b"shorter")), Conflict::RequestDigest);
+        clashes(&s, Write::ReserveId(claim_of(n, b"shorter")), Conflict::RequestDigest);
     }
 }
 

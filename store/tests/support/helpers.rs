@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 use std::thread::Thread;
 use tally_domain::ports::Pending;
-use tally_domain::ports::store::{AttemptId, ClaimRequest, Committed, Conflict, Step, Store, StoreError, Write};
+use tally_domain::ports::store::{AttemptId, Committed, Conflict, ReserveId, Step, Store, StoreError, Write};
 use tally_domain::{Action, Attempt, ClientId, Digest, KeyName, NodeName, RequestId, Tenant, UnixMillis};
 
 struct Unpark(Thread);
@@ -66,8 +66,8 @@ pub fn attempt(n: u64) -> AttemptId {
     AttemptId { tenant: tenant(), request: request(n), attempt: Attempt(1) }
 }
 
-pub fn claim_of(n: u64, digest: &[u8]) -> ClaimRequest {
-    ClaimRequest {
+pub fn claim_of(n: u64, digest: &[u8]) -> ReserveId {
+    ReserveId {
         tenant: tenant(),
         request: request(n),
         intent_digest: Digest::of(digest),
@@ -79,7 +79,7 @@ pub fn claim_of(n: u64, digest: &[u8]) -> ClaimRequest {
 }
 
 pub fn claim(n: u64) -> Write {
-    Write::ClaimRequest(claim_of(n, b"intent"))
+    Write::ReserveId(claim_of(n, b"intent"))
 }
 
 pub fn vote(n: u64, statement: &[u8]) -> Write {

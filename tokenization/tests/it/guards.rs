@@ -81,7 +81,7 @@ fn s_4_15_a_flood_of_other_cards_does_not_make_it_forget_who_guesses() {
             let text = with_check_digit(&format!("52{:02}00{:09}", n, other * 10_000));
             g.ask(&client("a"), &pan(&text), T.plus(1)).unwrap();
         }
-        assert!(g.places() <= 50);
+        assert!(g.buckets() <= 50);
     }
     g.ask(&client("a"), &neighbour(DISTINCT_MAX), T.plus(2)).unwrap_err();
 }

@@ -47,7 +47,7 @@ impl Walk<'_> {
         }
     }
 
-    pub(super) fn said(&mut self, envelope: &Envelope) -> Result<(), Problem> {
+    pub(super) fn approval(&mut self, envelope: &Envelope) -> Result<(), Problem> {
         let approval = Approval::read_checked(envelope).map_err(ApprovalProblem::from)?;
         if let Some(approvers) = self.approvers_of(approval.bundle) {
             let person = approval.person.clone();
@@ -59,8 +59,8 @@ impl Walk<'_> {
             return Err(ApprovalProblem::WithoutIntent { person, request }.into());
         }
         match approval.verdict {
-            Verdict::Approve => drop(self.said.approvals.insert(content_digest(envelope), approval)),
-            Verdict::Reject => drop(self.said.rejected.insert((approval.tenant, request), person)),
+            Verdict::Approve => drop(self.approvals.approvals.insert(content_digest(envelope), approval)),
+            Verdict::Reject => drop(self.approvals.rejected.insert((approval.tenant, request), person)),
         }
         Ok(())
     }
@@ -72,7 +72,7 @@ impl Walk<'_> {
         if asked.tenant != known.tenant {
             return Err(Problem::OtherTenant { client: asked.client });
         }
-        self.said.cancelled.insert((asked.tenant, asked.request_id));
+        self.approvals.cancelled.insert((asked.tenant, asked.request_id));
         Ok(())
     }
 
@@ -82,7 +82,7 @@ impl Walk<'_> {
 
     /// Nothing is done for a request after this node has written down that its client cancelled it.
     pub(super) fn is_not_cancelled(&self, request: &Request) -> Result<(), Problem> {
-        match self.said.cancelled.contains(request) {
+        match self.approvals.cancelled.contains(request) {
             true => Err(Problem::AfterCancellation { request: request.1 }),
             false => Ok(()),
         }
@@ -90,7 +90,7 @@ impl Walk<'_> {
 
     /// Nor after a person rejected it.
     fn is_not_rejected(&self, request: &Request) -> Result<(), Problem> {
-        match self.said.rejected.get(request).cloned() {
+        match self.approvals.rejected.get(request).cloned() {
             Some(person) => Err(ApprovalProblem::AfterRejection { request: request.1, person }.into()),
             None => self.is_not_cancelled(request),
         }
@@ -102,7 +102,7 @@ impl Walk<'_> {
         self.is_not_rejected(&(body.tenant.clone(), request))?;
         let mut persons = BTreeSet::new();
         for digest in &body.approvals {
-            let approval = self.said.approvals.get(digest).ok_or(ApprovalProblem::NotInLog { request })?;
+            let approval = self.approvals.approvals.get(digest).ok_or(ApprovalProblem::NotInLog { request })?;
             let fits = [
                 ("request_id", (&approval.tenant, approval.request_id) == (&body.tenant, request)),
                 ("intent_digest", approval.intent_digest == body.intent_digest),
@@ -120,9 +120,9 @@ impl Walk<'_> {
     /// A key in an HSM signs without votes, so the approvals earlier in the log must be enough.
     pub(super) fn resident_is_approved(&self, request: &Request, intent: Digest) -> Result<(), Problem> {
         self.is_not_rejected(request)?;
-        let Some((rule, bundle)) = self.said.permitted_by.get(request) else { return Ok(()) };
+        let Some((rule, bundle)) = self.approvals.permitted_by.get(request) else { return Ok(()) };
         let counts = |a: &&Approval| a.intent_digest == intent && a.bundle == *bundle;
-        let persons = self.said.approvals.values().filter(counts).map(|a| a.person.clone()).collect();
+        let persons = self.approvals.approvals.values().filter(counts).map(|a| a.person.clone()).collect();
         self.are_enough(request.1, intent, rule, *bundle, &persons)
     }
 

@@ -61,7 +61,7 @@ pub fn shown(name: &str) -> Option<&str> {
 }
 
 /// A name as a message tells of it.
-pub fn told(name: &str, place: Option<usize>) -> String {
+pub fn label(name: &str, place: Option<usize>) -> String {
     match (shown(name), place) {
         (Some(name), Some(place)) => format!("column {} (`{name}`)", place + 1),
         (Some(name), None) => format!("`{name}`"),
@@ -91,7 +91,7 @@ pub fn in_line(number: u64, Usage(why): Usage) -> Usage {
 pub fn no_number(holder: Option<(&str, Option<usize>)>) -> Usage {
     let way = match holder {
         Some((name, place)) => {
-            format!("but {} holds them: name it with {}", told(name, place), option("number", name, place))
+            format!("but {} holds them: name it with {}", label(name, place), option("number", name, place))
         }
         None => "name their column with --number-column".into(),
     };
@@ -103,7 +103,7 @@ pub fn secret(name: &str, place: Option<usize>) -> Usage {
     Usage(format!(
         "{} is named as a verification code, a PIN or a track, which nobody may keep once a payment is authorised: take it out \
          of the file. If it is something else, give it another name",
-        told(name, place)
+        label(name, place)
     ))
 }
 
@@ -111,7 +111,7 @@ pub fn secret(name: &str, place: Option<usize>) -> Usage {
 pub fn persons(name: &str, place: Option<usize>) -> Usage {
     Usage(format!(
         "{} has names, and no customers' numbers, which would be kept as they are: leave it out with {}. If they are no names, say {}",
-        told(name, place),
+        label(name, place),
         option("ignore", name, place),
         option("subject", name, place)
     ))
@@ -127,7 +127,7 @@ pub fn unknown(names: &[(&str, Option<usize>)]) -> Usage {
     Usage(format!(
         "{} {are} neither known as the card number nor as a customer's number. Leave {them} out with {}. If {one} is a customer's \
          number, name that column with --subject-column",
-        all(&told, ", "),
+        all(&label, ", "),
         all(&|name, place| option("ignore", name, place), " ")
     ))
 }

@@ -3,7 +3,7 @@
 //! number, a verification code would be kept in clear.
 
 use super::cells::{self, SEPARATORS};
-use super::columns::{ColumnOptions, in_line, no_number, option, secret, shown, told, unknown};
+use super::columns::{ColumnOptions, in_line, label, no_number, option, secret, shown, unknown};
 use super::names::{self, Role, plain};
 use crate::output::Usage;
 use zeroize::Zeroizing;
@@ -61,8 +61,8 @@ impl Layout {
             if let [(name, place), (other, at), ..] = of(role).as_slice() {
                 return Err(Usage(format!(
                     "{} and {} are both named as {what}: say which it is, such as {}, and leave the other out with {}",
-                    told(name, *place),
-                    told(other, *at),
+                    label(name, *place),
+                    label(other, *at),
                     option(word, name, *place),
                     option("ignore", other, *at),
                 )));

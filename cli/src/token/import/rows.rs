@@ -258,7 +258,7 @@ impl Reading {
         if !unknown.is_empty() {
             return Err(columns::unknown(&unknown));
         }
-        let no_text = |name| Ok(Read::Bad(Bad::Member { name: columns::told(name, None) }));
+        let no_text = |name| Ok(Read::Bad(Bad::Member { name: columns::label(name, None) }));
         let number = match number {
             Some((_, Value::Text(number))) => cells::text(number).unwrap_or(number),
             Some((name, Value::Other)) => return no_text(name),

@@ -85,7 +85,7 @@ impl Lost {
     }
 
     /// The first line, and how many more there are.
-    fn told(&self) -> Option<String> {
+    fn to_text(&self) -> Option<String> {
         let first = self.first?;
         Some(if self.count == 1 {
             format!("line {first}")
@@ -228,7 +228,7 @@ impl Found {
     /// Whether the column of subjects says whose the cards are.
     fn check_subjects(&self, reading: &Reading) -> Result<(), Usage> {
         let (name, place) = reading.subject();
-        if let Some(lines) = self.nobody.told() {
+        if let Some(lines) = self.nobody.to_text() {
             return Err(Usage(format!(
                 "{lines}: the customer's number only says that there is none, as `NULL` and `-` do. All these cards would be one \
                  customer's, and be deleted together: leave such cells empty, or leave the column out with {}",
@@ -236,7 +236,7 @@ impl Found {
             )));
         }
         let are_cut = self.customers.count * 2 > self.long_subjects && (self.is_certain || self.customers.count > 1);
-        match self.customers.told().filter(|_| are_cut && reading.said.subject_column.is_none()) {
+        match self.customers.to_text().filter(|_| are_cut && reading.said.subject_column.is_none()) {
             Some(lines) => Err(Usage(format!(
                 "{lines}: the customer's number has lost its last digits. A spreadsheet keeps 15 of a number and writes 0 for the rest, so \
                  that many customers become one. Format the column as text where the numbers are whole, and export it again. If they are \

@@ -25,9 +25,9 @@ pub struct AttemptId {
     pub attempt: Attempt,
 }
 
-/// The request and intent that an id is reserved for; see [`super::Write::ClaimRequest`].
+/// The request and intent that an id is reserved for; see [`super::Write::ReserveId`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ClaimRequest {
+pub struct ReserveId {
     /// Tenant.
     pub tenant: Tenant,
     /// Request.
@@ -48,7 +48,7 @@ pub struct ClaimRequest {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RequestRow {
     /// What its id is reserved for.
-    pub claim: ClaimRequest,
+    pub claim: ReserveId,
     /// Its state.
     pub state: RequestState,
     /// Last change.

@@ -16,7 +16,7 @@ pub mod vault;
 
 pub use tables::*;
 
-use super::{ClaimRequest, Conflict, InterruptedCheck, StoreError, Write};
+use super::{Conflict, InterruptedCheck, ReserveId, StoreError, Write};
 use crate::claim::{Claimant, LineClaim, LineMemory, Voted};
 use crate::ids::{RequestId, Tenant};
 use crate::time::UnixMillis;
@@ -30,7 +30,7 @@ pub enum Edit<'a> {
     /// Store the rows that the write itself carries, or delete those that it names.
     Store,
     /// Give a reserved id to another intent, and clear its refusal. The request keeps its place.
-    ReplaceIntent(&'a ClaimRequest),
+    ReplaceIntent(&'a ReserveId),
     /// Set or clear the reason for which a request is refused.
     SetRefusal {
         /// The request.
@@ -57,7 +57,7 @@ type Edits<'a> = Result<Vec<Edit<'a>>, StoreError>;
 /// The [`Conflict`] that refuses the write, or the error of a read.
 pub fn edits<'a>(tables: &dyn Tables, write: &'a Write) -> Result<Vec<Edit<'a>>, StoreError> {
     match write {
-        Write::ClaimRequest(claim) => requests::reserve(tables, claim),
+        Write::ReserveId(claim) => requests::reserve(tables, claim),
         Write::Unclaim { tenant, request } => requests::free(tables, (tenant, request)),
         Write::Refuse { tenant, request, reason, at } => requests::refuse(tables, (tenant, request), reason, *at),
         Write::Complete { tenant, request, result, .. } => requests::complete(tables, (tenant, request), result),

@@ -78,12 +78,12 @@ fn a_request_id_stays_taken_after_a_vote_outside_an_attempt_also_when_the_claim_
         fits(s, claim(1));
         fits(s, claims(1, NOW, vec![of_line(1, &[(0, 10)])]));
         fits(s, unclaim());
-        clashes(s, Write::ClaimRequest(claim_of(1, b"another")), Conflict::RequestDigest);
+        clashes(s, Write::ReserveId(claim_of(1, b"another")), Conflict::RequestDigest);
         let late = NOW.plus(3 * horizon_ms(WINDOW));
         fits(s, claims(2, late, vec![of_line(1, &[(0, 10)])]));
         assert_eq!(s.line(&line(1)).unwrap().len(), 1, "the first claim is forgotten");
         fits(s, unclaim());
-        clashes(s, Write::ClaimRequest(claim_of(1, b"another")), Conflict::RequestDigest);
+        clashes(s, Write::ReserveId(claim_of(1, b"another")), Conflict::RequestDigest);
     }
 }
 

@@ -126,7 +126,7 @@ impl Draw {
             0..8 => {
                 let client = ClientId::parse(self.of(["payouts", "payouts", "desk"])).unwrap();
                 let (intent_digest, key, action) = (self.digest(), key(self.of(KEYS)), Action::Sign);
-                Write::ClaimRequest(ClaimRequest { tenant, request, intent_digest, client, key, action, at })
+                Write::ReserveId(ReserveId { tenant, request, intent_digest, client, key, action, at })
             }
             8..13 => {
                 let reason = self.of(["VALIDITY_TOO_LONG", "VALIDITY_TOO_LONG", "POLICY_DENIED"]).into();

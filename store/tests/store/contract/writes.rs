@@ -4,7 +4,7 @@ use super::engines;
 use crate::helpers::*;
 use tally_domain::key::KeyState;
 use tally_domain::ports::store::{
-    AttemptRow, AttemptState, CheckpointRow, ClaimRequest, Conflict, RequestState, Step, Store, StoreError, Write,
+    AttemptRow, AttemptState, CheckpointRow, Conflict, RequestState, ReserveId, Step, Store, StoreError, Write,
 };
 use tally_domain::{Attempt, ClientId, Digest, Incarnation, Tenant, UnixMillis};
 
@@ -24,7 +24,7 @@ fn s_6_1_a_request_id_names_one_digest_for_ever() {
         let s = engine.store();
         fits(s, claim(1));
         fits(s, claim(1));
-        clashes(s, Write::ClaimRequest(claim_of(1, b"other intent")), Conflict::RequestDigest);
+        clashes(s, Write::ReserveId(claim_of(1, b"other intent")), Conflict::RequestDigest);
         let row = s.request(&tenant(), &request(1)).unwrap().unwrap();
         assert_eq!(
             (row.claim, row.state, row.updated_at),
@@ -33,7 +33,7 @@ fn s_6_1_a_request_id_names_one_digest_for_ever() {
 
         let mut elsewhere = claim_of(1, b"other intent");
         elsewhere.tenant = Tenant::parse("globex").unwrap();
-        fits(s, Write::ClaimRequest(elsewhere));
+        fits(s, Write::ReserveId(elsewhere));
         assert_eq!(s.request(&tenant(), &request(2)).unwrap(), None);
     }
 }
@@ -42,10 +42,10 @@ fn s_6_1_a_request_id_names_one_digest_for_ever() {
 fn s_6_1_an_id_whose_intent_only_lived_too_long_goes_to_another_of_the_same_client() {
     for engine in engines() {
         let s = engine.store();
-        let other = |n| Write::ClaimRequest(ClaimRequest { at: UnixMillis(6_000), ..claim_of(n, b"shorter") });
+        let other = |n| Write::ReserveId(ReserveId { at: UnixMillis(6_000), ..claim_of(n, b"shorter") });
         let anothers = |n| {
             let client = ClientId::parse("treasury").unwrap();
-            Write::ClaimRequest(ClaimRequest { client, ..claim_of(n, b"shorter") })
+            Write::ReserveId(ReserveId { client, ..claim_of(n, b"shorter") })
         };
         let too_long = |n| {
             fits(s, claim(n));
@@ -122,7 +122,7 @@ fn requests_come_newest_first_and_only_of_the_tenant() {
         }
         let mut elsewhere = claim_of(9, b"intent");
         elsewhere.tenant = Tenant::parse("globex").unwrap();
-        fits(s, Write::ClaimRequest(elsewhere));
+        fits(s, Write::ReserveId(elsewhere));
         let rows = |before, limit| s.requests(&tenant(), before, limit).unwrap();
         let ids = |before, limit| -> Vec<_> { rows(before, limit).into_iter().map(|r| r.claim.request).collect() };
         assert_eq!(ids(None, 10), [request(2), request(1), request(3)]);

@@ -1,10 +1,10 @@
 //! A request id names one intent and has at most one result.
 
 use super::{Edit, Edits, Read, RequestRef, Tables, require, store, unchanged};
-use crate::ports::store::{ClaimRequest, Conflict, RequestState};
+use crate::ports::store::{Conflict, RequestState, ReserveId};
 use crate::time::UnixMillis;
 
-pub fn reserve<'a>(tables: &dyn Tables, claim: &'a ClaimRequest) -> Edits<'a> {
+pub fn reserve<'a>(tables: &dyn Tables, claim: &'a ReserveId) -> Edits<'a> {
     let request = (&claim.tenant, &claim.request);
     let Some(known) = tables.request(request)? else { return store() };
     if known.claim.intent_digest == claim.intent_digest {
