@@ -14,7 +14,9 @@ pub use results::store_result;
 
 use crate::node::Node;
 use crate::wire;
+use futures_util::future::join_all;
 use std::sync::Arc;
+use std::time::Duration;
 use tally_audit::event::Origin;
 use tally_domain::dsse::Envelope;
 use tally_domain::key::{KeyRecord, KeyState};
@@ -22,6 +24,9 @@ use tally_domain::{KeyName, NodeName, Refusal};
 use tally_proto::v1;
 use tally_signer::admit::Opened;
 use tally_signer::recovery;
+
+/// How long a node asks its peers about a name: they answer in milliseconds, and its own caller waits meanwhile.
+const LOOKUP_MAX: Duration = Duration::from_millis(500);
 
 /// Opens a client's intent that a peer has sent. If it cannot be opened, logs it with the refusal.
 ///
@@ -51,6 +56,16 @@ pub async fn learn_key(node: &Arc<Node>, name: &KeyName) {
         if known_key(node, &peer, name).await.is_some() {
             return;
         }
+    }
+}
+
+/// Asks the reachable peers for a threshold key of this name, if this node knows no key by it. Only the holders of
+/// shares store such a key, so the others would take its name for free.
+pub async fn look_up_key(node: &Arc<Node>, name: &KeyName) {
+    if node.hsm_keys.get(name).is_none() && matches!(node.store.key(name), Ok(None)) {
+        let mut peers = node.peers.by_reachability();
+        peers.retain(|peer| node.peers.status(peer).reachable);
+        join_all(peers.iter().map(|peer| tokio::time::timeout(LOOKUP_MAX, known_key(node, peer, name)))).await;
     }
 }
 

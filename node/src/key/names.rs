@@ -7,34 +7,20 @@ use crate::node::{Node, now};
 use crate::request;
 use crate::request::decisions;
 use crate::wire;
-use futures_util::future::join_all;
 use prost::Message as _;
 use std::sync::Arc;
-use std::time::Duration;
 use tally_audit::event::Origin;
 use tally_domain::boot::Statement;
 use tally_domain::dsse::Envelope;
 use tally_domain::hsm_key::HsmKeyCertificate;
 use tally_domain::key::KeyState;
-use tally_domain::{Digest, HsmKeyRecord, KeyName, NodeName, Reason, Refusal};
+use tally_domain::{Digest, HsmKeyRecord, NodeName, Reason, Refusal};
 use tally_proto::v1;
 use tally_signer::admit::Opened;
 use tally_signer::hsm_key::{activate_step, name_step};
 
 /// Announcements in one round of housekeeping: each takes some milliseconds, and must not hold up the rest.
 const SPREAD_MAX: usize = 64;
-
-/// How long a node asks its peers about a name: they answer in milliseconds, and its own caller waits meanwhile.
-const LOOKUP_MAX: Duration = Duration::from_millis(500);
-
-/// Asks the reachable peers for a threshold key of this name, if this node knows no key by it. Only the holders of
-/// shares store such a key, so the others would take its name for free.
-pub async fn look_up(node: &Arc<Node>, name: &KeyName) {
-    if node.hsm_keys.get(name).is_none() && matches!(node.store.key(name), Ok(None)) {
-        let peers: Vec<_> = reachable(node).collect();
-        join_all(peers.iter().map(|peer| tokio::time::timeout(LOOKUP_MAX, request::known_key(node, peer, name)))).await;
-    }
-}
 
 /// Builds an announcement.
 pub fn request(intent: &Envelope, statements: &[Statement]) -> v1::AnnounceKeyRequest {
@@ -88,7 +74,7 @@ async fn give_name(
     record: &HsmKeyRecord,
     origin: Origin,
 ) -> Result<HsmHeld, Refusal> {
-    look_up(node, &record.name).await;
+    request::look_up_key(node, &record.name).await;
     let other_ended = node.key_ends.is_of_other(&record.name, Digest::of(&record.to_bytes()));
     match node.hsm_keys.get(&record.name) {
         Some(held) if *held.record == *record => return Ok(held),

@@ -3,9 +3,9 @@
 
 use crate::disk::commit;
 use crate::freeze;
-use crate::key::names;
 use crate::node::key_ends::Ended;
 use crate::node::{Node, now};
+use crate::request;
 use crate::wire;
 use prost::Message as _;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ pub async fn learn(node: &Arc<Node>, certificate: KeyEndCertificate) -> Result<K
         return Ok(key);
     }
     let vote = certificate.open(node.bundle().roster()).map_err(|_| violation())?;
-    names::look_up(node, &key).await;
+    request::look_up_key(node, &key).await;
     let _learning = node.key_ends.learning.lock().await;
     if is_known() {
         return Ok(key);
