@@ -92,7 +92,9 @@ pub fn all(node: &Node) -> Result<Vec<KnownBundle>, Refusal> {
 }
 
 fn state_of(row: &BundleRow, vetoes: &[VetoRow], active: &Bundle) -> BundleState {
-    if row.bundle.digest == active.digest() {
+    // An activation is on the disk a moment before it is in memory.
+    let is_being_activated = row.activated.is_some() && row.bundle.version > active.version();
+    if row.bundle.digest == active.digest() || is_being_activated {
         BundleState::Active
     } else if row.activated.is_some() || row.previous.is_none() {
         BundleState::Replaced
