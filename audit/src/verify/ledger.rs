@@ -292,7 +292,11 @@ impl Ledger {
     /// One result for a request.
     fn completion(&mut self, request: &Request, c: &Rc<Completion>, place: &LeafPosition) -> Result<(), Problem> {
         let (first, at) = self.signatures.entry(request.clone()).or_insert_with(|| (Rc::clone(c), place.clone()));
-        if first.signatures == c.signatures {
+        // A wrong path is a finding of its own.
+        let same = |(a, b): (&LoggedSignature, &LoggedSignature)| {
+            (&a.signature, &a.to_sign, &a.public_key) == (&b.signature, &b.to_sign, &b.public_key)
+        };
+        if first.signatures.len() == c.signatures.len() && first.signatures.iter().zip(&c.signatures).all(same) {
             return Ok(());
         }
         Err(Problem::TwoSignatures { request: request.1, other: at.node.clone() })
