@@ -13,6 +13,7 @@ fn the_descriptor_set_names_every_service() {
     let expected = [
         "ApprovalService",
         "AuditService",
+        "ContentService",
         "FreezeService",
         "KeyService",
         "KeyWrapService",

@@ -44,9 +44,6 @@ when { context.message.bytes <= 1024 };
 permit (principal in Group::"payouts", action == Action::"sign", resource == Key::"hot")
 when { context.tx.asset == "ETH" && context.tx.amount.lessThanOrEqual(decimal("1")) };
 
-@id("inputs")
-permit (principal in Group::"payouts", action == Action::"sign_raw", resource == Key::"notes");
-
 @id("stop")
 permit (principal in Group::"payouts", action == Action::"freeze", resource);
 
@@ -55,6 +52,12 @@ permit (principal in Group::"payouts", action == Action::"unfreeze", resource);
 
 @id("make-keys")
 permit (principal in Group::"payouts", action == Action::"create_key", resource);
+"#;
+
+/// Only for [`World::of_lists`]: the results in `released/examples` name the bundle without it.
+const RULE_FOR_LISTS: &str = r#"
+@id("inputs")
+permit (principal in Group::"payouts", action == Action::"sign_raw", resource == Key::"notes");
 "#;
 
 const ASSETS: &str = r#"
@@ -127,7 +130,7 @@ impl World {
         }
         let file = |path: &str, text: &str| (path.to_owned(), text.as_bytes().to_vec());
         let files = BTreeMap::from([
-            file("policy.cedar", POLICY),
+            file("policy.cedar", &[POLICY, if signs_lists { RULE_FOR_LISTS } else { "" }].concat()),
             file("assets.toml", ASSETS),
             file("roster.toml", &roster),
             file("groups.toml", &persons::groups()),

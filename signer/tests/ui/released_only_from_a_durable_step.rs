@@ -1,8 +1,8 @@
 use tally_domain::vote::Certificate;
-use tally_mpc::Combiner;
+use tally_mpc::BatchCombiner;
 use tally_signer::release::Released;
 
-fn forge(combiner: Combiner, partial: Vec<u8>, certificate: Certificate) -> Released {
+fn forge(combiner: BatchCombiner, partial: Vec<u8>, certificate: Certificate) -> Released {
     Released { combiner, partial, certificate }
 }
 
