@@ -35,9 +35,9 @@ fn list(file: &[u8]) -> Result<Vec<RawDigest>, String> {
             [digest] => one(digest),
             [path, digest] if *path == "m" || path.starts_with("m/") => at_path(digest, path),
             [digest, path] => at_path(digest, path),
-            _ => Err("a line has a digest in hex, and may have a path such as m/0/7; a comment begins with #".into()),
+            _ => Err("a line has a digest in hex, at most a path such as m/0/7, and no third column".into()),
         };
-        digests.push(read.map_err(|why| format!("line {number}: {why}"))?);
+        digests.push(read.map_err(|why| format!("line {number}: {why} (begin a title or a remark with #)"))?);
     }
     match digests.len() {
         0 => Err("the file has no digests".into()),
