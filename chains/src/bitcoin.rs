@@ -1,10 +1,35 @@
-//! What Taproot keys sign, and their addresses. Transactions of Bitcoin are not decoded: a key signs their digest, and
-//! their content is not known here.
+//! Bitcoin: PSBTs, proofs of addresses (BIP-322) and descriptors; and the digests that Taproot keys sign otherwise.
+//!
+//! A PSBT is read in layers: `maps` has its records, `psbt` the transaction, `coin` what each input provably is. `spend`
+//! adds what is ours (`keys`, `change`) and gives the facts; `answer` puts signatures in.
+
+mod account;
+mod answer;
+mod change;
+mod coin;
+mod fault;
+mod fields;
+mod keys;
+mod lock;
+mod maps;
+mod proof;
+mod psbt;
+mod spend;
+
+pub use account::{Account, AddressType, address, output_address};
+pub use answer::replacing;
+pub use fault::{BadPsbt, Part, PsbtFault};
+pub use psbt::PSBT_MAX_BYTES;
+
+pub(crate) use answer::assemble;
+pub(crate) use keys::child;
+pub(crate) use proof::{assemble as assemble_proof, decode as decode_proof};
+pub(crate) use spend::decode;
 
 use crate::{ChainError, ToSign};
 use bech32::{Fe32, Hrp, hrp, segwit};
 use sha2::{Digest as _, Sha256};
-use tally_domain::Digest;
+use tally_domain::{Digest, Network};
 
 /// What messages are hashed under. BIP-340 asks for a tag of one's own, so that no message is a transaction's digest.
 const MESSAGE_TAG: &str = "tally/message";
@@ -31,9 +56,24 @@ pub fn taproot_address(output_key: &[u8], network: BitcoinNetwork) -> Result<Str
     segwit::encode(hrp, Fe32::P, output_key).map_err(|_| ChainError::PublicKey)
 }
 
+/// The network as the `bitcoin` crate names it.
+fn params(network: Network) -> bitcoin::Network {
+    match network {
+        Network::BitcoinTestnet => bitcoin::Network::Testnet,
+        Network::BitcoinTestnet4 => bitcoin::Network::Testnet4,
+        Network::BitcoinSignet => bitcoin::Network::Signet,
+        Network::BitcoinRegtest => bitcoin::Network::Regtest,
+        _ => bitcoin::Network::Bitcoin,
+    }
+}
+
 /// The tagged hash of a message (BIP-340).
 pub(crate) fn message_digest(content: &[u8]) -> Digest {
-    let tag = Sha256::digest(MESSAGE_TAG);
+    tagged(MESSAGE_TAG, content)
+}
+
+fn tagged(tag: &str, content: &[u8]) -> Digest {
+    let tag = Sha256::digest(tag);
     Digest(Sha256::new().chain_update(tag).chain_update(tag).chain_update(content).finalize().into())
 }
 

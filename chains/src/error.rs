@@ -1,11 +1,13 @@
-//! Why content is refused. All but [`ChainError::PublicKey`] and [`ChainError::Signature`] are the caller's fault.
+//! Why content is refused. All but those that give [`Reason::Bug`] are the caller's fault.
 
 use crate::address::BadAddress;
+use crate::bitcoin::BadPsbt;
 use crate::iso20022::BadPayment;
+use crate::solana::BadSolana;
 use crate::typed_data::BadTypedData;
 use tally_domain::intent::BadIntent;
 use tally_domain::signatures::SIGNATURES_MAX;
-use tally_domain::{DerivationPath, HsmScheme, Reason, Scheme};
+use tally_domain::{DerivationPath, HsmScheme, Network, Reason, Scheme};
 
 /// Why content cannot be signed, or a signature not be put into it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -122,7 +124,7 @@ pub enum ChainError {
     /// Ed25519 would sign a transaction that nobody has decoded.
     #[error(
         "the content is a transaction of Solana, which the signature would send: what the key's address holds would move; \
-         transactions of Solana are not signed"
+         sign it as a transaction, with a key for transactions"
     )]
     SolanaTransaction,
     /// A payment file whose intent names a chain: a payment is for none.
@@ -134,6 +136,35 @@ pub enum ChainError {
     /// Not typed data that every wallet reads alike.
     #[error("typed data: {0}")]
     TypedData(#[from] BadTypedData),
+    /// A PSBT that is not signed.
+    #[error("PSBT: {0}")]
+    Psbt(#[from] BadPsbt),
+    /// A transaction or message of Solana that is not signed.
+    #[error("Solana: {0}")]
+    Solana(#[from] BadSolana),
+    /// Bitcoin or Solana under a bundle of the first edition, where nodes may run that read neither.
+    #[error("Bitcoin and Solana need a policy bundle with `edition = 2`")]
+    WalletNeedsEdition,
+    /// The intent names no network of the content's family.
+    #[error("the intent's chain `{given}` is no network of {main}; that of the main network is `{}`", main.chain())]
+    Network {
+        /// The intent's chain, cut to a sane length.
+        given: String,
+        /// The main network of the content's family.
+        main: Network,
+    },
+    /// The key's scheme is not that of the chain.
+    #[error("{main} takes keys of scheme {}", if *main == Network::Solana { "`ed25519`" } else { "`ecdsa-secp256k1` or `schnorr-secp256k1-taproot`" })]
+    WalletScheme {
+        /// The main network of the content's family.
+        main: Network,
+    },
+    /// Content of Bitcoin or Solana was given to a decoder that does not know the key.
+    #[error("the content can only be read together with its key")]
+    NeedsWallet,
+    /// A signature is for no part of the content, or by another key than that part needs.
+    #[error("a signature does not belong to the content")]
+    StraySignature,
     /// Text that is no EVM address.
     #[error("`{given}` is not an EVM address: {why}")]
     Address {
@@ -157,13 +188,17 @@ impl ChainError {
             Self::Blob | Self::SetCode | Self::NoReplayProtection | Self::SolanaTransaction => Reason::TxType,
             Self::TypedData(_) => Reason::TypedDataInvalid,
             Self::TxType { .. } | Self::TxFields | Self::TxNotCanonical => Reason::TxUnparseable,
-            Self::ChainMismatch { .. } => Reason::ChainMismatch,
+            Self::ChainMismatch { .. } | Self::Network { .. } => Reason::ChainMismatch,
+            Self::Psbt(bad) => bad.reason(),
+            Self::Solana(bad) => bad.reason(),
+            Self::WalletScheme { .. } => Reason::KeyScheme,
             Self::KeyScheme { .. } | Self::HsmKeyScheme { .. } | Self::TooLargeForEd25519 => Reason::KeyScheme,
             Self::RawNeedsHsm => Reason::KeyPurpose,
             Self::RawDigest
             | Self::RawOutput
             | Self::HsmPath
             | Self::ListNeedsEdition
+            | Self::WalletNeedsEdition
             | Self::TooManySignatures { .. }
             | Self::OutsideAccount { .. } => Reason::ParameterRange,
             Self::Entry { why, .. } => why.reason(),
@@ -171,7 +206,7 @@ impl ChainError {
             Self::Empty | Self::RawList(_) | Self::MessageForChain | Self::PaymentForChain | Self::Address { .. } => {
                 Reason::Malformed
             }
-            Self::PublicKey | Self::Signature => Reason::Bug,
+            Self::PublicKey | Self::Signature | Self::NeedsWallet | Self::StraySignature => Reason::Bug,
         }
     }
 }

@@ -56,6 +56,7 @@ fn read(
         // All other schemes sign the SHA-256 of the file.
         (PayloadKind::Iso20022, _) => iso20022::decode(edition, Scheme::EcdsaSecp256k1, content),
         (PayloadKind::RawDigest, _) => raw::one(content, |digest| raw_digest(scheme, digest)),
+        (PayloadKind::Wallet(_), _) => Err(ChainError::NeedsWallet),
         (PayloadKind::RawDigests, _) => {
             let decoded = raw::list(edition, content, |digest| raw_digest(scheme, digest))?;
             let derives = decoded.jobs.iter().any(|job| !job.path.is_root());

@@ -10,13 +10,16 @@
 //! - for Taproot BIP-340's tagged hash, SHA-256 of a file, or a digest as it is;
 //! - for other keys in an HSM SHA-256 of a message, or a digest as it is.
 //!
+//! Transactions and messages of Bitcoin and Solana are read together with the key's addresses ([`Wallet`]), and
+//! [`assemble`] puts their signatures in.
+//!
 //! Does not: hold keys, sign, or ask a chain anything. It refuses what it cannot read. What it can read but does not
 //! understand it calls [`Facts::Opaque`], and only a rule that says so permits that. Transactions with blobs (EIP-4844)
 //! or delegations (EIP-7702), and those that are bound to no chain, are refused. A payment file is understood in full
 //! or refused.
 
 mod address;
-mod bitcoin;
+pub mod bitcoin;
 mod error;
 mod evm;
 mod hsm;
@@ -27,11 +30,12 @@ mod message;
 mod raw;
 mod sender;
 mod shown;
-mod solana;
+pub mod solana;
 mod typed_data;
+mod wallet;
 
+pub use self::bitcoin::{BitcoinNetwork, taproot_address};
 pub use address::{BadAddress, evm_address, parse_evm_address, parse_evm_address_on};
-pub use bitcoin::{BitcoinNetwork, taproot_address};
 pub use error::ChainError;
 pub use evm::{
     AccessListItem, BadTransactionRequest, Eip1559, EvmFees, EvmFields, SentTransaction, TransactionRequest,
@@ -42,6 +46,7 @@ pub use jobs::{Job, Jobs, ToSign};
 pub use json::{NotJson, OtherDocument, read_json};
 pub use message::{NotReadable, not_readable};
 pub use typed_data::{BadTypedData, SHOWN_MAX_BYTES, VALUES_MAX};
+pub use wallet::{Assembled, INDEX_MAX, Made, Wallet, assemble};
 
 use tally_domain::facts::Facts;
 use tally_domain::{Edition, PayloadKind, Scheme};
@@ -106,9 +111,10 @@ fn read(
         (PayloadKind::RawDigest | PayloadKind::RawDigests, Scheme::Taproot) if !chain.is_empty() => {
             Err(ChainError::MessageForChain)
         }
-        (PayloadKind::RawDigest, Scheme::Taproot) => raw::one(content, bitcoin::raw),
-        (PayloadKind::RawDigests, Scheme::Taproot) => raw::list(edition, content, bitcoin::raw),
+        (PayloadKind::RawDigest, Scheme::Taproot) => raw::one(content, self::bitcoin::raw),
+        (PayloadKind::RawDigests, Scheme::Taproot) => raw::list(edition, content, self::bitcoin::raw),
         (PayloadKind::RawDigest | PayloadKind::RawDigests, _) => Err(ChainError::RawNeedsHsm),
+        (PayloadKind::Wallet(_), _) => Err(ChainError::NeedsWallet),
     }
 }
 

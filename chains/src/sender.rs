@@ -33,7 +33,12 @@ impl Decoded {
             Facts::Message(facts) => {
                 facts.on_behalf = message::login(content).and_then(|account| on_behalf(account, signer));
             }
-            Facts::Raw(_) | Facts::RawList(_) | Facts::Opaque(_) | Facts::Payment(_) => {}
+            Facts::Raw(_)
+            | Facts::RawList(_)
+            | Facts::Opaque(_)
+            | Facts::Payment(_)
+            | Facts::Spend(_)
+            | Facts::AddressProof(_) => {}
         }
         self
     }

@@ -179,7 +179,7 @@ impl Unsigned {
 
 type Outcome = Result<Signed, Unsigned>;
 
-/// Only what verifies with a library that no node uses counts as signed.
+/// Only what verifies with a library that no node signs with counts as signed.
 fn verified(intent: &SealedIntent, outcome: Result<Signed, ClientError>) -> Outcome {
     let signed = outcome.map_err(Unsigned::Call)?;
     match foreign::verify(intent.intent(), &signed) {

@@ -7,6 +7,8 @@ mod token;
 mod wrap;
 
 use crate::dev::files::VENDOR;
+use crate::dev::samples::{self, Change};
+use crate::key::wallet;
 use crate::output::{Progress, Shown, Usage, field};
 use load::{Load, Outcome, run};
 use serde_json::{Value, json};
@@ -16,7 +18,7 @@ use tally_chains::{Eip1559, eip1559_unsigned, parse_evm_address};
 use tally_client::{Client, ClientError, Exit, Order};
 use tally_domain::facts::Amount;
 use tally_domain::signatures::RawDigest;
-use tally_domain::{DerivationPath, Digest, KeyName, Purpose};
+use tally_domain::{DerivationPath, Digest, KeyName, Network, Purpose};
 
 /// How long the floor is measured, as a share of the whole.
 const FLOOR_SHARE: f64 = 0.2;
@@ -59,6 +61,9 @@ pub struct Sign {
     /// Sign lists of so many raw digests instead of messages.
     #[arg(long, value_name = "N", conflicts_with_all = ["evm", "transfers"], value_parser = clap::value_parser!(u8).range(1..))]
     digests: Option<u8>,
+    /// Sign PSBTs of so many inputs instead of messages. They spend coins that do not exist, and count against limits.
+    #[arg(long, value_name = "N", conflicts_with_all = ["evm", "transfers", "digests"], value_parser = clap::value_parser!(u8).range(1..))]
+    inputs: Option<u8>,
 }
 
 impl Bench {
@@ -75,9 +80,9 @@ impl Bench {
 impl Sign {
     async fn run(self, client: &Client) -> anyhow::Result<Shown> {
         let key = client.key(&self.key).await?;
-        let of_transactions = self.evm || self.transfers.is_some();
+        let of_transactions = self.evm || self.transfers.is_some() || self.inputs.is_some();
         let (fits, hint) = match key.purpose {
-            Purpose::Transaction => (of_transactions, "give --evm, or --transfers"),
+            Purpose::Transaction => (of_transactions, "give --evm, or --transfers or --inputs"),
             Purpose::Raw => (self.digests.is_some(), "give --digests"),
             _ => (!of_transactions && self.digests.is_none(), "leave --evm out, and --transfers and --digests"),
         };
@@ -85,11 +90,20 @@ impl Sign {
             return Err(Usage(format!("key {} has the purpose {}: {hint}", key.name, key.purpose)).into());
         }
         let load = Load { calls: self.count, ..Load::of(self.seconds, self.concurrency) };
+        // One PSBT for all requests: building it takes a good part of the time that signing does.
+        let build = |coins: u8| {
+            samples::psbt(&wallet(&key, &DerivationPath::default())?, 0, coins.into(), [1_000; 2], Change::Own)
+        };
+        let psbt = self
+            .inputs
+            .map(build)
+            .transpose()?
+            .map(|psbt| Order::sign_psbt(key.name.clone(), key.network_of(Network::Bitcoin), psbt));
         let sign = Arc::new(self);
         let orders = Arc::clone(&sign);
         let before = Stages::of(client).await;
         let (floor, signing) = measured(client, load, move |c: Client, number| {
-            let order = orders.order(number);
+            let order = psbt.clone().unwrap_or_else(|| orders.order(number));
             async move { c.sign(&c.seal(order)?).await.map(|_| ()) }
         })
         .await;
@@ -130,10 +144,11 @@ impl Sign {
 
     fn shown(&self, floor: &Outcome, signing: &Outcome, stages: &Stages) -> Shown {
         let what = self.digests.map_or("signatures".into(), |count| format!("lists of {count} signatures"));
+        let what = self.inputs.map_or(what, |count| format!("PSBTs of {count} inputs"));
         let did = format!("{} {what} with {} by {} workers", signing.done(), self.key, self.concurrency);
         let json = json!({
             "key": self.key.as_str(), "concurrency": self.concurrency, "evm": self.evm,
-            "transfers": self.transfers, "digests": self.digests,
+            "transfers": self.transfers, "digests": self.digests, "inputs": self.inputs,
             "signing": signing.to_json(), "floor": floor.to_json(), "p50_to_floor": to_floor(floor, signing),
             "stages": stages.to_json(),
         });

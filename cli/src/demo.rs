@@ -14,6 +14,7 @@ mod search;
 mod sign;
 mod token;
 mod tour;
+mod wallets;
 mod wrap;
 
 use crate::dev::cluster::NODE_LOG;

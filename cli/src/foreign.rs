@@ -1,4 +1,4 @@
-//! Signatures verified, and children of keys computed, by libraries that no node uses: libsecp256k1 and AWS-LC. The digest is computed here from what was
+//! Signatures verified, and children of keys computed, by libraries that no node signs with: libsecp256k1 and AWS-LC. The digest is computed here from what was
 //! asked for, never taken from the answer.
 
 use anyhow::{Context as _, bail, ensure};
@@ -10,10 +10,10 @@ use curve25519_dalek::edwards::{CompressedEdwardsY, EdwardsPoint};
 use secp256k1::ecdsa::{RecoverableSignature, RecoveryId};
 use secp256k1::{Message, SECP256K1, Scalar, XOnlyPublicKey, schnorr};
 use sha2::{Digest as _, Sha256};
-use tally_chains::{Decoded, ToSign, decode, decode_hsm, evm_address};
+use tally_chains::{Assembled, Decoded, Made, ToSign, assemble, decode, decode_hsm, evm_address};
 use tally_client::{ListedSignature, Signed};
 use tally_domain::spki::Parts;
-use tally_domain::{Digest, Intent, PayloadKind, PublicKey, Scheme};
+use tally_domain::{Digest, Intent, PayloadKind, PublicKey, Scheme, WalletKind};
 
 /// A compressed point of secp256k1; an Ed25519 public key has 32 bytes.
 const SECP256K1_KEY_BYTES: usize = 33;
@@ -27,6 +27,9 @@ pub struct Verified {
 /// Verifies what was answered to an intent: each signature that it asks for, in its order.
 pub fn verify(intent: &Intent, signed: &Signed) -> anyhow::Result<Verified> {
     let kind = intent.payload_kind()?;
+    if let PayloadKind::Wallet(kind) = kind {
+        return verify_assembled(kind, intent, signed).map(|()| Verified { sender: None });
+    }
     let in_shares = |scheme| decode(kind, scheme, &intent.chain, &intent.content);
     let secp256k1_key = if signed.home.is_some() {
         let key = PublicKey::from_spki(&signed.public_key).context("the answer's public key does not read")?;
@@ -52,6 +55,42 @@ pub fn verify(intent: &Intent, signed: &Signed) -> anyhow::Result<Verified> {
     // Shares sign every message under the prefix of EIP-191.
     let is_for_evm = is_for_evm(kind) || (kind == PayloadKind::Message && signed.home.is_none());
     Ok(Verified { sender: secp256k1_key.filter(|_| is_for_evm).map(|key| evm_address(&key)).transpose()? })
+}
+
+/// Each signature of an answer.
+pub fn made(signed: &Signed) -> Vec<Made<'_>> {
+    let Signed { public_key, signed_bytes, signature, signatures, .. } = signed;
+    let listed = signatures.iter().skip(1).map(|ListedSignature { public_key, signed_bytes, signature, .. }| Made {
+        public_key,
+        signed_bytes,
+        signature,
+    });
+    std::iter::once(Made { public_key, signed_bytes, signature }).chain(listed).collect()
+}
+
+/// Content of Bitcoin or Solana. Assembling it here shows that each signature is over a part of it, by that part's key.
+fn verify_assembled(kind: WalletKind, intent: &Intent, signed: &Signed) -> anyhow::Result<()> {
+    let made = made(signed);
+    for one in &made {
+        let (key, digest) = (one.bare_key(), one.signed_bytes.first_chunk().copied().map(Digest));
+        match (kind, digest) {
+            (WalletKind::Psbt | WalletKind::BitcoinMessage, Some(digest)) if key.len() == SECP256K1_KEY_BYTES => {
+                let signature = secp256k1::ecdsa::Signature::from_compact(one.signature)?;
+                let verified =
+                    signature.verify(Message::from_digest(digest.0), &secp256k1::PublicKey::from_slice(&key)?);
+                verified.context("libsecp256k1 does not verify the signature")?;
+            }
+            (WalletKind::Psbt | WalletKind::BitcoinMessage, Some(digest)) => {
+                bip340(&key, &ToSign::Digest(digest), one.signature)?
+            }
+            _ => ed25519(&key, one.signed_bytes, one.signature)?,
+        }
+    }
+    let Assembled { payload, transaction, transaction_id } = assemble(kind, &intent.content, &made)?;
+    let is_the_same = (payload, transaction) == (signed.signed_payload.clone(), signed.final_transaction.clone());
+    let has_its_id = transaction_id == signed.transaction_id.clone().unwrap_or_default();
+    ensure!(is_the_same && has_its_id, "the answer is not what was asked for with these signatures in it");
+    Ok(())
 }
 
 /// Holds the answer's signature against the first job, and its list against all jobs.

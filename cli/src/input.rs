@@ -4,7 +4,7 @@ use crate::output::Usage;
 use anyhow::Context as _;
 use std::io::Read;
 use std::path::Path;
-use tally_domain::{DerivationPath, RequestId};
+use tally_domain::{DerivationPath, Network, RequestId};
 
 /// Largest file to sign: four times what an intent may hold, so that hex of it fits too.
 pub const INPUT_MAX_BYTES: u64 = 4 * 64 * 1024;
@@ -87,6 +87,11 @@ pub fn request_id(text: &str) -> Result<RequestId, String> {
 /// Reads `m/0/7`.
 pub fn path(text: &str) -> Result<DerivationPath, String> {
     DerivationPath::parse(text).map_err(|e| e.to_string())
+}
+
+/// Reads a network of Bitcoin or Solana.
+pub fn network(text: &str) -> Result<Network, String> {
+    Network::parse(text).ok_or_else(|| format!("a network is {}", Network::NAMES))
 }
 
 /// Reads a span such as `30m`, in milliseconds.

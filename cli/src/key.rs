@@ -1,5 +1,6 @@
 //! `tally key`: creates, shows and ends keys, and changes their shares.
 
+mod addresses;
 mod create;
 mod csr;
 mod end;
@@ -10,20 +11,20 @@ mod show;
 use crate::input;
 use crate::intents::Kept;
 use crate::node::signers_of;
-use crate::output::{Out, Shown, Usage};
+use crate::output::{Out, Shown};
 use crate::profile::ProfileArg;
+use addresses::{Addresses, Chain, OfAccount, Type};
 use create::Create;
 use csr::Csr;
 use end::End;
 use public::Format;
-use serde_json::json;
 use shares::Shares;
-use tally_chains::{BitcoinNetwork, taproot_address};
-use tally_client::{Client, KeyBacking};
+use tally_client::KeyBacking;
 use tally_domain::key::change::ShareChange;
-use tally_domain::key::end::{EndState, KeyEnd};
-use tally_domain::{DerivationPath, KeyName, NodeName, Scheme};
+use tally_domain::key::end::KeyEnd;
+use tally_domain::{DerivationPath, KeyName, NodeName};
 
+pub use addresses::wallet;
 pub use public::jwk;
 
 /// `tally key ...`
@@ -48,7 +49,20 @@ pub enum Key {
         /// How the chain writes addresses.
         #[arg(long, value_enum, default_value_t = Chain::Evm)]
         chain: Chain,
+        #[command(flatten)]
+        kind: Type,
     },
+    /// A range of addresses with their paths: to hand out for deposits, or to compare with a wallet's.
+    Addresses(Addresses),
+    /// The descriptor with which a watch-only wallet finds every coin of a key for Bitcoin, and builds its PSBTs.
+    Descriptor {
+        #[command(flatten)]
+        account: OfAccount,
+        #[command(flatten)]
+        kind: Type,
+    },
+    /// The extended public key (BIP-32) of a key for Bitcoin, or of an account below it.
+    Xpub(OfAccount),
     /// The public key in a form that other programs read.
     Export {
         /// The key's name.
@@ -86,55 +100,6 @@ pub enum Key {
     Destroy(End),
 }
 
-/// Families of chains with one form of address.
-#[derive(Debug, Clone, Copy, clap::ValueEnum)]
-pub enum Chain {
-    /// EIP-55.
-    Evm,
-    /// P2TR, as BIP-350 writes it.
-    Bitcoin,
-    /// The same for testnet and signet.
-    BitcoinTestnet,
-}
-
-async fn address(
-    client: &Client,
-    name: &KeyName,
-    path: &DerivationPath,
-    chain: Chain,
-    out: Out,
-) -> anyhow::Result<Shown> {
-    let child = client.derive(name, path).await?;
-    let key = client.key(name).await?;
-    let (chain, network) = match chain {
-        Chain::Evm => ("evm", None),
-        Chain::Bitcoin => ("bitcoin", Some(BitcoinNetwork::Main)),
-        Chain::BitcoinTestnet => ("bitcoin-testnet", Some(BitcoinNetwork::Test)),
-    };
-    let address = match network {
-        None => child.evm_address.ok_or_else(|| {
-            let what =
-                "the key has no EVM address: keys of scheme ecdsa-secp256k1 do, in an HSM only those for transactions";
-            Usage(what.into())
-        })?,
-        Some(network) => {
-            if !matches!(key.backing, KeyBacking::Threshold { scheme: Scheme::Taproot, .. }) {
-                let what = "the key has no Bitcoin address: keys of scheme";
-                return Err(Usage(format!("{what} {} do", Scheme::Taproot)).into());
-            }
-            taproot_address(&child.public_key, network)?
-        }
-    };
-    if EndState::parse(&key.state).is_some() {
-        out.note(&format!("key {name} is {}: what is sent to this address is lost", key.state));
-    }
-    let json = json!({
-        "key": name.as_str(), "path": path.to_string(), "chain": chain, "address": address,
-        "public_key": hex::encode(child.public_key), "state": key.state,
-    });
-    Ok(Shown::done(address, json))
-}
-
 impl Key {
     /// Runs it.
     pub async fn run(self, profile: &ProfileArg, out: Out) -> anyhow::Result<Shown> {
@@ -151,7 +116,10 @@ impl Key {
                 };
                 Ok(show::one(&key, &freezes, signers.as_ref()))
             }
-            Self::Address { name, path, chain } => address(&client, &name, &path, chain, out).await,
+            Self::Address { name, path, chain, kind } => addresses::one(&client, &name, &path, chain, &kind, out).await,
+            Self::Addresses(addresses) => addresses.run(&client, out).await,
+            Self::Descriptor { account, kind } => account.descriptor(&client, &kind, out).await,
+            Self::Xpub(account) => account.xpub(&client, out).await,
             Self::Export { name, format } => public::export(&client.key(&name).await?, format),
             Self::Refresh(shares) => shares.run(&client, profile, ShareChange::Refresh, out).await,
             Self::Repair { shares, node } => {

@@ -142,7 +142,7 @@ async fn main() -> ExitCode {
 async fn run(command: Command, profile: &profile::ProfileArg, out: Out) -> anyhow::Result<Shown> {
     match command {
         Command::Demo(demo) => demo.run(out).await,
-        Command::Dev(dev) => dev.run(out).await,
+        Command::Dev(dev) => dev.run(profile, out).await,
         Command::Key(key) => key.run(profile, out).await,
         Command::Freeze(freeze) => freeze.run(profile).await,
         Command::Unfreeze(unfreeze) => unfreeze.run(profile).await,

@@ -96,7 +96,7 @@ pub enum Policy {
     History,
     /// Show what would become of a request to sign, under the active bundle or a draft: rules, who would be asked, and what is
     /// left of limits. Signs and consumes nothing.
-    Simulate(ask::Simulate),
+    Simulate(Box<ask::Simulate>),
     /// Show why each node decided about a request as it did, what persons said of it, how limits stood, and where it stands.
     Explain {
         /// The request.

@@ -176,6 +176,10 @@ fn record(r: &RequestInfo) -> String {
     }
     if let RequestState::Completed(Some(signed)) = &r.state {
         lines.push(field("rule", &signed.rule));
+        if let Some(kind) = signed.format {
+            lines.extend(crate::sign::wallet::lines(kind, signed, false));
+            return lines.join("\n");
+        }
         lines.push(field("public key", hex::encode(&signed.public_key)));
         lines.extend(crate::sign::signature_lines(signed));
         lines.extend(crate::sign::ethereum(signed).map(|whole| field("ethereum", whole)));

@@ -1,31 +1,40 @@
 //! `tally sign`: asks for a signature and shows it only after verifying it.
 
 mod digests;
+mod encoded;
 mod payment;
+pub mod wallet;
 
 use crate::foreign::{self, Verified};
 use crate::input;
 use crate::intents::Kept;
 use crate::output::{Shown, field};
 use crate::profile::ProfileArg;
-use crate::{evm_tx, output::Usage};
+use crate::{disk, evm_tx, output::Usage};
 use alloy_primitives::keccak256;
+use anyhow::Context as _;
 use serde_json::{Value, json};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use tally_chains::chain_of;
 use tally_client::{Client, Order, SealedIntent, Signed};
 use tally_domain::signatures::RawDigest;
 use tally_domain::text::{self, without_mark};
-use tally_domain::{ContentKind, DerivationPath, KeyName, PayloadKind, RequestId};
+use tally_domain::{ContentKind, DerivationPath, KeyName, PayloadKind, RequestId, WalletKind};
+use wallet::{Hints, Read};
 
-/// `tally sign NAME --evm-tx FILE | --typed-data FILE | --personal-message FILE | --message FILE | --payment FILE | --raw-digest HEX | --raw-digests FILE`
+/// `tally sign`
 #[derive(Debug, clap::Args)]
 pub struct Sign {
     /// The key.
     key: KeyName,
     #[command(flatten)]
     content: Content,
-    /// A child of the key, such as m/0/7.
+    #[command(flatten)]
+    hints: Hints,
+    /// Writes the signed PSBT or transaction of Solana into this new file, encoded as it came.
+    #[arg(long, value_name = "FILE")]
+    out: Option<PathBuf>,
+    /// A child of the key, such as m/0/7. For a PSBT the account whose coins are spent, where that is not the whole key.
     #[arg(long, value_parser = input::path, default_value = "m")]
     path: DerivationPath,
     /// Names the request: 32 hex digits. The same id sends the very same signed bytes again while this profile's intents/
@@ -51,6 +60,19 @@ pub struct Content {
     /// Typed data (EIP-712): the JSON that wallets are given. With a key for transactions. `-` is standard input.
     #[arg(long, value_name = "FILE")]
     typed_data: Option<PathBuf>,
+    /// A transaction of Bitcoin as a PSBT of version 0 or 2: binary, Base64 or hex. `-` is standard input.
+    #[arg(long, value_name = "FILE")]
+    psbt: Option<PathBuf>,
+    /// A transaction of Solana, or its message: binary, Base64, Base58 or hex. `-` is standard input.
+    #[arg(long, value_name = "FILE")]
+    solana_tx: Option<PathBuf>,
+    /// A message that proves the Bitcoin address at --path (BIP-322), with a key for transactions. `-` is standard input.
+    #[arg(long, value_name = "FILE")]
+    bitcoin_message: Option<PathBuf>,
+    /// A text that proves the Solana address at --path, as an off-chain message, with a key for transactions. `-` is standard
+    /// input.
+    #[arg(long, value_name = "FILE")]
+    solana_message: Option<PathBuf>,
     /// A message for EVM wallets, signed under the prefix of EIP-191, also by a key in an HSM. `-` is standard input.
     #[arg(long, value_name = "FILE")]
     personal_message: Option<PathBuf>,
@@ -73,13 +95,30 @@ pub struct Content {
 
 impl Content {
     /// What it asks for, with this child of the key.
-    pub async fn order(&self, client: &Client, key: KeyName, path: DerivationPath) -> anyhow::Result<Order> {
+    pub async fn order(
+        &self,
+        client: &Client,
+        key: KeyName,
+        path: DerivationPath,
+        hints: &Hints,
+    ) -> anyhow::Result<Read> {
+        let of_wallets = [
+            (WalletKind::Psbt, &self.psbt),
+            (WalletKind::SolanaTransaction, &self.solana_tx),
+            (WalletKind::BitcoinMessage, &self.bitcoin_message),
+            (WalletKind::SolanaMessage, &self.solana_message),
+        ];
+        if let Some((kind, file)) = of_wallets.into_iter().find_map(|(kind, file)| Some((kind, file.as_ref()?))) {
+            let read = hints.order(client, key, kind, file).await?;
+            return Ok(Read { order: read.order.path(path), ..read });
+        }
+        hints.check_unused()?;
         if let Some(file) = &self.evm_tx {
             let payload = evm_tx::parse(&input::read(file)?)?;
             evm_tx::check_sender(client, &key, &path, payload.from).await?;
-            return Ok(Order::sign_evm(key, &payload.chain, payload.bytes).path(path));
+            return Ok(Order::sign_evm(key, &payload.chain, payload.bytes).path(path).into());
         }
-        Ok(self.other(key)?.path(path))
+        Ok(self.other(key)?.path(path).into())
     }
 
     fn other(&self, key: KeyName) -> anyhow::Result<Order> {
@@ -109,17 +148,33 @@ impl Sign {
     /// Runs it.
     pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<Shown> {
         let (client, kept) = (profile.client()?, Kept::beside(profile.path()?));
-        let order = self.content.order(&client, self.key, self.path).await?;
+        if let Some(out) = &self.out {
+            let has_file = self.content.psbt.is_some() || self.content.solana_tx.is_some();
+            anyhow::ensure!(has_file, Usage("--out is for --psbt and --solana-tx".into()));
+            disk::must_be_new(out)?;
+        }
+        let Read { order, encoding, mut notes } = self.content.order(&client, self.key, self.path, &self.hints).await?;
         let order = self.valid_for.into_iter().fold(order, Order::valid_for);
         let asked = kept.seal(&client, order.note(&self.note), self.request_id)?;
         let signed = kept.settle(&asked, client.sign(&asked.intent).await)?;
         let intent = asked.intent;
         let verified = foreign::verify(intent.intent(), &signed)?;
-        Ok(shown(&intent, &signed, &verified))
+        if let Some(out) = &self.out {
+            let saved = disk::create(out, encoding.write(&signed.signed_payload), disk::Mode::Public);
+            saved.with_context(|| format!("it is signed: `tally request show {}` has it", intent.request_id()))?;
+        }
+        notes.extend(unseen(intent.intent().kind, &intent.intent().content).into_iter().map(String::from));
+        shown(&intent, &signed, &verified, &notes, self.out.as_deref())
     }
 }
 
-fn shown(intent: &SealedIntent, signed: &Signed, verified: &Verified) -> Shown {
+fn shown(
+    intent: &SealedIntent,
+    signed: &Signed,
+    verified: &Verified,
+    notes: &[String],
+    saved: Option<&Path>,
+) -> anyhow::Result<Shown> {
     let mut lines = vec![
         format!("PERMITTED by rule {}", signed.rule),
         field("request", intent.request_id()),
@@ -128,33 +183,42 @@ fn shown(intent: &SealedIntent, signed: &Signed, verified: &Verified) -> Shown {
             None => field("signers", signed.certificate.votes.len()),
         },
     ];
-    if signed.signatures.is_empty() {
-        lines.push(field("public key", hex::encode(&signed.public_key)));
+    let proven = signed.format.map(|kind| wallet::proven_address(kind, intent.intent(), signed)).transpose()?.flatten();
+    if let Some(kind) = signed.format {
+        lines.extend(proven.iter().map(|address| field("address", address)));
+        lines.extend(saved.map(|file| field("saved", file.display())));
+        lines.extend(wallet::lines(kind, signed, saved.is_some()));
+    } else {
+        lines.extend(signed.signatures.is_empty().then(|| field("public key", hex::encode(&signed.public_key))));
+        lines.extend(signature_lines(signed));
     }
-    lines.extend(signature_lines(signed));
-    let unseen = unseen(intent.intent().kind, &intent.intent().content);
     let mut document = to_json(signed);
     if let Value::Object(members) = &mut document {
-        members.insert("notes".into(), json!(unseen));
+        members.insert("notes".into(), json!(notes));
         members.insert("verdict".into(), "permitted".into());
         members.insert("request_id".into(), intent.request_id().to_string().into());
-        members.insert("signer_address".into(), json!(verified.sender));
+        members.insert("signer_address".into(), json!(verified.sender.clone().or(proven)));
     }
     if let Some(sender) = &verified.sender {
         lines.extend(ethereum(signed).map(|whole| field("ethereum", whole)));
         lines.push(field("sender", sender));
     }
-    lines.extend(unseen.iter().map(|what| field("note", what)));
-    if !signed.signed_payload.is_empty() {
+    lines.extend(notes.iter().map(|what| field("note", what)));
+    if is_evm_transaction(signed) {
         lines.push(field("tx hash", keccak256(&signed.signed_payload)));
         lines.push(field("raw transaction", format!("0x{}", hex::encode(&signed.signed_payload))));
     }
-    Shown::done(lines.join("\n"), document)
+    Ok(Shown::done(lines.join("\n"), document))
+}
+
+fn is_evm_transaction(signed: &Signed) -> bool {
+    signed.format.is_none() && !signed.signed_payload.is_empty()
 }
 
 /// Notes on invisible bytes that are signed too: a verifier with only the visible text would fail.
 fn unseen(kind: ContentKind, content: &[u8]) -> Vec<&'static str> {
-    if !matches!(kind, ContentKind::Message | ContentKind::PersonalMessage) {
+    use ContentKind::{BitcoinMessage, Message, PersonalMessage, SolanaMessage};
+    if !matches!(kind, Message | PersonalMessage | BitcoinMessage | SolanaMessage) {
         return Vec::new();
     }
     let wide = content.starts_with(&[0xff, 0xfe]) || content.starts_with(&[0xfe, 0xff]);
@@ -192,7 +256,7 @@ pub fn ethereum(signed: &Signed) -> Option<String> {
 
 /// A signature as a JSON object.
 pub fn to_json(signed: &Signed) -> Value {
-    let raw = (!signed.signed_payload.is_empty()).then(|| format!("0x{}", hex::encode(&signed.signed_payload)));
+    let raw = is_evm_transaction(signed).then(|| format!("0x{}", hex::encode(&signed.signed_payload)));
     let listed = signed.signatures.iter().map(|one| {
         json!({
             "path": one.path.to_string(),
@@ -202,7 +266,7 @@ pub fn to_json(signed: &Signed) -> Value {
             "signed_bytes": hex::encode(&one.signed_bytes),
         })
     });
-    json!({
+    let mut document = json!({
         "rule": signed.rule,
         "signer_count": if signed.home.is_some() { 1 } else { signed.certificate.votes.len() },
         "home": signed.home.as_ref().map(|home| home.as_str()),
@@ -214,7 +278,11 @@ pub fn to_json(signed: &Signed) -> Value {
         "transaction_hash": raw.is_some().then(|| keccak256(&signed.signed_payload).to_string()),
         "raw_transaction": raw,
         "signatures": listed.collect::<Vec<_>>(),
-    })
+    });
+    if let (Value::Object(members), Some(kind)) = (&mut document, signed.format) {
+        members.extend(wallet::members(kind, signed));
+    }
+    document
 }
 
 #[cfg(test)]

@@ -41,7 +41,7 @@ pub(crate) use token::{deleted, domain, done_by, found, revealed, token, token_i
 pub use wrap::{ChangedKek, CreatedKek, DataKey, KekInfo, KekVersionInfo, Unwrapped, Wrapped, WrappedBy};
 pub(crate) use wrap::{changed_kek, created_kek, data_key, kek, rewrapped, unwrapped, wrapped};
 
-use tally_domain::{Backing, Digest, Epoch, KeyName, NodeName, PublicKey, Purpose, Scheme, Threshold};
+use tally_domain::{Backing, Digest, Epoch, KeyName, Network, NodeName, PublicKey, Purpose, Scheme, Threshold};
 use tally_proto::v1;
 
 /// The field of an answer that is not valid.
@@ -69,6 +69,8 @@ pub struct KeyInfo {
     pub evm_address: Option<String>,
     /// The holders that are not known to have a backup; empty if the key is backed up. `None` if the node does not say.
     pub not_backed_up_at: Option<Vec<String>>,
+    /// The CAIP-2 chain that the policy bundle binds it to, if any.
+    pub network: Option<String>,
 }
 
 /// Where a key lives.
@@ -107,6 +109,11 @@ pub enum KeyBacking {
 }
 
 impl KeyInfo {
+    /// The key's network in the family of this main network: the one that it is bound to, or else the main one.
+    pub fn network_of(&self, main: Network) -> Network {
+        self.network.as_deref().and_then(Network::of_chain).filter(|own| own.main() == main).unwrap_or(main)
+    }
+
     /// BIP-32 extended public key; threshold keys over secp256k1 only.
     pub fn xpub(&self) -> Option<&str> {
         match &self.backing {
@@ -202,6 +209,7 @@ pub(crate) fn key(k: Option<v1::Key>) -> Result<KeyInfo, BadField> {
         public_key: k.public_key,
         evm_address: some(k.evm_address),
         not_backed_up_at: some(k.backup).map(|_| k.not_backed_up_at),
+        network: some(k.network),
     })
 }
 

@@ -14,10 +14,11 @@ use tally_domain::dsse::Envelope;
 use tally_domain::freeze::{FreezeSpec, LIFTS_MAX, UnfreezeSpec};
 use tally_domain::intent::NOTE_MAX_BYTES;
 use tally_domain::signatures::RawDigest;
+use tally_domain::solana::SolanaTransaction;
 use tally_domain::time::{APPROVED_INTENT_VALIDITY_MAX_MS, CLOCK_TOLERANCE_MS, INTENT_VALIDITY_MAX_MS};
 use tally_domain::{
     Action, ContentKind, DerivationPath, Digest, EncryptionContext, FreezeName, HsmKeySpec, Intent, KekChange,
-    KekNumber, KekSpec, KeyName, KeySpec, NodeName, Purpose, RequestId, Scope, UnixMillis, WrapCall, WrapSpec,
+    KekNumber, KekSpec, KeyName, KeySpec, Network, NodeName, Purpose, RequestId, Scope, UnixMillis, WrapCall, WrapSpec,
 };
 use tally_proto::v1;
 use tally_tokenization::plain::card_field;
@@ -79,6 +80,27 @@ impl Order {
     /// To sign a file of bank payments (ISO 20022 pain.001) of up to 16 MiB, byte for byte.
     pub fn sign_payment(key: KeyName, file: Vec<u8>) -> Self {
         Self::new(Action::Sign, key, ContentKind::Iso20022, Purpose::Transaction, file)
+    }
+
+    /// To sign the key's inputs of a binary PSBT, of version 0 or 2. [`Order::path`] names an account below the key.
+    pub fn sign_psbt(key: KeyName, network: Network, psbt: Vec<u8>) -> Self {
+        Self::new(Action::Sign, key, ContentKind::Psbt, Purpose::Transaction, psbt).on(network.chain())
+    }
+
+    /// To prove the Bitcoin address at [`Order::path`] by a message (BIP-322, simple form).
+    pub fn sign_bitcoin_message(key: KeyName, network: Network, message: Vec<u8>) -> Self {
+        Self::new(Action::Sign, key, ContentKind::BitcoinMessage, Purpose::Transaction, message).on(network.chain())
+    }
+
+    /// To sign a transaction of Solana.
+    pub fn sign_solana(key: KeyName, network: Network, transaction: &SolanaTransaction) -> Self {
+        let content = transaction.to_bytes();
+        Self::new(Action::Sign, key, ContentKind::SolanaTransaction, Purpose::Transaction, content).on(network.chain())
+    }
+
+    /// To prove the Solana address at [`Order::path`] by an off-chain message.
+    pub fn sign_solana_message(key: KeyName, network: Network, text: Vec<u8>) -> Self {
+        Self::new(Action::Sign, key, ContentKind::SolanaMessage, Purpose::Transaction, text).on(network.chain())
     }
 
     /// To create a key.

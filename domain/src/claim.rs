@@ -9,7 +9,7 @@ mod claimant;
 mod memory;
 mod wire;
 
-pub use claimant::{Claimant, account_nonce, authorized_payment, permit_nonce};
+pub use claimant::{Claimant, account_nonce, authorized_payment, permit_nonce, spent_coin};
 pub use memory::{Excluded, LineMemory, Units, Voted, forget_before, most};
 
 use crate::limit::{Charge, LineId};

@@ -5,12 +5,17 @@ mod attribution;
 mod call;
 mod payment;
 mod safe;
+mod spend;
 
 pub use allowance::{Allowance, Authorization, Most, TypedDataFacts};
 pub use attribution::split_attribution;
 pub use call::{PERMIT2, STANDARD_SELECTORS, UnreadCall};
 pub use payment::{CreditTransfer, PaymentBlock, PaymentFacts, PaymentTerms};
 pub use safe::{SafeCall, SafeTransaction};
+pub use spend::{
+    AddressProof, CONSOLIDATE, CREATE_ACCOUNT, CREATE_NONCE_ACCOUNT, DurableNonce, Kept, Payee, Payout, SpendFacts,
+    SpendTerms, TRANSFER,
+};
 
 /// The facts of one content, in the chain's own smallest units.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,6 +34,25 @@ pub enum Facts {
     Payment(PaymentFacts),
     /// Typed data, decoded down to its allowances or to its values.
     TypedData(TypedDataFacts),
+    /// A transaction of Bitcoin or Solana, decoded in full.
+    Spend(SpendFacts),
+    /// A message that proves an address of Bitcoin or Solana.
+    AddressProof(AddressProof),
+}
+
+impl Facts {
+    /// The CAIP-2 chain that the content is for; empty if it is for none, or for all.
+    pub fn chain(&self) -> &str {
+        match self {
+            Self::Transaction(TransactionFacts { chain, .. })
+            | Self::Opaque(OpaqueFacts { chain, .. })
+            | Self::TypedData(TypedDataFacts { chain, .. }) => chain,
+            Self::Spend(SpendFacts { network, .. }) | Self::AddressProof(AddressProof { network, .. }) => {
+                network.chain()
+            }
+            Self::Message(_) | Self::Raw(_) | Self::RawList(_) | Self::Payment(_) => "",
+        }
+    }
 }
 
 /// A decoded transaction: its movements of value, and its allowances for others. At least one of the two is not empty.

@@ -7,7 +7,7 @@
 mod content;
 mod words;
 
-pub use content::PayloadKind;
+pub use content::{PayloadKind, WalletKind};
 pub use words::{Action, ContentKind};
 
 use crate::detached::{ContentId, ContentRef};
@@ -312,8 +312,8 @@ impl KeySpec {
 }
 
 /// Reads a purpose and refuses those that a threshold key cannot have: it neither wraps keys nor tokenizes cards. Only
-/// Taproot keys sign raw digests, because no node decodes their chain's transactions yet. A digest chosen with
-/// knowledge of the nonces does Taproot keys no harm; it would endanger a presignature of ECDSA.
+/// Taproot keys sign raw digests: a digest chosen with knowledge of the nonces does them no harm, and would endanger a
+/// presignature of ECDSA.
 pub(crate) fn threshold_purpose(number: u32, scheme: Scheme) -> Option<Purpose> {
     let raw = scheme == Scheme::Taproot;
     Purpose::from_number(number).filter(|purpose| match purpose {

@@ -26,6 +26,7 @@ pub mod intent;
 pub mod kek;
 pub mod key;
 pub mod limit;
+pub mod network;
 pub mod path;
 pub mod ports;
 pub mod quorum;
@@ -36,6 +37,7 @@ pub mod scheme;
 pub mod secret;
 pub mod share;
 pub mod signatures;
+pub mod solana;
 pub mod spki;
 pub mod text;
 pub mod threshold;
@@ -56,9 +58,10 @@ pub use ids::{
     Attempt, ClientId, ClusterId, DomainName, Epoch, Incarnation, KeyName, LimitId, NodeName, PartyIndex, PersonName,
     RequestId, Subject, Tenant,
 };
-pub use intent::{Action, ContentKind, Intent, KeySpec, PayloadKind};
+pub use intent::{Action, ContentKind, Intent, KeySpec, PayloadKind, WalletKind};
 pub use kek::{KekChange, KekEvent, KekNumber, KekSpec, KekState, KekVersion};
 pub use limit::{Charge, LineId};
+pub use network::Network;
 pub use path::DerivationPath;
 pub use quorum::Quorum;
 pub use reason::{Reason, Refusal};

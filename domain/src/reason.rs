@@ -115,8 +115,18 @@ reasons! {
     PaymentInvalid = "PAYMENT_INVALID", InvalidArgument, "The content is not a pain.001 payment file of which every part that a bank acts on is understood; see the detail in the metadata.";
     /// The transaction's effect is unknown, and no rule permits that.
     TxOpaque = "TX_OPAQUE", PermissionDenied, "What the transaction does could not be decoded, and no rule permits opaque transactions with this key.";
-    /// The transaction is for another chain than the intent says.
-    ChainMismatch = "CHAIN_MISMATCH", InvalidArgument, "The transaction's chain id is not the chain that the intent names; sign for the right chain.";
+    /// What an input is worth, or which script locks it, is not proven.
+    TxUnproven = "TX_UNPROVEN", InvalidArgument, "The PSBT does not prove what a coin is worth or how it is locked; the detail in the metadata says what the wallet must add or correct.";
+    /// An input or a signer is not the key's.
+    TxNotOurs = "TX_NOT_OURS", InvalidArgument, "The transaction spends from an address that this key does not have; check the key and the path, and see the detail in the metadata.";
+    /// The transaction could lose money in a way that no rule sees.
+    TxUnsafe = "TX_UNSAFE", PermissionDenied, "Signing this transaction could lose money, whatever the rules say; the detail in the metadata says why, and what to change.";
+    /// The fee is beyond reason.
+    FeeTooHigh = "FEE_TOO_HIGH", PermissionDenied, "The fee is above what this key ever pays; check the transaction, or raise the bound in networks.toml.";
+    /// A transaction of Solana is too old, or will be.
+    BlockhashExpired = "BLOCKHASH_EXPIRED", FailedPrecondition, "The transaction's blockhash has expired, or will have before it is signed: it lasts 60 to 90 seconds. Build it anew, with a durable nonce if persons must approve it.";
+    /// The transaction is for another chain than the intent says, or the key is for another one.
+    ChainMismatch = "CHAIN_MISMATCH", InvalidArgument, "The chain that the intent names is not the transaction's, or not the key's; sign for the right chain.";
     /// t, n, path or another parameter out of range.
     ParameterRange = "PARAMETER_RANGE", InvalidArgument, "A parameter is out of its range; see the metadata.";
     /// The key's scheme cannot do this.

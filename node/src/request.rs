@@ -6,10 +6,12 @@ pub mod auditors;
 mod clocks;
 pub mod content;
 pub mod decisions;
+mod payload;
 mod results;
 pub mod tenants;
 
 pub use aside::{aside, aside_for_row, aside_if};
+pub use payload::whole_result;
 pub use results::store_result;
 
 use crate::node::Node;

@@ -128,7 +128,9 @@ pub fn hsm_out(s: HsmStatus) -> v1::HsmStatus {
 /// [`prost::DecodeError`] when the bytes are no result.
 pub fn result_out(result: &[u8]) -> Result<v1::SignResponse, prost::DecodeError> {
     let mut signed: v1::SignResponse = prost::Message::decode(result)?;
-    if let Some(signature) = signed.signature.as_ref().filter(|_| signed.signed_payload.is_empty()) {
+    if let Some(signature) =
+        signed.signature.as_ref().filter(|_| signed.signed_payload.is_empty() && signed.format.is_empty())
+    {
         let whole = ethereum_signature(&signed.public_key, &signature.bytes, signature.recovery_id);
         signed.ethereum_signature = whole.map(Vec::from).unwrap_or_default();
     }

@@ -4,6 +4,7 @@
 //! too. That leaves names that cannot be compared, such as a number at a BIC and the same number at a clearing number.
 
 use crate::bundle::{Files, LIMITS, Limit, Listed, Lists, POLICY};
+use crate::decide::EXACT_FIELDS;
 use crate::error::{BundleError, Problem};
 use crate::rules::Rules;
 use serde_json::Value;
@@ -34,8 +35,11 @@ impl Accounts {
     ) -> Result<Self, BundleError> {
         let mut named = Self::default();
         if edition < Edition::Two {
-            let asked = SINCE_TWO.into_iter().find(|field| rules.list().iter().any(|rule| asks(&rule.meaning, field)));
-            let later = |field| Err(error(files, POLICY, field, Problem::FieldOfEditionTwo { field }));
+            let of_payments = SINCE_TWO.into_iter().map(|field| ("payment", field));
+            let mut newer = of_payments.chain(EXACT_FIELDS.into_iter().map(|field| ("tx", field)));
+            let asked =
+                newer.find(|(record, field)| rules.list().iter().any(|rule| asks(&rule.meaning, record, field)));
+            let later = |(_, field)| Err(error(files, POLICY, field, Problem::FieldOfEditionTwo { field }));
             return asked.map_or(Ok(named), later);
         }
         let literals = rules.list().iter().flat_map(|rule| fields(&rule.meaning, "Value"));
@@ -115,15 +119,15 @@ fn error(files: &Files, file: &str, found: &str, problem: Problem) -> BundleErro
     }
 }
 
-/// Whether a rule asks about this field of a payment.
-fn asks(rule: &Value, field: &str) -> bool {
+/// Whether a rule asks about this field of a record.
+fn asks(rule: &Value, record: &str, field: &str) -> bool {
     let attr = |of: &Value| of.get("attr").and_then(Value::as_str).map(str::to_owned);
     let is_it = attr(rule).as_deref() == Some(field)
-        && rule.get("left").and_then(|left| left.get(".")).and_then(attr).as_deref() == Some("payment");
+        && rule.get("left").and_then(|left| left.get(".")).and_then(attr).as_deref() == Some(record);
     is_it
         || match rule {
-            Value::Object(all) => all.values().any(|value| asks(value, field)),
-            Value::Array(items) => items.iter().any(|value| asks(value, field)),
+            Value::Object(all) => all.values().any(|value| asks(value, record, field)),
+            Value::Array(items) => items.iter().any(|value| asks(value, record, field)),
             _ => false,
         }
 }

@@ -12,6 +12,7 @@ mod header;
 mod keys;
 mod limits;
 mod lists;
+mod networks;
 mod quorums;
 mod reading;
 mod roster;
@@ -19,7 +20,7 @@ mod signed;
 mod spans;
 
 pub(crate) use abi::{Kind, Value};
-pub(crate) use address::{ADDRESS_FORM, evm_address, is_mistyped, read as read_address};
+pub(crate) use address::{address_in, any_address, is_mistyped, no_address, read_any as read_address};
 pub(crate) use assets::{Asset, Assets, Counted};
 pub(crate) use contracts::{CALLS, Call, Contracts, is_call};
 pub(crate) use doubts::Doubts;
@@ -27,6 +28,7 @@ pub(crate) use groups::{Groups, Person};
 pub(crate) use keys::KeyNames;
 pub(crate) use limits::{By, Limit, Most, Scope, exact_units, numbers as limit_numbers};
 pub(crate) use lists::{ACCOUNT_FORM, Listed, Lists, iban};
+pub(crate) use networks::{KeyNetwork, Networks};
 pub(crate) use quorums::{missing, parse as parse_quorums};
 pub(crate) use reading::{
     NAME_FORM, Source, is_invisible, odd_before, odd_character, plain_name, text as file_text, toml as read_toml,
@@ -52,7 +54,7 @@ use cedar_policy::Entities;
 use std::collections::BTreeMap;
 use tally_domain::facts::{Allowance, Amount, AssetRef};
 use tally_domain::roster::Roster;
-use tally_domain::{Digest, Edition, LimitId};
+use tally_domain::{Digest, Edition, KeyName, LimitId};
 
 /// The zero address, of which nobody has the key, as facts write it.
 const ZERO_ADDRESS: &str = "0x0000000000000000000000000000000000000000";
@@ -63,7 +65,7 @@ pub type Files = BTreeMap<String, Vec<u8>>;
 /// Largest bundle, all files together: a person reads the rules, and a list of 90,000 addresses still fits.
 pub const BUNDLE_MAX_BYTES: usize = 4 * 1024 * 1024;
 
-/// Most files of a bundle: seven, and a list or a file of cases each for more purposes than anyone can review.
+/// Most files of a bundle: eight, and a list or a file of cases each for more purposes than anyone can review.
 pub const FILES_MAX: usize = 256;
 
 pub(crate) const POLICY: &str = "policy.cedar";
@@ -73,6 +75,7 @@ pub(crate) const BUNDLE: &str = "bundle.toml";
 pub(crate) const LIMITS: &str = "limits.toml";
 pub(crate) const GROUPS: &str = "groups.toml";
 pub(crate) const CONTRACTS: &str = "contracts.toml";
+pub(crate) const NETWORKS: &str = "networks.toml";
 
 /// A policy bundle, loaded and checked.
 pub struct Bundle {
@@ -87,6 +90,7 @@ pub struct Bundle {
     pub(crate) names: lists::Names,
     pub(crate) assets: Assets,
     pub(crate) contracts: Contracts,
+    pub(crate) networks: Networks,
     pub(crate) groups: Groups,
     pub(crate) limits: Vec<Limit>,
     pub(crate) rules: Rules,
@@ -175,6 +179,11 @@ impl Bundle {
     /// The admins, who sign the next bundle.
     pub fn admins(&self) -> &Admins {
         &self.admins
+    }
+
+    /// The CAIP-2 chain that `networks.toml` binds a key to, if it names the key.
+    pub fn network_of(&self, key: &KeyName) -> Option<&str> {
+        self.networks.of(key.as_str()).map(|own| own.chain.as_str())
     }
 
     /// Whether the bundle has limits. If so, a certificate can need more votes than those of the signers.

@@ -1,12 +1,12 @@
 //! What a request takes of each limit that matches it, exactly.
 
-use crate::bundle::{Bundle, By, CALLS, Counted, Limit, Listed, Most, Scope, evm_address};
+use crate::bundle::{Bundle, By, CALLS, Counted, Limit, Listed, Most, Scope};
 use crate::decide::{DecisionRequest, PolicyAction};
 use std::collections::BTreeMap;
-use tally_domain::claim::{LINES_MAX, authorized_payment, permit_nonce};
+use tally_domain::claim::{LINES_MAX, authorized_payment, permit_nonce, spent_coin};
 use tally_domain::facts::{
-    Allowance, Amount, AssetRef, Authorization, Facts, Movement, OpaqueFacts, PaymentFacts, TransactionFacts,
-    TypedDataFacts,
+    Allowance, Amount, AssetRef, Authorization, Facts, Movement, OpaqueFacts, PaymentFacts, SpendFacts, SpendTerms,
+    TransactionFacts, TypedDataFacts,
 };
 use tally_domain::ports::store::NamedLine;
 use tally_domain::{Account, Action, Charge, Digest, Edition, LimitId, LineId};
@@ -49,7 +49,8 @@ impl OverLimit {
 ///
 /// An allowance takes the amount that it permits. One without a limit takes more than any amount, and one of zero takes
 /// nothing. A limit with `count` counts movements, transfers, raw digests and requests that move nothing; a stream of
-/// cards counts as many cards as it may have. Fees are not movements: rules bound them.
+/// cards counts as many cards as it may have. On Bitcoin and Solana the fee counts too, in limits of amounts that are not
+/// by payee. On EVM chains it does not: rules bound it.
 ///
 /// Content that may move value without showing it (opaque transactions, calls of contracts, raw digests, typed data
 /// that is not understood, assets that `assets.toml` does not name) matches every asset, destination and list, and has
@@ -64,7 +65,7 @@ pub fn charges(bundle: &Bundle, request: &DecisionRequest<'_>) -> Result<Vec<Cha
     let moves = moves(bundle, request.action);
     let mut lines: BTreeMap<LineId, Charge> = BTreeMap::new();
     for limit in &bundle.limits {
-        for what in moves.iter().filter(|what| matches(bundle, request, &limit.scope, what)) {
+        for what in moves.iter().filter(|what| matches(bundle, request, limit, what)) {
             let amount = taken(limit, what)?;
             if amount == 0 {
                 continue;
@@ -101,6 +102,8 @@ enum What<'a> {
     Anything { to: &'a str },
     /// An amount of an asset.
     Asset { symbol: &'a str, decimals: u8, amount: Amount, to: &'a str },
+    /// A fee, which has no payee.
+    Fee { symbol: &'a str, decimals: u8, amount: Amount },
 }
 
 fn moves<'a>(bundle: &'a Bundle, action: PolicyAction<'a>) -> Vec<Moves<'a>> {
@@ -109,7 +112,8 @@ fn moves<'a>(bundle: &'a Bundle, action: PolicyAction<'a>) -> Vec<Moves<'a>> {
         PolicyAction::Sign(Facts::Transaction(tx)) => transaction(bundle, tx),
         PolicyAction::Sign(Facts::Payment(payment)) => transfers(payment),
         PolicyAction::Sign(Facts::TypedData(typed)) => typed_data(bundle, typed),
-        PolicyAction::Sign(Facts::Message(_)) => one("sign_message", What::Nothing),
+        PolicyAction::Sign(Facts::Spend(spend)) => spent(bundle, spend),
+        PolicyAction::Sign(Facts::Message(_) | Facts::AddressProof(_)) => one("sign_message", What::Nothing),
         PolicyAction::Sign(Facts::Opaque(opaque)) => unread(bundle, opaque),
         PolicyAction::Sign(Facts::Raw(_)) => one("sign_raw", What::Anything { to: "" }),
         PolicyAction::Sign(Facts::RawList(list)) => {
@@ -150,10 +154,29 @@ fn unread<'a>(bundle: &'a Bundle, opaque: &'a OpaqueFacts) -> Vec<Moves<'a>> {
     moves
 }
 
-/// The digest of what can happen only once, if the content itself ensures that: a payment that a token makes upon an
-/// authorization (EIP-3009), or a permit that it takes. `None` for a contract that the bundle does not know, because it
-/// may ignore the nonce.
+/// What leaves by a transaction of Bitcoin or Solana. One that pays nobody counts as one request.
+fn spent<'a>(bundle: &'a Bundle, spend: &'a SpendFacts) -> Vec<Moves<'a>> {
+    let counted = |asset, units: u64| bundle.assets.counted(spend.network.chain(), asset, u128::from(units).into());
+    let paid = spend
+        .payouts
+        .iter()
+        .map(|one| part("sign", counted(&one.asset, one.amount), &one.to, one.asset.contract().unwrap_or(&one.to)));
+    let fee = match counted(&AssetRef::Native, spend.fee) {
+        Some(Counted { asset, amount, .. }) => {
+            Moves { action: "sign", what: What::Fee { symbol: &asset.symbol, decimals: asset.decimals, amount } }
+        }
+        None => part("sign", None, "", ""),
+    };
+    paid.chain(spend.payouts.is_empty().then_some(Moves { action: "sign", what: What::Nothing })).chain([fee]).collect()
+}
+
+/// The digest of what can happen only once, if the content itself ensures that: the spending of a coin of Bitcoin, a
+/// payment that a token makes upon an authorization (EIP-3009), or a permit that it takes. `None` for a contract that the
+/// bundle does not know, because it may ignore the nonce; and for Solana (docs/adr/0024).
 pub fn happens_once(bundle: &Bundle, facts: &Facts) -> Option<Digest> {
+    if let Facts::Spend(SpendFacts { network, terms: SpendTerms::Bitcoin { anchor, .. }, .. }) = facts {
+        return Some(spent_coin(network.chain(), anchor));
+    }
     let Facts::TypedData(typed) = facts else { return None };
     let (chain, contract) = (typed.chain.as_str(), typed.contract.as_str());
     match (typed.authorization.as_deref(), typed.allowances.as_slice()) {
@@ -219,7 +242,8 @@ fn transfers(payment: &PaymentFacts) -> Vec<Moves<'_>> {
     what.map(|what| Moves { action: "sign_payment", what }).collect()
 }
 
-fn matches(bundle: &Bundle, request: &DecisionRequest<'_>, scope: &Scope, moves: &Moves<'_>) -> bool {
+fn matches(bundle: &Bundle, request: &DecisionRequest<'_>, limit: &Limit, moves: &Moves<'_>) -> bool {
+    let scope = &limit.scope;
     let is = |named: &Option<String>, value: &str| named.as_ref().is_none_or(|name| name == value);
     let of_domain = matches!(request.action, PolicyAction::Token(_));
     let (named, other) = if of_domain { (&scope.domain, &scope.key) } else { (&scope.key, &scope.domain) };
@@ -232,6 +256,10 @@ fn matches(bundle: &Bundle, request: &DecisionRequest<'_>, scope: &Scope, moves:
             What::Nothing | What::Cards(_) => scope.asset.is_none() && scope.to.is_none() && scope.list.is_none(),
             What::Anything { .. } => true,
             What::Asset { symbol, to, .. } => is(&scope.asset, symbol) && is_payee_of(bundle, scope, to),
+            What::Fee { symbol, .. } => {
+                let by_payee = scope.to.is_some() || scope.list.is_some() || limit.by.contains(&By::To);
+                is(&scope.asset, symbol) && !by_payee && matches!(limit.most, Most::Amount { .. })
+            }
         }
 }
 
@@ -245,7 +273,7 @@ pub(crate) fn is_payee_of(bundle: &Bundle, scope: &Scope, to: &str) -> bool {
 }
 
 fn is_listed(bundle: &Bundle, list: &str, to: &str) -> bool {
-    let entry = evm_address(to).map(Listed::Address).or_else(|| Account::parse(to).map(Listed::Account));
+    let entry = Listed::parse(to);
     // A missing list would be our bug. Then everything counts as listed, so that the limit still holds.
     bundle.lists.get(list).is_none_or(|entries| entry.is_some_and(|entry| entries.contains(&entry)))
 }
@@ -257,9 +285,10 @@ fn taken(limit: &Limit, moves: &Moves<'_>) -> Result<u128, OverLimit> {
         (Most::Count(_), _) => Ok(1),
         (Most::Amount { .. }, What::Nothing | What::Cards(_)) => Ok(0),
         (Most::Amount { .. }, What::Anything { .. }) => Err(OverLimit::Unknown { limit: limit.id.clone() }),
-        (Most::Amount { decimals: counted, .. }, What::Asset { decimals, amount, .. }) => {
-            in_units(*amount, *decimals, counted).ok_or_else(|| OverLimit::Amount { limit: limit.id.clone() })
-        }
+        (
+            Most::Amount { decimals: counted, .. },
+            What::Asset { decimals, amount, .. } | What::Fee { decimals, amount, .. },
+        ) => in_units(*amount, *decimals, counted).ok_or_else(|| OverLimit::Amount { limit: limit.id.clone() }),
     }
 }
 
@@ -278,7 +307,7 @@ pub fn lines(bundle: &Bundle, request: &DecisionRequest<'_>) -> Vec<NamedLine> {
     let moves = moves(bundle, request.action);
     let mut lines = BTreeMap::new();
     for limit in &bundle.limits {
-        for what in moves.iter().filter(|what| matches(bundle, request, &limit.scope, what)) {
+        for what in moves.iter().filter(|what| matches(bundle, request, limit, what)) {
             let by = counted_by(limit, request, what);
             let by = by.into_iter().map(|(field, value)| (field.to_owned(), value.to_owned())).collect();
             let line = line(limit, request, what);
@@ -300,10 +329,10 @@ fn counted_by<'a>(limit: &Limit, request: &DecisionRequest<'a>, moves: &Moves<'a
         (By::Domain, What::Cards(_)) => request.subject(),
         (By::Client, _) => request.client.as_str(),
         (By::Action, _) => moves.action,
-        (By::Asset, What::Asset { symbol, .. }) => symbol,
+        (By::Asset, What::Asset { symbol, .. } | What::Fee { symbol, .. }) => symbol,
         (By::To, What::Asset { to, .. } | What::Anything { to }) => to,
         (By::Domain, _) => "",
-        (By::Asset | By::To, What::Nothing | What::Cards(_) | What::Anything { .. }) => "",
+        (By::Asset | By::To, What::Nothing | What::Cards(_) | What::Anything { .. } | What::Fee { .. }) => "",
     };
     limit.by.iter().map(|by| (by.as_str(), value(by))).collect()
 }

@@ -2,13 +2,17 @@
 
 mod allowance;
 mod call;
+mod exact;
 mod payment;
 mod records;
+mod spend;
 mod token;
 mod waiting;
 mod wrap;
 
 pub use waiting::{ApprovalPath, Need};
+
+pub(crate) use exact::FIELDS as EXACT_FIELDS;
 
 use crate::amount::whole_units;
 use crate::approvals::Approvals;
@@ -16,13 +20,14 @@ use crate::bundle::{Asset, Bundle};
 use crate::charges::charges;
 use crate::summary::MESSAGE_SHOWN_MAX_BYTES;
 use cedar_policy::{Context, Request, RestrictedExpression};
+use exact::Exact;
 use records::{bundle_record, hsm_spec_record, key_record, message_record, raw_record, scope_record, spec_record};
-use tally_domain::facts::{Amount, AssetRef, Facts, MessageFacts, Movement, OpaqueFacts, TransactionFacts};
+use tally_domain::facts::{AddressProof, Amount, AssetRef, Facts, Movement, OpaqueFacts, TransactionFacts};
 use tally_domain::key::change::ChangeFacts;
 use tally_domain::key::end::{KeyEnd, KeyFacts};
 use tally_domain::token::{DomainFacts, TokenFacts};
 use tally_domain::{
-    ClientId, Edition, HsmKeySpec, KekChange, KekNumber, KeyName, KeySpec, LimitId, PersonName, Reason, Scope,
+    ClientId, Edition, HsmKeySpec, KekChange, KekNumber, KeyName, KeySpec, LimitId, Network, PersonName, Reason, Scope,
     UnixMillis, WrapFacts,
 };
 
@@ -49,7 +54,7 @@ pub enum Decision {
 pub struct Denied {
     /// [`Reason::TxOpaque`] when the transaction was not understood and no rule permits that, [`Reason::VelocityLimit`]
     /// when a limit never allows it, [`Reason::Rejected`] when a person said no, [`Reason::BundleExpired`] when the
-    /// bundle's time is over, else [`Reason::PolicyDenied`].
+    /// bundle's time is over, the reason of a check that holds whatever the rules say, else [`Reason::PolicyDenied`].
     pub reason: Reason,
     /// The action that rules were asked about and did not permit, such as `sign_allowance`.
     pub action: Option<String>,
@@ -173,16 +178,28 @@ pub fn decide_approved(
 }
 
 fn is_too_long_to_show(bundle: &Bundle, request: &DecisionRequest<'_>) -> bool {
-    let long = |message: &MessageFacts| message.bytes > MESSAGE_SHOWN_MAX_BYTES;
-    bundle.edition() >= Edition::Two && matches!(request.action, PolicyAction::Sign(Facts::Message(m)) if long(m))
+    let PolicyAction::Sign(Facts::Message(message) | Facts::AddressProof(AddressProof { message, .. })) =
+        request.action
+    else {
+        return false;
+    };
+    bundle.edition() >= Edition::Two && message.bytes > MESSAGE_SHOWN_MAX_BYTES
 }
 
 fn by_rules(bundle: &Bundle, request: &DecisionRequest<'_>, approvals: &Approvals, now: UnixMillis) -> Decision {
     let of_domain = matches!(request.action, PolicyAction::Token(_) | PolicyAction::ManageDomain(_));
     let case = Case { bundle, client: request.client, key: request.subject(), of_domain, approvals, now };
+    if let PolicyAction::Sign(facts) = request.action
+        && let Err(denied) = case.check_network(facts)
+    {
+        return Decision::Deny(*denied);
+    }
     match request.action {
         PolicyAction::Sign(Facts::Transaction(tx)) => case.transaction(tx),
-        PolicyAction::Sign(Facts::Message(message)) => case.ask("sign_message", "message", message_record(message)),
+        PolicyAction::Sign(Facts::Spend(spend)) => case.spend(spend),
+        PolicyAction::Sign(Facts::Message(message) | Facts::AddressProof(AddressProof { message, .. })) => {
+            case.ask("sign_message", "message", message_record(message))
+        }
         PolicyAction::Sign(Facts::Opaque(opaque)) => case.opaque(opaque),
         PolicyAction::Sign(Facts::Raw(raw)) => case.ask("sign_raw", "raw", raw_record(raw)),
         PolicyAction::Sign(Facts::RawList(list)) => {
@@ -232,7 +249,10 @@ impl Case<'_> {
         let Some(native) = self.native(&tx.chain) else {
             return self.opaque(&unknown_asset(&tx.chain, &movement.asset, &movement.to));
         };
-        self.moved(&tx.chain, &tx.method, in_units("fee", &tx.fee_max, native), movement)
+        let alike = tx.movements.iter().filter(|other| other.asset.contract() == movement.asset.contract());
+        let counted = alike.filter_map(|other| self.bundle.assets.counted(&tx.chain, &other.asset, other.amount));
+        let exact = Exact::of_evm(counted.map(|counted| counted.amount), tx.movements.len(), tx.fee_max);
+        self.moved(&tx.chain, &tx.method, in_units("fee", &tx.fee_max, native), movement, &exact)
     }
 
     /// Decides one movement, of a transaction or of typed data.
@@ -242,6 +262,7 @@ impl Case<'_> {
         method: &str,
         fee: Result<RestrictedExpression, String>,
         movement: &Movement,
+        exact: &Exact<'_>,
     ) -> Decision {
         let Some(moved) = self.bundle.assets.counted(chain, &movement.asset, movement.amount) else {
             return self.opaque(&unknown_asset(chain, &movement.asset, &movement.to));
@@ -250,7 +271,7 @@ impl Case<'_> {
             (Ok(amount), Ok(fee)) => (amount, fee),
             (Err(too_large), _) | (_, Err(too_large)) => return inexpressible(too_large),
         };
-        let record = vec![
+        let mut record = vec![
             ("chain".into(), text(chain)),
             ("method".into(), text(method)),
             ("asset".into(), text(&moved.asset.symbol)),
@@ -260,6 +281,7 @@ impl Case<'_> {
             ("to".into(), self.address(&movement.to)),
             ("fee".into(), fee),
         ];
+        record.extend(exact.fields(&moved.amount));
         self.ask("sign", "tx", record)
     }
 
@@ -360,10 +382,11 @@ fn inexpressible(error: String) -> Decision {
 
 /// Something that assets.toml does not name, or names as another sort: how much it is worth is not known.
 fn unknown_asset(chain: &str, asset: &AssetRef, to: &str) -> OpaqueFacts {
+    let name = Network::of_chain(chain).map_or(chain, |network| network.name());
     let (to, what) = match asset.contract() {
-        None => (to, format!("the native coin of `{chain}`")),
+        None => (to, format!("the native coin of `{name}`")),
         Some(contract) if chain.is_empty() => (contract, format!("{} {contract}", sort(asset))),
-        Some(contract) => (contract, format!("{} {contract} of `{chain}`", sort(asset))),
+        Some(contract) => (contract, format!("{} {contract} of `{name}`", sort(asset))),
     };
     let why = match chain {
         "" => format!("{what}, of whichever chain: the domain names none, so that nobody knows what it is worth"),

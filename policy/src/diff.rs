@@ -17,7 +17,7 @@ mod rules;
 pub use nodes::node_change;
 pub use powers::Taken;
 
-use crate::bundle::{ASSETS, BUNDLE, Bundle, CONTRACTS, GROUPS, ROSTER, span_words};
+use crate::bundle::{ASSETS, BUNDLE, Bundle, CONTRACTS, GROUPS, NETWORKS, ROSTER, span_words};
 use powers::Powers;
 use std::collections::BTreeSet;
 use tally_domain::ClientId;
@@ -69,6 +69,7 @@ pub fn changes(old: &Bundle, new: &Bundle) -> Vec<Change> {
     let whole = [
         (old.assets != new.assets, ASSETS, "assets or their decimals have changed"),
         (old.contracts != new.contracts, CONTRACTS, "contracts, or what their ABI says of them, have changed"),
+        (old.networks != new.networks, NETWORKS, "the networks of keys, or what they accept there, have changed"),
     ];
     let changed = whole.into_iter().filter(|(changed, ..)| *changed);
     all.extend(changed.map(|(_, file, words)| Change::new(Direction::Looser, file, "", words)));

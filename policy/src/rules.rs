@@ -265,6 +265,17 @@ fn check_sizes(file: &File<'_>, pieces: &[&[Token<'_>]]) -> Result<(), BundleErr
 
 /// Lets Cedar read the file as a whole, so that a syntax error is placed where the author made it.
 fn check_syntax(file: &File<'_>, tokens: &[Token<'_>], pieces: usize) -> Result<(), BundleError> {
+    // Cedar refuses such a number too, but does not know what to write in its place.
+    let too_fine = |window: &&[Token<'_>]| {
+        let [name, _, number] = window else { return false };
+        let places = number.text.trim_matches('"').split_once('.').map_or("", |(_, places)| places);
+        name.text == "decimal" && places.len() > 4 && places.bytes().all(|digit| digit.is_ascii_digit())
+    };
+    if let Some([_, _, number]) = tokens.windows(3).find(too_fine) {
+        let want = "at most 4 places; `context.tx.units` and `context.tx.fee_units` are exact, in satoshis or lamports";
+        let problem = Problem::Value { what: "decimal", given: number.text.trim_matches('"').into(), want };
+        return Err(file.error(number.start, problem));
+    }
     let readable = Readable::new(file.text);
     let set = PolicySet::from_str(&readable.text).map_err(|e| file.syntax(&readable, &DetailedError::from(&e)))?;
     if set.num_of_templates() > 0 {

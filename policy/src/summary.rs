@@ -4,6 +4,7 @@
 mod allowance;
 mod call;
 mod safe;
+mod spend;
 mod words;
 
 pub use words::{MESSAGE_SHOWN_MAX_BYTES, Words};
@@ -13,9 +14,10 @@ use crate::decide::{DecisionRequest, PolicyAction};
 use std::fmt::Write as _;
 use tally_domain::digest::TaggedHash;
 use tally_domain::facts::{
-    Amount, AssetRef, CANCEL_NONCE, Facts, Movement, OnBehalf, OpaqueFacts, PaymentFacts, TransactionFacts,
+    AddressProof, Amount, AssetRef, CANCEL_NONCE, Facts, Movement, OnBehalf, OpaqueFacts, PaymentFacts,
+    TransactionFacts,
 };
-use tally_domain::{Digest, Edition};
+use tally_domain::{Digest, Edition, Network};
 
 /// What an approver sees, and the digest that the approval is over.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -105,6 +107,11 @@ pub fn summary(bundle: &Bundle, facts: &Facts) -> String {
             let text = if m.text { "text " } else { "" };
             format!("{text}message of {} bytes{}", m.bytes, on_behalf(m.on_behalf.as_deref()))
         }
+        Facts::Spend(facts) => spend::spend(bundle, facts),
+        Facts::AddressProof(AddressProof { network, address, message }) => {
+            let text = if message.text { "text " } else { "" };
+            format!("{text}message of {} bytes, as proof of the address {address} on {network}", message.bytes)
+        }
         Facts::Raw(raw) => format!("raw digest of {} bytes, of something that is not known", raw.bytes),
         Facts::RawList(list) => format!("{} raw digests, each of something that is not known", list.len()),
         Facts::Payment(payment) => payment_file(bundle, payment),
@@ -118,7 +125,10 @@ pub fn summary(bundle: &Bundle, facts: &Facts) -> String {
 }
 
 fn opaque(facts: &OpaqueFacts, why: &str) -> String {
-    format!("opaque on {}, to {}: {}", plain(&facts.chain), plain(&facts.to), plain(why))
+    match Network::of_chain(&facts.chain) {
+        Some(network) => format!("opaque on {network}: {}", plain(why)),
+        None => format!("opaque on {}, to {}: {}", plain(&facts.chain), plain(&facts.to), plain(why)),
+    }
 }
 
 fn transaction(bundle: &Bundle, tx: &TransactionFacts) -> String {

@@ -10,7 +10,7 @@ use cedar_policy::{Entities, Entity, EntityId, EntityTypeName, EntityUid, Schema
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::str::FromStr;
 use tally_domain::Edition;
-use tally_domain::facts::CANCEL_NONCE;
+use tally_domain::facts::{CANCEL_NONCE, CONSOLIDATE, CREATE_ACCOUNT, CREATE_NONCE_ACCOUNT};
 use tally_domain::roster::Roster;
 
 /// What rules can speak about, as a Cedar schema, beside the functions of a bundle's own contracts.
@@ -37,6 +37,9 @@ pub(crate) const METHODS: &[&str] = &[
     "PermitWitnessTransferFrom",
     "PermitBatchWitnessTransferFrom",
 ];
+
+/// The methods that only Bitcoin and Solana have.
+pub(crate) const SPENDING: &[&str] = &[CONSOLIDATE, CREATE_ACCOUNT, CREATE_NONCE_ACCOUNT];
 
 /// The schema, read once, and its entity types.
 pub(crate) struct Vocabulary {

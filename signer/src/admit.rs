@@ -340,7 +340,10 @@ pub(crate) fn decided(decision: Decision) -> Result<String, Refusal> {
                 refusal = refusal.because(Cause::Limit { id, room_in_s: None });
             }
             if let Some(error) = denied.errors.first() {
-                refusal = refusal.with("rule_error", error);
+                let of_no_rule =
+                    [Reason::TxUnsafe, Reason::FeeTooHigh, Reason::ChainMismatch, Reason::BlockhashExpired];
+                refusal =
+                    refusal.with(if of_no_rule.contains(&denied.reason) { "detail" } else { "rule_error" }, error);
             }
             Err(refusal)
         }

@@ -6,13 +6,16 @@ use crate::release::sign_inputs;
 use prost::Message as _;
 use std::collections::BTreeMap;
 use tally_audit::event::{LoggedSignature, What};
-use tally_chains::{Job, Jobs};
+use tally_chains::{Assembled, Job, Jobs, Made};
 use tally_domain::boot::{BootCert, Statement};
+use tally_domain::detached::{ContentId, ContentRef};
 use tally_domain::dsse::{Envelope, VerifyingKey};
 use tally_domain::ports::store::{Step, Write};
 use tally_domain::roster::Roster;
 use tally_domain::vote::{Certificate, VoteBody};
-use tally_domain::{ContentKind, Intent, NodeName, Reason, Refusal, Scheme, SignerSet, UnixMillis};
+use tally_domain::{
+    ContentKind, Digest, Intent, NodeName, PayloadKind, Reason, Refusal, Scheme, SignerSet, UnixMillis, WalletKind,
+};
 use tally_mpc::{Signature, derive_output, verify};
 
 /// The result; field numbers are those of `SignResponse` in `proto/`, so that the stored bytes are the answer.
@@ -43,6 +46,44 @@ pub struct SignResult {
     /// All signatures in order, if the request asks for a list of them; else empty.
     #[prost(message, repeated, tag = "9")]
     pub signatures: Vec<JobResult>,
+    /// For content of Bitcoin and Solana the word of its [`WalletKind`]. Then `signed_payload` is not stored:
+    /// [`SignResult::assemble`] gives it.
+    #[prost(string, tag = "10")]
+    pub format: String,
+    /// The id of such a transaction, if it has all its signatures.
+    #[prost(string, tag = "11")]
+    pub transaction_id: String,
+    /// What such a result is assembled from. No client is sent it.
+    #[prost(message, optional, tag = "100")]
+    pub source: Option<Source>,
+}
+
+/// The content of an intent, or where the log has it.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Source {
+    /// The content, unless it is detached.
+    #[prost(bytes = "vec", tag = "1")]
+    pub content: Vec<u8>,
+    #[prost(bytes = "vec", tag = "2")]
+    id: Vec<u8>,
+    #[prost(bytes = "vec", tag = "3")]
+    sha256: Vec<u8>,
+    #[prost(uint64, tag = "4")]
+    size: u64,
+}
+
+impl Source {
+    fn of(intent: &Intent) -> Self {
+        let Some((named, id)) = intent.detached.zip(intent.content_id()) else {
+            return Self { content: intent.content.clone(), ..Self::default() };
+        };
+        Self { content: Vec::new(), id: id.0.0.into(), sha256: named.sha256().0.into(), size: named.size() as u64 }
+    }
+
+    /// The detached content, if it is.
+    pub fn detached(&self) -> Option<(ContentRef, ContentId)> {
+        Some((ContentRef::new(Digest::from_slice(&self.sha256)?, self.size)?, ContentId(Digest::from_slice(&self.id)?)))
+    }
 }
 
 /// One of several signatures; field numbers are those of `ListedSignature` in `proto/`.
@@ -87,8 +128,10 @@ impl SignResult {
             ContentKind::EvmTransaction => signed_transaction(&intent.content, &signature).ok_or(Reason::Bug)?,
             _ => Vec::new(),
         };
-        let is_list = all.len() > 1 || intent.kind == ContentKind::RawDigests;
-        Ok(Self {
+        let wallet = if let Some(PayloadKind::Wallet(kind)) = intent.kind.payload() { Some(kind) } else { None };
+        let is_list =
+            all.len() > 1 || intent.kind == ContentKind::RawDigests || wallet.is_some_and(|kind| !kind.is_message());
+        let mut result = Self {
             signature: Some(signature),
             signed_payload,
             public_key,
@@ -96,7 +139,26 @@ impl SignResult {
             signed_bytes,
             signatures: if is_list { all } else { Vec::new() },
             ..Self::default()
-        })
+        };
+        if let Some(kind) = wallet {
+            (result.format, result.source) = (kind.as_str().into(), Some(Source::of(intent)));
+            result.transaction_id = result.assemble(&intent.content)?.transaction_id;
+        }
+        Ok(result)
+    }
+
+    /// The request's content with the signatures in it, for a result that has a `format`.
+    ///
+    /// # Errors
+    /// `INTERNAL` when they are not for that content.
+    pub fn assemble(&self, content: &[u8]) -> Result<Assembled, Refusal> {
+        let made = self.each().map(|(wire, public_key, signed_bytes)| Made {
+            public_key,
+            signed_bytes,
+            signature: &wire.bytes,
+        });
+        let kind = WalletKind::parse(&self.format).ok_or(Reason::Bug)?;
+        Ok(tally_chains::assemble(kind, content, &made.collect::<Vec<_>>()).map_err(|_| Reason::Bug)?)
     }
 
     /// Each signature with its public key and signed bytes, in order, whether there is one or several.

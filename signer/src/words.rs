@@ -16,7 +16,10 @@ pub(crate) fn words(edition: Edition, intent: &Intent) -> Words<'_> {
 }
 
 fn message(intent: &Intent) -> Option<&[u8]> {
-    let is_message = matches!(intent.kind, ContentKind::Message | ContentKind::PersonalMessage);
+    let is_message = matches!(
+        intent.kind,
+        ContentKind::Message | ContentKind::PersonalMessage | ContentKind::BitcoinMessage | ContentKind::SolanaMessage
+    );
     (intent.action == Action::Sign && is_message).then_some(&intent.content)
 }
 

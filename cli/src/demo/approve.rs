@@ -11,7 +11,7 @@ use tally_domain::approval::Verdict;
 use tally_domain::{Reason, RequestId};
 
 /// How long persons have in the tour.
-const VALID_MS: u64 = 60 * 60 * 1_000;
+pub const VALID_MS: u64 = 60 * 60 * 1_000;
 
 /// Longest wait for the nodes to sign by themselves: they do at once, on a busy machine in seconds.
 const SIGNED_MAX: Duration = Duration::from_secs(30);
@@ -54,18 +54,18 @@ pub async fn approved(tour: &Tour) -> StepReport {
     Ok(lines)
 }
 
-fn key(tour: &Tour, person: &str) -> PathBuf {
+pub fn key(tour: &Tour, person: &str) -> PathBuf {
     tour.dir.join("client/people").join(format!("{person}.key"))
 }
 
 /// What is missing of a request that must wait.
-async fn waits(client: &Client, intent: &SealedIntent) -> anyhow::Result<String> {
+pub async fn waits(client: &Client, intent: &SealedIntent) -> anyhow::Result<String> {
     let refused = refusal(client, intent).await?;
     ensure!(refused.reason == Reason::ApprovalsRequired, "refused for {}", refused.reason.as_str());
     refused.metadata.get("missing_1").cloned().context("the answer does not say what is missing")
 }
 
-async fn refusal(client: &Client, intent: &SealedIntent) -> anyhow::Result<Refused> {
+pub async fn refusal(client: &Client, intent: &SealedIntent) -> anyhow::Result<Refused> {
     match client.sign(intent).await {
         Err(ClientError::Refused(refused)) => Ok(*refused),
         Err(other) => Err(other).context("expected a refusal"),
@@ -73,7 +73,7 @@ async fn refusal(client: &Client, intent: &SealedIntent) -> anyhow::Result<Refus
     }
 }
 
-async fn signed(client: &Client, id: RequestId) -> anyhow::Result<Signed> {
+pub async fn signed(client: &Client, id: RequestId) -> anyhow::Result<Signed> {
     let end = Instant::now() + SIGNED_MAX;
     loop {
         match client.request(id).await?.state {

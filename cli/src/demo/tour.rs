@@ -1,7 +1,7 @@
 //! The steps of the tour and what they share.
 
 use super::collector::Collector;
-use super::{approve, children, freeze, jwt, limit, logs, lost, outage, policy, search, sign, token, wrap};
+use super::{approve, children, freeze, jwt, limit, logs, lost, outage, policy, search, sign, token, wallets, wrap};
 use crate::dev::cluster::Cluster;
 use crate::dev::init::{Init, SIGNERS, WITNESSES};
 use crate::{foreign, profile};
@@ -29,6 +29,8 @@ pub enum Step {
     Unknown,
     Again,
     Approve,
+    Bitcoin,
+    Solana,
     Limit,
     Freeze,
     Policy,
@@ -56,6 +58,8 @@ impl Step {
         Self::Unknown,
         Self::Again,
         Self::Approve,
+        Self::Bitcoin,
+        Self::Solana,
         Self::Limit,
         Self::Freeze,
         Self::Policy,
@@ -87,6 +91,10 @@ impl Step {
             Self::Unknown => "a contract call that nobody understands is denied",
             Self::Again => "the same request gives the same bytes, at any node; its id names nothing else",
             Self::Approve => "a large transfer waits until two persons have approved it; another is rejected, finally",
+            Self::Bitcoin => {
+                "one Bitcoin transaction pays two vendors; the same with its change sent elsewhere is denied"
+            }
+            Self::Solana => "a token on Solana is paid once two persons have approved it",
             Self::Limit => "a storm of small transfers through three leaders at once hits a limit exactly",
             Self::Freeze => "one node freezes a key for all of them; a majority lifts that, and it signs again",
             Self::Policy => "a policy that tightens bites at once; one that loosens waits, and one node vetoes it",
@@ -138,6 +146,8 @@ impl Tour {
             Step::Unknown => sign::unknown(self).await,
             Step::Again => sign::again(self).await,
             Step::Approve => approve::approved(self).await,
+            Step::Bitcoin => wallets::bitcoin(self).await,
+            Step::Solana => wallets::solana(self).await,
             Step::Limit => limit::reached(self).await,
             Step::Freeze => freeze::frozen(self).await,
             Step::Policy => policy::changed(self).await,

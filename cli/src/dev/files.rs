@@ -22,6 +22,14 @@ pub const SECOND_VENDOR: &str = "0x3C44CdDdB6a900fa2b585dd299e03d12FA4293BC";
 /// USDC on Ethereum.
 pub const USDC: &str = "0xa0b86991c6218b36c1d19d4a2e9eb0ce3606eb48";
 
+/// Vendors on Bitcoin, from the vectors of BIP-173 and BIP-86: everybody has their keys.
+pub const BITCOIN_VENDORS: [&str; 2] =
+    ["bc1qw508d6qejxtdg4y5r3zarvary0c5xw7kv8f3t4", "bc1p5cyxnuxmeuwuvkwfem96lqzszd02n6xdcjrs20cac6yqjjwudpxqkedrcr"];
+/// A vendor on Solana: the first key of RFC 8032's vectors.
+pub const SOLANA_VENDOR: &str = "FVen3X669xLzsi6N2V91DoiyzHzg1uAgqiT8jZ9nS96Z";
+/// USDC on Solana.
+pub const USDC_MINT: &str = "EPjFWdd5AufqSSqeM2qN1xzybapC8G4wEGGkZwyTDt1v";
+
 /// One USDC in its smallest unit.
 pub const USDC_UNIT: u64 = 1_000_000;
 
@@ -39,6 +47,34 @@ symbol = "USDC"
 chain = "eip155:1"
 contract = "0xa0b86991c6218b36c1d19d4a2e9eb0ce3606eb48"
 decimals = 6
+
+[[asset]]
+symbol = "BTC"
+chain = "bip122:000000000019d6689c085ae165831e93"
+decimals = 8
+
+[[asset]]
+symbol = "SOL"
+chain = "solana:5eykt4UsFv8P8NJdTREpY1vzqKqZKvdp"
+decimals = 9
+
+[[asset]]
+symbol = "USDC"
+chain = "solana:5eykt4UsFv8P8NJdTREpY1vzqKqZKvdp"
+contract = "EPjFWdd5AufqSSqeM2qN1xzybapC8G4wEGGkZwyTDt1v"
+decimals = 6
+"#;
+
+/// `networks.toml`
+pub const NETWORKS: &str = r#"# Transactions of Bitcoin and Solana do not name their network, so each key belongs to one.
+
+[[key]]
+name = "btc"
+network = "bitcoin"
+
+[[key]]
+name = "sol"
+network = "solana"
 "#;
 
 /// The limit that the tour takes all of, in whole units; see [`LIMITS`].
@@ -54,6 +90,13 @@ asset = "USDC"
 max = "5_000"
 per = "24h"
 by = ["to"]
+
+[[limit]]
+id = "btc-day"
+key = "btc"
+asset = "BTC"
+max = "1"
+per = "24h"
 "#;
 
 /// `lists/vendors.txt`
@@ -61,6 +104,10 @@ pub const VENDORS: &str = "\
 # Who is paid without asking anyone. The second and third accounts of every local EVM node.
 0x70997970C51812dc3A010C7d01b50e0d17dc79C8
 0x3C44CdDdB6a900fa2b585dd299e03d12FA4293BC
+# Addresses from the test vectors of standards: everybody has their keys.
+bc1qw508d6qejxtdg4y5r3zarvary0c5xw7kv8f3t4 = Paper vendor
+bc1p5cyxnuxmeuwuvkwfem96lqzszd02n6xdcjrs20cac6yqjjwudpxqkedrcr = Ink vendor
+FVen3X669xLzsi6N2V91DoiyzHzg1uAgqiT8jZ9nS96Z = Freight vendor
 ";
 
 /// `policy.cedar`
@@ -88,6 +135,36 @@ when { context.tx.method == "transfer" && context.tx.asset == "ETH" && context.t
 @description("An empty transaction to the key itself takes the place of one that is stuck.")
 permit (principal in Group::"payouts", action == Action::"sign", resource == Key::"hot")
 when { context.tx.method == "cancel-nonce" && context.tx.fee.lessThanOrEqual(decimal("0.05")) };
+
+// Units are satoshis, lamports, or millionths of a USDC.
+
+@id("bitcoin-payouts")
+permit (principal in Group::"payouts", action == Action::"sign", resource == Key::"btc")
+when { context.tx.method == "transfer" && context.tx.to in List::"vendors"
+       && context.tx.total_units <= 10000000 && context.tx.fee_rate <= 200 };
+
+@id("bitcoin-consolidations")
+permit (principal in Group::"payouts", action == Action::"sign", resource == Key::"btc")
+when { context.tx.method == "consolidate" && context.tx.fee_rate <= 20 };
+
+@id("solana-small")
+permit (principal in Group::"payouts", action == Action::"sign", resource == Key::"sol")
+when { context.tx.method == "transfer" && context.tx.to in List::"vendors"
+       && context.tx.total_units <= 1000000000 && context.tx.fee_units <= 5000000 };
+
+@id("solana-large") @approvals("2 of treasury")
+permit (principal in Group::"payouts", action == Action::"sign", resource == Key::"sol")
+when { context.tx.method == "transfer" && context.tx.asset == "USDC" && context.tx.to in List::"vendors"
+       && context.tx.total_units <= 4000000000 && context.tx.fee_units <= 5000000 };
+
+@id("solana-upkeep")
+permit (principal in Group::"payouts", action == Action::"sign", resource == Key::"sol")
+when { ["consolidate", "create-nonce-account", "cancel-nonce"].contains(context.tx.method)
+       && context.tx.total_units <= 2000000 && context.tx.fee_units <= 5000000 };
+
+@id("proofs-of-address")
+permit (principal in Group::"payouts", action == Action::"sign_message", resource)
+when { (resource == Key::"btc" || resource == Key::"sol") && context.message.text };
 
 @id("messages")
 permit (principal in Group::"payouts", action == Action::"sign_message", resource == Key::"fast");
@@ -324,6 +401,7 @@ mod tests {
             ("bundle.toml", BUNDLE),
             ("roster.toml", &roster),
             ("limits.toml", LIMITS),
+            ("networks.toml", NETWORKS),
             ("lists/vendors.txt", VENDORS),
         ];
         let files: BTreeMap<_, _> = files.iter().map(|(p, t)| ((*p).to_owned(), t.as_bytes().to_vec())).collect();
@@ -338,6 +416,12 @@ mod tests {
             "payouts-large",
             "eth-small",
             "payouts-cancel",
+            "bitcoin-payouts",
+            "bitcoin-consolidations",
+            "solana-small",
+            "solana-large",
+            "solana-upkeep",
+            "proofs-of-address",
             "messages",
             "bitcoin-messages",
             "digests",
@@ -359,9 +443,9 @@ mod tests {
             "operators-veto",
         ];
         assert_eq!(summary.permits, permits);
-        assert_eq!((summary.nodes, summary.clients, summary.lists["vendors"]), (3, 1, 2));
+        assert_eq!((summary.nodes, summary.clients, summary.lists["vendors"]), (3, 1, 5));
         assert!(VENDORS.contains(VENDOR) && VENDORS.contains(SECOND_VENDOR) && ASSETS.contains(USDC));
-        assert_eq!(summary.limits, ["vendor-usdc-day"]);
+        assert_eq!(summary.limits, ["vendor-usdc-day", "btc-day"]);
         assert!(LIMITS.replace('_', "").contains(&format!("max = \"{VENDOR_DAY}\"")));
     }
 

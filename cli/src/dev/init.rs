@@ -204,6 +204,7 @@ fn policy(dir: &Path, roster: &str, groups: &str) -> anyhow::Result<()> {
         ("policy.cedar", files::POLICY),
         ("assets.toml", files::ASSETS),
         ("limits.toml", files::LIMITS),
+        ("networks.toml", files::NETWORKS),
         ("roster.toml", roster),
         ("groups.toml", groups),
         ("lists/vendors.txt", files::VENDORS),

@@ -32,7 +32,7 @@ pub struct Create {
     #[arg(long, value_name = "NODE")]
     home: Option<NodeName>,
     /// transaction, message, or for a key in an HSM or of scheme schnorr-secp256k1-taproot raw. Without it transaction for a
-    /// threshold key of scheme ecdsa-secp256k1, message for any other.
+    /// threshold key of scheme ecdsa-secp256k1, message for any other: for Solana and Taproot say transaction.
     #[arg(long, value_parser = |s: &str| Purpose::parse(s))]
     purpose: Option<Purpose>,
     /// Names the request: 32 hex digits. The same id sends the very same signed bytes again while this profile's intents/
@@ -106,12 +106,12 @@ impl Create {
     }
 }
 
-/// What threshold keys of a scheme are mostly for.
 fn signers(node: &NodeInfo) -> anyhow::Result<u32> {
     let roles = node.peers.iter().map(|peer| peer.role).chain([node.role]);
     Ok(u32::try_from(roles.filter(|role| *role == NodeRole::Signer).count())?)
 }
 
+/// What threshold keys of a scheme are mostly for.
 fn usual_purpose(scheme: Scheme) -> Purpose {
     match scheme {
         Scheme::EcdsaSecp256k1 => Purpose::Transaction,

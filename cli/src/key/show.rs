@@ -5,6 +5,7 @@ use crate::node::signers::SignerHealth;
 use crate::output::{Shown, field};
 use serde_json::{Value, json};
 use tally_client::{FreezeInfo, KeyBacking, KeyInfo};
+use tally_domain::Network;
 
 /// All of them, a line each.
 pub fn list(keys: &[KeyInfo]) -> Shown {
@@ -19,6 +20,7 @@ pub fn list(keys: &[KeyInfo]) -> Shown {
     let line = |k: &KeyInfo| {
         let public = match &k.backing {
             KeyBacking::Kek { check_value, .. } => format!("check value {check_value}"),
+            _ if let Some(network) = k.network.as_deref().and_then(Network::of_chain) => format!("on {network}"),
             _ => k.evm_address.clone().unwrap_or_else(|| short(&k.public_key)),
         };
         let backup = if is_backed_up(k) == Some(false) { "  not backed up" } else { "" };
@@ -83,7 +85,11 @@ pub fn record(k: &KeyInfo) -> String {
         [] => field("backup", "backed up"),
         nodes => field("backup", format!("not backed up at {}; see `tally recovery status`", nodes.join(", "))),
     }));
-    lines.extend(k.evm_address.as_ref().map(|address| field("address", address)));
+    let network = k.network.as_deref().map(|chain| (chain, Network::of_chain(chain)));
+    lines.extend(network.map(|(chain, known)| field("network", known.map_or(chain, |known| known.name()))));
+    // A key of Bitcoin signs for no EVM chain, so that what is sent to that address would stay there.
+    let is_for_evm = network.is_none_or(|(_, known)| known.is_none());
+    lines.extend(k.evm_address.as_ref().filter(|_| is_for_evm).map(|address| field("address", address)));
     lines.join("\n")
 }
 
@@ -93,6 +99,7 @@ pub fn to_json(k: &KeyInfo) -> Value {
         "name": k.name.as_str(), "backing": k.backing.kind().as_str(), "scheme": k.backing.scheme(),
         "purpose": k.purpose.as_str(), "state": k.state, "public_key": hex::encode(&k.public_key),
         "evm_address": k.evm_address, "backed_up": is_backed_up(k), "not_backed_up_at": k.not_backed_up_at,
+        "network": k.network,
     });
     let more = match &k.backing {
         KeyBacking::Threshold { threshold, epoch, participants, xpub, chain_code, .. } => json!({

@@ -7,6 +7,7 @@ use crate::input;
 use crate::output::{Progress, Shown, Usage, field};
 use crate::profile::ProfileArg;
 use crate::sign::Content;
+use crate::sign::wallet::Hints;
 use crate::words::utc;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
@@ -26,6 +27,8 @@ pub struct Simulate {
     key: KeyName,
     #[command(flatten)]
     content: Content,
+    #[command(flatten)]
+    hints: Hints,
     /// A child of the key, such as m/0/7.
     #[arg(long, value_parser = input::path, default_value = "m")]
     path: DerivationPath,
@@ -38,7 +41,7 @@ impl Simulate {
     /// Runs it. Ends as signing would: with 3 where it is denied and 4 where persons would have to approve.
     pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<Shown> {
         let client = profile.client()?;
-        let order = self.content.order(&client, self.key, self.path).await?;
+        let order = self.content.order(&client, self.key, self.path, &self.hints).await?.order;
         let draft = self.draft.as_deref().map(envelope).transpose()?;
         let (exit, lines, json) = simulated(&client, order, draft).await?;
         Ok(Shown::with_exit(exit, lines.join("\n"), json))

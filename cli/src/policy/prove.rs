@@ -20,7 +20,9 @@ const IMPOSSIBLE: &str = r#"
 forbid (principal, action, resource)
 when { context.now.hour < 0 || context.now.hour > 23 || context.now.weekday < 1 || context.now.weekday > 7 };
 forbid (principal, action == Action::"sign", resource)
-when { context.tx.amount.lessThan(decimal("0.0")) || context.tx.fee.lessThan(decimal("0.0")) };
+when { context.tx.amount.lessThan(decimal("0.0")) || context.tx.fee.lessThan(decimal("0.0"))
+       || context.tx.units < 0 || context.tx.total_units < context.tx.units || context.tx.fee_units < 0
+       || context.tx.fee_rate < 0 || context.tx.change_units < 0 };
 forbid (principal, action == Action::"sign_payment", resource)
 when { context.payment.amount.lessThan(decimal("0.0")) || context.payment.total.lessThan(decimal("0.0"))
        || context.payment.count < 1 };

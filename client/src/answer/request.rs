@@ -4,7 +4,9 @@ use super::{BadField, PendingInfo, SaidInfo};
 use tally_domain::spki::ethereum_signature;
 use tally_domain::time::CLOCK_TOLERANCE_MS;
 use tally_domain::vote::Certificate;
-use tally_domain::{ClientId, DerivationPath, Digest, KeyName, NodeName, Reason, RequestId, Tenant, UnixMillis};
+use tally_domain::{
+    ClientId, DerivationPath, Digest, KeyName, NodeName, Reason, RequestId, Tenant, UnixMillis, WalletKind,
+};
 use tally_proto::v1;
 
 /// The length of an ECDSA or Ed25519 signature.
@@ -20,7 +22,7 @@ pub struct Signed {
     pub signature: Vec<u8>,
     /// ECDSA only: 0 or 1.
     pub recovery_id: u8,
-    /// The complete transaction, ready to send; empty for messages.
+    /// The complete EVM transaction, ready to send; empty for messages. With a `format`, what that says.
     pub signed_payload: Vec<u8>,
     /// The (derived) public key that the signature verifies under; of a key in an HSM its SubjectPublicKeyInfo.
     pub public_key: Vec<u8>,
@@ -34,6 +36,13 @@ pub struct Signed {
     pub signed_bytes: Vec<u8>,
     /// All signatures in the order of the request, if it asks for a list of them; the fields above then have the first.
     pub signatures: Vec<ListedSignature>,
+    /// For Bitcoin and Solana, what `signed_payload` is: the PSBT or the transaction with our signatures, the witness of
+    /// BIP-322, or the off-chain message behind its signature. Lists of requests leave it out, and `final_transaction` too.
+    pub format: Option<WalletKind>,
+    /// Such a transaction, ready to send; empty while others have yet to sign.
+    pub final_transaction: Vec<u8>,
+    /// Its id, as explorers write it.
+    pub transaction_id: Option<String>,
 }
 
 /// One signature of a list.
@@ -56,7 +65,7 @@ impl Signed {
     /// or 28. Only of ECDSA over secp256k1; a transaction has it in [`Signed::signed_payload`].
     pub fn ethereum_signature(&self) -> Option<[u8; 65]> {
         let whole = || ethereum_signature(&self.public_key, &self.signature, self.recovery_id.into());
-        self.signed_payload.is_empty().then(whole).flatten()
+        (self.signed_payload.is_empty() && self.format.is_none()).then(whole).flatten()
     }
 }
 
@@ -177,6 +186,9 @@ pub(crate) fn signed(r: v1::SignResponse) -> Result<Signed, BadField> {
         certificate: prost::Message::decode(certificate.as_slice()).map_err(|_| BadField("certificate"))?,
         signed_bytes: r.signed_bytes,
         signatures,
+        format: WalletKind::parse(&r.format),
+        final_transaction: r.final_transaction,
+        transaction_id: super::some(r.transaction_id),
     })
 }
 

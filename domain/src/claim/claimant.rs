@@ -46,6 +46,11 @@ pub fn permit_nonce(chain: &str, token: &str, owner: &str, nonce: &str) -> Diges
     hash.field(owner.as_bytes()).field(nonce.as_bytes()).finish()
 }
 
+/// Names the transaction of Bitcoin that spends this outpoint. However many are signed, the chain takes one.
+pub fn spent_coin(chain: &str, outpoint: &[u8; 36]) -> Digest {
+    TaggedHash::new("tally/v1/claimant/coin").field(chain.as_bytes()).field(outpoint).finish()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -74,6 +79,9 @@ mod tests {
             permit_nonce("eip155:1", "0xcc", "0xab", "1"),
             permit_nonce("eip155:1", "0xcd", "0xaa", "1"),
             permit_nonce("eip155:10", "0xcc", "0xaa", "1"),
+            spent_coin("bip122:a", &[1; 36]),
+            spent_coin("bip122:a", &[2; 36]),
+            spent_coin("bip122:b", &[1; 36]),
         ];
         assert_eq!(names.iter().collect::<std::collections::BTreeSet<_>>().len(), names.len());
     }

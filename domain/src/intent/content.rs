@@ -24,12 +24,50 @@ pub enum PayloadKind {
     RawDigest,
     /// [`ContentKind::RawDigests`].
     RawDigests,
+    /// Content that can only be read together with the key's own addresses.
+    Wallet(WalletKind),
+}
+
+/// Content of Bitcoin or Solana.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum WalletKind {
+    /// [`ContentKind::Psbt`].
+    Psbt,
+    /// [`ContentKind::BitcoinMessage`].
+    BitcoinMessage,
+    /// [`ContentKind::SolanaTransaction`].
+    SolanaTransaction,
+    /// [`ContentKind::SolanaMessage`].
+    SolanaMessage,
+}
+
+impl WalletKind {
+    /// The word by which results say what their signed payload is.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Psbt => "psbt",
+            Self::BitcoinMessage => "bitcoin-message",
+            Self::SolanaTransaction => "solana-transaction",
+            Self::SolanaMessage => "solana-message",
+        }
+    }
+
+    /// Reads that word.
+    pub fn parse(word: &str) -> Option<Self> {
+        let all = [Self::Psbt, Self::BitcoinMessage, Self::SolanaTransaction, Self::SolanaMessage];
+        all.into_iter().find(|kind| kind.as_str() == word)
+    }
+
+    /// Whether it is a message, and no transaction.
+    pub fn is_message(self) -> bool {
+        matches!(self, Self::BitcoinMessage | Self::SolanaMessage)
+    }
 }
 
 impl PayloadKind {
     /// Whether such a payload may travel beside its intent. The decoders of the others are made for 64 KiB.
     pub fn may_be_detached(self) -> bool {
-        self == Self::Iso20022
+        matches!(self, Self::Iso20022 | Self::Wallet(WalletKind::Psbt))
     }
 
     /// The purpose that a key must have to sign such a payload.
@@ -38,6 +76,8 @@ impl PayloadKind {
             // A payment moves money, and contracts move value upon typed data. A key for messages would sign them under
             // the rules for messages.
             Self::EvmTransaction | Self::Iso20022 | Self::TypedData => Purpose::Transaction,
+            // Their messages prove the addresses that hold the money, in forms that no chain takes for a transaction.
+            Self::Wallet(_) => Purpose::Transaction,
             Self::Message | Self::PersonalMessage => Purpose::Message,
             Self::RawDigest | Self::RawDigests => Purpose::Raw,
         }
@@ -55,6 +95,10 @@ impl ContentKind {
             Self::PersonalMessage => PayloadKind::PersonalMessage,
             Self::RawDigest => PayloadKind::RawDigest,
             Self::RawDigests => PayloadKind::RawDigests,
+            Self::Psbt => PayloadKind::Wallet(WalletKind::Psbt),
+            Self::BitcoinMessage => PayloadKind::Wallet(WalletKind::BitcoinMessage),
+            Self::SolanaTransaction => PayloadKind::Wallet(WalletKind::SolanaTransaction),
+            Self::SolanaMessage => PayloadKind::Wallet(WalletKind::SolanaMessage),
             _ => return None,
         })
     }

@@ -155,6 +155,14 @@ pub enum ContentKind {
     PersonalMessage,
     /// A list of [`crate::signatures::RawDigest`]: one signature for each, in its order.
     RawDigests,
+    /// A partially signed Bitcoin transaction (BIP-174, BIP-370), binary.
+    Psbt,
+    /// A message that a key for transactions signs by BIP-322.
+    BitcoinMessage,
+    /// A [`crate::solana::SolanaTransaction`].
+    SolanaTransaction,
+    /// A text that a key for transactions signs as an off-chain message of Solana.
+    SolanaMessage,
 }
 
 /// Numbers on the wire; zero is never a value, so that a missing field is refused.
@@ -223,6 +231,10 @@ numbers!(ContentKind {
     TypedData = 50,
     PersonalMessage = 51,
     RawDigests = 52,
+    Psbt = 60,
+    BitcoinMessage = 61,
+    SolanaTransaction = 62,
+    SolanaMessage = 63,
 });
 numbers!(Scheme { EcdsaSecp256k1 = 1, Ed25519 = 2, Taproot = 3 });
 numbers!(HsmScheme { EcdsaP256 = 1, EcdsaSecp256k1 = 2, Ed25519 = 3, Rsa3072 = 4 });

@@ -18,6 +18,7 @@ use crate::wire;
 use crate::wire::reply::status;
 use prost::Message as _;
 use std::sync::Arc;
+use tally_chains::Wallet;
 use tally_domain::key::KeyCertificate;
 use tally_domain::key::end::KeyEnd;
 use tally_domain::{DerivationPath, KeyName, NodeName, Quorum, Reason, Refusal, Tenant};
@@ -197,13 +198,15 @@ impl KeyService for Clients {
         let visibility = visibility(&self.0, &request)?;
         let wanted = request.into_inner();
         if let Some(HsmHeld { record, .. }) = hsm_held(&self.0, &visibility, &wanted.name) {
-            let public_key = record.public_key().ok_or_else(|| refused(Reason::KeyNotExportable))?.to_spki();
+            let public_key = record.public_key().ok_or_else(|| refused(Reason::KeyNotExportable))?;
             if !wanted.path.is_empty() {
                 let detail = "a key in an HSM has no children; use path m";
                 return Err(status(&Refusal::new(Reason::ParameterRange).with("detail", detail)));
             }
+            let wallet = Wallet::of_hsm(public_key);
             return Ok(Response::new(v1::DeriveKeyResponse {
-                public_key,
+                public_key: public_key.to_spki(),
+                addresses: key::shown::addresses(&self.0.bundle(), &record.name, record.purpose, wallet),
                 evm_address: key::shown::evm_address(&record),
             }));
         }
@@ -213,7 +216,10 @@ impl KeyService for Clients {
         let derived = tally_mpc::derive(record.scheme, &record.public_key, &record.chain_code, &path)
             .map_err(|e| range(format!("the {} key has no child at {path}: {e}", record.scheme)))?;
         let evm_address = tally_chains::evm_address(&derived.public_key).unwrap_or_default();
-        Ok(Response::new(v1::DeriveKeyResponse { public_key: derived.public_key, evm_address }))
+        let (public_key, chain_code) = (record.public_key.clone(), Some(record.chain_code));
+        let wallet = Wallet { scheme: record.scheme, public_key, chain_code, account: path };
+        let addresses = key::shown::addresses(&self.0.bundle(), &record.name, record.purpose, Some(wallet));
+        Ok(Response::new(v1::DeriveKeyResponse { public_key: derived.public_key, evm_address, addresses }))
     }
 }
 
@@ -301,6 +307,7 @@ fn quorum(node: &Node) -> v1::Quorum {
 fn as_it_is(node: &Node, mut key: v1::Key) -> v1::Key {
     backup::status::mark(node, &mut key);
     let Ok(name) = KeyName::parse(&key.name) else { return key };
+    key.network = node.bundle().network_of(&name).unwrap_or_default().into();
     if let Some(end) = node.key_ends.state(&name) {
         key.state = end.as_str().into();
     } else if is_stopped(node, &name, &key.state) {

@@ -2,11 +2,12 @@
 
 use crate::approval;
 use crate::node::Node;
+use crate::request::whole_result;
 use crate::wire;
 use std::sync::Arc;
 use tally_domain::key::end::KeyEnd;
 use tally_domain::ports::store::{RequestRow, RequestState};
-use tally_domain::{ClientId, KeyName, Purpose, Reason, Refusal, RequestId, Tenant};
+use tally_domain::{ClientId, KeyName, Purpose, Reason, Refusal, RequestId, Tenant, WalletKind};
 use tally_proto::v1;
 
 /// Requests on one page: by default, and at most.
@@ -30,10 +31,14 @@ pub fn is_reported_here(node: &Node, row: &RequestRow) -> bool {
 /// only the client that asked gets it. A signature that moves value is for the whole tenant, whose other services may
 /// be the ones that send it.
 pub fn shown_to(client: &ClientId, node: &Node, row: RequestRow) -> v1::Request {
-    let is_for_all = row.claim.client == *client || moves_value(node, &row.claim.key);
+    let (is_own, moves_value) = (row.claim.client == *client, moves_value(node, &row.claim.key));
     let mut request = wire::request_out(row);
     // A node that does not know the key still knows a transaction by its signed payload.
-    request.result = request.result.filter(|signed| is_for_all || !signed.signed_payload.is_empty());
+    let is_for_all = |signed: &v1::SignResponse| match WalletKind::parse(&signed.format) {
+        Some(kind) => !kind.is_message(),
+        None => moves_value || !signed.signed_payload.is_empty(),
+    };
+    request.result = request.result.filter(|signed| is_own || is_for_all(signed));
     request
 }
 
@@ -54,10 +59,14 @@ pub async fn one(
     id: RequestId,
 ) -> Result<Option<v1::Request>, Refusal> {
     let row = node.store.request(tenant, &id)?;
-    match row.filter(|row| is_reported_here(node, row) || approval::is_known(node, row)) {
-        Some(row) => approval::with_approvals(node, shown_to(client, node, row), tenant).await.map(Some),
-        None => Ok(None),
+    let Some(row) = row.filter(|row| is_reported_here(node, row) || approval::is_known(node, row)) else {
+        return Ok(None);
+    };
+    let mut request = shown_to(client, node, row.clone());
+    if let (Some(signed), RequestState::Completed(stored)) = (&mut request.result, &row.state) {
+        *signed = whole_result(node, stored).await?;
     }
+    approval::with_approvals(node, request, tenant).await.map(Some)
 }
 
 /// A page of a tenant's requests, newest first. It begins after the last request of the page before, so new requests

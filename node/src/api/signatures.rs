@@ -6,6 +6,7 @@ use crate::net::caller::Caller;
 use crate::net::deadline;
 use crate::net::stop_signal;
 use crate::node::Node;
+use crate::request::whole_result;
 use crate::sign;
 use crate::wire;
 use crate::wire::reply::{retry_after_ms, status};
@@ -34,10 +35,12 @@ pub async fn sign_one(
     node.check_takes_part().map_err(|r| status(&r))?;
     let envelope = wire::envelope_in(intent).map_err(|r| status(&r))?;
     let node = node.clone();
-    let work = async move { retry_on_new_bundle(&node, || sign::sign(&node, caller.clone(), envelope.clone())).await };
+    let work = async move {
+        let stored = retry_on_new_bundle(&node, || sign::sign(&node, caller.clone(), envelope.clone())).await?;
+        whole_result(&node, &stored).await
+    };
     let work = tokio::spawn(deadline::propagate(work.instrument(span)));
-    let bytes = work.await.map_err(|_| refused(Reason::Bug))?.map_err(|r| status(&r))?;
-    wire::result_out(&bytes).map_err(|_| refused(Reason::Tampered))
+    work.await.map_err(|_| refused(Reason::Bug))?.map_err(|r| status(&r))
 }
 
 /// The answers of a stream.

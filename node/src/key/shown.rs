@@ -3,9 +3,14 @@
 use crate::node::hsm_keys::HsmHeld;
 use crate::node::keys::Held;
 use crate::wire::statement_out;
+use tally_chains::bitcoin::{self, AddressType};
+use tally_chains::{Wallet, solana};
 use tally_domain::key::KeyCertificate;
 use tally_domain::ports::store::KekVersionRow;
-use tally_domain::{Backing, DerivationPath, HsmKeyRecord, KekState, Material, PublicKey, Purpose, Scheme};
+use tally_domain::{
+    Backing, DerivationPath, HsmKeyRecord, KekState, KeyName, Material, Network, PublicKey, Purpose, Scheme,
+};
+use tally_policy::Bundle;
 use tally_proto::v1;
 
 /// A threshold key as clients see it.
@@ -38,6 +43,7 @@ pub fn key_out(held: &Held, certificate: Option<&KeyCertificate>) -> v1::Key {
         chain_code: chain_code.0.to_vec(),
         backup: String::new(),
         not_backed_up_at: Vec::new(),
+        network: String::new(),
     }
 }
 
@@ -69,6 +75,7 @@ pub fn hsm_key_out(held: &HsmHeld) -> v1::Key {
         chain_code: Vec::new(),
         backup: String::new(),
         not_backed_up_at: Vec::new(),
+        network: String::new(),
     }
 }
 
@@ -110,4 +117,23 @@ pub fn evm_address(record: &HsmKeyRecord) -> String {
         (Purpose::Transaction, Some(point)) => tally_chains::evm_address(&point).unwrap_or_default(),
         _ => String::new(),
     }
+}
+
+/// The addresses of a wallet's account on the key's network, if it is a key for transactions of Bitcoin or Solana.
+pub fn addresses(bundle: &Bundle, key: &KeyName, purpose: Purpose, wallet: Option<Wallet>) -> Vec<v1::ChainAddress> {
+    let all = || {
+        let wallet = wallet.filter(|_| purpose == Purpose::Transaction)?;
+        let main = wallet.main_network();
+        let network = bundle.network_of(key).map_or(Some(main), Network::of_chain).filter(|own| own.main() == main)?;
+        let public_key = wallet.key_at(&wallet.account)?;
+        let one =
+            |kind: &str, address| v1::ChainAddress { chain: network.chain().into(), r#type: kind.into(), address };
+        let of_bitcoin =
+            |kind: &AddressType| Some(one(kind.as_str(), bitcoin::address(&public_key, *kind, network).ok()?));
+        match main {
+            Network::Solana => Some(vec![one("", solana::address(&public_key))]),
+            _ => AddressType::of(wallet.scheme).iter().map(of_bitcoin).collect(),
+        }
+    };
+    all().unwrap_or_default()
 }

@@ -95,6 +95,14 @@ pub fn on_fetch(node: &Node, request: &v1::FetchContentRequest) -> Result<v1::Fe
     Ok(v1::FetchContentResponse { pieces: read_pieces(node, id, request.first_piece, FETCH_PIECES)? })
 }
 
+/// A content from the log.
+///
+/// # Errors
+/// `CONTENT_MISSING`, `STORAGE`, `TAMPERED`.
+pub(super) fn logged(node: &Node, named: ContentRef, id: ContentId) -> Result<Vec<u8>, Refusal> {
+    Ok(Some(read(node, named, id)?).filter(|content| named.matches(content)).ok_or(Reason::Tampered)?)
+}
+
 /// A content from the log; the caller checks its hash.
 fn read(node: &Node, named: ContentRef, id: ContentId) -> Result<Vec<u8>, Refusal> {
     read_pieces(node, id, 0, named.size().div_ceil(CONTENT_PIECE_BYTES))

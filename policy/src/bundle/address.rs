@@ -1,18 +1,62 @@
-//! EVM addresses as people type them. Facts have them in lower case.
+//! Addresses as people type them. Facts have those of EVM chains and Bitcoin's Bech32 in lower case; in Base58 capitals
+//! count.
 
 use super::doubts::Doubts;
-use super::reading::Source;
+use super::reading::{Source, odd_character};
 use crate::error::{BundleError, Problem};
 use alloy_primitives::Address;
+use bitcoin::address::NetworkUnchecked;
+use tally_domain::Edition;
 use toml::Spanned;
 
 /// How an address looks.
 pub(crate) const ADDRESS_FORM: &str = "0x and 40 hex digits";
 
+/// How one looks from edition 2 on.
+const ANY_ADDRESS_FORM: &str =
+    "0x and 40 hex digits, an address of Bitcoin with a right checksum, or one of Solana: 32 bytes in Base58";
+
+/// Characters of addresses of Bitcoin and Solana: from the shortest Base58 to the longest Bech32 (BIP-173).
+const OTHER_CHARS: std::ops::RangeInclusive<usize> = 14..=90;
+
 /// Chains whose wallets put the chain's number into the checksum (EIP-1191).
 const WITH_CHAIN: [u64; 2] = [30, 31];
 
-/// The address in lower case, as facts have it. Only EVM addresses exist so far.
+/// An address of any chain, as facts have it.
+pub(crate) fn any_address(text: &str) -> Option<String> {
+    evm_address(text).or_else(|| bitcoin_address(text)).or_else(|| solana_address(text))
+}
+
+/// An address of a chain that bundles of this edition know.
+pub(crate) fn address_in(edition: Edition, text: &str) -> Option<String> {
+    if edition >= Edition::Two { any_address(text) } else { evm_address(text) }
+}
+
+/// Why a text is no address in a bundle of this edition.
+pub(crate) fn no_address(edition: Edition, what: &'static str, text: &str) -> Problem {
+    let is_evm = text.starts_with("0x");
+    match edition {
+        Edition::One if any_address(text).is_some() => {
+            Problem::LaterEdition { what: "an address of Bitcoin or Solana" }
+        }
+        Edition::Two if !is_evm => Problem::Value { what, given: text.into(), want: ANY_ADDRESS_FORM },
+        Edition::One | Edition::Two => Problem::Value { what, given: text.into(), want: ADDRESS_FORM },
+    }
+}
+
+fn bitcoin_address(text: &str) -> Option<String> {
+    let address: bitcoin::Address<NetworkUnchecked> =
+        OTHER_CHARS.contains(&text.len()).then(|| text.parse().ok())??;
+    Some(address.assume_checked().to_string())
+}
+
+/// It has no checksum.
+pub(crate) fn solana_address(text: &str) -> Option<String> {
+    let read = OTHER_CHARS.contains(&text.len()).then(|| bs58::decode(text).onto(&mut [0; 32]));
+    (read? == Ok(32)).then(|| text.into())
+}
+
+/// An EVM address in lower case, as facts have it.
 pub(crate) fn evm_address(text: &str) -> Option<String> {
     let digits = text.strip_prefix("0x")?;
     (digits.len() == 40 && digits.bytes().all(|b| b.is_ascii_hexdigit())).then(|| text.to_ascii_lowercase())
@@ -28,7 +72,24 @@ pub(crate) fn is_mistyped(text: &str) -> bool {
     !one_case && !fits(None) && !WITH_CHAIN.iter().any(|chain| fits(Some(*chain)))
 }
 
-/// Reads an address of a TOML file.
+/// Reads a payee's address of a TOML file.
+pub(crate) fn read_any(
+    source: &Source<'_>,
+    given: &Spanned<String>,
+    what: &'static str,
+    doubts: &Doubts,
+) -> Result<String, BundleError> {
+    let (edition, text) = (doubts.edition(), given.get_ref());
+    match address_in(edition, text) {
+        Some(address) if !text.starts_with("0x") => Ok(address),
+        None if !text.starts_with("0x") && odd_character(text).is_none() => {
+            Err(source.error(given, no_address(edition, what, text)))
+        }
+        Some(_) | None => read(source, given, what, doubts),
+    }
+}
+
+/// Reads an EVM address of a TOML file.
 pub(crate) fn read(
     source: &Source<'_>,
     given: &Spanned<String>,

@@ -7,8 +7,8 @@ use crate::amount::DECIMALS_MAX;
 use crate::error::{BundleError, Problem};
 use crate::rules::spelling;
 use std::collections::{BTreeMap, BTreeSet};
-use tally_domain::Edition;
 use tally_domain::facts::{Allowance, Amount, AssetRef, Most};
+use tally_domain::{Edition, Network};
 use toml::Spanned;
 
 /// An asset as rules know it.
@@ -62,15 +62,24 @@ impl Assets {
         let mut symbols = BTreeSet::new();
         for row in &rows.asset {
             let symbol = source.value(&row.symbol, "symbol", NAME_FORM, plain_name)?;
+            if let Some(network) =
+                Network::parse(row.chain.get_ref()).filter(|network| network.chain() != row.chain.get_ref())
+            {
+                let (given, written) = (network.name().into(), network.chain().into());
+                return Err(source.error(&row.chain, Problem::Spelling { what: "chain", given, written }));
+            }
             let chain = source.value(&row.chain, "chain", "a CAIP-2 chain such as `eip155:1`", caip2)?;
             // Transactions have the number in decimal digits, without zeros before it.
             if let Some(written) = spelling::chain(&chain).filter(|written| *written != chain) {
                 let problem = Problem::Spelling { what: "chain", given: chain.clone(), written };
                 doubts.refuse(source.error(&row.chain, problem))?;
             }
-            let asset = match &row.contract {
-                None => AssetRef::Native,
-                Some(c) => AssetRef::Contract(address::read(&source, c, "contract", doubts)?),
+            let asset = match (network(&source, row, doubts)?, &row.contract) {
+                (_, None) => AssetRef::Native,
+                (Some(_), Some(mint)) => {
+                    AssetRef::Contract(source.value(mint, "mint", "32 bytes in Base58", address::solana_address)?)
+                }
+                (None, Some(c)) => AssetRef::Contract(address::read(&source, c, "contract", doubts)?),
             };
             let decimals = number_of_decimals(&source, &row.decimals)?;
             if row.items && (decimals != 0 || row.contract.is_none()) {
@@ -176,6 +185,28 @@ impl Assets {
         all.retain(|one| seen.insert(one.clone()));
         all
     }
+}
+
+/// The network of Bitcoin or Solana that a row is for. The first edition knows neither, and takes their chains for names.
+fn network(source: &Source<'_>, row: &AssetToml, doubts: &Doubts) -> Result<Option<Network>, BundleError> {
+    let chain = row.chain.get_ref();
+    if doubts.edition() < Edition::Two || !["bip122:", "solana:"].iter().any(|family| chain.starts_with(family)) {
+        return Ok(None);
+    }
+    let known = "docs/bitcoin.md and docs/solana.md list the chains";
+    let unknown = Problem::UnknownName { what: "network of Bitcoin or Solana", name: chain.clone(), known };
+    let network = Network::of_chain(chain).ok_or_else(|| source.error(&row.chain, unknown))?;
+    let (given, want) = match &row.contract {
+        None if *row.decimals.get_ref() != network.decimals() => {
+            (row.decimals.get_ref().to_string(), "8 decimals for BTC, 9 for SOL")
+        }
+        Some(contract) if network.main() == Network::Bitcoin => (contract.get_ref().clone(), "no contract on Bitcoin"),
+        _ if row.items || row.also.is_some() => {
+            (row.symbol.get_ref().clone(), "`items` and `also` on EVM chains alone")
+        }
+        _ => return Ok(Some(network)),
+    };
+    Err(source.error(&row.symbol, Problem::Value { what: "setting of this asset", given, want }))
 }
 
 fn number_of_decimals(source: &Source<'_>, given: &Spanned<u8>) -> Result<u8, BundleError> {

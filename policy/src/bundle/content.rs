@@ -5,6 +5,7 @@ use super::header::{Header, Stated};
 use super::keys::KeyNames;
 use super::limits::{self, Limit};
 use super::{ASSETS, BUNDLE, BUNDLE_MAX_BYTES, Bundle, CONTRACTS, FILES_MAX, Files, GROUPS, LIMITS, POLICY, ROSTER};
+use super::{NETWORKS, Networks};
 use super::{abi, assets::Assets, contracts::Contracts, groups::Groups, lists, reading, roster};
 use crate::accounts::Accounts;
 use crate::cases;
@@ -58,10 +59,14 @@ pub(super) fn load(files: &Files, signed: Option<Header>) -> Result<Bundle, Bund
         doubts: &doubts,
     };
     let rules = Rules::load(POLICY, policy, &vocabulary.schema, &known)?;
+    let keys = known.keys.with(rules.keys());
     if files.contains_key(LIMITS) {
-        let names = known.keys.with(rules.keys());
-        limits::check_keys(LIMITS, reading::text(files, LIMITS)?, &names, &rules, &doubts)?;
+        limits::check_keys(LIMITS, reading::text(files, LIMITS)?, &keys, &rules, &doubts)?;
     }
+    let networks = match files.contains_key(NETWORKS) {
+        true => Networks::load(NETWORKS, reading::text(files, NETWORKS)?, &keys, &doubts)?,
+        false => Networks::default(),
+    };
     let entities = vocabulary
         .entities(edition, &roster, &client_groups, &lists)
         .map_err(|problem| BundleError::whole(ROSTER, problem))?;
@@ -77,6 +82,7 @@ pub(super) fn load(files: &Files, signed: Option<Header>) -> Result<Bundle, Bund
         names,
         assets,
         contracts,
+        networks,
         groups,
         limits,
         rules,
@@ -119,7 +125,7 @@ fn check_files(files: &Files) -> Result<(), BundleError> {
         let problem = Problem::TooLarge { what: "the size in bytes", limit: BUNDLE_MAX_BYTES };
         return Err(BundleError::whole("bundle", problem));
     }
-    let fixed = [POLICY, ASSETS, ROSTER, BUNDLE, LIMITS, GROUPS, CONTRACTS];
+    let fixed = [POLICY, ASSETS, ROSTER, BUNDLE, LIMITS, GROUPS, CONTRACTS, NETWORKS];
     let named =
         |path: &str| lists::name_of(path).or_else(|| cases::name_of(path)).or_else(|| abi::name_of(path)).is_some();
     let known = |path: &str| fixed.contains(&path) || named(path);

@@ -10,7 +10,7 @@ use super::address;
 use super::assets::Assets;
 use super::contracts::CALLS;
 use super::doubts::Doubts;
-use super::lists::{ACCOUNT_FORM, Lists, iban};
+use super::lists::{ACCOUNT_FORM, Lists, iban, is_meant_as_address};
 use super::reading::{self, NAME_FORM, Source, plain_name};
 use super::spans::{self, DAY_MS};
 use crate::error::{BundleError, Problem};
@@ -270,7 +270,9 @@ impl Reader<'_> {
                 &is_asset,
             )?,
             to: match &row.to {
-                Some(to) if to.get_ref().starts_with("0x") => Some(address::read(&self.source, to, "address", doubts)?),
+                Some(to) if to.get_ref().starts_with("0x") || is_meant_as_address(to.get_ref()) => {
+                    Some(address::read_any(&self.source, to, "address", doubts)?)
+                }
                 _ => optional(&row.to, "bank account", ACCOUNT_FORM, account)?,
             },
             list: named(&row.list, "list", "lists are the files lists/*.txt of the bundle", &|name| {

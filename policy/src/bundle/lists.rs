@@ -4,7 +4,9 @@
 mod alike;
 mod lines;
 
-use super::address::{ADDRESS_FORM, evm_address, is_mistyped};
+pub(super) use alike::is_base58_or_bech32 as is_meant_as_address;
+
+use super::address::{address_in, any_address, is_mistyped, no_address};
 use super::doubts::Doubts;
 use super::reading::{self, is_invisible, odd_character, plain_name};
 use crate::error::{BundleError, Problem};
@@ -22,7 +24,7 @@ pub(crate) type Names = BTreeMap<Listed, String>;
 /// An entry of a list.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Listed {
-    /// A lower-case address.
+    /// An address, as facts have it.
     Address(String),
     /// A bank account.
     Account(Account),
@@ -133,9 +135,12 @@ impl File<'_> {
         let entry = |given| Problem::Value { what: "address or bank account", given, want: ENTRY_FORM };
         let problem = match (odd_character(text), alike::count(text)) {
             (Some((_, character)), _) => Problem::OddCharacter { character },
+            _ if any_address(text).is_some() => no_address(self.doubts.edition(), "address", text),
             _ if self.doubts.edition() < Edition::Two => entry(given),
             (None, 2..) => Problem::TwoEntries,
-            (None, 1) if text.starts_with("0x") => Problem::Value { what: "address", given, want: ADDRESS_FORM },
+            (None, 1) if text.starts_with("0x") || alike::is_base58_or_bech32(text) => {
+                no_address(Edition::Two, "address", text)
+            }
             _ => match alike::bad_iban(text) {
                 Some(why) => Problem::Iban { given, why: Box::new(why) },
                 None => entry(given),
@@ -147,7 +152,7 @@ impl File<'_> {
     fn read(&self, text: &str) -> Option<Listed> {
         let grouped = || iban(text).filter(|_| self.doubts.edition() >= Edition::Two);
         let account = || Account::parse(text).or_else(grouped).map(Listed::Account);
-        evm_address(text).map(Listed::Address).or_else(account)
+        address_in(self.doubts.edition(), text).map(Listed::Address).or_else(account)
     }
 
     fn name(&self, names: &mut Names, entry: &Listed, byte: usize, name: &str) -> Result<(), BundleError> {
@@ -176,7 +181,7 @@ impl File<'_> {
 impl Listed {
     /// Reads an address or an account as facts write it.
     pub(crate) fn parse(text: &str) -> Option<Self> {
-        evm_address(text).map(Self::Address).or_else(|| Account::parse(text).map(Self::Account))
+        any_address(text).map(Self::Address).or_else(|| Account::parse(text).map(Self::Account))
     }
 
     /// The address or account as facts write it.

@@ -2,6 +2,7 @@
 
 mod evm;
 mod shares;
+mod spend;
 
 use super::{Asked, Case, DENY, Expected, NEEDS_APPROVAL, PERMIT};
 use crate::approvals::Approvals;
@@ -47,6 +48,7 @@ struct CaseToml {
     key: Spanned<String>,
     at: Spanned<Datetime>,
     transfer: Option<evm::TransferToml>,
+    spend: Option<spend::SpendToml>,
     payment: Option<PaymentToml>,
     allowance: Option<evm::AllowanceToml>,
     typed_data: Option<evm::TypedDataToml>,
@@ -218,6 +220,9 @@ impl Reader<'_> {
         let mut asked = Vec::new();
         if let Some(transfer) = &row.transfer {
             asked.push(Asked::Sign(Facts::Transaction(self.transaction(transfer)?)));
+        }
+        if let Some(spend) = &row.spend {
+            asked.push(Asked::Sign(Facts::Spend(self.spend(spend)?)));
         }
         if let Some(allowance) = &row.allowance {
             asked.push(Asked::Sign(self.allowance(allowance)?));

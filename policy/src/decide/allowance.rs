@@ -1,5 +1,6 @@
 //! Decides about allowances, which let others move value, and about typed data.
 
+use super::exact::Exact;
 use super::{Case, Decision, Denied, Fields, in_units, inexpressible, text, unknown_asset, waiting};
 use crate::amount::MORE_THAN_ANY;
 use cedar_policy::RestrictedExpression;
@@ -39,7 +40,8 @@ impl Case<'_> {
     /// authorization back, it is decided by its domain.
     pub(super) fn typed_data(&self, typed: &TypedDataFacts) -> Decision {
         if let Some(Authorization::Transfer { movement, .. }) = typed.authorization.as_deref() {
-            return self.moved(&typed.chain, TRANSFER, Ok(RestrictedExpression::new_decimal("0.0")), movement);
+            let exact = Exact::of_evm([movement.amount].into_iter(), 1, 0.into());
+            return self.moved(&typed.chain, TRANSFER, Ok(RestrictedExpression::new_decimal("0.0")), movement, &exact);
         }
         let decisions = typed.allowances.iter().map(|allowance| {
             let given = Given {

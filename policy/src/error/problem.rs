@@ -364,8 +364,8 @@ pub enum Problem {
     },
     /// A case that asks for nothing, or for two things.
     #[error(
-        "a case asks for one of `transfer`, `allowance`, `call`, `typed_data`, `payment`, `message`, `raw`, `opaque`, \
-         `create_key`, `retire_key`, `destroy_key`, `refresh_key`, `repair_key` and `reshare_key`"
+        "a case asks for one of `transfer`, `spend`, `allowance`, `call`, `typed_data`, `payment`, `message`, `raw`, \
+         `opaque`, `create_key`, `retire_key`, `destroy_key`, `refresh_key`, `repair_key` and `reshare_key`"
     )]
     CaseAsksOnce,
     /// Fields of one backing with another.

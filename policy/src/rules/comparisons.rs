@@ -5,9 +5,9 @@ use super::references::{Known, Wrong, named};
 use super::spelling;
 use crate::bundle::{Kind, Listed, is_invisible, is_mistyped};
 use crate::error::Problem;
-use crate::vocabulary::{Form, GIVING_LEAVE, METHODS, MOVING, SERVICES, TYPES, form_of};
+use crate::vocabulary::{Form, GIVING_LEAVE, METHODS, MOVING, SERVICES, SPENDING, TYPES, form_of};
 use serde_json::Value;
-use tally_domain::{Backing, Currency, Edition, HsmScheme, Purpose, Scheme};
+use tally_domain::{Backing, Currency, Edition, HsmScheme, Network, Purpose, Scheme};
 
 /// What a bank's own codes begin with.
 const PROPRIETARY: &str = "Prtry:";
@@ -84,10 +84,19 @@ impl Known<'_> {
                 among(self.assets.has_symbol(text), "asset", "assets are those of assets.toml", Edition::One)
             }
             Form::DecodedChain => {
-                among(self.assets.has_chain(text), "chain", "decoded chains are those of assets.toml", Edition::One)
+                let of_name = Network::parse(text).map(|network| network.chain().to_owned());
+                let known = "decoded chains are those of assets.toml";
+                let unknown = among(self.assets.has_chain(text), "chain", known, Edition::One)?;
+                let spelt = of_name.filter(|chain| chain != text).map(|written| Problem::Spelling {
+                    what: "chain",
+                    given: text.into(),
+                    written,
+                });
+                Some(Wrong { problem: spelt.unwrap_or(unknown.problem), ..unknown })
             }
             Form::Method | Form::LeaveMethod => {
-                let decoded = METHODS.contains(&text) || self.contracts.has_method(text);
+                let of_spends = SPENDING.contains(&text) && self.doubts.edition() >= Edition::Two;
+                let decoded = METHODS.contains(&text) || of_spends || self.contracts.has_method(text);
                 let known = "decoded are `transfer`, `transferFrom`, `approve` and others (see the schema), and functions of contracts.toml";
                 among(decoded, "method", known, Edition::One).or_else(|| self.other_action(form, text))
             }
@@ -120,7 +129,8 @@ impl Known<'_> {
             }
             Form::Chain => {
                 let want = "a CAIP-2 chain such as `eip155:1`, or none: ``";
-                check_spelling(text, "chain", spelling::chain(text), want).or_else(|| {
+                let of_network = Network::parse(text).map(|network| network.chain().to_owned());
+                check_spelling(text, "chain", of_network.or_else(|| spelling::chain(text)), want).or_else(|| {
                     let known = text.is_empty() || self.assets.has_chain(text);
                     (!known).then(|| unlikely("assets.toml does not name this chain"))
                 })

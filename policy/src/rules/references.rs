@@ -3,8 +3,8 @@
 
 use super::contradictions::contradictions;
 use crate::bundle::{
-    ACCOUNT_FORM, ADDRESS_FORM, Assets, Contracts, Doubts, Groups, KeyNames, Lists, NAME_FORM, evm_address, iban,
-    is_mistyped, plain_name,
+    ACCOUNT_FORM, Assets, Contracts, Doubts, Groups, KeyNames, Lists, NAME_FORM, address_in, iban, is_mistyped,
+    no_address, plain_name,
 };
 use crate::error::Problem;
 use serde_json::Value;
@@ -83,7 +83,9 @@ impl Known<'_> {
                 let exists = self.roster.clients.iter().any(|c| c.id.as_str() == id);
                 (exists, "client", "clients are those of roster.toml")
             }
-            "Address" => return address(id).map(|problem| Wrong::new(id, problem, Edition::One)),
+            "Address" => {
+                return address(self.doubts.edition(), id).map(|problem| Wrong::new(id, problem, Edition::One));
+            }
             "Account" => return account(id),
             // Nodes of the first release cannot read such a rule; the edition keeps the bundle from leaving them behind.
             "Action" if super::key_ends::ACTIONS.contains(&id) && self.doubts.edition() < Edition::Two => {
@@ -126,13 +128,16 @@ impl Wrong {
 }
 
 /// What is wrong with an address. An empty one is right: facts have it where nobody is named.
-fn address(id: &str) -> Option<Problem> {
-    match evm_address(id) {
+fn address(edition: Edition, id: &str) -> Option<Problem> {
+    match address_in(edition, id) {
         _ if id.is_empty() => None,
         Some(address) if address == id => None,
         Some(_) if is_mistyped(id) => Some(Problem::Checksum { given: id.into() }),
         Some(written) => Some(Problem::Spelling { what: "address", given: id.into(), written }),
-        None => Some(Problem::Value { what: "address in lower case", given: id.into(), want: ADDRESS_FORM }),
+        None if edition < Edition::Two || id.starts_with("0x") => {
+            Some(no_address(edition, "address in lower case", id))
+        }
+        None => Some(no_address(edition, "address", id)),
     }
 }
 

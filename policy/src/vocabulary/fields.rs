@@ -15,7 +15,7 @@ pub(crate) enum Form {
     Bool,
     /// Free text.
     Text,
-    /// An address: lower case, or none.
+    /// An address, or none.
     Address,
     /// A bank account.
     Account,
@@ -35,7 +35,7 @@ pub(crate) enum Form {
     LeaveMethod,
     /// A chain of `assets.toml`: what is on others is not decoded.
     DecodedChain,
-    /// Any EVM chain, or none.
+    /// Any chain, or none.
     Chain,
     /// Decimal digits, or nothing.
     Digits,
@@ -102,6 +102,16 @@ pub(crate) const FIELDS: &[(&str, Form)] = &[
     ("tx.from", Form::Address),
     ("tx.to", Form::Address),
     ("tx.fee", Form::Amount),
+    ("tx.units", LENGTH),
+    ("tx.total_units", LENGTH),
+    ("tx.fee_units", LENGTH),
+    ("tx.fee_rate", LENGTH),
+    ("tx.change_units", LENGTH),
+    ("tx.inputs", LENGTH),
+    ("tx.payees", LENGTH),
+    ("tx.lock_time", LENGTH),
+    ("tx.memo", Form::Text),
+    ("tx.durable", Form::Bool),
     ("tx.contract", Form::Address),
     ("tx.args", Form::Args),
     ("tx.value", Form::Amount),

@@ -156,7 +156,7 @@ fn rules_that_cedar_refuses_are_shown_with_their_place() {
         ("context.tx.chain == = 5", "= 5", "unexpected token"),
         ("context.tx.amount < 5", "context.tx.amount", "expected"),
         ("context.opaque.chain == \"eip155:1\"", "context.opaque", "not found"),
-        ("context.tx.fee.lessThan(decimal(\"1.23456\"))", "decimal(", "decimal"),
+        ("context.tx.fee.lessThan(decimal(\"1.23456\"))", "\"1.23456", "at most 4 places"),
         ("context.now.hour < 6 && 1 == 2", "@id", "impossible"),
     ] {
         assert_refused(&rule(condition), at, message);

@@ -28,5 +28,6 @@ mod nodes;
 mod payments;
 mod reference;
 mod rights;
+mod spends;
 mod tokens;
 mod wrap;

@@ -43,10 +43,11 @@ pub struct IntentBody {
     /// 5 = file of bank payments (ISO 20022 pain.001), 6 = HsmKeySpecBody, 7 = WrapSpecBody, 8 = KekSpecBody,
     /// 20 = FreezeSpecBody, 21 = UnfreezeSpecBody, 22 = no content, to retire or destroy a key,
     /// 50 = typed data (EIP-712, JSON), 51 = message under the EIP-191 prefix,
-    /// 52 = RawDigestList (from edition 2 of the policy bundle on).
+    /// and from edition 2 of the policy bundle on 52 = RawDigestList, 60 = PSBT (binary, version 0 or 2), 61 = message for
+    /// BIP-322, 62 = SolanaTransaction, 63 = text of an off-chain message of Solana. 60 to 63 take keys for transactions.
     #[prost(uint32, tag = "7")]
     pub kind: u32,
-    /// CAIP-2 chain of a transaction or of typed data, such as "eip155:1"; empty otherwise.
+    /// CAIP-2 chain of a transaction or of typed data, such as "eip155:1", and of the kinds 60 to 63; empty otherwise.
     #[prost(string, tag = "8")]
     pub chain: ::prost::alloc::string::String,
     #[prost(bytes = "vec", tag = "9")]
@@ -67,8 +68,8 @@ pub struct IntentBody {
     /// The cluster that is asked; any other refuses the intent.
     #[prost(string, tag = "15")]
     pub cluster: ::prost::alloc::string::String,
-    /// In place of content, for a file of bank payments that ContentService has been sent: its SHA-256 and its length, at most
-    /// 16 MiB. From edition 2 of the policy bundle on.
+    /// In place of content, for a file of bank payments or a PSBT that ContentService has been sent: its SHA-256 and its length,
+    /// at most 16 MiB. From edition 2 of the policy bundle on.
     #[prost(bytes = "vec", tag = "16")]
     pub content_sha256: ::prost::alloc::vec::Vec<u8>,
     #[prost(uint64, tag = "17")]
@@ -93,6 +94,28 @@ pub struct RawDigest {
     #[prost(bytes = "vec", tag = "3")]
     pub merkle_root: ::prost::alloc::vec::Vec<u8>,
 }
+/// Content of an intent that asks to sign a transaction of Solana, encoded canonically. Nodes check each hint by derivation.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SolanaTransaction {
+    /// Legacy or of version 0, as wallets serialise it, with zeros for missing signatures; or its message alone.
+    #[prost(bytes = "vec", tag = "1")]
+    pub transaction: ::prost::alloc::vec::Vec<u8>,
+    /// The children that sign. None: the intent's path.
+    #[prost(message, repeated, tag = "2")]
+    pub signers: ::prost::alloc::vec::Vec<SolanaSigner>,
+    /// Wallets, in Base58, whose associated token accounts are paid and not created by the transaction.
+    #[prost(string, repeated, tag = "3")]
+    pub payees: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Mints, in Base58, of transfers that name none.
+    #[prost(string, repeated, tag = "4")]
+    pub mints: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SolanaSigner {
+    /// The whole path, which must begin with the intent's path.
+    #[prost(uint32, repeated, tag = "1")]
+    pub path: ::prost::alloc::vec::Vec<u32>,
+}
 /// Content of an intent that creates a key.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeySpecBody {
@@ -113,7 +136,7 @@ pub struct HsmKeySpecBody {
     /// 1 = ecdsa-p256, 2 = ecdsa-secp256k1, 3 = ed25519, 4 = rsa-3072.
     #[prost(uint32, tag = "1")]
     pub scheme: u32,
-    /// 1 = transaction (EVM: ecdsa-secp256k1 only), 2 = message, 3 = raw.
+    /// 1 = transaction (EVM and Bitcoin: ecdsa-secp256k1, Solana: ed25519), 2 = message, 3 = raw.
     #[prost(uint32, tag = "2")]
     pub purpose: u32,
     /// Name of the node whose HSM will hold the key.
@@ -2328,13 +2351,27 @@ pub struct DeriveKeyRequest {
     #[prost(uint32, repeated, tag = "2")]
     pub path: ::prost::alloc::vec::Vec<u32>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DeriveKeyResponse {
     #[prost(bytes = "vec", tag = "1")]
     pub public_key: ::prost::alloc::vec::Vec<u8>,
     /// EIP-55 address; secp256k1 only.
     #[prost(string, tag = "2")]
     pub evm_address: ::prost::alloc::string::String,
+    /// Of a key for transactions, on its network of Bitcoin or Solana: the usual type first.
+    #[prost(message, repeated, tag = "3")]
+    pub addresses: ::prost::alloc::vec::Vec<ChainAddress>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ChainAddress {
+    /// CAIP-2.
+    #[prost(string, tag = "1")]
+    pub chain: ::prost::alloc::string::String,
+    /// Of Bitcoin: "p2wpkh", "p2sh-p2wpkh", "p2pkh" or "p2tr".
+    #[prost(string, tag = "2")]
+    pub r#type: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub address: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ChangeSharesRequest {
@@ -2474,6 +2511,9 @@ pub struct Key {
     /// Of a threshold key, 32 bytes: with it and the public key anyone computes the keys at all paths.
     #[prost(bytes = "vec", tag = "60")]
     pub chain_code: ::prost::alloc::vec::Vec<u8>,
+    /// The CAIP-2 chain that the active bundle binds the key to; empty if its networks.toml does not name the key.
+    #[prost(string, tag = "61")]
+    pub network: ::prost::alloc::string::String,
 }
 /// Generated client implementations.
 pub mod key_service_client {
@@ -8797,7 +8837,7 @@ pub struct SignResponse {
     /// Of a list the first, as in public_key, signed_bytes and ethereum_signature.
     #[prost(message, optional, tag = "1")]
     pub signature: ::core::option::Option<Signature>,
-    /// The complete transaction, ready to send; empty for messages.
+    /// The complete EVM transaction, ready to send; empty for messages. With a format, what that says.
     #[prost(bytes = "vec", tag = "2")]
     pub signed_payload: ::prost::alloc::vec::Vec<u8>,
     /// The (derived) public key that the signature verifies under, for Taproot the output's; of a key in an HSM its
@@ -8821,9 +8861,21 @@ pub struct SignResponse {
     /// only, and empty for transactions, whose signed_payload has it.
     #[prost(bytes = "vec", tag = "8")]
     pub ethereum_signature: ::prost::alloc::vec::Vec<u8>,
-    /// All signatures in the order of the request, if it asks for a list of them; else empty.
+    /// All signatures in the order of the request, if it asks for a list of them or is a transaction of Bitcoin or Solana; else
+    /// empty.
     #[prost(message, repeated, tag = "9")]
     pub signatures: ::prost::alloc::vec::Vec<ListedSignature>,
+    /// For Bitcoin and Solana, what signed_payload is. "psbt": the PSBT with our signatures, binary, in its own version, not
+    /// finalised. "bitcoin-message": the witness of BIP-322, whose text is "smp" and its Base64. "solana-transaction": the
+    /// transaction, with zeros where others have yet to sign. "solana-message": 1, the signature and the off-chain message.
+    /// Lists and streams of requests leave signed_payload and final_transaction out: ask GetRequest.
+    #[prost(string, tag = "10")]
+    pub format: ::prost::alloc::string::String,
+    /// Of a transaction with a format, once it has all its signatures: its id as explorers write it, and its bytes, ready to send.
+    #[prost(string, tag = "11")]
+    pub transaction_id: ::prost::alloc::string::String,
+    #[prost(bytes = "vec", tag = "12")]
+    pub final_transaction: ::prost::alloc::vec::Vec<u8>,
 }
 /// One signature of a list; the fields are as in SignResponse.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -1,7 +1,7 @@
 //! Checks of an intent before policy is asked: its action, times and bundle version, and the purpose of its key.
 
 use tally_domain::time::{APPROVED_INTENT_VALIDITY_MAX_MS, CLOCK_TOLERANCE_MS, INTENT_VALIDITY_MAX_MS};
-use tally_domain::{Action, Intent, PayloadKind, Purpose, Reason, Refusal, UnixMillis};
+use tally_domain::{Action, ContentKind, Intent, PayloadKind, Purpose, Reason, Refusal, UnixMillis};
 use tally_policy::Bundle;
 
 pub(crate) fn expect_action(intent: &Intent, action: Action) -> Result<(), Refusal> {
@@ -30,14 +30,16 @@ fn check_validity(intent: &Intent, longest_ms: u64) -> Result<(), Refusal> {
 /// it.
 ///
 /// # Errors
-/// `VALIDITY_TOO_LONG`, `TOO_EARLY`, `EXPIRED`.
+/// `VALIDITY_TOO_LONG`, `TOO_EARLY`, `EXPIRED`, `BLOCKHASH_EXPIRED`.
 pub fn check_sign_times(intent: &Intent, now: UnixMillis) -> Result<(), Refusal> {
     check_validity(intent, APPROVED_INTENT_VALIDITY_MAX_MS)?;
     if now.plus(CLOCK_TOLERANCE_MS) < intent.not_before {
         return Err(Reason::TooEarly.into());
     }
     if now.minus(CLOCK_TOLERANCE_MS) >= intent.expires_at {
-        return Err(Reason::Expired.into());
+        // Its client must not sign the same transaction anew, as it would after `EXPIRED`.
+        let is_stale = intent.kind == ContentKind::SolanaTransaction && tally_chains::solana::expires(&intent.content);
+        return Err(if is_stale { Reason::BlockhashExpired } else { Reason::Expired }.into());
     }
     Ok(())
 }

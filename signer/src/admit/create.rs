@@ -3,7 +3,7 @@
 use super::{Opened, check_bundle_version, check_times, expect_action};
 use crate::freeze::Freezes;
 use crate::request::{Ask, Permit};
-use tally_domain::{Action, Intent, KeySpec, NodeName, Purpose, Reason, Refusal, Scheme, UnixMillis};
+use tally_domain::{Action, Edition, Intent, KeySpec, NodeName, Purpose, Reason, Refusal, Scheme, UnixMillis};
 use tally_policy::{Bundle, PolicyAction};
 
 impl Ask for KeySpec {
@@ -40,8 +40,10 @@ pub fn admit_create(
     if spec.purpose != intent.purpose {
         return Err(Reason::KeyPurpose.into());
     }
-    if spec.scheme != Scheme::EcdsaSecp256k1 && spec.purpose == Purpose::Transaction {
-        let detail = format!("no chain with {} transactions is decoded yet", spec.scheme);
+    if spec.scheme != Scheme::EcdsaSecp256k1 && spec.purpose == Purpose::Transaction && bundle.edition() < Edition::Two
+    {
+        let detail =
+            format!("a key of scheme {} for transactions needs a policy bundle with `edition = 2`", spec.scheme);
         return Err(Refusal::new(Reason::KeyScheme).with("detail", detail));
     }
     let signers = bundle.roster().signers().count();

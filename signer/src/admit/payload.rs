@@ -2,9 +2,9 @@
 
 use super::checks::check_purpose;
 use super::sender;
-use tally_chains::{ChainError, Decoded, decode_as, decode_hsm_as};
+use tally_chains::{ChainError, Decoded, Wallet, decode_as, decode_hsm_as};
 use tally_domain::key::KeyRecord;
-use tally_domain::{Edition, HsmKeyRecord, Intent, PayloadKind, Reason, Refusal, Scheme};
+use tally_domain::{Edition, HsmKeyRecord, Intent, PayloadKind, Reason, Refusal, Scheme, WalletKind};
 
 /// The payload as a threshold key signs it.
 pub(crate) fn for_threshold_key(edition: Edition, intent: &Intent, record: &KeyRecord) -> Result<Decoded, Refusal> {
@@ -13,6 +13,11 @@ pub(crate) fn for_threshold_key(edition: Edition, intent: &Intent, record: &KeyR
         return Err(Refusal::new(Reason::KeyScheme).with("scheme", record.scheme.as_str()));
     }
     check_purpose(intent, kind, record.purpose)?;
+    if let PayloadKind::Wallet(kind) = kind {
+        let (public_key, account) = (record.public_key.clone(), intent.path.clone());
+        let wallet = Wallet { scheme: record.scheme, public_key, chain_code: Some(record.chain_code), account };
+        return for_wallet(edition, kind, intent, &wallet);
+    }
     let decoded = decode_as(edition, kind, record.scheme, &intent.chain, &intent.content).map_err(refusal)?;
     let decoded = Decoded { jobs: decoded.jobs.within(&intent.path).map_err(refusal)?, ..decoded };
     Ok(decoded.sent_by(edition, &intent.content, || sender(record, intent)))
@@ -26,8 +31,17 @@ pub(crate) fn for_hsm_key(edition: Edition, intent: &Intent, record: &HsmKeyReco
     if !intent.path.is_root() {
         return Err(refusal(ChainError::HsmPath));
     }
+    if let PayloadKind::Wallet(kind) = kind {
+        let other_scheme = || refusal(ChainError::WalletScheme { main: Wallet::main_network_of(kind) });
+        return for_wallet(edition, kind, intent, &Wallet::of_hsm(public_key).ok_or_else(other_scheme)?);
+    }
     let decoded = decode_hsm_as(edition, kind, public_key.scheme(), &intent.chain, &intent.content).map_err(refusal)?;
     Ok(decoded.sent_by(edition, &intent.content, || public_key.secp256k1_compressed()))
+}
+
+fn for_wallet(edition: Edition, kind: WalletKind, intent: &Intent, wallet: &Wallet) -> Result<Decoded, Refusal> {
+    let decoded = wallet.decode(edition, kind, &intent.chain, &intent.content).map_err(refusal)?;
+    Ok(Decoded { jobs: decoded.jobs.within(&intent.path).map_err(refusal)?, ..decoded })
 }
 
 fn refusal(error: ChainError) -> Refusal {

@@ -6,7 +6,7 @@ use tally_domain::intent::ENVELOPE_MAX_BYTES;
 use tally_domain::key::{KeyRecord, KeyState};
 use tally_domain::time::{CLOCK_TOLERANCE_MS, INTENT_VALIDITY_MAX_MS};
 use tally_domain::*;
-use tally_signer::admit::{admit_create, open, subject, verdict};
+use tally_signer::admit::{admit_create, check_sign_times, open, subject, verdict};
 use tally_signer::freeze::Freezes;
 
 fn reason(w: &World, change: impl FnOnce(&mut Intent)) -> Reason {
@@ -94,6 +94,21 @@ fn an_intent_lives_ten_minutes_at_most_by_the_nodes_own_clock() {
     assert_eq!(at(intent.not_before.minus(CLOCK_TOLERANCE_MS + 1)), Err(Reason::TooEarly));
     assert_eq!(at(intent.expires_at.plus(CLOCK_TOLERANCE_MS - 1)), Ok(()));
     assert_eq!(at(intent.expires_at.plus(CLOCK_TOLERANCE_MS)), Err(Reason::Expired));
+}
+
+#[test]
+fn an_expired_transaction_of_solana_is_named_by_its_blockhash_unless_it_has_a_nonce() {
+    let note = World::new().note();
+    let late = |data: [u8; 4]| {
+        // Signer, nonce account, recent blockhashes and the System program; one instruction of it, with these three.
+        let accounts = [[1; 32], [2; 32], [3; 32], [0; 32]];
+        let transaction = [&[1, 0, 2, 4], accounts.as_flattened(), &[9; 32], &[1, 3, 3, 1, 2, 0, 4], &data].concat();
+        let content = solana::SolanaTransaction { transaction, ..Default::default() }.to_bytes();
+        let intent = Intent { kind: ContentKind::SolanaTransaction, content, ..note.clone() };
+        check_sign_times(&intent, intent.expires_at.plus(CLOCK_TOLERANCE_MS)).unwrap_err().reason
+    };
+    assert_eq!(late([2, 0, 0, 0]), Reason::BlockhashExpired);
+    assert_eq!(late([4, 0, 0, 0]), Reason::Expired);
 }
 
 #[test]

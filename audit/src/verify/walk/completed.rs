@@ -51,6 +51,10 @@ fn differing_field(intent: &Intent, request: &Request, completion: &Completion) 
     }
     match completion.signatures.as_slice() {
         signatures if intent.kind == ContentKind::RawDigests => (!are_listed(intent, signatures)).then_some("content"),
+        // Which children sign follows from the transaction, which only nodes decode. The votes are for these very digests.
+        signatures if matches!(intent.kind, ContentKind::Psbt | ContentKind::SolanaTransaction) => {
+            signatures.iter().any(|made| !made.path.steps().starts_with(intent.path.steps())).then_some("path")
+        }
         [only] => (only.path != intent.path).then_some("path"),
         _ => Some("content"),
     }

@@ -1,7 +1,7 @@
 //! Finds limits against which no request can ever count. Such a limit bounds nothing, which its author cannot mean.
 
 use super::{Known, Scope};
-use crate::bundle::Listed;
+use crate::bundle::{Listed, any_address};
 use tally_domain::Currency;
 
 /// Actions that use a key and move nothing.
@@ -42,14 +42,14 @@ pub(super) fn why_never(scope: &Scope, known: &Known<'_>) -> Option<&'static str
 
 fn on_chains(scope: &Scope, known: &Known<'_>) -> bool {
     let asset = scope.asset.as_ref().is_none_or(|asset| known.assets.has_symbol(asset));
-    let to = scope.to.as_ref().is_none_or(|to| to.starts_with("0x"));
+    let to = scope.to.as_ref().is_none_or(|to| any_address(to).is_some());
     let listed = lists(scope, known, |entry| matches!(entry, Listed::Address(_)));
     asset && to && listed && scope.action.as_deref() != Some("sign_payment")
 }
 
 fn at_banks(scope: &Scope, known: &Known<'_>) -> bool {
     let asset = scope.asset.as_ref().is_none_or(|asset| Currency::parse(asset).is_some());
-    let to = scope.to.as_ref().is_none_or(|to| !to.starts_with("0x"));
+    let to = scope.to.as_ref().is_none_or(|to| any_address(to).is_none());
     let listed = lists(scope, known, |entry| matches!(entry, Listed::Account(_)));
     asset && to && listed && scope.action.as_deref().is_none_or(|action| action == "sign_payment")
 }

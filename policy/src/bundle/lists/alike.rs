@@ -1,6 +1,7 @@
 //! Recognizes text that was meant as an address or a bank account, mistyped or not. In place of a payee's name, such
 //! text is a second payee.
 
+use crate::bundle::any_address;
 use tally_domain::Account;
 use tally_domain::account::BadIban;
 
@@ -9,6 +10,12 @@ const ADDRESS_MIN_CHARS: usize = 20;
 
 /// Hex digits of an address, which some programs write without `0x`.
 const ADDRESS_DIGITS: usize = 40;
+
+/// Characters of the shortest address of Bitcoin in Base58; those of Solana, and Bech32, are longer.
+const BASE58_MIN_CHARS: usize = 26;
+
+/// Characters of the longest IBAN (ISO 13616).
+const IBAN_MAX_CHARS: usize = 34;
 
 /// Characters of the shortest IBAN, Norway's. Numbers for VAT, which stand behind names, begin alike and are shorter.
 const IBAN_MIN_CHARS: usize = 15;
@@ -42,8 +49,17 @@ pub(super) fn bad_iban(text: &str) -> Option<BadIban> {
 fn is_address(word: &str) -> bool {
     match word.strip_prefix("0x").or_else(|| word.strip_prefix("0X")) {
         Some(digits) => digits.len() >= ADDRESS_MIN_CHARS,
-        None => word.len() == ADDRESS_DIGITS && word.bytes().all(|b| b.is_ascii_hexdigit()),
+        None => {
+            word.len() == ADDRESS_DIGITS && word.bytes().all(|b| b.is_ascii_hexdigit()) || is_base58_or_bech32(word)
+        }
     }
+}
+
+/// Whether a word was meant as an address of Bitcoin or Solana. Long words of any language have no digits.
+pub(crate) fn is_base58_or_bech32(word: &str) -> bool {
+    let is_long = word.len() >= BASE58_MIN_CHARS && word.bytes().all(|b| b.is_ascii_alphanumeric());
+    let is_iban = starts_as_iban(word) && word.len() <= IBAN_MAX_CHARS;
+    is_long && !is_iban && (word.contains(|c: char| c.is_ascii_digit()) || any_address(word).is_some())
 }
 
 /// Two letters and two digits.

@@ -5,6 +5,7 @@ use crate::error::{BundleError, Problem};
 use tally_domain::facts::{
     Allowance, Amount, AssetRef, Facts, Most, Movement, OpaqueFacts, TransactionFacts, TypedDataFacts, UnreadCall,
 };
+use tally_domain::{Edition, Network};
 use toml::Spanned;
 use toml::value::Datetime;
 
@@ -107,6 +108,10 @@ impl Reader<'_> {
 
     pub(super) fn transaction(&self, row: &TransferToml) -> Result<TransactionFacts, BundleError> {
         let chain = row.chain.get_ref();
+        if Network::parse(chain).is_some() && self.bundle.edition() >= Edition::Two {
+            let (given, want) = (chain.clone(), "an EVM chain; a case for Bitcoin or Solana asks with `spend`");
+            return Err(self.source.error(&row.chain, Problem::Value { what: "chain of a transfer", given, want }));
+        }
         let (asset, amount) = self.asset(chain, &row.asset, row.item.as_ref(), &row.amount)?;
         let from = self.optional(row.from.as_ref())?;
         let mut movements = vec![Movement { asset, amount, from, to: self.address(&row.to)? }];
@@ -215,7 +220,7 @@ impl Reader<'_> {
         Ok((AssetRef::Item { contract: asset.contract().unwrap_or_default().to_owned(), id }, amount))
     }
 
-    fn known(&self, chain: &str, symbol: &Spanned<String>) -> Result<(AssetRef, u8), BundleError> {
+    pub(super) fn known(&self, chain: &str, symbol: &Spanned<String>) -> Result<(AssetRef, u8), BundleError> {
         let found = self.bundle.assets.by_symbol(chain, symbol.get_ref());
         found.ok_or_else(|| self.unknown(symbol, "asset", "assets of a chain are those of assets.toml"))
     }

@@ -1,0 +1,201 @@
+//! A key's addresses, and what a watch-only wallet needs to find them all: extended keys and descriptors (BIP-380).
+
+use super::keys::{extended, root};
+use crate::{ChainError, Wallet};
+use bitcoin::bip32::Xpub;
+use bitcoin::hashes::Hash as _;
+use bitcoin::key::TapTweak as _;
+use bitcoin::secp256k1::{PublicKey, Secp256k1, XOnlyPublicKey};
+use bitcoin::{Address, CompressedPublicKey, ScriptBuf, TapNodeHash, base58};
+use tally_domain::{DerivationPath, Digest, Network, Scheme};
+
+/// The types of addresses that one key spends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AddressType {
+    /// `bc1q...`
+    P2wpkh,
+    /// `3...`
+    P2shP2wpkh,
+    /// `1...`
+    P2pkh,
+    /// `bc1p...`
+    P2tr,
+}
+
+impl AddressType {
+    /// Those that a key of this scheme signs for.
+    pub fn of(scheme: Scheme) -> &'static [Self] {
+        match scheme {
+            Scheme::EcdsaSecp256k1 => &[Self::P2wpkh, Self::P2shP2wpkh, Self::P2pkh],
+            Scheme::Taproot => &[Self::P2tr],
+            Scheme::Ed25519 => &[],
+        }
+    }
+
+    /// The one that is meant where none is named.
+    pub fn usual(scheme: Scheme) -> Self {
+        if scheme == Scheme::Taproot { Self::P2tr } else { Self::P2wpkh }
+    }
+
+    /// Its name in commands and answers.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::P2wpkh => "p2wpkh",
+            Self::P2shP2wpkh => "p2sh-p2wpkh",
+            Self::P2pkh => "p2pkh",
+            Self::P2tr => "p2tr",
+        }
+    }
+
+    /// Reads the name.
+    pub fn parse(text: &str) -> Option<Self> {
+        [Self::P2wpkh, Self::P2shP2wpkh, Self::P2pkh, Self::P2tr].into_iter().find(|kind| kind.as_str() == text)
+    }
+
+    /// The output's script; for Taproot of an internal key, without scripts (BIP-86).
+    pub(super) fn script(self, key: &PublicKey) -> ScriptBuf {
+        self.script_with(key, None)
+    }
+
+    pub(super) fn script_with(self, key: &PublicKey, merkle_root: Option<Digest>) -> ScriptBuf {
+        let compressed = CompressedPublicKey(*key);
+        match self {
+            Self::P2wpkh => ScriptBuf::new_p2wpkh(&compressed.wpubkey_hash()),
+            Self::P2shP2wpkh => Self::P2wpkh.script(key).to_p2sh(),
+            Self::P2pkh => ScriptBuf::new_p2pkh(&compressed.pubkey_hash()),
+            Self::P2tr => {
+                let scripts = merkle_root.map(|root| TapNodeHash::from_byte_array(root.0));
+                ScriptBuf::new_p2tr(&Secp256k1::verification_only(), key.x_only_public_key().0, scripts)
+            }
+        }
+    }
+}
+
+/// The address of a compressed public key; for Taproot that is the internal key.
+///
+/// # Errors
+/// [`ChainError::PublicKey`].
+pub fn address(public_key: &[u8], kind: AddressType, network: Network) -> Result<String, ChainError> {
+    let key = PublicKey::from_slice(public_key).map_err(|_| ChainError::PublicKey)?;
+    let address = Address::from_script(&kind.script(&key), super::params(network));
+    address.map(|address| address.to_string()).map_err(|_| ChainError::PublicKey)
+}
+
+/// The address of a Taproot output's key, which is what signatures verify under.
+///
+/// # Errors
+/// [`ChainError::PublicKey`].
+pub fn output_address(output_key: &[u8], network: Network) -> Result<String, ChainError> {
+    let key = XOnlyPublicKey::from_slice(output_key).map_err(|_| ChainError::PublicKey)?;
+    Ok(Address::p2tr_tweaked(key.dangerous_assume_tweaked(), super::params(network)).to_string())
+}
+
+/// An account as wallets are told of it. The key itself is the account unless a path names one below it: `0/i`
+/// receives, and `1/i` is change.
+#[derive(Debug, Clone)]
+pub struct Account {
+    root: Xpub,
+    key: Xpub,
+    path: DerivationPath,
+    has_children: bool,
+    network: Network,
+}
+
+impl Account {
+    /// The account of a wallet on a network.
+    ///
+    /// # Errors
+    /// [`ChainError::PublicKey`].
+    pub fn new(wallet: &Wallet, network: Network) -> Result<Self, ChainError> {
+        let (root, key) = root(wallet).zip(extended(wallet, &wallet.account)).ok_or(ChainError::PublicKey)?;
+        let key = Xpub { network: super::params(network).into(), ..key };
+        Ok(Self { root, key, path: wallet.account.clone(), has_children: wallet.chain_code.is_some(), network })
+    }
+
+    /// The root's fingerprint, in hex.
+    pub fn fingerprint(&self) -> String {
+        self.root.fingerprint().to_string()
+    }
+
+    /// The extended key: `xpub`, or `tpub` on networks for tests. A key in an HSM has none.
+    pub fn xpub(&self) -> Option<String> {
+        self.has_children.then(|| self.key.to_string())
+    }
+
+    /// The same with the version bytes by which Electrum tells the type of address (SLIP-132); it has no Taproot.
+    pub fn slip132(&self, kind: AddressType) -> Option<String> {
+        let [main, test]: [u32; 2] = match kind {
+            AddressType::P2wpkh => [0x04b2_4746, 0x045f_1cf6],
+            AddressType::P2shP2wpkh => [0x049d_7cb2, 0x044a_5262],
+            AddressType::P2pkh => [0x0488_b21e, 0x0435_87cf],
+            AddressType::P2tr => return None,
+        };
+        let version = if self.network == Network::Bitcoin { main } else { test };
+        let bytes = [&version.to_be_bytes(), self.key.encode().get(4..)?].concat();
+        self.has_children.then(|| base58::encode_check(&bytes))
+    }
+
+    /// The extended key behind its origin, as it stands in a descriptor, of a multisig wallet too.
+    pub fn with_origin(&self) -> String {
+        self.behind(self.path.to_string().trim_start_matches('m'))
+    }
+
+    fn behind(&self, origin: &str) -> String {
+        format!("[{}{origin}]{}", self.fingerprint(), self.xpub().unwrap_or_else(|| self.key.public_key.to_string()))
+    }
+
+    /// The descriptor of `branch`, which is `0`, `1` or both as `<0;1>` (BIP-389), with its checksum.
+    pub fn descriptor(&self, kind: AddressType, branch: &str) -> String {
+        self.described(kind, &self.with_origin(), branch)
+    }
+
+    /// The descriptor of both branches with the origin of BIP-44, 49, 84 or 86, for wallets that insist on one. The key
+    /// has no such origin; nodes skip hardened steps in a PSBT's key paths.
+    pub fn descriptor_with_usual_origin(&self, kind: AddressType) -> String {
+        let purpose = match kind {
+            AddressType::P2pkh => 44,
+            AddressType::P2shP2wpkh => 49,
+            AddressType::P2wpkh => 84,
+            AddressType::P2tr => 86,
+        };
+        let coin = u8::from(self.network != Network::Bitcoin);
+        self.described(kind, &self.behind(&format!("/{purpose}h/{coin}h/0h")), "<0;1>")
+    }
+
+    fn described(&self, kind: AddressType, key: &str, branch: &str) -> String {
+        let key = if self.has_children { format!("{key}/{branch}/*") } else { key.into() };
+        let descriptor = match kind {
+            AddressType::P2wpkh => format!("wpkh({key})"),
+            AddressType::P2shP2wpkh => format!("sh(wpkh({key}))"),
+            AddressType::P2pkh => format!("pkh({key})"),
+            AddressType::P2tr => format!("tr({key})"),
+        };
+        format!("{descriptor}#{}", checksum(&descriptor))
+    }
+}
+
+/// BIP-380, "Checksum".
+fn checksum(descriptor: &str) -> String {
+    const INPUT: &str =
+        "0123456789()[],'/*abcdefgh@:$%{}IJKLMNOPQRSTUVWXYZ&+-.;<=>?!^_|~ijklmnopqrstuvwxyzABCDEFGH`#\"\\ ";
+    const OUTPUT: &str = "qpzry9x8gf2tvdw0s3jn54khce6mua7l";
+    const GENERATOR: [u64; 5] = [0xf5_dee5_1989, 0xa9_fdca_3312, 0x1b_ab10_e32d, 0x37_06b1_677a, 0x64_4d62_6ffd];
+    let places: Vec<u64> = descriptor.chars().filter_map(|c| INPUT.find(c)).map(|place| place as u64).collect();
+    // Each character gives its low five bits, and each three of them one more symbol of their high bits.
+    let symbols = places.chunks(3).flat_map(|three| {
+        three.iter().map(|place| place & 31).chain([three.iter().fold(0, |group, place| group * 3 + (place >> 5))])
+    });
+    let sum = symbols.chain([0; 8]).fold(1, |sum: u64, symbol| {
+        let terms = GENERATOR.iter().zip(35..).filter(|(_, bit)| sum >> bit & 1 == 1);
+        terms.fold((sum & 0x7_ffff_ffff) << 5 ^ symbol, |sum, (term, _)| sum ^ term)
+    }) ^ 1;
+    (0..8).rev().filter_map(|place| OUTPUT.chars().nth((sum >> (5 * place) & 31) as usize)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_checksum_is_that_of_bip_380() {
+        assert_eq!(super::checksum("raw(deadbeef)"), "89f8spxm");
+    }
+}

@@ -1,0 +1,94 @@
+//! Writes into a PSBT: our signatures, or that it replaces another. All else stays as it came, byte for byte, so that
+//! unknown fields survive and every node answers the same.
+
+use super::account::AddressType;
+use super::coin::{self, ALL, Coin};
+use super::fault::BadPsbt;
+use super::fields::{global, input};
+use super::lock::Lock;
+use super::maps::Record;
+use super::psbt::Psbt;
+use crate::{Assembled, ChainError, Made};
+use bitcoin::TxIn;
+use bitcoin::consensus::serialize;
+use bitcoin::secp256k1::{PublicKey, ecdsa};
+
+/// The bits of `PSBT_GLOBAL_TX_MODIFIABLE` that allow further inputs and outputs (BIP-370, "Signer").
+const MODIFIABLE: u8 = 0b11;
+
+/// A key, and its signature as scripts take it.
+type Signed = (Vec<u8>, Vec<u8>);
+
+pub(crate) fn assemble(content: &[u8], made: &[Made<'_>]) -> Result<Assembled, ChainError> {
+    let psbt = Psbt::read(content)?;
+    let coins = coin::read(&psbt)?;
+    let (mut tx, mut records, mut is_final) = (psbt.tx.clone(), Vec::new(), true);
+    for (coin, input) in coins.iter().zip(&mut tx.input) {
+        let to_sign = coin.to_sign().to_bytes();
+        let ours = made.iter().filter(|one| one.signed_bytes == to_sign).map(|one| encoded(coin, one));
+        let ours: Vec<_> = ours.collect::<Option<_>>().ok_or(ChainError::StraySignature)?;
+        is_final &= finalise(coin, input, &ours);
+        records.push(ours.into_iter().map(|signed| record(coin, signed)).collect::<Vec<_>>());
+    }
+    if records.iter().map(Vec::len).sum::<usize>() != made.len() {
+        return Err(ChainError::StraySignature);
+    }
+    let closed =
+        psbt.global.get(global::TX_MODIFIABLE).map(|flags| flags.iter().map(|bits| bits & !MODIFIABLE).collect());
+    let closed: Vec<Record> = closed.map(|flags| (vec![global::TX_MODIFIABLE], flags)).into_iter().collect();
+    let payload = psbt.write(&closed, &records);
+    Ok(match is_final {
+        true => Assembled { payload, transaction: serialize(&tx), transaction_id: tx.compute_txid().to_string() },
+        false => Assembled { payload, ..Assembled::default() },
+    })
+}
+
+/// A signature as the coin's script takes it; `None` if its key does not spend the coin.
+fn encoded(coin: &Coin<'_>, made: &Made<'_>) -> Option<Signed> {
+    let key = made.bare_key();
+    let mut signature = if coin.lock == Lock::Single(AddressType::P2tr) {
+        (coin.output.script_pubkey.as_bytes().get(2..)? == key).then(|| made.signature.to_vec())?
+    } else {
+        coin.admits(&PublicKey::from_slice(&key).ok()?).then(|| der(made.signature))??
+    };
+    signature.extend(coin.names_all.then_some(ALL));
+    Some((key, signature))
+}
+
+/// r and s as DER.
+pub(super) fn der(signature: &[u8]) -> Option<Vec<u8>> {
+    Some(ecdsa::Signature::from_compact(signature).ok()?.serialize_der().to_vec())
+}
+
+fn record(coin: &Coin<'_>, (key, signature): Signed) -> Record {
+    match coin.lock {
+        Lock::Single(AddressType::P2tr) => (vec![input::TAP_KEY_SIG], signature),
+        _ => ([&[input::PARTIAL_SIG], key.as_slice()].concat(), signature),
+    }
+}
+
+/// Makes an input final, if ours and the cosigners' signatures are enough.
+fn finalise(coin: &Coin<'_>, input: &mut TxIn, ours: &[Signed]) -> bool {
+    let ours = ours.iter().map(|(key, signature)| (key.as_slice(), signature.as_slice()));
+    let all: Vec<_> = ours.chain(coin.cosigned.iter().copied()).collect();
+    let (needed, signed): (_, Vec<_>) = match &coin.lock {
+        Lock::Single(_) => (1, all),
+        Lock::Multisig(multisig) => {
+            let by = |key: &&[u8]| all.iter().find(|(signer, _)| signer == key).copied();
+            (multisig.needed, multisig.keys.iter().filter_map(by).collect())
+        }
+    };
+    signed.get(..needed).map(|signed| coin.lock.unlock(input, coin.redeem, signed)).is_some()
+}
+
+/// The PSBT, marked as the replacement of an earlier one, so that limits count both as one payment. Without the mark they
+/// do so only if the least outpoint of both is the same, as it is when the inputs are.
+///
+/// # Errors
+/// [`BadPsbt`] if one does not read, or the two do not share the coin under which the earlier was counted.
+pub fn replacing(psbt: &[u8], earlier: &[u8]) -> Result<Vec<u8>, BadPsbt> {
+    let anchor = Psbt::read(earlier)?.anchor()?;
+    let marked = Psbt::read(psbt)?.write(&[(global::REPLACED_COIN.into(), serialize(&anchor))], &[]);
+    Psbt::read(&marked)?.anchor()?;
+    Ok(marked)
+}

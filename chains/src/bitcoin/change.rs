@@ -1,0 +1,151 @@
+//! Which outputs stay with the key. The PSBT's word that one is change is worth nothing: an output is ours only if we
+//! derive exactly its script, and only where the wallet of the inputs will look for it.
+
+use super::account::AddressType;
+use super::coin::Coin;
+use super::fault::PsbtFault;
+use super::fields::{global, output};
+use super::keys::{Keys, hints};
+use super::lock::{COSIGNERS_MAX, Lock, Multisig, Wrap};
+use super::maps::Map;
+use bitcoin::Script;
+use bitcoin::bip32::Xpub;
+use tally_domain::DerivationPath;
+
+/// An input, and the child of ours that signs it; the first, if there are several.
+pub(super) struct Owned<'c, 'a> {
+    pub(super) coin: &'c Coin<'a>,
+    pub(super) path: DerivationPath,
+}
+
+/// Tells change from payments.
+pub(super) struct Change<'c, 'a, 'w> {
+    keys: Keys<'w>,
+    inputs: &'c [Owned<'c, 'a>],
+    /// The cosigners' extended keys, as the PSBT states them.
+    xpubs: Vec<Xpub>,
+}
+
+impl<'c, 'a, 'w> Change<'c, 'a, 'w> {
+    pub(super) fn new(keys: Keys<'w>, inputs: &'c [Owned<'c, 'a>], global: &Map<'_>) -> Self {
+        // Some wallets write the version bytes of SLIP-132, which say nothing about the keys.
+        let read = |(key, _): (&[u8], _)| Xpub::decode(&[&[0x04, 0x88, 0xb2, 0x1e], key.get(4..)?].concat()).ok();
+        Self { keys, inputs, xpubs: global.each(global::XPUB).take(COSIGNERS_MAX).filter_map(read).collect() }
+    }
+
+    /// The path of an output that stays with the key; `None` for a payment.
+    pub(super) fn path_of(&mut self, script: &Script, map: &Map<'_>) -> Result<Option<DerivationPath>, PsbtFault> {
+        let is_same = |input: &Owned<'_, '_>| *input.coin.output.script_pubkey == *script;
+        // Back to the one address that everything came from: nothing is worse off than before.
+        if self.inputs.iter().all(is_same) {
+            return Ok(self.inputs.first().map(|input| input.path.clone()));
+        }
+        if let Some(Owned { coin: Coin { lock: Lock::Single(kind), merkle_root: None, .. }, path }) =
+            self.inputs.iter().find(|input| is_same(input))
+        {
+            return self.single(path, *kind, true);
+        }
+        let (mut ours, mut is_claimed) = (Vec::new(), false);
+        for hint in hints(map, output::BIP32_DERIVATION, output::TAP_BIP32_DERIVATION) {
+            let found = self.keys.find(&hint)?;
+            is_claimed |= found.is_some() || self.keys.is_claimed(&hint)?;
+            ours.extend(found);
+        }
+        let types = AddressType::of(self.keys.wallet.scheme);
+        for (path, key) in &ours {
+            if let Some(kind) = types.iter().find(|kind| *kind.script(key) == *script) {
+                return self.single(path, *kind, false);
+            }
+        }
+        match Lock::of(script, map.get(output::REDEEM_SCRIPT), map.get(output::WITNESS_SCRIPT)) {
+            Ok(Lock::Multisig(multisig)) => {
+                let own = ours.into_iter().find(|(_, key)| multisig.keys.contains(&key.serialize().as_slice()));
+                let Some((path, _)) = own.filter(|(path, _)| self.keys.wallet.is_watched(path)) else {
+                    return Ok(None);
+                };
+                Ok(self.is_of_the_inputs_wallet(&multisig, &path)?.then_some(path))
+            }
+            // Scripts that we have a key in, and that may let others spend it.
+            Ok(Lock::Single(AddressType::P2tr)) if map.get(output::TAP_TREE).is_some() => Ok(None),
+            Err(PsbtFault::UnknownScript) if map.get(output::WITNESS_SCRIPT).is_some() => Ok(None),
+            _ if is_claimed => Err(PsbtFault::FalseChange),
+            _ => Ok(None),
+        }
+    }
+
+    /// An output that one key of ours spends. `is_reused` if an input has the same address.
+    fn single(
+        &self,
+        path: &DerivationPath,
+        kind: AddressType,
+        is_reused: bool,
+    ) -> Result<Option<DerivationPath>, PsbtFault> {
+        let wallet = self.keys.wallet;
+        let has_type = self.inputs.iter().any(|input| input.coin.lock == Lock::Single(kind));
+        match path.steps().strip_prefix(wallet.account.steps()) {
+            // Another account of the key is a payee like any other.
+            None => Ok(None),
+            Some([]) if is_reused => Ok(Some(path.clone())),
+            Some(_) if !wallet.is_watched(path) => {
+                Err(PsbtFault::LostChange { path: path.clone(), account: wallet.account.clone() })
+            }
+            Some(_) if has_type => Ok(Some(path.clone())),
+            // A receiving address of another type was chosen by somebody: it leaves this wallet, and rules decide.
+            Some([0, _]) => Ok(None),
+            Some(_) => Err(PsbtFault::ChangeOfOtherType),
+        }
+    }
+
+    /// Whether a multisig output is of the wallet that *all* inputs are of: with fewer, a cosigner could add a small coin
+    /// of a wallet of their own making. The inputs prove the extended keys, because nobody can find another one that has
+    /// the same grandchild.
+    fn is_of_the_inputs_wallet(&mut self, multisig: &Multisig<'_>, path: &DerivationPath) -> Result<bool, PsbtFault> {
+        let Some(wallet) = self.wallet_of(multisig, path)? else { return Ok(false) };
+        let (mut all_sorted, mut same_order) = (multisig.keys.is_sorted(), true);
+        for Owned { coin, path } in self.inputs {
+            let Lock::Multisig(spent) = &coin.lock else { return Ok(false) };
+            let Some(other) = self.wallet_of(spent, path)?.filter(|other| other.is(&wallet)) else { return Ok(false) };
+            all_sorted &= spent.keys.is_sorted();
+            same_order &= other.cosigners == wallet.cosigners;
+        }
+        // `sortedmulti` (BIP-67), or `multi`.
+        Ok(all_sorted || same_order)
+    }
+
+    /// The wallet of a script in which our key is at `path`, if each of its other keys is at the same branch and index
+    /// below an extended key of the PSBT.
+    fn wallet_of(&mut self, multisig: &Multisig<'_>, path: &DerivationPath) -> Result<Option<Shared>, PsbtFault> {
+        let (Some(steps @ [_, _]), Some(own)) =
+            (path.steps().strip_prefix(self.keys.wallet.account.steps()), self.keys.account_xpub()?)
+        else {
+            return Ok(None);
+        };
+        let mut children = Vec::new();
+        for xpub in std::iter::once(&own).chain(&self.xpubs) {
+            children.push(self.keys.below(*xpub, steps)?.map(|child| child.public_key.serialize()));
+        }
+        let cosigner = |key: &&[u8]| children.iter().position(|child| child.is_some_and(|child| child == **key));
+        let cosigners = multisig.keys.iter().map(cosigner).collect::<Option<_>>();
+        Ok(cosigners.map(|cosigners| Shared { wrap: multisig.wrap, needed: multisig.needed, cosigners }))
+    }
+}
+
+/// A multisig wallet.
+struct Shared {
+    wrap: Wrap,
+    needed: usize,
+    /// For each key of a script the number of its extended key.
+    cosigners: Vec<usize>,
+}
+
+impl Shared {
+    /// Whether it has the same cosigners on the same terms, in whichever order.
+    fn is(&self, other: &Self) -> bool {
+        let sorted = |wallet: &Self| {
+            let mut cosigners = wallet.cosigners.clone();
+            cosigners.sort_unstable();
+            (wallet.wrap, wallet.needed, cosigners)
+        };
+        sorted(self) == sorted(other)
+    }
+}

@@ -1,0 +1,249 @@
+//! Why a PSBT is not signed.
+
+use super::psbt::{PSBT_MAX_BYTES, WEIGHT_MAX};
+use crate::wallet::INDEX_MAX;
+use std::fmt;
+use tally_domain::signatures::SIGNATURES_MAX;
+use tally_domain::{DerivationPath, Reason};
+
+/// What is wrong with a PSBT, and where.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{part}{fault}")]
+pub struct BadPsbt {
+    /// Where.
+    pub part: Part,
+    /// What.
+    pub fault: PsbtFault,
+}
+
+/// A part of a PSBT. Inputs and outputs count from 0, as in wallets.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Part {
+    /// The file, or its global map.
+    Whole,
+    /// An input.
+    Input(usize),
+    /// An output.
+    Output(usize),
+}
+
+impl fmt::Display for Part {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Whole => Ok(()),
+            Self::Input(index) => write!(f, "input {index}: "),
+            Self::Output(index) => write!(f, "output {index}: "),
+        }
+    }
+}
+
+/// What is wrong with a part of a PSBT.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum PsbtFault {
+    /// Other first bytes.
+    #[error("the content does not begin with the bytes `psbt` and 0xff; decode Base64 or hex first")]
+    Magic,
+    /// Larger than [`PSBT_MAX_BYTES`].
+    #[error("it is larger than {} MiB; spend fewer coins at once", PSBT_MAX_BYTES >> 20)]
+    TooLarge,
+    /// More records or key paths than any wallet writes.
+    #[error("it has more records or key paths than any wallet needs; pay fewer payees at once")]
+    TooManyRecords,
+    /// It ends within a map, or a length is not in its shortest form.
+    #[error("it is cut off, or a length in it is wrong; export it again")]
+    CutOff,
+    /// Something follows the last map.
+    #[error("{count} bytes follow its end; export it again, and do not save a binary file with a text editor")]
+    TrailingBytes {
+        /// How many.
+        count: usize,
+    },
+    /// One key twice in a map.
+    #[error("a field of type 0x{kind:02x} is there twice")]
+    Duplicate {
+        /// The field's type.
+        kind: u8,
+    },
+    /// A known field with a key or value of another form, or in the wrong version.
+    #[error("the field of type 0x{kind:02x} is not as BIP-174, BIP-370 or BIP-371 has it in this version")]
+    Field {
+        /// The field's type.
+        kind: u8,
+    },
+    /// A field that must be there is not.
+    #[error("the field of type 0x{kind:02x} is missing")]
+    Missing {
+        /// The field's type.
+        kind: u8,
+    },
+    /// Neither version 0 nor 2.
+    #[error("it is of version {version}; versions 0 and 2 are read")]
+    Version {
+        /// What it says.
+        version: u32,
+    },
+    /// Silent payments, MuSig2, or a signed message.
+    #[error("it has fields for {what}, which are not signed here")]
+    Unsupported {
+        /// What the fields are for.
+        what: &'static str,
+    },
+    /// No input, or no output.
+    #[error("the transaction needs at least one input and one output")]
+    Empty,
+    /// More inputs than one request signs.
+    #[error("it has {count} inputs, and {SIGNATURES_MAX} fit into one request; make several transactions")]
+    TooManyInputs {
+        /// How many it has.
+        count: usize,
+    },
+    /// Heavier than nodes relay.
+    #[error("signed, it would weigh more than the {WEIGHT_MAX} units that nodes relay; make several transactions")]
+    TooHeavy,
+    /// A version that nodes do not relay.
+    #[error("the transaction has version {version}; nodes relay 1 to 3")]
+    TransactionVersion {
+        /// What it says.
+        version: i32,
+    },
+    /// Inputs ask for lock times of both kinds.
+    #[error("some inputs need a lock time by height, and others one by time (BIP-370)")]
+    LockTimes,
+    /// One coin twice.
+    #[error("it spends a coin that an earlier input spends")]
+    SameCoin,
+    /// An amount that cannot be.
+    #[error("an amount is above 21 million bitcoins, or a coin is worth nothing")]
+    Amount,
+    /// Outputs above inputs.
+    #[error("the outputs are worth more than the inputs")]
+    Overspent,
+    /// An input is final.
+    #[error("it is final already; send the PSBT as it was before a wallet finalised it")]
+    Final,
+    /// Neither the previous transaction nor its output.
+    #[error("it does not say what the coin is worth; let the wallet add the previous transaction (non_witness_utxo)")]
+    NoPrevious,
+    /// The output alone, where that proves nothing.
+    #[error(
+        "the previous transaction (non_witness_utxo) is missing, without which a false amount could burn the coin as fee; \
+         let the wallet add it (Bitcoin Core: `utxoupdatepsbt`)"
+    )]
+    UnprovenAmount,
+    /// The previous transaction has another id.
+    #[error("the previous transaction is not the one that the input spends: its id differs")]
+    UntruePrevious,
+    /// The previous transaction has fewer outputs.
+    #[error("it spends output {index} of a previous transaction that has {outputs}")]
+    NoSuchOutput {
+        /// The outpoint's index.
+        index: u32,
+        /// How many outputs there are.
+        outputs: usize,
+    },
+    /// `witness_utxo` and `non_witness_utxo` disagree.
+    #[error("witness_utxo has another amount or script than the previous transaction")]
+    TwoPrevious,
+    /// A redeem or witness script is missing, or is another one's.
+    #[error("its redeem script or witness script is missing, or is not the one that locks the coin")]
+    OtherScript,
+    /// A script that is not understood.
+    #[error("its script is none of P2WPKH, P2SH-P2WPKH, P2PKH, P2TR and plain multisig")]
+    UnknownScript,
+    /// A signature hash type that leaves parts of the transaction open.
+    #[error(
+        "it asks for signature hash type 0x{kind:02x}, with which others could change the transaction afterwards; only \
+         SIGHASH_ALL and SIGHASH_DEFAULT are signed"
+    )]
+    Sighash {
+        /// What it asks for.
+        kind: u32,
+    },
+    /// A cosigner's signature is not valid.
+    #[error(
+        "a cosigner's signature does not verify with SIGHASH_ALL; it may be for an earlier form of the transaction"
+    )]
+    CosignerSignature,
+    /// A coin of somebody else.
+    #[error(
+        "the coin is not this key's: no key path of the input leads to its script, below the request's path. Build the PSBT \
+         in a wallet that has this key's descriptor, and of its coins alone"
+    )]
+    Foreign,
+    /// Marked as ours, and not ours.
+    #[error("it is marked as this key's change, but pays a script that the key does not have")]
+    FalseChange,
+    /// Ours, at a path where no wallet looks.
+    #[error(
+        "it is this key's at {path}, where no wallet of account {account} would find it: change goes to {account}/1/i with \
+         i up to {INDEX_MAX}. If the coins are of another account, name that as the request's path"
+    )]
+    LostChange {
+        /// Where it goes.
+        path: DerivationPath,
+        /// The request's path.
+        account: DerivationPath,
+    },
+    /// Ours, in a type of address that the inputs' wallet does not watch.
+    #[error("it is change in another type of address than the inputs have, where their wallet would not find it")]
+    ChangeOfOtherType,
+    /// Less than nodes relay.
+    #[error("{amount} satoshis are dust, which nodes do not relay; pay at least {least}")]
+    Dust {
+        /// What it pays.
+        amount: u64,
+        /// The least for its script.
+        least: u64,
+    },
+    /// Value in an output that nobody can spend.
+    #[error("it burns {amount} satoshis in an OP_RETURN output")]
+    Burn {
+        /// How much.
+        amount: u64,
+    },
+    /// A replacement that does not conflict with what it replaces.
+    #[error(
+        "it does not spend the coin {coin} of the transaction that it is to replace, so that both might be mined; keep \
+         all inputs of that one"
+    )]
+    NoReplacement {
+        /// The outpoint.
+        coin: String,
+    },
+}
+
+impl PsbtFault {
+    pub(super) fn at(self, part: Part) -> BadPsbt {
+        BadPsbt { part, fault: self }
+    }
+}
+
+impl From<PsbtFault> for BadPsbt {
+    fn from(fault: PsbtFault) -> Self {
+        fault.at(Part::Whole)
+    }
+}
+
+impl BadPsbt {
+    pub(crate) fn reason(&self) -> Reason {
+        use PsbtFault as F;
+        match self.fault {
+            F::Magic | F::CutOff | F::TrailingBytes { .. } | F::Duplicate { .. } | F::Field { .. } => {
+                Reason::TxUnparseable
+            }
+            F::Missing { .. } | F::Empty | F::LockTimes | F::SameCoin | F::Amount | F::Overspent => {
+                Reason::TxUnparseable
+            }
+            F::CosignerSignature => Reason::TxUnparseable,
+            F::TooLarge | F::TooManyRecords | F::TooManyInputs { .. } | F::TooHeavy => Reason::Oversized,
+            F::Version { .. } | F::Unsupported { .. } | F::TransactionVersion { .. } => Reason::TxType,
+            F::Final | F::UnknownScript => Reason::TxType,
+            F::NoPrevious | F::UnprovenAmount | F::UntruePrevious | F::NoSuchOutput { .. } => Reason::TxUnproven,
+            F::TwoPrevious | F::OtherScript => Reason::TxUnproven,
+            F::Foreign => Reason::TxNotOurs,
+            F::Sighash { .. } | F::FalseChange | F::LostChange { .. } | F::ChangeOfOtherType => Reason::TxUnsafe,
+            F::Dust { .. } | F::Burn { .. } | F::NoReplacement { .. } => Reason::TxUnsafe,
+        }
+    }
+}

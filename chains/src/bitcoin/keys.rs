@@ -1,0 +1,122 @@
+//! Which keys of a PSBT are ours. Its key paths are hints: one counts only if our root gives that very key at that path.
+
+use super::fault::PsbtFault;
+use super::fields::taproot_origin;
+use super::maps::Map;
+use crate::Wallet;
+use bitcoin::NetworkKind;
+use bitcoin::bip32::{ChainCode, ChildNumber, Fingerprint, Xpub};
+use bitcoin::secp256k1::{PublicKey, Secp256k1, VerifyOnly};
+use std::collections::BTreeMap;
+use tally_domain::DerivationPath;
+
+/// First index of hardened steps.
+const HARDENED: u32 = 1 << 31;
+
+/// Most steps of derivation for one PSBT, of 30 µs each. 100 inputs of 16 cosigners and 3,000 outputs of ours take fewer.
+const STEPS_MAX: usize = 8_192;
+
+/// The root as BIP-32 has it; that of a key in an HSM has no chain code, and must not be derived from.
+pub(super) fn root(wallet: &Wallet) -> Option<Xpub> {
+    Some(Xpub {
+        network: NetworkKind::Main,
+        depth: 0,
+        parent_fingerprint: Fingerprint::default(),
+        child_number: ChildNumber::Normal { index: 0 },
+        public_key: PublicKey::from_slice(&wallet.public_key).ok()?,
+        chain_code: ChainCode::from(wallet.chain_code.map_or([0; 32], |code| code.0)),
+    })
+}
+
+/// The extended key at a path.
+pub(super) fn extended(wallet: &Wallet, path: &DerivationPath) -> Option<Xpub> {
+    Keys::new(wallet)?.own(path.steps()).ok()?
+}
+
+/// The key at a path.
+pub(crate) fn child(wallet: &Wallet, path: &DerivationPath) -> Option<PublicKey> {
+    extended(wallet, path).map(|key| key.public_key)
+}
+
+/// A key with the origin that the PSBT states for it.
+pub(super) struct Hint<'a> {
+    /// 33 bytes, or for Taproot 32.
+    key: &'a [u8],
+    fingerprint: &'a [u8],
+    /// The steps behind the last hardened one. Wallets that insist on an origin such as `84h/0h/0h` write that in front.
+    steps: Vec<u32>,
+}
+
+/// The hints of a map, from its fields for ECDSA and for Taproot.
+pub(super) fn hints<'a>(map: &Map<'a>, ecdsa: u8, taproot: u8) -> impl Iterator<Item = Hint<'a>> {
+    let of_taproot = map.each(taproot).filter_map(|(key, value)| Some((key, taproot_origin(value)?)));
+    map.each(ecdsa).chain(of_taproot).filter_map(|(key, origin)| {
+        let (fingerprint, path) = origin.split_at_checked(4)?;
+        let steps = path.as_chunks().0.iter().rev().map(|step| u32::from_le_bytes(*step));
+        let mut steps: Vec<_> = steps.take_while(|step| *step < HARDENED).take(DerivationPath::MAX_DEPTH).collect();
+        steps.reverse();
+        Some(Hint { key, fingerprint, steps })
+    })
+}
+
+/// Derives keys, each once, and no more of them than [`STEPS_MAX`].
+pub(super) struct Keys<'w> {
+    pub(super) wallet: &'w Wallet,
+    secp: Secp256k1<VerifyOnly>,
+    root: Xpub,
+    children: BTreeMap<(Xpub, u32), Option<Xpub>>,
+}
+
+impl<'w> Keys<'w> {
+    pub(super) fn new(wallet: &'w Wallet) -> Option<Self> {
+        Some(Self { wallet, secp: Secp256k1::verification_only(), root: root(wallet)?, children: BTreeMap::new() })
+    }
+
+    /// The child of any extended key; `None` where BIP-32 has none.
+    pub(super) fn below(&mut self, mut key: Xpub, steps: &[u32]) -> Result<Option<Xpub>, PsbtFault> {
+        for step in steps {
+            if self.children.len() >= STEPS_MAX {
+                return Err(PsbtFault::TooManyRecords);
+            }
+            // The `bitcoin` crate adds to the depth without a check.
+            let derive = || (key.depth < u8::MAX).then(|| key.ckd_pub(&self.secp, (*step).into()).ok()).flatten();
+            let Some(child) = *self.children.entry((key, *step)).or_insert_with(derive) else { return Ok(None) };
+            key = child;
+        }
+        Ok(Some(key))
+    }
+
+    fn own(&mut self, steps: &[u32]) -> Result<Option<Xpub>, PsbtFault> {
+        if self.wallet.chain_code.is_none() && !steps.is_empty() { Ok(None) } else { self.below(self.root, steps) }
+    }
+
+    pub(super) fn account_xpub(&mut self) -> Result<Option<Xpub>, PsbtFault> {
+        self.own(self.wallet.account.steps())
+    }
+
+    /// The account's own key, which needs no hint. A key in an HSM has no other.
+    pub(super) fn account(&mut self) -> Result<Option<(DerivationPath, PublicKey)>, PsbtFault> {
+        Ok(self.account_xpub()?.map(|key| (self.wallet.account.clone(), key.public_key)))
+    }
+
+    /// The path at which our root has the hint's key. The wallet may count its steps from the root or from the account,
+    /// or have an origin of its own making before branch and index.
+    pub(super) fn find(&mut self, hint: &Hint<'_>) -> Result<Option<(DerivationPath, PublicKey)>, PsbtFault> {
+        let (account, steps) = (self.wallet.account.steps(), hint.steps.as_slice());
+        let last_two = steps.last_chunk::<2>().map_or(steps, |two| two);
+        for steps in [steps.to_vec(), [account, steps].concat(), [account, last_two].concat()] {
+            let Ok(path) = DerivationPath::new(steps) else { continue };
+            let Some(Xpub { public_key, .. }) = self.own(path.steps())? else { continue };
+            if public_key.serialize().ends_with(hint.key) {
+                return Ok(Some((path, public_key)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Whether the hint says that the key is ours, truly or not.
+    pub(super) fn is_claimed(&mut self, hint: &Hint<'_>) -> Result<bool, PsbtFault> {
+        let account = self.account_xpub()?;
+        Ok(account.into_iter().chain([self.root]).any(|key| key.fingerprint().as_bytes() == hint.fingerprint))
+    }
+}

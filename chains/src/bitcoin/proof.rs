@@ -1,0 +1,72 @@
+//! Messages by BIP-322, in its simple form: the signature spends a coin that commits to the message and exists on no
+//! chain. ECDSA keys prove their P2WPKH address, and Taproot keys their P2TR address.
+
+use super::account::{AddressType, address};
+use super::answer::der;
+use super::coin::ALL;
+use super::keys::child;
+use crate::{Assembled, ChainError, Decoded, Made, ToSign, Wallet, message};
+use bitcoin::absolute::LockTime;
+use bitcoin::consensus::serialize;
+use bitcoin::hashes::Hash as _;
+use bitcoin::opcodes::all::OP_RETURN;
+use bitcoin::script::Builder;
+use bitcoin::secp256k1::PublicKey;
+use bitcoin::sighash::{Prevouts, SighashCache};
+use bitcoin::transaction::Version;
+use bitcoin::{
+    Amount, EcdsaSighashType, OutPoint, ScriptBuf, Sequence, TapSighashType, Transaction, TxIn, TxOut, Witness,
+};
+use tally_domain::facts::{AddressProof, Facts};
+use tally_domain::{Digest, Edition, Network};
+
+const TAG: &str = "BIP0322-signed-message";
+
+pub(crate) fn decode(wallet: &Wallet, network: Network, content: &[u8]) -> Result<Decoded, ChainError> {
+    let kind = AddressType::usual(wallet.scheme);
+    let key = child(wallet, &wallet.account).ok_or(ChainError::PublicKey)?;
+    let digest = digest(kind.script(&key), content).ok_or(ChainError::PublicKey)?;
+    let (address, message) = (address(&key.serialize(), kind, network)?, message::facts(Edition::Two, content));
+    let facts = Facts::AddressProof(AddressProof { network, address, message });
+    Ok(Decoded { facts, jobs: ToSign::Digest(digest).into(), account_nonce: None })
+}
+
+/// The witness, as transactions write one.
+pub(crate) fn assemble(content: &[u8], made: &Made<'_>) -> Result<Assembled, ChainError> {
+    let key = made.bare_key();
+    let (script, witness) = match PublicKey::from_slice(&key) {
+        Ok(ecdsa) => {
+            let signature = [der(made.signature).ok_or(ChainError::Signature)?, vec![ALL]].concat();
+            (AddressType::P2wpkh.script(&ecdsa), Witness::from_slice(&[signature, key]))
+        }
+        // OP_1, and a push of the output's key.
+        Err(_) => ([&[0x51, 32], key.as_slice()].concat().into(), Witness::from_slice(&[made.signature])),
+    };
+    match digest(script, content) {
+        Some(digest) if digest.0 == made.signed_bytes => {
+            Ok(Assembled { payload: serialize(&witness), ..Assembled::default() })
+        }
+        _ => Err(ChainError::StraySignature),
+    }
+}
+
+/// The digest of `to_sign`, which spends the one output of `to_spend`.
+fn digest(script: ScriptBuf, message: &[u8]) -> Option<Digest> {
+    let transaction = |previous_output, script_sig, script_pubkey| Transaction {
+        version: Version(0),
+        lock_time: LockTime::ZERO,
+        input: vec![TxIn { previous_output, script_sig, sequence: Sequence::ZERO, witness: Witness::new() }],
+        output: vec![TxOut { value: Amount::ZERO, script_pubkey }],
+    };
+    let commitment = Builder::new().push_int(0).push_slice(super::tagged(TAG, message).0).into_script();
+    let to_spend = transaction(OutPoint::null(), commitment, script.clone());
+    let nowhere = Builder::new().push_opcode(OP_RETURN).into_script();
+    let mut to_sign =
+        SighashCache::new(transaction(OutPoint::new(to_spend.compute_txid(), 0), ScriptBuf::new(), nowhere));
+    Some(Digest(if script.is_p2tr() {
+        let spent = Prevouts::All(&to_spend.output);
+        to_sign.taproot_key_spend_signature_hash(0, &spent, TapSighashType::Default).ok()?.to_byte_array()
+    } else {
+        to_sign.p2wpkh_signature_hash(0, &script, Amount::ZERO, EcdsaSighashType::All).ok()?.to_byte_array()
+    }))
+}

@@ -1,0 +1,161 @@
+//! A whole PSBT of version 0 (BIP-174) or 2 (BIP-370): its maps, and the one transaction that they describe. The checks
+//! of the transaction come after both readers, so that neither version gets around one.
+
+use super::fault::{BadPsbt, Part, PsbtFault};
+use super::fields::{self, global, input, number, output};
+use super::maps::{MAGIC, Map, Reader, Record, counted};
+use bitcoin::absolute::LockTime;
+use bitcoin::consensus::deserialize;
+use bitcoin::transaction::Version;
+use bitcoin::{Amount, OutPoint, ScriptBuf, Sequence, Transaction, TxIn, TxOut};
+use std::collections::BTreeSet;
+use tally_domain::signatures::SIGNATURES_MAX;
+
+/// Largest PSBT: 100 coins, each of a previous transaction of 30 KB. With the final transaction beside it, the answer
+/// still fits the 4 MiB that gRPC's libraries take by default.
+pub const PSBT_MAX_BYTES: usize = 3 * 1024 * 1024;
+
+/// Heaviest transaction that nodes relay (Bitcoin Core, `MAX_STANDARD_TX_WEIGHT`).
+pub(super) const WEIGHT_MAX: u64 = 400_000;
+
+/// Most outputs that fit into that weight: the smallest has 9 bytes, of 4 units each.
+const OUTPUTS_MAX: usize = WEIGHT_MAX as usize / 36;
+
+/// A PSBT whose fields have their forms. It has as many maps as inputs and outputs.
+pub(super) struct Psbt<'a> {
+    pub(super) global: Map<'a>,
+    pub(super) inputs: Vec<Map<'a>>,
+    pub(super) outputs: Vec<Map<'a>>,
+    pub(super) tx: Transaction,
+}
+
+impl<'a> Psbt<'a> {
+    pub(super) fn read(content: &'a [u8]) -> Result<Self, BadPsbt> {
+        if content.len() > PSBT_MAX_BYTES {
+            return Err(PsbtFault::TooLarge.into());
+        }
+        let mut reader = Reader::new(content)?;
+        let global = reader.map()?;
+        let is_v2 = match global.get(global::VERSION).and_then(number) {
+            None | Some(0) => false,
+            Some(2) => true,
+            Some(version) => return Err(PsbtFault::Version { version }.into()),
+        };
+        fields::check(Part::Whole, &global, is_v2)?;
+        let unsigned = if is_v2 { None } else { Some(unsigned(&global)?) };
+        let (inputs, outputs) = match &unsigned {
+            Some(tx) => (tx.input.len(), tx.output.len()),
+            None => (count(&global, global::INPUT_COUNT)?, count(&global, global::OUTPUT_COUNT)?),
+        };
+        if inputs > SIGNATURES_MAX {
+            return Err(PsbtFault::TooManyInputs { count: inputs }.into());
+        }
+        if outputs > OUTPUTS_MAX {
+            return Err(PsbtFault::TooHeavy.into());
+        }
+        let mut map = |part: Part| {
+            let checked = reader.map().and_then(|map| fields::check(part, &map, is_v2).map(|()| map));
+            checked.map_err(|fault| fault.at(part))
+        };
+        let inputs: Vec<_> = (0..inputs).map(Part::Input).map(&mut map).collect::<Result<_, _>>()?;
+        let outputs: Vec<_> = (0..outputs).map(Part::Output).map(&mut map).collect::<Result<_, _>>()?;
+        reader.end()?;
+        let tx = unsigned.map_or_else(|| from_pieces(&global, &inputs, &outputs), Ok)?;
+        check(&tx)?;
+        Ok(Self { global, inputs, outputs, tx })
+    }
+
+    /// The coin under which limits count the transaction: the one that it names as a replacement, else its least.
+    pub(super) fn anchor(&self) -> Result<OutPoint, PsbtFault> {
+        let mut spent = self.tx.input.iter().map(|input| input.previous_output);
+        let Some(named) = self.global.find(global::REPLACED_COIN) else { return spent.min().ok_or(PsbtFault::Empty) };
+        let named: OutPoint = deserialize(named).map_err(|_| PsbtFault::Field { kind: 0xfc })?;
+        spent.find(|coin| *coin == named).ok_or_else(|| PsbtFault::NoReplacement { coin: named.to_string() })
+    }
+
+    /// The file as it came, with these records in its global map and in the map of each input.
+    pub(super) fn write(&self, global: &[Record], inputs: &[Vec<Record>]) -> Vec<u8> {
+        let mut out = MAGIC.to_vec();
+        self.global.write(global, &mut out);
+        for (index, map) in self.inputs.iter().enumerate() {
+            map.write(inputs.get(index).map_or(&[], Vec::as_slice), &mut out);
+        }
+        self.outputs.iter().for_each(|map| map.write(&[], &mut out));
+        out
+    }
+}
+
+fn needed<'a>(map: &Map<'a>, kind: u8) -> Result<&'a [u8], PsbtFault> {
+    map.get(kind).ok_or(PsbtFault::Missing { kind })
+}
+
+fn parsed<T: bitcoin::consensus::Decodable>(map: &Map<'_>, kind: u8) -> Result<T, PsbtFault> {
+    deserialize(needed(map, kind)?).map_err(|_| PsbtFault::Field { kind })
+}
+
+fn count(map: &Map<'_>, kind: u8) -> Result<usize, PsbtFault> {
+    counted(needed(map, kind)?).map(|(count, _)| count).ok_or(PsbtFault::Field { kind })
+}
+
+/// The transaction of version 0, which has neither scripts nor witnesses in its inputs.
+fn unsigned(global: &Map<'_>) -> Result<Transaction, PsbtFault> {
+    if needed(global, global::UNSIGNED_TX)?.len() as u64 * 4 > WEIGHT_MAX {
+        return Err(PsbtFault::TooHeavy);
+    }
+    let tx: Transaction = parsed(global, global::UNSIGNED_TX)?;
+    let is_bare = tx.input.iter().all(|input| input.script_sig.is_empty() && input.witness.is_empty());
+    if is_bare { Ok(tx) } else { Err(PsbtFault::Field { kind: global::UNSIGNED_TX }) }
+}
+
+/// The transaction of version 2.
+fn from_pieces(global: &Map<'_>, inputs: &[Map<'_>], outputs: &[Map<'_>]) -> Result<Transaction, BadPsbt> {
+    let spend = |map: &Map<'_>| {
+        let previous_output = OutPoint::new(parsed(map, input::PREVIOUS_TXID)?, parsed(map, input::OUTPUT_INDEX)?);
+        let sequence = map.get(input::SEQUENCE).and_then(number).map_or(Sequence::MAX, Sequence);
+        Ok::<_, PsbtFault>(TxIn { previous_output, sequence, ..TxIn::default() })
+    };
+    let pay = |map: &Map<'_>| {
+        let script_pubkey = ScriptBuf::from_bytes(needed(map, output::SCRIPT)?.to_vec());
+        Ok::<_, PsbtFault>(TxOut { value: Amount::from_sat(parsed(map, output::AMOUNT)?), script_pubkey })
+    };
+    let input = inputs.iter().enumerate().map(|(at, map)| spend(map).map_err(|fault| fault.at(Part::Input(at))));
+    let output = outputs.iter().enumerate().map(|(at, map)| pay(map).map_err(|fault| fault.at(Part::Output(at))));
+    Ok(Transaction {
+        version: Version(parsed(global, global::TX_VERSION)?),
+        lock_time: LockTime::from_consensus(lock_time(global, inputs)?),
+        input: input.collect::<Result<_, _>>()?,
+        output: output.collect::<Result<_, _>>()?,
+    })
+}
+
+/// BIP-370, "Determining Lock Time": the latest of the kind that every input with a wish can take, a height if both do.
+fn lock_time(global: &Map<'_>, inputs: &[Map<'_>]) -> Result<u32, PsbtFault> {
+    let wishes = |map: &Map<'_>| {
+        [input::REQUIRED_HEIGHT_LOCKTIME, input::REQUIRED_TIME_LOCKTIME].map(|kind| map.get(kind).and_then(number))
+    };
+    let (heights, times): (Vec<_>, Vec<_>) =
+        inputs.iter().map(wishes).filter(|wishes| *wishes != [None, None]).map(|[height, time]| (height, time)).unzip();
+    if heights.is_empty() {
+        return Ok(global.get(global::FALLBACK_LOCKTIME).and_then(number).unwrap_or(0));
+    }
+    let latest = |all: Vec<Option<u32>>| all.into_iter().try_fold(0, |latest: u32, wish| Some(latest.max(wish?)));
+    latest(heights).or(latest(times)).ok_or(PsbtFault::LockTimes)
+}
+
+fn check(tx: &Transaction) -> Result<(), BadPsbt> {
+    if tx.input.is_empty() || tx.output.is_empty() {
+        return Err(PsbtFault::Empty.into());
+    }
+    if !(1..=3).contains(&tx.version.0) {
+        return Err(PsbtFault::TransactionVersion { version: tx.version.0 }.into());
+    }
+    let mut coins = BTreeSet::new();
+    if let Some(index) = tx.input.iter().position(|input| !coins.insert(input.previous_output)) {
+        return Err(PsbtFault::SameCoin.at(Part::Input(index)));
+    }
+    // So no sum of them overflows.
+    match tx.output.iter().position(|output| output.value > Amount::MAX_MONEY) {
+        Some(index) => Err(PsbtFault::Amount.at(Part::Output(index))),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,146 @@
+//! The facts of a PSBT and the signatures that it asks of a key: every input is the key's, and what leaves is the outputs
+//! that are not, and the fee.
+
+use super::account::AddressType;
+use super::change::{Change, Owned};
+use super::coin::{self, Coin};
+use super::fault::{BadPsbt, Part, PsbtFault};
+use super::fields::input;
+use super::keys::{Keys, hints};
+use super::lock::Lock;
+use super::maps::Map;
+use super::psbt::{Psbt, WEIGHT_MAX};
+use crate::wallet::memo;
+use crate::{ChainError, Decoded, Job, Jobs, Wallet};
+use bitcoin::consensus::serialize;
+use bitcoin::script::Instruction;
+use bitcoin::{Address, Script, TxOut};
+use tally_domain::facts::{AssetRef, Facts, Kept, OpaqueFacts, Payee, Payout, SpendFacts, SpendTerms, TRANSFER};
+use tally_domain::{DerivationPath, Network, Scheme};
+
+/// An ECDSA signature with a low s in DER, at its longest, and the byte of its hash type.
+const ECDSA_BYTES: usize = 72;
+
+pub(crate) fn decode(wallet: &Wallet, network: Network, content: &[u8]) -> Result<Decoded, ChainError> {
+    let psbt = Psbt::read(content)?;
+    let coins = coin::read(&psbt)?;
+    let mut keys = Keys::new(wallet).ok_or(ChainError::PublicKey)?;
+    let (mut jobs, mut inputs) = (Vec::new(), Vec::new());
+    for (index, (coin, map)) in coins.iter().zip(&psbt.inputs).enumerate() {
+        let at = |fault: PsbtFault| fault.at(Part::Input(index));
+        let paths = signers(&mut keys, coin, map).map_err(at)?;
+        inputs.push(Owned { coin, path: paths.first().ok_or(PsbtFault::Foreign).map_err(at)?.clone() });
+        // A signature of SegWit version 0 commits to the amount of its own input alone. With two requests that each lie
+        // about the other input, a client gets two good signatures, and the difference is fee (CVE-2020-14199). One of
+        // Taproot commits to all amounts, and an older one to none.
+        let is_committed = wallet.scheme == Scheme::Taproot || coin.lock.is_segwit() && coins.len() == 1;
+        if !coin.is_proven && !is_committed {
+            return Err(at(PsbtFault::UnprovenAmount).into());
+        }
+        jobs.extend(paths.into_iter().map(|path| Job { path, to_sign: coin.to_sign() }));
+    }
+    let facts = facts(&psbt, &coins, Change::new(keys, &inputs, &psbt.global), network)?;
+    Ok(Decoded { facts, jobs: Jobs::new(jobs)?, account_nonce: None })
+}
+
+/// The children of the account that spend a coin.
+fn signers(keys: &mut Keys<'_>, coin: &Coin<'_>, map: &Map<'_>) -> Result<Vec<DerivationPath>, PsbtFault> {
+    let wallet = keys.wallet;
+    if (coin.lock == Lock::Single(AddressType::P2tr)) != (wallet.scheme == Scheme::Taproot) {
+        return Ok(Vec::new());
+    }
+    let mut ours = Vec::new();
+    for hint in hints(map, input::BIP32_DERIVATION, input::TAP_BIP32_DERIVATION) {
+        ours.extend(keys.find(&hint)?);
+    }
+    ours.extend(keys.account()?);
+    let mut paths = Vec::new();
+    for (path, key) in ours {
+        if path.steps().starts_with(wallet.account.steps()) && !paths.contains(&path) && coin.admits(&key) {
+            paths.push(path);
+        }
+    }
+    Ok(paths)
+}
+
+fn facts(
+    psbt: &Psbt<'_>,
+    coins: &[Coin<'_>],
+    mut change: Change<'_, '_, '_>,
+    network: Network,
+) -> Result<Facts, BadPsbt> {
+    let tx = &psbt.tx;
+    let spent: u128 = coins.iter().map(|coin| u128::from(coin.output.value.to_sat())).sum();
+    let paid: u128 = tx.output.iter().map(|output| u128::from(output.value.to_sat())).sum();
+    let fee = spent.checked_sub(paid).and_then(|fee| u64::try_from(fee).ok()).ok_or(PsbtFault::Overspent)?;
+    let anchor = serialize(&psbt.anchor()?).try_into().map_err(|_| PsbtFault::Empty)?;
+    let lock_time = if tx.is_lock_time_enabled() { tx.lock_time.to_consensus_u32() } else { 0 };
+    let mut facts = SpendFacts {
+        network,
+        payouts: Vec::new(),
+        kept: Vec::new(),
+        fee,
+        fee_rate: fee.div_ceil(virtual_bytes(psbt, coins)?),
+        memos: Vec::new(),
+        terms: SpendTerms::Bitcoin { inputs: coins.len(), lock_time, anchor },
+    };
+    let mut unread = None;
+    for (index, (output, map)) in tx.output.iter().zip(&psbt.outputs).enumerate() {
+        let is_read = add(&mut facts, &mut change, output, map).map_err(|fault| fault.at(Part::Output(index)))?;
+        unread = unread.or((!is_read).then_some(index));
+    }
+    Ok(unread.map_or(Facts::Spend(facts), |index| {
+        let why = format!("output {index} pays a script that has no address");
+        Facts::Opaque(OpaqueFacts { chain: network.chain().into(), to: String::new(), why, call: None })
+    }))
+}
+
+/// Adds an output to the facts; false if it is not understood.
+fn add(
+    facts: &mut SpendFacts,
+    change: &mut Change<'_, '_, '_>,
+    output: &TxOut,
+    map: &Map<'_>,
+) -> Result<bool, PsbtFault> {
+    let (script, amount, asset) = (&output.script_pubkey, output.value.to_sat(), AssetRef::Native);
+    if script.is_op_return() {
+        facts.memos.push(data(script));
+        return if amount == 0 { Ok(true) } else { Err(PsbtFault::Burn { amount }) };
+    }
+    let least = script.minimal_non_dust().to_sat();
+    if amount < least {
+        return Err(PsbtFault::Dust { amount, least });
+    }
+    if let Some(path) = change.path_of(script, map)? {
+        facts.kept.push(Kept { asset, amount, path });
+        return Ok(true);
+    }
+    let Ok(address) = Address::from_script(script, super::params(facts.network)) else { return Ok(false) };
+    let to = address.to_string();
+    facts.payouts.push(Payout { method: TRANSFER, asset, amount, to, payee: Payee::Wallet, decimals: None });
+    Ok(true)
+}
+
+/// What follows `OP_RETURN`: the bytes of its one push, or else all of it.
+fn data(script: &Script) -> String {
+    let rest = script.as_bytes().get(1..).unwrap_or_default();
+    match Script::from_bytes(rest).instructions().take(2).collect::<Vec<_>>().as_slice() {
+        [Ok(Instruction::PushBytes(bytes))] => memo(bytes.as_bytes()),
+        _ => memo(rest),
+    }
+}
+
+/// The size once it is signed, with signatures of the greatest length.
+fn virtual_bytes(psbt: &Psbt<'_>, coins: &[Coin<'_>]) -> Result<u64, PsbtFault> {
+    let mut tx = psbt.tx.clone();
+    for (input, coin) in tx.input.iter_mut().zip(coins) {
+        let (count, bytes) = match &coin.lock {
+            Lock::Single(AddressType::P2tr) => (1, 64 + usize::from(coin.names_all)),
+            Lock::Single(_) => (1, ECDSA_BYTES),
+            Lock::Multisig(multisig) => (multisig.needed, ECDSA_BYTES),
+        };
+        let signature = vec![0; bytes];
+        coin.lock.unlock(input, coin.redeem, &vec![(&[0; 33][..], signature.as_slice()); count]);
+    }
+    if tx.weight().to_wu() > WEIGHT_MAX { Err(PsbtFault::TooHeavy) } else { Ok(tx.weight().to_vbytes_ceil()) }
+}

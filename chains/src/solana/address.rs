@@ -1,0 +1,70 @@
+//! Addresses: of a key's children, of the programs that are understood, and of token accounts.
+
+use super::fault::BadSolana;
+use super::message::Key;
+use crate::Wallet;
+use crate::shown::shown;
+use curve25519_dalek::edwards::CompressedEdwardsY;
+use curve25519_dalek::{EdwardsPoint, Scalar};
+use hmac::{Hmac, KeyInit as _, Mac as _};
+use sha2::{Digest as _, Sha256, Sha512};
+use tally_domain::DerivationPath;
+
+pub(super) const SYSTEM: Key = [0; 32];
+pub(super) const TOKEN: Key = program("TokenkegQfeZyiNwAJbNbGKPFXCWuBvf9Ss623VQ5DA");
+pub(super) const TOKEN_2022: Key = program("TokenzQdBNbLqP5VEhdkAS6EPFLC1PHnBqCXEpPxuEb");
+pub(super) const ASSOCIATED_TOKEN: Key = program("ATokenGPvbdGVxr1b2hvZbsiqW5xWH25efTNsLJA8knL");
+pub(super) const COMPUTE_BUDGET: Key = program("ComputeBudget111111111111111111111111111111");
+pub(super) const MEMO: Key = program("MemoSq4gqABAXKb96qnH8TysNcWxMyWCqXgDLGmfcHr");
+pub(super) const MEMO_V1: Key = program("Memo1UhkJRfHyvLMcVuJwxXeuD728EqVDDwQDxFMNo");
+
+/// Only for constants, where a mistake stops the compiler.
+const fn program(address: &str) -> Key {
+    bs58::decode(address.as_bytes()).into_array_const_unwrap()
+}
+
+/// A public key, a signature or a hash in Base58.
+pub fn address(key: &[u8]) -> String {
+    bs58::encode(key).into_string()
+}
+
+/// Reads an address. It has no checksum: a mistyped one is mostly another address.
+///
+/// # Errors
+/// [`BadSolana::Address`].
+pub fn parse_address(text: &str) -> Result<[u8; 32], BadSolana> {
+    let mut key = [0; 32];
+    match bs58::decode(text).onto(&mut key) {
+        Ok(32) => Ok(key),
+        _ => Err(BadSolana::Address { given: shown(text) }),
+    }
+}
+
+/// Whether a private key can exist for the address.
+pub(super) fn is_on_curve(key: &Key) -> bool {
+    CompressedEdwardsY(*key).decompress().is_some()
+}
+
+/// The associated token account of a wallet for a mint of the Token program: the first hash that is no point of the
+/// curve (`find_program_address`). Half of all hashes are none.
+pub fn token_account(owner: &[u8; 32], mint: &[u8; 32]) -> Option<[u8; 32]> {
+    let seeds = Sha256::new().chain_update(owner).chain_update(TOKEN).chain_update(mint);
+    let with =
+        |bump| seeds.clone().chain_update([bump]).chain_update(ASSOCIATED_TOKEN).chain_update("ProgramDerivedAddress");
+    (1..=u8::MAX).rev().map(|bump| with(bump).finalize().into()).find(|key| !is_on_curve(key))
+}
+
+/// The child at a path (docs/keys.md, "Children"). Signers derive it by their own code, and a signature goes into a
+/// transaction only under the key that this gives.
+pub(crate) fn child(wallet: &Wallet, path: &DerivationPath) -> Option<Key> {
+    let (mut key, mut chain_code) =
+        (Key::try_from(wallet.public_key.as_slice()).ok()?, wallet.chain_code.map(|code| code.0));
+    for step in path.steps() {
+        let mac = Hmac::<Sha512>::new_from_slice(&chain_code?).ok()?.chain_update(key).chain_update(step.to_be_bytes());
+        let output: [u8; 64] = mac.finalize().into_bytes().into();
+        let tweak = EdwardsPoint::mul_base(&Scalar::from_bytes_mod_order(*output.first_chunk()?));
+        (key, chain_code) =
+            ((CompressedEdwardsY(key).decompress()? + tweak).compress().0, output.last_chunk().copied());
+    }
+    Some(key)
+}

@@ -1,0 +1,70 @@
+//! Why a transaction or message of Solana is not signed.
+
+use super::message::TRANSACTION_MAX_BYTES;
+use tally_domain::intent::BadIntent;
+use tally_domain::{DerivationPath, Reason};
+
+/// What is wrong with a transaction or message of Solana.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum BadSolana {
+    /// Not the record that holds the transaction and its hints.
+    #[error("the content is no SolanaTransaction of the .proto file: {0}")]
+    Content(BadIntent),
+    /// Validators would not read it.
+    #[error(
+        "this is neither a transaction nor a message, legacy or of version 0, of at most {TRANSACTION_MAX_BYTES} bytes with \
+         its signatures; it may be cut off, or bytes may follow it"
+    )]
+    Unreadable,
+    /// Version 1.
+    #[error("messages of version 1 (SIMD-0385) are not signed; build a legacy one, or one of version 0")]
+    VersionOne,
+    /// One account twice, which validators refuse.
+    #[error("the message lists the account {account} twice")]
+    SameAccount {
+        /// Which.
+        account: String,
+    },
+    /// A signature that is there does not verify.
+    #[error("the signature of {signer} does not verify; it may be for an earlier form of the transaction")]
+    OtherSignature {
+        /// Whose.
+        signer: String,
+    },
+    /// Text that is no address.
+    #[error("`{given}` is no address of Solana: 32 bytes in Base58, in which capitals count")]
+    Address {
+        /// What was given, cut to a sane length.
+        given: String,
+    },
+    /// A child of ours that the message does not ask to sign.
+    #[error("the key's address at {path}, {address}, is not among the transaction's signers; name the paths that sign")]
+    NotASigner {
+        /// The child.
+        path: DerivationPath,
+        /// Its address.
+        address: String,
+    },
+    /// A token account that belongs to another wallet than the transaction or the request says.
+    #[error("no token account that the transaction pays or creates is the associated one of the payee {payee}")]
+    NotThePayees {
+        /// The wallet that was named.
+        payee: String,
+    },
+    /// An off-chain message must be text.
+    #[error("an off-chain message is text in UTF-8 of less than 64 KiB")]
+    NoText,
+}
+
+impl BadSolana {
+    pub(crate) fn reason(&self) -> Reason {
+        match self {
+            Self::Content(_) | Self::Address { .. } | Self::NoText => Reason::Malformed,
+            Self::Unreadable | Self::SameAccount { .. } | Self::OtherSignature { .. } => Reason::TxUnparseable,
+            Self::VersionOne => Reason::TxType,
+            Self::NotASigner { .. } => Reason::TxNotOurs,
+            Self::NotThePayees { .. } => Reason::TxUnsafe,
+        }
+    }
+}

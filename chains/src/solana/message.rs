@@ -1,0 +1,150 @@
+//! The frame of Solana's messages, read as validators do before they look at what is called (`solana-message`:
+//! `deserialize` and `sanitize`; SIMD-0385 for version 1).
+
+/// The first byte of a message with a version has this bit; without it, it is the number of signers.
+const VERSIONED: u8 = 0x80;
+
+/// Most bytes of a transaction, signatures included: a packet (`PACKET_DATA_SIZE`), and for version 1 SIMD-0385.
+pub(super) const TRANSACTION_MAX_BYTES: usize = 1232;
+const V1_MAX_BYTES: usize = 4096;
+
+pub(super) const SIGNATURE_BYTES: usize = 64;
+const KEY_BYTES: usize = 32;
+
+/// An account's address: a public key, or a hash.
+pub(super) type Key = [u8; KEY_BYTES];
+
+/// A legacy message, or one of version 0.
+pub(super) struct Message<'a> {
+    /// All of it: what is signed.
+    pub(super) bytes: &'a [u8],
+    /// The first of `accounts`; the very first pays the fee.
+    pub(super) signers: &'a [Key],
+    pub(super) accounts: &'a [Key],
+    pub(super) instructions: Vec<Instruction<'a>>,
+    /// Whether further accounts are looked up in tables on the chain.
+    pub(super) has_tables: bool,
+}
+
+/// One call of a program.
+pub(super) struct Instruction<'a> {
+    pub(super) program: &'a Key,
+    /// Indices into the message's accounts, and beyond them into those that are looked up.
+    pub(super) accounts: &'a [u8],
+    pub(super) data: &'a [u8],
+}
+
+/// Whether validators would take these bytes for the message of a transaction.
+pub(super) fn is_transaction(content: &[u8]) -> bool {
+    Message::read(content).is_some() || is_v1(content)
+}
+
+/// Whether they would take them for one of version 1.
+pub(super) fn is_v1(content: &[u8]) -> bool {
+    content.strip_prefix(&[VERSIONED + 1]).and_then(|rest| v1(Rest(rest))).is_some()
+}
+
+impl<'a> Message<'a> {
+    /// Reads all of the bytes: signers, accounts, blockhash and instructions; with a version also the tables.
+    pub(super) fn read(bytes: &'a [u8]) -> Option<Self> {
+        let (mut rest, is_versioned) = match bytes.split_first()? {
+            (&VERSIONED, rest) => (Rest(rest), true),
+            (first, _) => (first & VERSIONED == 0).then_some((Rest(bytes), false))?,
+        };
+        let header = rest.header()?;
+        // One byte says how many signatures come before the message.
+        (1 + usize::from(header.signers) * SIGNATURE_BYTES + bytes.len() <= TRANSACTION_MAX_BYTES).then_some(())?;
+        let count = rest.compact()?;
+        header.fits(count)?;
+        let (accounts, _) = rest.take(count * KEY_BYTES)?.as_chunks();
+        let _blockhash = rest.take(KEY_BYTES)?;
+        let mut instructions = Vec::new();
+        for _ in 0..rest.compact()? {
+            // The first account pays the fee, and is no program.
+            let program = rest.byte().filter(|index| *index != 0).and_then(|index| accounts.get(usize::from(index)))?;
+            instructions.push(Instruction { program, accounts: rest.counted()?, data: rest.counted()? });
+        }
+        let (tables, mut looked_up) = (if is_versioned { rest.compact()? } else { 0 }, 0);
+        for _ in 0..tables {
+            rest.take(KEY_BYTES)?;
+            looked_up += rest.counted()?.len() + rest.counted()?.len();
+        }
+        let mut named = instructions.iter().flat_map(|instruction| instruction.accounts);
+        (named.all(|index| usize::from(*index) < count + looked_up) && rest.0.is_empty()).then_some(())?;
+        let signers = accounts.get(..header.signers.into())?;
+        Some(Self { bytes, signers, accounts, instructions, has_tables: tables > 0 })
+    }
+}
+
+/// SIMD-0385. Which accounts the instructions name is not looked at: such bytes are for nothing else, valid or not.
+fn v1(mut rest: Rest<'_>) -> Option<()> {
+    let message_bytes = 1 + rest.0.len();
+    let header = rest.header()?;
+    let settings = u32::from_le_bytes(*rest.take(4)?.first_chunk()?);
+    rest.take(KEY_BYTES)?;
+    let (instructions, accounts) = (rest.byte()?, usize::from(rest.byte()?));
+    header.fits(accounts)?;
+    rest.take(accounts * KEY_BYTES + usize::try_from(settings.count_ones()).ok()? * 4)?;
+    let mut payloads = 0;
+    for _ in 0..instructions {
+        let [_program, called, low, high] = *rest.take(4)?.first_chunk()?;
+        payloads += usize::from(called) + usize::from(u16::from_le_bytes([low, high]));
+    }
+    let whole = message_bytes + usize::from(header.signers) * SIGNATURE_BYTES;
+    (rest.0.len() == payloads && whole <= V1_MAX_BYTES).then_some(())
+}
+
+/// How many accounts sign, and how many are only read.
+struct Header {
+    signers: u8,
+    read_signers: u8,
+    read_others: u8,
+}
+
+impl Header {
+    /// Whether the numbers fit together. The account that pays the fee signs and is written to.
+    fn fits(&self, accounts: usize) -> Option<()> {
+        let named = usize::from(self.signers) + usize::from(self.read_others);
+        (self.read_signers < self.signers && named <= accounts).then_some(())
+    }
+}
+
+/// What has not been read yet.
+struct Rest<'a>(&'a [u8]);
+
+impl<'a> Rest<'a> {
+    fn take(&mut self, count: usize) -> Option<&'a [u8]> {
+        let (taken, rest) = self.0.split_at_checked(count)?;
+        self.0 = rest;
+        Some(taken)
+    }
+
+    fn byte(&mut self) -> Option<u8> {
+        self.take(1)?.first().copied()
+    }
+
+    fn header(&mut self) -> Option<Header> {
+        let [signers, read_signers, read_others] = *self.take(3)?.first_chunk()?;
+        Some(Header { signers, read_signers, read_others })
+    }
+
+    /// A number up to 65,535 in one to three bytes, seven bits each, the lowest first, in its shortest form.
+    fn compact(&mut self) -> Option<usize> {
+        let mut number = 0;
+        for shift in [0, 7, 14] {
+            let byte = self.byte()?;
+            number |= usize::from(byte & 0x7f) << shift;
+            if byte & 0x80 == 0 {
+                let is_shortest = byte != 0 || shift == 0;
+                return (is_shortest && number <= usize::from(u16::MAX)).then_some(number);
+            }
+        }
+        None
+    }
+
+    /// Bytes after their number.
+    fn counted(&mut self) -> Option<&'a [u8]> {
+        let count = self.compact()?;
+        self.take(count)
+    }
+}

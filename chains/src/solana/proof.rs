@@ -1,0 +1,42 @@
+//! Off-chain messages of version 0 (Solana's proposal "Off-chain message signing"). No transaction begins with 0xff.
+
+use super::address::{address, child};
+use super::fault::BadSolana;
+use super::message::TRANSACTION_MAX_BYTES;
+use crate::{Assembled, ChainError, Decoded, Made, ToSign, Wallet, message};
+use tally_domain::facts::{AddressProof, Facts};
+use tally_domain::{Edition, Network};
+
+const SIGNING_DOMAIN: &[u8] = b"\xffsolana offchain";
+
+/// The application that asks, where none is named.
+const NO_APPLICATION: [u8; 32] = [0; 32];
+
+/// Signing domain, version, application, format, the number of signers, one signer, and the text's length.
+const PREAMBLE_BYTES: usize = 16 + 1 + 32 + 1 + 1 + 32 + 2;
+
+pub(crate) fn decode(wallet: &Wallet, network: Network, content: &[u8]) -> Result<Decoded, ChainError> {
+    let key = child(wallet, &wallet.account).ok_or(ChainError::PublicKey)?;
+    let proof = AddressProof { network, address: address(&key), message: message::facts(Edition::Two, content) };
+    let jobs = ToSign::Message(framed(&key, content)?).into();
+    Ok(Decoded { facts: Facts::AddressProof(proof), jobs, account_nonce: None })
+}
+
+/// The envelope: the number of signatures, the one signature, and the message.
+pub(crate) fn assemble(content: &[u8], made: &Made<'_>) -> Result<Assembled, ChainError> {
+    if framed(&made.bare_key(), content)? != made.signed_bytes {
+        return Err(ChainError::StraySignature);
+    }
+    Ok(Assembled { payload: [&[1], made.signature, made.signed_bytes].concat(), ..Assembled::default() })
+}
+
+fn framed(signer: &[u8], text: &[u8]) -> Result<Vec<u8>, BadSolana> {
+    let whole = u16::try_from(PREAMBLE_BYTES + text.len()).ok().filter(|_| std::str::from_utf8(text).is_ok());
+    // The narrowest format that holds the text: printable ASCII or UTF-8 within a packet, or UTF-8 beyond one.
+    let format = match usize::from(whole.ok_or(BadSolana::NoText)?) {
+        ..=TRANSACTION_MAX_BYTES => u8::from(!text.iter().all(|byte| matches!(byte, b' '..=b'~'))),
+        _ => 2,
+    };
+    let length = u16::try_from(text.len()).map_err(|_| BadSolana::NoText)?.to_le_bytes();
+    Ok([SIGNING_DOMAIN, &[0], &NO_APPLICATION, &[format, 1], signer, &length, text].concat())
+}

@@ -1,0 +1,280 @@
+//! The facts of a transaction and the signatures that it asks of a key. One instruction that is not understood makes all
+//! of it opaque: a program may do what it likes with a signer that it is given.
+
+use super::address::{COMPUTE_BUDGET, SYSTEM, address, child, is_on_curve, parse_address, token_account};
+use super::call::{self, Call};
+use super::fault::BadSolana;
+use super::message::{Key, Message};
+use super::transaction::Transaction;
+use crate::wallet::memo;
+use crate::{ChainError, Decoded, Job, Jobs, ToSign, Wallet};
+use std::collections::BTreeMap;
+use tally_domain::facts::{
+    AssetRef, CREATE_ACCOUNT, CREATE_NONCE_ACCOUNT, DurableNonce, Facts, Kept, OpaqueFacts, Payee, Payout, SpendFacts,
+    SpendTerms, TRANSFER,
+};
+use tally_domain::solana::SolanaTransaction;
+use tally_domain::{DerivationPath, Network};
+
+/// The fee for each signature.
+const SIGNATURE_LAMPORTS: u128 = 5_000;
+
+/// What exempts the 165 bytes of a token account from rent. Its creator pays it, and its owner gets it back.
+const TOKEN_ACCOUNT_LAMPORTS: u64 = 2_039_280;
+
+/// Compute units where the transaction sets no limit: for an instruction of a built-in program (SIMD-0170) and for any
+/// other; and the most of a transaction.
+const BUILT_IN_UNITS: u32 = 3_000;
+const INSTRUCTION_UNITS: u32 = 200_000;
+const UNITS_MAX: u32 = 1_400_000;
+
+pub(crate) fn decode(wallet: &Wallet, network: Network, content: &[u8]) -> Result<Decoded, ChainError> {
+    let content = SolanaTransaction::from_bytes(content).map_err(BadSolana::Content)?;
+    let message = Transaction::read(&content.transaction)?.message;
+    let ours = signers(wallet, &content.signers, &message)?;
+    let parse = |all: &[String]| all.iter().map(|text| parse_address(text)).collect::<Result<Vec<_>, _>>();
+    let (payees, mints) = (parse(&content.payees)?, parse(&content.mints)?);
+    let facts = match calls(&message).and_then(|calls| {
+        Reader { wallet, message: &message, ours: &ours, calls: &calls, payees: &payees, mints: &mints }.facts(network)
+    }) {
+        Ok(facts) => Facts::Spend(facts),
+        Err(Stop::Refused(bad)) => return Err(bad.into()),
+        Err(Stop::Opaque { program, why }) => {
+            let to = program.map(|program| address(&program)).unwrap_or_default();
+            Facts::Opaque(OpaqueFacts { chain: network.chain().into(), to, why, call: None })
+        }
+    };
+    let paths = message.signers.iter().filter_map(|signer| ours.get(signer).cloned());
+    let jobs = paths.map(|path| Job { path, to_sign: ToSign::Message(message.bytes.to_vec()) });
+    Ok(Decoded { facts, jobs: Jobs::new(jobs.collect())?, account_nonce: None })
+}
+
+/// Our children that sign, by their addresses.
+fn signers(
+    wallet: &Wallet,
+    named: &[DerivationPath],
+    message: &Message<'_>,
+) -> Result<BTreeMap<Key, DerivationPath>, ChainError> {
+    let account = &wallet.account;
+    let signer = |path: &DerivationPath| {
+        let outside = || ChainError::OutsideAccount { path: path.clone(), account: account.clone() };
+        let path = path.within(account).ok_or_else(outside)?.clone();
+        let key = child(wallet, &path).ok_or(ChainError::HsmPath)?;
+        if message.signers.contains(&key) {
+            Ok((key, path))
+        } else {
+            Err(BadSolana::NotASigner { path, address: address(&key) }.into())
+        }
+    };
+    if named.is_empty() { std::slice::from_ref(account) } else { named }.iter().map(signer).collect()
+}
+
+/// Why a transaction has no facts.
+enum Stop {
+    /// `program` is the only one that is not understood, if there is just one: a rule that names it permits no other.
+    Opaque {
+        program: Option<Key>,
+        why: String,
+    },
+    Refused(BadSolana),
+}
+
+fn opaque(why: impl Into<String>) -> Stop {
+    Stop::Opaque { program: None, why: why.into() }
+}
+
+fn calls<'a>(message: &Message<'a>) -> Result<Vec<Call<'a>>, Stop> {
+    if message.has_tables {
+        return Err(opaque(
+            "it takes accounts from an address look-up table, which only the chain knows: build it without one",
+        ));
+    }
+    let read = message.instructions.iter().map(|instruction| call::read(message, instruction));
+    read.collect::<Result<_, _>>().map_err(|why| {
+        // Beside that program it may only set its budget.
+        let mut programs =
+            message.instructions.iter().map(|one| *one.program).filter(|program| *program != COMPUTE_BUDGET);
+        let program = programs.next().filter(|first| programs.all(|program| program == *first));
+        Stop::Opaque { program, why }
+    })
+}
+
+struct Reader<'a> {
+    wallet: &'a Wallet,
+    message: &'a Message<'a>,
+    ours: &'a BTreeMap<Key, DerivationPath>,
+    calls: &'a [Call<'a>],
+    payees: &'a [Key],
+    mints: &'a [Key],
+}
+
+impl Reader<'_> {
+    fn facts(&self, network: Network) -> Result<SpendFacts, Stop> {
+        let (fee, fee_rate) = self.fee()?;
+        let fee_payer = self.message.signers.first().and_then(|payer| self.foreign(payer));
+        let nonce = match self.calls.first() {
+            Some(Call::AdvanceNonce { account, authority }) => {
+                Some(DurableNonce { account: address(account), authority: self.foreign(authority) })
+            }
+            _ => None,
+        };
+        let fee = if fee_payer.is_some() { 0 } else { fee };
+        let (payouts, kept, memos) = Default::default();
+        let terms = SpendTerms::Solana { fee_payer, rent: 0, nonce };
+        let mut facts = SpendFacts { network, payouts, kept, fee, fee_rate, memos, terms };
+        let owners = self.owners()?;
+        for (index, call) in self.calls.iter().enumerate() {
+            self.add(&mut facts, &owners, index, call)?;
+        }
+        // A payee that nothing is paid to shows that the transaction is not the one that the client means.
+        let is_paid = |payee: &&Key| {
+            let sol = |call: &Call<'_>| matches!(call, Call::Transfer { to, .. } if to == *payee);
+            owners.values().any(|(owner, _)| owner == *payee) || self.calls.iter().any(sol)
+        };
+        match self.payees.iter().find(|payee| !is_paid(payee)) {
+            Some(payee) => Err(Stop::Refused(BadSolana::NotThePayees { payee: address(payee) })),
+            None => Ok(facts),
+        }
+    }
+
+    /// The address, unless it is one of our signers.
+    fn foreign(&self, key: &Key) -> Option<String> {
+        (!self.ours.contains_key(key)).then(|| address(key))
+    }
+
+    /// The most that the fee can be, and the price of a compute unit.
+    fn fee(&self) -> Result<(u64, u64), Stop> {
+        let limits =
+            self.calls.iter().filter_map(|call| if let Call::ComputeUnitLimit(n) = call { Some(*n) } else { None });
+        let prices =
+            self.calls.iter().filter_map(|call| if let Call::ComputeUnitPrice(n) = call { Some(*n) } else { None });
+        let (limits, prices): (Vec<_>, Vec<_>) = (limits.collect(), prices.collect());
+        if limits.len() > 1 || prices.len() > 1 {
+            return Err(opaque("it sets its compute unit limit or price twice"));
+        }
+        let usual =
+            |program: &Key| if [SYSTEM, COMPUTE_BUDGET].contains(program) { BUILT_IN_UNITS } else { INSTRUCTION_UNITS };
+        let usual = || self.message.instructions.iter().map(|instruction| usual(instruction.program)).sum();
+        let (units, price) =
+            (limits.first().copied().unwrap_or_else(usual).min(UNITS_MAX), prices.first().map_or(0, |n| *n));
+        let priority = (u128::from(price) * u128::from(units)).div_ceil(1_000_000);
+        let fee = priority + SIGNATURE_LAMPORTS * self.message.signers.len() as u128;
+        Ok((u64::try_from(fee).unwrap_or(u64::MAX), price))
+    }
+
+    /// Owner and mint of each token account that the transaction names and of which both are proven, by derivation.
+    fn owners(&self) -> Result<BTreeMap<Key, (Key, Key)>, Stop> {
+        let (mut proven, mut mints) = (BTreeMap::new(), self.mints.to_vec());
+        for call in self.calls {
+            match *call {
+                Call::CreateTokenAccount { account, owner, mint, .. } => {
+                    if token_account(&owner, &mint) != Some(account) {
+                        return Err(Stop::Refused(BadSolana::NotThePayees { payee: address(&owner) }));
+                    }
+                    proven.insert(account, (owner, mint));
+                    mints.push(mint);
+                }
+                Call::TransferTokens { checked: Some((mint, _)), .. } => mints.push(mint),
+                _ => {}
+            }
+        }
+        mints.sort_unstable();
+        mints.dedup();
+        for (owner, mint) in
+            self.payees.iter().chain(self.ours.keys()).flat_map(|owner| mints.iter().map(move |mint| (owner, mint)))
+        {
+            let named = token_account(owner, mint).filter(|account| self.message.accounts.contains(account));
+            proven.extend(named.map(|account| (account, (*owner, *mint))));
+        }
+        Ok(proven)
+    }
+
+    fn add(
+        &self,
+        facts: &mut SpendFacts,
+        owners: &BTreeMap<Key, (Key, Key)>,
+        index: usize,
+        call: &Call<'_>,
+    ) -> Result<(), Stop> {
+        let sol = |method, amount, to: &Key| Payout {
+            method,
+            asset: AssetRef::Native,
+            amount,
+            to: address(to),
+            payee: Payee::Wallet,
+            decimals: None,
+        };
+        match *call {
+            Call::Transfer { by, .. } | Call::CreateAccount { by, .. } | Call::TransferTokens { by, .. }
+                if !self.ours.contains_key(&by) =>
+            {
+                return Err(opaque(format!(
+                    "it moves what {} commands, which is none of the paths that sign",
+                    address(&by)
+                )));
+            }
+            Call::Transfer { to, lamports, .. } => self.pay(facts, &to, sol(TRANSFER, lamports, &to)),
+            Call::CreateAccount { account, lamports, .. } => {
+                let is_nonce =
+                    |call: &Call<'_>| matches!(call, Call::InitializeNonce { account: of, .. } if *of == account);
+                let method = if self.calls.iter().any(is_nonce) { CREATE_NONCE_ACCOUNT } else { CREATE_ACCOUNT };
+                facts.payouts.push(sol(method, lamports, &account));
+            }
+            Call::InitializeNonce { authority, .. } if self.own_path(&authority).is_none() => {
+                return Err(opaque(format!("it gives a nonce account to the authority {}", address(&authority))));
+            }
+            Call::AdvanceNonce { .. } if index > 0 => {
+                return Err(opaque("it advances a nonce, but not in its first instruction"));
+            }
+            Call::TransferTokens { source, destination, amount, checked, .. } => {
+                let mint = checked.map(|(mint, _)| mint).or_else(|| owners.get(&source).map(|(_, mint)| *mint));
+                let unnamed =
+                    "a transfer of tokens that names no mint: use TransferChecked, or name the mint in the request";
+                let mint = mint.ok_or_else(|| opaque(unnamed))?;
+                let (to, payee) = match owners.get(&destination) {
+                    Some((owner, _)) if is_on_curve(owner) => (*owner, Payee::Wallet),
+                    Some((owner, _)) => (*owner, Payee::ProgramAddress),
+                    None => (destination, Payee::TokenAccount),
+                };
+                let (asset, decimals) = (AssetRef::Contract(address(&mint)), checked.map(|(_, decimals)| decimals));
+                let payout = Payout { asset, payee, decimals, ..sol(TRANSFER, amount, &to) };
+                if payee == Payee::Wallet { self.pay(facts, &to, payout) } else { facts.payouts.push(payout) }
+            }
+            Call::CreateTokenAccount { by, account, owner, .. } if self.ours.contains_key(&by) => {
+                let is_paid = |call: &Call<'_>| matches!(call, Call::TransferTokens { destination, .. } if *destination == account);
+                match &mut facts.terms {
+                    // It is the price of the payment. Without one it would be a gift, which the owner can take out.
+                    SpendTerms::Solana { rent, .. }
+                        if self.calls.iter().any(is_paid) || self.own_path(&owner).is_some() =>
+                    {
+                        *rent += TOKEN_ACCOUNT_LAMPORTS;
+                        facts.fee = facts.fee.saturating_add(TOKEN_ACCOUNT_LAMPORTS);
+                    }
+                    _ => facts.payouts.push(sol(CREATE_ACCOUNT, TOKEN_ACCOUNT_LAMPORTS, &owner)),
+                }
+            }
+            Call::Memo(text) => facts.memos.push(memo(text)),
+            Call::InitializeNonce { .. } | Call::AdvanceNonce { .. } | Call::CreateTokenAccount { .. } => {}
+            Call::ComputeUnitLimit(_) | Call::ComputeUnitPrice(_) | Call::Budget => {}
+        }
+        Ok(())
+    }
+
+    /// The path of one of our signers, if it is where its operators look.
+    fn own_path(&self, key: &Key) -> Option<&DerivationPath> {
+        self.ours.get(key).filter(|path| path.is_root() || self.wallet.is_watched(path) || self.is_only_signer(path))
+    }
+
+    /// What goes from the only signer to itself stays where it is.
+    fn is_only_signer(&self, path: &DerivationPath) -> bool {
+        self.ours.values().all(|other| other == path)
+    }
+
+    /// Adds a payment, which is none if it goes to one of our signers: a sweep of deposits to the address that pays the fee.
+    fn pay(&self, facts: &mut SpendFacts, to: &Key, payout: Payout) {
+        match self.own_path(to) {
+            Some(path) => facts.kept.push(Kept { asset: payout.asset, amount: payout.amount, path: path.clone() }),
+            None => facts.payouts.push(payout),
+        }
+    }
+}

@@ -1,0 +1,87 @@
+//! A message with the places of its signatures.
+
+use super::address::address;
+use super::call::{self, Call};
+use super::fault::BadSolana;
+use super::message::{Key, Message, SIGNATURE_BYTES, is_v1};
+use crate::{Assembled, ChainError, Made};
+use std::collections::BTreeSet;
+use tally_domain::dsse::VerifyingKey;
+use tally_domain::solana::SolanaTransaction;
+
+/// What stands where a signer has yet to sign.
+const UNSIGNED: [u8; SIGNATURE_BYTES] = [0; SIGNATURE_BYTES];
+
+/// A transaction whose signatures are valid, or missing.
+pub(super) struct Transaction<'a> {
+    pub(super) message: Message<'a>,
+    /// One for each signer.
+    signatures: Vec<[u8; SIGNATURE_BYTES]>,
+}
+
+impl<'a> Transaction<'a> {
+    /// Reads a whole transaction, or else its message alone.
+    pub(super) fn read(bytes: &'a [u8]) -> Result<Self, BadSolana> {
+        let whole = || {
+            let (count, rest) = bytes.split_first()?;
+            let (signatures, message) = rest.split_at_checked(usize::from(*count) * SIGNATURE_BYTES)?;
+            let message = Message::read(message).filter(|message| message.signers.len() == usize::from(*count))?;
+            Some(Self { message, signatures: signatures.as_chunks().0.to_vec() })
+        };
+        let bare =
+            || Message::read(bytes).map(|message| Self { signatures: vec![UNSIGNED; message.signers.len()], message });
+        // In version 1 the signatures follow the message, and its second byte counts them.
+        let v1_signatures = bytes.get(1).map_or(0, |count| usize::from(*count) * SIGNATURE_BYTES);
+        let of_v1 = || is_v1(bytes) || bytes.get(..bytes.len().saturating_sub(v1_signatures)).is_some_and(is_v1);
+        let unreadable = || if of_v1() { BadSolana::VersionOne } else { BadSolana::Unreadable };
+        let transaction = whole().or_else(bare).ok_or_else(unreadable)?;
+        transaction.check()?;
+        Ok(transaction)
+    }
+
+    fn check(&self) -> Result<(), BadSolana> {
+        let (Message { bytes, signers, accounts, .. }, mut seen) = (&self.message, BTreeSet::new());
+        if let Some(twice) = accounts.iter().find(|account| !seen.insert(*account)) {
+            return Err(BadSolana::SameAccount { account: address(twice) });
+        }
+        let verifies =
+            |key: &Key, signature| VerifyingKey::ed25519(key).is_ok_and(|key| key.verify(bytes, signature).is_ok());
+        let mut made = signers.iter().zip(&self.signatures).filter(|(_, signature)| **signature != UNSIGNED);
+        match made.find(|(key, signature)| !verifies(key, signature.as_slice())) {
+            Some((signer, _)) => Err(BadSolana::OtherSignature { signer: address(signer) }),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Whether bytes are a transaction or its message, signable or not.
+pub fn is_framed(bytes: &[u8]) -> bool {
+    !matches!(Transaction::read(bytes), Err(BadSolana::Unreadable))
+}
+
+/// Whether the content of a request is a transaction that lasts only as long as its blockhash: its first instruction
+/// advances no nonce.
+pub fn expires(content: &[u8]) -> bool {
+    let Ok(content) = SolanaTransaction::from_bytes(content) else { return false };
+    Transaction::read(&content.transaction).is_ok_and(|Transaction { message, .. }| {
+        let first = message.instructions.first().map(|first| call::read(&message, first));
+        !matches!(first, Some(Ok(Call::AdvanceNonce { .. })))
+    })
+}
+
+pub(crate) fn assemble(content: &[u8], made: &[Made<'_>]) -> Result<Assembled, ChainError> {
+    let content = SolanaTransaction::from_bytes(content).map_err(BadSolana::Content)?;
+    let Transaction { message, mut signatures } = Transaction::read(&content.transaction)?;
+    for one in made {
+        let key = one.bare_key();
+        let place = message.signers.iter().zip(&mut signatures).find(|(signer, _)| **signer == *key);
+        let (_, place) = place.filter(|_| one.signed_bytes == message.bytes).ok_or(ChainError::StraySignature)?;
+        *place = one.signature.try_into().map_err(|_| ChainError::Signature)?;
+    }
+    let count = u8::try_from(signatures.len()).map_err(|_| BadSolana::Unreadable)?;
+    let payload = [&[count], signatures.as_flattened(), message.bytes].concat();
+    Ok(match signatures.first().filter(|_| !signatures.contains(&UNSIGNED)) {
+        Some(first) => Assembled { transaction: payload.clone(), transaction_id: address(first), payload },
+        None => Assembled { payload, ..Assembled::default() },
+    })
+}

@@ -1,0 +1,157 @@
+//! Content that is read together with the key: which coins and accounts are the key's own follows from its public root
+//! alone, so every node finds the same.
+
+use crate::shown::shown;
+use crate::{ChainError, Decoded, bitcoin, solana};
+use std::fmt::Write as _;
+use tally_domain::{DerivationPath, Digest, Edition, HsmScheme, Network, PublicKey, Scheme, WalletKind};
+
+/// Highest index of an address that counts as the key's own. What goes far beyond those in use is lost unless somebody
+/// tells the path; a search of this many addresses takes minutes, and a busy wallet's change lasts for years.
+pub const INDEX_MAX: u32 = 100_000;
+
+/// A key's public root, and the account below it that a request is about.
+#[derive(Debug, Clone)]
+pub struct Wallet {
+    /// The key's scheme.
+    pub scheme: Scheme,
+    /// secp256k1: 33 bytes compressed, for Taproot too. Ed25519: 32 bytes.
+    pub public_key: Vec<u8>,
+    /// None for a key in an HSM, which has no children.
+    pub chain_code: Option<Digest>,
+    /// The intent's path: only this child and those below it sign, or get change.
+    pub account: DerivationPath,
+}
+
+impl Wallet {
+    /// The wallet of a key in an HSM, which is one address; `None` if no such chain has the key's scheme.
+    pub fn of_hsm(key: &PublicKey) -> Option<Self> {
+        let scheme = match key.scheme() {
+            HsmScheme::EcdsaSecp256k1 => Scheme::EcdsaSecp256k1,
+            HsmScheme::Ed25519 => Scheme::Ed25519,
+            HsmScheme::EcdsaP256 | HsmScheme::Rsa3072 => return None,
+        };
+        Some(Self { scheme, public_key: bare(&key.to_spki()), chain_code: None, account: DerivationPath::default() })
+    }
+
+    /// The main network of the chain that has this scheme.
+    pub fn main_network(&self) -> Network {
+        if self.scheme == Scheme::Ed25519 { Network::Solana } else { Network::Bitcoin }
+    }
+
+    /// The public key at a path from the root; for Taproot the internal key.
+    pub fn key_at(&self, path: &DerivationPath) -> Option<Vec<u8>> {
+        match self.scheme {
+            Scheme::Ed25519 => solana::child(self, path).map(Vec::from),
+            Scheme::EcdsaSecp256k1 | Scheme::Taproot => bitcoin::child(self, path).map(|key| key.serialize().into()),
+        }
+    }
+
+    /// Whether an ordinary wallet of this account looks at the path: receiving addresses are `0/i`, change is `1/i`.
+    pub(crate) fn is_watched(&self, path: &DerivationPath) -> bool {
+        matches!(path.steps().strip_prefix(self.account.steps()), Some([0 | 1, 0..=INDEX_MAX]))
+    }
+
+    /// Reads content: what it says, and what is to be signed, from one parsed value. `chain` is the intent's.
+    ///
+    /// # Errors
+    /// [`ChainError`].
+    pub fn decode(
+        &self,
+        edition: Edition,
+        kind: WalletKind,
+        chain: &str,
+        content: &[u8],
+    ) -> Result<Decoded, ChainError> {
+        if edition < Edition::Two {
+            return Err(ChainError::WalletNeedsEdition);
+        }
+        let main = Self::main_network_of(kind);
+        if self.main_network() != main {
+            return Err(ChainError::WalletScheme { main });
+        }
+        let network = Network::of_chain(chain).filter(|network| network.main() == main);
+        let network = network.ok_or_else(|| ChainError::Network { given: shown(chain), main })?;
+        match kind {
+            // BIP-322 signs an empty message too.
+            WalletKind::BitcoinMessage => bitcoin::decode_proof(self, network, content),
+            _ if content.is_empty() => Err(ChainError::Empty),
+            WalletKind::Psbt => bitcoin::decode(self, network, content),
+            WalletKind::SolanaTransaction => solana::decode(self, network, content),
+            WalletKind::SolanaMessage => solana::decode_proof(self, network, content),
+        }
+    }
+
+    /// The main network of the chain that such content is for.
+    pub fn main_network_of(kind: WalletKind) -> Network {
+        match kind {
+            WalletKind::Psbt | WalletKind::BitcoinMessage => Network::Bitcoin,
+            WalletKind::SolanaTransaction | WalletKind::SolanaMessage => Network::Solana,
+        }
+    }
+}
+
+/// A signature as a result has it.
+#[derive(Debug, Clone, Copy)]
+pub struct Made<'a> {
+    /// The key that it verifies under; of a key in an HSM its SubjectPublicKeyInfo.
+    pub public_key: &'a [u8],
+    /// What was signed.
+    pub signed_bytes: &'a [u8],
+    /// 64 bytes.
+    pub signature: &'a [u8],
+}
+
+impl Made<'_> {
+    /// The public key as the chain writes it.
+    pub fn bare_key(&self) -> Vec<u8> {
+        bare(self.public_key)
+    }
+}
+
+fn bare(public_key: &[u8]) -> Vec<u8> {
+    let Ok(key) = PublicKey::from_spki(public_key) else { return public_key.to_vec() };
+    match key.parts() {
+        tally_domain::spki::Parts::Ed25519(key) => key.into(),
+        _ => key.secp256k1_compressed().unwrap_or_default(),
+    }
+}
+
+/// Content with its signatures in it.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Assembled {
+    /// The PSBT in its own version; the witness of BIP-322; the transaction of Solana, with zeros where others have yet to
+    /// sign; or the off-chain message behind its signature.
+    pub payload: Vec<u8>,
+    /// The transaction ready to send; empty while a signature is missing, and for messages.
+    pub transaction: Vec<u8>,
+    /// Its id as the chain's explorers write it; empty if `transaction` is.
+    pub transaction_id: String,
+}
+
+/// Puts signatures into the content that they were made for. It needs no key: each signature finds its place by what it
+/// is over, which is computed here again. The caller has verified them.
+///
+/// # Errors
+/// [`ChainError::StraySignature`], or why the content does not read.
+pub fn assemble(kind: WalletKind, content: &[u8], made: &[Made<'_>]) -> Result<Assembled, ChainError> {
+    match (kind, made) {
+        (WalletKind::Psbt, _) => bitcoin::assemble(content, made),
+        (WalletKind::SolanaTransaction, _) => solana::assemble(content, made),
+        (WalletKind::BitcoinMessage, [one]) => bitcoin::assemble_proof(content, one),
+        (WalletKind::SolanaMessage, [one]) => solana::assemble_proof(content, one),
+        (WalletKind::BitcoinMessage | WalletKind::SolanaMessage, _) => Err(ChainError::StraySignature),
+    }
+}
+
+/// A memo as facts have it: text as it is, other bytes in hex.
+pub(crate) fn memo(bytes: &[u8]) -> String {
+    match std::str::from_utf8(bytes) {
+        Ok(text) if !text.is_empty() && !text.contains(char::is_control) => text.into(),
+        _ => bytes.iter().fold(String::from("0x"), |mut hex, byte| {
+            // Writing to a string does not fail.
+            let _ = write!(hex, "{byte:02x}");
+            hex
+        }),
+    }
+}

@@ -1,0 +1,182 @@
+//! PSBTs as the `bitcoin` crate writes them: what they say, and that Bitcoin Core's interpreter takes what is signed.
+
+mod change;
+mod refused;
+mod vectors;
+pub mod wallet;
+
+use bitcoin::consensus::deserialize;
+use bitcoin::psbt::raw;
+use bitcoin::{Psbt, TapNodeHash, TapSighashType, Transaction, hashes::Hash as _};
+use tally_chains::bitcoin::{Account, AddressType, PsbtFault, replacing};
+use tally_domain::facts::{Facts, SpendTerms};
+use tally_domain::{Edition, Network, Reason, Scheme, WalletKind};
+use wallet::*;
+
+#[test]
+fn each_type_of_address_is_spent_by_consensus_in_both_versions() {
+    use AddressType::*;
+    for kinds in [&[P2wpkh][..], &[P2shP2wpkh], &[P2pkh], &[P2tr, P2tr], &[P2wpkh, P2shP2wpkh, P2pkh]] {
+        let owner = Owner::of(kinds[0]);
+        let psbt = owner.payment(kinds);
+        let facts = owner.facts(&psbt);
+        assert_eq!(
+            (facts.payouts[0].to.as_str(), facts.payouts[0].amount, facts.fee),
+            (VENDOR, PAID, FEE),
+            "{kinds:?}"
+        );
+        assert_eq!((facts.kept.len(), facts.kept[0].path.to_string()), (1, "m/1/3".into()));
+        let signed = owner.sign(&psbt.serialize());
+        assert_valid(&psbt, &signed.transaction);
+        let tx: Transaction = deserialize(&signed.transaction).unwrap();
+        assert_eq!(signed.transaction_id, tx.compute_txid().to_string());
+        // The size is guessed with the longest signatures, which are a byte or two longer than most.
+        assert!(FEE.div_ceil(tx.vsize() as u64).abs_diff(facts.fee_rate) <= 1, "{} {}", tx.vsize(), facts.fee_rate);
+
+        // Nothing but the signatures is new, and nothing is final.
+        let mut answer = Psbt::deserialize(&signed.payload).unwrap();
+        for input in &mut answer.inputs {
+            assert_eq!(std::mem::take(&mut input.partial_sigs).len() + input.tap_key_sig.take().iter().count(), 1);
+        }
+        assert_eq!(answer, psbt);
+        assert_eq!(owner.sign(&signed.payload), signed, "signed again, it has no key twice");
+
+        let of_two = owner.sign(&version_two(&psbt, 0b111));
+        assert_eq!(of_two.transaction, signed.transaction);
+        assert_eq!(
+            of_two.payload,
+            version_two(&Psbt::deserialize(&signed.payload).unwrap(), 0b100),
+            "closed, of version 2"
+        );
+    }
+}
+
+#[test]
+fn consensus_refuses_what_was_changed_after_signing() {
+    let owner = Owner::of(AddressType::P2wpkh);
+    let psbt = owner.payment(&[AddressType::P2wpkh]);
+    let mut tx: Transaction = deserialize(&owner.sign(&psbt.serialize()).transaction).unwrap();
+    tx.output[0].value += bitcoin::Amount::ONE_SAT;
+    assert!(!is_valid(&psbt, &bitcoin::consensus::serialize(&tx)));
+}
+
+#[test]
+fn taproot_needs_no_previous_transactions_and_spends_outputs_with_scripts() {
+    let owner = Owner::of(AddressType::P2tr);
+    let mut psbt = owner.payment(&[AddressType::P2tr; 2]);
+    let scripts = TapNodeHash::from_byte_array([9; 32]);
+    let key = owner.key(&[0, 1]).x_only_public_key().0;
+    let locked = bitcoin::ScriptBuf::new_p2tr(&bitcoin::key::Secp256k1::new(), key, Some(scripts));
+    psbt.inputs.iter_mut().for_each(|input| input.non_witness_utxo = None);
+    psbt.inputs[0].sighash_type = Some(TapSighashType::All.into());
+    psbt.inputs[1].witness_utxo.as_mut().unwrap().script_pubkey = locked;
+    assert_eq!(owner.fault(&psbt.serialize()), PsbtFault::Foreign, "without the root of its scripts");
+    psbt.inputs[1].tap_merkle_root = Some(scripts);
+    let signed = owner.sign(&psbt.serialize());
+    assert_valid(&psbt, &signed.transaction);
+    let tx: Transaction = deserialize(&signed.transaction).unwrap();
+    assert_eq!(tx.input.iter().map(|input| input.witness[0].len()).collect::<Vec<_>>(), [65, 64]);
+}
+
+#[test]
+fn our_share_of_multisig_is_added_and_the_last_signature_makes_it_final() {
+    let signers = [Owner::seeded(1), Owner::seeded(2), Owner::seeded(3)];
+    for wrap in [Wrap::P2wsh, Wrap::P2shP2wsh, Wrap::P2sh] {
+        let psbt = shared_payment(&signers, wrap);
+        let first = signers[2].sign(&psbt.serialize());
+        assert_eq!((first.transaction.len(), first.transaction_id.as_str()), (0, ""));
+        assert_valid(&psbt, &signers[0].sign(&first.payload).transaction);
+
+        let mut stale = Psbt::deserialize(&first.payload).unwrap();
+        stale.unsigned_tx.output[0].value += bitcoin::Amount::ONE_SAT;
+        assert_eq!(signers[0].fault(&stale.serialize()), PsbtFault::CosignerSignature);
+        assert_eq!(Owner::seeded(4).fault(&psbt.serialize()), PsbtFault::Foreign);
+    }
+}
+
+#[test]
+fn key_paths_are_found_however_a_wallet_counts_them_and_unknown_fields_survive() {
+    let hardened = |step: u32| step | 1 << 31;
+    let owner = Owner { account: vec![44, 7], ..Owner::of(AddressType::P2wpkh) };
+    for origin in [vec![44, 7], vec![], vec![hardened(84), hardened(0), hardened(0)], vec![0]] {
+        let mut psbt = Owner { origin: Some(origin), ..owner.clone() }.payment(&[AddressType::P2wpkh; 2]);
+        psbt.inputs[1].unknown.insert(raw::Key { type_value: 0xf0, key: vec![1] }, vec![2]);
+        assert_eq!(owner.facts(&psbt).kept[0].path.to_string(), "m/44/7/1/3");
+        let signed = owner.sign(&psbt.serialize());
+        assert_valid(&psbt, &signed.transaction);
+        assert_eq!(Psbt::deserialize(&signed.payload).unwrap().inputs[1].unknown, psbt.inputs[1].unknown);
+    }
+    let other_account = Owner { account: vec![44, 8], ..owner.clone() };
+    assert_eq!(other_account.fault(&owner.payment(&[AddressType::P2wpkh]).serialize()), PsbtFault::Foreign);
+}
+
+#[test]
+fn a_hundred_inputs_are_signed_and_one_more_is_refused() {
+    let owner = Owner::of(AddressType::P2wpkh);
+    let psbt = owner.payment(&[AddressType::P2wpkh; 100]);
+    assert_valid(&psbt, &owner.sign(&psbt.serialize()).transaction);
+    let fault = owner.fault(&owner.payment(&[AddressType::P2wpkh; 101]).serialize());
+    assert_eq!(fault, PsbtFault::TooManyInputs { count: 101 });
+}
+
+#[test]
+fn a_replacement_counts_under_a_coin_that_both_spend() {
+    let owner = Owner::of(AddressType::P2wpkh);
+    let anchor = |psbt: &[u8]| match owner.decode(psbt).unwrap().facts {
+        Facts::Spend(tally_domain::facts::SpendFacts { terms: SpendTerms::Bitcoin { anchor, .. }, .. }) => anchor,
+        other => panic!("{other:?}"),
+    };
+    let [first, more, most] = [1, 9, 12].map(|coins| owner.payment(&vec![AddressType::P2wpkh; coins]).serialize());
+    assert_ne!(anchor(&more), anchor(&first), "a coin was added that sorts before the first");
+    let second = owner.sign(&replacing(&more, &first).unwrap()).payload;
+    assert_eq!([anchor(&second), anchor(&replacing(&most, &second).unwrap())], [anchor(&first); 2]);
+
+    assert!(matches!(replacing(&first, &more).unwrap_err().fault, PsbtFault::NoReplacement { .. }));
+    let mut lying = Psbt::deserialize(&second).unwrap();
+    lying.inputs.remove(0);
+    lying.unsigned_tx.input.remove(0);
+    lying.unsigned_tx.output[1].value -= bitcoin::Amount::from_sat(COIN);
+    assert!(matches!(owner.fault(&lying.serialize()), PsbtFault::NoReplacement { .. }), "nodes check the mark");
+}
+
+#[test]
+fn a_network_is_named_by_its_genesis_block_and_writes_its_own_addresses() {
+    use bitcoin::Network as Its;
+    let owner = Owner::of(AddressType::P2wpkh);
+    let psbt = owner.payment(&[AddressType::P2wpkh]).serialize();
+    let read = |edition, chain: &str| owner.wallet().decode(edition, WalletKind::Psbt, chain, &psbt);
+    let all = [
+        (Its::Bitcoin, "bc1"),
+        (Its::Testnet, "tb1"),
+        (Its::Testnet4, "tb1"),
+        (Its::Signet, "tb1"),
+        (Its::Regtest, "bcrt1"),
+    ];
+    for (network, (its, prefix)) in Network::ALL.into_iter().zip(all) {
+        let genesis = bitcoin::constants::genesis_block(its).block_hash().to_string();
+        assert_eq!(network.chain(), format!("bip122:{}", &genesis[..32]));
+        let Facts::Spend(facts) = read(Edition::Two, network.chain()).unwrap().facts else { panic!() };
+        assert!(facts.payouts[0].to.starts_with(prefix));
+    }
+    for chain in ["", "bitcoin", "eip155:1", "bip122:12a765e31ffd4059bada1e25190f6e98", Network::Solana.chain()] {
+        assert_eq!(read(Edition::Two, chain).unwrap_err().reason(), Reason::ChainMismatch, "{chain}");
+    }
+    assert_eq!(read(Edition::One, Network::Bitcoin.chain()).unwrap_err().reason(), Reason::ParameterRange);
+    let of_solana = tally_chains::Wallet { scheme: Scheme::Ed25519, ..owner.wallet() };
+    let refused = of_solana.decode(Edition::Two, WalletKind::Psbt, Network::Bitcoin.chain(), &psbt);
+    assert_eq!(refused.unwrap_err().reason(), Reason::KeyScheme);
+}
+
+#[test]
+fn a_key_in_an_hsm_is_one_address() {
+    let owner = Owner { has_children: false, ..Owner::of(AddressType::P2wpkh) };
+    let mut psbt = owner.payment(&[AddressType::P2wpkh; 2]);
+    psbt.inputs.iter_mut().for_each(|input| input.bip32_derivation.clear());
+    psbt.outputs[1].bip32_derivation.clear();
+    assert_eq!(owner.facts(&psbt).kept[0].path.to_string(), "m");
+    assert_valid(&psbt, &owner.sign(&psbt.serialize()).transaction);
+    let account = Account::new(&owner.wallet(), Network::Bitcoin).unwrap();
+    assert!(account.xpub().is_none() && !account.descriptor(AddressType::P2wpkh, "0").contains('*'));
+    let below = Owner { has_children: true, ..owner.clone() }.payment(&[AddressType::P2wpkh]);
+    assert_eq!(owner.fault(&below.serialize()), PsbtFault::Foreign);
+}

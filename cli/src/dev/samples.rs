@@ -1,0 +1,156 @@
+//! Transactions of Bitcoin and Solana for a key, as a wallet would build them, over coins and accounts that are made up: for
+//! the demo, for `tally bench`, and for trying (`tally dev samples`).
+
+use super::files::{BITCOIN_VENDORS, Mode, SOLANA_VENDOR, USDC_MINT, USDC_UNIT};
+use crate::key::wallet;
+use crate::output::Shown;
+use crate::profile::ProfileArg;
+use anyhow::Context as _;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use bitcoin::bip32::{ChildNumber, KeySource};
+use bitcoin::psbt::{Input, Output};
+use bitcoin::secp256k1::PublicKey;
+use bitcoin::{Address, Amount, OutPoint, Psbt, ScriptBuf, Sequence, Transaction, TxIn, TxOut, absolute, transaction};
+use serde_json::json;
+use std::path::PathBuf;
+use tally_chains::bitcoin::{Account, AddressType, address};
+use tally_chains::{Wallet, solana};
+use tally_domain::{DerivationPath, Digest, KeyName, Network, Scheme};
+
+/// What each coin is worth: 0.05 BTC.
+const COIN: u64 = 5_000_000;
+
+/// The fee for each input and output, in satoshis: about 10 for a virtual byte.
+const FEE_OF_PART: u64 = 500;
+
+/// An address of BIP-84's vectors, which is on no list.
+const STRANGER: &str = "bc1qcr8te4kr609gcawutmrza0j4xv80jy8z306fyu";
+
+/// `tally dev samples`
+#[derive(Debug, clap::Args)]
+pub struct Samples {
+    /// A key for transactions: of scheme ed25519 for Solana, else for Bitcoin.
+    key: KeyName,
+    /// The directory for the files.
+    #[arg(long, value_name = "DIR", default_value = ".")]
+    out: PathBuf,
+}
+
+impl Samples {
+    /// Runs it.
+    pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<Shown> {
+        let wallet = wallet(&profile.client()?.key(&self.key).await?, &DerivationPath::default())?;
+        let files = if wallet.scheme == Scheme::Ed25519 {
+            [("usdc-250.solana", usdc_transfer(&wallet, 250)?), ("usdc-2500.solana", usdc_transfer(&wallet, 2_500)?)]
+        } else {
+            let pay = |change| psbt(&wallet, 0, 2, [1_000_000, 6_000_000], change);
+            [("vendors.psbt", pay(Change::Own)?), ("false-change.psbt", pay(Change::Elsewhere)?)]
+        };
+        std::fs::create_dir_all(&self.out).with_context(|| format!("cannot make {}", self.out.display()))?;
+        let mut paths = Vec::new();
+        for (name, bytes) in files {
+            crate::disk::create(&self.out.join(name), format!("{}\n", BASE64_STANDARD.encode(bytes)), Mode::Public)?;
+            paths.push(self.out.join(name).display().to_string());
+        }
+        Ok(Shown::done(paths.join("\n"), json!({ "files": paths })))
+    }
+}
+
+/// Where the output that is marked as change goes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Change {
+    Own,
+    Elsewhere,
+}
+
+fn script(address: &str) -> anyhow::Result<ScriptBuf> {
+    Ok(address.parse::<Address<_>>()?.assume_checked().script_pubkey())
+}
+
+/// Pays both vendors out of so many coins. Another `number` has other coins.
+pub fn psbt(wallet: &Wallet, number: u64, coins: u32, paid: [u64; 2], change: Change) -> anyhow::Result<Vec<u8>> {
+    let (kind, fingerprint) =
+        (AddressType::usual(wallet.scheme), Account::new(wallet, Network::Bitcoin)?.fingerprint().parse()?);
+    let own = |steps: [u32; 2]| -> anyhow::Result<(PublicKey, KeySource, ScriptBuf)> {
+        let steps = if wallet.chain_code.is_some() { steps.to_vec() } else { Vec::new() };
+        let key = wallet.key_at(&DerivationPath::new(steps.clone())?).context("the key has no such child")?;
+        let origin = (fingerprint, steps.into_iter().map(ChildNumber::from).collect());
+        Ok((PublicKey::from_slice(&key)?, origin, script(&address(&key, kind, Network::Bitcoin)?)?))
+    };
+    let pay = |satoshis, script_pubkey| TxOut { value: Amount::from_sat(satoshis), script_pubkey };
+    let transaction = |input, output| Transaction {
+        version: transaction::Version::TWO,
+        lock_time: absolute::LockTime::ZERO,
+        input,
+        output,
+    };
+    let (mut spent, mut inputs) = (Vec::new(), Vec::new());
+    for index in 0..coins {
+        let (key, origin, script) = own([0, index])?;
+        let before =
+            TxIn { script_sig: number.to_le_bytes().to_vec().into(), sequence: Sequence(index), ..TxIn::default() };
+        let previous = transaction(vec![before], vec![pay(COIN, script.clone())]);
+        spent.push(TxIn {
+            previous_output: OutPoint::new(previous.compute_txid(), 0),
+            sequence: Sequence::ENABLE_RBF_NO_LOCKTIME,
+            ..TxIn::default()
+        });
+        let mut input =
+            Input { witness_utxo: Some(pay(COIN, script)), non_witness_utxo: Some(previous), ..Input::default() };
+        if kind == AddressType::P2tr {
+            input.tap_key_origins.insert(key.into(), (Vec::new(), origin));
+        } else {
+            input.bip32_derivation.insert(key, origin);
+        }
+        inputs.push(input);
+    }
+    let (key, origin, back) = own([1, 0])?;
+    let rest = u64::from(coins) * (COIN - FEE_OF_PART) - 3 * FEE_OF_PART - paid.iter().sum::<u64>();
+    let vendors = BITCOIN_VENDORS.into_iter().zip(paid).map(|(vendor, satoshis)| Ok(pay(satoshis, script(vendor)?)));
+    let back = if change == Change::Own { Ok(back) } else { script(STRANGER) };
+    let outputs = vendors.chain([back.map(|back| pay(rest, back))]).collect::<anyhow::Result<_>>()?;
+    let mut marked = Output::default();
+    if kind == AddressType::P2tr {
+        marked.tap_key_origins.insert(key.into(), (Vec::new(), origin));
+    } else {
+        marked.bip32_derivation.insert(key, origin);
+    }
+    let unsigned = Psbt::from_unsigned_tx(transaction(spent, outputs))?;
+    Ok(Psbt { inputs, outputs: vec![Output::default(), Output::default(), marked], ..unsigned }.serialize())
+}
+
+/// Pays the vendor USDC from the key's own address, under a durable nonce, and creates the vendor's token account if it is
+/// missing.
+pub fn usdc_transfer(wallet: &Wallet, whole: u64) -> anyhow::Result<Vec<u8>> {
+    let own: [u8; 32] = wallet.public_key.as_slice().try_into()?;
+    let (vendor, mint) = (solana::parse_address(SOLANA_VENDOR)?, solana::parse_address(USDC_MINT)?);
+    let tokens_of = |owner| solana::token_account(owner, &mint).context("there is no such token account");
+    let nonce = Digest::of(&whole.to_le_bytes()).0;
+    let mut accounts = vec![own, Digest::of(&own).0, tokens_of(&own)?, tokens_of(&vendor)?, vendor, mint];
+    for program in [
+        "SysvarRecentB1ockHashes11111111111111111111",
+        "11111111111111111111111111111111",
+        "TokenkegQfeZyiNwAJbNbGKPFXCWuBvf9Ss623VQ5DA",
+        "ATokenGPvbdGVxr1b2hvZbsiqW5xWH25efTNsLJA8knL",
+    ] {
+        accounts.push(solana::parse_address(program)?);
+    }
+    // Each is its program, and its accounts and data behind their numbers.
+    let advance_nonce = [7, 3, 1, 6, 0, 4, 4, 0, 0, 0];
+    let create_if_missing = [9, 6, 0, 3, 4, 5, 7, 8, 1, 1];
+    let transfer_checked = [&[8, 4, 2, 5, 3, 0, 10, 12][..], &(whole * USDC_UNIT).to_le_bytes(), &[6]].concat();
+    // One signer, and the last six of ten accounts are only read.
+    let header = [1, 0, 6, 10];
+    let parts = [
+        &[1][..],
+        &[0; 64],
+        &header,
+        accounts.as_flattened(),
+        &nonce,
+        &[3],
+        &advance_nonce,
+        &create_if_missing,
+        &transfer_checked,
+    ];
+    Ok(parts.concat())
+}

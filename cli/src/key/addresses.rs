@@ -1,0 +1,278 @@
+//! `tally key address|addresses|xpub|descriptor`: where a key is paid, and what a watch-only wallet needs.
+
+use crate::input;
+use crate::output::{Out, Shown, Usage, field};
+use anyhow::{Context as _, ensure};
+use clap::ValueEnum as _;
+use serde_json::{Value, json};
+use tally_chains::bitcoin::{self, Account, AddressType};
+use tally_chains::{INDEX_MAX, Wallet, evm_address, solana};
+use tally_client::{Client, KeyBacking, KeyInfo};
+use tally_domain::key::end::EndState;
+use tally_domain::{DerivationPath, Digest, KeyName, Network, Purpose, Scheme};
+
+/// Most addresses that one command prints: each takes a step of derivation, and a line.
+const COUNT_MAX: u32 = 100_000;
+
+/// Chains, by how they write addresses.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum Chain {
+    /// EIP-55.
+    Evm,
+    /// Bitcoin's main network.
+    Bitcoin,
+    /// Its testnet3; signet and testnet4 write addresses alike.
+    BitcoinTestnet,
+    /// Its testnet4.
+    BitcoinTestnet4,
+    /// Its signets.
+    BitcoinSignet,
+    /// Bitcoin Core's local network.
+    BitcoinRegtest,
+    /// Solana's main network.
+    Solana,
+    /// Its devnet.
+    SolanaDevnet,
+    /// Its testnet.
+    SolanaTestnet,
+}
+
+impl Chain {
+    fn network(self) -> Option<Network> {
+        Network::parse(self.to_possible_value()?.get_name())
+    }
+}
+
+/// The type of a Bitcoin address.
+#[derive(Debug, clap::Args)]
+pub struct Type {
+    /// Of Bitcoin: p2wpkh (the default), p2sh-p2wpkh or p2pkh for ECDSA; p2tr for Taproot.
+    #[arg(long = "type", value_name = "TYPE", value_parser = |text: &str| AddressType::parse(text).ok_or("p2wpkh, p2sh-p2wpkh, p2pkh or p2tr"))]
+    kind: Option<AddressType>,
+}
+
+/// A key, or an account below it.
+#[derive(Debug, clap::Args)]
+pub struct OfAccount {
+    /// The key's name.
+    name: KeyName,
+    /// An account below the key, such as m/1. Sign for it with the same --path.
+    #[arg(long, value_parser = input::path, default_value = "m")]
+    path: DerivationPath,
+}
+
+/// `tally key addresses`
+#[derive(Debug, clap::Args)]
+pub struct Addresses {
+    #[command(flatten)]
+    account: OfAccount,
+    /// The first index.
+    #[arg(long, default_value_t = 0)]
+    from: u32,
+    /// How many.
+    #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=i64::from(COUNT_MAX)))]
+    count: u32,
+    /// Those for change, 1/i, in the place of those that receive, 0/i.
+    #[arg(long)]
+    change: bool,
+    /// How the chain writes addresses. Without it the key's network; of a key that has none Solana for Ed25519, else Bitcoin.
+    #[arg(long, value_enum)]
+    chain: Option<Chain>,
+    #[command(flatten)]
+    kind: Type,
+}
+
+/// How the addresses of a key are written.
+#[derive(Clone, Copy)]
+enum Form {
+    Evm,
+    Bitcoin(Network, AddressType),
+    Solana(Network),
+}
+
+impl Form {
+    /// Refuses an address from which the key could not spend.
+    fn of(key: &KeyInfo, scheme: Scheme, network: Option<Network>, kind: &Type) -> Result<Self, Usage> {
+        let no = |why: String| Err(Usage(format!("key {} has no such address: {why}", key.name)));
+        let main = network.map(Network::main);
+        let (fits, takes) = match main {
+            None => (
+                scheme == Scheme::EcdsaSecp256k1,
+                "EVM chains take keys of scheme ecdsa-secp256k1; try --chain bitcoin or solana",
+            ),
+            Some(Network::Solana) => (scheme == Scheme::Ed25519, "Solana takes keys of scheme ed25519"),
+            Some(_) => {
+                (scheme != Scheme::Ed25519, "Bitcoin takes keys of scheme ecdsa-secp256k1 or schnorr-secp256k1-taproot")
+            }
+        };
+        let own = key.network.as_deref().or(main.map(Network::chain)).map(|own| (own, Network::of_chain(own)));
+        match (network, own) {
+            _ if !fits => return no(takes.into()),
+            (None, Some((_, Some(own)))) => return no(format!("it belongs to {own}; give --chain {own}")),
+            (Some(_), _) if key.purpose != Purpose::Transaction && scheme != Scheme::Taproot => {
+                return no(format!("its purpose is {}, and only a key for transactions spends", key.purpose));
+            }
+            (Some(asked), Some((chain, own))) if key.purpose == Purpose::Transaction && own != Some(asked) => {
+                return no(format!("it belongs to {} (networks.toml)", own.map_or(chain, |own| own.name())));
+            }
+            _ => {}
+        }
+        Ok(match (network, kind.kind) {
+            (Some(network), kind) if main == Some(Network::Bitcoin) => match kind.unwrap_or(AddressType::usual(scheme))
+            {
+                kind if AddressType::of(scheme).contains(&kind) => Self::Bitcoin(network, kind),
+                kind => return no(format!("a key of scheme {scheme} does not spend {}", kind.as_str())),
+            },
+            (_, Some(_)) => return no("--type is for Bitcoin".into()),
+            (Some(network), None) => Self::Solana(network),
+            (None, None) => Self::Evm,
+        })
+    }
+
+    fn address(self, public_key: &[u8]) -> anyhow::Result<String> {
+        Ok(match self {
+            Self::Evm => evm_address(public_key)?,
+            Self::Bitcoin(network, kind) => bitcoin::address(public_key, kind, network)?,
+            Self::Solana(_) => solana::address(public_key),
+        })
+    }
+
+    fn chain(self) -> &'static str {
+        match self {
+            Self::Evm => "evm",
+            Self::Bitcoin(network, _) | Self::Solana(network) => network.name(),
+        }
+    }
+
+    fn kind(self) -> Option<&'static str> {
+        if let Self::Bitcoin(_, kind) = self { Some(kind.as_str()) } else { None }
+    }
+}
+
+/// The public root of a key, with an account below it.
+pub fn wallet(key: &KeyInfo, account: &DerivationPath) -> anyhow::Result<Wallet> {
+    let no_chain =
+        || Usage(format!("key {} has no address: no chain here has its scheme, {}", key.name, key.backing.scheme()));
+    let (scheme, public_key, chain_code) = match &key.backing {
+        KeyBacking::Threshold { scheme, xpub: Some(xpub), .. } => {
+            let root: bip32::XPub = xpub.parse().context("the node's xpub does not read")?;
+            (*scheme, root.to_bytes().to_vec(), Some(Digest(root.attrs().chain_code)))
+        }
+        KeyBacking::Threshold { scheme, chain_code, .. } => (*scheme, key.public_key.clone(), *chain_code),
+        KeyBacking::Hsm { public_key, .. } if account.is_root() => {
+            return Ok(Wallet::of_hsm(public_key).ok_or_else(no_chain)?);
+        }
+        KeyBacking::Hsm { .. } => return Err(Usage(ONE_ADDRESS.into()).into()),
+        KeyBacking::Kek { .. } => return Err(no_chain().into()),
+    };
+    Ok(Wallet { scheme, public_key, chain_code, account: account.clone() })
+}
+
+const ONE_ADDRESS: &str = "a key in an HSM has no children, and so one address: `tally key address` without --path";
+
+fn warn_if_ended(key: &KeyInfo, out: Out) {
+    if EndState::parse(&key.state).is_some() {
+        out.note(&format!("key {} is {}: what is sent to this address is lost", key.name, key.state));
+    }
+}
+
+/// `tally key address`
+pub async fn one(
+    client: &Client,
+    name: &KeyName,
+    path: &DerivationPath,
+    chain: Chain,
+    kind: &Type,
+    out: Out,
+) -> anyhow::Result<Shown> {
+    let (child, key) = (client.derive(name, path).await?, client.key(name).await?);
+    if chain == Chain::Evm && child.evm_address.is_none() {
+        let what =
+            "the key has no EVM address: keys of scheme ecdsa-secp256k1 do, in an HSM only those for transactions";
+        return Err(Usage(format!("{what}; for another chain give --chain bitcoin or --chain solana")).into());
+    }
+    let wallet = wallet(&key, path)?;
+    let form = Form::of(&key, wallet.scheme, chain.network(), kind)?;
+    let address = form.address(&wallet.key_at(path).context("the key has no such child")?)?;
+    warn_if_ended(&key, out);
+    let is_watched = matches!(path.steps(), [.., 0 | 1, _]) || wallet.chain_code.is_none();
+    if form.kind().is_some() && key.purpose == Purpose::Transaction && !is_watched {
+        out.note("no wallet with the key's descriptor finds coins at this path; `tally key addresses` lists those that it does");
+    }
+    let json = json!({
+        "key": name.as_str(), "path": path.to_string(), "chain": form.chain(), "type": form.kind(), "address": address,
+        "public_key": hex::encode(child.public_key), "state": key.state,
+    });
+    Ok(Shown::done(address, json))
+}
+
+impl Addresses {
+    /// Runs it. Nodes are asked for the root alone.
+    pub async fn run(self, client: &Client, out: Out) -> anyhow::Result<Shown> {
+        let (key, account) = (client.key(&self.account.name).await?, &self.account.path);
+        let wallet = wallet(&key, account)?;
+        ensure!(wallet.chain_code.is_some(), Usage(ONE_ADDRESS.into()));
+        let own = key.network.as_deref().map_or(Some(wallet.main_network()), Network::of_chain);
+        let form = Form::of(&key, wallet.scheme, self.chain.map_or(own, Chain::network), &self.kind)?;
+        let (mut lines, mut listed) = (Vec::new(), Vec::<Value>::new());
+        for index in self.from..self.from.saturating_add(self.count).max(self.from) {
+            let path = DerivationPath::new([account.steps(), &[self.change.into(), index]].concat());
+            let path = path.map_err(|e| Usage(e.to_string()))?;
+            let address = form.address(&wallet.key_at(&path).context("the key has no such child")?)?;
+            lines.push(format!("{path:<12} {address}", path = path.to_string()));
+            listed.push(json!({ "path": path.to_string(), "address": address }));
+        }
+        warn_if_ended(&key, out);
+        if form.kind().is_some() && self.from.saturating_add(self.count) > INDEX_MAX + 1 {
+            out.note(&format!("coins beyond index {INDEX_MAX} can be spent, but nodes send no change there"));
+        }
+        let json = json!({ "key": key.name.as_str(), "chain": form.chain(), "type": form.kind(), "addresses": listed });
+        Ok(Shown::done(lines.join("\n"), json))
+    }
+}
+
+impl OfAccount {
+    async fn read(&self, client: &Client, kind: &Type, out: Out) -> anyhow::Result<(Account, Network, AddressType)> {
+        let key = client.key(&self.name).await?;
+        let wallet = wallet(&key, &self.path)?;
+        let Form::Bitcoin(network, kind) = Form::of(&key, wallet.scheme, Some(key.network_of(Network::Bitcoin)), kind)?
+        else {
+            anyhow::bail!("the key has no addresses of Bitcoin");
+        };
+        if self.path.steps().len() + 2 > DerivationPath::MAX_DEPTH {
+            return Err(Usage("an account has at most 3 steps: branch and index are the last two of 5".into()).into());
+        }
+        warn_if_ended(&key, out);
+        Ok((Account::new(&wallet, network)?, network, kind))
+    }
+
+    /// `tally key xpub`
+    pub async fn xpub(self, client: &Client, out: Out) -> anyhow::Result<Shown> {
+        let (account, network, _) = self.read(client, &Type { kind: None }, out).await?;
+        let xpub = account.xpub().ok_or_else(|| Usage(ONE_ADDRESS.into()))?;
+        let json = json!({
+            "key": self.name.as_str(), "path": self.path.to_string(), "chain": network.name(), "xpub": xpub,
+            "fingerprint": account.fingerprint(), "with_origin": account.with_origin(),
+        });
+        Ok(Shown::done(xpub, json))
+    }
+
+    /// `tally key descriptor`
+    pub async fn descriptor(self, client: &Client, kind: &Type, out: Out) -> anyhow::Result<Shown> {
+        let (account, network, kind) = self.read(client, kind, out).await?;
+        let [both, receive, change] = ["<0;1>", "0", "1"].map(|branch| account.descriptor(kind, branch));
+        let (usual, electrum) = (account.descriptor_with_usual_origin(kind), account.slip132(kind));
+        let mut lines = vec![both.clone()];
+        if account.xpub().is_some() {
+            lines.extend([field("receive", &receive), field("change", &change), field("for Sparrow", &usual)]);
+            lines.extend(electrum.iter().map(|key| field("for Electrum", key)));
+        }
+        lines.extend((kind != AddressType::P2tr).then(|| field("as a cosigner", account.with_origin())));
+        let json = json!({
+            "key": self.name.as_str(), "path": self.path.to_string(), "chain": network.name(), "type": kind.as_str(),
+            "descriptor": both, "receive": receive, "change": change, "with_usual_origin": usual, "slip132": electrum,
+            "cosigner": account.with_origin(),
+        });
+        Ok(Shown::done(lines.join("\n"), json))
+    }
+}

@@ -1,0 +1,205 @@
+//! PSBTs and transactions of Solana as wallets and people save them: binary, Base64, hex or Base58, alone, in lines, or in
+//! the JSON of a wallet's answer.
+
+use crate::input;
+use crate::output::Usage;
+use base64::Engine as _;
+use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
+use serde_json::Value;
+use std::path::Path;
+use tally_chains::bitcoin::PSBT_MAX_BYTES;
+use tally_chains::solana;
+use tally_domain::text;
+
+/// Largest file: the largest PSBT as hex in UTF-16, in lines.
+const FILE_MAX_BYTES: u64 = 5 * PSBT_MAX_BYTES as u64;
+
+/// Most of a file that may hold a transaction of Solana, of 1,232 bytes: reading Base58 takes the square of its length.
+const SOLANA_FILE_MAX_BYTES: u64 = 16 * 1024;
+
+const MAGIC: &[u8] = b"psbt\xff";
+
+/// The members under which wallets and RPC servers answer with a transaction.
+const MEMBERS: [&str; 6] = ["psbt", "transaction", "serializedTransaction", "base64", "message", "result"];
+
+/// Chat programs and links drop the padding.
+const BASE64: GeneralPurpose = GeneralPurpose::new(
+    &base64::alphabet::STANDARD,
+    GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
+);
+
+/// How bytes are written in a file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Encoding {
+    Binary,
+    Base64,
+    Hex,
+    Base58,
+}
+
+impl Encoding {
+    /// The file for these bytes.
+    pub fn write(self, bytes: &[u8]) -> Vec<u8> {
+        let text = match self {
+            Self::Binary => return bytes.to_vec(),
+            Self::Base64 => BASE64.encode(bytes),
+            Self::Hex => hex::encode(bytes),
+            Self::Base58 => bs58::encode(bytes).into_string(),
+        };
+        format!("{text}\n").into_bytes()
+    }
+
+    fn read(self, text: &str) -> Option<Vec<u8>> {
+        match self {
+            Self::Binary => None,
+            Self::Base64 => BASE64.decode(text).ok(),
+            Self::Hex => hex::decode(text.to_ascii_lowercase().trim_start_matches("0x")).ok(),
+            Self::Base58 => bs58::decode(text).into_vec().ok(),
+        }
+    }
+}
+
+/// Reads the file of `--psbt`.
+pub(super) fn psbt(path: &Path) -> anyhow::Result<(Vec<u8>, Encoding)> {
+    let file = input::read_most(path, FILE_MAX_BYTES)?;
+    Ok(psbt_in(file).map_err(|why| Usage(format!("{}: {why}", path.display())))?)
+}
+
+/// Reads the file of `--solana-tx`.
+pub(super) fn solana(path: &Path) -> anyhow::Result<(Vec<u8>, Encoding)> {
+    let file = input::read_most(path, SOLANA_FILE_MAX_BYTES)?;
+    Ok(solana_in(file).map_err(|why| Usage(format!("{}: {why}", path.display())))?)
+}
+
+fn psbt_in(file: Vec<u8>) -> Result<(Vec<u8>, Encoding), String> {
+    let (bytes, encoding) = if file.starts_with(MAGIC) {
+        (file, Encoding::Binary)
+    } else if text::without_mark(&file).starts_with(b"psbt") && !file.is_ascii() {
+        return Err("this binary PSBT was changed by a program that took it for text; export it again".into());
+    } else {
+        psbt_in_text(&words(&file)?)?
+    };
+    if bytes.len() > PSBT_MAX_BYTES {
+        return Err(format!("the PSBT is larger than {} MiB; spend fewer coins at once", PSBT_MAX_BYTES >> 20));
+    }
+    Ok((bytes, encoding))
+}
+
+/// What stands before the PSBT is a title; all that follows belongs to it.
+fn psbt_in_text(words: &[String]) -> Result<(Vec<u8>, Encoding), String> {
+    let begins = |word: &String| {
+        let start = word.chars().take(12).collect::<String>().to_ascii_lowercase();
+        let is_hex = start.trim_start_matches("0x").starts_with("70736274ff");
+        if word.starts_with("cHNidP") { Some(Encoding::Base64) } else { is_hex.then_some(Encoding::Hex) }
+    };
+    let starts: Vec<_> = words.iter().enumerate().filter_map(|(at, word)| Some((at, begins(word)?))).collect();
+    let other = |start: &str| words.iter().any(|word| word.to_ascii_lowercase().starts_with(start));
+    let (at, encoding) = match starts.as_slice() {
+        [one] => *one,
+        [] if other("chnidp") => return Err("the capitals of this Base64 were changed; export the PSBT again".into()),
+        [] if other("01000000") || other("02000000") => {
+            return Err("this is a raw transaction, which does not say what its coins are worth; export a PSBT".into());
+        }
+        [] => {
+            return Err(
+                "there is no PSBT in it: that begins with `psbt`, as Base64 with cHNidP, as hex with 70736274ff".into(),
+            );
+        }
+        _ => return Err("there are several PSBTs in it; sign one at a time".into()),
+    };
+    let bytes = encoding.read(&words.get(at..).unwrap_or_default().concat());
+    Ok((bytes.ok_or(format!("the PSBT's {encoding:?} is cut off, or other text is within or behind it"))?, encoding))
+}
+
+/// Its bytes have no mark, so that the one reading counts that gives a transaction.
+fn solana_in(file: Vec<u8>) -> Result<(Vec<u8>, Encoding), String> {
+    if solana::is_framed(&file) {
+        return Ok((file, Encoding::Binary));
+    }
+    let none = "there is no transaction of Solana in it, legacy or of version 0: binary, Base64, Base58 or hex, of at most \
+                1,232 bytes, with nothing behind it";
+    let words = words(&file).map_err(|why| format!("{none} ({why})"))?;
+    // A title has few words.
+    let texts = (0..words.len().min(32)).map(|title| words.get(title..).unwrap_or_default().concat());
+    let mut found = texts.flat_map(|text| {
+        [Encoding::Hex, Encoding::Base64, Encoding::Base58].map(|encoding| Some((encoding.read(&text)?, encoding)))
+    });
+    let read = found.find_map(|read| read.filter(|(bytes, _)| solana::is_framed(bytes)));
+    let is_one = |word: &String| {
+        [Encoding::Hex, Encoding::Base64].iter().any(|e| e.read(word).is_some_and(|b| solana::is_framed(&b)))
+    };
+    if words.iter().filter(|word| is_one(word)).count() > 1 {
+        return Err("there are several transactions in it; sign one at a time".into());
+    }
+    read.ok_or_else(|| none.into())
+}
+
+/// The words of a text file, without quotes; of JSON the one text under a known member.
+fn words(file: &[u8]) -> Result<Vec<String>, String> {
+    let text = text::read(file).map_err(|e| e.to_string())?;
+    if let Ok(mut json) = serde_json::from_str::<Value>(&text) {
+        while let Some(inner) = MEMBERS.iter().find_map(|member| json.get(member)) {
+            json = inner.clone();
+        }
+        if let Value::String(text) = json {
+            return Ok(vec![text]);
+        }
+    }
+    let words = text.split(|c: char| c.is_whitespace() || matches!(c, '"' | '\'' | ',' | ';' | ':'));
+    Ok(words.filter(|word| !word.is_empty()).map(String::from).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn saved(text: &str) -> [Vec<u8>; 7] {
+        let lines: Vec<_> = text.as_bytes().chunks(64).map(|line| String::from_utf8_lossy(line)).collect();
+        [
+            text.into(),
+            format!("\u{feff}{text}\r\n").into(),
+            format!("Payment of May:\n\n{}\n", lines.join("\r\n")).into(),
+            format!("\"{text}\"").into(),
+            format!("{{\"result\": {{\"psbt\": \"{}\", \"fee\": 0.1}}}}", text.replace('/', "\\/")).into(),
+            [0xff, 0xfe].into_iter().chain(text.encode_utf16().flat_map(u16::to_le_bytes)).collect(),
+            text.trim_end_matches('=').into(),
+        ]
+    }
+
+    #[test]
+    fn a_psbt_is_read_as_people_save_it_and_answered_alike() {
+        let psbt = [MAGIC, &[0xfb; 200]].concat();
+        assert_eq!(psbt_in(psbt.clone()), Ok((psbt.clone(), Encoding::Binary)));
+        for encoding in [Encoding::Base64, Encoding::Hex] {
+            for file in saved(String::from_utf8(encoding.write(&psbt)).unwrap().trim()) {
+                assert_eq!(psbt_in(file), Ok((psbt.clone(), encoding)));
+            }
+        }
+        let text = BASE64.encode(&psbt);
+        for (file, why) in [
+            (format!("{text}\n{text}"), "several PSBTs"),
+            (format!("{text}\nThank you!"), "other text"),
+            (text.to_uppercase(), "capitals"),
+            ("0200000001ab".into(), "raw transaction"),
+            (String::from_utf8_lossy(&psbt).into(), "took it for text"),
+            (String::new(), "no PSBT"),
+        ] {
+            assert!(psbt_in(file.into()).unwrap_err().contains(why), "{why}");
+        }
+    }
+
+    #[test]
+    fn a_transaction_of_solana_is_read_as_people_save_it() {
+        let message = [&[1, 0, 1, 2][..], &[7; 32], &[0; 32], &[9; 32], &[1, 1, 1, 0, 0]].concat();
+        for bytes in [[&[1][..], &[0; 64], &message].concat(), message] {
+            assert_eq!(solana_in(bytes.clone()), Ok((bytes.clone(), Encoding::Binary)));
+            for encoding in [Encoding::Base64, Encoding::Hex, Encoding::Base58] {
+                for file in saved(String::from_utf8(encoding.write(&bytes)).unwrap().trim()) {
+                    assert_eq!(solana_in(file), Ok((bytes.clone(), encoding)));
+                }
+            }
+            assert!(solana_in(Encoding::Base64.write(&bytes).repeat(2)).unwrap_err().contains("several"));
+            assert!(solana_in(Encoding::Base64.write(&bytes[1..])).unwrap_err().contains("no transaction"));
+        }
+    }
+}

@@ -1,0 +1,171 @@
+//! Orders for Bitcoin and Solana, and what is shown of their results.
+
+use super::encoded::{self, Encoding};
+use crate::input;
+use crate::output::{Usage, field};
+use anyhow::Context as _;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use serde_json::{Value, json};
+use std::path::Path;
+use std::time::Duration;
+use tally_chains::bitcoin::{AddressType, address, replacing};
+use tally_chains::{Wallet, solana};
+use tally_client::{Client, Order, RequestState, Signed};
+use tally_domain::solana::SolanaTransaction;
+use tally_domain::{DerivationPath, Intent, KeyName, Network, RequestId, WalletKind};
+
+/// After this time no blockhash is good any more: 150 blocks take 60 to 90 seconds.
+const BLOCKHASH_LIFE: Duration = Duration::from_secs(120);
+
+/// What a request for Bitcoin or Solana may add to its file.
+#[derive(Debug, clap::Args)]
+pub struct Hints {
+    /// The network of Bitcoin or Solana, such as bitcoin-signet or solana-devnet; nodes refuse any but the key's. Without it
+    /// the key's.
+    #[arg(long, value_parser = input::network)]
+    network: Option<Network>,
+    /// The request whose transaction this PSBT replaces with a higher fee: limits count only what leaves in addition.
+    #[arg(long, value_parser = input::request_id, value_name = "HEX32", requires = "psbt")]
+    replaces: Option<RequestId>,
+    /// A child that signs the transaction of Solana, where several do; once for each. Without it the one of --path.
+    #[arg(long, value_parser = input::path, value_name = "PATH", requires = "solana_tx")]
+    signer: Vec<DerivationPath>,
+    /// The wallet whose token account is paid, if the transaction does not create that account; once for each.
+    #[arg(long, value_parser = solana_address, value_name = "ADDRESS", requires = "solana_tx")]
+    payee: Vec<String>,
+    /// The mint of a transfer of tokens that names none; once for each.
+    #[arg(long, value_parser = solana_address, value_name = "ADDRESS", requires = "solana_tx")]
+    mint: Vec<String>,
+}
+
+fn solana_address(text: &str) -> Result<String, String> {
+    solana::parse_address(text).map(|_| text.to_owned()).map_err(|e| e.to_string())
+}
+
+/// An order, and what was learned of its file.
+pub struct Read {
+    pub order: Order,
+    /// How the file was written; the answer is written alike.
+    pub encoding: Encoding,
+    /// What the user should know.
+    pub notes: Vec<String>,
+}
+
+impl From<Order> for Read {
+    fn from(order: Order) -> Self {
+        Self { order, encoding: Encoding::Base64, notes: Vec::new() }
+    }
+}
+
+impl Hints {
+    /// Refuses a network beside content of neither chain.
+    pub(super) fn check_unused(&self) -> Result<(), Usage> {
+        self.network.map_or(Ok(()), |_| Err(Usage("--network is for Bitcoin and Solana alone; leave it out".into())))
+    }
+
+    pub(super) async fn order(
+        &self,
+        client: &Client,
+        key: KeyName,
+        kind: WalletKind,
+        file: &Path,
+    ) -> anyhow::Result<Read> {
+        let (bytes, encoding) = match kind {
+            WalletKind::Psbt => encoded::psbt(file)?,
+            WalletKind::SolanaTransaction => encoded::solana(file)?,
+            WalletKind::BitcoinMessage | WalletKind::SolanaMessage => (input::read(file)?, Encoding::Base64),
+        };
+        let main = Wallet::main_network_of(kind);
+        let network = match self.network {
+            Some(network) => network,
+            None => client.key(&key).await?.network_of(main),
+        };
+        let mut notes = Vec::new();
+        let order = match kind {
+            WalletKind::Psbt => Order::sign_psbt(key, network, self.marked(client, bytes).await?),
+            WalletKind::BitcoinMessage => Order::sign_bitcoin_message(key, network, bytes),
+            WalletKind::SolanaMessage => Order::sign_solana_message(key, network, bytes),
+            WalletKind::SolanaTransaction => {
+                let (signers, payees, mints) = (self.signer.clone(), self.payee.clone(), self.mint.clone());
+                let content = SolanaTransaction { transaction: bytes, signers, payees, mints };
+                let order = Order::sign_solana(key, network, &content);
+                let expires = solana::expires(&content.to_bytes());
+                notes.extend(expires.then(|| blockhash_note(file)));
+                if expires { order.valid_for(BLOCKHASH_LIFE.as_secs() * 1_000) } else { order }
+            }
+        };
+        Ok(Read { order, encoding, notes })
+    }
+
+    /// The PSBT, with the mark of a replacement if it is one.
+    async fn marked(&self, client: &Client, psbt: Vec<u8>) -> anyhow::Result<Vec<u8>> {
+        let Some(id) = self.replaces else { return Ok(psbt) };
+        match client.find_request(id).await?.state {
+            RequestState::Completed(Some(earlier)) if earlier.format == Some(WalletKind::Psbt) => {
+                Ok(replacing(&psbt, &earlier.signed_payload).map_err(|e| Usage(format!("PSBT: {e}")))?)
+            }
+            _ => Err(Usage(format!("request {id} has no signed PSBT that this one could replace")).into()),
+        }
+    }
+}
+
+/// No node knows the chain, but a blockhash is older than the file that has it.
+fn blockhash_note(file: &Path) -> String {
+    match file.metadata().and_then(|file| file.modified()).ok().and_then(|written| written.elapsed().ok()) {
+        Some(age) if age > BLOCKHASH_LIFE => {
+            format!("ITS BLOCKHASH HAS EXPIRED: the file is {} minutes old; build it anew", age.as_secs() / 60)
+        }
+        _ => "send it at once: its blockhash expires 60 to 90 seconds after it was fetched".into(),
+    }
+}
+
+/// What a result has for other programs, by the names that they have for it.
+fn parts(kind: WalletKind, signed: &Signed) -> Vec<(&'static str, String)> {
+    let payload = BASE64_STANDARD.encode(&signed.signed_payload);
+    let mut parts = match kind {
+        // Lists of requests have no payloads.
+        _ if signed.signed_payload.is_empty() => Vec::new(),
+        WalletKind::Psbt => vec![("psbt", payload)],
+        WalletKind::SolanaTransaction => vec![("transaction", payload)],
+        WalletKind::BitcoinMessage => vec![("bip322", format!("smp{payload}")), ("bip322_without_prefix", payload)],
+        WalletKind::SolanaMessage => {
+            vec![("signature_base58", solana::address(&signed.signature)), ("envelope", payload)]
+        }
+    };
+    parts.extend(signed.transaction_id.clone().map(|id| ("transaction_id", id)));
+    if kind == WalletKind::Psbt && !signed.final_transaction.is_empty() {
+        parts.push(("raw_transaction", hex::encode(&signed.final_transaction)));
+    }
+    parts
+}
+
+/// The result for people. A payload that `is_saved` is left out.
+pub fn lines(kind: WalletKind, signed: &Signed, is_saved: bool) -> Vec<String> {
+    let count = signed.signatures.len().max(1);
+    let state = if signed.transaction_id.is_some() { "ready to send" } else { "others have yet to sign" };
+    let mut lines: Vec<_> =
+        (!kind.is_message()).then(|| field("signatures", format!("{count}; {state}"))).into_iter().collect();
+    let shown =
+        parts(kind, signed).into_iter().filter(|(name, _)| !is_saved || !["psbt", "transaction"].contains(name));
+    lines.extend(shown.map(|(name, value)| field(&name.replace("bip322_", "").replace('_', " "), value)));
+    lines
+}
+
+/// The members that it adds for scripts.
+pub fn members(kind: WalletKind, signed: &Signed) -> impl Iterator<Item = (String, Value)> {
+    let complete = (!kind.is_message()).then(|| ("complete", json!(signed.transaction_id.is_some())));
+    let parts = parts(kind, signed).into_iter().map(|(name, value)| (name, Value::from(value)));
+    parts.chain(complete).chain([("format", kind.as_str().into())]).map(|(name, value)| (name.to_owned(), value))
+}
+
+/// The address that a message proves.
+pub(super) fn proven_address(kind: WalletKind, intent: &Intent, signed: &Signed) -> anyhow::Result<Option<String>> {
+    let network = Network::of_chain(&intent.chain).context("the request names no network")?;
+    let key = crate::foreign::made(signed).first().map(|made| made.bare_key()).unwrap_or_default();
+    Ok(Some(match kind {
+        WalletKind::Psbt | WalletKind::SolanaTransaction => return Ok(None),
+        WalletKind::SolanaMessage => solana::address(&key),
+        WalletKind::BitcoinMessage => tally_chains::bitcoin::output_address(&key, network)
+            .or_else(|_| address(&key, AddressType::P2wpkh, network))?,
+    }))
+}

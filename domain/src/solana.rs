@@ -1,0 +1,64 @@
+//! The content of a request to sign a transaction of Solana. The transaction does not say at which paths our keys are,
+//! nor always who is paid in which token, so the client adds hints. Nodes check each of them by derivation.
+
+use crate::intent::{BadIntent, decode_canonical};
+use crate::path::DerivationPath;
+use prost::Message as _;
+
+/// Most hints of each kind: a transaction of 1,232 bytes names fewer accounts of any one kind.
+pub const HINTS_MAX: usize = 32;
+
+/// A transaction with its hints.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct SolanaTransaction {
+    /// As wallets serialise it, with zeros for the signatures that are missing; or its message alone.
+    pub transaction: Vec<u8>,
+    /// The whole paths of the children that sign, which must begin with the intent's path. None: the intent's path.
+    pub signers: Vec<DerivationPath>,
+    /// Wallets, in Base58, whose associated token accounts are paid.
+    pub payees: Vec<String>,
+    /// Mints, in Base58, of the transfers that name none.
+    pub mints: Vec<String>,
+}
+
+/// Field numbers are those of `SolanaTransaction` in `proto/`.
+#[derive(Clone, PartialEq, prost::Message)]
+struct Body {
+    #[prost(bytes = "vec", tag = "1")]
+    transaction: Vec<u8>,
+    #[prost(message, repeated, tag = "2")]
+    signers: Vec<SignerBody>,
+    #[prost(string, repeated, tag = "3")]
+    payees: Vec<String>,
+    #[prost(string, repeated, tag = "4")]
+    mints: Vec<String>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct SignerBody {
+    #[prost(uint32, repeated, tag = "1")]
+    path: Vec<u32>,
+}
+
+impl SolanaTransaction {
+    /// The canonical bytes that go into an intent's content.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        let Self { transaction, signers, payees, mints } = self.clone();
+        let signers = signers.iter().map(|path| SignerBody { path: path.steps().to_vec() }).collect();
+        Body { transaction, signers, payees, mints }.encode_to_vec()
+    }
+
+    /// Reads an intent's content.
+    ///
+    /// # Errors
+    /// [`BadIntent`].
+    pub fn from_bytes(content: &[u8]) -> Result<Self, BadIntent> {
+        let Body { transaction, signers, payees, mints } = decode_canonical(content)?;
+        let counts = [("signers", signers.len()), ("payees", payees.len()), ("mints", mints.len())];
+        if let Some((field, _)) = counts.into_iter().find(|(_, count)| *count > HINTS_MAX) {
+            return Err(BadIntent::Field { field });
+        }
+        let signers = signers.into_iter().map(|signer| DerivationPath::new(signer.path)).collect::<Result<_, _>>();
+        Ok(Self { transaction, signers: signers.map_err(|_| BadIntent::Field { field: "signers" })?, payees, mints })
+    }
+}

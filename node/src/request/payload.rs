@@ -1,0 +1,31 @@
+//! Puts the signatures of a result into the PSBT, or other content of Bitcoin and Solana, when a client asks for it. The
+//! stored result has only what is needed for that: a PSBT may be larger than a message between nodes, and the log has it.
+
+use super::{aside_if, content};
+use crate::node::Node;
+use crate::wire;
+use prost::Message as _;
+use tally_domain::{Reason, Refusal};
+use tally_proto::v1;
+use tally_signer::result::SignResult;
+
+/// A stored result of signing, in full.
+///
+/// # Errors
+/// `STORAGE`, `TAMPERED`, `CONTENT_MISSING`.
+pub async fn whole_result(node: &Node, stored: &[u8]) -> Result<v1::SignResponse, Refusal> {
+    let answer = wire::result_out(stored).map_err(|_| Reason::Tampered)?;
+    if answer.format.is_empty() {
+        return Ok(answer);
+    }
+    let result = SignResult::decode(stored).map_err(|_| Reason::Tampered)?;
+    let source = result.source.as_ref().ok_or(Reason::Tampered)?;
+    let assembled = aside_if(node, source.detached().is_some(), async {
+        match source.detached() {
+            Some((named, id)) => result.assemble(&content::logged(node, named, id)?),
+            None => result.assemble(&source.content),
+        }
+    });
+    let assembled = assembled.await?;
+    Ok(v1::SignResponse { signed_payload: assembled.payload, final_transaction: assembled.transaction, ..answer })
+}

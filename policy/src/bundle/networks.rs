@@ -1,0 +1,106 @@
+//! `networks.toml`: the one network that a key belongs to, and what it accepts there. A key that the file does not name
+//! signs for the main networks of Bitcoin and Solana, and for any EVM chain, whose transactions name their chain.
+
+use super::address::solana_address;
+use super::doubts::Doubts;
+use super::keys::KeyNames;
+use super::reading::{self, NAME_FORM, Source, plain_name};
+use crate::error::{BundleError, Problem};
+use crate::rules::spelling;
+use std::collections::{BTreeMap, BTreeSet};
+use tally_domain::{Edition, Network};
+use toml::Spanned;
+
+const NETWORK_FORM: &str = "bitcoin, bitcoin-testnet, bitcoin-testnet4, bitcoin-signet, bitcoin-regtest, solana, \
+                            solana-devnet, solana-testnet, or an EVM chain such as eip155:1";
+
+/// What the file says of each key that it names.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(crate) struct Networks(BTreeMap<String, KeyNetwork>);
+
+/// What it says of one.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(crate) struct KeyNetwork {
+    /// CAIP-2.
+    pub(crate) chain: String,
+    /// In the place of the usual bounds: satoshis or lamports, and satoshis for a virtual byte.
+    pub(crate) max_fee: Option<u64>,
+    pub(crate) max_fee_rate: Option<u64>,
+    /// Accounts of others that may pay a transaction's fee or command its nonce.
+    pub(crate) sponsors: BTreeSet<String>,
+    /// Owners of token accounts that are programs' addresses, such as the vault of a multisig program.
+    pub(crate) program_owners: BTreeSet<String>,
+}
+
+#[derive(serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+struct NetworksToml {
+    #[serde(default)]
+    key: Vec<KeyToml>,
+}
+
+#[derive(serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+struct KeyToml {
+    name: Spanned<String>,
+    network: Spanned<String>,
+    max_fee: Option<u64>,
+    max_fee_rate: Option<u64>,
+    #[serde(default)]
+    sponsors: Vec<Spanned<String>>,
+    #[serde(default)]
+    program_owners: Vec<Spanned<String>>,
+}
+
+impl Networks {
+    /// Reads the file. `named` has the keys of rules and limits: with a slip in its name a key would stay on the main
+    /// network.
+    pub(crate) fn load(file: &str, text: &str, named: &KeyNames, doubts: &Doubts) -> Result<Self, BundleError> {
+        if doubts.edition() < Edition::Two {
+            return Err(BundleError::whole(file, Problem::LaterEdition { what: "this file" }));
+        }
+        let (source, rows) = (Source { file, text }, reading::toml::<NetworksToml>(file, text)?.key);
+        let named = named.with(rows.iter().map(|row| row.name.get_ref().as_str()));
+        let mut keys = BTreeMap::new();
+        for row in &rows {
+            let name = source.value(&row.name, "key name", NAME_FORM, plain_name)?;
+            if let Some(other) = named.in_other_case(&name) {
+                return Err(source.error(&row.name, Problem::TwoSpellings { given: name.clone(), other: other.into() }));
+            }
+            named.slip(&name).into_iter().for_each(|problem| doubts.warn(source.error(&row.name, problem)));
+            if keys.insert(name.clone(), key(&source, row)?).is_some() {
+                return Err(source.error(&row.name, Problem::Duplicate { what: "key", value: name }));
+            }
+        }
+        Ok(Self(keys))
+    }
+
+    pub(crate) fn of(&self, key: &str) -> Option<&KeyNetwork> {
+        self.0.get(key)
+    }
+}
+
+fn key(source: &Source<'_>, row: &KeyToml) -> Result<KeyNetwork, BundleError> {
+    let evm = |text: &str| spelling::chain(text).filter(|chain| chain == text && !chain.is_empty());
+    let read = |text: &str| Network::parse(text).map(|network| network.chain().to_owned()).or_else(|| evm(text));
+    let chain = source.value(&row.network, "network", NETWORK_FORM, read)?;
+    let main = Network::of_chain(&chain).map(Network::main);
+    let unused = [
+        ("max_fee", row.max_fee.is_some() && main.is_none()),
+        ("max_fee_rate", row.max_fee_rate.is_some() && main != Some(Network::Bitcoin)),
+        ("sponsors", !row.sponsors.is_empty() && main != Some(Network::Solana)),
+        ("program_owners", !row.program_owners.is_empty() && main != Some(Network::Solana)),
+    ];
+    if let Some((field, _)) = unused.into_iter().find(|(_, is_unused)| *is_unused) {
+        let want = "`max_fee` on Bitcoin and Solana, `max_fee_rate` on Bitcoin, the lists of addresses on Solana";
+        return Err(
+            source.error(&row.network, Problem::Value { what: "setting for this network", given: field.into(), want })
+        );
+    }
+    let addresses = |all: &[Spanned<String>]| {
+        let each = all.iter().map(|one| source.value(one, "address of Solana", "32 bytes in Base58", solana_address));
+        each.collect::<Result<_, _>>()
+    };
+    let (sponsors, program_owners) = (addresses(&row.sponsors)?, addresses(&row.program_owners)?);
+    Ok(KeyNetwork { chain, max_fee: row.max_fee, max_fee_rate: row.max_fee_rate, sponsors, program_owners })
+}

@@ -1,0 +1,67 @@
+//! Cases for Bitcoin and Solana.
+
+use super::Reader;
+use crate::error::{BundleError, Problem};
+use tally_domain::facts::{AssetRef, DurableNonce, Kept, Payee, Payout, SpendFacts, SpendTerms, TRANSFER};
+use tally_domain::{DerivationPath, Network};
+use toml::Spanned;
+
+/// A transaction. Amounts are in whole units.
+#[derive(serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct SpendToml {
+    network: Spanned<String>,
+    #[serde(default)]
+    pay: Vec<PayToml>,
+    fee: Spanned<String>,
+    #[serde(default)]
+    fee_rate: u64,
+    change: Option<Spanned<String>>,
+    inputs: Option<usize>,
+    #[serde(default)]
+    lock_time: u32,
+    memo: Option<String>,
+    #[serde(default)]
+    durable: bool,
+}
+
+#[derive(serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+struct PayToml {
+    asset: Spanned<String>,
+    amount: Spanned<String>,
+    to: Spanned<String>,
+}
+
+impl Reader<'_> {
+    pub(super) fn spend(&self, row: &SpendToml) -> Result<SpendFacts, BundleError> {
+        let network = self.source.value(&row.network, "network", Network::NAMES, Network::parse)?;
+        let units = |given: &Spanned<String>, decimals| {
+            let too_large =
+                Problem::Value { what: "amount", given: given.get_ref().clone(), want: "what 64 bits hold" };
+            u64::try_from(self.units(given, decimals)?).map_err(|_| self.source.error(given, too_large))
+        };
+        let payout = |pay: &PayToml| {
+            let (asset, decimals) = self.known(network.chain(), &pay.asset)?;
+            let (amount, to) = (units(&pay.amount, decimals)?, self.address(&pay.to)?);
+            Ok(Payout { method: TRANSFER, asset, amount, to, payee: Payee::Wallet, decimals: None })
+        };
+        let change = row.change.as_ref().map(|change| units(change, network.decimals())).transpose()?;
+        let kept = change.map(|amount| Kept { asset: AssetRef::Native, amount, path: DerivationPath::default() });
+        let terms = if network.main() == Network::Bitcoin {
+            SpendTerms::Bitcoin { inputs: row.inputs.unwrap_or(1), lock_time: row.lock_time, anchor: [0; 36] }
+        } else {
+            let nonce = row.durable.then(|| DurableNonce { account: String::new(), authority: None });
+            SpendTerms::Solana { fee_payer: None, rent: 0, nonce }
+        };
+        Ok(SpendFacts {
+            network,
+            payouts: row.pay.iter().map(payout).collect::<Result<_, _>>()?,
+            kept: kept.into_iter().collect(),
+            fee: units(&row.fee, network.decimals())?,
+            fee_rate: row.fee_rate,
+            memos: row.memo.iter().cloned().collect(),
+            terms,
+        })
+    }
+}

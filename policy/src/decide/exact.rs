@@ -1,0 +1,68 @@
+//! The whole numbers that rules see of a movement and its transaction. Cedar's `decimal` has four places, which is 10,000
+//! satoshis; these are exact.
+
+use super::{Fields, text};
+use cedar_policy::RestrictedExpression;
+use tally_domain::facts::Amount;
+
+/// The fields of `context.tx` that this adds. Nodes of the first release do not know them.
+pub(crate) const FIELDS: [&str; 10] = [
+    "units",
+    "total_units",
+    "fee_units",
+    "fee_rate",
+    "change_units",
+    "inputs",
+    "payees",
+    "lock_time",
+    "memo",
+    "durable",
+];
+
+/// What a movement's transaction has beside it.
+pub(super) struct Exact<'a> {
+    /// All that goes to others of the movement's asset.
+    pub(super) total: Amount,
+    pub(super) fee: Amount,
+    pub(super) fee_rate: u64,
+    /// All that goes to the key's own addresses of the movement's asset.
+    pub(super) change: Amount,
+    pub(super) inputs: usize,
+    pub(super) payees: usize,
+    pub(super) lock_time: u32,
+    pub(super) memos: &'a [String],
+    pub(super) durable: bool,
+}
+
+impl Exact<'_> {
+    /// Of EVM chains, which have no coins, memos or lock times.
+    pub(super) fn of_evm(amounts: impl Iterator<Item = Amount>, payees: usize, fee: Amount) -> Self {
+        let total = amounts.map(|amount| u128::from(units(&amount).unsigned_abs())).sum::<u128>().into();
+        Self { total, fee, fee_rate: 0, change: 0.into(), inputs: 0, payees, lock_time: 0, memos: &[], durable: false }
+    }
+
+    /// The fields for a movement of this amount, in the order of [`FIELDS`].
+    pub(super) fn fields(&self, amount: &Amount) -> Fields {
+        let long = RestrictedExpression::new_long;
+        let count = |n: usize| long(n.try_into().unwrap_or(i64::MAX));
+        let values = [
+            long(units(amount)),
+            long(units(&self.total)),
+            long(units(&self.fee)),
+            long(self.fee_rate.try_into().unwrap_or(i64::MAX)),
+            long(units(&self.change)),
+            count(self.inputs),
+            count(self.payees),
+            long(self.lock_time.into()),
+            text(&self.memos.join("\n")),
+            RestrictedExpression::new_bool(self.durable),
+        ];
+        FIELDS.into_iter().map(String::from).zip(values).collect()
+    }
+}
+
+/// An amount that a `Long` does not hold is the largest, and so above every bound.
+fn units(amount: &Amount) -> i64 {
+    let low = amount.0.split_last_chunk().filter(|(high, _)| high.iter().all(|byte| *byte == 0));
+    low.and_then(|(_, low)| u64::from_be_bytes(*low).try_into().ok()).unwrap_or(i64::MAX)
+}

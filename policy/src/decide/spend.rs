@@ -1,0 +1,155 @@
+//! Transactions of Bitcoin and Solana: what is refused whatever the rules say, and what rules are asked.
+
+use super::exact::Exact;
+use super::{Case, Decision, Denied, in_units, inexpressible, unknown_asset, waiting};
+use crate::bundle::{KeyNetwork, Listed};
+use tally_domain::facts::{Amount, AssetRef, Facts, Movement, Payee, Payout, SpendFacts, SpendTerms};
+use tally_domain::{Network, Reason};
+
+/// A fee of Bitcoin above this many satoshis is absurd if it is also above [`FEE_SHARE`] of what is sent. It is what a
+/// transaction of two inputs costs at 500 satoshis a virtual byte.
+const FEE_SATOSHIS: u64 = 100_000;
+const FEE_SHARE: u128 = 10;
+
+/// Highest fee rate, in satoshis for a virtual byte: a tenth of the `maxfeerate` at which Bitcoin Core refuses to send.
+const FEE_RATE_MAX: u64 = 1_000;
+
+/// Highest fee of Solana without rent, 0.01 SOL: 2,000 times that of a plain transfer.
+const FEE_LAMPORTS: u64 = 10_000_000;
+
+impl Case<'_> {
+    /// Refuses content for another network than the key's.
+    pub(super) fn check_network(&self, facts: &Facts) -> Result<(), Box<Denied>> {
+        let (key, asked) = (self.key, facts.chain());
+        let own = match (self.bundle.networks.of(key), Network::of_chain(asked)) {
+            (Some(own), _) => own.chain.as_str(),
+            (None, Some(network)) => network.main().chain(),
+            (None, None) => return Ok(()),
+        };
+        let name = |chain| Network::of_chain(chain).map_or(chain, |network| network.name());
+        let asked_for = if asked.is_empty() { "no one network" } else { name(asked) };
+        let why = || format!("key {key} belongs to {} (networks.toml), and this is for {asked_for}", name(own));
+        if own == asked { Ok(()) } else { Err(refused(Reason::ChainMismatch, why())) }
+    }
+
+    /// Each payout is decided alone, and all must be permitted. A transaction without one is asked about once, as a
+    /// movement of nothing to nobody.
+    pub(super) fn spend(&self, spend: &SpendFacts) -> Decision {
+        let usual = KeyNetwork::default();
+        let own = self.bundle.networks.of(self.key).unwrap_or(&usual);
+        let checked = check_fee(spend, own).and_then(|()| check_sponsors(spend, own));
+        if let Err(denied) =
+            checked.and_then(|()| spend.payouts.iter().try_for_each(|one| self.check_payee(spend, own, one)))
+        {
+            return Decision::Deny(*denied);
+        }
+        let nothing = Payout {
+            method: spend.method_without_payee(),
+            asset: AssetRef::Native,
+            amount: 0,
+            to: String::new(),
+            payee: Payee::Wallet,
+            decimals: None,
+        };
+        let payouts = if spend.payouts.is_empty() { std::slice::from_ref(&nothing) } else { &spend.payouts };
+        match waiting::all(payouts.iter().map(|payout| self.payout(spend, payout))) {
+            Some(Decision::NeedsApproval(_)) if spend.expires() => {
+                let why = "persons must approve it, and its blockhash will not last until they have: build it with a durable nonce";
+                Decision::Deny(*refused(Reason::BlockhashExpired, why.into()))
+            }
+            decided => decided.unwrap_or_else(|| inexpressible("the transaction does nothing".into())),
+        }
+    }
+
+    fn payout(&self, spend: &SpendFacts, payout: &Payout) -> Decision {
+        let chain = spend.network.chain();
+        let Some(native) = self.native(chain) else {
+            return self.opaque(&unknown_asset(chain, &AssetRef::Native, &payout.to));
+        };
+        let (inputs, lock_time) = match spend.terms {
+            SpendTerms::Bitcoin { inputs, lock_time, .. } => (inputs, lock_time),
+            SpendTerms::Solana { .. } => (0, 0),
+        };
+        let fee = Amount::from(u128::from(spend.fee));
+        let exact = Exact {
+            total: spend.paid(&payout.asset).into(),
+            fee,
+            fee_rate: spend.fee_rate,
+            change: spend.kept(&payout.asset).into(),
+            inputs,
+            payees: spend.payouts.len(),
+            lock_time,
+            memos: &spend.memos,
+            durable: spend.nonce().is_some(),
+        };
+        let Payout { asset, amount, to, .. } = payout.clone();
+        let movement = Movement { asset, amount: u128::from(amount).into(), from: String::new(), to };
+        self.moved(chain, payout.method, in_units("fee", &fee, native), &movement, &exact)
+    }
+
+    fn check_payee(&self, spend: &SpendFacts, own: &KeyNetwork, payout: &Payout) -> Result<(), Box<Denied>> {
+        let (to, asset) = (&payout.to, self.bundle.assets.find(spend.network.chain(), &payout.asset));
+        let is_listed = || self.bundle.lists.values().any(|list| list.contains(&Listed::Address(to.clone())));
+        let why = match (payout.payee, asset.zip(payout.decimals)) {
+            (_, Some((asset, stated))) if asset.decimals != stated => {
+                format!(
+                    "the transfer says that {} has {stated} decimals, and assets.toml says {}",
+                    asset.symbol, asset.decimals
+                )
+            }
+            // No list of blocked wallets, and no limit for one, would see who is paid.
+            (Payee::TokenAccount, _) if !is_listed() => format!(
+                "nothing shows whose token account {to} is: name its owner as a payee of the request, let the transaction \
+                 create it if it is missing, or put it into a list"
+            ),
+            (Payee::ProgramAddress, _) if !own.program_owners.contains(to) => format!(
+                "nobody has a key for the payee {to}: if it is a token account, the tokens would be lost; if it is a \
+                 program's address, name it under `program_owners` in networks.toml"
+            ),
+            _ => return Ok(()),
+        };
+        Err(refused(Reason::TxUnsafe, why))
+    }
+}
+
+fn check_fee(spend: &SpendFacts, own: &KeyNetwork) -> Result<(), Box<Denied>> {
+    let too_high = |what: &str, is: u64, most: u64, unit: &str, setting: &str| {
+        let why = format!("the {what} is {is} {unit}, and at most {most} are paid here (`{setting}` in networks.toml)");
+        if is > most { Err(refused(Reason::FeeTooHigh, why)) } else { Ok(()) }
+    };
+    match spend.terms {
+        SpendTerms::Bitcoin { .. } => {
+            let coin = &AssetRef::Native;
+            let sent = if spend.payouts.is_empty() { spend.kept(coin) } else { spend.paid(coin) };
+            let usual = u64::try_from(sent / FEE_SHARE).unwrap_or(u64::MAX).max(FEE_SATOSHIS);
+            too_high("fee", spend.fee, own.max_fee.unwrap_or(usual), "satoshis", "max_fee")?;
+            let most = own.max_fee_rate.unwrap_or(FEE_RATE_MAX);
+            too_high("fee rate", spend.fee_rate, most, "satoshis for a virtual byte", "max_fee_rate")
+        }
+        SpendTerms::Solana { rent, .. } => {
+            too_high("fee", spend.fee.saturating_sub(rent), own.max_fee.unwrap_or(FEE_LAMPORTS), "lamports", "max_fee")
+        }
+    }
+}
+
+/// Whoever pays the fee signs last, and so chooses whether and when the transaction is sent; whoever commands its nonce
+/// alone can cancel it.
+fn check_sponsors(spend: &SpendFacts, own: &KeyNetwork) -> Result<(), Box<Denied>> {
+    let SpendTerms::Solana { fee_payer, nonce, .. } = &spend.terms else { return Ok(()) };
+    let roles =
+        [("fee payer", fee_payer.as_ref()), ("nonce's authority", nonce.as_ref().and_then(|n| n.authority.as_ref()))];
+    for (role, account) in roles {
+        if let Some(account) = account.filter(|account| !own.sponsors.contains(*account)) {
+            let why = format!(
+                "the {role} {account} is none of the paths that sign: name its path, or if it is somebody else's, name it \
+                 under `sponsors` in networks.toml"
+            );
+            return Err(refused(Reason::TxUnsafe, why));
+        }
+    }
+    Ok(())
+}
+
+fn refused(reason: Reason, why: String) -> Box<Denied> {
+    Box::new(Denied { errors: vec![why], ..Denied::because(reason) })
+}

@@ -1,0 +1,58 @@
+//! Transactions of Bitcoin and Solana in words. Totals come first: the log keeps only the beginning of a long summary.
+
+use super::{amount_of, called, plain};
+use crate::bundle::Bundle;
+use tally_domain::facts::{AssetRef, CANCEL_NONCE, Payee, Payout, SpendFacts, SpendTerms, TRANSFER};
+
+/// Lock times below this are heights, and the others times.
+const LOCKTIME_THRESHOLD: u32 = 500_000_000;
+
+pub(super) fn spend(bundle: &Bundle, spend: &SpendFacts) -> String {
+    let (network, coin) = (spend.network, &AssetRef::Native);
+    let amount = |asset: &AssetRef, units: u128| amount_of(bundle, network.chain(), asset, units.into());
+    let what = match (spend.payouts.len(), spend.method_without_payee()) {
+        (0, CANCEL_NONCE) => "cancels what else has its nonce, and pays nobody".into(),
+        (0, _) => "pays nobody".into(),
+        (1, _) => "1 payment".into(),
+        (count, _) => format!("{count} payments"),
+    };
+    let (fee, leaves) = (amount(coin, spend.fee.into()), amount(coin, spend.paid(coin) + u128::from(spend.fee)));
+    let mut parts = vec![format!("{what} on {network}")];
+    match &spend.terms {
+        SpendTerms::Bitcoin { inputs, lock_time, .. } => {
+            parts.push(format!("{leaves} leave in all, from {inputs} {}", if *inputs == 1 { "coin" } else { "coins" }));
+            parts.push(format!("fee {fee}, {} sat/vB", spend.fee_rate));
+            parts.extend(match *lock_time {
+                0 => None,
+                height @ ..LOCKTIME_THRESHOLD => Some(format!("valid after block {height}")),
+                seconds => Some(format!("valid after Unix time {seconds}")),
+            });
+        }
+        SpendTerms::Solana { fee_payer, rent, nonce } => {
+            let with_rent =
+                (*rent > 0).then(|| format!(", with {} of rent for token accounts", amount(coin, (*rent).into())));
+            parts.push(format!("fee at most {fee}{}", with_rent.unwrap_or_default()));
+            parts.extend(fee_payer.iter().map(|payer| format!("the network's fee is paid by {payer}")));
+            parts.extend(nonce.iter().map(|nonce| {
+                let by = nonce.authority.as_deref().unwrap_or("this key");
+                format!("DOES NOT EXPIRE once signed, until {by} advances the nonce account {}", nonce.account)
+            }));
+        }
+    }
+    parts.extend(spend.payouts.iter().map(|one| payout(bundle, one, &amount(&one.asset, one.amount.into()))));
+    let kept = spend.kept.iter().map(|kept| (amount(&kept.asset, kept.amount.into()), &kept.path));
+    parts.extend(kept.map(|(amount, path)| format!("{amount} stay with the key, at {path}")));
+    parts.extend(spend.memos.iter().map(|memo| format!("memo: {}", plain(memo))));
+    parts.join("; ")
+}
+
+fn payout(bundle: &Bundle, payout: &Payout, amount: &str) -> String {
+    let Payout { method, to, payee, .. } = payout;
+    let whose = match payee {
+        Payee::Wallet => "",
+        Payee::ProgramAddress => "the program's address ",
+        Payee::TokenAccount => "the token account ",
+    };
+    let how = if *method == TRANSFER { String::new() } else { format!(" ({method})") };
+    format!("{amount} to {whose}{to}{}{how}", called(bundle, to))
+}

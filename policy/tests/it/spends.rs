@@ -1,0 +1,244 @@
+//! Bitcoin and Solana: networks of keys, bounds that hold whatever the rules say, limits, addresses, and what is shown.
+
+use crate::common::bundle::*;
+use crate::common::treasury::change;
+use tally_domain::facts::{AssetRef, DurableNonce, Facts, Kept, Payee, Payout, SpendFacts, SpendTerms};
+use tally_domain::{ClientId, DerivationPath, KeyName, Network, Reason};
+use tally_policy::{Case, Decision, DecisionRequest, Direction, PolicyAction, changes, charges, happens_once, summary};
+
+const PAPER: &str = "bc1qw508d6qejxtdg4y5r3zarvary0c5xw7kv8f3t4";
+const FREIGHT: &str = "FVen3X669xLzsi6N2V91DoiyzHzg1uAgqiT8jZ9nS96Z";
+const MINT: &str = "EPjFWdd5AufqSSqeM2qN1xzybapC8G4wEGGkZwyTDt1v";
+const OTHER: &str = "TokenkegQfeZyiNwAJbNbGKPFXCWuBvf9Ss623VQ5DA";
+
+fn wallets() -> Files {
+    let file = |path: &str, text: &str| (path.to_owned(), text.as_bytes().to_vec());
+    Files::from([
+        file("policy.cedar", include_str!("../../examples/wallets/policy.cedar")),
+        file("assets.toml", include_str!("../../examples/wallets/assets.toml")),
+        file("roster.toml", include_str!("../../examples/wallets/roster.toml")),
+        file("groups.toml", include_str!("../../examples/wallets/groups.toml")),
+        file("bundle.toml", include_str!("../../examples/wallets/bundle.toml")),
+        file("limits.toml", include_str!("../../examples/wallets/limits.toml")),
+        file("networks.toml", include_str!("../../examples/wallets/networks.toml")),
+        file("lists/vendors.txt", include_str!("../../examples/wallets/lists/vendors.txt")),
+        file("tests/wallets.case.toml", include_str!("../../examples/wallets/tests/wallets.case.toml")),
+    ])
+}
+
+fn changed(path: &str, from: &str, to: &str) -> Files {
+    let mut files = wallets();
+    change(&mut files, path, from, to);
+    files
+}
+
+fn payout(asset: AssetRef, amount: u64, to: &str) -> Payout {
+    Payout { method: "transfer", asset, amount, to: to.into(), payee: Payee::Wallet, decimals: None }
+}
+
+fn btc(amount: u64, fee: u64) -> SpendFacts {
+    SpendFacts {
+        network: Network::Bitcoin,
+        payouts: vec![payout(AssetRef::Native, amount, PAPER)],
+        kept: vec![Kept { asset: AssetRef::Native, amount: 1, path: DerivationPath::parse("m/1/3").unwrap() }],
+        fee,
+        fee_rate: 10,
+        memos: Vec::new(),
+        terms: SpendTerms::Bitcoin { inputs: 2, lock_time: 0, anchor: [1; 36] },
+    }
+}
+
+fn usdc(to: &str, payee: Payee) -> SpendFacts {
+    let payouts = vec![Payout { payee, decimals: Some(6), ..payout(AssetRef::Contract(MINT.into()), 1, to) }];
+    let terms = SpendTerms::Solana { fee_payer: None, rent: 0, nonce: None };
+    SpendFacts { network: Network::Solana, payouts, kept: Vec::new(), terms, ..btc(0, 5_000) }
+}
+
+/// The rule that permits it, or the reason why not.
+fn verdict(files: &Files, key: &str, spend: &SpendFacts) -> String {
+    match sign_as(&bundle(files), "payout-service", key, &Facts::Spend(spend.clone()), EVENING) {
+        Decision::Permit { rule } => rule,
+        Decision::Deny(denied) => denied.reason.as_str().into(),
+        Decision::NeedsApproval(_) => "waits".into(),
+    }
+}
+
+#[test]
+fn the_examples_cases_pass() {
+    let (files, bundle) = (wallets(), bundle(&wallets()));
+    let cases = Case::load_all(&bundle, &files).unwrap();
+    assert_eq!((cases.len(), bundle.doubts()), (10, &[][..]));
+    for report in cases.iter().map(|case| case.run(&bundle)) {
+        assert_eq!(report.wrong, None, "{}: {}", report.name, report.found);
+    }
+}
+
+#[test]
+fn a_key_signs_for_its_one_network_and_without_an_entry_for_the_main_one() {
+    let signet = SpendFacts { network: Network::BitcoinSignet, ..btc(1_000, 500) };
+    let unbound = changed("networks.toml", "name = \"rehearsal\"", "name = \"unused\"");
+    assert_eq!(verdict(&wallets(), "rehearsal", &signet), "rehearsals");
+    assert_eq!(verdict(&wallets(), "rehearsal", &btc(1_000, 500)), "CHAIN_MISMATCH");
+    assert_eq!(verdict(&unbound, "rehearsal", &signet), "CHAIN_MISMATCH");
+    assert_eq!(
+        verdict(&changed("networks.toml", "name = \"btc\"", "name = \"unused\""), "btc", &btc(1_000, 500)),
+        "btc-small"
+    );
+    assert_eq!(
+        verdict(&changed("networks.toml", "\"bitcoin\"", "\"eip155:1\""), "btc", &btc(1_000, 500)),
+        "CHAIN_MISMATCH"
+    );
+    let of_evm = sign_as(&bundle(&wallets()), "payout-service", "btc", &crate::common::bundle::payout(1), EVENING);
+    assert_eq!(denied(of_evm).reason, Reason::ChainMismatch);
+    assert!(
+        changes(&bundle(&wallets()), &bundle(&unbound)).iter().map(|change| change.direction).eq([Direction::Looser])
+    );
+}
+
+#[test]
+fn absurd_fees_are_refused_unless_the_keys_entry_says_more() {
+    let more =
+        |setting: &str| changed("networks.toml", "network = \"bitcoin\"", &format!("network = \"bitcoin\"\n{setting}"));
+    assert_eq!(verdict(&wallets(), "btc", &btc(1_000, 100_000)), "btc-small");
+    assert_eq!(verdict(&wallets(), "btc", &btc(1_000, 100_001)), "FEE_TOO_HIGH");
+    assert_eq!(verdict(&wallets(), "btc", &btc(9_000_000, 900_000)), "btc-small");
+    assert_eq!(verdict(&more("max_fee = 100_001"), "btc", &btc(1_000, 100_001)), "btc-small");
+    let hurried = SpendFacts { fee_rate: 1_001, ..btc(1_000, 500) };
+    assert_eq!(verdict(&wallets(), "btc", &hurried), "FEE_TOO_HIGH");
+    assert_eq!(verdict(&more("max_fee_rate = 2000"), "btc", &hurried), "POLICY_DENIED");
+    assert_eq!(
+        verdict(&wallets(), "sol", &SpendFacts { fee: 10_000_001, ..usdc(FREIGHT, Payee::Wallet) }),
+        "FEE_TOO_HIGH"
+    );
+}
+
+#[test]
+fn on_solana_the_bundle_must_name_sponsors_and_payees_that_are_no_wallets() {
+    let naming =
+        |list: &str, who: &str| changed("networks.toml", "\"solana\"", &format!("\"solana\"\n{list} = [\"{who}\"]"));
+    let nonce = Some(DurableNonce { account: MINT.into(), authority: Some(OTHER.into()) });
+    for terms in [
+        SpendTerms::Solana { fee_payer: Some(OTHER.into()), rent: 0, nonce: None },
+        SpendTerms::Solana { fee_payer: None, rent: 0, nonce },
+    ] {
+        let spend = SpendFacts { terms, ..usdc(FREIGHT, Payee::Wallet) };
+        assert_eq!(
+            [&wallets(), &naming("sponsors", OTHER)].map(|files| verdict(files, "sol", &spend)),
+            ["TX_UNSAFE", "usdc-small"]
+        );
+    }
+    let of_program = usdc(FREIGHT, Payee::ProgramAddress);
+    assert_eq!(
+        [&wallets(), &naming("program_owners", FREIGHT)].map(|files| verdict(files, "sol", &of_program)),
+        ["TX_UNSAFE", "usdc-small"]
+    );
+    assert_eq!(
+        [OTHER, FREIGHT].map(|to| verdict(&wallets(), "sol", &usdc(to, Payee::TokenAccount))),
+        ["TX_UNSAFE", "usdc-small"]
+    );
+    assert_eq!(
+        verdict(&changed("assets.toml", "decimals = 6", "decimals = 9"), "sol", &usdc(FREIGHT, Payee::Wallet)),
+        "TX_UNSAFE"
+    );
+    assert_eq!(verdict(&changed("assets.toml", MINT, OTHER), "sol", &usdc(FREIGHT, Payee::Wallet)), "TX_OPAQUE");
+    assert_eq!(
+        verdict(&wallets(), "sol", &usdc(&FREIGHT.replace('F', "f"), Payee::Wallet)),
+        "POLICY_DENIED",
+        "capitals count"
+    );
+}
+
+#[test]
+fn the_fee_counts_in_limits_of_amounts_that_are_not_by_payee() {
+    let (client, key) = (ClientId::parse("payout-service").unwrap(), KeyName::parse("btc").unwrap());
+    let taken = |limit: &str, spend: SpendFacts| {
+        let files = changed("limits.toml", "asset = \"BTC\"\nmax = \"2\"", limit);
+        let request = DecisionRequest { client: &client, key: &key, action: PolicyAction::Sign(&Facts::Spend(spend)) };
+        charges(&bundle(&files), &request).unwrap().iter().map(|charge| charge.amount).sum::<u128>()
+    };
+    let amount = "asset = \"BTC\"\nmax = \"2\"";
+    assert_eq!(taken(amount, btc(1_001, 7)), 1_008);
+    for by_payee in ["by = [\"to\"]".into(), "list = \"vendors\"".into(), format!("to = \"{}\"", PAPER.to_uppercase())]
+    {
+        assert_eq!(taken(&format!("{amount}\n{by_payee}"), btc(1_001, 7)), 1_001, "{by_payee}");
+    }
+    assert_eq!(
+        [btc(1_001, 7), SpendFacts { payouts: Vec::new(), ..btc(0, 7) }].map(|spend| taken("count = 5", spend)),
+        [1, 1]
+    );
+
+    let once = |spend| happens_once(&bundle(&wallets()), &Facts::Spend(spend));
+    let other_coin = SpendTerms::Bitcoin { inputs: 2, lock_time: 0, anchor: [2; 36] };
+    assert_eq!(once(btc(1_001, 7)).unwrap(), once(btc(1_001, 700)).unwrap());
+    assert_ne!(once(btc(1_001, 7)), once(SpendFacts { terms: other_coin, ..btc(1_001, 7) }));
+    assert_eq!(once(usdc(FREIGHT, Payee::Wallet)), None);
+}
+
+#[test]
+fn persons_see_every_satoshi_and_that_a_nonce_does_not_expire() {
+    let shown = |spend| summary(&bundle(&wallets()), &Facts::Spend(spend));
+    assert_eq!(
+        shown(SpendFacts { memos: vec!["a; b".into()], ..btc(546, 2_091) }),
+        format!(
+            "1 payment on bitcoin; 0.00002637 BTC leave in all, from 2 coins; fee 0.00002091 BTC, 10 sat/vB; 0.00000546 BTC to \
+             {PAPER}, which the policy calls Paper vendor; 0.00000001 BTC stay with the key, at m/1/3; memo: a\u{fffd} b"
+        )
+    );
+    let nonce = Some(DurableNonce { account: OTHER.into(), authority: None });
+    let durable =
+        SpendFacts { terms: SpendTerms::Solana { fee_payer: None, rent: 0, nonce }, ..usdc(FREIGHT, Payee::Wallet) };
+    assert!(
+        shown(durable)
+            .contains(&format!("DOES NOT EXPIRE once signed, until this key advances the nonce account {OTHER}"))
+    );
+}
+
+#[test]
+fn addresses_and_settings_are_checked_wherever_they_are_typed() {
+    let (mistyped, short) = (PAPER.replace("508", "509"), &FREIGHT[..40]);
+    let in_rule = |address: &str| format!("context.tx.to == Address::\"{address}\"");
+    let listed = "context.tx.to in List::\"vendors\"";
+    for (file, from, to, said) in [
+        ("lists/vendors.txt", PAPER, mistyped.as_str(), "with a right checksum"),
+        ("lists/vendors.txt", PAPER, "1BgGZ9tcN4rm9KBzDn7KprQz87SZ26SAMh", "with a right checksum"),
+        ("lists/vendors.txt", FREIGHT, short, "32 bytes in Base58"),
+        ("lists/vendors.txt", "Paper vendor", OTHER, "two"),
+        ("policy.cedar", listed, &in_rule(&mistyped), "with a right checksum"),
+        ("policy.cedar", listed, &in_rule(&PAPER.to_uppercase()), PAPER),
+        ("policy.cedar", listed, "context.tx.chain == \"bitcoin\"", "bip122:000000000019d6689c085ae165831e93"),
+        ("policy.cedar", listed, "context.tx.amount.lessThan(decimal(\"0.00000546\"))", "context.tx.units"),
+        ("limits.toml", "by = [\"to\"]", &format!("to = \"{mistyped}\""), "with a right checksum"),
+        ("assets.toml", MINT, short, "32 bytes in Base58"),
+        ("assets.toml", "decimals = 8", "decimals = 18", "8 decimals for BTC"),
+        ("assets.toml", "19d6", "19d7", "no network of Bitcoin or Solana"),
+        ("networks.toml", "\"bitcoin-signet\"", "\"signet\"", "bitcoin-signet"),
+        ("networks.toml", "\"btc\"", "\"BTC\"", "btc"),
+        ("networks.toml", "\"rehearsal\"", "\"btc\"", "twice"),
+        ("networks.toml", "\"solana\"", "\"solana\"\nmax_fee_rate = 1", "max_fee_rate"),
+        ("networks.toml", "\"solana\"", &format!("\"solana\"\nsponsors = [\"{PAPER}\"]"), "32 bytes in Base58"),
+    ] {
+        let error = refused(&changed(file, from, to)).to_string();
+        assert!(error.starts_with(file) && error.contains(said), "{to}: {error}");
+    }
+    assert_eq!(
+        verdict(&changed("lists/vendors.txt", PAPER, &PAPER.to_uppercase()), "btc", &btc(1_000, 500)),
+        "btc-small"
+    );
+}
+
+/// Nodes of the first release would not load such a bundle.
+#[test]
+fn the_first_edition_knows_none_of_it() {
+    let rule = |condition: &str| {
+        format!("@id(\"a\") permit (principal, action == Action::\"sign\", resource) when {{ {condition} }};")
+    };
+    for (file, text) in [
+        ("networks.toml", String::new()),
+        ("lists/vendors.txt", PAPER.into()),
+        ("policy.cedar", rule("context.tx.units < 5")),
+        ("policy.cedar", rule(&format!("context.tx.to == Address::\"{FREIGHT}\""))),
+    ] {
+        assert!(refused(&with(file, &text)).to_string().contains("edition = 2"), "{text}");
+    }
+    assert!(refused_policy(&rule("context.tx.method == \"consolidate\"")).contains("no method"));
+}
