@@ -40,6 +40,7 @@ mod signed;
 mod state;
 mod target;
 mod typed_data;
+mod wallets;
 mod words;
 mod world;
 

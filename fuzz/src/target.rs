@@ -2,7 +2,7 @@
 
 use crate::{
     answers, backups, bodies, bundle, callers, cards, certificates, config, evm, frames, intent, late, log, payment,
-    rounds, rows, rpc, sealed, sessions, signed, typed_data, words,
+    rounds, rows, rpc, sealed, sessions, signed, typed_data, wallets, words,
 };
 use std::fmt::Debug;
 
@@ -70,7 +70,7 @@ fn plain(text: &str, quote: char) -> String {
 }
 
 /// All of them.
-pub const TARGETS: [Target; 36] = [
+pub const TARGETS: [Target; 38] = [
     Target { name: "intent", run: intent::intent, examples: intent::intents, words: intent::WORDS },
     Target { name: "spec", run: intent::spec, examples: intent::specs, words: intent::WORDS },
     Target { name: "envelope", run: signed::envelope, examples: signed::envelopes, words: signed::WORDS },
@@ -107,6 +107,8 @@ pub const TARGETS: [Target; 36] = [
     Target { name: "tx-request", run: evm::request, examples: evm::requests, words: rpc::WORDS },
     Target { name: "typed-data", run: typed_data::document, examples: typed_data::documents, words: typed_data::WORDS },
     Target { name: "payment", run: payment::file, examples: payment::files, words: payment::WORDS },
+    Target { name: "psbt", run: wallets::psbt, examples: wallets::psbts, words: &[] },
+    Target { name: "solana", run: wallets::transaction, examples: wallets::transactions, words: &[] },
     Target { name: "frame", run: frames::stream, examples: frames::streams, words: &[] },
     Target { name: "frame-body", run: frames::body, examples: frames::bodies, words: &[] },
     Target { name: "json-rpc", run: rpc::call, examples: rpc::calls, words: rpc::WORDS },

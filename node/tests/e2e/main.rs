@@ -92,6 +92,7 @@ mod storm;
 mod streams;
 mod tenants;
 mod tokens;
+mod wallets;
 mod watched;
 mod wrap;
 mod wrap_life;

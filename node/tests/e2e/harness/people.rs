@@ -36,9 +36,13 @@ const BY_THEMSELVES: Duration = Duration::from_secs(90);
 
 /// A person's key; alice's second one is `alice-2`.
 pub fn key_of(person: &str) -> SigningKey {
+    SigningKey::ed25519(&seed_of(person))
+}
+
+pub fn seed_of(person: &str) -> [u8; 32] {
     let all = ["alice", "alice-2", "bob", "carol", "dora", "stranger"];
     let number = all.iter().position(|name| *name == person).unwrap();
-    SigningKey::ed25519(&[131 + u8::try_from(number).unwrap(); 32])
+    [131 + u8::try_from(number).unwrap(); 32]
 }
 
 pub fn groups() -> String {

@@ -37,6 +37,19 @@ pub fn web3py() -> PathBuf {
     prepared("web3py", &sources, |dir| done(Command::new(example("web3py/setup.sh")).arg(dir))).join("bin/python")
 }
 
+/// A Python with the wallet library BDK, and with Solana's library and runtime.
+pub fn wallets() -> PathBuf {
+    needs("python3");
+    let requirements = root().join("node/tests/e2e/wallets/requirements.txt");
+    let dir = prepared("wallets", std::slice::from_ref(&requirements), |dir| {
+        done(Command::new("python3").args(["-m", "venv"]).arg(dir));
+        let exactly =
+            ["install", "--quiet", "--require-hashes", "--no-deps", "--only-binary", ":all:", "--requirement"];
+        done(Command::new(dir.join("bin/pip")).args(exactly).arg(&requirements));
+    });
+    dir.join("bin/python")
+}
+
 /// `examples/web3py/pay.py`
 pub fn pay_py() -> PathBuf {
     example("web3py/pay.py")

@@ -1,0 +1,121 @@
+//! Bitcoin and Solana with others' programs around a real cluster: BDK builds and combines PSBTs, Bitcoin Core's interpreter
+//! takes the transactions, and Solana's runtime (LiteSVM) executes what its own library has built.
+
+use crate::harness::cluster::{Cluster, Makeup};
+use crate::harness::orders::*;
+use crate::harness::{people, released, stock};
+use crate::main_job::logs_of;
+use bitcoinconsensus::{Utxo, VERIFY_ALL_PRE_TAPROOT, VERIFY_TAPROOT, verify_with_flags};
+use serde_json::Value;
+use std::os::unix::fs::PermissionsExt as _;
+use std::process::Command;
+use tally_audit::verify::verify_together;
+use tally_domain::{HsmScheme, Purpose, Scheme};
+
+const RULES: &str = r#"
+@id("coins")
+permit (principal in Group::"payouts", action == Action::"sign", resource)
+when { ["BTC", "SOL", "USDC"].contains(context.tx.asset) && context.tx.total_units <= 1000000000
+       && (context.tx.to in List::"vendors" || context.tx.method != "transfer") };
+
+@id("many-coins") @approvals("2 of treasury")
+permit (principal in Group::"payouts", action == Action::"sign", resource)
+when { context.tx.to in List::"vendors" };
+"#;
+
+const LIMITS: &str = r#"
+[[limit]]
+id = "bumped"
+key = "taproot"
+asset = "BTC"
+max = "100"
+per = "1h"
+"#;
+
+const VENDORS: &str = "bc1qw508d6qejxtdg4y5r3zarvary0c5xw7kv8f3t4\nFVen3X669xLzsi6N2V91DoiyzHzg1uAgqiT8jZ9nS96Z\n";
+
+/// The other keys are on the main networks by default.
+const NETWORKS: &str = r#"
+[[key]]
+name = "solana"
+network = "solana"
+sponsors = ["J2xccRtuG43drESLYznHhLhQkLTdfepcKYbiQ9BsJVaf"]
+"#;
+
+async fn started() -> Cluster {
+    let mut cluster = Cluster::prepare_as(Makeup { signers: 3, witnesses: 0, limits: Some(LIMITS) });
+    let dir = cluster.dir.path();
+    for (file, text) in [
+        ("bundle.toml", "version = 1\nedition = 2\n"),
+        ("policy.cedar", &[include_str!("harness/policy.cedar"), RULES].concat()),
+        ("assets.toml", include_str!("../../../policy/examples/wallets/assets.toml")),
+        ("lists/vendors.txt", VENDORS),
+        ("networks.toml", NETWORKS),
+    ] {
+        std::fs::write(dir.join("policy").join(file), text).unwrap();
+    }
+    for person in ["alice", "bob"] {
+        let file = dir.join(format!("{person}.key"));
+        std::fs::write(&file, format!("ed25519:{}\n", hex::encode(people::seed_of(person)))).unwrap();
+        std::fs::set_permissions(file, std::fs::Permissions::from_mode(0o400)).unwrap();
+    }
+    (0..3).for_each(|i| cluster.launch(i, &[]));
+    cluster.all_serving().await;
+    cluster
+}
+
+/// Runs a script of `wallets/` in the cluster's directory, and gives what it prints.
+fn run(cluster: &Cluster, script: &str) -> String {
+    let mut python = Command::new(stock::wallets());
+    python.arg("-B").arg(format!("{}/tests/e2e/wallets/{script}", env!("CARGO_MANIFEST_DIR")));
+    python.arg(released::todays("tally")).env("TALLY_PROFILE", "payouts-1/profile.toml");
+    let output = python.current_dir(cluster.dir.path()).output().unwrap();
+    assert!(output.status.success(), "{script}: {}", stock::said(&output));
+    String::from_utf8(output.stdout).unwrap()
+}
+
+/// A line of the script for Bitcoin: a final transaction, and the script and amount of each coin that it spends.
+fn is_valid_by_consensus(line: &str) -> bool {
+    let told: Value = serde_json::from_str(line).unwrap();
+    let bytes = |value: &Value| hex::decode(value.as_str().unwrap()).unwrap();
+    let spent: Vec<_> =
+        told["spent"].as_array().unwrap().iter().map(|coin| (bytes(&coin[0]), coin[1].as_u64().unwrap())).collect();
+    let utxo = |(script, value): &(Vec<u8>, u64)| Utxo {
+        script_pubkey: script.as_ptr(),
+        script_pubkey_len: script.len() as u32,
+        value: *value as i64,
+    };
+    let (utxos, transaction): (Vec<_>, _) = (spent.iter().map(utxo).collect(), bytes(&told["transaction"]));
+    spent.iter().enumerate().all(|(index, (script, value))| {
+        verify_with_flags(script, *value, &transaction, Some(&utxos), index, VERIFY_ALL_PRE_TAPROOT | VERIFY_TAPROOT)
+            .is_ok()
+    })
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn what_other_wallets_build_is_signed_and_their_chains_take_it() {
+    let cluster = started().await;
+    let client = cluster.client("payouts-1");
+    for (name, scheme) in [("ecdsa", Scheme::EcdsaSecp256k1), ("taproot", Scheme::Taproot), ("solana", Scheme::Ed25519)]
+    {
+        create(&client, name, scheme, Purpose::Transaction).await;
+    }
+    for (name, scheme) in [("btc-in-hsm", HsmScheme::EcdsaSecp256k1), ("sol-in-hsm", HsmScheme::Ed25519)] {
+        create_hsm(&client, name, &in_hsm_of(1, scheme, Purpose::Transaction)).await.unwrap();
+    }
+    let finished = run(&cluster, "with_bdk.py");
+    assert_eq!(finished.lines().filter(|line| is_valid_by_consensus(line)).count(), 12, "{finished}");
+    run(&cluster, "with_litesvm.py");
+
+    let bundle = tally_node::load_bundle(&cluster.dir.path().join("policy")).unwrap();
+    let reports = verify_together(bundle.roster(), &logs_of(&cluster).await).unwrap();
+    let permits = || reports.iter().flat_map(|report| &report.permits);
+    for said in [
+        "0.003 BTC to bc1qw508d6qejxtdg4y5r3zarvary0c5xw7kv8f3t4",
+        "5 sat/vB",
+        "stay with the key, at m/1/0",
+        "250 USDC",
+    ] {
+        assert!(permits().any(|permit| permit.summary.contains(said)), "no log has {said}");
+    }
+}
