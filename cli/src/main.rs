@@ -71,7 +71,7 @@ enum Command {
     /// Have freezes lifted; a majority of nodes must want it.
     Unfreeze(freeze::Unfreeze),
     /// Sign a transaction or a message, if policy permits it.
-    Sign(sign::Sign),
+    Sign(Box<sign::Sign>),
     /// Sign many transactions over one stream.
     Batch(batch::Batch),
     /// Wrap data keys with keys that never leave an HSM, and open them again.

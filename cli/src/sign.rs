@@ -161,9 +161,17 @@ impl Sign {
         let verified = foreign::verify(intent.intent(), &signed)?;
         if let Some(out) = &self.out {
             let saved = disk::create(out, encoding.write(&signed.signed_payload), disk::Mode::Public);
-            saved.with_context(|| format!("it is signed: `tally request show {}` has it", intent.request_id()))?;
+            saved.with_context(|| format!("it is signed: ask again with --request-id {}", intent.request_id()))?;
         }
         notes.extend(unseen(intent.intent().kind, &intent.intent().content).into_iter().map(String::from));
+        if intent.intent().kind == ContentKind::BitcoinMessage
+            && intent.intent().path.is_root()
+            && signed.home.is_none()
+        {
+            notes.push(
+                "no wallet of this key hands out the root's address; prove one that it does with --path m/0/0".into(),
+            );
+        }
         shown(&intent, &signed, &verified, &notes, self.out.as_deref())
     }
 }

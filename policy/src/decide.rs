@@ -69,6 +69,8 @@ pub struct Denied {
     /// Why a message is no text, if a rule may have denied it for that. The caller fills this in, because it has the
     /// message.
     pub no_text: Option<String>,
+    /// Which payment of a transaction of Bitcoin or Solana rules did not permit: its number from 1 and its payee.
+    pub payment: Option<String>,
     /// The limit that never allows it.
     pub limit: Option<LimitId>,
     /// Persons who have rejected it.
@@ -361,6 +363,11 @@ impl Case<'_> {
 }
 
 impl Denied {
+    /// Whether `errors` says why no rule could permit the request, and not why a rule failed.
+    pub fn is_beyond_rules(&self) -> bool {
+        [Reason::TxUnsafe, Reason::FeeTooHigh, Reason::ChainMismatch, Reason::BlockhashExpired].contains(&self.reason)
+    }
+
     fn because(reason: Reason) -> Self {
         Self {
             reason,
@@ -370,6 +377,7 @@ impl Denied {
             errors: vec![],
             why_opaque: None,
             no_text: None,
+            payment: None,
             limit: None,
             rejected_by: vec![],
         }

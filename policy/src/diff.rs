@@ -69,10 +69,10 @@ pub fn changes(old: &Bundle, new: &Bundle) -> Vec<Change> {
     let whole = [
         (old.assets != new.assets, ASSETS, "assets or their decimals have changed"),
         (old.contracts != new.contracts, CONTRACTS, "contracts, or what their ABI says of them, have changed"),
-        (old.networks != new.networks, NETWORKS, "the networks of keys, or what they accept there, have changed"),
     ];
     let changed = whole.into_iter().filter(|(changed, ..)| *changed);
     all.extend(changed.map(|(_, file, words)| Change::new(Direction::Looser, file, "", words)));
+    all.extend(networks(old, new));
     all.extend(nodes::described(old.roster(), new.roster()));
     all.extend(clients::changes(old, new, &powers));
     all.extend(people::admins(old.admins(), new.admins()));
@@ -87,6 +87,19 @@ pub fn changes(old: &Bundle, new: &Bundle) -> Vec<Change> {
         all.push(Change::new(Direction::Looser, BUNDLE, "", words));
     }
     all
+}
+
+/// Even a first entry loosens: it can move a key to a network that its rules were not written for.
+fn networks(old: &Bundle, new: &Bundle) -> Vec<Change> {
+    let keys: BTreeSet<_> = old.networks.keys().chain(new.networks.keys()).collect();
+    let change = |key| {
+        let unnamed = || "the main networks, and every EVM chain".to_owned();
+        let [before, after] =
+            [old, new].map(|bundle| bundle.networks.of(key).map_or_else(unnamed, ToString::to_string));
+        let words = format!("the network of key {key}, or what it accepts there, has changed");
+        (before != after).then(|| Change::new(Direction::Looser, NETWORKS, key, words).with(Some(before), Some(after)))
+    };
+    keys.into_iter().filter_map(change).collect()
 }
 
 /// Whether the changes may take effect at once. No change at all may: that renews a bundle.

@@ -313,6 +313,7 @@ pub(crate) fn decided(decision: Decision) -> Result<String, Refusal> {
     match decision {
         Decision::Permit { rule } => Ok(rule),
         Decision::Deny(denied) => {
+            let is_beyond_rules = denied.is_beyond_rules();
             let mut refusal = Refusal::new(denied.reason);
             if let Some(first) = denied.forbidden_by.first() {
                 refusal = refusal.with("rule", first).with("condition", "this rule forbids it");
@@ -339,11 +340,11 @@ pub(crate) fn decided(decision: Decision) -> Result<String, Refusal> {
             if let Some(id) = denied.limit {
                 refusal = refusal.because(Cause::Limit { id, room_in_s: None });
             }
+            if let Some(payment) = &denied.payment {
+                refusal = refusal.with("payment", payment);
+            }
             if let Some(error) = denied.errors.first() {
-                let of_no_rule =
-                    [Reason::TxUnsafe, Reason::FeeTooHigh, Reason::ChainMismatch, Reason::BlockhashExpired];
-                refusal =
-                    refusal.with(if of_no_rule.contains(&denied.reason) { "detail" } else { "rule_error" }, error);
+                refusal = refusal.with(if is_beyond_rules { "detail" } else { "rule_error" }, error);
             }
             Err(refusal)
         }

@@ -209,7 +209,7 @@ impl Reader<'_> {
                 if !self.ours.contains_key(&by) =>
             {
                 return Err(opaque(format!(
-                    "it moves what {} commands, which is none of the paths that sign",
+                    "it moves what {} commands, which is none of the paths that sign (--signer)",
                     address(&by)
                 )));
             }
@@ -228,8 +228,7 @@ impl Reader<'_> {
             }
             Call::TransferTokens { source, destination, amount, checked, .. } => {
                 let mint = checked.map(|(mint, _)| mint).or_else(|| owners.get(&source).map(|(_, mint)| *mint));
-                let unnamed =
-                    "a transfer of tokens that names no mint: use TransferChecked, or name the mint in the request";
+                let unnamed = "a transfer of tokens that names no mint: use TransferChecked, or name the mint in the request (--mint)";
                 let mint = mint.ok_or_else(|| opaque(unnamed))?;
                 let (to, payee) = match owners.get(&destination) {
                     Some((owner, _)) if is_on_curve(owner) => (*owner, Payee::Wallet),

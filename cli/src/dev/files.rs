@@ -63,6 +63,16 @@ symbol = "USDC"
 chain = "solana:5eykt4UsFv8P8NJdTREpY1vzqKqZKvdp"
 contract = "EPjFWdd5AufqSSqeM2qN1xzybapC8G4wEGGkZwyTDt1v"
 decimals = 6
+
+[[asset]]
+symbol = "regtestBTC"
+chain = "bip122:0f9188f13cb7b2c71f2a335e3a4fc328"
+decimals = 8
+
+[[asset]]
+symbol = "devnetSOL"
+chain = "solana:EtWTRABZaYq6iMfeYKouRu166VU2xqa1"
+decimals = 9
 "#;
 
 /// `networks.toml`
@@ -75,6 +85,14 @@ network = "bitcoin"
 [[key]]
 name = "sol"
 network = "solana"
+
+[[key]]
+name = "btc-regtest"
+network = "bitcoin-regtest"
+
+[[key]]
+name = "sol-devnet"
+network = "solana-devnet"
 "#;
 
 /// The limit that the tour takes all of, in whole units; see [`LIMITS`].
@@ -161,6 +179,10 @@ when { context.tx.method == "transfer" && context.tx.asset == "USDC" && context.
 permit (principal in Group::"payouts", action == Action::"sign", resource == Key::"sol")
 when { ["consolidate", "create-nonce-account", "cancel-nonce"].contains(context.tx.method)
        && context.tx.total_units <= 2000000 && context.tx.fee_units <= 5000000 };
+
+@id("rehearsals")
+permit (principal in Group::"payouts", action == Action::"sign", resource)
+when { (resource == Key::"btc-regtest" || resource == Key::"sol-devnet") && context.tx.fee_units <= 5000000 };
 
 @id("proofs-of-address")
 permit (principal in Group::"payouts", action == Action::"sign_message", resource)
@@ -421,6 +443,7 @@ mod tests {
             "solana-small",
             "solana-large",
             "solana-upkeep",
+            "rehearsals",
             "proofs-of-address",
             "messages",
             "bitcoin-messages",

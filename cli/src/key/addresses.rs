@@ -170,7 +170,14 @@ pub fn wallet(key: &KeyInfo, account: &DerivationPath) -> anyhow::Result<Wallet>
 
 const ONE_ADDRESS: &str = "a key in an HSM has no children, and so one address: `tally key address` without --path";
 
-fn warn_if_ended(key: &KeyInfo, out: Out) {
+/// What somebody who hands out an address of this form should know.
+fn warn(key: &KeyInfo, form: Form, out: Out) {
+    if key.network.is_none() && key.purpose == Purpose::Transaction && !matches!(form, Form::Evm) {
+        out.note(&format!(
+            "the active bundle's networks.toml does not name key {}: it is for the main network",
+            key.name
+        ));
+    }
     if EndState::parse(&key.state).is_some() {
         out.note(&format!("key {} is {}: what is sent to this address is lost", key.name, key.state));
     }
@@ -194,7 +201,7 @@ pub async fn one(
     let wallet = wallet(&key, path)?;
     let form = Form::of(&key, wallet.scheme, chain.network(), kind)?;
     let address = form.address(&wallet.key_at(path).context("the key has no such child")?)?;
-    warn_if_ended(&key, out);
+    warn(&key, form, out);
     let is_watched = matches!(path.steps(), [.., 0 | 1, _]) || wallet.chain_code.is_none();
     if form.kind().is_some() && key.purpose == Purpose::Transaction && !is_watched {
         out.note("no wallet with the key's descriptor finds coins at this path; `tally key addresses` lists those that it does");
@@ -222,7 +229,7 @@ impl Addresses {
             lines.push(format!("{path:<12} {address}", path = path.to_string()));
             listed.push(json!({ "path": path.to_string(), "address": address }));
         }
-        warn_if_ended(&key, out);
+        warn(&key, form, out);
         if form.kind().is_some() && self.from.saturating_add(self.count) > INDEX_MAX + 1 {
             out.note(&format!("coins beyond index {INDEX_MAX} can be spent, but nodes send no change there"));
         }
@@ -242,7 +249,7 @@ impl OfAccount {
         if self.path.steps().len() + 2 > DerivationPath::MAX_DEPTH {
             return Err(Usage("an account has at most 3 steps: branch and index are the last two of 5".into()).into());
         }
-        warn_if_ended(&key, out);
+        warn(&key, Form::Bitcoin(network, kind), out);
         Ok((Account::new(&wallet, network)?, network, kind))
     }
 

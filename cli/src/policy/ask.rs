@@ -41,8 +41,13 @@ impl Simulate {
     /// Runs it. Ends as signing would: with 3 where it is denied and 4 where persons would have to approve.
     pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<Shown> {
         let client = profile.client()?;
-        let order = self.content.order(&client, self.key, self.path, &self.hints).await?.order;
         let draft = self.draft.as_deref().map(envelope).transpose()?;
+        // Nodes say what is wrong with a draft.
+        let hints = match draft.as_deref().and_then(|draft| read::of_bytes(draft, "").ok()) {
+            Some(draft) => self.hints.under(&draft.bundle, &self.key),
+            None => self.hints,
+        };
+        let order = self.content.order(&client, self.key, self.path, &hints).await?.order;
         let (exit, lines, json) = simulated(&client, order, draft).await?;
         Ok(Shown::with_exit(exit, lines.join("\n"), json))
     }

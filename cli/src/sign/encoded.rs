@@ -116,6 +116,9 @@ fn solana_in(file: Vec<u8>) -> Result<(Vec<u8>, Encoding), String> {
     if solana::is_framed(&file) {
         return Ok((file, Encoding::Binary));
     }
+    if file.starts_with(MAGIC) || file.starts_with(b"cHNidP") {
+        return Err("this is a PSBT of Bitcoin; give it with --psbt".into());
+    }
     let none = "there is no transaction of Solana in it, legacy or of version 0: binary, Base64, Base58 or hex, of at most \
                 1,232 bytes, with nothing behind it";
     let words = words(&file).map_err(|why| format!("{none} ({why})"))?;
@@ -137,7 +140,12 @@ fn solana_in(file: Vec<u8>) -> Result<(Vec<u8>, Encoding), String> {
 /// The words of a text file, without quotes; of JSON the one text under a known member.
 fn words(file: &[u8]) -> Result<Vec<String>, String> {
     let text = text::read(file).map_err(|e| e.to_string())?;
-    if let Ok(mut json) = serde_json::from_str::<Value>(&text) {
+    let looks_like_json = text.lines().any(|line| line.trim_start().starts_with('{'));
+    let json = serde_json::from_str::<Value>(&text);
+    if let Some(error) = json.as_ref().err().filter(|_| looks_like_json) {
+        return Err(format!("it is no valid JSON ({error}); correct that, or save the transaction alone"));
+    }
+    if let Ok(mut json) = json {
         while let Some(inner) = MEMBERS.iter().find_map(|member| json.get(member)) {
             json = inner.clone();
         }
@@ -179,6 +187,7 @@ mod tests {
         for (file, why) in [
             (format!("{text}\n{text}"), "several PSBTs"),
             (format!("{text}\nThank you!"), "other text"),
+            (format!("{{\"psbt\": \"{text}\",}}"), "no valid JSON"),
             (text.to_uppercase(), "capitals"),
             ("0200000001ab".into(), "raw transaction"),
             (String::from_utf8_lossy(&psbt).into(), "took it for text"),

@@ -13,6 +13,7 @@ use tally_chains::{Wallet, solana};
 use tally_client::{Client, Order, RequestState, Signed};
 use tally_domain::solana::SolanaTransaction;
 use tally_domain::{DerivationPath, Intent, KeyName, Network, RequestId, WalletKind};
+use tally_policy::Bundle;
 
 /// After this time no blockhash is good any more: 150 blocks take 60 to 90 seconds.
 const BLOCKHASH_LIFE: Duration = Duration::from_secs(120);
@@ -36,6 +37,10 @@ pub struct Hints {
     /// The mint of a transfer of tokens that names none; once for each.
     #[arg(long, value_parser = solana_address, value_name = "ADDRESS", requires = "solana_tx")]
     mint: Vec<String>,
+    /// With a draft: the network that it binds the key to, if any.
+    #[arg(skip)]
+    #[allow(clippy::option_option, reason = "a draft may not name the key")]
+    of_draft: Option<Option<Network>>,
 }
 
 fn solana_address(text: &str) -> Result<String, String> {
@@ -58,6 +63,11 @@ impl From<Order> for Read {
 }
 
 impl Hints {
+    /// Takes the key's network from this bundle, where the nodes would tell that of the active one.
+    pub fn under(self, draft: &Bundle, key: &KeyName) -> Self {
+        Self { of_draft: Some(draft.network_of(key).and_then(Network::of_chain)), ..self }
+    }
+
     /// Refuses a network beside content of neither chain.
     pub(super) fn check_unused(&self) -> Result<(), Usage> {
         self.network.map_or(Ok(()), |_| Err(Usage("--network is for Bitcoin and Solana alone; leave it out".into())))
@@ -76,9 +86,10 @@ impl Hints {
             WalletKind::BitcoinMessage | WalletKind::SolanaMessage => (input::read(file)?, Encoding::Base64),
         };
         let main = Wallet::main_network_of(kind);
-        let network = match self.network {
-            Some(network) => network,
-            None => client.key(&key).await?.network_of(main),
+        let network = match (self.network, self.of_draft) {
+            (Some(network), _) => network,
+            (None, Some(own)) => own.filter(|own| own.main() == main).unwrap_or(main),
+            (None, None) => client.key(&key).await?.network_of(main),
         };
         let mut notes = Vec::new();
         let order = match kind {

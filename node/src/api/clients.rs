@@ -123,7 +123,9 @@ impl KeyService for Clients {
         request: Request<v1::CreateKeyRequest>,
     ) -> Result<Response<v1::CreateKeyResponse>, Status> {
         let work = |call, _| retrying(call, key::create);
-        serve(&self.0, request, span!("create_key"), Effort::WhileAwaited, work).await
+        let mut created = serve(&self.0, request, span!("create_key"), Effort::WhileAwaited, work).await?;
+        created.get_mut().key.iter_mut().for_each(|key| add_network(&self.0, key));
+        Ok(created)
     }
 
     async fn change_shares(
@@ -307,13 +309,18 @@ fn quorum(node: &Node) -> v1::Quorum {
 fn as_it_is(node: &Node, mut key: v1::Key) -> v1::Key {
     backup::status::mark(node, &mut key);
     let Ok(name) = KeyName::parse(&key.name) else { return key };
-    key.network = node.bundle().network_of(&name).unwrap_or_default().into();
+    add_network(node, &mut key);
     if let Some(end) = node.key_ends.state(&name) {
         key.state = end.as_str().into();
     } else if is_stopped(node, &name, &key.state) {
         key.state = FROZEN.into();
     }
     key
+}
+
+fn add_network(node: &Node, key: &mut v1::Key) {
+    let Ok(name) = KeyName::parse(&key.name) else { return };
+    key.network = node.bundle().network_of(&name).unwrap_or_default().into();
 }
 
 /// Finds a key for a caller; another tenant's key counts as unknown.

@@ -223,19 +223,21 @@ fn add_rules(out: &mut v1::Judgement, judged: &Judged) {
             let near = denied.near_misses.iter();
             out.near_misses =
                 near.map(|n| v1::NearMiss { rule: n.rule.clone(), condition: n.condition.clone() }).collect();
-            out.errors.splice(..0, denied.errors.iter().cloned());
+            out.errors.splice(..0, denied.errors.iter().filter(|_| !denied.is_beyond_rules()).cloned());
         }
     }
 }
 
 /// Faults in the request's own content, which every caller may see; or that no rule matches it.
 fn of_content(denied: &Denied) -> Vec<String> {
-    let Denied { reason, action, forbidden_by, near_misses, errors, why_opaque, no_text, .. } = denied;
+    let Denied { reason, action, forbidden_by, near_misses, errors, why_opaque, no_text, payment, .. } = denied;
     let nothing = forbidden_by.is_empty() && near_misses.is_empty() && errors.is_empty();
     let unpermitted = nothing && *reason == Reason::PolicyDenied;
     let no_rule = unpermitted.then(|| NO_RULE.to_owned());
     let action = action.iter().filter(|_| unpermitted).map(|action| format!("action: {action}"));
-    why_opaque.iter().chain(no_text).cloned().chain(no_rule).chain(action).collect()
+    let beyond_rules = errors.iter().filter(|_| denied.is_beyond_rules());
+    let payment = payment.iter().map(|payment| format!("payment {payment}"));
+    why_opaque.iter().chain(no_text).chain(beyond_rules).cloned().chain(payment).chain(no_rule).chain(action).collect()
 }
 
 /// Missing approvals: one text for each rule by which the request could be permitted.

@@ -64,7 +64,7 @@ pub(super) fn load(files: &Files, signed: Option<Header>) -> Result<Bundle, Bund
         limits::check_keys(LIMITS, reading::text(files, LIMITS)?, &keys, &rules, &doubts)?;
     }
     let networks = match files.contains_key(NETWORKS) {
-        true => Networks::load(NETWORKS, reading::text(files, NETWORKS)?, &keys, &doubts)?,
+        true => Networks::load(NETWORKS, reading::text(files, NETWORKS)?, &keys, &assets, &doubts)?,
         false => Networks::default(),
     };
     let entities = vocabulary

@@ -2,12 +2,15 @@
 //! signs for the main networks of Bitcoin and Solana, and for any EVM chain, whose transactions name their chain.
 
 use super::address::solana_address;
+use super::assets::Assets;
 use super::doubts::Doubts;
 use super::keys::KeyNames;
 use super::reading::{self, NAME_FORM, Source, plain_name};
 use crate::error::{BundleError, Problem};
 use crate::rules::spelling;
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use tally_domain::facts::AssetRef;
 use tally_domain::{Edition, Network};
 use toml::Spanned;
 
@@ -55,7 +58,13 @@ struct KeyToml {
 impl Networks {
     /// Reads the file. `named` has the keys of rules and limits: with a slip in its name a key would stay on the main
     /// network.
-    pub(crate) fn load(file: &str, text: &str, named: &KeyNames, doubts: &Doubts) -> Result<Self, BundleError> {
+    pub(crate) fn load(
+        file: &str,
+        text: &str,
+        named: &KeyNames,
+        assets: &Assets,
+        doubts: &Doubts,
+    ) -> Result<Self, BundleError> {
         if doubts.edition() < Edition::Two {
             return Err(BundleError::whole(file, Problem::LaterEdition { what: "this file" }));
         }
@@ -68,7 +77,13 @@ impl Networks {
                 return Err(source.error(&row.name, Problem::TwoSpellings { given: name.clone(), other: other.into() }));
             }
             named.slip(&name).into_iter().for_each(|problem| doubts.warn(source.error(&row.name, problem)));
-            if keys.insert(name.clone(), key(&source, row)?).is_some() {
+            let own = key(&source, row)?;
+            if assets.find(&own.chain, &AssetRef::Native).is_none() {
+                let why = "assets.toml does not have this network's coin, so that all its transactions are opaque";
+                let given = row.network.get_ref().clone();
+                doubts.warn(source.error(&row.network, Problem::Unlikely { given, why }));
+            }
+            if keys.insert(name.clone(), own).is_some() {
                 return Err(source.error(&row.name, Problem::Duplicate { what: "key", value: name }));
             }
         }
@@ -77,6 +92,23 @@ impl Networks {
 
     pub(crate) fn of(&self, key: &str) -> Option<&KeyNetwork> {
         self.0.get(key)
+    }
+
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &str> {
+        self.0.keys().map(String::as_str)
+    }
+}
+
+impl fmt::Display for KeyNetwork {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(Network::of_chain(&self.chain).map_or(&self.chain, |network| network.name()))?;
+        for (setting, most) in [("max_fee", self.max_fee), ("max_fee_rate", self.max_fee_rate)] {
+            most.iter().try_for_each(|most| write!(f, ", {setting} {most}"))?;
+        }
+        for (role, all) in [("sponsor", &self.sponsors), ("program owner", &self.program_owners)] {
+            all.iter().try_for_each(|address| write!(f, ", {role} {address}"))?;
+        }
+        Ok(())
     }
 }
 

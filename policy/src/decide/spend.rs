@@ -52,7 +52,13 @@ impl Case<'_> {
             decimals: None,
         };
         let payouts = if spend.payouts.is_empty() { std::slice::from_ref(&nothing) } else { &spend.payouts };
-        match waiting::all(payouts.iter().map(|payout| self.payout(spend, payout))) {
+        let decide = |(payout, number): (&Payout, usize)| match self.payout(spend, payout) {
+            Decision::Deny(denied) if !payout.to.is_empty() => {
+                Decision::Deny(Denied { payment: Some(format!("{number}, to {}", payout.to)), ..denied })
+            }
+            decided => decided,
+        };
+        match waiting::all(payouts.iter().zip(1..).map(decide)) {
             Some(Decision::NeedsApproval(_)) if spend.expires() => {
                 let why = "persons must approve it, and its blockhash will not last until they have: build it with a durable nonce";
                 Decision::Deny(*refused(Reason::BlockhashExpired, why.into()))
@@ -99,8 +105,8 @@ impl Case<'_> {
             }
             // No list of blocked wallets, and no limit for one, would see who is paid.
             (Payee::TokenAccount, _) if !is_listed() => format!(
-                "nothing shows whose token account {to} is: name its owner as a payee of the request, let the transaction \
-                 create it if it is missing, or put it into a list"
+                "nothing shows whose token account {to} is: name its owner as a payee of the request (--payee), let the \
+                 transaction create it if it is missing, or put it into a list"
             ),
             (Payee::ProgramAddress, _) if !own.program_owners.contains(to) => format!(
                 "nobody has a key for the payee {to}: if it is a token account, the tokens would be lost; if it is a \
@@ -141,8 +147,8 @@ fn check_sponsors(spend: &SpendFacts, own: &KeyNetwork) -> Result<(), Box<Denied
     for (role, account) in roles {
         if let Some(account) = account.filter(|account| !own.sponsors.contains(*account)) {
             let why = format!(
-                "the {role} {account} is none of the paths that sign: name its path, or if it is somebody else's, name it \
-                 under `sponsors` in networks.toml"
+                "the {role} {account} is none of the paths that sign: name its path (--signer), or if it is somebody \
+                 else's, name it under `sponsors` in networks.toml"
             );
             return Err(refused(Reason::TxUnsafe, why));
         }

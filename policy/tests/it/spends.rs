@@ -226,6 +226,23 @@ fn addresses_and_settings_are_checked_wherever_they_are_typed() {
     );
 }
 
+#[test]
+fn a_denial_names_its_payment() {
+    let mut two = btc(1_000, 500);
+    two.payouts.push(payout(AssetRef::Native, 1_000, "1BgGZ9tcN4rm9KBzDn7KprQz87SZ26SAMH"));
+    let denied = denied(sign_as(&bundle(&wallets()), "payout-service", "btc", &Facts::Spend(two), EVENING));
+    assert_eq!(denied.payment.unwrap(), "2, to 1BgGZ9tcN4rm9KBzDn7KprQz87SZ26SAMH");
+}
+
+#[test]
+fn admins_see_what_changes_for_a_key_and_are_warned_of_a_network_without_its_coin() {
+    let new = bundle(&changed("networks.toml", "\"bitcoin-signet\"", "\"bitcoin-regtest\"\nmax_fee = 7"));
+    let [change] = changes(&bundle(&wallets()), &new).try_into().unwrap();
+    assert_eq!((change.direction, change.item.as_str()), (Direction::Looser, "rehearsal"));
+    assert_eq!(change.before.zip(change.after), Some(("bitcoin-signet".into(), "bitcoin-regtest, max_fee 7".into())));
+    assert!(new.doubts().iter().any(|doubt| doubt.to_string().contains("does not have this network's coin")));
+}
+
 /// Nodes of the first release would not load such a bundle.
 #[test]
 fn the_first_edition_knows_none_of_it() {

@@ -56,7 +56,9 @@ pub(crate) fn check_bundle_version(intent: &Intent, bundle: &Bundle) -> Result<(
 /// Checks that the key's purpose, and the one that the client expects, are for this kind of payload.
 pub(crate) fn check_purpose(intent: &Intent, kind: PayloadKind, of_key: Purpose) -> Result<(), Refusal> {
     if of_key != kind.purpose() || intent.purpose != of_key {
-        return Err(Refusal::new(Reason::KeyPurpose).with("purpose", of_key.as_str()));
+        return Err(Refusal::new(Reason::KeyPurpose)
+            .with("purpose", of_key.as_str())
+            .with("needed", kind.purpose().as_str()));
     }
     Ok(())
 }

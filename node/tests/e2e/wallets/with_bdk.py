@@ -144,7 +144,7 @@ def refusals_and_proofs() -> None:
     honest = paying(500_000)
     for psbt, more, code, reason, said in [
         (paying(500_000, STRANGER), [], 3, "POLICY_DENIED", "vendors"),
-        (honest.drain_to(STRANGER), [], 3, "POLICY_DENIED", "vendors"),
+        (honest.drain_to(STRANGER), [], 3, "POLICY_DENIED", ", to 1BgGZ9tcN4rm9KBzDn7KprQz87SZ26SAMH"),
         (honest.fee_absolute(bdk.Amount.from_sat(200_000)), [], 3, "FEE_TOO_HIGH", "200000 satoshis"),
         (honest.only_witness_utxo(), [], 1, "TX_UNPROVEN", "non_witness_utxo"),
         (honest, ["--network", "bitcoin-signet"], 1, "CHAIN_MISMATCH", "belongs to bitcoin"),
