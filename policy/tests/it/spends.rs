@@ -90,9 +90,9 @@ fn a_key_signs_for_its_one_network_and_without_an_entry_for_the_main_one() {
     );
     let of_evm = sign_as(&bundle(&wallets()), "payout-service", "btc", &crate::common::bundle::payout(1), EVENING);
     assert_eq!(denied(of_evm).reason, Reason::ChainMismatch);
-    assert!(
-        changes(&bundle(&wallets()), &bundle(&unbound)).iter().map(|change| change.direction).eq([Direction::Looser])
-    );
+    let changed = changes(&bundle(&wallets()), &bundle(&unbound));
+    let told: Vec<_> = changed.iter().map(|change| (change.item.as_str(), change.direction)).collect();
+    assert_eq!(told, [("rehearsal", Direction::Looser), ("unused", Direction::Looser)]);
 }
 
 #[test]
