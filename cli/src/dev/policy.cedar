@@ -1,0 +1,131 @@
+// What is permitted. All else is denied. The fee is in ETH, the most that the transaction can cost.
+
+@id("payouts-small")
+permit (principal in Group::"payouts", action == Action::"sign", resource == Key::"hot")
+when { context.tx.method == "transfer" && context.tx.asset == "USDC" && context.tx.to in List::"vendors"
+       && context.tx.amount.lessThanOrEqual(decimal("1000"))
+       && context.tx.fee.lessThanOrEqual(decimal("0.05")) };
+
+@id("payouts-large") @approvals("2 of treasury")
+permit (principal in Group::"payouts", action == Action::"sign", resource == Key::"hot")
+when { context.tx.method == "transfer" && context.tx.asset == "USDC" && context.tx.to in List::"vendors"
+       && context.tx.amount.lessThanOrEqual(decimal("4000"))
+       && context.tx.fee.lessThanOrEqual(decimal("0.05")) };
+
+@id("eth-small")
+permit (principal in Group::"payouts", action == Action::"sign", resource == Key::"hot")
+when { context.tx.method == "transfer" && context.tx.asset == "ETH" && context.tx.to in List::"vendors"
+       && context.tx.amount.lessThanOrEqual(decimal("0.5"))
+       && context.tx.fee.lessThanOrEqual(decimal("0.05")) };
+
+@id("payouts-cancel")
+@description("An empty transaction to the key itself takes the place of one that is stuck.")
+permit (principal in Group::"payouts", action == Action::"sign", resource == Key::"hot")
+when { context.tx.method == "cancel-nonce" && context.tx.fee.lessThanOrEqual(decimal("0.05")) };
+
+// Units are satoshis, lamports, or millionths of a USDC.
+
+@id("bitcoin-payouts")
+permit (principal in Group::"payouts", action == Action::"sign", resource == Key::"btc")
+when { context.tx.method == "transfer" && context.tx.to in List::"vendors"
+       && context.tx.total_units <= 10000000 && context.tx.fee_rate <= 200 };
+
+@id("bitcoin-consolidations")
+permit (principal in Group::"payouts", action == Action::"sign", resource == Key::"btc")
+when { context.tx.method == "consolidate" && context.tx.fee_rate <= 20 };
+
+@id("solana-small")
+permit (principal in Group::"payouts", action == Action::"sign", resource == Key::"sol")
+when { context.tx.method == "transfer" && context.tx.to in List::"vendors"
+       && context.tx.total_units <= 1000000000 && context.tx.fee_units <= 5000000 };
+
+@id("solana-large") @approvals("2 of treasury")
+permit (principal in Group::"payouts", action == Action::"sign", resource == Key::"sol")
+when { context.tx.method == "transfer" && context.tx.asset == "USDC" && context.tx.to in List::"vendors"
+       && context.tx.total_units <= 4000000000 && context.tx.fee_units <= 5000000 };
+
+@id("solana-upkeep")
+permit (principal in Group::"payouts", action == Action::"sign", resource == Key::"sol")
+when { ["consolidate", "create-nonce-account", "cancel-nonce"].contains(context.tx.method)
+       && context.tx.total_units <= 2000000 && context.tx.fee_units <= 5000000 };
+
+@id("rehearsals")
+permit (principal in Group::"payouts", action == Action::"sign", resource)
+when { (resource == Key::"btc-regtest" || resource == Key::"sol-devnet") && context.tx.fee_units <= 5000000 };
+
+@id("proofs-of-address")
+permit (principal in Group::"payouts", action == Action::"sign_message", resource)
+when { (resource == Key::"btc" || resource == Key::"sol") && context.message.text };
+
+@id("messages")
+permit (principal in Group::"payouts", action == Action::"sign_message", resource == Key::"fast");
+
+@id("bitcoin-messages")
+permit (principal in Group::"payouts", action == Action::"sign_message", resource == Key::"tap");
+
+@id("digests")
+permit (principal in Group::"payouts", action == Action::"sign_raw", resource == Key::"spend");
+
+@id("payroll")
+permit (principal in Group::"payouts", action == Action::"sign_payment", resource == Key::"bank")
+when { context.payment.currency == "EUR" && context.payment.amount.lessThanOrEqual(decimal("10000")) };
+
+@id("tokens")
+permit (principal in Group::"payouts", action == Action::"sign_message", resource == Key::"jwt")
+when { context.message.text && context.message.bytes <= 4096 };
+
+@id("operators-create-keys")
+permit (principal in Group::"operators", action == Action::"create_key", resource);
+
+@id("operators-change-shares")
+permit (principal in Group::"operators", action in [Action::"refresh_key", Action::"repair_key", Action::"reshare_key"], resource);
+
+@id("operators-retire-keys")
+permit (principal in Group::"operators", action == Action::"retire_key", resource);
+
+@id("operators-destroy-keys")
+@approvals("2 of treasury")
+permit (principal in Group::"operators", action == Action::"destroy_key", resource);
+
+@id("vault-keys")
+permit (principal in Group::"payouts",
+        action in [Action::"generate_data_key", Action::"wrap", Action::"unwrap", Action::"rewrap"],
+        resource == Key::"vault")
+when { context.wrap.context.contains("app=demo") && context.wrap.bytes <= 64 };
+
+@id("operators-create-keks")
+permit (principal in Group::"operators", action == Action::"create_kek", resource);
+
+@id("operators-change-keks")
+permit (principal in Group::"operators", action == Action::"change_kek", resource)
+when { context.kek.change != "destroy" || context.kek.delay_hours >= 24 };
+
+@id("keep-cards")
+permit (principal in Group::"payouts",
+        action in [Action::"tokenize", Action::"search_token", Action::"show_token", Action::"suspend_token",
+                   Action::"resume_token", Action::"delete_token"],
+        resource == Domain::"cards");
+
+@id("cards-for-refunds")
+permit (principal in Group::"payouts", action == Action::"reveal", resource == Domain::"cards")
+when { context.token.purpose == "refund" && context.token.rows <= 1000000 };
+
+@id("cards-for-support")
+permit (principal in Group::"payouts", action == Action::"reveal", resource == Domain::"cards")
+when { context.token.purpose == "support" && context.token.form != "full" };
+
+@id("operators-manage-domains")
+permit (principal in Group::"operators", action == Action::"manage_domain", resource);
+
+// "all" is everything, of every tenant: where there are several, leave it to whom all of them trust.
+
+@id("operators-freeze")
+permit (principal in Group::"operators", action == Action::"freeze", resource)
+when { ["key", "all"].contains(context.freeze.scope) };
+
+@id("operators-unfreeze")
+permit (principal in Group::"operators", action == Action::"unfreeze", resource)
+when { ["key", "all"].contains(context.freeze.scope) };
+
+@id("operators-veto")
+permit (principal in Group::"operators", action == Action::"veto_policy", resource == Key::"*");
