@@ -209,6 +209,19 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "Nodes decide by different policy bundles"
+      - alert: TallySinkBehind
+        expr: tally_sink_behind_seconds > 600
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Events of {{ $labels.instance }} do not reach sink {{ $labels.sink }}"
+          description: "`tally node status` has its last fault. Nothing is lost."
+      - alert: TallySinkPaused
+        expr: tally_sink_paused == 1
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} no longer tries sink {{ $labels.sink }}"
+          description: "Mend it, and send the node SIGHUP. It goes on where it stopped."
       - alert: TallyReloadFailed
         expr: tally_reload_failed == 1
         labels: { severity: ticket }

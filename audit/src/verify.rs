@@ -86,6 +86,8 @@ pub struct PermitLine {
     pub rule: String,
     /// The request, as the node decoded it.
     pub summary: String,
+    /// The statements of sources that counted for it, each in words.
+    pub statements: Vec<String>,
 }
 
 /// One step of a key's end at one node.

@@ -125,3 +125,8 @@ pub(crate) fn most(n: U256) -> Most {
 pub(crate) fn lower(address: Address) -> String {
     hex::encode_prefixed(address)
 }
+
+/// The hash by which a chain knows a signed transaction: `0x` and hex digits.
+pub fn evm_transaction_hash(signed: &[u8]) -> String {
+    alloy_primitives::keccak256(signed).to_string()
+}

@@ -39,7 +39,7 @@ pub use address::{BadAddress, evm_address, parse_evm_address, parse_evm_address_
 pub use error::ChainError;
 pub use evm::{
     AccessListItem, BadTransactionRequest, Eip1559, EvmFees, EvmFields, SentTransaction, TransactionRequest,
-    eip1559_unsigned, erc20_transfer_input, evm_unsigned, signed_transaction,
+    eip1559_unsigned, erc20_transfer_input, evm_transaction_hash, evm_unsigned, signed_transaction,
 };
 pub use hsm::{decode_hsm, decode_hsm_as};
 pub use jobs::{Job, Jobs, ToSign};

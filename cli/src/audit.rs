@@ -170,12 +170,10 @@ fn good(reports: &[Report], verbose: bool) -> Shown {
         }
         if verbose {
             lines.push(field("root", report.root));
-            lines.extend(
-                report
-                    .permits
-                    .iter()
-                    .map(|p| field("permit", format!("{} by {}: {}", p.request_id, p.rule, p.summary))),
-            );
+            for p in &report.permits {
+                lines.push(field("permit", format!("{} by {}: {}", p.request_id, p.rule, p.summary)));
+                lines.extend(p.statements.iter().map(|said| field("", said)));
+            }
             lines.extend(
                 report.refusals.iter().map(|r| field(if waits(r) { "waiting" } else { "refusal" }, refusal(r))),
             );
@@ -196,7 +194,7 @@ fn to_json(report: &Report) -> Value {
     let permits = report.permits.iter().map(|p| {
         json!({
             "leaf": p.leaf, "tenant": p.tenant.as_str(), "request_id": p.request_id.to_string(), "rule": p.rule,
-            "summary": p.summary,
+            "summary": p.summary, "statements": p.statements,
         })
     });
     let key_ends = report.key_ends.iter().map(|end| {

@@ -8,7 +8,7 @@ use std::path::{Component, Path};
 use tally_audit::verify::Approvers;
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::text::NotText;
-use tally_domain::{ClientId, Digest, PersonName};
+use tally_domain::{ClientId, Digest, Intent, PersonName, UnixMillis};
 use tally_policy::{BUNDLE_MAX_BYTES, Bundle, FILES_MAX};
 
 /// All files of a directory, by their paths in it.
@@ -98,6 +98,10 @@ impl Approvers for OfBundle<'_> {
 
     fn enough(&self, rule: &str, client: &ClientId, persons: &BTreeSet<PersonName>) -> bool {
         self.0.enough(rule, client, persons)
+    }
+
+    fn statements(&self, rule: &str, intent: &Intent, at: UnixMillis) -> Result<Vec<String>, String> {
+        self.0.audit_statements(rule, intent, at).map_err(|why| why.to_string())
     }
 }
 

@@ -10,6 +10,8 @@ mod logs;
 mod lost;
 mod outage;
 mod policy;
+mod receiver;
+mod risk;
 mod search;
 mod sign;
 mod token;

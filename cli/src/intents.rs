@@ -54,8 +54,19 @@ impl Kept {
 
     /// The intent for an order: the one that was kept under the id if it asks for the same, a new one otherwise.
     pub fn seal(&self, client: &Client, order: Order, id: Option<RequestId>) -> anyhow::Result<Asked> {
+        self.seal_by(client, order, id, |order| Ok(client.seal(order)?))
+    }
+
+    /// The same, with a new intent from `seal`.
+    pub fn seal_by(
+        &self,
+        client: &Client,
+        order: Order,
+        id: Option<RequestId>,
+        seal: impl FnOnce(Order) -> anyhow::Result<SealedIntent>,
+    ) -> anyhow::Result<Asked> {
         let Some(id) = id else {
-            let intent = client.seal(order)?;
+            let intent = seal(order)?;
             self.prune(client);
             // Without it this command cannot be repeated, but no one has said that it will be.
             let _ = self.keep(&intent);
@@ -63,10 +74,10 @@ impl Kept {
         };
         let order = order.request_id(id);
         if let Some(intent) = self.find(client, id)? {
-            let intent = if order.is_asked_by(&intent) { intent } else { client.seal(order)? };
+            let intent = if order.is_asked_by(&intent) { intent } else { seal(order)? };
             return Ok(Asked { intent, named: true });
         }
-        let intent = client.seal(order)?;
+        let intent = seal(order)?;
         self.prune(client);
         self.keep(&intent)?;
         Ok(Asked { intent, named: true })

@@ -17,6 +17,7 @@ mod demo;
 mod dev;
 mod disk;
 mod domain;
+mod events;
 mod evm_tx;
 mod foreign;
 mod freeze;
@@ -35,6 +36,7 @@ mod recovery;
 mod request;
 mod setup;
 mod sign;
+mod source;
 mod token;
 mod words;
 mod wrap;
@@ -74,6 +76,9 @@ enum Command {
     Sign(Box<sign::Sign>),
     /// Sign many transactions over one stream.
     Batch(batch::Batch),
+    /// Answer as a source that rules ask, such as a risk engine.
+    #[command(subcommand)]
+    Source(source::Source),
     /// Wrap data keys with keys that never leave an HSM, and open them again.
     #[command(subcommand)]
     Wrap(wrap::Wrap),
@@ -92,6 +97,8 @@ enum Command {
     /// Show requests.
     #[command(subcommand)]
     Request(request::Request),
+    /// Show what has happened at a node; with --json as CloudEvents, one on each line. For auditors.
+    Events(events::Events),
     /// Check, sign, propose and try policy bundles, and show what is left of their limits.
     #[command(subcommand)]
     Policy(policy::Policy),
@@ -148,6 +155,7 @@ async fn run(command: Command, profile: &profile::ProfileArg, out: Out) -> anyho
         Command::Unfreeze(unfreeze) => unfreeze.run(profile).await,
         Command::Sign(sign) => sign.run(profile).await,
         Command::Batch(batch) => batch.run(profile, out).await,
+        Command::Source(source) => source.run(),
         Command::Wrap(wrap) => wrap.run(profile, out).await,
         Command::Domain(domain) => domain.run(profile).await,
         Command::Token(token) => token.run(profile).await,
@@ -155,6 +163,7 @@ async fn run(command: Command, profile: &profile::ProfileArg, out: Out) -> anyho
         Command::Reject(reject) => reject.run(&profile.client()?).await,
         Command::Approvals(approvals) => approvals.run(&profile.client()?, out).await,
         Command::Request(request) => request.run(&profile.client()?, out).await,
+        Command::Events(events) => events.run(&profile.client()?, out).await,
         Command::Policy(policy) => policy.run(profile).await,
         Command::Audit(audit) => audit.run(profile).await,
         Command::Node(node) => node.run(profile).await,

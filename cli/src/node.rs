@@ -4,6 +4,7 @@ mod certificates;
 mod health;
 mod learning;
 pub mod signers;
+mod sinks;
 mod suspicion;
 mod work;
 
@@ -127,6 +128,7 @@ fn record(endpoint: &str, answer: &Result<NodeInfo, ClientError>) -> String {
     }));
     lines.extend(node.freezes.iter().map(|f| field("FROZEN", freeze::line(f))));
     lines.extend(suspicion::lines(node));
+    lines.extend(sinks::lines(node));
     lines.join("\n")
 }
 
@@ -197,7 +199,7 @@ fn to_json(endpoint: &str, answer: &Result<NodeInfo, ClientError>) -> Value {
             "may_be_bad": node.quorum.faulty, "may_have_forgotten": node.quorum.restored,
         },
         "certificates": certificates::to_json(node),
-        "recovering": node.recovering, "freezes": node.freezes.iter().map(freeze::to_json).collect::<Vec<_>>(),
+        "sinks": sinks::to_json(node), "recovering": node.recovering, "freezes": node.freezes.iter().map(freeze::to_json).collect::<Vec<_>>(),
     });
     told.as_object_mut().into_iter().for_each(|told| told.extend(suspicion::to_json(node)));
     told
@@ -255,6 +257,7 @@ pub mod tests {
             quorum: QuorumInfo { voters: 3, votes: 3, faulty: 1, restored: 1, limits: false },
             bundle_not_after: None,
             suspicions: tally_client::Suspicions::default(),
+            sinks: Vec::new(),
             presignatures: std::collections::BTreeMap::new(),
             key_signers: vec![],
             certificates: vec![],

@@ -1,6 +1,6 @@
 //! `tally request`: shows, watches and cancels requests.
 
-mod watch;
+pub mod watch;
 
 use crate::approve;
 use crate::input;

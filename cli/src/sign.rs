@@ -10,6 +10,7 @@ use crate::input;
 use crate::intents::Kept;
 use crate::output::{Shown, field};
 use crate::profile::ProfileArg;
+use crate::source::Sources;
 use crate::{disk, evm_tx, output::Usage};
 use alloy_primitives::keccak256;
 use anyhow::Context as _;
@@ -31,6 +32,8 @@ pub struct Sign {
     content: Content,
     #[command(flatten)]
     hints: Hints,
+    #[command(flatten)]
+    sources: Sources,
     /// Writes the signed PSBT or transaction of Solana into this new file, encoded as it came.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
@@ -155,7 +158,8 @@ impl Sign {
         }
         let Read { order, encoding, mut notes } = self.content.order(&client, self.key, self.path, &self.hints).await?;
         let order = self.valid_for.into_iter().fold(order, Order::valid_for);
-        let asked = kept.seal(&client, order.note(&self.note), self.request_id)?;
+        let asked =
+            kept.seal_by(&client, order.note(&self.note), self.request_id, |order| self.sources.seal(&client, order))?;
         let signed = kept.settle(&asked, client.sign(&asked.intent).await)?;
         let intent = asked.intent;
         let verified = foreign::verify(intent.intent(), &signed)?;

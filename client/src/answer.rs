@@ -10,6 +10,7 @@ mod load;
 mod node;
 mod request;
 mod signers;
+mod sink;
 mod token;
 mod wrap;
 
@@ -36,6 +37,7 @@ pub(crate) use node::{node, policy};
 pub use request::{ListedSignature, RequestInfo, RequestPage, RequestState, Signed};
 pub(crate) use request::{page, request, signed};
 pub use signers::{CertificateInfo, KeySigner, KeySigners};
+pub use sink::SinkInfo;
 pub use token::{Deleted, DomainInfo, DomainKeyInfo, DoneBy, Found, Revealed, RotationInfo, TokenInfo, Tokenized};
 pub(crate) use token::{deleted, domain, done_by, found, revealed, token, token_info, tokenized};
 pub use wrap::{ChangedKek, CreatedKek, DataKey, KekInfo, KekVersionInfo, Unwrapped, Wrapped, WrappedBy};

@@ -21,6 +21,7 @@ mod client;
 mod clock;
 mod content;
 mod error;
+mod events;
 mod expiry;
 mod freezes;
 mod homes;
@@ -48,15 +49,16 @@ pub use answer::{
     LatencyInfo, LearningInfo, LimitChargeInfo, LimitInfo, LimitsInfo, LineInfo, ListedSignature, NodeInfo, NotActive,
     OutcomeInfo, PathInfo, PeerInfo, PendingInfo, PolicyInfo, PresignatureStock, ProposalInfo, Proposed, QuorumInfo,
     ReplayCounts, ReplayedChange, RequestInfo, RequestPage, RequestState, Revealed, RotationInfo, SaidInfo, Signed,
-    StageInfo, Stands, Suspicions, TellerInfo, TokenInfo, Tokenized, Told, Unfrozen, Unwrapped, VetoedBundle, WorkInfo,
-    Wrapped, WrappedBy, together,
+    SinkInfo, StageInfo, Stands, Suspicions, TellerInfo, TokenInfo, Tokenized, Told, Unfrozen, Unwrapped, VetoedBundle,
+    WorkInfo, Wrapped, WrappedBy, together,
 };
 pub use audit::LogCheckpoint;
 pub use backups::{BackupItem, BackupsInfo, OldBackup};
 pub use client::Client;
 pub use error::{ClientError, Exit, Refused};
+pub use events::{EventPage, EventQuery};
 pub use key_ends::{EndedKey, KeyEndAtNode};
-pub use order::{APPROVAL_TIME_MAX_MS, Order, SealedIntent, VALIDITY_MS};
+pub use order::{APPROVAL_TIME_MAX_MS, Draft, Order, SealedIntent, VALIDITY_MS};
 pub use profile::{ENDPOINTS_MAX, Profile, ProfileError, signing_key};
 pub use retry::ATTEMPTS_MAX;
 pub use shares::NewShares;

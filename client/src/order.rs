@@ -1,7 +1,9 @@
 //! Turns orders into intents: adds a request id, times and the client's signature.
 
+mod draft;
 mod sealed;
 
+pub use draft::Draft;
 pub use sealed::SealedIntent;
 
 use crate::error::ClientError;
@@ -301,6 +303,18 @@ impl Order {
     /// # Errors
     /// [`ClientError::Order`], [`ClientError::Randomness`].
     pub fn seal(self, profile: &Profile) -> Result<SealedIntent, ClientError> {
+        SealedIntent::sign(self.intent(profile)?, profile)
+    }
+
+    /// As [`Order::seal`], but stops before signing, so that sources such as a risk engine can be asked about the request.
+    ///
+    /// # Errors
+    /// [`ClientError::Order`], [`ClientError::Randomness`].
+    pub fn draft(self, profile: &Profile) -> Result<Draft, ClientError> {
+        Draft::new(self.intent(profile)?)
+    }
+
+    fn intent(self, profile: &Profile) -> Result<Intent, ClientError> {
         let request_id = match self.request_id {
             Some(id) => id,
             None => draw_request_id()?,
@@ -320,6 +334,7 @@ impl Order {
             chain: self.chain,
             content: self.content,
             detached: None,
+            statements: Vec::new(),
             purpose: self.purpose,
             not_before: now.minus(earlier_ms(self.validity_ms)),
             expires_at: now.plus(self.validity_ms),
@@ -330,7 +345,7 @@ impl Order {
         if let Some(field) = card_field(&intent) {
             return Err(ClientError::Order { field, want: NO_CARD });
         }
-        SealedIntent::sign(intent, profile)
+        Ok(intent)
     }
 
     /// Whether the intent asks for the same as this order. Its times do not count, nor its request id unless the order

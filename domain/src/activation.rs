@@ -123,9 +123,17 @@ impl BundleVote {
     /// [`BadStatement`]; one of another cluster is one.
     pub fn open(statement: &Statement, roster: &Roster) -> Result<(NodeName, Self), BadStatement> {
         let (cert, bytes) = statement.open(BUNDLE_VOTE_TYPE, roster)?;
-        let body: VoteBody = decode_canonical(bytes).map_err(|_| BadStatement::Malformed)?;
-        let vote = Self::from_body(&body).ok_or(BadStatement::Malformed)?;
+        let vote = Self::from_bytes(bytes)?;
         if vote.cluster == roster.cluster { Ok((cert.node, vote)) } else { Err(BadStatement::UnknownNode) }
+    }
+
+    /// Reads the canonical bytes.
+    ///
+    /// # Errors
+    /// [`BadStatement::Malformed`].
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadStatement> {
+        let body: VoteBody = decode_canonical(bytes).map_err(|_| BadStatement::Malformed)?;
+        Self::from_body(&body).ok_or(BadStatement::Malformed)
     }
 
     fn from_body(b: &VoteBody) -> Option<Self> {
@@ -165,9 +173,17 @@ impl BundleVeto {
     /// [`BadStatement`]; one of another cluster is one.
     pub fn open(statement: &Statement, roster: &Roster) -> Result<(NodeName, Self), BadStatement> {
         let (cert, bytes) = statement.open(BUNDLE_VETO_TYPE, roster)?;
-        let body: VetoBody = decode_canonical(bytes).map_err(|_| BadStatement::Malformed)?;
-        let veto = Self::from_body(&body).ok_or(BadStatement::Malformed)?;
+        let veto = Self::from_bytes(bytes)?;
         if veto.cluster == roster.cluster { Ok((cert.node, veto)) } else { Err(BadStatement::UnknownNode) }
+    }
+
+    /// Reads the canonical bytes.
+    ///
+    /// # Errors
+    /// [`BadStatement::Malformed`].
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadStatement> {
+        let body: VetoBody = decode_canonical(bytes).map_err(|_| BadStatement::Malformed)?;
+        Self::from_body(&body).ok_or(BadStatement::Malformed)
     }
 
     fn from_body(b: &VetoBody) -> Option<Self> {

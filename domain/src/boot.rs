@@ -173,6 +173,12 @@ impl Statement {
         roster.open_past(|then| self.open(payload_type, then))
     }
 
+    /// The node that claims to have signed it, and the signed bytes. Nothing is checked: for showing a node's own log.
+    pub fn claimed(&self) -> Option<(NodeName, &[u8])> {
+        let cert: Body = decode_canonical(&self.boot_cert.as_ref()?.payload).ok()?;
+        Some((NodeName::parse(&cert.node).ok()?, &self.signed.as_ref()?.payload))
+    }
+
     /// Digest over the whole statement, signatures included.
     pub fn digest(&self) -> Digest {
         Digest::of(&self.encode_to_vec())

@@ -261,9 +261,17 @@ impl Unfreeze {
     /// [`BadStatement`]; one of another cluster is one.
     pub fn open(statement: &Statement, roster: &Roster) -> Result<(NodeName, Self), BadStatement> {
         let (cert, bytes) = statement.open(UNFREEZE_TYPE, roster)?;
-        let body: UnfreezeBody = decode_canonical(bytes).map_err(|_| BadStatement::Malformed)?;
-        let unfreeze = Self::from_body(&body).ok_or(BadStatement::Malformed)?;
+        let unfreeze = Self::from_bytes(bytes)?;
         if unfreeze.cluster == roster.cluster { Ok((cert.node, unfreeze)) } else { Err(BadStatement::UnknownNode) }
+    }
+
+    /// Reads the canonical bytes.
+    ///
+    /// # Errors
+    /// [`BadStatement::Malformed`].
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadStatement> {
+        let body: UnfreezeBody = decode_canonical(bytes).map_err(|_| BadStatement::Malformed)?;
+        Self::from_body(&body).ok_or(BadStatement::Malformed)
     }
 
     fn from_body(b: &UnfreezeBody) -> Option<Self> {

@@ -105,6 +105,14 @@ name!(/// A person who approves, unique in a bundle.
     PersonName, "person");
 name!(/// A limit of `limits.toml`, unique in a bundle.
     LimitId, "limit");
+name!(/// A service whose signed statements rules may read, unique in a bundle.
+    SourceName, "source");
+name!(/// The version of a source's model or lists.
+    ModelName, "model");
+name!(/// A source's verdict, such as `clear`.
+    VerdictName, "verdict");
+name!(/// Where a node sends events, unique in its configuration.
+    SinkName, "sink");
 
 /// Sixteen random bytes that the client drew for one request.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -16,6 +16,7 @@ use crate::dsse::{self, BadSignature, Envelope, VerifyingKey};
 use crate::ids::{ClientId, ClusterId, KeyName, RequestId, Tenant};
 use crate::path::DerivationPath;
 use crate::scheme::{Purpose, Scheme};
+use crate::source;
 use crate::threshold::Threshold;
 use crate::time::UnixMillis;
 use prost::Message as _;
@@ -66,6 +67,8 @@ pub struct Intent {
     /// The cluster that the request is for. Another cluster refuses it, even if its tenant, client and key names are
     /// the same.
     pub cluster: ClusterId,
+    /// What sources have signed about a request to sign, in the order of their names; see [`crate::source`].
+    pub statements: Vec<Envelope>,
 }
 
 /// Specification of a new threshold key.
@@ -142,6 +145,8 @@ struct Body {
     content_sha256: Vec<u8>,
     #[prost(uint64, tag = "17")]
     content_size: u64,
+    #[prost(message, repeated, tag = "18")]
+    statements: Vec<Envelope>,
 }
 
 impl Body {
@@ -215,6 +220,15 @@ impl Intent {
 
     /// The canonical bytes that a client signs.
     pub fn to_bytes(&self) -> Vec<u8> {
+        self.body(self.statements.clone()).encode_to_vec()
+    }
+
+    /// The digest that statements of sources name: that of this intent without any statement.
+    pub fn subject_digest(&self) -> Digest {
+        Digest::of(&dsse::pae(PAYLOAD_TYPE, &self.body(Vec::new()).encode_to_vec()))
+    }
+
+    fn body(&self, statements: Vec<Envelope>) -> Body {
         Body {
             request_id: self.request_id.0.to_vec(),
             tenant: self.tenant.as_str().into(),
@@ -233,8 +247,8 @@ impl Intent {
             cluster: self.cluster.as_str().into(),
             content_sha256: self.detached.iter().flat_map(|content| content.sha256().0).collect(),
             content_size: self.detached.map_or(0, |content| content.size() as u64),
+            statements,
         }
-        .encode_to_vec()
     }
 
     /// The digest that request ids, votes and approvals are bound to.
@@ -263,6 +277,10 @@ impl Intent {
         if b.note.len() > NOTE_MAX_BYTES || b.note.chars().any(char::is_control) {
             return Err(BadIntent::Field { field: "note" });
         }
+        let may_have_them = b.statements.is_empty() || b.action == Action::Sign.number();
+        if !may_have_them || !source::are_well_formed(&b.statements) {
+            return Err(BadIntent::Field { field: "statements" });
+        }
         Ok(Self {
             detached: b.detached()?,
             request_id: RequestId::from_slice(&b.request_id).ok_or_else(field("request_id"))?,
@@ -280,6 +298,7 @@ impl Intent {
             min_bundle_version: b.min_bundle_version,
             note: b.note,
             cluster: ClusterId::parse(&b.cluster).map_err(|_| BadIntent::Field { field: "cluster" })?,
+            statements: b.statements,
         })
     }
 }

@@ -38,6 +38,7 @@ pub mod secret;
 pub mod share;
 pub mod signatures;
 pub mod solana;
+pub mod source;
 pub mod spki;
 pub mod text;
 pub mod threshold;
@@ -55,8 +56,8 @@ pub use edition::Edition;
 pub use freeze::{Freeze, FreezeId, FreezeName, Scope};
 pub use hsm_key::{HsmKeyRecord, HsmKeySpec, Material};
 pub use ids::{
-    Attempt, ClientId, ClusterId, DomainName, Epoch, Incarnation, KeyName, LimitId, NodeName, PartyIndex, PersonName,
-    RequestId, Subject, Tenant,
+    Attempt, ClientId, ClusterId, DomainName, Epoch, Incarnation, KeyName, LimitId, ModelName, NodeName, PartyIndex,
+    PersonName, RequestId, SinkName, SourceName, Subject, Tenant, VerdictName,
 };
 pub use intent::{Action, ContentKind, Intent, KeySpec, PayloadKind, WalletKind};
 pub use kek::{KekChange, KekEvent, KekNumber, KekSpec, KekState, KekVersion};

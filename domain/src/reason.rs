@@ -141,6 +141,8 @@ reasons! {
     Acl = "ACL", PermissionDenied, "The client may not act for this tenant, ask this cluster, or call this method.";
     /// The rules deny.
     PolicyDenied = "POLICY_DENIED", PermissionDenied, "Policy does not permit this; the metadata names the rule and the condition, or says that no rule permits it.";
+    /// A rule reads a source's statement, and the request has none that counts.
+    StatementMissing = "STATEMENT_MISSING", PermissionDenied, "Policy needs a source's signed statement about this request, and has none that counts; the metadata names the source and why. Ask the source, and make a new request with its statement.";
     /// Persons have yet to approve.
     ApprovalsRequired = "APPROVALS_REQUIRED", FailedPrecondition, "Policy permits this once enough persons have approved it; the metadata names the groups and how many of each.";
     /// A person who may approve has said no.

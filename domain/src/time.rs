@@ -19,6 +19,28 @@ pub const INTENT_VALIDITY_MAX_MS: u64 = 10 * 60 * 1_000;
 pub const APPROVED_INTENT_VALIDITY_MAX_MS: u64 = 24 * 60 * 60 * 1_000;
 
 impl UnixMillis {
+    /// The beginning of a day in UTC, if the calendar has that day and it is in the years 1970 to 9999.
+    pub fn of_day(year: u64, month: u64, day: u64) -> Option<Self> {
+        let is_near = year <= 9_999 && month <= 12 && day <= 31;
+        let days = is_near.then(|| days_since_1970(year, month, day)).flatten();
+        days.filter(|days| civil(*days) == (year, month, day)).map(|days| Self(days * DAY_MS))
+    }
+
+    /// Reads a day, `2026-12-01`, or a moment of RFC 3339 in UTC, `2026-12-01T08:00:00Z`, with up to nine places.
+    pub fn parse_utc(text: &str) -> Option<Self> {
+        let number = |digits: &str| digits.parse::<u64>().ok().filter(|_| !digits.starts_with('+'));
+        let three = |text: &str, between| {
+            <[u64; 3]>::try_from(text.split(between).map(number).collect::<Option<Vec<_>>>()?).ok()
+        };
+        let (date, time) = text.split_once('T').unwrap_or((text, "00:00:00Z"));
+        let time = time.strip_suffix('Z')?;
+        let (time, places) = time.split_once('.').unwrap_or((time, "0"));
+        let ([year, month, day], [hour, minute, second]) = (three(date, '-')?, three(time, ':')?);
+        let ms = number(&format!("{places:0<9}")).filter(|_| (1..=9).contains(&places.len()))? / 1_000_000;
+        let midnight = Self::of_day(year, month, day).filter(|_| hour < 24 && minute < 60 && second < 60)?;
+        Some(midnight.plus(hour * HOUR_MS + minute * MINUTE_MS + second * SECOND_MS + ms))
+    }
+
     /// This moment plus `ms`; stays at the end of time instead of wrapping.
     #[must_use]
     pub fn plus(self, ms: u64) -> Self {
@@ -40,6 +62,17 @@ impl UnixMillis {
     pub fn weekday_utc(self) -> u8 {
         ((self.0 / 86_400_000 + 3) % 7 + 1) as u8
     }
+}
+
+/// Days of the Gregorian calendar; years begin in March here, so that the leap day is the last (Hinnant,
+/// "chrono-Compatible Low-Level Date Algorithms").
+fn days_since_1970(year: u64, month: u64, day: u64) -> Option<u64> {
+    let year = if month <= 2 { year.checked_sub(1)? } else { year };
+    let from_march = (month + 9) % 12;
+    let (era, of_era) = (year / 400, year % 400);
+    let of_year = (153 * from_march + 2) / 5 + day.checked_sub(1)?;
+    let days = era * 146_097 + of_era * 365 + of_era / 4 - of_era / 100 + of_year;
+    days.checked_sub(719_468)
 }
 
 /// RFC 3339 in UTC, to the millisecond: `2026-11-21T22:01:00.000Z`.

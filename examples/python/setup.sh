@@ -14,5 +14,5 @@ python3 -m venv "$dir"
 # Beside the packages, so that it is found without a path.
 site=$("$dir/bin/python" -c 'import sysconfig; print(sysconfig.get_path("purelib"))')
 "$dir/bin/python" -m grpc_tools.protoc --proto_path "$proto" --proto_path "$here/.." \
-    --python_out "$site" --grpc_python_out "$site" \
-    "$proto"/tally/v1/{approval,signing,types}.proto "$here/../errors.proto"
+    --python_out "$site" --pyi_out "$site" --grpc_python_out "$site" \
+    "$proto"/tally/v1/{approval,signing,source,types}.proto "$here/../errors.proto"

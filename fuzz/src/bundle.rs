@@ -79,6 +79,7 @@ pub fn archives() -> Vec<Vec<u8>> {
 }
 
 /// The file that takes longest to read.
+const SOURCES: &str = "sources.toml";
 const RULES: &str = "policy.cedar";
 
 /// The example with one rule, for what is wrong with other files.
@@ -101,6 +102,11 @@ pub fn file(bytes: &[u8]) -> Verdict {
     let mut files = match path.as_str() {
         RULES => example(),
         of_vault if VAULT.iter().any(|(known, _)| *known == of_vault) => vault(),
+        SOURCES => {
+            let mut files = vault();
+            files.insert("bundle.toml".into(), b"version = 1\nedition = 2\n".into());
+            files
+        }
         of_tests if of_tests.starts_with("tests/") => example(),
         _ => few_rules(),
     };
@@ -195,7 +201,12 @@ pub fn contract_call(input: &[u8]) -> Verdict {
     let why = "contract call with a selector".to_owned();
     let facts = Facts::Opaque(OpaqueFacts { chain: "eip155:1".into(), to: CONTRACT.into(), why, call: Some(call) });
     let (client, key) = (ClientId::parse("payout-service").unwrap(), KeyName::parse("hot").unwrap());
-    let request = DecisionRequest { client: &client, key: &key, action: PolicyAction::Sign(&facts) };
+    let request = DecisionRequest {
+        client: &client,
+        key: &key,
+        action: PolicyAction::Sign(&facts),
+        statements: tally_policy::Statements::None,
+    };
     let decision = decide(&WITH_ABI, &request, NOW);
     let shown = summary(&WITH_ABI, &facts);
     match decision {
@@ -228,5 +239,10 @@ pub fn contract_calls() -> Vec<Vec<u8>> {
 
 /// Every file of the examples.
 pub fn files() -> Vec<Vec<u8>> {
-    EXAMPLE.into_iter().chain(VAULT).map(|(path, text)| [path.as_bytes(), &[0], text.as_bytes()].concat()).collect()
+    let key = crate::world::identity(9).verifying_key();
+    let sources = format!(
+        "[[source]]\nname = \"risk\"\nkeys = [\"{key}\"]\nmodels = [\"m1\"]\nmax_score = 9\nverdicts = [\"low\"]\n"
+    );
+    let all = EXAMPLE.into_iter().chain(VAULT).chain([(SOURCES, sources.as_str())]);
+    all.map(|(path, text)| [path.as_bytes(), &[0], text.as_bytes()].concat()).collect()
 }

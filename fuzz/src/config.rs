@@ -6,6 +6,7 @@ use serde::de::DeserializeOwned;
 use std::path::Path;
 use tally_client::testing::profile;
 use tally_domain::dsse::SigningKey;
+use tally_events::Since;
 use tally_hsm_adapter::Profile;
 use tally_hsm_adapter::doctor::{Finding, Order, Report, Verdict as Found};
 use tally_node::config::Config;
@@ -36,7 +37,7 @@ pub const WORDS: &[&str] = &[
 ];
 
 /// The first byte says which: a configuration, capabilities, a cursor of node-1 whose log has 1,000 leaves, a client's profile,
-/// or the file of a key.
+/// the file of a key, or where events begin.
 pub fn file(bytes: &[u8]) -> Verdict {
     let Some((which, text)) = bytes.split_first() else { return Verdict::said("nothing") };
     let Ok(text) = std::str::from_utf8(text) else { return Verdict::said("no text") };
@@ -94,6 +95,16 @@ pub fn file(bytes: &[u8]) -> Verdict {
         }
         5 => json::<Order>("order", text),
         6 => json::<Report>("report", text),
+        7 => Verdict::of(text.parse::<Since>(), |since| match since {
+            Since::Moment(at) => {
+                assert_eq!(at.to_string().parse().as_ref(), Ok(since), "another moment");
+                "moment".into()
+            }
+            Since::Cursor(node, at) => {
+                assert_eq!(at.cursor(node).parse().as_ref(), Ok(since), "another place");
+                "place".into()
+            }
+        }),
         _ => match cursor("node-1", text, 1_000) {
             Some(at) => {
                 assert!(at <= 1_000 && (text.is_empty() || text.starts_with("node-1/")), "{text}");
@@ -120,7 +131,8 @@ fn json<T: Serialize + DeserializeOwned>(what: &str, text: &str) -> Verdict {
 pub fn files() -> Vec<Vec<u8>> {
     let config = "cluster = \"c\"\nname = \"node-1\"\nlisten = \"127.0.0.1:1\"\ndata_dir = \"d\"\nbundle_dir = \"b\"\n\
                   [tls]\nca = \"a\"\ncert = \"b\"\nkey = \"c\"\n\
-                  [hsm]\nmodule = \"m.so\"\ntoken_label = \"a\"\ntoken_serial = \"1\"\npin_fd = 7\n";
+                  [hsm]\nmodule = \"m.so\"\ntoken_label = \"a\"\ntoken_serial = \"1\"\npin_fd = 7\n\
+                  [[sink]]\nname = \"s\"\nkind = \"nats\"\nurl = \"tls://n\"\ntenants = [\"*\"]\n";
     let profile = include_str!("../../hsm-adapter/profiles/softhsm-2.6.toml");
     let client = "tenant = \"acme\"\nclient = \"payouts\"\ncluster = \"c\"\nendpoints = [\"https://127.0.0.1:1\"]\n\
                   ca = \"a\"\ncert = \"b\"\nkey = \"c\"\nintent_key = \"d\"\n";
@@ -150,6 +162,8 @@ pub fn files() -> Vec<Vec<u8>> {
         (1, profile),
         (2, "node-1/12"),
         (2, ""),
+        (7, "node-1/12.1"),
+        (7, "2026-12-01T08:00:00.5Z"),
         (3, client),
         (4, ed25519.as_str()),
         (4, p256.as_str()),

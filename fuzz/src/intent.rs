@@ -11,6 +11,7 @@ use tally_domain::freeze::{FreezeSpec, UnfreezeSpec};
 use tally_domain::intent::{Action, BadIntent, ContentKind, PAYLOAD_TYPE};
 use tally_domain::key::change::{ShareChange, ShareOrder};
 use tally_domain::signatures::RawDigest;
+use tally_domain::source::SourceStatement;
 use tally_domain::token::{Brand, Reuse, Token, TokenDomain};
 use tally_domain::{
     DerivationPath, Digest, DomainName, EncryptionContext, Epoch, FreezeId, FreezeName, HsmKeySpec, HsmScheme, Intent,
@@ -57,7 +58,18 @@ pub fn intents() -> Vec<Vec<u8>> {
     let whole = signing.chain([create]).map(|(action, kind, content)| world::intent(action, kind, content));
     let payroll = world::intent(Action::Sign, ContentKind::Iso20022, Vec::new());
     let detached = Intent { detached: ContentRef::of(b"<Document/>"), ..payroll };
-    whole.chain([detached]).map(|intent| intent.to_bytes()).collect()
+    let message = world::intent(Action::Sign, ContentKind::Message, b"hello".to_vec());
+    let (source, model, verdict) = ("risk".parse().unwrap(), "m1".parse().unwrap(), "low".parse().ok());
+    let said = SourceStatement {
+        source,
+        subject: message.digest(),
+        model,
+        score: Some(7),
+        verdict,
+        expires_at: message.expires_at,
+    };
+    let scored = Intent { statements: vec![said.sign(&world::identity(1))], ..message };
+    whole.chain([detached, scored]).map(|intent| intent.to_bytes()).collect()
 }
 
 /// What a kind of content is read as and written from: the same bytes, or it is refused.

@@ -90,6 +90,7 @@ pub fn intent(action: Action, kind: ContentKind, content: Vec<u8>) -> Intent {
         expires_at: NOW.plus(60_000),
         min_bundle_version: 1,
         detached: None,
+        statements: Vec::new(),
         note: "a note".into(),
         cluster: cluster(),
     }

@@ -138,7 +138,12 @@ fn admit(asker: &Asker<'_>, intent: &SealedIntent) {
     let subject = asker.subject(intent);
     let intent = subject.intent();
     let action = PolicyAction::Sign(subject.facts());
-    let request = DecisionRequest { client: &intent.client, key: &intent.key, action };
+    let request = DecisionRequest {
+        client: &intent.client,
+        key: &intent.key,
+        action,
+        statements: tally_policy::Statements::None,
+    };
     let decision = decide(&asker.bundle, &request, limits_votes::now());
     assert!(matches!(decision, Decision::Permit { .. }), "{decision:?}");
 }

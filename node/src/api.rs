@@ -5,6 +5,7 @@ mod audit;
 mod certificates;
 mod clients;
 mod content;
+mod events;
 mod freeze;
 mod limits;
 mod load;

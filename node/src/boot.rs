@@ -44,6 +44,7 @@ use crate::node::lines::Lines;
 use crate::node::named_lines::NamedLines;
 use crate::node::reload::LastReload;
 use crate::node::shares::Shares;
+use crate::node::sinks::Sinks;
 use crate::node::{Node, fresh_rng, now};
 use crate::sign;
 use crate::watch::metrics::{Metrics, token::Metered};
@@ -78,7 +79,7 @@ use tally_store::SqliteStore;
 pub async fn boot(config: Config) -> anyhow::Result<(Arc<Node>, Tls, Unread)> {
     let backups = Backups::new(&config)?;
     let store = open_store(&config)?;
-    let vaults = Vaults::new(store.clone());
+    let (vaults, sinks) = (Vaults::new(store.clone()), Sinks::new(store.clone()));
     let store: Arc<dyn Store> = store;
     let First { bundle, begin } = first_bundle::find(&config, &*store)?;
     let bundle = Arc::new(bundle);
@@ -133,6 +134,7 @@ pub async fn boot(config: Config) -> anyhow::Result<(Arc<Node>, Tls, Unread)> {
         hsm_keys,
         keks,
         vaults,
+        sinks,
         home_backups: HomeBackups::default(),
         freezes,
         key_ends,

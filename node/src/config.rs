@@ -8,12 +8,14 @@ mod recovery;
 mod rpc;
 mod shown;
 mod signing;
+mod sink;
 
 pub use policy::Policy;
 pub use recovery::Recovery;
 pub use rpc::{Account, Rpc};
 pub use shown::{Metrics, Traces};
 pub use signing::Signing;
+pub use sink::{Sink, SinkKind};
 
 use anyhow::{Context as _, bail};
 use serde::Deserialize;
@@ -76,6 +78,12 @@ pub struct Config {
     /// The JSON-RPC endpoint; off without this section.
     #[serde(default)]
     pub rpc: Option<Rpc>,
+    /// Where events are sent.
+    #[serde(default, rename = "sink")]
+    pub sinks: Vec<Sink>,
+    /// The file that this was read from; a reload reads the sinks from it again.
+    #[serde(skip)]
+    pub file: PathBuf,
 }
 
 /// Keys that wrap other keys.
@@ -301,8 +309,9 @@ impl Log {
                 "`log.level` is `{level}`: use off, error, warn, info, debug or trace, or a filter such as `tally_node=debug`"
             );
         }
-        // cryptoki logs an error for each mechanism that it has no name for.
-        EnvFilter::try_new(format!("{level},cryptoki=off,{TRACE}=off")).context("`log.level` is not a filter")
+        // cryptoki logs an error for each mechanism that it has no name for. The client of NATS would log its login.
+        EnvFilter::try_new(format!("{level},cryptoki=off,async_nats=off,{TRACE}=off"))
+            .context("`log.level` is not a filter")
     }
 }
 
@@ -364,11 +373,13 @@ impl Config {
             .chain(config.recovery.iter_mut().flat_map(|recovery| [&mut recovery.key, &mut recovery.medium]))
             .chain(config.rpc.as_mut().map(|rpc| &mut rpc.intent_key))
             .chain(config.hsm.env.values_mut().filter(move |value| is_path(base, value)))
+            .chain(config.sinks.iter_mut().flat_map(Sink::paths))
             .chain(standby);
         paths.into_iter().chain(optional).for_each(|p| *p = base.join(&*p));
         let rpc = config.rpc.as_ref().map_or(Ok(()), |rpc| rpc.check(config.listen));
-        config.hsm.check().and(rpc).with_context(|| format!("the configuration {} is not valid", file.display()))?;
-        Ok(config)
+        let checked = config.hsm.check().and(rpc).and(sink::check(&config.sinks));
+        checked.with_context(|| format!("the configuration {} is not valid", file.display()))?;
+        Ok(Self { file: absolute, ..config })
     }
 }
 

@@ -15,6 +15,7 @@ mod bundle;
 mod clock;
 pub mod config;
 mod disk;
+mod events;
 mod freeze;
 mod home_backup;
 mod json_rpc;

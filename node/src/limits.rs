@@ -29,7 +29,7 @@ use tokio::sync::mpsc;
 pub fn charges(bundle: &Bundle, subject: &Subject) -> Result<Vec<Charge>, Refusal> {
     let intent = subject.intent();
     let action = PolicyAction::Sign(subject.facts());
-    let request = DecisionRequest { client: &intent.client, key: &intent.key, action };
+    let request = DecisionRequest::of(intent, action);
     tally_policy::charges(bundle, &request)
         .map_err(|over| Refusal::over_limit(over.limit().clone(), None).with("detail", over.to_string()))
 }
@@ -42,7 +42,7 @@ pub fn names(node: &Node, permit: &Permit) -> Vec<Write> {
     let subject = permit.subject();
     let intent = subject.intent();
     let action = PolicyAction::Sign(subject.facts());
-    let request = DecisionRequest { client: &intent.client, key: &intent.key, action };
+    let request = DecisionRequest::of(intent, action);
     let mut named = tally_policy::lines(&node.bundle(), &request);
     named.retain(|named| node.named_lines.note(named.line));
     named.into_iter().map(Write::NameLine).collect()

@@ -28,6 +28,7 @@ pub mod named_lines;
 pub mod reload;
 pub mod sessions;
 pub mod shares;
+pub mod sinks;
 pub mod vaults;
 
 pub use crate::clock::now;
@@ -151,6 +152,8 @@ pub struct Node {
     pub logged_decisions: LoggedDecisions,
     /// The log's checkpoints.
     pub checkpoints: Checkpoints,
+    /// Where events are sent.
+    pub sinks: sinks::Sinks,
     /// Metrics.
     pub metrics: Arc<Metrics>,
     /// When each key last signed.

@@ -103,6 +103,7 @@ fn incoming(units: u128) -> Incoming {
         expires_at: NOON.plus(60_000),
         min_bundle_version: 0,
         detached: None,
+        statements: Vec::new(),
         note: String::new(),
         cluster: ClusterId::parse("example").unwrap(),
     };
@@ -131,7 +132,12 @@ impl Read {
 
     fn request(&self) -> DecisionRequest<'_> {
         let Intent { client, key, .. } = &self.intent;
-        DecisionRequest { client, key, action: PolicyAction::Sign(&self.facts) }
+        DecisionRequest {
+            client,
+            key,
+            action: PolicyAction::Sign(&self.facts),
+            statements: tally_policy::Statements::None,
+        }
     }
 
     fn subject(&self, bundle: &Bundle) -> ApprovalSubject<'_> {

@@ -17,6 +17,7 @@ mod quorums;
 mod reading;
 mod roster;
 mod signed;
+mod sources;
 mod spans;
 
 pub(crate) use abi::{Kind, Value};
@@ -33,6 +34,7 @@ pub(crate) use quorums::{missing, parse as parse_quorums};
 pub(crate) use reading::{
     NAME_FORM, Source, is_invisible, odd_before, odd_character, plain_name, text as file_text, toml as read_toml,
 };
+pub(crate) use sources::{Sources, StatementSource};
 pub(crate) use spans::DAY_MS;
 
 pub use admins::Admins;
@@ -65,7 +67,7 @@ pub type Files = BTreeMap<String, Vec<u8>>;
 /// Largest bundle, all files together: a person reads the rules, and a list of 90,000 addresses still fits.
 pub const BUNDLE_MAX_BYTES: usize = 4 * 1024 * 1024;
 
-/// Most files of a bundle: eight, and a list or a file of cases each for more purposes than anyone can review.
+/// Most files of a bundle: nine, and a list or a file of cases each for more purposes than anyone can review.
 pub const FILES_MAX: usize = 256;
 
 pub(crate) const POLICY: &str = "policy.cedar";
@@ -76,6 +78,7 @@ pub(crate) const LIMITS: &str = "limits.toml";
 pub(crate) const GROUPS: &str = "groups.toml";
 pub(crate) const CONTRACTS: &str = "contracts.toml";
 pub(crate) const NETWORKS: &str = "networks.toml";
+pub(crate) const SOURCES: &str = "sources.toml";
 
 /// A policy bundle, loaded and checked.
 pub struct Bundle {
@@ -91,6 +94,7 @@ pub struct Bundle {
     pub(crate) assets: Assets,
     pub(crate) contracts: Contracts,
     pub(crate) networks: Networks,
+    pub(crate) sources: Sources,
     pub(crate) groups: Groups,
     pub(crate) limits: Vec<Limit>,
     pub(crate) rules: Rules,
@@ -120,6 +124,8 @@ pub struct Summary {
     pub limits: Vec<String>,
     /// Name of each group of persons who approve, and how many they are.
     pub groups: BTreeMap<String, usize>,
+    /// Names of the sources whose statements rules may read.
+    pub sources: Vec<String>,
     /// How many nodes take part.
     pub nodes: usize,
     /// How many clients there are.
@@ -244,6 +250,7 @@ impl Bundle {
             contracts: self.contracts.sizes(),
             limits: self.limit_ids().map(LimitId::to_string).collect(),
             groups: self.groups.sizes(),
+            sources: self.sources.keys().map(ToString::to_string).collect(),
             nodes: self.roster.nodes.len(),
             clients: self.roster.clients.len(),
             admins: self.admins.names().into_iter().map(str::to_owned).collect(),

@@ -11,10 +11,12 @@ use crate::bundle::{Bundle, Files};
 use crate::charges::charges;
 use crate::decide::{Decision, DecisionRequest, PolicyAction, decide_approved};
 use crate::error::BundleError;
+use crate::statements::Statements;
 use std::collections::BTreeMap;
 use tally_domain::facts::Facts;
 use tally_domain::key::change::ChangeFacts;
 use tally_domain::key::end::{KeyEnd, KeyFacts, KeyShape};
+use tally_domain::source::SourceStatement;
 use tally_domain::{ClientId, KeyName, Reason, UnixMillis};
 
 /// A request that is made up, and the decision that its author expects.
@@ -26,6 +28,7 @@ pub struct Case {
     at: UnixMillis,
     asked: Asked,
     approvals: Approvals,
+    statements: Vec<SourceStatement>,
     expected: Expected,
 }
 
@@ -80,7 +83,12 @@ impl Case {
             Asked::EndKey(end, key) => PolicyAction::EndKey(*end, key),
             Asked::ChangeShares(facts) => PolicyAction::ChangeShares(facts),
         };
-        let request = DecisionRequest { client: &self.client, key: &self.key, action };
+        let request = DecisionRequest {
+            client: &self.client,
+            key: &self.key,
+            action,
+            statements: Statements::Supposed(&self.statements),
+        };
         let decision = decide_approved(bundle, &request, &self.approvals, self.at);
         let charged = charges(bundle, &request).ok().map(|all| {
             let mut sums = BTreeMap::<String, u128>::new();

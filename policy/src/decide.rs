@@ -18,6 +18,8 @@ use crate::amount::whole_units;
 use crate::approvals::Approvals;
 use crate::bundle::{Asset, Bundle};
 use crate::charges::charges;
+use crate::rules::Effect;
+use crate::statements::{Checked, MissingStatement, Statements};
 use crate::summary::MESSAGE_SHOWN_MAX_BYTES;
 use cedar_policy::{Context, Request, RestrictedExpression};
 use exact::Exact;
@@ -27,8 +29,8 @@ use tally_domain::key::change::ChangeFacts;
 use tally_domain::key::end::{KeyEnd, KeyFacts};
 use tally_domain::token::{DomainFacts, TokenFacts};
 use tally_domain::{
-    ClientId, Edition, HsmKeySpec, KekChange, KekNumber, KeyName, KeySpec, LimitId, Network, PersonName, Reason, Scope,
-    UnixMillis, WrapFacts,
+    ClientId, Edition, HsmKeySpec, Intent, KekChange, KekNumber, KeyName, KeySpec, LimitId, Network, PersonName,
+    Reason, Scope, UnixMillis, WrapFacts,
 };
 
 /// Most near misses that a denial names: they go into an error's metadata, of which gRPC takes 8 KiB.
@@ -36,6 +38,7 @@ pub const NEAR_MISSES_MAX: usize = 16;
 
 /// Whether it may be done. Never an error: what cannot be decided is denied.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(clippy::large_enum_variant, reason = "a request has one, and nobody keeps many")]
 pub enum Decision {
     /// It may.
     Permit {
@@ -73,6 +76,8 @@ pub struct Denied {
     pub payment: Option<String>,
     /// The limit that never allows it.
     pub limit: Option<LimitId>,
+    /// The statement without which it is denied, with [`Reason::StatementMissing`].
+    pub statement: Option<Box<MissingStatement>>,
     /// Persons who have rejected it.
     pub rejected_by: Vec<PersonName>,
 }
@@ -95,6 +100,8 @@ pub struct DecisionRequest<'a> {
     pub key: &'a KeyName,
     /// What is to be done.
     pub action: PolicyAction<'a>,
+    /// What sources say about it.
+    pub statements: Statements<'a>,
 }
 
 /// What is to be done.
@@ -133,6 +140,11 @@ pub enum PolicyAction<'a> {
 const EVERY_KEY: &str = "*";
 
 impl<'a> DecisionRequest<'a> {
+    /// The request of an intent, with the action that was read from it.
+    pub fn of(intent: &'a Intent, action: PolicyAction<'a>) -> Self {
+        Self { client: &intent.client, key: &intent.key, action, statements: Statements::Of(intent) }
+    }
+
     /// The key as rules and limits see it.
     pub(crate) fn subject(&self) -> &'a str {
         match self.action {
@@ -190,7 +202,8 @@ fn is_too_long_to_show(bundle: &Bundle, request: &DecisionRequest<'_>) -> bool {
 
 fn by_rules(bundle: &Bundle, request: &DecisionRequest<'_>, approvals: &Approvals, now: UnixMillis) -> Decision {
     let of_domain = matches!(request.action, PolicyAction::Token(_) | PolicyAction::ManageDomain(_));
-    let case = Case { bundle, client: request.client, key: request.subject(), of_domain, approvals, now };
+    let statements = Checked::at(bundle, request.statements, now);
+    let case = Case { bundle, client: request.client, key: request.subject(), of_domain, approvals, statements, now };
     if let PolicyAction::Sign(facts) = request.action
         && let Err(denied) = case.check_network(facts)
     {
@@ -236,6 +249,7 @@ struct Case<'a> {
     /// Whether `key` is the name of a token domain.
     of_domain: bool,
     approvals: &'a Approvals,
+    statements: Checked<'a>,
     now: UnixMillis,
 }
 
@@ -307,7 +321,7 @@ impl Case<'_> {
             permitted @ (Decision::Permit { .. } | Decision::NeedsApproval(_)) => permitted,
             Decision::Deny(denied) => {
                 let denials = (denied.forbidden_by.len(), denied.errors.len(), denied.rejected_by.len());
-                let unpermitted = denials == (0, 0, 0);
+                let unpermitted = denials == (0, 0, 0) && denied.statement.is_none();
                 let reason = if unpermitted { Reason::TxOpaque } else { denied.reason };
                 Decision::Deny(Denied { reason, why_opaque: Some(why), ..denied })
             }
@@ -323,20 +337,26 @@ impl Case<'_> {
             return inexpressible(format!("the facts do not fit the schema of action `{action}`"));
         };
         let Bundle { rules, entities, .. } = self.bundle;
-        let answer = rules.ask(&request, entities);
-        if answer.permitted && answer.errors.is_empty() {
+        let answer = rules.ask(&request, entities, |record| self.statements.is_missing(record));
+        let of = |effect| answer.unread.iter().filter(move |(rule, _)| rule.effect == effect);
+        let matched = answer.decided_by.iter().filter(|_| !answer.permitted);
+        let forbids: Vec<_> = matched.chain(of(Effect::Forbid).map(|(rule, _)| rule)).collect();
+        if answer.permitted && answer.errors.is_empty() && forbids.is_empty() {
             return self.approved(&answer.decided_by);
         }
+        // A missing statement is no reason beside a forbid that matches, or a rule that fails.
+        let could_help = answer.errors.is_empty() && (answer.permitted || answer.decided_by.is_empty());
+        let missing = of(Effect::Forbid).chain(of(Effect::Permit)).next().filter(|_| could_help);
+        let statement = missing.and_then(|(rule, source)| self.statements.missing(rule, source)).map(Box::new);
+        let reason = if statement.is_some() { Reason::StatementMissing } else { Reason::PolicyDenied };
         let near = rules.near_misses(&answer, &request, entities).into_iter().take(NEAR_MISSES_MAX);
         Decision::Deny(Denied {
-            forbidden_by: match answer.permitted {
-                true => vec![],
-                false => answer.decided_by.iter().map(|rule| rule.id.clone()).collect(),
-            },
+            forbidden_by: forbids.iter().map(|rule| rule.id.clone()).collect(),
             near_misses: near.map(|(rule, c)| NearMiss { rule: rule.into(), condition: c.into() }).collect(),
-            errors: answer.errors,
+            errors: answer.errors.clone(),
             action: Some(action.into()),
-            ..Denied::because(Reason::PolicyDenied)
+            statement,
+            ..Denied::because(reason)
         })
     }
 
@@ -347,16 +367,17 @@ impl Case<'_> {
             ("hour".into(), RestrictedExpression::new_long(self.now.hour_utc().into())),
             ("weekday".into(), RestrictedExpression::new_long(self.now.weekday_utc().into())),
         ];
-        let context = Context::from_pairs([
+        let facts = [
             (record.into(), RestrictedExpression::new_record(fields).ok()?),
             ("now".into(), RestrictedExpression::new_record(now).ok()?),
-        ]);
+        ];
+        let context = Context::from_pairs(facts.into_iter().chain(self.statements.records()));
         Request::new(
             vocabulary.client(self.client.as_str()),
             vocabulary.action(action),
             if self.of_domain { vocabulary.domain(self.key) } else { vocabulary.key(self.key) },
             context.ok()?,
-            Some(&vocabulary.schema),
+            Some(vocabulary.of_requests()),
         )
         .ok()
     }
@@ -379,6 +400,7 @@ impl Denied {
             no_text: None,
             payment: None,
             limit: None,
+            statement: None,
             rejected_by: vec![],
         }
     }

@@ -1,8 +1,8 @@
 //! What changes from one bundle to the next, and whether it only tightens. Nodes run no solver, so tighter is a closed
 //! list that they can check (S-2.3): add a forbid, delete a permit, lower a limit, raise an approval count, take from
 //! an allow-list, add to a deny-list; and take away who may do something: a client, one of its TLS keys or groups, a
-//! person, an admin, a key of theirs. Anything else is looser. So is a change that may take one of the two protecting
-//! powers from a client ([`Taken`]).
+//! person, an admin, a key of theirs; a source's key or model. Anything else is looser. So is a change that may take one
+//! of the two protecting powers from a client ([`Taken`]).
 
 mod clients;
 mod limits;
@@ -17,10 +17,10 @@ mod rules;
 pub use nodes::node_change;
 pub use powers::Taken;
 
-use crate::bundle::{ASSETS, BUNDLE, Bundle, CONTRACTS, GROUPS, NETWORKS, ROSTER, span_words};
+use crate::bundle::{ASSETS, BUNDLE, Bundle, CONTRACTS, GROUPS, NETWORKS, ROSTER, SOURCES, span_words};
 use powers::Powers;
 use std::collections::BTreeSet;
-use tally_domain::ClientId;
+use tally_domain::{ClientId, SourceName};
 
 /// Most entries of a list that a change names, and clients that it takes something from; of the others it gives the number.
 const ENTRIES_NAMED: usize = 3;
@@ -73,6 +73,7 @@ pub fn changes(old: &Bundle, new: &Bundle) -> Vec<Change> {
     let changed = whole.into_iter().filter(|(changed, ..)| *changed);
     all.extend(changed.map(|(_, file, words)| Change::new(Direction::Looser, file, "", words)));
     all.extend(networks(old, new));
+    all.extend(sources(old, new));
     all.extend(nodes::described(old.roster(), new.roster()));
     all.extend(clients::changes(old, new, &powers));
     all.extend(people::admins(old.admins(), new.admins()));
@@ -100,6 +101,24 @@ fn networks(old: &Bundle, new: &Bundle) -> Vec<Change> {
         (before != after).then(|| Change::new(Direction::Looser, NETWORKS, key, words).with(Some(before), Some(after)))
     };
     keys.into_iter().filter_map(change).collect()
+}
+
+/// A source that comes or goes changes no decision: only rules that read it do, and those come or go with it.
+fn sources(old: &Bundle, new: &Bundle) -> Vec<Change> {
+    let names: BTreeSet<_> = old.sources.keys().chain(new.sources.keys()).collect();
+    let change = |name| {
+        let [before, after] = [old, new].map(|bundle| bundle.sources.get(name));
+        let (direction, words) = match (before, after) {
+            _ if before == after => return None,
+            (None, _) => (Direction::Tighter, "is new"),
+            (_, None) => (Direction::Tighter, "is gone"),
+            (Some(before), Some(after)) if after.is_within(before) => (Direction::Tighter, "has fewer keys or models"),
+            (Some(_), Some(_)) => (Direction::Looser, "has other keys, models, scores or verdicts"),
+        };
+        let change = Change::new(direction, SOURCES, SourceName::as_str(name), format!("source {name} {words}"));
+        Some(change.with(before.map(ToString::to_string), after.map(ToString::to_string)))
+    };
+    names.into_iter().filter_map(change).collect()
 }
 
 /// Whether the changes may take effect at once. No change at all may: that renews a bundle.

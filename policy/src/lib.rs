@@ -1,8 +1,9 @@
 //! (client, key, facts, approvals, bundle, now) to a [`Decision`], as a pure function (S-2.2).
 //!
 //! Does: loads a policy bundle (`policy.cedar`, `assets.toml`, `roster.toml`, `bundle.toml`, and if they are there
-//! `limits.toml`, `groups.toml`, `contracts.toml`, `networks.toml`, `lists/*.txt`, `abi/*.json`), refuses one that says anything this
-//! version does not enforce, and decides with [Cedar](https://www.cedarpolicy.com) in its strict, schema-checked mode
+//! `limits.toml`, `groups.toml`, `contracts.toml`, `networks.toml`, `sources.toml`, `lists/*.txt`, `abi/*.json`), refuses
+//! one that says anything this version does not enforce, and decides with
+//! [Cedar](https://www.cedarpolicy.com) in its strict, schema-checked mode
 //! ([`decide_approved`]). Checks who signed a bundle and what it follows ([`SignedBundle`]), which approvals count
 //! ([`check_approval`]), how much a request takes of each limit ([`charges`]), what people are shown of it ([`shown`]),
 //! and which changes of a bundle tighten ([`changes`]).
@@ -10,7 +11,8 @@
 //! Does not: read files or the clock, count what is left of a limit, or ask people.
 //!
 //! Where this differs from plain Cedar, always to the safe side:
-//! - a rule that errors denies the request; Cedar alone would skip the rule, a `forbid` too;
+//! - a rule that errors denies the request; Cedar alone would skip the rule, a `forbid` too. Only a `permit` that reads
+//!   a missing statement of a source is skipped;
 //! - an annotation, list, group, client or asset that does not exist fails the load; Cedar ignores what it does not know;
 //! - a warning of Cedar's validator (such as a rule that can never match) fails the load;
 //! - a `permit` names its actions, so that none permits opaque transactions without saying `sign_opaque`, or
@@ -29,7 +31,9 @@ mod diff;
 mod error;
 mod example;
 mod limits_shown;
+mod payouts;
 mod rules;
+mod statements;
 mod summary;
 mod sweeping;
 mod unmet;
@@ -52,7 +56,9 @@ pub use diff::{Change, Direction, Taken, changes, node_change, takes_only_from, 
 pub use error::{BundleError, OpenError, Problem, SourceLocation};
 pub use example::EXAMPLE;
 pub use limits_shown::LimitShown;
+pub use payouts::{Payout, payouts};
 pub use rules::{DEPTH_MAX, Effect, RULE_MAX_BYTES, RULES_MAX, Rule};
+pub use statements::{MissingStatement, Statements, Unfounded, VoidStatement};
 pub use summary::{MESSAGE_SHOWN_MAX_BYTES, Shown, Words, shown, shown_with, summary, summary_digest};
 pub use unmet::Unmet;
 pub use vocabulary::SCHEMA;

@@ -10,6 +10,7 @@ mod ranges;
 mod references;
 mod scopes;
 mod source;
+mod sources;
 pub(crate) mod spelling;
 
 pub(crate) use literals::{Band, Literals};
@@ -86,6 +87,8 @@ pub(crate) struct Answer<'a> {
     pub(crate) decided_by: Vec<&'a Rule>,
     /// Rules that could not be evaluated.
     pub(crate) errors: Vec<String>,
+    /// Rules that read a statement that is missing, in the order of the file, each with the source's name.
+    pub(crate) unread: Vec<(&'a Rule, String)>,
     /// Numbers of the scopes that match.
     scopes: BTreeSet<usize>,
 }
@@ -178,15 +181,34 @@ impl Rules {
     }
 
     /// Default deny, and a forbid wins: what [`cedar_policy::Authorizer`] says of all rules at once.
-    pub(crate) fn ask(&self, request: &Request, entities: &Entities) -> Answer<'_> {
-        let mut matched = self.scopes.ask(request, entities);
-        matched.errors.sort();
+    /// `is_missing` tells the records of sources whose statement is missing.
+    pub(crate) fn ask(&self, request: &Request, entities: &Entities, is_missing: impl Fn(&str) -> bool) -> Answer<'_> {
+        let matched = self.scopes.ask(request, entities);
+        let (lacking, others): (Vec<_>, Vec<_>) =
+            matched.failed.into_iter().partition(|failed| failed.absent.as_deref().is_some_and(&is_missing));
+        let source_of = |rule: &Rule| lacking.iter().find(|failed| failed.rule == rule.id)?.absent.clone();
+        let unread = self.list.iter().filter_map(|rule| Some((rule, source_of(rule)?))).collect();
+        let mut errors: Vec<_> = others.into_iter().map(|failed| failed.message).collect();
+        errors.sort();
         let is = |effect| move |rule: &&Rule| rule.effect == effect;
         let rules = self.list.iter().filter(|rule| matched.rules.contains(&rule.id));
         let forbids: Vec<_> = rules.clone().filter(is(Effect::Forbid)).collect();
         let permitted = forbids.is_empty() && rules.clone().next().is_some();
         let decided_by = if forbids.is_empty() { rules.collect() } else { forbids };
-        Answer { permitted, decided_by, errors: matched.errors, scopes: matched.scopes }
+        Answer { permitted, decided_by, errors, unread, scopes: matched.scopes }
+    }
+
+    /// A condition of the rule that cannot hold, whatever facts the request's context leaves out.
+    pub(crate) fn refuted(
+        &self,
+        rule: &Rule,
+        request: &Request,
+        entities: &Entities,
+        is_missing: impl Fn(&str) -> bool,
+    ) -> Option<&str> {
+        let asked = self.conditions.ask(request, entities);
+        let refuted = rule.conditions.iter().find(|number| asked.is_refuted(**number, &is_missing));
+        refuted.filter(|_| !rule.tests_presence()).map(|number| self.conditions.shown(*number))
     }
 
     /// For every permit whose scope matches, the first condition that does not hold: (rule, condition). The permit that
@@ -227,6 +249,16 @@ impl Rules {
 }
 
 impl Rule {
+    /// The actions that its scope names.
+    pub(crate) fn actions(&self) -> Vec<&str> {
+        self.meaning.get("action").map(|scope| references::named("Action", scope)).unwrap_or_default()
+    }
+
+    /// Whether it asks anywhere if a fact is there.
+    pub(crate) fn tests_presence(&self) -> bool {
+        sources::tests_presence(&self.meaning)
+    }
+
     /// Whether its scope has an action that uses keys, and this key.
     fn may_use(&self, key: &str) -> bool {
         let named = |kind: &str, part: &str| {

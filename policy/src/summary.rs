@@ -11,13 +11,14 @@ pub use words::{MESSAGE_SHOWN_MAX_BYTES, Words};
 
 use crate::bundle::Bundle;
 use crate::decide::{DecisionRequest, PolicyAction};
+use crate::statements::Checked;
 use std::fmt::Write as _;
 use tally_domain::digest::TaggedHash;
 use tally_domain::facts::{
     AddressProof, Amount, AssetRef, CANCEL_NONCE, Facts, Movement, OnBehalf, OpaqueFacts, PaymentFacts,
     TransactionFacts,
 };
-use tally_domain::{Digest, Edition, Network};
+use tally_domain::{Digest, Edition, Network, UnixMillis};
 
 /// What an approver sees, and the digest that the approval is over.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -88,6 +89,9 @@ pub fn shown_with(bundle: &Bundle, request: &DecisionRequest<'_>, words: &Words<
         PolicyAction::VetoPolicy(version) => format!("client {client} asks to veto version {version} of the policy"),
     };
     if bundle.edition() >= Edition::Two {
+        // At the beginning of time, so that the text and its digest stay the same when a statement expires.
+        let said = Checked::at(bundle, request.statements, UnixMillis(0)).lines();
+        said.iter().for_each(|line| text.extend(["\n", line]));
         text.push_str(&words.lines());
     }
     let digest = summary_digest(&text);
@@ -234,7 +238,7 @@ pub(crate) fn exact(amount: &Amount, decimals: u8) -> String {
 
 /// Text from outside, without what could break a line, hide a part of it or change its direction, or pass for another
 /// line of the summary.
-fn plain(text: &str) -> String {
+pub(crate) fn plain(text: &str) -> String {
     let shows = |c: char| {
         !c.is_control()
             && !matches!(c, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}' | ';')

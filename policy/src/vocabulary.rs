@@ -4,7 +4,7 @@ mod fields;
 
 pub(crate) use fields::{Form, GIVING_LEAVE, MOVING, SERVICES, TYPES, form_of};
 
-use crate::bundle::{Contracts, Listed, Lists};
+use crate::bundle::{Contracts, Listed, Lists, Sources};
 use crate::error::Problem;
 use cedar_policy::{Entities, Entity, EntityId, EntityTypeName, EntityUid, Schema};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
@@ -15,6 +15,12 @@ use tally_domain::roster::Roster;
 
 /// What rules can speak about, as a Cedar schema, beside the functions of a bundle's own contracts.
 pub const SCHEMA: &str = include_str!("schema.cedarschema");
+
+/// Where the actions begin that sign nothing. They get no statements: above all, no source can keep anybody from a freeze.
+const NOT_SIGNING: &str = "action \"create_key\"";
+
+/// The field that every context has.
+const NOW: &str = "now: Now";
 
 /// The methods that facts have: functions that are called, and types of typed data. `transfer` is for native coins, too.
 /// Coins that are sent along with a call have the method of the call.
@@ -44,6 +50,8 @@ pub(crate) const SPENDING: &[&str] = &[CONSOLIDATE, CREATE_ACCOUNT, CREATE_NONCE
 /// The schema, read once, and its entity types.
 pub(crate) struct Vocabulary {
     pub(crate) schema: Schema,
+    /// The same with statements that may be missing, for requests; `None` without sources.
+    lenient: Option<Schema>,
     /// The schema's text.
     pub(crate) text: String,
     client: EntityTypeName,
@@ -57,13 +65,23 @@ pub(crate) struct Vocabulary {
 }
 
 impl Vocabulary {
-    pub(crate) fn new(contracts: &Contracts) -> Result<Self, Problem> {
+    pub(crate) fn new(contracts: &Contracts, sources: &Sources) -> Result<Self, Problem> {
         let internal = |what| Problem::Internal { what };
-        let text = format!("{SCHEMA}{}", contracts.schema());
-        let (schema, _) = Schema::from_cedarschema_str(&text).map_err(|_| internal("schema"))?;
+        let (signing, others) = SCHEMA.split_once(NOT_SIGNING).ok_or(internal("schema"))?;
+        let text = |optional: &str| {
+            let records = sources.iter().map(|(name, source)| format!("{name}{optional}: {}, ", source.record_type()));
+            let fields = records.collect::<String>() + NOW;
+            let (signing, calls) = (signing.replace(NOW, &fields), contracts.schema().replace(NOW, &fields));
+            format!("{signing}{NOT_SIGNING}{others}{calls}")
+        };
+        let read =
+            |text: &str| Schema::from_cedarschema_str(text).map(|(schema, _)| schema).map_err(|_| internal("schema"));
+        let lenient = (!sources.is_empty()).then(|| read(&text("?"))).transpose()?;
+        let text = text("");
         let kind = |name| EntityTypeName::from_str(name).map_err(|_| internal("entity type"));
         Ok(Self {
-            schema,
+            schema: read(&text)?,
+            lenient,
             text,
             client: kind("Client")?,
             group: kind("Group")?,
@@ -74,6 +92,11 @@ impl Vocabulary {
             list: kind("List")?,
             action: kind("Action")?,
         })
+    }
+
+    /// The schema that the facts of a request must fit.
+    pub(crate) fn of_requests(&self) -> &Schema {
+        self.lenient.as_ref().unwrap_or(&self.schema)
     }
 
     pub(crate) fn client(&self, id: &str) -> EntityUid {

@@ -105,6 +105,10 @@ pub fn open(bundle: &Bundle, envelope: Envelope) -> Result<Opened, Refusal> {
     if intent.tenant != client.tenant {
         return Err(Reason::Acl.into());
     }
+    // Nodes of the first release cannot read such an intent.
+    if bundle.edition() < Edition::Two && !intent.statements.is_empty() {
+        return Err(Refusal::malformed("statements").with("detail", "the active policy bundle names no source"));
+    }
     if let Some(field) = card_field(&intent) {
         return Err(Refusal::new(Reason::CardInText).with("field", field));
     }
@@ -315,7 +319,10 @@ pub(crate) fn decided(decision: Decision) -> Result<String, Refusal> {
         Decision::Deny(denied) => {
             let is_beyond_rules = denied.is_beyond_rules();
             let mut refusal = Refusal::new(denied.reason);
-            if let Some(first) = denied.forbidden_by.first() {
+            if let Some(missing) = &denied.statement {
+                refusal = refusal.with("rule", &missing.rule).with("condition", missing.to_string());
+                refusal = refusal.with("source", missing.source.as_str());
+            } else if let Some(first) = denied.forbidden_by.first() {
                 refusal = refusal.with("rule", first).with("condition", "this rule forbids it");
             } else if let Some(miss) = denied.near_misses.first() {
                 refusal = refusal.with("rule", &miss.rule).with("condition", &miss.condition);

@@ -64,7 +64,7 @@ impl<'a> Question<'a> {
 
     pub(crate) fn request(&self) -> DecisionRequest<'a> {
         let intent = self.opened.intent();
-        DecisionRequest { client: &intent.client, key: &intent.key, action: self.action }
+        DecisionRequest::of(intent, self.action)
     }
 
     fn subject(&self, bundle: &Bundle) -> ApprovalSubject<'a> {

@@ -37,7 +37,8 @@ pub enum KeyView<'a> {
 }
 
 impl<'a> KeyView<'a> {
-    fn tenant(self) -> Option<&'a Tenant> {
+    /// Whose key it is.
+    pub fn tenant(self) -> Option<&'a Tenant> {
         match self {
             Self::None => None,
             Self::Threshold(record) => Some(&record.tenant),
@@ -173,7 +174,7 @@ fn judge_action(
     now: UnixMillis,
     action: PolicyAction<'_>,
 ) -> Judged {
-    let request = DecisionRequest { client: &intent.client, key: &intent.key, action };
+    let request = DecisionRequest::of(intent, action);
     let shown = shown_with(bundle, &request, &words(bundle.edition(), intent));
     let (approvals, statements) = count_statements(people, intent, shown.digest, bundle, now);
     let decision = explained(decide_approved(bundle, &request, &approvals, now), bundle, intent);
@@ -251,7 +252,11 @@ fn sender(intent: &Intent, key: KeyView<'_>) -> Option<Vec<u8>> {
     }
 }
 
-fn decoded(edition: Edition, intent: &Intent, key: KeyView<'_>) -> Result<Decoded, Refusal> {
+/// Decodes a request to sign against its key.
+///
+/// # Errors
+/// `KEY_NOT_FOUND`, and the refusals of content.
+pub fn decoded(edition: Edition, intent: &Intent, key: KeyView<'_>) -> Result<Decoded, Refusal> {
     match key {
         KeyView::Threshold(record) if record.tenant == intent.tenant => {
             admit::payload::for_threshold_key(edition, intent, record)

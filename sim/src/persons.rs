@@ -8,7 +8,7 @@ use tally_audit::verify::Approvers;
 use tally_domain::approval::Verdict;
 use tally_domain::dsse::{Envelope, SigningKey, VerifyingKey};
 use tally_domain::key::{KeyRecord, KeyState};
-use tally_domain::{Approval, ClientId, Digest, PersonName};
+use tally_domain::{Approval, ClientId, Digest, Intent, PersonName, UnixMillis};
 use tally_policy::Bundle;
 use tally_signer::admit;
 use tally_signer::approval::Question;
@@ -96,5 +96,9 @@ impl Approvers for OfBundle<'_> {
 
     fn enough(&self, rule: &str, client: &ClientId, persons: &BTreeSet<PersonName>) -> bool {
         self.0.enough(rule, client, persons)
+    }
+
+    fn statements(&self, rule: &str, intent: &Intent, at: UnixMillis) -> Result<Vec<String>, String> {
+        self.0.audit_statements(rule, intent, at).map_err(|why| why.to_string())
     }
 }

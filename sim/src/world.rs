@@ -322,6 +322,7 @@ fn blank(id: u8, key: &str) -> Intent {
         expires_at: START_OF_TIME.plus(9 * 60 * 1_000),
         min_bundle_version: 1,
         detached: None,
+        statements: Vec::new(),
         note: String::new(),
         cluster: ClusterId::parse("sim").expect("a name"),
     }

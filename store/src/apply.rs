@@ -12,6 +12,7 @@ use crate::home_backup::track;
 use crate::kek;
 use crate::key_end;
 use crate::lines;
+use crate::outbox;
 use crate::read::log_size;
 use crate::sql::run;
 use crate::tables::SqlTables;
@@ -98,6 +99,7 @@ fn store(c: &Connection, write: &Write) -> Result<(), StoreError> {
         Write::PeerIncarnation { node, incarnation } => set_incarnation(c, node.as_str(), *incarnation),
         Write::PeerHead { node, size, root } => peer_head(c, node, *size, root),
         Write::PeerKept { node, kept } => peer_kept(c, node, kept),
+        Write::Sink(row) => outbox::put(c, row),
         Write::FencePeer { node } => fence_peer(c, node),
         Write::AcceptPeer { node } => accept_peer(c, node),
         Write::Checkpoint { size, note, frontier } => checkpoint(c, *size, note, frontier),
@@ -105,8 +107,9 @@ fn store(c: &Connection, write: &Write) -> Result<(), StoreError> {
 }
 
 fn reserve_id(c: &Connection, w: &ReserveId) -> Result<(), StoreError> {
-    let sql = "INSERT INTO request (tenant, request, intent_digest, client, key, action, claimed_at, updated_at, voted)
-               VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?7, 0)";
+    let sql = "INSERT INTO request (tenant, request, intent_digest, client, key, action, claimed_at, updated_at, voted,
+                                    first_leaf)
+               VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?7, 0, (SELECT COALESCE(MAX(idx) + 1, 0) FROM log))";
     let (tenant, key, at) = (w.tenant.as_str(), w.key.as_str(), w.at.0.cast_signed());
     run(c, sql, params![tenant, w.request.0, w.intent_digest.0, w.client.as_str(), key, w.action.number(), at])
         .map(|_| ())
@@ -114,7 +117,8 @@ fn reserve_id(c: &Connection, w: &ReserveId) -> Result<(), StoreError> {
 
 fn replace_intent(c: &Connection, w: &ReserveId) -> Result<(), StoreError> {
     let sql = "UPDATE request SET intent_digest = ?3, key = ?4, action = ?5, claimed_at = ?6, updated_at = ?6,
-               refused = NULL WHERE tenant = ?1 AND request = ?2";
+               refused = NULL, first_leaf = (SELECT COALESCE(MAX(idx) + 1, 0) FROM log)
+               WHERE tenant = ?1 AND request = ?2";
     let (tenant, key, at) = (w.tenant.as_str(), w.key.as_str(), w.at.0.cast_signed());
     run(c, sql, params![tenant, w.request.0, w.intent_digest.0, key, w.action.number(), at]).map(|_| ())
 }

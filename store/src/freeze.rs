@@ -11,7 +11,8 @@ use tally_domain::{Digest, FreezeId, FreezeName, KeyName, Scope};
 pub fn store(c: &Connection, write: &FreezeWrite) -> Result<(), StoreError> {
     match write {
         FreezeWrite::Put { name, scope, statement, at } => {
-            let sql = "INSERT INTO freeze (node, id, key, statement, updated_at) VALUES (?1, ?2, ?3, ?4, ?5)";
+            let sql = "INSERT INTO freeze (node, id, key, statement, updated_at, scope)
+                       VALUES (?1, ?2, ?3, ?4, ?5, COALESCE(?3, ''))";
             let key = scope.key().map(KeyName::as_str);
             run(c, sql, params![name.by.as_str(), name.id.0, key, statement, at.0.cast_signed()]).map(|_| ())
         }

@@ -26,6 +26,7 @@ mod key_end;
 mod lines;
 mod migrate;
 mod open;
+mod outbox;
 mod read;
 mod sql;
 mod tables;
@@ -67,6 +68,8 @@ pub struct SqliteStore {
     reader: Mutex<Connection>,
     /// For the long reads of backups, which must not hold up those of requests.
     exporter: Mutex<Connection>,
+    /// For sinks of events, which may read a million leaves in a row.
+    outbox: Mutex<Connection>,
     checkpointer: Arc<Checkpointer>,
     _lock: File,
 }
@@ -86,12 +89,13 @@ impl SqliteStore {
     /// # Errors
     /// As [`SqliteStore::open`].
     pub fn open_with(path: &Path, options: &Options) -> Result<Self, StoreError> {
-        let Opened { writer, reader, exporter, checkpointer, lock } = open::open(path, options)?;
+        let Opened { writer, reader, exporter, outbox, checkpointer, lock } = open::open(path, options)?;
         let checkpointer = Arc::new(checkpointer);
         Ok(Self {
             writer: Writer::start(writer, checkpointer.clone())?,
             reader: Mutex::new(reader),
             exporter: Mutex::new(exporter),
+            outbox: Mutex::new(outbox),
             checkpointer,
             _lock: lock,
         })

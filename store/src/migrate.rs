@@ -5,7 +5,7 @@ use rusqlite::{Connection, TransactionBehavior};
 use tally_domain::ports::store::StoreError;
 
 /// In order; a file that was released is never changed, only followed by another.
-const MIGRATIONS: [&str; 22] = [
+const MIGRATIONS: [&str; 23] = [
     include_str!("../migrations/0001_first.sql"),
     include_str!("../migrations/0002_hsm_keys.sql"),
     include_str!("../migrations/0003_keks.sql"),
@@ -28,6 +28,7 @@ const MIGRATIONS: [&str; 22] = [
     include_str!("../migrations/0020_hand_over.sql"),
     include_str!("../migrations/0021_home_backups.sql"),
     include_str!("../migrations/0022_spent_presignatures.sql"),
+    include_str!("../migrations/0023_sinks.sql"),
 ];
 
 /// Marks the file as ours in SQLite's header ("tlly"), so that another program's database is not taken over.

@@ -35,6 +35,7 @@ pub struct Opened {
     pub writer: Connection,
     pub reader: Connection,
     pub exporter: Connection,
+    pub outbox: Connection,
     pub checkpointer: Checkpointer,
     pub lock: File,
 }
@@ -61,11 +62,11 @@ pub fn open(path: &Path, options: &Options) -> Result<Opened, StoreError> {
         let reader = connect(&path).map_err(in_file)?;
         reader.pragma_update(None, "query_only", true).map_err(engine).map(|()| reader)
     };
-    let (reader, exporter, tidying) = (reader()?, reader()?, connect(&path).map_err(in_file)?);
+    let (reader, exporter, outbox, tidying) = (reader()?, reader()?, reader()?, connect(&path).map_err(in_file)?);
     settle_writer(&tidying).map_err(in_file)?;
     let file = File::open(&path).map_err(|e| io(&path, &e))?;
     let checkpointer = Checkpointer::new(&mut writer, tidying, file).map_err(in_file)?;
-    Ok(Opened { writer, reader, exporter, checkpointer, lock })
+    Ok(Opened { writer, reader, exporter, outbox, checkpointer, lock })
 }
 
 /// Makes the file if there is none, private from its first moment; returns its canonical path.

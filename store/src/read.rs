@@ -121,7 +121,6 @@ pub fn checkpoint(c: &Connection) -> Result<Option<CheckpointRow>, StoreError> {
 }
 
 fn request_row(row: &Row<'_>) -> Result<RequestRow, StoreError> {
-    let action: u32 = column(row, 5)?;
     let state = match (column::<Option<Vec<u8>>>(row, 8)?, column::<Option<String>>(row, 7)?) {
         (Some(result), _) => RequestState::Completed(result),
         (None, Some(reason)) => RequestState::Refused(reason),
@@ -134,7 +133,7 @@ fn request_row(row: &Row<'_>) -> Result<RequestRow, StoreError> {
             intent_digest: Digest(column(row, 2)?),
             client: name(row, 3)?,
             key: name(row, 4)?,
-            action: Action::from_number(action).ok_or_else(|| damaged(format!("table request: action {action}")))?,
+            action: action(row, 5)?,
             at: UnixMillis(number(row, 6)?),
         },
         state,
@@ -177,6 +176,12 @@ fn hsm_key_row(row: &Row<'_>) -> Result<HsmKeyRow, StoreError> {
 /// SQLite's integers are signed: a u64 is kept as the i64 with the same bits.
 pub fn number(row: &Row<'_>, index: usize) -> Result<u64, StoreError> {
     Ok(column::<i64>(row, index)?.cast_unsigned())
+}
+
+/// A request's action in a column.
+pub fn action(row: &Row<'_>, index: usize) -> Result<Action, StoreError> {
+    let action: u32 = column(row, index)?;
+    Action::from_number(action).ok_or_else(|| damaged(format!("table request: action {action}")))
 }
 
 /// A name in a column.

@@ -3,6 +3,7 @@
 use crate::pan::GROUP_DIGITS;
 use crate::scrub::{MASK, Sign, is_usual, scrub, sign};
 use crate::{DomainSpec, TokenCall};
+use tally_domain::source::SourceStatement;
 use tally_domain::wrap::{WrapCall, WrapSpec};
 use tally_domain::{ContentKind, Intent};
 
@@ -20,7 +21,12 @@ pub fn holds_card(text: &[u8]) -> bool {
 pub fn card_field(intent: &Intent) -> Option<&'static str> {
     let own = [("note", intent.note.as_str()), ("key", intent.key.as_str()), ("chain", intent.chain.as_str())];
     let of_own = own.into_iter().find(|(_, text)| holds_card(text.as_bytes())).map(|(field, _)| field);
-    of_own.or_else(|| content_field(intent.kind, &intent.content))
+    let in_statement = |said: SourceStatement| {
+        let verdict = said.verdict.as_ref().map_or("", |verdict| verdict.as_str());
+        [said.source.as_str(), said.model.as_str(), verdict].iter().any(|text| holds_card(text.as_bytes()))
+    };
+    let of_statements = || intent.statements.iter().filter_map(SourceStatement::claimed).any(in_statement);
+    of_own.or_else(|| of_statements().then_some("statements")).or_else(|| content_field(intent.kind, &intent.content))
 }
 
 /// The same for content with text fields of its own. Content that cannot be decoded is searched as a whole, because it

@@ -4,9 +4,9 @@ use super::bundles::{self, Bundles};
 use std::collections::BTreeSet;
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::roster::Roster;
-use tally_domain::{ClientId, Digest, PersonName};
+use tally_domain::{ClientId, Digest, Intent, PersonName, UnixMillis};
 
-/// A policy bundle's persons and approval rules. The caller implements it, because this crate reads no bundles.
+/// A policy bundle's persons, sources and rules. The caller implements it, because this crate reads no bundles.
 pub trait Approvers {
     /// Which bundle.
     fn bundle(&self) -> Digest;
@@ -17,6 +17,12 @@ pub trait Approvers {
     /// Whether these persons are enough for what a client asks under a rule, and all rules where they are several with `,`
     /// between. A rule that asks nobody is met by nobody; one that the bundle does not have is met by no one.
     fn enough(&self, rule: &str, client: &ClientId, persons: &BTreeSet<PersonName>) -> bool;
+
+    /// The statements of sources that count for an intent at that time, each in words.
+    ///
+    /// # Errors
+    /// Why the rules cannot have permitted the intent with these statements.
+    fn statements(&self, rule: &str, intent: &Intent, at: UnixMillis) -> Result<Vec<String>, String>;
 }
 
 /// Roster, and bundles where there are any.

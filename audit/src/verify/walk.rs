@@ -323,10 +323,12 @@ impl<'a> Walk<'a> {
                 if (&intent.tenant, intent.request_id) != (&tenant, request_id) {
                     return Err(Problem::IntentMismatch { request: request_id, field: "request_id" });
                 }
+                let statements = self.statements(intent, &rule, bundle);
                 self.approvals.permitted((tenant.clone(), request_id), &rule, bundle);
                 self.permits.insert(((tenant.clone(), request_id), intent_digest, bundle));
-                self.report.permits.push(PermitLine { leaf, tenant, request_id, rule, summary });
-                Ok(())
+                let said = statements.clone().unwrap_or_default();
+                self.report.permits.push(PermitLine { leaf, tenant, request_id, rule, summary, statements: said });
+                statements.map(drop)
             }
         }
     }

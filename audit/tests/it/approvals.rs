@@ -70,6 +70,15 @@ fn two_who_approve_before_the_vote_are_enough_with_a_threshold_key_and_in_an_hsm
 }
 
 #[test]
+fn a_permit_that_the_statements_of_sources_rule_out_is_found() {
+    let w = World::new();
+    let intent = Intent { note: AGAINST_STATEMENTS.into(), ..w.intent(1, NOTES) };
+    let found = check(&w, vec![w.boot(0), w.received(&intent), permitted(&intent)]);
+    let problem = Problem::AgainstStatements { request: intent.request_id, why: "rule risky forbids it".into() };
+    assert_eq!(found.into_iter().map(|finding| finding.problem).collect::<Vec<_>>(), [problem]);
+}
+
+#[test]
 fn a_vote_names_approvals_that_the_log_has_and_that_count_for_just_this() {
     let w = World::new();
     let (intent, other) = (w.intent(1, NOTES), w.intent(2, NOTES));

@@ -29,6 +29,12 @@ pub fn of(agreed: &Agreed, key: &VerifyingKey, verdict: Verdict) -> Result<Perso
         let facts = [("person", person.to_string()), ("operates", shown.client.to_string())];
         return Err(refused(agreed, Reason::ApprovalInitiator, Code::PermissionDenied, facts));
     }
+    // Nobody is asked then, which is not this person's fault.
+    if let Some(reason) = shown.reason.as_deref().filter(|_| shown.state == "denied").and_then(Reason::parse) {
+        let why =
+            format!("policy has denied it since it began to wait; see: tally policy explain {}", shown.request_id);
+        return Err(refused(agreed, reason, Code::PermissionDenied, [("detail", why)]));
+    }
     let Some(person) = owner(&shown.approvers) else {
         let asked: Vec<_> = shown.approvers.iter().map(|(person, _)| person.as_str()).collect();
         let facts = [("key", key.to_string()), ("asked", asked.join(", "))];

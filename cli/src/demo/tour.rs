@@ -1,7 +1,9 @@
 //! The steps of the tour and what they share.
 
 use super::collector::Collector;
-use super::{approve, children, freeze, jwt, limit, logs, lost, outage, policy, search, sign, token, wallets, wrap};
+use super::{
+    approve, children, freeze, jwt, limit, logs, lost, outage, policy, risk, search, sign, token, wallets, wrap,
+};
 use crate::dev::cluster::Cluster;
 use crate::dev::init::{Init, SIGNERS, WITNESSES};
 use crate::{foreign, profile};
@@ -31,6 +33,7 @@ pub enum Step {
     Approve,
     Bitcoin,
     Solana,
+    Risk,
     Limit,
     Freeze,
     Policy,
@@ -60,6 +63,7 @@ impl Step {
         Self::Approve,
         Self::Bitcoin,
         Self::Solana,
+        Self::Risk,
         Self::Limit,
         Self::Freeze,
         Self::Policy,
@@ -95,6 +99,7 @@ impl Step {
                 "one Bitcoin transaction pays two vendors; the same with its change sent elsewhere is denied"
             }
             Self::Solana => "a token on Solana is paid once two persons have approved it",
+            Self::Risk => "a payment is refused for its risk score and permitted with a better one; a webhook is told",
             Self::Limit => "a storm of small transfers through three leaders at once hits a limit exactly",
             Self::Freeze => "one node freezes a key for all of them; a majority lifts that, and it signs again",
             Self::Policy => "a policy that tightens bites at once; one that loosens waits, and one node vetoes it",
@@ -148,6 +153,7 @@ impl Tour {
             Step::Approve => approve::approved(self).await,
             Step::Bitcoin => wallets::bitcoin(self).await,
             Step::Solana => wallets::solana(self).await,
+            Step::Risk => risk::scored(self).await,
             Step::Limit => limit::reached(self).await,
             Step::Freeze => freeze::frozen(self).await,
             Step::Policy => policy::changed(self).await,

@@ -108,6 +108,14 @@ impl Cluster {
         self.write_pids()
     }
 
+    /// Has a node read its certificates and sinks again.
+    pub fn reload(&self, index: usize) -> anyhow::Result<()> {
+        let Some(State::Running(child)) = self.nodes.get(index).map(|node| &node.state) else {
+            anyhow::bail!("the node does not run")
+        };
+        kill_process(Pid::from_child(child), Signal::HUP).context("cannot signal a node")
+    }
+
     /// Asks a node to stop, and waits until it has.
     pub async fn stop(&mut self, index: usize) -> anyhow::Result<()> {
         let node = self.nodes.get_mut(index).context("there is no such node")?;

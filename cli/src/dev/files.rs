@@ -95,6 +95,19 @@ name = "sol-devnet"
 network = "solana-devnet"
 "#;
 
+/// The risk engine: its name, its model, and where its key is below the cluster's directory.
+pub const RISK: &str = "risk";
+pub const RISK_MODEL: &str = "demo-1";
+pub const RISK_KEY: &str = "risk.key";
+
+/// `sources.toml`, with the risk engine's public key.
+pub fn sources(key: &str) -> String {
+    format!(
+        "# Whose signed statements rules may read. The private key is ../{RISK_KEY}.\n\n[[source]]\nname = \"{RISK}\"\n\
+         keys = [\"{key}\"]\nmodels = [\"{RISK_MODEL}\"]\nmax_score = 100\n"
+    )
+}
+
 /// The limit that the tour takes all of, in whole units; see [`LIMITS`].
 pub const VENDOR_DAY: u64 = 5_000;
 
@@ -293,6 +306,7 @@ mod tests {
             ("roster.toml", &roster),
             ("limits.toml", LIMITS),
             ("networks.toml", NETWORKS),
+            ("sources.toml", &sources(&key(31))),
             ("lists/vendors.txt", VENDORS),
         ];
         let files: BTreeMap<_, _> = files.iter().map(|(p, t)| ((*p).to_owned(), t.as_bytes().to_vec())).collect();
@@ -307,6 +321,7 @@ mod tests {
             "payouts-large",
             "eth-small",
             "payouts-cancel",
+            "retail-payouts",
             "bitcoin-payouts",
             "bitcoin-consolidations",
             "solana-small",
@@ -349,7 +364,12 @@ mod tests {
             let payload = crate::evm_tx::parse(tx.as_bytes()).unwrap();
             let scheme = Scheme::EcdsaSecp256k1;
             let decoded = decode(PayloadKind::EvmTransaction, scheme, &payload.chain, &payload.bytes).unwrap();
-            let request = DecisionRequest { client: &client, key: &key, action: PolicyAction::Sign(&decoded.facts) };
+            let request = DecisionRequest {
+                client: &client,
+                key: &key,
+                action: PolicyAction::Sign(&decoded.facts),
+                statements: tally_policy::Statements::None,
+            };
             match decide(&bundle, &request, UnixMillis(0)) {
                 Decision::Permit { rule } => rule,
                 Decision::Deny(denied) => denied.near_misses.into_iter().next().unwrap().condition,

@@ -89,7 +89,8 @@ impl Init {
         let admins = keys_of(&dir.join("client/admins"), &files::ADMINS)?;
         let groups = files::groups(&public(&keys_of(&dir.join("client/people"), &files::PEOPLE)?));
         let roster = files::roster(&nodes, &intent_key, &client_spki, &public(&admins));
-        policy(&dir.join("policy"), &roster, &groups)?;
+        let risk = keyfile::create(&dir.join(files::RISK_KEY), Scheme::Ed25519)?.verifying_key();
+        policy(&dir.join("policy"), &roster, &groups, &files::sources(&risk.to_string()))?;
         pin(&dir, &nodes, &admins)?;
         examples(&dir.join("examples"))?;
         Ok(addresses)
@@ -197,7 +198,7 @@ fn examples(dir: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn policy(dir: &Path, roster: &str, groups: &str) -> anyhow::Result<()> {
+fn policy(dir: &Path, roster: &str, groups: &str, sources: &str) -> anyhow::Result<()> {
     make_dir(&dir.join("lists"))?;
     for (name, text) in [
         ("bundle.toml", files::BUNDLE),
@@ -207,6 +208,7 @@ fn policy(dir: &Path, roster: &str, groups: &str) -> anyhow::Result<()> {
         ("networks.toml", files::NETWORKS),
         ("roster.toml", roster),
         ("groups.toml", groups),
+        ("sources.toml", sources),
         ("lists/vendors.txt", files::VENDORS),
     ] {
         files::write(&dir.join(name), text, Mode::Public)?;

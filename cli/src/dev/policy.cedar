@@ -23,6 +23,18 @@ when { context.tx.method == "transfer" && context.tx.asset == "ETH" && context.t
 permit (principal in Group::"payouts", action == Action::"sign", resource == Key::"hot")
 when { context.tx.method == "cancel-nonce" && context.tx.fee.lessThanOrEqual(decimal("0.05")) };
 
+// The key `retail` pays anybody, but only what the risk engine of sources.toml has scored well.
+
+@id("retail-payouts")
+permit (principal in Group::"payouts", action == Action::"sign", resource == Key::"retail")
+when { context.tx.method == "transfer" && context.tx.asset == "USDC"
+       && context.tx.amount.lessThanOrEqual(decimal("1000"))
+       && context.tx.fee.lessThanOrEqual(decimal("0.05")) };
+
+@id("retail-risk")
+forbid (principal, action == Action::"sign", resource == Key::"retail")
+when { context.risk.score > 70 };
+
 // Units are satoshis, lamports, or millionths of a USDC.
 
 @id("bitcoin-payouts")

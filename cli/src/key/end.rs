@@ -41,7 +41,7 @@ impl End {
         };
         let order = valid_for.into_iter().fold(order, Order::valid_for).note(&note);
         if dry_run {
-            let (exit, lines, judgement) = simulated(client, order, None).await?;
+            let (exit, lines, judgement) = simulated(client, &client.seal(order)?, None).await?;
             let json = json!({ "dry_run": true, "key": name.as_str(), "judgement": judgement });
             return Ok(Shown::with_exit(exit, format!("{}\nA dry run: nothing has changed.", lines.join("\n")), json));
         }

@@ -63,7 +63,7 @@ impl Shares {
         let order = Order::change_shares(self.name, &plan.order).note(&self.note);
         let order = self.valid_for.into_iter().fold(order, Order::valid_for);
         if self.dry_run {
-            let (exit, lines, judgement) = simulated(client, order, None).await?;
+            let (exit, lines, judgement) = simulated(client, &client.seal(order)?, None).await?;
             let text = format!("{}\n{}\nA dry run: nothing has changed.", plan.text(), lines.join("\n"));
             return Ok(Shown::with_exit(
                 exit,

@@ -67,6 +67,7 @@ pub fn troubles(answers: &[Answer<'_>]) -> Vec<String> {
         };
         bundles.insert(node.bundle_digest);
         found.extend(super::learning::trouble(node));
+        found.extend(super::sinks::troubles(node));
         if node.recovering {
             found.push(format!("{} was restored from an older copy, and takes part in nothing", node.node));
         }

@@ -8,10 +8,11 @@ use crate::output::{Progress, Shown, Usage, field};
 use crate::profile::ProfileArg;
 use crate::sign::Content;
 use crate::sign::wallet::Hints;
+use crate::source::Sources;
 use crate::words::utc;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
-use tally_client::{Client, Exit, Order, ReplayedChange};
+use tally_client::{Client, Exit, ReplayedChange, SealedIntent};
 use tally_domain::time::parse_span;
 use tally_domain::{DerivationPath, KeyName, Reason};
 use tally_policy::{SignedBundle, VALIDITY_MAX_MS, Validity};
@@ -29,6 +30,8 @@ pub struct Simulate {
     content: Content,
     #[command(flatten)]
     hints: Hints,
+    #[command(flatten)]
+    sources: Sources,
     /// A child of the key, such as m/0/7.
     #[arg(long, value_parser = input::path, default_value = "m")]
     path: DerivationPath,
@@ -48,7 +51,7 @@ impl Simulate {
             None => self.hints,
         };
         let order = self.content.order(&client, self.key, self.path, &hints).await?.order;
-        let (exit, lines, json) = simulated(&client, order, draft).await?;
+        let (exit, lines, json) = simulated(&client, &self.sources.seal(&client, order)?, draft).await?;
         Ok(Shown::with_exit(exit, lines.join("\n"), json))
     }
 }
@@ -56,10 +59,10 @@ impl Simulate {
 /// What a node would decide: the exit code of the real request, the lines for people, and the JSON.
 pub async fn simulated(
     client: &Client,
-    order: Order,
+    intent: &SealedIntent,
     draft: Option<Vec<u8>>,
 ) -> anyhow::Result<(Exit, Vec<String>, Value)> {
-    let judgement = client.simulate(&client.seal(order)?, draft).await?;
+    let judgement = client.simulate(intent, draft).await?;
     let exit = match judgement.verdict.as_str() {
         "permit" => Exit::Done,
         "needs-approval" => Exit::NeedsApproval,

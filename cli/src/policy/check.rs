@@ -21,7 +21,7 @@ pub fn run(dir: &Path) -> anyhow::Result<Shown> {
     let json = json!({
         "digest": summary.digest.to_string(), "version": summary.version, "edition": bundle.edition().number(), "nodes": summary.nodes,
         "clients": summary.clients, "assets": summary.assets, "contracts": summary.contracts, "permits": summary.permits, "forbids": summary.forbids,
-        "lists": summary.lists, "limits": summary.limits, "groups": summary.groups, "admins": summary.admins,
+        "sources": summary.sources, "lists": summary.lists, "limits": summary.limits, "groups": summary.groups, "admins": summary.admins,
         "admins_needed": bundle.admins().needed(), "cases": cases.len(), "warnings": warnings,
     });
     Ok(Shown::done(lines.join("\n"), json))
@@ -55,6 +55,7 @@ pub fn lines_of(bundle: &Bundle) -> Vec<String> {
     lines.extend(summary.permits.iter().map(|id| field("permit", id)));
     lines.extend(summary.forbids.iter().map(|id| field("forbid", id)));
     lines.extend(summary.limits.iter().map(|id| field("limit", id)));
+    lines.extend(summary.sources.iter().map(|name| field("source", name)));
     lines.extend(summary.groups.iter().map(|(name, persons)| field("group", format!("{name}, {persons} persons"))));
     lines.extend(summary.lists.iter().map(|(name, entries)| field("list", format!("{name}, {entries} addresses"))));
     lines

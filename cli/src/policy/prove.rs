@@ -37,7 +37,7 @@ pub async fn run(dir: &Path, against: Option<&Path>) -> anyhow::Result<Shown> {
     let progress = Progress::start("proving", None);
     if old.as_ref().is_some_and(|old| old.schema() != draft.schema()) {
         bail!(
-            "the functions of contracts.toml have changed, so that rules of the two bundles cannot be compared; leave out --against"
+            "the functions of contracts.toml or what sources.toml lets rules read have changed, so that rules of the two bundles cannot be compared; leave out --against"
         );
     }
     let mut prover = Prover::new(&draft)?;

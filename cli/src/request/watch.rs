@@ -9,18 +9,18 @@ use std::time::Duration;
 use tally_client::{Client, ClientError, Exit, Watched};
 
 /// Pause before a node that is away is asked again.
-const AGAIN: Duration = Duration::from_secs(1);
+pub const AGAIN: Duration = Duration::from_secs(1);
 
 /// Goes on after the node has been away: its cursors hold.
 pub async fn run(client: &Client, out: Out, mut from: String, count: Option<u64>) -> anyhow::Result<Shown> {
-    let mut away = Away { out, told: false };
+    let mut away = Away::new(out, true);
     let one = found(client, &from, &mut away).await?;
     let mut left = count.unwrap_or(u64::MAX);
     loop {
         let cursor = from.clone();
         let told = one.watch_requests(&cursor, |watched: Watched| {
             from = watched.cursor;
-            away.told = false;
+            away.is_back();
             match watched.request {
                 None => out.say(&format!("watching from {from}")),
                 Some(request) => {
@@ -42,13 +42,23 @@ pub async fn run(client: &Client, out: Out, mut from: String, count: Option<u64>
 }
 
 /// Says once for each time that a node is away that it is waited for.
-struct Away {
+pub struct Away {
     out: Out,
+    /// Whether to wait for a node at all.
+    waits: bool,
     told: bool,
 }
 
 impl Away {
-    fn note(&mut self, why: &str) {
+    pub fn new(out: Out, waits: bool) -> Self {
+        Self { out, waits, told: false }
+    }
+
+    pub fn is_back(&mut self) {
+        self.told = false;
+    }
+
+    pub fn note(&mut self, why: &str) {
         if !std::mem::replace(&mut self.told, true) {
             self.out.note(&format!("{why}; it is asked again every second, until you stop this"));
         }
@@ -69,7 +79,7 @@ enum Which {
 }
 
 /// A client of the node that the cursor names; without a cursor of the first that answers.
-async fn found(client: &Client, cursor: &str, away: &mut Away) -> anyhow::Result<Client> {
+pub async fn found(client: &Client, cursor: &str, away: &mut Away) -> anyhow::Result<Client> {
     loop {
         let endpoints: Vec<_> = client.endpoints().map(str::to_owned).collect();
         let all = (0..endpoints.len()).filter_map(|index| client.only(index));
@@ -79,7 +89,7 @@ async fn found(client: &Client, cursor: &str, away: &mut Away) -> anyhow::Result
             Which::At(index) => return Ok(client.only(index).unwrap_or_else(|| client.clone())),
             Which::None(why) => return Err(Usage(why).into()),
             Which::Wait(why) => match answers.into_iter().find_map(|(_, answer)| answer.err()) {
-                Some(error) if !error.is_transient() => return Err(error.into()),
+                Some(error) if !error.is_transient() || !away.waits => return Err(error.into()),
                 _ => away.note(&why),
             },
         }
@@ -101,11 +111,11 @@ fn which(cursor: &str, answers: &[Answer]) -> Which {
     match named {
         _ if !away.is_empty() && names.is_empty() => Which::Wait(away.join("; ")),
         Some(name) if !away.is_empty() => {
-            Which::Wait(format!("no endpoint that answers is {name}, whose cursor this is ({})", away.join("; ")))
+            Which::Wait(format!("no endpoint that answers is {name} ({})", away.join("; ")))
         }
         named => Which::None(format!(
-            "the cursor is of {}, and the profile's endpoints are {}; take a profile with that node, or begin anew without \
-             --from or with {}/0",
+            "{} is not in the profile, whose endpoints are {}; take a profile with that node, or ask another one: \
+             its cursors begin at {}/0",
             named.unwrap_or_default(),
             names.join(", "),
             names.first().unwrap_or(&"node-1"),

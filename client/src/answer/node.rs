@@ -46,6 +46,8 @@ pub struct NodeInfo {
     pub learning: Option<LearningInfo>,
     /// Freezes in force there.
     pub freezes: Vec<FreezeInfo>,
+    /// Its sinks of events, for a client who sees all tenants.
+    pub sinks: Vec<super::SinkInfo>,
     /// Its role in the cluster.
     pub role: NodeRole,
     /// How many voters must agree where a limit applies.
@@ -253,6 +255,7 @@ pub(crate) fn node(s: v1::GetStatusResponse) -> Result<NodeInfo, BadField> {
         recovering: s.recovering,
         learning: s.learning.map(learning).transpose()?,
         freezes: freezes(s.freezes)?,
+        sinks: s.sinks.into_iter().map(super::sink::sink).collect(),
         role: NodeRole::parse(&s.role).ok_or(BadField("role"))?,
         quorum: QuorumInfo {
             voters: quorum.voters,

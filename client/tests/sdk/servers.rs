@@ -173,6 +173,12 @@ impl AuditService for Script {
         Ok(Response::new(tokio_stream::iter(parts)))
     }
 
+    type ReadEventsStream = tokio_stream::Empty<Result<v1::ReadEventsResponse, Status>>;
+
+    async fn read_events(&self, _: Request<v1::ReadEventsRequest>) -> Result<Response<Self::ReadEventsStream>, Status> {
+        Err(Status::unimplemented("not here"))
+    }
+
     async fn get_checkpoint(
         &self,
         _: Request<v1::GetCheckpointRequest>,

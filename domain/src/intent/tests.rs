@@ -19,6 +19,7 @@ fn sample() -> Intent {
         expires_at: UnixMillis(2),
         min_bundle_version: 1,
         detached: None,
+        statements: Vec::new(),
         note: "invoice 7".into(),
         cluster: ClusterId::parse("prod").unwrap(),
     }

@@ -11,6 +11,7 @@ pub mod home_backup;
 mod kek;
 mod key_end;
 mod lines;
+mod outbox;
 mod rows;
 pub mod rules;
 pub mod tokens;
@@ -25,6 +26,7 @@ pub use hand_over::*;
 pub use kek::*;
 pub use key_end::*;
 pub use lines::*;
+pub use outbox::*;
 pub use rows::*;
 pub use write::*;
 

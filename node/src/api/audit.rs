@@ -1,6 +1,6 @@
 //! Reading the log, for clients of the group `auditors`.
 
-use super::{client, refused};
+use super::{client, events, refused};
 use crate::log::checkpoint;
 use crate::net::caller::Caller;
 use crate::node::Node;
@@ -69,6 +69,17 @@ impl AuditService for Audit {
             }
         });
         Ok(Response::new(ReceiverStream::new(stream)))
+    }
+
+    type ReadEventsStream = events::EventStream;
+
+    async fn read_events(
+        &self,
+        request: Request<v1::ReadEventsRequest>,
+    ) -> Result<Response<Self::ReadEventsStream>, Status> {
+        auditor(&self.0, &request)?;
+        let caller = request.extensions().get::<Caller>().cloned().unwrap_or_else(Caller::unknown);
+        events::read(self.0.clone(), caller, request.get_ref()).map(Response::new).map_err(|r| status(&r))
     }
 
     async fn get_checkpoint(

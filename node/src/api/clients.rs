@@ -263,6 +263,7 @@ impl NodeService for Clients {
             bundle_not_after_ms: node.bundle().header().validity.map_or(0, |v| v.not_after.0),
             key_signers: key_signers(node, |tenant| visibility.owned_by(Some(tenant))),
             certificates: certificates::ends(node, &visibility),
+            sinks: if visibility.all() { super::events::sinks(node) } else { Vec::new() },
         }))
     }
 

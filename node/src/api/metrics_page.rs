@@ -32,6 +32,8 @@ const TOKEN_AGE_MAX: Duration = Duration::from_secs(5);
 const TEXT: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
 struct Page {
+    /// The sinks that have series.
+    sinks: std::sync::Mutex<std::collections::BTreeSet<String>>,
     node: Arc<Node>,
     /// The host names that requests may use.
     hosts: Vec<String>,
@@ -41,7 +43,7 @@ struct Page {
 /// Answers collectors until the runtime ends.
 pub async fn serve(node: Arc<Node>, listener: TcpListener) {
     let hosts = host::of(&node);
-    let page = Arc::new(Page { node, hosts, token: Mutex::default() });
+    let page = Arc::new(Page { sinks: Default::default(), node, hosts, token: Mutex::default() });
     page.once();
     let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {
@@ -113,6 +115,20 @@ impl Page {
         }
     }
 
+    /// A sink that a reload has taken away is left at 0, so that no alert goes on for it.
+    fn read_sinks(&self) {
+        let (sinks, metrics) = (super::events::sinks(&self.node), &self.node.metrics);
+        let mut shown = self.sinks.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        shown.extend(sinks.iter().map(|sink| sink.name.clone()));
+        for name in shown.iter() {
+            let sink = sinks.iter().find(|sink| sink.name == *name).cloned().unwrap_or_default();
+            let age_ms = if sink.oldest_ms == 0 { 0 } else { crate::node::now().0.saturating_sub(sink.oldest_ms) };
+            metrics.set(&names::SINK_BEHIND, &[name], whole(sink.behind_leaves));
+            metrics.set(&names::SINK_BEHIND_SECONDS, &[name], seconds(age_ms));
+            metrics.set(&names::SINK_PAUSED, &[name], flag(sink.paused));
+        }
+    }
+
     /// Sets the gauges to their present values.
     async fn read(&self) {
         let node = &self.node;
@@ -137,6 +153,7 @@ impl Page {
         self.read_pool();
         self.read_shares();
         self.read_backups();
+        self.read_sinks();
         if let Ok(leaves) = node.store.log_size() {
             set(&names::LOG_LEAVES, whole(leaves));
             node.metrics.reach(&names::LOG_GROWTH, &[], leaves);

@@ -39,6 +39,7 @@ pub fn faults(file: &Path) -> Vec<String> {
         outcomes.extend([recovery.read_key(config.mode).map(drop), recovery.check_medium(&config)]);
     }
     outcomes.extend(config.rpc.as_ref().map(|rpc| endpoint(&config, rpc, bundle)));
+    outcomes.extend(config.sinks.iter().map(|sink| crate::events::check(sink, &config.name)));
     outcomes.into_iter().filter_map(Result::err).map(|error| format!("{error:#}")).collect()
 }
 

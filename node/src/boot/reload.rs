@@ -1,12 +1,15 @@
-//! `SIGHUP` reloads the files of `[tls]`. Invalid files change nothing, and the fault is reported until a reload
-//! succeeds.
+//! `SIGHUP` reloads the files of `[tls]`, and the sinks of the configuration. Invalid files change nothing of their
+//! part, and the fault is reported until a reload succeeds.
 
 use crate::boot::load_bundle;
+use crate::config::Config;
+use crate::events;
 use crate::net::links::Peers;
 use crate::net::tls::Tls;
 use crate::node::reload::Reloaded;
 use crate::node::{Node, now};
 use crate::watch::metrics::names::RELOAD_FAILED;
+use anyhow::Context as _;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tokio::signal::unix::{SignalKind, signal};
@@ -18,16 +21,24 @@ pub async fn on_hangup(node: Arc<Node>, tls: Tls) {
         Err(error) => return tracing::warn!(%error, "SIGHUP will end this process: it cannot be listened for"),
     };
     while told.recv().await.is_some() {
+        let sinks = reload_sinks(&node).await;
         let (of, tls) = (node.clone(), tls.clone());
         // No other roster becomes active meanwhile.
         let _learning = node.bundles.learning().await;
         // Reading files blocks, so it runs on a thread for that.
-        let _ = tokio::task::spawn_blocking(move || reload(&of, &tls)).await;
+        let _ = tokio::task::spawn_blocking(move || reload(&of, &tls, sinks)).await;
     }
 }
 
-fn reload(node: &Node, tls: &Tls) {
-    let outcome = reload_tls(node, tls).and_then(|()| same_directory(node));
+async fn reload_sinks(node: &Arc<Node>) -> anyhow::Result<()> {
+    let file = node.config.file.clone();
+    let config = tokio::task::spawn_blocking(move || Config::load(&file)).await.context("reading the file crashed")?;
+    events::reload(node, config?.sinks).await
+}
+
+fn reload(node: &Node, tls: &Tls, sinks: anyhow::Result<()>) {
+    let sinks = sinks.context("the certificates are in use, but the sinks are not reloaded");
+    let outcome = reload_tls(node, tls).and_then(|()| same_directory(node)).and(sinks);
     let fault = outcome.err().map(|error| format!("{error:#}"));
     match &fault {
         None => tracing::info!("reloaded: new connections use the new certificates"),

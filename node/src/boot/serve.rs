@@ -10,6 +10,7 @@ use crate::boot::log_check::Unread;
 use crate::boot::reload;
 use crate::bundle;
 use crate::config::Config;
+use crate::events;
 use crate::freeze;
 use crate::home_backup;
 use crate::json_rpc::Endpoint;
@@ -67,6 +68,7 @@ pub async fn run(config: Config) -> anyhow::Result<()> {
         .await
         .with_context(|| format!("cannot listen on {}", node.config.listen))?;
     let rpc = Endpoint::open(&node).await?;
+    events::start(&node).await?;
     tokio::spawn(reload::on_hangup(node.clone(), tls.clone()));
     let places = node.connections.clone();
     let own = tls.clone();
@@ -138,6 +140,7 @@ pub async fn run(config: Config) -> anyhow::Result<()> {
     if let Some((rpc, serving)) = rpc {
         rpc.stop(&serving).await;
     }
+    events::stop(&node).await;
     if let Err(refusal) = checkpoint::note(&node).await {
         tracing::warn!(%refusal, "no last checkpoint");
     }

@@ -237,7 +237,9 @@ fn of_content(denied: &Denied) -> Vec<String> {
     let action = action.iter().filter(|_| unpermitted).map(|action| format!("action: {action}"));
     let beyond_rules = errors.iter().filter(|_| denied.is_beyond_rules());
     let payment = payment.iter().map(|payment| format!("payment {payment}"));
-    why_opaque.iter().chain(no_text).chain(beyond_rules).cloned().chain(payment).chain(no_rule).chain(action).collect()
+    let statement = denied.statement.iter().map(ToString::to_string);
+    let own = why_opaque.iter().chain(no_text).chain(beyond_rules).cloned();
+    statement.chain(own).chain(payment).chain(no_rule).chain(action).collect()
 }
 
 /// Missing approvals: one text for each rule by which the request could be permitted.

@@ -137,6 +137,7 @@ async fn signed(
         expires_at: now().plus(VALIDITY_MS),
         min_bundle_version: 0,
         detached: None,
+        statements: Vec::new(),
         note: format!("{method} at {}", endpoint.node.name()),
         cluster: endpoint.node.config.cluster.clone(),
     };

@@ -155,7 +155,10 @@ pub fn rule_of(node: &Node, tenant: &Tenant, request: RequestId) -> Result<Strin
 }
 
 /// The first leaf that is not before a time, by binary search: leaves are in the order of the node's clock.
-fn first_since(node: &Node, since: UnixMillis) -> Result<u64, Refusal> {
+///
+/// # Errors
+/// `STORAGE`, `TAMPERED`.
+pub fn first_since(node: &Node, since: UnixMillis) -> Result<u64, Refusal> {
     let (mut low, mut high) = (0, size(node)?);
     while low < high {
         let middle = low + (high - low) / 2;

@@ -9,6 +9,7 @@ use crate::harness::cluster::Cluster;
 use crate::harness::custody::medium;
 use crate::harness::orders::*;
 use crate::harness::people::until;
+use crate::harness::sinks;
 use crate::harness::watch::number;
 use crate::main_job::logs_of;
 use serde_json::json;
@@ -63,6 +64,7 @@ async fn keys_get_backups_that_open_and_lead_out() {
     way_out::all_schemes(cluster).await;
     another_recovery_key(cluster).await;
     configuration(cluster);
+    sinks::assert_told(cluster, 0, &["backup.written"]).await;
     let bundle = tally_node::load_bundle(&cluster.file("policy")).unwrap();
     tally_audit::verify::verify_together(bundle.roster(), &logs_of(cluster).await).unwrap();
 }

@@ -34,6 +34,7 @@ fn message(id: u8) -> Intent {
         expires_at: now().plus(60_000),
         min_bundle_version: 1,
         detached: None,
+        statements: Vec::new(),
         note: String::new(),
         cluster: ClusterId::parse(CLUSTER).unwrap(),
     }

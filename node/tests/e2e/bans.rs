@@ -3,6 +3,7 @@
 
 use crate::harness::cluster::{Cluster, tallyd};
 use crate::harness::orders::*;
+use crate::harness::sinks;
 use crate::harness::watch;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -137,6 +138,7 @@ async fn s_3_15_one_failed_check_ends_all_that_is_open_with_the_peer_and_is_not_
     pair.cluster.serving(0).await;
     assert!(pair.status(0).await.bans.is_empty());
     sign(&pair.cluster.at(0), pay(3_000, 1)).await.unwrap();
+    sinks::assert_told(&pair.cluster, 0, &["node.banned", "node.unbanned", "request.failed"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

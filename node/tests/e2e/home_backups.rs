@@ -7,6 +7,7 @@ use crate::harness::cards::{self, *};
 use crate::harness::cluster::Cluster;
 use crate::harness::custody::{medium, parts};
 use crate::harness::orders::{create_hsm, in_hsm_of, key, reason, sign};
+use crate::harness::sinks;
 use crate::harness::vault::{self, bytes, create_kek, ledger, open_with, opened, wrap};
 use crate::harness::watch::number;
 use crate::standby::{give_standby, index_keys, standby_alone};
@@ -54,6 +55,7 @@ async fn a_lost_home_comes_back_with_its_cards_keks_and_resident_keys() {
     start(&mut cluster).await;
     all_is_back(&cluster.client("payouts-1"), &kept).await;
     admins::logs_verify(&cluster, &[&first, &next]).await;
+    sinks::assert_told(&cluster, 0, &["backup.restored"]).await;
     the_new_machine_takes_over(&mut cluster, &kept).await;
 
     // A third machine, which restores before its first start, has what the second one has changed.

@@ -308,7 +308,12 @@ async fn a_frozen_key_takes_nothing_of_its_limit() {
 /// What `jwt`'s home asks others to vote for.
 fn asked_for(bundle: &Bundle, intent: &Intent, from_unit: u128) -> VoteBody {
     let facts = Facts::Message(MessageFacts { bytes: intent.content.len() as u64, text: true, on_behalf: None });
-    let request = DecisionRequest { client: &intent.client, key: &intent.key, action: PolicyAction::Sign(&facts) };
+    let request = DecisionRequest {
+        client: &intent.client,
+        key: &intent.key,
+        action: PolicyAction::Sign(&facts),
+        statements: tally_policy::Statements::None,
+    };
     let charges: Vec<Charge> = tally_policy::charges(bundle, &request).unwrap();
     let piece = Interval::new(from_unit, from_unit + 1).unwrap();
     let lines = charges.iter().map(|charge| LineClaim::new(charge, vec![piece]).unwrap()).collect();

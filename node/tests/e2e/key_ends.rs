@@ -6,6 +6,7 @@ use crate::freezes::{freeze, of_key, unfreeze};
 use crate::harness::cluster::{Cluster, Makeup};
 use crate::harness::orders::*;
 use crate::harness::people::*;
+use crate::harness::sinks;
 use crate::harness::{cards, raw, released, vault, watch};
 use crate::main_job::logs_of;
 use serde_json::{Value, json};
@@ -106,6 +107,7 @@ async fn keys_are_retired_and_destroyed() {
         let destroyed = report.key_ends.iter().filter(|line| line.state == EndState::Destroyed);
         assert_eq!(destroyed.map(|line| line.key.as_str()).collect::<Vec<_>>(), ["board", "fast", "jwt"]);
     }
+    sinks::assert_told(&cluster, 0, &["key.retired", "key.destroyed", "key.erased"]).await;
 
     // These change databases, so they come after the audit.
     a_certificate_ends_no_other_key_of_its_name(&mut cluster).await;

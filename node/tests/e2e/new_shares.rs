@@ -7,6 +7,7 @@ use crate::cards_keys::at_token;
 use crate::harness::cluster::{Cluster, Makeup, tallyd};
 use crate::harness::orders::*;
 use crate::harness::people::*;
+use crate::harness::sinks;
 use crate::key_ends::{stored, tally};
 use crate::main_job::logs_of;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -192,6 +193,7 @@ async fn keys_get_new_shares_and_keep_their_addresses() {
     persons_decide_who_holds_a_key_and_it_can_still_end(&cluster).await;
 
     let bundle = tally_node::load_bundle(&cluster.dir.path().join("policy")).unwrap();
+    sinks::assert_told(&cluster, 0, &["key.reshared"]).await;
     verify_together(Basis::from(bundle.roster()).with_approvers(&[&OfBundle(&bundle)]), &logs_of(&cluster).await)
         .unwrap();
     for i in 0..5 {

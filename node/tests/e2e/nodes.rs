@@ -9,6 +9,7 @@ use crate::harness::cluster::{CLUSTER, Cluster};
 use crate::harness::orders::*;
 use crate::harness::people::until;
 use crate::harness::raw;
+use crate::harness::sinks;
 use crate::main_job::logs_of;
 use std::time::Duration;
 use tally_audit::verify::{Basis, BundleProblem, Oddity, Problem, verify_together};
@@ -125,6 +126,8 @@ async fn the_tolerance_changes_and_a_key_is_given_up(cluster: &Cluster, active: 
 async fn audit(cluster: &Cluster, chain: &[&Signed], old_log: tally_audit::verify::ExportedLog) {
     let bundles = admins::bundles(chain);
     let basis = Basis::from(chain[0].bundle.roster()).under(&bundles);
+    sinks::assert_told(cluster, 0, &["node.left"]).await;
+    sinks::assert_told(cluster, 2, &["node.joined"]).await;
     let mut logs = logs_of(cluster).await;
     let warnings = verify_together(basis, &logs).unwrap().remove(0).warnings;
     assert!(warnings.iter().any(|w| matches!(w.what, Oddity::FormerLogShort { given: 0, .. })), "{warnings:?}");

@@ -4,6 +4,7 @@ use crate::harness::admins::{self, *};
 use crate::harness::cluster::{CLUSTER, Cluster};
 use crate::harness::orders::*;
 use crate::harness::raw::{self, typed};
+use crate::harness::sinks;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -165,6 +166,7 @@ async fn s_2_3_a_veto_of_one_node_keeps_all_from_it_and_the_next_number_goes_on(
         assert_eq!(state(&cluster, i, 2).await, "vetoed");
     }
     sign(&client, say("goes on")).await.unwrap();
+    sinks::assert_told(&cluster, 0, &["bundle.vetoed"]).await;
     let second = &looser;
     let logs = crate::main_job::logs_of(&cluster).await;
     let facts = bundles(&[&first, &third]).and(bundles(&[&first, second]));

@@ -3,6 +3,7 @@
 use crate::harness::admins::{self, *};
 use crate::harness::orders::*;
 use crate::harness::raw;
+use crate::harness::sinks;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tally_domain::Reason;
@@ -155,6 +156,7 @@ async fn s_2_3_a_fork_is_refused_and_kept_as_evidence_once() {
     for i in 0..3 {
         decides_by(&cluster, i, &one).await;
     }
+    sinks::assert_told(&cluster, 0, &["bundle.forked"]).await;
     let logs = crate::main_job::logs_of(&cluster).await;
     for log in &logs {
         let events = log.entries.iter().map(|leaf| tally_audit::event::Event::from_leaf(leaf).unwrap());

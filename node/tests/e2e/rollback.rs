@@ -2,6 +2,7 @@
 
 use crate::harness::cluster::{Cluster, tallyd};
 use crate::harness::orders::*;
+use crate::harness::sinks;
 use crate::main_job::logs_of;
 use std::path::Path;
 use std::time::Duration;
@@ -94,6 +95,7 @@ async fn s_3_6_a_node_restored_from_an_older_copy_takes_part_in_nothing_until_th
         told.collect::<std::collections::BTreeSet<_>>() == ["node-1", "node-2"].into()
     })
     .await;
+    sinks::assert_told(&cluster, 2, &["node.accepted"]).await;
 }
 
 /// Node 3 has been away since before the backup. Nodes 1 and 2 sign; node 1 goes away, node 2's disk is restored, node 3 comes back,

@@ -5,7 +5,7 @@ use super::header::{Header, Stated};
 use super::keys::KeyNames;
 use super::limits::{self, Limit};
 use super::{ASSETS, BUNDLE, BUNDLE_MAX_BYTES, Bundle, CONTRACTS, FILES_MAX, Files, GROUPS, LIMITS, POLICY, ROSTER};
-use super::{NETWORKS, Networks};
+use super::{NETWORKS, Networks, SOURCES, Sources, sources};
 use super::{abi, assets::Assets, contracts::Contracts, groups::Groups, lists, reading, roster};
 use crate::accounts::Accounts;
 use crate::cases;
@@ -29,11 +29,15 @@ pub(super) fn load(files: &Files, signed: Option<Header>) -> Result<Bundle, Bund
     let roster::Loaded { roster, groups: client_groups, admins, keys } =
         roster::load(ROSTER, reading::text(files, ROSTER)?)?;
     let header = header(stated, &roster.cluster, signed)?;
+    let sources = match files.contains_key(SOURCES) {
+        true => sources::load(SOURCES, reading::text(files, SOURCES)?, &keys, &doubts)?,
+        false => Sources::new(),
+    };
     let groups = match files.contains_key(GROUPS) {
         true => Groups::load(GROUPS, reading::text(files, GROUPS)?, &roster, keys)?,
         false => Groups::default(),
     };
-    let vocabulary = Vocabulary::new(&contracts).map_err(|p| BundleError::whole(CONTRACTS, p))?;
+    let vocabulary = Vocabulary::new(&contracts, &sources).map_err(|p| BundleError::whole(CONTRACTS, p))?;
     let limits: Vec<Limit> = match files.contains_key(LIMITS) {
         true => {
             let known = limits::Known {
@@ -54,6 +58,7 @@ pub(super) fn load(files: &Files, signed: Option<Header>) -> Result<Bundle, Bund
         lists: &lists,
         assets: &assets,
         contracts: &contracts,
+        sources: &sources,
         approvers: &groups,
         keys: KeyNames::default().with(limits.iter().filter_map(|limit| limit.scope.key.as_deref())),
         doubts: &doubts,
@@ -83,6 +88,7 @@ pub(super) fn load(files: &Files, signed: Option<Header>) -> Result<Bundle, Bund
         assets,
         contracts,
         networks,
+        sources,
         groups,
         limits,
         rules,
@@ -125,7 +131,7 @@ fn check_files(files: &Files) -> Result<(), BundleError> {
         let problem = Problem::TooLarge { what: "the size in bytes", limit: BUNDLE_MAX_BYTES };
         return Err(BundleError::whole("bundle", problem));
     }
-    let fixed = [POLICY, ASSETS, ROSTER, BUNDLE, LIMITS, GROUPS, CONTRACTS, NETWORKS];
+    let fixed = [POLICY, ASSETS, ROSTER, BUNDLE, LIMITS, GROUPS, CONTRACTS, NETWORKS, SOURCES];
     let named =
         |path: &str| lists::name_of(path).or_else(|| cases::name_of(path)).or_else(|| abi::name_of(path)).is_some();
     let known = |path: &str| fixed.contains(&path) || named(path);

@@ -3,6 +3,7 @@
 mod evm;
 mod shares;
 mod spend;
+mod statements;
 
 use super::{Asked, Case, DENY, Expected, NEEDS_APPROVAL, PERMIT};
 use crate::approvals::Approvals;
@@ -66,6 +67,8 @@ struct CaseToml {
     approved: Vec<Spanned<String>>,
     #[serde(default)]
     rejected: Vec<Spanned<String>>,
+    #[serde(default)]
+    statements: BTreeMap<Spanned<String>, statements::StatementToml>,
     expect: Spanned<String>,
     rule: Option<Spanned<String>>,
     reason: Option<Spanned<String>>,
@@ -157,6 +160,7 @@ impl Reader<'_> {
             })?,
             asked: self.asked(row)?,
             approvals: Approvals::supposed(self.persons(&row.approved)?, self.persons(&row.rejected)?),
+            statements: self.statements(row, &self.asked(row)?)?,
             expected: self.expected(row)?,
         })
     }
@@ -343,22 +347,10 @@ impl Reader<'_> {
 /// The moment in milliseconds since 1970, if it is one in UTC.
 fn moment(at: &Datetime) -> Option<UnixMillis> {
     let (date, time, offset) = (at.date?, at.time?, at.offset?);
-    let utc = matches!(offset, toml::value::Offset::Z);
+    let midnight = UnixMillis::of_day(date.year.into(), date.month.into(), date.day.into())?;
     let seconds = u64::from(time.hour) * 3_600 + u64::from(time.minute) * 60 + u64::from(time.second);
-    let days = days_since_1970(u64::from(date.year), u64::from(date.month), u64::from(date.day))?;
-    let ms = days.checked_mul(86_400)?.checked_add(seconds)?.checked_mul(1_000)?;
-    utc.then_some(UnixMillis(ms + u64::from(time.nanosecond / 1_000_000)))
-}
-
-/// Days of the Gregorian calendar; years begin in March here, so that the leap day is the last (Hinnant,
-/// "chrono-Compatible Low-Level Date Algorithms").
-fn days_since_1970(year: u64, month: u64, day: u64) -> Option<u64> {
-    let year = if month <= 2 { year.checked_sub(1)? } else { year };
-    let from_march = (month + 9) % 12;
-    let (era, of_era) = (year / 400, year % 400);
-    let of_year = (153 * from_march + 2) / 5 + day.checked_sub(1)?;
-    let days = era * 146_097 + of_era * 365 + of_era / 4 - of_era / 100 + of_year;
-    days.checked_sub(719_468)
+    matches!(offset, toml::value::Offset::Z)
+        .then(|| midnight.plus(seconds * 1_000 + u64::from(time.nanosecond / 1_000_000)))
 }
 
 #[cfg(test)]

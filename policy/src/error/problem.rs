@@ -289,6 +289,12 @@ pub enum Problem {
         /// The asset.
         value: String,
     },
+    /// A rule that could tell whether a statement is there.
+    #[error(
+        "a rule cannot ask whether a statement is there, nor use `context` as a whole: read a field such as \
+         `context.risk.score`. Without the statement such a permit does not match, and such a forbid denies"
+    )]
+    StatementTested,
     /// Something that may be there only once.
     #[error("{what} `{value}` is there twice; remove one")]
     Duplicate {

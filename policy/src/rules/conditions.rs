@@ -3,7 +3,7 @@
 
 use super::source::{ConditionText, Readable};
 use crate::error::Problem;
-use cedar_policy::{Entities, EvalResult, Expression, Request, eval_expression};
+use cedar_policy::{Entities, EvalResult, EvaluationError, Expression, Request, eval_expression};
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
@@ -26,6 +26,13 @@ pub(super) struct Asked<'a> {
     entities: &'a Entities,
     /// Whether each holds, where it has been looked at.
     known: Vec<Option<bool>>,
+}
+
+/// The attribute that a record lacked, if that is the error. Cedar has it only in the message; if that ever changes, the
+/// error counts as any other and denies.
+pub(super) fn absent_attribute(error: &EvaluationError) -> Option<String> {
+    let EvaluationError::RecordAttrDoesNotExist(absent) = error else { return None };
+    absent.to_string().split('`').nth(1).map(str::to_owned)
 }
 
 impl Conditions {
@@ -53,6 +60,15 @@ impl Conditions {
 }
 
 impl Asked<'_> {
+    /// Whether the condition of this number is false, or reads a record for which `is_missing` holds.
+    pub(super) fn is_refuted(&self, number: usize, is_missing: impl Fn(&str) -> bool) -> bool {
+        let Some(condition) = self.conditions.list.get(number) else { return false };
+        match eval_expression(self.request, self.entities, &condition.expression) {
+            Ok(value) => value == EvalResult::Bool(false),
+            Err(error) => absent_attribute(&error).is_some_and(|record| is_missing(&record)),
+        }
+    }
+
     /// Whether the condition of this number holds. One that cannot be evaluated does not.
     pub(super) fn holds(&mut self, number: usize) -> bool {
         let (Some(condition), Some(known)) = (self.conditions.list.get(number), self.known.get_mut(number)) else {

@@ -3,8 +3,8 @@
 
 use super::contradictions::contradictions;
 use crate::bundle::{
-    ACCOUNT_FORM, Assets, Contracts, Doubts, Groups, KeyNames, Lists, NAME_FORM, address_in, iban, is_mistyped,
-    no_address, plain_name,
+    ACCOUNT_FORM, Assets, Contracts, Doubts, Groups, KeyNames, Lists, NAME_FORM, Sources, address_in, iban,
+    is_mistyped, no_address, plain_name,
 };
 use crate::error::Problem;
 use serde_json::Value;
@@ -19,6 +19,7 @@ pub(crate) struct Known<'a> {
     pub(crate) lists: &'a Lists,
     pub(crate) assets: &'a Assets,
     pub(crate) contracts: &'a Contracts,
+    pub(crate) sources: &'a Sources,
     /// Persons who approve, in groups of their own.
     pub(crate) approvers: &'a Groups,
     /// Keys that are named anywhere. They need not exist.
@@ -39,6 +40,7 @@ pub(super) struct Wrong {
 pub(super) fn all_wrong(rule: &Value, known: &Known<'_>) -> Vec<Wrong> {
     let mut found = contradictions(rule);
     collect(rule, known, &mut found);
+    found.extend(super::sources::all_wrong(rule, known.sources));
     found
 }
 

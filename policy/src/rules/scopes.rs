@@ -5,9 +5,10 @@
 //! conditions alone. The answers are the same: a rule is its scope `&&` its conditions, and Cedar looks at nothing behind a
 //! part that does not hold.
 
+use super::conditions::absent_attribute;
 use crate::error::Problem;
 use cedar_policy::pst::{self, ActionConstraint, Effect, PrincipalConstraint, ResourceConstraint, Template};
-use cedar_policy::{Authorizer, Entities, Policy, PolicyId, PolicySet, Request};
+use cedar_policy::{AuthorizationError, Authorizer, Entities, Policy, PolicyId, PolicySet, Request};
 use std::collections::BTreeSet;
 
 /// All scopes of a bundle and the rules of each.
@@ -33,7 +34,15 @@ pub(super) struct Matched {
     /// Rules that match. Where a forbid of a scope does, no permit of that scope is named.
     pub(super) rules: BTreeSet<String>,
     /// Rules that could not be evaluated.
-    pub(super) errors: Vec<String>,
+    pub(super) failed: Vec<Failed>,
+}
+
+/// A rule that could not be evaluated.
+pub(super) struct Failed {
+    pub(super) rule: String,
+    pub(super) message: String,
+    /// The attribute that it read, if that is not there.
+    pub(super) absent: Option<String>,
 }
 
 impl Scopes {
@@ -85,7 +94,11 @@ impl Matched {
     /// Notes the errors and gives the policies that decide.
     fn ask(&mut self, request: &Request, policies: &PolicySet, entities: &Entities) -> BTreeSet<PolicyId> {
         let response = Authorizer::new().is_authorized(request, policies, entities);
-        self.errors.extend(response.diagnostics().errors().map(ToString::to_string));
+        self.failed.extend(response.diagnostics().errors().map(|error| {
+            let AuthorizationError::PolicyEvaluationError(failed) = error;
+            let (rule, absent) = (failed.policy_id().to_string(), absent_attribute(failed.inner()));
+            Failed { rule, message: error.to_string(), absent }
+        }));
         response.diagnostics().reason().cloned().collect()
     }
 }

@@ -50,7 +50,15 @@ fn decided(bundle: &Bundle, facts: &Facts) -> Decision {
 
 fn charged(bundle: &Bundle, facts: &Facts) -> Result<Vec<(String, u128)>, OverLimit> {
     let (client, key) = (ClientId::parse("payout-service").unwrap(), KeyName::parse("hot").unwrap());
-    let all = charges(bundle, &DecisionRequest { client: &client, key: &key, action: PolicyAction::Sign(facts) })?;
+    let all = charges(
+        bundle,
+        &DecisionRequest {
+            client: &client,
+            key: &key,
+            action: PolicyAction::Sign(facts),
+            statements: tally_policy::Statements::None,
+        },
+    )?;
     let mut all: Vec<_> = all.into_iter().map(|c| (c.limit.to_string(), c.amount)).collect();
     all.sort();
     Ok(all)

@@ -317,7 +317,12 @@ fn limits_of_amounts_take_a_call_for_everything_and_counts_count_it() {
         let b = bundle(&files);
         let facts = call_of(CONTRACT, value, &data(&selector("stake()"), &[]));
         let (client, key) = (ClientId::parse("payout-service").unwrap(), KeyName::parse("hot").unwrap());
-        let request = DecisionRequest { client: &client, key: &key, action: PolicyAction::Sign(&facts) };
+        let request = DecisionRequest {
+            client: &client,
+            key: &key,
+            action: PolicyAction::Sign(&facts),
+            statements: tally_policy::Statements::None,
+        };
         charges(&b, &request).map(|all| all.iter().map(|charge| charge.amount).sum::<u128>())
     };
     assert_eq!(charged(&limit("count = 3"), 0), Ok(1));

@@ -80,7 +80,12 @@ fn told(bundle: &Bundle) -> String {
         let decoded = decode_as(bundle.edition(), kind, Scheme::EcdsaSecp256k1, chain, &content).unwrap();
         let by_hsm = decode_hsm_as(bundle.edition(), kind, HsmScheme::EcdsaSecp256k1, chain, &content).unwrap();
         assert_eq!(by_hsm.facts, decoded.facts, "{name}");
-        let request = DecisionRequest { client: &client, key: &key, action: PolicyAction::Sign(&decoded.facts) };
+        let request = DecisionRequest {
+            client: &client,
+            key: &key,
+            action: PolicyAction::Sign(&decoded.facts),
+            statements: tally_policy::Statements::None,
+        };
         writeln!(told, "== {name}\n{}\n{}", decoded.jobs.first().to_sign.digest(), shown(bundle, &request).text)
             .unwrap();
         match charges(bundle, &request) {

@@ -57,7 +57,8 @@ fn no_limit_holds_back_a_freeze_and_people_are_told_what_it_stops() {
     let bundle = bundle(&with("limits.toml", limits));
     let (client, hot) = (ClientId::parse("operator").unwrap(), KeyName::parse("hot").unwrap());
     let scope = Scope::Key(hot.clone());
-    let request = |action| DecisionRequest { client: &client, key: &hot, action };
+    let request =
+        |action| DecisionRequest { client: &client, key: &hot, action, statements: tally_policy::Statements::None };
     for action in [PolicyAction::Freeze(&scope), PolicyAction::Freeze(&Scope::All), PolicyAction::Unfreeze(&scope)] {
         assert_eq!(charges(&bundle, &request(action)).unwrap(), []);
     }

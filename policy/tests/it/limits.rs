@@ -24,7 +24,15 @@ fn charge(files: &Files, facts: &Facts) -> Result<Vec<Charge>, OverLimit> {
 
 fn charge_as(files: &Files, client: &str, key: &str, facts: &Facts) -> Result<Vec<Charge>, OverLimit> {
     let (client, key) = (ClientId::parse(client).unwrap(), KeyName::parse(key).unwrap());
-    charges(&bundle(files), &DecisionRequest { client: &client, key: &key, action: PolicyAction::Sign(facts) })
+    charges(
+        &bundle(files),
+        &DecisionRequest {
+            client: &client,
+            key: &key,
+            action: PolicyAction::Sign(facts),
+            statements: tally_policy::Statements::None,
+        },
+    )
 }
 
 /// (limit, amount), sorted.

@@ -28,6 +28,7 @@ mod nodes;
 mod payments;
 mod reference;
 mod rights;
+mod sources;
 mod spends;
 mod tokens;
 mod wrap;

@@ -301,7 +301,17 @@ fn limits_by_account_count_one_account_once() {
     let charged = |payment: PaymentFacts| {
         let (client, key) = (ClientId::parse("payout-service").unwrap(), KeyName::parse("bank").unwrap());
         let facts = Facts::Payment(payment);
-        charges(&b, &DecisionRequest { client: &client, key: &key, action: PolicyAction::Sign(&facts) }).unwrap().len()
+        charges(
+            &b,
+            &DecisionRequest {
+                client: &client,
+                key: &key,
+                action: PolicyAction::Sign(&facts),
+                statements: tally_policy::Statements::None,
+            },
+        )
+        .unwrap()
+        .len()
     };
     assert_eq!(charged(sent(&by_clearing, &number("0012345678"))), 1);
     assert_eq!(charged(sent(&by_clearing, &number("12345679"))), 0);

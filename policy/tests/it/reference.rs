@@ -64,7 +64,12 @@ fn compare(seed: u64) -> Vec<&'static str> {
 fn decided(bundle: &Bundle, asked: &Asked) -> Verdict {
     let facts = facts(asked);
     let (client, key) = (ClientId::parse(asked.client).unwrap(), KeyName::parse(asked.key).unwrap());
-    let request = DecisionRequest { client: &client, key: &key, action: PolicyAction::Sign(&facts) };
+    let request = DecisionRequest {
+        client: &client,
+        key: &key,
+        action: PolicyAction::Sign(&facts),
+        statements: tally_policy::Statements::None,
+    };
     let persons = |names: &[&str]| names.iter().map(|name| PersonName::parse(name).unwrap()).collect();
     let approvals = Approvals::supposed(persons(&asked.approved), persons(&asked.rejected));
     let decision = decide_approved(bundle, &request, &approvals, UnixMillis(asked.hour * 3_600_000));

@@ -175,7 +175,7 @@ fn permitted(bundle: &Bundle) -> BTreeSet<(String, bool)> {
         {
             let approvals = Approvals::supposed(persons(approved), BTreeSet::new());
             for (what, action, protects) in asked {
-                let request = DecisionRequest { client, key: &hot, action };
+                let request = DecisionRequest { client, key: &hot, action, statements: tally_policy::Statements::None };
                 let decision = decide_approved(bundle, &request, &approvals, UnixMillis(hour * 3_600_000));
                 if matches!(decision, Decision::Permit { .. }) {
                     all.insert((format!("{client} {what} at {hour} by {approved:?}"), protects));

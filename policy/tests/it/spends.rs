@@ -153,7 +153,12 @@ fn the_fee_counts_in_limits_of_amounts_that_are_not_by_payee() {
     let (client, key) = (ClientId::parse("payout-service").unwrap(), KeyName::parse("btc").unwrap());
     let taken = |limit: &str, spend: SpendFacts| {
         let files = changed("limits.toml", "asset = \"BTC\"\nmax = \"2\"", limit);
-        let request = DecisionRequest { client: &client, key: &key, action: PolicyAction::Sign(&Facts::Spend(spend)) };
+        let request = DecisionRequest {
+            client: &client,
+            key: &key,
+            action: PolicyAction::Sign(&Facts::Spend(spend)),
+            statements: tally_policy::Statements::None,
+        };
         charges(&bundle(&files), &request).unwrap().iter().map(|charge| charge.amount).sum::<u128>()
     };
     let amount = "asset = \"BTC\"\nmax = \"2\"";

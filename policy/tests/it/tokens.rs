@@ -73,7 +73,12 @@ fn words_that_never_match_are_refused_when_the_bundle_is_loaded() {
 /// What persons are shown of a request of the payout service's, and its digest.
 fn seen(domain: &str, facts: TokenFacts<'_>) -> (String, tally_domain::Digest) {
     let (client, key) = (ClientId::parse("payout-service").unwrap(), KeyName::parse(domain).unwrap());
-    let request = DecisionRequest { client: &client, key: &key, action: PolicyAction::Token(facts) };
+    let request = DecisionRequest {
+        client: &client,
+        key: &key,
+        action: PolicyAction::Token(facts),
+        statements: tally_policy::Statements::None,
+    };
     let shown = shown(&bundle(&treasury()), &request);
     (shown.text, shown.digest)
 }
@@ -106,7 +111,7 @@ fn taken(fields: &str, domain: &str, action: PolicyAction<'_>) -> Vec<u128> {
     files.insert("limits.toml".into(), limit.into_bytes());
     let (client, key) = (ClientId::parse("payout-service").unwrap(), KeyName::parse(domain).unwrap());
     let bundle = bundle(&files);
-    let request = DecisionRequest { client: &client, key: &key, action };
+    let request = DecisionRequest { client: &client, key: &key, action, statements: tally_policy::Statements::None };
     charges(&bundle, &request).unwrap().into_iter().map(|charge| charge.amount).collect()
 }
 
@@ -143,7 +148,11 @@ fn a_limit_by_domain_has_a_line_for_each_of_them() {
     let named = |domain: &str| {
         let key = KeyName::parse(domain).unwrap();
         let action = PolicyAction::Token(facts(Action::Reveal));
-        lines(&bundle, &DecisionRequest { client: &client, key: &key, action }).remove(0)
+        lines(
+            &bundle,
+            &DecisionRequest { client: &client, key: &key, action, statements: tally_policy::Statements::None },
+        )
+        .remove(0)
     };
     assert_ne!(named("cards").line, named("other").line);
     let by = [("domain".to_owned(), "cards".to_owned()), ("client".to_owned(), "payout-service".to_owned())];

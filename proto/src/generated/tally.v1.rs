@@ -21,7 +21,7 @@ pub struct EnvelopeSignature {
 }
 /// Payload of an envelope of type "application/vnd.tally.intent.v1+protobuf". It must be encoded canonically: fields in
 /// ascending order, defaults left out, `path` packed, nothing unknown. Nodes refuse any other encoding.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct IntentBody {
     /// 16 random bytes. Names one intent for ever within the tenant.
     #[prost(bytes = "vec", tag = "1")]
@@ -74,6 +74,10 @@ pub struct IntentBody {
     pub content_sha256: ::prost::alloc::vec::Vec<u8>,
     #[prost(uint64, tag = "17")]
     pub content_size: u64,
+    /// Statements of sources about a request to sign (SourceStatementBody): at most 8, one of each source, in the order of their
+    /// names. From edition 2 of the policy bundle on.
+    #[prost(message, repeated, tag = "18")]
+    pub statements: ::prost::alloc::vec::Vec<Envelope>,
 }
 /// Content of an intent that asks for one signature of each digest, encoded canonically.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -840,6 +844,30 @@ pub mod approval_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadEventsRequest {
+    /// A cursor of this node, a moment in UTC such as 2026-12-01T08:00:00Z, or `beginning`. Empty: now.
+    #[prost(string, tag = "1")]
+    pub since: ::prost::alloc::string::String,
+    /// Go on with new events. Else the stream ends where the log ended at the time of the call.
+    #[prost(bool, tag = "2")]
+    pub follow: bool,
+    /// Types or families, such as `request.signed` or `freeze`. Empty: all but `kek.used` and `domain.used`.
+    #[prost(string, repeated, tag = "3")]
+    pub types: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Empty: all.
+    #[prost(string, repeated, tag = "4")]
+    pub tenants: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadEventsResponse {
+    /// Each one in JSON. The first message has none.
+    #[prost(string, repeated, tag = "1")]
+    pub events: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// As `since`, this goes on behind them.
+    #[prost(string, tag = "2")]
+    pub cursor: ::prost::alloc::string::String,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadEntriesRequest {
     #[prost(uint64, tag = "1")]
@@ -1006,6 +1034,31 @@ pub mod audit_service_client {
                 .insert(GrpcMethod::new("tally.v1.AuditService", "GetCheckpoint"));
             self.inner.unary(req, path, codec).await
         }
+        /// The log as CloudEvents (docs/events.md), in order.
+        pub async fn read_events(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReadEventsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::ReadEventsResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.AuditService/ReadEvents",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.AuditService", "ReadEvents"));
+            self.inner.server_streaming(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -1042,6 +1095,17 @@ pub mod audit_service_server {
             tonic::Response<super::GetCheckpointResponse>,
             tonic::Status,
         >;
+        /// Server streaming response type for the ReadEvents method.
+        type ReadEventsStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::ReadEventsResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// The log as CloudEvents (docs/events.md), in order.
+        async fn read_events(
+            &self,
+            request: tonic::Request<super::ReadEventsRequest>,
+        ) -> std::result::Result<tonic::Response<Self::ReadEventsStream>, tonic::Status>;
     }
     /// This node's append-only log.
     #[derive(Debug)]
@@ -1207,6 +1271,52 @@ pub mod audit_service_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tally.v1.AuditService/ReadEvents" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReadEventsSvc<T: AuditService>(pub Arc<T>);
+                    impl<
+                        T: AuditService,
+                    > tonic::server::ServerStreamingService<super::ReadEventsRequest>
+                    for ReadEventsSvc<T> {
+                        type Response = super::ReadEventsResponse;
+                        type ResponseStream = T::ReadEventsStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReadEventsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AuditService>::read_events(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReadEventsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -3807,6 +3917,36 @@ pub struct GetStatusResponse {
     /// Checks of peers' messages that a crash of this node or of the check has cut off, in the last 30 days.
     #[prost(message, repeated, tag = "81")]
     pub interrupted_checks: ::prost::alloc::vec::Vec<InterruptedCheck>,
+    /// Where the node sends events. Only for callers who see all tenants.
+    #[prost(message, repeated, tag = "100")]
+    pub sinks: ::prost::alloc::vec::Vec<SinkStatus>,
+}
+/// How a sink of events fares. A time is 0 where there is none.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SinkStatus {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// `webhook`, `nats`, `slack` or `teams`.
+    #[prost(string, tag = "2")]
+    pub kind: ::prost::alloc::string::String,
+    /// Where it goes on, and the leaves of the log from there.
+    #[prost(string, tag = "3")]
+    pub cursor: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "4")]
+    pub behind_leaves: u64,
+    /// The time of the first event that it has not acknowledged.
+    #[prost(uint64, tag = "5")]
+    pub oldest_ms: u64,
+    /// Since when it has only failed, and why it last did.
+    #[prost(uint64, tag = "6")]
+    pub failing_since_ms: u64,
+    #[prost(string, tag = "7")]
+    pub fault: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "8")]
+    pub next_try_ms: u64,
+    /// It is not tried again until the node is reloaded or started.
+    #[prost(bool, tag = "9")]
+    pub paused: bool,
 }
 /// A ban of another node, by its own word.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -9707,6 +9847,37 @@ pub mod signing_service_server {
     impl<T> tonic::server::NamedService for SigningServiceServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
+}
+/// What a source is asked. It answers with an Envelope around a SourceStatementBody.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SourceRequest {
+    /// The IntentBody that the client is about to sign, without statements.
+    #[prost(bytes = "vec", tag = "1")]
+    pub intent: ::prost::alloc::vec::Vec<u8>,
+    /// Its detached content, if it names any. Check it against content_sha256.
+    #[prost(bytes = "vec", tag = "2")]
+    pub content: ::prost::alloc::vec::Vec<u8>,
+}
+/// Payload of an envelope of type "application/vnd.tally.source-statement.v1+protobuf", encoded canonically. The envelope has
+/// one signature, whose key_id is empty or the public key as sources.toml has it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SourceStatementBody {
+    /// The source's name in sources.toml.
+    #[prost(string, tag = "1")]
+    pub source: ::prost::alloc::string::String,
+    /// SHA-256 of the pre-authentication encoding of SourceRequest.intent, with the payload type of an intent.
+    #[prost(bytes = "vec", tag = "2")]
+    pub subject: ::prost::alloc::vec::Vec<u8>,
+    /// The version of the model or lists. This and the verdict have 1 to 64 characters out of a-z A-Z 0-9 . _ -
+    #[prost(string, tag = "3")]
+    pub model: ::prost::alloc::string::String,
+    #[prost(uint32, optional, tag = "4")]
+    pub score: ::core::option::Option<u32>,
+    #[prost(string, tag = "5")]
+    pub verdict: ::prost::alloc::string::String,
+    /// A request that waits for persons needs its statements until it is signed.
+    #[prost(uint64, tag = "6")]
+    pub expires_at_ms: u64,
 }
 /// What a domain is: the content of an intent of kind 40. It never changes.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -46,7 +46,7 @@ pub fn decide_home(
     now: UnixMillis,
 ) -> Result<HomeWork, Refusal> {
     let intent = opened.intent();
-    let request = DecisionRequest { client: &intent.client, key: &intent.key, action };
+    let request = DecisionRequest::of(intent, action);
     let rule = decided(decide(bundle, &request, now))?;
     charged(opened, home, digest, &request, PermittedBy { rule, approvals: Vec::new() }, bundle)
 }

@@ -197,6 +197,7 @@ impl World {
             expires_at: NOW.plus(MINUTE),
             min_bundle_version: 3,
             detached: None,
+            statements: Vec::new(),
             note: String::new(),
             cluster: ClusterId::parse("test").unwrap(),
         }

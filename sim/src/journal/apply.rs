@@ -113,6 +113,8 @@ impl Rows {
                 (head.size, head.root) = (size, root);
             }
             Write::PeerKept { node, kept } => _ = self.peers_kept.insert(node, kept),
+            // Simulated nodes have no sinks.
+            Write::Sink(_) => {}
             Write::FencePeer { node } => self.head_of(node).fenced = true,
             Write::AcceptPeer { node } => self.forget_peer(node),
             Write::Checkpoint { size, note, frontier } => self.store_checkpoint(CheckpointRow { size, note, frontier }),

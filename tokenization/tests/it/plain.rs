@@ -31,6 +31,7 @@ fn intent(kind: ContentKind, content: Vec<u8>) -> Intent {
         expires_at: UnixMillis(1_795_298_760_000),
         min_bundle_version: 1,
         detached: None,
+        statements: Vec::new(),
         note: "invoice 7 of 2026-11-22".into(),
         cluster: ClusterId::parse("prod").unwrap(),
     }

@@ -7,7 +7,7 @@ use super::purity::PURE;
 use super::tree::{Member, room};
 
 /// A room and the rooms that it may depend on. ARCHITECTURE.md draws the same table.
-const ARROWS: [(&str, &[&str]); 21] = [
+const ARROWS: [(&str, &[&str]); 22] = [
     ("domain", &[]),
     ("policy", &["domain"]),
     ("chains", &["domain"]),
@@ -15,6 +15,7 @@ const ARROWS: [(&str, &[&str]); 21] = [
     ("audit", &["domain"]),
     ("tokenization", &["domain"]),
     ("recovery", &["domain"]),
+    ("events", &["domain", "policy", "audit", "tokenization"]),
     ("signer", &["domain", "policy", "chains", "mpc", "audit", "tokenization"]),
     ("proto", &[]),
     ("hsm-adapter", &["domain"]),
@@ -30,6 +31,7 @@ const ARROWS: [(&str, &[&str]); 21] = [
             "mpc",
             "audit",
             "tokenization",
+            "events",
             "signer",
             "proto",
             "hsm-adapter",
@@ -39,7 +41,10 @@ const ARROWS: [(&str, &[&str]); 21] = [
         ],
     ),
     ("client", &["proto", "domain", "tokenization"]),
-    ("cli", &["client", "audit", "domain", "policy", "proto", "chains", "tokenization", "recovery", "medium"]),
+    (
+        "cli",
+        &["client", "audit", "domain", "policy", "proto", "chains", "tokenization", "events", "recovery", "medium"],
+    ),
     ("sim", &["domain", "policy", "chains", "mpc", "audit", "signer"]),
     ("p11fault", &[]),
     ("softhsm-tests", &["domain", "hsm-adapter", "p11fault"]),
@@ -52,6 +57,7 @@ const ARROWS: [(&str, &[&str]); 21] = [
             "mpc",
             "audit",
             "tokenization",
+            "events",
             "signer",
             "recovery",
             "store",

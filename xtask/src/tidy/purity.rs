@@ -5,7 +5,8 @@ use super::lexer::Token;
 use super::tree::SourceFile;
 
 /// The rooms without input, output, clock, randomness or `unsafe`.
-pub const PURE: [&str; 8] = ["domain", "policy", "chains", "mpc", "audit", "tokenization", "recovery", "signer"];
+pub const PURE: [&str; 9] =
+    ["domain", "policy", "chains", "mpc", "audit", "tokenization", "recovery", "events", "signer"];
 
 /// Modules of `std` that are the outside world.
 const WORLD: [&str; 5] = ["fs", "net", "process", "env", "thread"];

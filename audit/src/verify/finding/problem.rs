@@ -119,6 +119,14 @@ pub enum Problem {
         /// The request.
         request: RequestId,
     },
+    /// The statements of sources in an intent rule its permit out.
+    #[error("request {request} was permitted against the statements of sources that it has: {why}")]
+    AgainstStatements {
+        /// The request.
+        request: RequestId,
+        /// The rule, and what it needs.
+        why: String,
+    },
     /// The vote is not believed.
     #[error("the vote is not believed: {0}")]
     Vote(BadStatement),

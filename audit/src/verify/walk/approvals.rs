@@ -11,7 +11,11 @@ use tally_domain::cancel::Cancellation;
 use tally_domain::dsse::{Envelope, content_digest};
 use tally_domain::time::CLOCK_TOLERANCE_MS;
 use tally_domain::vote::VoteBody;
-use tally_domain::{Approval, Digest, PersonName, RequestId};
+use tally_domain::{Action, Approval, Digest, Intent, PersonName, RequestId};
+
+/// How long before its leaf a permit may have been decided: it is logged again when a limit has found room, at the end of
+/// the longest call.
+const DECIDED_BEFORE_MS: u64 = 2 * 60 * 1_000;
 
 /// The approvals of a log.
 #[derive(Default)]
@@ -74,6 +78,15 @@ impl Walk<'_> {
         }
         self.approvals.cancelled.insert((asked.tenant, asked.request_id));
         Ok(())
+    }
+
+    /// The statements of sources under which an intent was permitted just now.
+    pub(super) fn statements(&self, intent: &Intent, rule: &str, bundle: Digest) -> Result<Vec<String>, Problem> {
+        let Some(known) = self.approvers_of(bundle).filter(|_| intent.action == Action::Sign) else {
+            return Ok(Vec::new());
+        };
+        let checked = known.statements(rule, intent, self.time.minus(DECIDED_BEFORE_MS));
+        checked.map_err(|why| Problem::AgainstStatements { request: intent.request_id, why })
     }
 
     fn approvers_of(&self, bundle: Digest) -> Option<&dyn Approvers> {

@@ -12,6 +12,9 @@ use tally_domain::*;
 /// The rule that asks two of them.
 pub const LARGE: &str = "payouts-large";
 
+/// The note of an intent whose statements rule a permit out.
+pub const AGAINST_STATEMENTS: &str = "risky";
+
 pub fn key_of(person: &str) -> SigningKey {
     let number = ["alice", "bob", "carol", "stranger"].iter().position(|name| *name == person).unwrap();
     SigningKey::ed25519(&[50 + u8::try_from(number).unwrap(); 32])
@@ -33,6 +36,10 @@ impl Approvers for Persons {
     fn enough(&self, rule: &str, client: &ClientId, persons: &BTreeSet<PersonName>) -> bool {
         assert_eq!(client.as_str(), "payouts");
         rule != LARGE || persons.iter().filter(|p| p.as_str() != "carol").count() >= 2
+    }
+
+    fn statements(&self, _: &str, intent: &Intent, _: UnixMillis) -> Result<Vec<String>, String> {
+        if intent.note == AGAINST_STATEMENTS { Err("rule risky forbids it".into()) } else { Ok(Vec::new()) }
     }
 }
 

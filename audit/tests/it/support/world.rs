@@ -137,6 +137,7 @@ impl World {
             expires_at: UnixMillis(2),
             min_bundle_version: 1,
             detached: None,
+            statements: Vec::new(),
             note: String::new(),
             cluster: self.roster.cluster.clone(),
         }

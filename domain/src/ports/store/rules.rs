@@ -106,6 +106,7 @@ pub fn edits<'a>(tables: &dyn Tables, write: &'a Write) -> Result<Vec<Edit<'a>>,
         | Write::CheckPending { .. }
         | Write::CheckDone { .. }
         | Write::PeerKept { .. }
+        | Write::Sink(_)
         | Write::FencePeer { .. }
         | Write::AcceptPeer { .. } => store(),
     }

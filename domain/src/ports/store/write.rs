@@ -259,6 +259,8 @@ pub enum Write {
         /// Root over them.
         root: Digest,
     },
+    /// How far a sink of events has come. Replaces the former row.
+    Sink(super::SinkRow),
     /// Everything else that this node remembers of a peer. Replaces the former value.
     PeerKept {
         /// Peer.

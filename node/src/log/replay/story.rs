@@ -27,6 +27,7 @@ impl Outcome {
             Verdict::Refused { reason, rule, .. } => {
                 let verdict = match Reason::parse(reason)? {
                     Reason::PolicyDenied
+                    | Reason::StatementMissing
                     | Reason::TxOpaque
                     | Reason::BundleExpired
                     | Reason::VelocityLimit

@@ -68,7 +68,8 @@ impl Signed {
         valid_ms: u64,
     ) -> Self {
         let mut files = self.files.clone();
-        files.insert("bundle.toml".into(), format!("version = {version}\n").into_bytes());
+        let edition = if self.bundle.edition() == tally_domain::Edition::One { "" } else { "edition = 2\n" };
+        files.insert("bundle.toml".into(), format!("version = {version}\n{edition}").into_bytes());
         let text = String::from_utf8(files[file].clone()).unwrap();
         assert!(text.contains(from), "{file} has no {from}");
         files.insert(file.into(), text.replace(from, to).into_bytes());

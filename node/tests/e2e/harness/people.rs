@@ -10,7 +10,8 @@ use tally_client::{Client, ClientError, Order, PendingInfo, RequestState, Sealed
 use tally_domain::approval::Verdict;
 use tally_domain::dsse::{Envelope, SigningKey, VerifyingKey};
 use tally_domain::{
-    Approval, ClientId, ClusterId, Digest, KeySpec, PersonName, Purpose, Reason, RequestId, Scheme, Threshold,
+    Approval, ClientId, ClusterId, Digest, Intent, KeySpec, PersonName, Purpose, Reason, RequestId, Scheme, Threshold,
+    UnixMillis,
 };
 use tally_policy::Bundle;
 
@@ -28,6 +29,10 @@ impl Approvers for OfBundle<'_> {
 
     fn enough(&self, rule: &str, client: &ClientId, persons: &BTreeSet<PersonName>) -> bool {
         self.0.enough(rule, client, persons)
+    }
+
+    fn statements(&self, rule: &str, intent: &Intent, at: UnixMillis) -> Result<Vec<String>, String> {
+        self.0.audit_statements(rule, intent, at).map_err(|why| why.to_string())
     }
 }
 

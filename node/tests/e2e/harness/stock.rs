@@ -39,9 +39,17 @@ pub fn web3py() -> PathBuf {
 
 /// A Python with the wallet library BDK, and with Solana's library and runtime.
 pub fn wallets() -> PathBuf {
+    venv("wallets", root().join("node/tests/e2e/wallets/requirements.txt"))
+}
+
+/// A Python with the libraries of Standard Webhooks, CloudEvents and JSON Schema.
+pub fn events() -> PathBuf {
+    venv("events", example("events/requirements.txt"))
+}
+
+fn venv(name: &str, requirements: PathBuf) -> PathBuf {
     needs("python3");
-    let requirements = root().join("node/tests/e2e/wallets/requirements.txt");
-    let dir = prepared("wallets", std::slice::from_ref(&requirements), |dir| {
+    let dir = prepared(name, std::slice::from_ref(&requirements), |dir| {
         done(Command::new("python3").args(["-m", "venv"]).arg(dir));
         let exactly =
             ["install", "--quiet", "--require-hashes", "--no-deps", "--only-binary", ":all:", "--requirement"];

@@ -87,7 +87,11 @@ pub fn sign_as(bundle: &Bundle, client: &str, key: &str, facts: &Facts, now: Uni
 
 pub fn ask(bundle: &Bundle, client: &str, key: &str, action: PolicyAction<'_>, now: UnixMillis) -> Decision {
     let (client, key) = (ClientId::parse(client).unwrap(), KeyName::parse(key).unwrap());
-    decide(bundle, &DecisionRequest { client: &client, key: &key, action }, now)
+    decide(
+        bundle,
+        &DecisionRequest { client: &client, key: &key, action, statements: tally_policy::Statements::None },
+        now,
+    )
 }
 
 pub fn permit(rule: &str) -> Decision {

@@ -88,7 +88,12 @@ impl Desk {
     }
 
     pub fn request(&self) -> DecisionRequest<'_> {
-        DecisionRequest { client: &self.client, key: &self.key, action: PolicyAction::Sign(&self.facts) }
+        DecisionRequest {
+            client: &self.client,
+            key: &self.key,
+            action: PolicyAction::Sign(&self.facts),
+            statements: tally_policy::Statements::None,
+        }
     }
 
     pub fn subject(&self) -> ApprovalSubject<'_> {

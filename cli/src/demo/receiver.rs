@@ -1,0 +1,76 @@
+//! A receiver of webhooks, as far as the tour needs one. It checks each with the library of Standard Webhooks.
+
+use anyhow::Context as _;
+use base64::Engine as _;
+use http::{Request, Response, StatusCode};
+use http_body_util::{BodyExt as _, Empty, Limited};
+use hyper::body::{Bytes, Incoming};
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
+use serde_json::Value;
+use standardwebhooks::Webhook;
+use std::convert::Infallible;
+use std::sync::Arc;
+use tokio::net::TcpListener;
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
+
+/// Largest event.
+const BODY_MAX_BYTES: usize = 64 * 1024;
+
+/// Events that wait to be looked at; then the node waits.
+const WAITING_MAX: usize = 64;
+
+/// The receiver; it ends when it is dropped.
+pub struct Receiver {
+    pub url: String,
+    /// A fresh secret, as a sink's `secret_file` has it.
+    pub secret: String,
+    /// The events whose signature has verified, in their order.
+    pub events: mpsc::Receiver<Value>,
+    listening: JoinHandle<()>,
+}
+
+impl Receiver {
+    /// Listens on this machine.
+    pub async fn start() -> anyhow::Result<Self> {
+        let listener = TcpListener::bind("127.0.0.1:0").await.context("cannot listen for webhooks")?;
+        let url = format!("http://{}/events", listener.local_addr().context("cannot tell the receiver's address")?);
+        let mut bytes = [0; 32];
+        getrandom::fill(&mut bytes).map_err(|_| anyhow::anyhow!("the system gives no random numbers"))?;
+        let secret = format!("whsec_{}", base64::engine::general_purpose::STANDARD.encode(bytes));
+        let webhook = Arc::new(Webhook::new(&secret)?);
+        let (taken, events) = mpsc::channel(WAITING_MAX);
+        let listening = tokio::spawn(async move {
+            while let Ok((socket, _)) = listener.accept().await {
+                let (webhook, taken) = (webhook.clone(), taken.clone());
+                let service = service_fn(move |request| answer(webhook.clone(), taken.clone(), request));
+                tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(socket), service));
+            }
+        });
+        Ok(Self { url, secret, events, listening })
+    }
+}
+
+impl Drop for Receiver {
+    fn drop(&mut self) {
+        self.listening.abort();
+    }
+}
+
+async fn answer(
+    webhook: Arc<Webhook>,
+    taken: mpsc::Sender<Value>,
+    request: Request<Incoming>,
+) -> Result<Response<Empty<Bytes>>, Infallible> {
+    let (head, body) = request.into_parts();
+    let body = Limited::new(body, BODY_MAX_BYTES).collect().await.map(|body| body.to_bytes()).unwrap_or_default();
+    let event = webhook.verify(&body, &head.headers).ok().and_then(|()| serde_json::from_slice(&body).ok());
+    let mut response = Response::new(Empty::new());
+    *response.status_mut() = match event {
+        Some(event) => taken.send(event).await.map_or(StatusCode::SERVICE_UNAVAILABLE, |()| StatusCode::OK),
+        None => StatusCode::UNAUTHORIZED,
+    };
+    Ok(response)
+}

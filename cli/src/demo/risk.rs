@@ -1,0 +1,114 @@
+//! The step in which a risk engine's score decides, and a webhook is told.
+
+use super::approve::refusal;
+use super::receiver::Receiver;
+use super::sign::usdc_transfer;
+use super::token::CARD;
+use super::tour::{StepReport, Tour, create};
+use crate::dev::files::{self, Mode, RISK, RISK_KEY, RISK_MODEL};
+use crate::foreign;
+use anyhow::{Context as _, ensure};
+use prost::Message as _;
+use serde_json::Value;
+use std::time::Duration;
+use tally_client::{Order, SealedIntent, signing_key};
+use tally_domain::source::SourceStatement;
+use tally_domain::{Purpose, Reason, Scheme};
+use tally_events::{Kind, notice};
+
+/// Longest wait for the next event: they leave within a tenth of a second, on a busy machine in a few.
+const EVENT_MAX: Duration = Duration::from_secs(30);
+
+/// What the webhook must be told of the three requests.
+const TOLD: [Kind; 7] =
+    [Kind::Asked, Kind::Refused, Kind::Asked, Kind::Refused, Kind::Asked, Kind::Permitted, Kind::Signed];
+
+/// The same payment without a score, with a bad one and with a good one.
+pub async fn scored(tour: &mut Tour) -> StepReport {
+    let mut receiver = Receiver::start().await?;
+    let config = tour.dir.join("node-1/node.toml");
+    let before = std::fs::read_to_string(&config).context("cannot read node.toml")?;
+    files::write(&config.with_file_name("webhook.secret"), &receiver.secret, Mode::Secret)?;
+    let sink = format!(
+        "\n[[sink]]\nname = \"ledger\"\nkind = \"webhook\"\nurl = \"{}\"\nallow = [\"127.0.0.1\"]\n\
+         secret_file = \"webhook.secret\"\ntenants = [\"*\"]\nevents = [\"*\", \"domain.used\"]\nsince = \"beginning\"\n",
+        receiver.url
+    );
+    let reload = |tour: &mut Tour, text: &str| {
+        std::fs::write(&config, text).context("cannot write node.toml")?;
+        tour.cluster()?.0.reload(0)
+    };
+    reload(tour, &[before.as_str(), &sink].concat())?;
+    let (mut lines, requests) = pay(tour).await?;
+    lines.extend(arrived(&mut receiver, &requests).await?);
+    reload(tour, &before)?;
+    Ok(lines)
+}
+
+/// Gives what there is to tell, and the ids of the requests.
+async fn pay(tour: &Tour) -> anyhow::Result<(Vec<String>, Vec<String>)> {
+    let client = tour.client()?.only(0).context("there is no node")?;
+    let (key, _) = create(&client, "retail", Scheme::EcdsaSecp256k1, Purpose::Transaction).await?;
+    let engine = signing_key(&tour.dir.join(RISK_KEY))?;
+    let with = |score: Option<u32>| -> anyhow::Result<SealedIntent> {
+        let mut draft =
+            Order::sign_evm(key.name.clone(), "eip155:1", usdc_transfer(0, 250)?).draft(client.profile())?;
+        let (subject, expires_at) = (draft.intent().subject_digest(), draft.intent().expires_at);
+        if score.is_some() {
+            let said = SourceStatement {
+                source: RISK.parse()?,
+                subject,
+                model: RISK_MODEL.parse()?,
+                score,
+                verdict: None,
+                expires_at,
+            };
+            draft.add_statement(&said.sign(&engine).encode_to_vec())?;
+        }
+        Ok(draft.seal(client.profile())?)
+    };
+    let (unscored, risky, harmless) = (with(None)?, with(Some(91))?, with(Some(12))?);
+    let mut lines = Vec::new();
+    for (what, intent, reason) in
+        [("no score", &unscored, Reason::StatementMissing), ("score 91", &risky, Reason::PolicyDenied)]
+    {
+        let refused = refusal(&client, intent).await?;
+        let fact = |name: &str| refused.metadata.get(name).map_or("", String::as_str);
+        ensure!((refused.reason, fact("rule")) == (reason, "retail-risk"), "with {what}: {refused:?}");
+        lines.push(format!(
+            "250 USDC with {what}: DENIED {} by rule {}: {}",
+            reason.as_str(),
+            fact("rule"),
+            fact("condition")
+        ));
+    }
+    let signed = client.sign(&harmless).await?;
+    foreign::verify(harmless.intent(), &signed)?;
+    lines.push(format!("250 USDC with score 12: PERMITTED by rule {}", signed.rule));
+    Ok((lines, [unscored, risky, harmless].map(|intent| intent.request_id().to_string()).into()))
+}
+
+/// Takes all events of the tour so far, up to the last of these requests.
+async fn arrived(receiver: &mut Receiver, requests: &[String]) -> StepReport {
+    let (mut count, mut ours) = (0, Vec::new());
+    while ours.len() < TOLD.len() {
+        let next = tokio::time::timeout(EVENT_MAX, receiver.events.recv()).await.ok().flatten();
+        let event = next.with_context(|| format!("only {count} events have arrived with a good signature"))?;
+        ensure!(!event.to_string().contains(CARD), "the card number is in an event");
+        count += 1;
+        let request = event.pointer("/data/request").and_then(Value::as_str);
+        if requests.iter().any(|id| Some(id.as_str()) == request) {
+            ours.push(event);
+        }
+    }
+    let kinds: Vec<_> = ours.iter().filter_map(|event| Kind::of_type(event.get("type")?.as_str()?)).collect();
+    ensure!(kinds == TOLD, "the webhook was told {kinds:?}");
+    let words: Vec<_> = kinds.iter().map(|kind| kind.word()).collect();
+    Ok(vec![
+        format!(
+            "a webhook has checked the signatures of all {count} events of node-1 so far; of these three requests:"
+        ),
+        words.join(", "),
+        ours.last().map(notice::line).unwrap_or_default(),
+    ])
+}

@@ -1,0 +1,100 @@
+//! `tally events`: what has happened at a node, as lines for people or as CloudEvents for another program.
+
+use crate::output::{Out, Shown, Usage};
+use crate::policy::now;
+use crate::request::watch::{AGAIN, Away, found};
+use anyhow::Context as _;
+use std::io::Write as _;
+use std::ops::ControlFlow;
+use tally_client::{Client, EventPage, EventQuery, Exit};
+use tally_domain::NodeName;
+use tally_domain::time::parse_span;
+use tally_events::{Filter, Since, notice};
+
+/// How far back the command looks that is told neither where to begin nor to follow.
+const LATELY: &str = "1h";
+
+/// `tally events`
+#[derive(Debug, clap::Args)]
+pub struct Events {
+    /// Where to begin: an event's `cursor`, a span such as 24h, a moment in UTC such as 2026-12-01T08:00:00Z, or
+    /// `beginning`. Without it an hour ago, or now with --follow.
+    #[arg(long, value_name = "WHERE")]
+    since: Option<String>,
+    /// Go on with new events until stopped, also after the node has been away.
+    #[arg(long)]
+    follow: bool,
+    /// Only this type or family, such as request.signed or freeze. May be given several times.
+    #[arg(long = "type", value_name = "TYPE")]
+    types: Vec<String>,
+    /// Only this tenant's events, and those of the whole cluster. May be given several times.
+    #[arg(long = "tenant", value_name = "TENANT")]
+    tenants: Vec<String>,
+    /// Whose log to read. Without it the node of the cursor, or the first that answers.
+    #[arg(long)]
+    node: Option<NodeName>,
+    /// End after so many events.
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
+    count: Option<u64>,
+}
+
+impl Events {
+    /// Runs it. With `--json` each event is one line.
+    pub async fn run(self, client: &Client, out: Out) -> anyhow::Result<Shown> {
+        Filter::new(&self.types, &self.tenants).map_err(|error| Usage(error.to_string()))?;
+        let (since, of_cursor) = self.begin()?;
+        let mut away = Away::new(out, self.follow);
+        let node = self.node.or(of_cursor).map(|node| format!("{node}/0")).unwrap_or_default();
+        let one = found(client, &node, &mut away).await?;
+        let mut query = EventQuery { since, follow: self.follow, types: self.types, tenants: self.tenants };
+        let mut left = self.count.unwrap_or(u64::MAX);
+        loop {
+            let mut printed = Ok(());
+            let told = one.read_events(query.clone(), |EventPage { events, cursor }| {
+                query.since = cursor;
+                away.is_back();
+                let events = events.get(..usize::try_from(left).unwrap_or(usize::MAX)).unwrap_or(&events);
+                left -= events.len() as u64;
+                printed = print(events, out);
+                if left == 0 || printed.is_err() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            });
+            let told = told.await;
+            printed?;
+            match told {
+                Ok(()) if left == 0 || !query.follow => return Ok(Shown::nothing(Exit::Done)),
+                Ok(()) => {}
+                Err(error) if error.is_transient() && query.follow => away.note(&error.to_string()),
+                Err(error) => return Err(error.into()),
+            }
+            tokio::time::sleep(AGAIN).await;
+        }
+    }
+
+    /// `--since` as nodes read it, and the node that it names.
+    fn begin(&self) -> Result<(String, Option<NodeName>), Usage> {
+        let Some(text) = self.since.as_deref().or((!self.follow).then_some(LATELY)) else {
+            return Ok((String::new(), None));
+        };
+        if let Some(seconds) = parse_span(text) {
+            return Ok((now().minus(u64::from(seconds) * 1_000).to_string(), None));
+        }
+        match text.parse().map_err(|error| Usage(format!("--since: {error}, or a span such as 24h")))? {
+            Since::Cursor(node, _) => Ok((text.into(), Some(node))),
+            Since::Moment(_) => Ok((text.into(), None)),
+        }
+    }
+}
+
+/// A reader that has gone ends the command: events must not be dropped without a word.
+fn print(events: &[String], out: Out) -> anyhow::Result<()> {
+    let mut text = String::new();
+    for event in events {
+        // Read and written anew, so that a node cannot put a line of its own between two events, or move a cursor.
+        let event: serde_json::Value =
+            serde_json::from_str(event).context("the node has sent an event that is no JSON")?;
+        let line = if out.is_json() { event.to_string() } else { notice::line(&event).replace(char::is_control, " ") };
+        text.extend([line.as_str(), "\n"]);
+    }
+    let mut stdout = std::io::stdout().lock();
+    stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()).context("cannot write to standard output")
+}

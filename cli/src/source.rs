@@ -1,0 +1,109 @@
+//! Sources, such as a risk engine: `--source` asks them about a request, and `tally source sign` answers as one.
+
+use crate::input;
+use crate::output::{Shown, Usage};
+use crate::policy::now;
+use anyhow::{Context as _, ensure};
+use prost::Message as _;
+use std::io::{IsTerminal as _, Read as _, Write as _};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use tally_client::{Client, Exit, Order, SealedIntent, signing_key};
+use tally_domain::detached::CONTENT_MAX_BYTES;
+use tally_domain::intent::ENVELOPE_MAX_BYTES;
+use tally_domain::source::{STATEMENTS_MAX_BYTES, SourceStatement, read_request};
+use tally_domain::{ModelName, SourceName, VerdictName};
+
+/// Largest request that a source is sent: an intent, and the content beside it.
+const REQUEST_MAX_BYTES: u64 = (ENVELOPE_MAX_BYTES + CONTENT_MAX_BYTES) as u64;
+
+/// The sources to ask about a request.
+#[derive(Debug, clap::Args)]
+pub struct Sources {
+    /// A shell command that asks a source, such as a risk engine: it reads the request, and prints the source's signed
+    /// statement. Once for each source.
+    #[arg(long = "source", value_name = "COMMAND")]
+    commands: Vec<String>,
+}
+
+impl Sources {
+    /// Signs an order with the statements of all sources in it.
+    pub fn seal(&self, client: &Client, order: Order) -> anyhow::Result<SealedIntent> {
+        if self.commands.is_empty() {
+            return Ok(client.seal(order)?);
+        }
+        let mut draft = order.draft(client.profile())?;
+        let request = draft.source_request();
+        for (command, number) in self.commands.iter().zip(1..) {
+            // By its number: the command may hold a credential.
+            let unsent = || format!("no node was asked, because of --source number {number}");
+            draft.add_statement(&ask(command, &request).with_context(unsent)?).with_context(unsent)?;
+        }
+        Ok(draft.seal(client.profile())?)
+    }
+}
+
+fn ask(command: &str, request: &[u8]) -> anyhow::Result<Vec<u8>> {
+    let shell = Command::new("sh").args(["-c", command]).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
+    let mut child = shell.context("cannot run sh")?;
+    let (mut input, output) = child.stdin.take().zip(child.stdout.take()).context("sh has no pipes")?;
+    let mut answer = Vec::new();
+    let read = std::thread::scope(|scope| {
+        // A command that ends without reading says why by its exit code.
+        scope.spawn(move || drop(input.write_all(request)));
+        output.take(STATEMENTS_MAX_BYTES as u64).read_to_end(&mut answer)
+    });
+    let status = child.wait().context("cannot wait for sh")?;
+    ensure!(status.success(), "the command ended with {status}");
+    read.context("cannot read what the command prints")?;
+    Ok(answer)
+}
+
+/// `tally source ...`
+#[derive(Debug, clap::Subcommand)]
+pub enum Source {
+    /// Read a request from standard input, and print a signed statement about it. It judges nothing: use it to try rules,
+    /// or behind a program that does.
+    Sign(Sign),
+}
+
+/// `tally source sign`
+#[derive(Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("says").args(["score", "verdict"]).required(true).multiple(true))]
+pub struct Sign {
+    /// The source's name in sources.toml.
+    name: SourceName,
+    /// The source's private key, as `tally keyfile new` makes it.
+    #[arg(long, value_name = "FILE")]
+    key: PathBuf,
+    /// The version of the model or lists.
+    #[arg(long)]
+    model: ModelName,
+    /// The score.
+    #[arg(long)]
+    score: Option<u32>,
+    /// The verdict.
+    #[arg(long)]
+    verdict: Option<VerdictName>,
+    /// How long it counts, such as 10m. Without it, as long as the request is valid.
+    #[arg(long, value_parser = input::span, value_name = "SPAN")]
+    valid_for: Option<u64>,
+}
+
+impl Source {
+    /// Runs it.
+    pub fn run(self) -> anyhow::Result<Shown> {
+        let Self::Sign(Sign { name: source, key, model, score, verdict, valid_for }) = self;
+        let usage =
+            || Usage("this reads a request from standard input; give the command to `tally sign --source`".into());
+        ensure!(!std::io::stdin().is_terminal(), usage());
+        let key = signing_key(&key)?;
+        let intent = read_request(&input::read_most(Path::new("-"), REQUEST_MAX_BYTES)?).ok_or_else(usage)?;
+        let expires_at = valid_for.map_or(intent.expires_at, |ms| now().plus(ms));
+        let statement = SourceStatement { source, subject: intent.subject_digest(), model, score, verdict, expires_at };
+        let mut out = std::io::stdout().lock();
+        let written = out.write_all(&statement.sign(&key).encode_to_vec()).and_then(|()| out.flush());
+        written.context("cannot write to standard output")?;
+        Ok(Shown::nothing(Exit::Done))
+    }
+}

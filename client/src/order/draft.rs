@@ -1,0 +1,82 @@
+//! An intent before its client has signed it, while sources such as a risk engine are asked about it.
+
+use super::SealedIntent;
+use crate::error::ClientError;
+use crate::profile::Profile;
+use prost::Message as _;
+use tally_domain::detached::ContentRef;
+use tally_domain::dsse::Envelope;
+use tally_domain::intent::ENVELOPE_MAX_BYTES;
+use tally_domain::source::{self, STATEMENTS_MAX_BYTES, SourceStatement};
+use tally_domain::{Action, Intent, PayloadKind};
+use tally_tokenization::plain::card_field;
+
+/// Room for what an envelope has beside the intent: its type, a key's text and a signature.
+const ENVELOPE_BYTES: usize = 256;
+
+/// An intent with its request id and times, which takes the statements of sources.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Draft {
+    intent: Intent,
+    answers: Vec<(SourceStatement, Envelope)>,
+}
+
+impl Draft {
+    /// Whether content is detached is part of what sources sign, so it is decided now, with room for their statements.
+    pub(super) fn new(mut intent: Intent) -> Result<Self, ClientError> {
+        if intent.action != Action::Sign {
+            return Err(ClientError::Order { field: "action", want: "a request to sign: no other takes statements" });
+        }
+        let fits = intent.to_bytes().len() + STATEMENTS_MAX_BYTES + ENVELOPE_BYTES <= ENVELOPE_MAX_BYTES;
+        if !fits && intent.kind.payload().is_some_and(PayloadKind::may_be_detached) {
+            let too_large = ClientError::Order { field: "content", want: "at most 16 MiB" };
+            intent.detached = Some(ContentRef::of(&intent.content).ok_or(too_large)?);
+        }
+        Ok(Self { intent, answers: Vec::new() })
+    }
+
+    /// The intent, without statements.
+    pub fn intent(&self) -> &Intent {
+        &self.intent
+    }
+
+    /// What each source is sent: a `SourceRequest` in protobuf.
+    pub fn source_request(&self) -> Vec<u8> {
+        source::request_for(&self.intent)
+    }
+
+    /// Takes a source's answer, an `Envelope` in protobuf, and gives what it says. Nodes check its signature.
+    ///
+    /// # Errors
+    /// [`ClientError::Order`] when it is no statement, is about another request, or is a source's second one.
+    pub fn add_statement(&mut self, answer: &[u8]) -> Result<SourceStatement, ClientError> {
+        let bad = |want| ClientError::Order { field: "statement", want };
+        let read =
+            Envelope::decode(answer).ok().and_then(|envelope| Some((SourceStatement::claimed(&envelope)?, envelope)));
+        let (said, envelope) = read.ok_or(bad("an Envelope in binary protobuf, around a SourceStatementBody"))?;
+        if said.subject != self.intent.subject_digest() {
+            return Err(bad("one about this request: a source is asked anew for each"));
+        }
+        if self.answers.len() >= source::SOURCES_MAX
+            || self.answers.iter().any(|(other, _)| other.source == said.source)
+        {
+            return Err(bad("one of each source, and at most 8"));
+        }
+        self.answers.push((said.clone(), envelope));
+        Ok(said)
+    }
+
+    /// Puts the statements in, and signs.
+    ///
+    /// # Errors
+    /// [`ClientError::Order`].
+    pub fn seal(mut self, profile: &Profile) -> Result<SealedIntent, ClientError> {
+        self.answers.sort_by(|(one, _), (other, _)| one.source.cmp(&other.source));
+        let intent =
+            Intent { statements: self.answers.into_iter().map(|(_, envelope)| envelope).collect(), ..self.intent };
+        match card_field(&intent) {
+            Some(field) => Err(ClientError::Order { field, want: super::NO_CARD }),
+            None => SealedIntent::sign(intent, profile),
+        }
+    }
+}

@@ -1,0 +1,33 @@
+//! What can be wrong with the settings of a sink or a reader of events.
+
+/// A setting that is not valid. No variant holds a secret.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum EventsError {
+    /// A pattern matches no type of event.
+    #[error(
+        "no event has the type `{given}`: give one such as `request.signed`, a family such as `request`, or `*` \
+         (docs/events.md)"
+    )]
+    UnknownType {
+        /// The pattern.
+        given: String,
+    },
+    /// A tenant's name is not valid.
+    #[error(transparent)]
+    Tenant(#[from] tally_domain::ids::BadName),
+    /// A place to begin at cannot be read.
+    #[error(
+        "`{given}` is no place in a log: give `beginning`, a moment in UTC such as 2026-12-01 or 2026-12-01T08:00:00Z, or \
+         an event's cursor such as node-1/42.1"
+    )]
+    Since {
+        /// The text.
+        given: String,
+    },
+    /// A secret for webhooks cannot be read.
+    #[error(
+        "it needs one or two lines, each `whsec_` and the Base64 of 24 to 64 bytes; make one with: \
+         echo \"whsec_$(openssl rand -base64 32)\""
+    )]
+    Secret,
+}

@@ -1,0 +1,74 @@
+//! Which events a sink or a reader wants.
+
+use crate::error::EventsError;
+use crate::event::{Audience, CloudEvent};
+use crate::kind::Kind;
+use std::collections::BTreeSet;
+use tally_domain::Tenant;
+use tally_domain::ids::NAME_MAX_BYTES;
+
+/// Stands for all types but those that come in bulk, and for all tenants.
+const ALL: &str = "*";
+
+/// A choice of events.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Filter {
+    kinds: BTreeSet<Kind>,
+    /// `None` for all.
+    tenants: Option<BTreeSet<Tenant>>,
+    only_asked_here: bool,
+}
+
+impl Filter {
+    /// Events of these types or families, for these tenants. An empty list is the same as `*`.
+    ///
+    /// # Errors
+    /// [`EventsError::UnknownType`], [`EventsError::Tenant`].
+    pub fn new(types: &[String], tenants: &[String]) -> Result<Self, EventsError> {
+        let mut kinds = if types.is_empty() { matching(ALL)? } else { BTreeSet::new() };
+        for pattern in types {
+            kinds.extend(matching(pattern)?);
+        }
+        let named = tenants.iter().filter(|name| *name != ALL).map(|name| Tenant::parse(name));
+        let named = named.collect::<Result<BTreeSet<_>, _>>()?;
+        let is_all = tenants.is_empty() || tenants.iter().any(|name| name == ALL);
+        Ok(Self { kinds, tenants: (!is_all).then_some(named), only_asked_here: false })
+    }
+
+    /// If `only` is set, leaves out the events of requests that another node has brought.
+    #[must_use]
+    pub fn only_asked_here(self, only: bool) -> Self {
+        Self { only_asked_here: only, ..self }
+    }
+
+    /// The tenants that it names.
+    pub fn tenants(&self) -> impl Iterator<Item = &Tenant> {
+        self.tenants.iter().flatten()
+    }
+
+    pub(crate) fn wants(&self, kind: Kind) -> bool {
+        self.kinds.contains(&kind)
+    }
+
+    pub(crate) fn takes(&self, event: &CloudEvent) -> bool {
+        let is_for_it = match (&self.tenants, &event.audience) {
+            (None, _) | (_, Audience::Everyone) => true,
+            (Some(tenants), Audience::Tenant(tenant)) => tenants.contains(tenant),
+            (Some(_), Audience::Unknown) => false,
+        };
+        self.wants(event.kind) && is_for_it && !(self.only_asked_here && event.is_from_peer())
+    }
+}
+
+/// The kinds that `request.signed`, `tally.request.signed.v1`, `request`, `request.*` or `*` stands for.
+fn matching(pattern: &str) -> Result<BTreeSet<Kind>, EventsError> {
+    let word = pattern.strip_prefix("tally.").unwrap_or(pattern);
+    let word = word.strip_suffix(".v1").or_else(|| word.strip_suffix(".*")).unwrap_or(word);
+    let matches = |kind: &Kind| {
+        let is_of_family = word == ALL || kind.word().split('.').next() == Some(word);
+        kind.word() == word || (is_of_family && !kind.is_bulk())
+    };
+    let kinds: BTreeSet<_> = Kind::ALL.iter().copied().filter(matches).collect();
+    let unknown = || EventsError::UnknownType { given: pattern.chars().take(NAME_MAX_BYTES).collect() };
+    Some(kinds).filter(|kinds| !kinds.is_empty()).ok_or_else(unknown)
+}

@@ -1,0 +1,144 @@
+//! Events in words: a line for a terminal, a message for Slack, a card for Teams.
+//!
+//! A notice has no link and no button. An approval is a person's signature over what several nodes show, and nothing
+//! that arrives in a chat may look like a way around that. All text is sent as plain text, so that no name becomes one.
+
+use crate::kind::Kind;
+use serde_json::{Value, json};
+
+/// Movements that a notice lists, the characters of a payee's name in it, and its longest line. With these it stays below
+/// the 3,000 characters of a section in Slack, even where each character of the names is escaped.
+const MOVEMENTS_SHOWN: usize = 5;
+const NAME_MAX_CHARS: usize = 40;
+const LINE_MAX_CHARS: usize = 260;
+
+/// Fields of an event's data that words leave out: digests, and what the first words have.
+const UNSAID: [&str; 15] = [
+    "tenant",
+    "request",
+    "intent",
+    "origin",
+    "node",
+    "leaf",
+    "bundle",
+    "line",
+    "file",
+    "content",
+    "chain",
+    "action",
+    "movements",
+    "movement_count",
+    "needs",
+];
+
+/// Fields that tell amounts or rules. Chats are read by many, so those are told only where the operator says so.
+const DETAILS: [&str; 5] = ["condition", "used", "max", "decimals", "transaction_id"];
+
+const NO_APPROVAL: &str = "This notice approves nothing, and no true one has a link or asks you to sign in.";
+
+/// An event on one line, with its time first.
+pub fn line(event: &Value) -> String {
+    let words = [headline(event)].into_iter().chain(movements(event)).chain(needs(event)).chain(fields(event, true));
+    format!("{} {}", text(event, "/time"), words.collect::<Vec<_>>().join("; "))
+}
+
+/// The body for an incoming webhook of Slack. `text` is what a phone shows, and the only field that Slack would format.
+pub fn slack(event: &Value, details: bool) -> Value {
+    let escaped = |text: &str| text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
+    let all = escaped(&lines(event, details).join("\n"));
+    let section = json!({ "type": "section", "text": { "type": "plain_text", "text": all, "emoji": false } });
+    json!({ "text": title(event), "blocks": [section] })
+}
+
+/// The body for a workflow of Teams that posts a card. A `TextRun` has no Markdown, unlike a `TextBlock`.
+pub fn teams(event: &Value, details: bool) -> Value {
+    let block = |(number, line): (usize, String)| {
+        let weight = if number == 0 { "Bolder" } else { "Default" };
+        json!({ "type": "RichTextBlock", "inlines": [{ "type": "TextRun", "text": line, "weight": weight }] })
+    };
+    let body: Vec<_> = lines(event, details).into_iter().enumerate().map(block).collect();
+    let card = json!({ "type": "AdaptiveCard", "version": "1.2", "body": body });
+    let attachment = json!({ "contentType": "application/vnd.microsoft.card.adaptive", "content": card });
+    json!({ "type": "message", "attachments": [attachment] })
+}
+
+fn lines(event: &Value, details: bool) -> Vec<String> {
+    let of = |name| text(event, name);
+    let mut lines = vec![title(event)];
+    lines.extend(movements(event).into_iter().filter(|_| details));
+    if kind(event) == Some(Kind::Waiting) {
+        let (client, tenant, key) = (of("/data/client"), of("/data/tenant"), of("/data/key"));
+        lines.push(format!("Client {client} of {tenant} asks: {} with {key}.", of("/data/action")));
+        lines.push(format!("It {} until {}.", needs(event).unwrap_or_else(|| "waits".into()), of("/data/until")));
+        let sooner = Some(of("/data/statement_until")).filter(|end| !end.is_empty());
+        lines.extend(sooner.map(|end| format!("A source's statement about it expires sooner, at {end}.")));
+        lines.push(format!("See it and decide: tally approve {} --key YOUR_KEY_FILE", of("/data/request")));
+        lines.push(NO_APPROVAL.into());
+    } else {
+        lines.push(format!("{}, at {}", headline(event), of("/data/node")));
+        lines.extend(Some(fields(event, details).join("; ")).filter(|line| !line.is_empty()));
+    }
+    lines.iter().map(|line| line.chars().take(LINE_MAX_CHARS).collect()).collect()
+}
+
+/// Words of our own alone.
+fn title(event: &Value) -> String {
+    let pays = event.pointer("/data/movement_count").and_then(Value::as_u64).is_some_and(|count| count > 0);
+    match kind(event) {
+        Some(Kind::Waiting) if pays => "A payment waits for you".into(),
+        Some(Kind::Waiting) => "A request waits for you".into(),
+        other => format!("Tigertally: {}", other.map_or("event", Kind::word).replace(['.', '_'], " ")),
+    }
+}
+
+fn headline(event: &Value) -> String {
+    format!("{} {}", kind(event).map_or(text(event, "/type"), |kind| kind.word()), text(event, "/subject"))
+}
+
+fn movements(event: &Value) -> Vec<String> {
+    let all = event.pointer("/data/movements").and_then(Value::as_array).into_iter().flatten();
+    let one = |movement: &Value| {
+        let of = |name| text(movement, name);
+        let what = match of("/asset") {
+            "" => format!("{} smallest units of an unknown asset", of("/units")),
+            asset => format!("{} {asset}", of("/amount")),
+        };
+        match of("/payee") {
+            "" => format!("{what} to {}", of("/to")),
+            name => format!("{what} to {} ({})", of("/to"), name.chars().take(NAME_MAX_CHARS).collect::<String>()),
+        }
+    };
+    let mut lines: Vec<_> = all.take(MOVEMENTS_SHOWN).map(one).collect();
+    let count = event.pointer("/data/movement_count").and_then(Value::as_u64).unwrap_or(0);
+    let more = count.saturating_sub(lines.len() as u64);
+    lines.extend((more > 0).then(|| format!("and {more} more")));
+    lines
+}
+
+/// `needs 2 of treasury or 1 of board`
+fn needs(event: &Value) -> Option<String> {
+    let items = |list: &Value| list.as_array().cloned().unwrap_or_default();
+    let way = |way: &Value| {
+        let groups = way.get("groups").and_then(Value::as_object).into_iter().flatten();
+        groups.map(|(group, count)| format!("{count} of {group}")).collect::<Vec<_>>().join(" and ")
+    };
+    let need = |need: &Value| items(need).iter().map(way).collect::<Vec<_>>().join(" or ");
+    let all: Vec<_> = items(event.pointer("/data/needs")?).iter().map(need).collect();
+    (!all.is_empty()).then(|| format!("needs {}", all.join(", and also ")))
+}
+
+fn fields(event: &Value, details: bool) -> Vec<String> {
+    let is_said = |name: &str| !UNSAID.contains(&name) && (details || !DETAILS.contains(&name));
+    let plain = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    let data = event.get("data").and_then(Value::as_object).into_iter().flatten();
+    let said = data.filter(|(name, value)| is_said(name) && value.as_array().is_none_or(|items| !items.is_empty()));
+    said.map(|(name, value)| format!("{name} {}", plain(value))).collect()
+}
+
+fn kind(event: &Value) -> Option<Kind> {
+    Kind::of_type(text(event, "/type"))
+}
+
+fn text<'a>(value: &'a Value, pointer: &str) -> &'a str {
+    value.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
+}

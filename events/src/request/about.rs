@@ -1,0 +1,200 @@
+//! What every event of a request says of it: who asks for what, and what it pays. That is read from its intent, which may
+//! be a day back in the log.
+
+use crate::event::{Audience, Told, members};
+use crate::kind::Kind;
+use crate::reader::{Log, read};
+use serde_json::{Map, Value, json};
+use std::collections::HashMap;
+use std::sync::Arc;
+use tally_audit::event::{Origin, What};
+use tally_domain::facts::Facts;
+use tally_domain::{Action, ContentKind, Digest, Intent, Refusal, RequestId, Tenant, UnixMillis};
+use tally_policy::{Payout, payouts};
+use tally_tokenization::scrub::scrub;
+
+/// Most movements in an event, which then has some 40 KiB: CloudEvents asks everybody to pass on 64.
+const MOVEMENTS_MAX: usize = 100;
+
+/// Requests that a reader remembers. The leaves of one mostly stand close together.
+const KNOWN_MAX: usize = 256;
+
+/// Leaves of a step among which its intent and the decision stand, and how far an intent is before its `waiting`.
+const STEP_LEAVES: u32 = 4;
+const INTENT_BEFORE: u64 = 2;
+
+/// The leaf that is told of.
+#[derive(Clone, Copy)]
+pub(super) struct Leaf {
+    pub(super) index: u64,
+    pub(super) time: UnixMillis,
+}
+
+/// A request as leaves name it.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub(super) struct Request {
+    tenant: Tenant,
+    id: RequestId,
+    intent: Digest,
+}
+
+impl Request {
+    pub(super) fn new(tenant: &Tenant, id: RequestId, intent: Digest) -> Self {
+        Self { tenant: tenant.clone(), id, intent }
+    }
+}
+
+/// What is said of one request.
+pub(super) struct About {
+    request: Request,
+    /// Where the log first has its intent.
+    intent_leaf: Option<u64>,
+    /// Whether it is a call to a KEK or with cards.
+    pub(super) is_bulk: bool,
+    data: Map<String, Value>,
+}
+
+/// The last requests that were told of.
+#[derive(Default)]
+pub(crate) struct Known(HashMap<Request, Arc<About>>);
+
+/// An intent in the log.
+struct Received {
+    index: u64,
+    time: UnixMillis,
+    intent: Intent,
+    from: Origin,
+    /// The bundle of the decision that follows it, if one does.
+    bundle: Option<Digest>,
+}
+
+impl Known {
+    pub(super) fn about(&mut self, log: &mut impl Log, at: Leaf, request: &Request) -> Result<Arc<About>, Refusal> {
+        if let Some(known) = self.0.get(request) {
+            return Ok(known.clone());
+        }
+        let origin = log.origin(&request.tenant, request.id)?.filter(|origin| origin.intent_digest == request.intent);
+        // A request from before store schema 23 has no first leaf. Its intent is found only beside a decision.
+        let first_leaf = origin.as_ref().and_then(|origin| origin.first_leaf).filter(|first| *first <= at.index);
+        let received = find(log, first_leaf.unwrap_or(at.index.saturating_sub(INTENT_BEFORE)), request.intent)?;
+        let received = received.filter(|received| received.index <= at.index);
+        let mut data = members(json!({
+            "tenant": request.tenant, "request": request.id.to_string(), "intent": request.intent.to_string(),
+        }));
+        let of_intent = received.as_ref().map(|Received { intent, .. }| (&intent.client, intent.action, &intent.key));
+        let asks = of_intent.or(origin.as_ref().map(|origin| (&origin.client, origin.action, &origin.key)));
+        if let Some((client, action, key)) = asks {
+            data.extend(members(json!({ "client": client, "action": action.as_str(), "key": key })));
+        }
+        if let Some(received) = &received {
+            let origin = if matches!(received.from, Origin::Client(_)) { "client" } else { "peer" };
+            data.insert("origin".into(), origin.into());
+            data.extend(members(content(log, received)?));
+        }
+        let order = asks.and_then(|(_, action, _)| action.order_kind());
+        let about = Arc::new(About {
+            request: request.clone(),
+            intent_leaf: received.map(|received| received.index),
+            is_bulk: matches!(order, Some(ContentKind::WrapSpec | ContentKind::TokenCall)),
+            data,
+        });
+        // Without a first leaf the answer depends on the leaf that asks.
+        if first_leaf.is_some() {
+            if self.0.len() >= KNOWN_MAX {
+                self.0.clear();
+            }
+            self.0.insert(request.clone(), about.clone());
+        }
+        Ok(about)
+    }
+}
+
+impl About {
+    pub(super) fn told(&self, kind: Kind) -> Told {
+        let Request { tenant, id, .. } = &self.request;
+        Told { data: self.data.clone(), ..Told::new(kind, Audience::Tenant(tenant.clone()), format!("{tenant}/{id}")) }
+    }
+
+    pub(super) fn is_first_decided_at(&self, leaf: Leaf) -> bool {
+        self.intent_leaf.is_some_and(|intent| intent + 1 == leaf.index)
+    }
+
+    pub(super) fn intent(&self, log: &impl Log) -> Result<Option<Intent>, Refusal> {
+        let Some(index) = self.intent_leaf else { return Ok(None) };
+        Ok(find(log, index, self.request.intent)?.map(|received| received.intent))
+    }
+}
+
+/// The intent of this digest among the leaves of the step that begins at `from`.
+fn find(log: &impl Log, from: u64, digest: Digest) -> Result<Option<Received>, Refusal> {
+    let leaves = log.leaves(from, STEP_LEAVES)?;
+    let mut leaves = (from..).zip(&leaves);
+    while let Some((index, bytes)) = leaves.next() {
+        let leaf = read(bytes)?;
+        let What::IntentReceived { envelope, from, digest: named } = leaf.what else { continue };
+        let Some(intent) = Intent::read_unverified(&envelope).ok().filter(|_| named == digest) else { continue };
+        let bundle = match leaves.next().map(|(_, bytes)| read(bytes)).transpose()?.map(|next| next.what) {
+            Some(What::Decided { intent_digest, bundle, .. }) if intent_digest == digest => Some(bundle),
+            _ => None,
+        };
+        return Ok(Some(Received { index, time: leaf.time, intent, from, bundle }));
+    }
+    Ok(None)
+}
+
+/// What a request to sign does, under the bundle of its time.
+fn content(log: &mut impl Log, received: &Received) -> Result<Value, Refusal> {
+    if received.intent.action != Action::Sign {
+        return Ok(Value::Null);
+    }
+    let Some(bundle) = log.bundle(received.bundle, received.time)? else { return Ok(Value::Null) };
+    let Some(facts) = log.facts(&received.intent, bundle.edition())? else { return Ok(Value::Null) };
+    let all = payouts(&bundle, &facts);
+    let movements: Vec<_> = all.iter().take(MOVEMENTS_MAX).map(movement).collect();
+    let chain = Some(facts.chain()).filter(|chain| !chain.is_empty());
+    Ok(json!({ "content": sort(&facts), "chain": chain, "movement_count": all.len(), "movements": movements }))
+}
+
+fn movement(payout: &Payout) -> Value {
+    let Payout { asset, amount, contract, item, units, to, payee } = payout;
+    // Payment files are signed as they are, and an account without an IBAN may be a card's number.
+    let to = if to.starts_with("other:") {
+        String::from_utf8_lossy(&scrub(to.as_bytes()).0).into_owned()
+    } else {
+        to.clone()
+    };
+    Value::Object(members(json!({
+        "asset": asset, "amount": amount, "contract": contract, "item": item, "units": units.to_string(), "to": to,
+        "payee": payee,
+    })))
+}
+
+fn sort(facts: &Facts) -> &'static str {
+    match facts {
+        Facts::Transaction(tx) if !tx.allowances.is_empty() => "allowance",
+        Facts::TypedData(typed) if !typed.allowances.is_empty() => "allowance",
+        Facts::Transaction(_) | Facts::Spend(_) => "transaction",
+        Facts::TypedData(_) => "typed_data",
+        Facts::Payment(_) => "payment_file",
+        Facts::Message(_) | Facts::AddressProof(_) => "message",
+        Facts::Raw(_) | Facts::RawList(_) => "raw",
+        Facts::Opaque(_) => "call",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_card_that_is_paid_as_an_account_is_masked() {
+        let to = |to: &str| {
+            let (asset, amount, contract, item, payee) = Default::default();
+            movement(&Payout { asset, amount, contract, item, units: 1.into(), to: to.into(), payee }).to_string()
+        };
+        assert!(!to("other:CHASUS33/4242424242424242").contains("4242424242424242"));
+        assert!(
+            ["other:CHASUS33/12345678", "DE89370400440532013000"].iter().all(|account| to(account).contains(account))
+        );
+    }
+}

@@ -1,0 +1,93 @@
+//! The parts of events that need no log. `node/tests/e2e/events.rs` reads real ones.
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, missing_docs, reason = "tests fail loudly")]
+
+use serde_json::{Value, json};
+use tally_domain::UnixMillis;
+use tally_events::webhook::Secrets;
+use tally_events::{Filter, Kind, Position, Since, notice, retry};
+
+/// The vector of the specification's libraries.
+#[test]
+fn webhooks_are_signed_as_standard_webhooks_says() {
+    let secrets = Secrets::parse("whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw\n").unwrap();
+    let headers =
+        secrets.headers("msg_p5jXN8AQM9LWM0D4loKWxJek", UnixMillis(1_614_265_330_999), br#"{"test": 2432232314}"#);
+    assert_eq!(headers[1].1, "1614265330");
+    assert_eq!(headers[2].1, "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=");
+    for weak in ["", "MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw", "whsec_c2hvcnQ=", "whsec_???"] {
+        assert!(Secrets::parse(weak).is_err(), "{weak}");
+    }
+}
+
+#[test]
+fn the_schema_and_the_manual_have_every_type() {
+    let schema: Value = include_str!("../../docs/events.schema.json").parse().unwrap();
+    let chosen = schema["allOf"].as_array().unwrap();
+    assert_eq!(chosen.len(), Kind::ALL.len());
+    for (kind, choice) in Kind::ALL.iter().zip(chosen) {
+        assert_eq!(choice["if"]["properties"]["type"]["const"], kind.type_name());
+        assert_eq!(choice["then"]["properties"]["data"]["$ref"], format!("#/$defs/{}", kind.word()));
+        assert!(schema["$defs"][kind.word()].is_object());
+        assert!(include_str!("../../docs/events.md").contains(&format!("`{}`", kind.word())), "{kind:?}");
+    }
+}
+
+#[test]
+fn a_sink_is_tried_soon_then_each_hour_and_is_dead_after_five_days() {
+    let (since, mut at, mut pauses) = (UnixMillis(7), UnixMillis(7), Vec::new());
+    while let Some(next) = retry::next_try(since, at, 0, 0) {
+        pauses.push(next.0 - at.0);
+        at = next;
+    }
+    assert!(pauses.is_sorted() && (pauses[0], pauses[pauses.len() - 1]) == (1_000, 3_600_000) && pauses.len() < 200);
+    assert_eq!(pauses.iter().sum::<u64>() / 3_600_000, 5 * 24);
+    let longest = retry::next_try(since, since, u64::MAX, 8_639_999).unwrap();
+    assert_eq!(longest.0 - since.0, 86_400_000 + 8_639_999, "a day, and a tenth");
+}
+
+#[test]
+fn places_and_types_are_read_as_people_write_them() {
+    let node = "node-1".parse().unwrap();
+    let place = Position { leaf: 42, slot: 1 };
+    assert_eq!(place.cursor(&node).parse(), Ok(Since::Cursor(node.clone(), place)));
+    assert_eq!("node-1/42".parse(), Ok(Since::Cursor(node, Position::at(42))));
+    for (text, ms) in
+        [("beginning", 0), ("2000-02-29", 951_782_400_000), ("2024-12-31T23:59:59.0019Z", 1_735_689_599_001)]
+    {
+        assert_eq!(text.parse(), Ok(Since::Moment(UnixMillis(ms))));
+    }
+    for text in [
+        "",
+        "42",
+        "node-1/",
+        "2026-02-29",
+        "2026-12-01T24:00:00Z",
+        "2026-12-01T08:00:00+01:00",
+        "1969-12-31",
+        "2026-0-0",
+    ] {
+        assert!(text.parse::<Since>().is_err(), "{text}");
+    }
+    let of = |pattern: &str| Filter::new(&[pattern.into()], &[]);
+    assert_eq!(of("request.signed"), of("tally.request.signed.v1"));
+    assert_eq!(
+        (of("kek"), of("tally.kek.*")),
+        (of("kek.changed"), of("kek.changed")),
+        "what comes in bulk must be named"
+    );
+    assert!(of("request.sign").is_err() && of("").is_err());
+}
+
+#[test]
+fn the_longest_notice_fits_a_section_of_slack() {
+    let movement = json!({ "asset": "USDC", "amount": "1", "to": "0x01", "payee": "&".repeat(300) });
+    let data =
+        json!({ "movements": vec![movement; 100], "movement_count": 10_000, "until": "2026-12-01T08:00:00.000Z" });
+    let event = json!({ "type": Kind::Waiting.type_name(), "data": data });
+    let message = notice::slack(&event, true);
+    let text = message["blocks"][0]["text"]["text"].as_str().unwrap();
+    assert!(
+        text.chars().count() <= 3_000 && text.contains("and 9995 more") && text.contains("approves nothing"),
+        "{text}"
+    );
+}

@@ -1,0 +1,115 @@
+//! Events for auditors, as a stream from a place in the log; and how the sinks fare.
+
+use crate::events::{check_tenants, position, reader};
+use crate::net::caller::Caller;
+use crate::net::stop_signal;
+use crate::node::Node;
+use crate::node::sinks::Progress;
+use crate::request::auditors::still_auditor;
+use crate::wire::reply::status;
+use std::sync::Arc;
+use std::time::Duration;
+use tally_domain::{Reason, Refusal};
+use tally_events::{CloudEvent, EventsError, Filter, Position};
+use tally_proto::v1;
+use tokio::sync::{Semaphore, mpsc};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::Status;
+
+/// Streams at one node: each reads the whole log as it grows.
+static READERS: Semaphore = Semaphore::const_new(16);
+
+/// Pause before a log that has not grown is read again.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// Events in one message, of at most 64 KiB each: half of what gRPC's libraries take by default.
+const MESSAGE_EVENTS: usize = 32;
+
+/// Messages that wait for a slow reader. Beyond these the log is not read on.
+const READ_AHEAD: usize = 8;
+
+/// The stream that a reader gets.
+pub type EventStream = ReceiverStream<Result<v1::ReadEventsResponse, Status>>;
+
+type Out = mpsc::Sender<Result<v1::ReadEventsResponse, Status>>;
+
+/// Starts a stream.
+///
+/// # Errors
+/// `PARAMETER_RANGE`, `OVERLOADED`.
+pub fn read(node: Arc<Node>, caller: Caller, asked: &v1::ReadEventsRequest) -> Result<EventStream, Refusal> {
+    let wrong = |error: EventsError| Refusal::new(Reason::ParameterRange).with("detail", error.to_string());
+    let filter = Filter::new(&asked.types, &asked.tenants).map_err(wrong)?;
+    check_tenants(&node, &filter)?;
+    let size = node.sinks.outbox.log_end()?;
+    let from = match asked.since.as_str() {
+        "" => Position::at(size),
+        since => position(&node, &since.parse().map_err(wrong)?)?,
+    };
+    let slot = READERS.try_acquire().map_err(|_| Reason::Overloaded)?;
+    let end = if asked.follow { u64::MAX } else { size };
+    let (out, stream) = mpsc::channel(READ_AHEAD);
+    tokio::spawn(async move {
+        let outcome = tokio::select! {
+            // Not a clean end, which would say that the log has no more.
+            () = stop_signal() => Err(Status::unavailable("the node stops")),
+            () = out.closed() => Ok(()),
+            outcome = tell(&node, &caller, filter, from, end, &out) => outcome.map_err(|refusal| status(&refusal)),
+        };
+        if let Err(status) = outcome {
+            drop(out.try_send(Err(status)));
+        }
+        drop(slot);
+    });
+    Ok(ReceiverStream::new(stream))
+}
+
+async fn tell(
+    node: &Arc<Node>,
+    caller: &Caller,
+    filter: Filter,
+    mut from: Position,
+    end: u64,
+    out: &Out,
+) -> Result<(), Refusal> {
+    let send = async |events: &[CloudEvent], next: Position| {
+        let events = events.iter().map(CloudEvent::body).collect();
+        // Room for one more stays free, for an error. `read` notices a reader that has gone.
+        if let Some(room) = out.reserve_many(2).await.ok().and_then(|mut room| room.next()) {
+            room.send(Ok(v1::ReadEventsResponse { events, cursor: next.cursor(node.name()) }));
+        }
+    };
+    send(&[], from).await;
+    let mut log = reader(node, filter);
+    while from.leaf < end {
+        still_auditor(node, caller)?;
+        let read = tokio::task::spawn_blocking(move || (log.page(from, end), log)).await.map_err(|_| Reason::Bug)?;
+        let page;
+        (page, log) = (read.0?, read.1);
+        for events in page.events.chunks(MESSAGE_EVENTS) {
+            send(events, events.last().map_or(from, |last| last.position.after())).await;
+        }
+        if std::mem::replace(&mut from, page.next) == page.next {
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+    send(&[], from).await;
+    Ok(())
+}
+
+/// How the node's sinks fare.
+pub fn sinks(node: &Node) -> Vec<v1::SinkStatus> {
+    let size = node.store.log_size().unwrap_or_default();
+    let one = |Progress { name, kind, next, oldest, trouble }| v1::SinkStatus {
+        name: name.to_string(),
+        kind: kind.as_str().into(),
+        cursor: next.cursor(node.name()),
+        behind_leaves: size.saturating_sub(next.leaf),
+        oldest_ms: oldest.map_or(0, |at| at.0),
+        failing_since_ms: trouble.as_ref().map_or(0, |trouble| trouble.since.0),
+        next_try_ms: trouble.as_ref().and_then(|trouble| trouble.next_try).map_or(0, |at| at.0),
+        paused: trouble.as_ref().is_some_and(|trouble| trouble.next_try.is_none()),
+        fault: trouble.map(|trouble| trouble.fault).unwrap_or_default(),
+    };
+    node.sinks.progress().into_iter().map(one).collect()
+}

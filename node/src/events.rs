@@ -1,0 +1,82 @@
+//! Sends the log's events to the sinks of the configuration (docs/events.md).
+//!
+//! Nothing of the node waits for a sink. Each has a thread of low priority and reads the log on a connection of the store
+//! that requests do not use; a sink that is away for a week is a position that stands still.
+
+mod http;
+mod log;
+mod nats;
+mod publisher;
+mod reach;
+mod settings;
+
+pub use log::{NodeLog, check_tenants, position, reader};
+pub use settings::check;
+
+use crate::config::Sink;
+use crate::node::Node;
+use anyhow::Context as _;
+use publisher::Publisher;
+use settings::Settings;
+use std::sync::Arc;
+use tally_domain::Refusal;
+use tally_events::Position;
+
+/// Starts the sinks of a node that starts. One that does not fit the node's log or roster is paused: a cursor that was left
+/// in the file must not keep a restored node from signing.
+///
+/// # Errors
+/// A sentence for the operator, when a file or setting is not valid.
+pub async fn start(node: &Arc<Node>) -> anyhow::Result<()> {
+    launch(node, prepare(node, node.config.sinks.clone()).await?).await
+}
+
+/// Stops the sinks that run, and starts these. If anything is wrong with one, nothing changes.
+///
+/// # Errors
+/// A sentence for the operator.
+pub async fn reload(node: &Arc<Node>, sinks: Vec<Sink>) -> anyhow::Result<()> {
+    let all = prepare(node, sinks).await?;
+    if let Some((settings, Err(unfit))) = all.iter().find(|(_, place)| place.is_err()) {
+        anyhow::bail!("[[sink]] `{}`: {unfit}", settings.name);
+    }
+    stop(node).await;
+    launch(node, all).await
+}
+
+/// Where a sink moves to, if its `since` is new; or why it does not fit this node.
+type Place = Result<Option<Position>, String>;
+
+async fn prepare(node: &Arc<Node>, sinks: Vec<Sink>) -> anyhow::Result<Vec<(Settings, Place)>> {
+    let node = node.clone();
+    let one = move |sink: &Sink| {
+        let settings = Settings::read(sink, node.name())?;
+        let words = |refusal: Refusal| refusal.metadata.get("detail").cloned().unwrap_or_else(|| refusal.to_string());
+        let place = place(&node, &settings).map_err(words);
+        Ok((settings, place))
+    };
+    tokio::task::spawn_blocking(move || sinks.iter().map(one).collect()).await.context("reading the sinks crashed")?
+}
+
+fn place(node: &Node, settings: &Settings) -> Result<Option<Position>, Refusal> {
+    check_tenants(node, &settings.filter)?;
+    let is_new = node.sinks.outbox.sink(&settings.name)?.is_none_or(|row| row.since != settings.since_text);
+    settings.since.as_ref().filter(|_| is_new).map(|since| position(node, since)).transpose()
+}
+
+async fn launch(node: &Arc<Node>, all: Vec<(Settings, Place)>) -> anyhow::Result<()> {
+    for (settings, place) in all {
+        let name = settings.name.clone();
+        let running = Publisher::start(node.clone(), settings, place).await;
+        node.sinks.add(running.with_context(|| format!("cannot start sink `{name}`"))?);
+    }
+    Ok(())
+}
+
+/// Stops all sinks. Each writes down how far it has come; a delivery that is under way is cut off, and is repeated.
+pub async fn stop(node: &Node) {
+    let all = node.sinks.take();
+    all.iter().for_each(|sink| _ = sink.stop.send_replace(true));
+    // A thread that has panicked has said so in the log.
+    let _ = tokio::task::spawn_blocking(|| all.into_iter().for_each(|sink| drop(sink.thread.join()))).await;
+}

@@ -1,0 +1,193 @@
+//! Webhooks and chats: one `POST` for each event, each after the answer to the one before.
+//!
+//! The name is resolved once for a connection, every address is checked, and the connection goes to one of those very
+//! addresses. No redirect is followed and no proxy is used. Of an answer only the status and `Retry-After` are read.
+
+use super::publisher::{ANSWER_MAX, Failure};
+use super::reach::Reach;
+use super::settings;
+use crate::config::Sink;
+use crate::node::now;
+use anyhow::{Context as _, anyhow, ensure};
+use http::{HeaderMap, Request, StatusCode, Uri, header};
+use http_body_util::{BodyExt as _, Full, Limited};
+use hyper::body::Bytes;
+use hyper::client::conn::http1::{SendRequest, handshake};
+use hyper_util::rt::TokioIo;
+use rustls::pki_types::ServerName;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+use tally_events::webhook::Secrets;
+use tally_events::{CONTENT_TYPE, CloudEvent, notice};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::time::{Instant, timeout};
+use tokio_rustls::TlsConnector;
+use zeroize::Zeroizing;
+
+/// Most of an answer that is read to keep its connection, and how long that may take. Nobody is shown it.
+const BODY_MAX_BYTES: usize = 4 * 1024;
+const BODY_TIME_MAX: Duration = Duration::from_secs(1);
+
+/// Longest wait for one of a name's addresses, so that the next is still tried.
+const CONNECT_MAX: Duration = Duration::from_secs(4);
+
+/// Time between two messages to a chat: Slack takes one a second, Teams four.
+const CHAT_PAUSE: Duration = Duration::from_secs(1);
+
+/// What is sent for an event.
+pub(super) enum Format {
+    Webhook(Secrets),
+    Slack { details: bool },
+    Teams { details: bool },
+}
+
+/// An endpoint.
+pub(super) struct HttpSink {
+    host: String,
+    port: u16,
+    authority: String,
+    /// With the query. Of a chat this is the credential.
+    path: Zeroizing<String>,
+    tls: Option<TlsConnector>,
+    reach: Reach,
+    format: Format,
+}
+
+/// A connection to it, made when it is needed.
+pub(super) struct HttpLink<'a> {
+    sink: &'a HttpSink,
+    open: Option<SendRequest<Full<Bytes>>>,
+    not_before: Instant,
+}
+
+impl HttpSink {
+    pub(super) fn new(sink: &Sink, url: &str, format: Format) -> anyhow::Result<Self> {
+        let uri = url.parse::<Uri>().ok().filter(|uri| matches!(uri.scheme_str(), Some("https" | "http")));
+        let (uri, authority) = uri
+            .and_then(|uri| Some((uri.clone(), uri.authority()?.clone())))
+            .context("the URL is not of the form https://host/path, on one line and without quotes")?;
+        ensure!(!authority.as_str().contains('@'), "the URL has a user; a receiver knows the node by its signature");
+        let has_tls = uri.scheme_str() == Some("https");
+        let host = authority.host().trim_matches(['[', ']']).to_owned();
+        let has_port = authority.as_str().len() > authority.host().len();
+        ensure!(has_port == authority.port_u16().is_some(), "the port of the URL is no number up to 65535");
+        let reach = Reach::new(&sink.allow, has_tls)?;
+        host.parse::<IpAddr>().map_or(Ok(()), |address| reach.check(address))?;
+        let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();
+        Ok(Self {
+            host,
+            port: authority.port_u16().unwrap_or(if has_tls { 443 } else { 80 }),
+            authority: authority.to_string(),
+            path: Zeroizing::new(format!("{}{query}", uri.path())),
+            tls: has_tls.then(|| settings::tls(sink)).transpose()?.map(|tls| Arc::new(tls).into()),
+            reach,
+            format,
+        })
+    }
+
+    pub(super) fn link(&self) -> HttpLink<'_> {
+        HttpLink { sink: self, open: None, not_before: Instant::now() }
+    }
+
+    async fn connect(&self) -> anyhow::Result<SendRequest<Full<Bytes>>> {
+        let host = self.host.as_str();
+        let found =
+            tokio::net::lookup_host((host, self.port)).await.with_context(|| format!("cannot resolve {host}"))?;
+        let addresses: Vec<_> = found.collect();
+        addresses.iter().try_for_each(|address| self.reach.check(address.ip()))?;
+        let tcp = first_that_answers(&addresses).await.with_context(|| format!("cannot reach {}", self.authority))?;
+        tcp.set_nodelay(true).context("cannot set up the connection")?;
+        let Some(tls) = &self.tls else { return speak(tcp).await };
+        let name = ServerName::try_from(host.to_owned()).with_context(|| format!("{host} is no name for TLS"))?;
+        speak(tls.connect(name, tcp).await.with_context(|| format!("no TLS with {}", self.authority))?).await
+    }
+
+    fn request(&self, event: &CloudEvent) -> anyhow::Result<Request<Full<Bytes>>> {
+        let (content_type, body) = match self.format {
+            Format::Webhook(_) => (CONTENT_TYPE, event.body()),
+            Format::Slack { details } => ("application/json", notice::slack(&event.json, details).to_string()),
+            Format::Teams { details } => ("application/json", notice::teams(&event.json, details).to_string()),
+        };
+        let mut request = Request::post(self.path.as_str())
+            .header(header::HOST, &self.authority)
+            .header(header::USER_AGENT, concat!("tallyd/", env!("CARGO_PKG_VERSION")))
+            .header(header::CONTENT_TYPE, content_type);
+        if let Format::Webhook(secrets) = &self.format {
+            for (name, value) in secrets.headers(&event.id, now(), body.as_bytes()) {
+                request = request.header(name, value);
+            }
+        }
+        request.body(body.into()).context("cannot make a request")
+    }
+}
+
+async fn first_that_answers(addresses: &[SocketAddr]) -> std::io::Result<TcpStream> {
+    let mut outcome = Err(std::io::ErrorKind::NotFound.into());
+    for address in addresses {
+        outcome = timeout(CONNECT_MAX, TcpStream::connect(address)).await.unwrap_or_else(|late| Err(late.into()));
+        if outcome.is_ok() {
+            break;
+        }
+    }
+    outcome
+}
+
+async fn speak(
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+) -> anyhow::Result<SendRequest<Full<Bytes>>> {
+    let (sender, connection) = handshake(TokioIo::new(stream)).await.context("no HTTP")?;
+    // Its faults reach the sender.
+    tokio::spawn(connection);
+    Ok(sender)
+}
+
+impl HttpLink<'_> {
+    /// Delivers one event.
+    pub(super) async fn send(&mut self, event: &CloudEvent) -> Result<(), Failure> {
+        if !matches!(self.sink.format, Format::Webhook(_)) {
+            tokio::time::sleep_until(self.not_before).await;
+        }
+        let late = |_| anyhow!("no answer within {} s", ANSWER_MAX.as_secs());
+        let (status, headers) = timeout(ANSWER_MAX, self.post(event)).await.map_err(late)??;
+        self.not_before = Instant::now() + CHAT_PAUSE;
+        let fault = match status {
+            _ if status.is_success() => return Ok(()),
+            _ if status.is_redirection() => {
+                format!("it answers {status}, and no redirect is followed: correct the URL")
+            }
+            _ => format!("it answers {status}"),
+        };
+        Err(Failure { fault, wait: retry_after(&headers).unwrap_or_default(), is_gone: status == StatusCode::GONE })
+    }
+
+    async fn post(&mut self, event: &CloudEvent) -> anyhow::Result<(StatusCode, HeaderMap)> {
+        // A server may close an idle connection at any moment, which is no fault.
+        if let Some(open) = self.open.take()
+            && let Ok(answer) = self.exchange(open, event).await
+        {
+            return Ok(answer);
+        }
+        self.exchange(self.sink.connect().await?, event).await
+    }
+
+    async fn exchange(
+        &mut self,
+        mut sender: SendRequest<Full<Bytes>>,
+        event: &CloudEvent,
+    ) -> anyhow::Result<(StatusCode, HeaderMap)> {
+        sender.ready().await.context("the connection is closed")?;
+        let (head, body) = sender.send_request(self.sink.request(event)?).await.context("no answer")?.into_parts();
+        let rest = timeout(BODY_TIME_MAX, Limited::new(body, BODY_MAX_BYTES).collect()).await;
+        self.open = matches!(rest, Ok(Ok(_))).then_some(sender);
+        Ok((head.status, head.headers))
+    }
+}
+
+/// `Retry-After`, in seconds or as a date (RFC 9110, 10.2.3).
+fn retry_after(headers: &HeaderMap) -> Option<Duration> {
+    let text = headers.get(header::RETRY_AFTER)?.to_str().ok()?.trim();
+    let until = || httpdate::parse_http_date(text).ok()?.duration_since(SystemTime::now()).ok();
+    text.parse().ok().map(Duration::from_secs).or_else(until)
+}

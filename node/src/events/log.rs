@@ -1,0 +1,154 @@
+//! This node's log, keys and bundles, as the reader of events needs them.
+
+use crate::bundle;
+use crate::bundle::judge::judged;
+use crate::log::history::first_since;
+use crate::node::Node;
+use crate::request::{content, tenants};
+use prost::Message as _;
+use std::sync::Arc;
+use tally_domain::facts::Facts;
+use tally_domain::ports::store::RequestOrigin;
+use tally_domain::{
+    Digest, Edition, FreezeName, Intent, KeyName, Reason, Refusal, RequestId, Scope, Tenant, UnixMillis,
+};
+use tally_events::{Filter, Log, Position, Reader, Since};
+use tally_policy::{Bundle, Decision, Need};
+use tally_signer::judge::{self, ApprovalInput};
+use tally_signer::result::SignResult;
+
+/// Former bundles that a reader keeps open: that of a request which has waited, and the one after it. Opening one takes
+/// tens of milliseconds.
+const BUNDLES_KEPT: usize = 4;
+
+/// The log of one node.
+pub struct NodeLog {
+    node: Arc<Node>,
+    /// `None` for one that the node does not have: a directory of before its last start.
+    bundles: Vec<(Digest, Option<Arc<Bundle>>)>,
+    /// When each bundle became active, as of the bundle with this digest.
+    activations: Option<(Digest, Vec<(UnixMillis, Digest)>)>,
+}
+
+/// A reader of the node's events.
+pub fn reader(node: &Arc<Node>, filter: Filter) -> Reader<NodeLog> {
+    let log = NodeLog { node: node.clone(), bundles: Vec::new(), activations: None };
+    Reader::new(log, node.boot.cluster.clone(), filter)
+}
+
+/// The place in this node's log.
+///
+/// # Errors
+/// `PARAMETER_RANGE` for a cursor that this node cannot have given; `STORAGE`, `TAMPERED`.
+pub fn position(node: &Node, since: &Since) -> Result<Position, Refusal> {
+    let (name, size) = (node.name(), node.sinks.outbox.log_end()?);
+    let detail = match since {
+        Since::Moment(time) => return first_since(node, *time).map(Position::at),
+        Since::Cursor(of, _) if of != name => format!("the cursor is of {of}, and this is {name}"),
+        Since::Cursor(_, at) if *at <= Position::at(size) => return Ok(*at),
+        Since::Cursor(..) => {
+            format!("the log of {name} has only {size} leaves; after a restore or on a new machine, begin at a moment")
+        }
+    };
+    Err(Refusal::new(Reason::ParameterRange).with("detail", detail))
+}
+
+/// Refuses a filter with a tenant that the node has never heard of: with such a slip a ledger would get no payment.
+///
+/// # Errors
+/// `PARAMETER_RANGE`, `STORAGE`.
+pub fn check_tenants(node: &Node, filter: &Filter) -> Result<(), Refusal> {
+    let present = tenants::of(node.bundle().roster());
+    for tenant in filter.tenants().filter(|tenant| !present.contains(tenant)) {
+        if node.store.requests(tenant, None, 1)?.is_empty() {
+            let detail = format!("no client of the roster is of the tenant `{tenant}`, and it has no request here");
+            return Err(Refusal::new(Reason::ParameterRange).with("detail", detail));
+        }
+    }
+    Ok(())
+}
+
+impl NodeLog {
+    fn active_at(&mut self, at: UnixMillis, active: Digest) -> Result<Digest, Refusal> {
+        if self.activations.as_ref().is_none_or(|(as_of, _)| *as_of != active) {
+            let rows = self.node.store.bundles()?.into_iter();
+            // The first bundle has no certificate.
+            let first = |row: &tally_domain::ports::store::BundleRow| row.previous.is_none().then_some(UnixMillis(0));
+            let all =
+                rows.filter_map(|row| Some((first(&row).or(row.activated.map(|(_, at)| at))?, row.bundle.digest)));
+            self.activations = Some((active, all.collect()));
+        }
+        let before = self.activations.iter().flat_map(|(_, all)| all).filter(|(since, _)| *since <= at);
+        Ok(before.max_by_key(|(since, _)| *since).map_or(active, |(_, digest)| *digest))
+    }
+}
+
+/// Passes on a fault of the store. Any other refusal says that there is nothing to tell.
+fn unless_broken<T>(outcome: Result<T, Refusal>) -> Result<Option<T>, Refusal> {
+    match outcome {
+        Err(refusal) if matches!(refusal.reason, Reason::Storage | Reason::Tampered) => Err(refusal),
+        outcome => Ok(outcome.ok()),
+    }
+}
+
+impl Log for NodeLog {
+    fn leaves(&self, from: u64, limit: u32) -> Result<Vec<Vec<u8>>, Refusal> {
+        Ok(self.node.sinks.outbox.log_page(from, limit)?)
+    }
+
+    fn origin(&self, tenant: &Tenant, request: RequestId) -> Result<Option<RequestOrigin>, Refusal> {
+        Ok(self.node.sinks.outbox.origin(tenant, &request)?)
+    }
+
+    fn tenants_with(&self, request: RequestId) -> Result<Vec<Tenant>, Refusal> {
+        Ok(self.node.sinks.outbox.tenants_with(&request)?)
+    }
+
+    fn bundle(&mut self, digest: Option<Digest>, at: UnixMillis) -> Result<Option<Arc<Bundle>>, Refusal> {
+        let active = self.node.bundle();
+        let digest = digest.map_or_else(|| self.active_at(at, active.digest()), Ok)?;
+        if digest == active.digest() {
+            return Ok(Some(active));
+        }
+        if let Some((_, kept)) = self.bundles.iter().find(|(kept, _)| *kept == digest) {
+            return Ok(kept.clone());
+        }
+        let opened = unless_broken(bundle::reopened(&self.node, &digest))?;
+        self.bundles.truncate(BUNDLES_KEPT - 1);
+        self.bundles.insert(0, (digest, opened.clone()));
+        Ok(opened)
+    }
+
+    fn facts(&self, intent: &Intent, edition: Edition) -> Result<Option<Facts>, Refusal> {
+        let facts = content::attached(&self.node, intent, &intent.client).and_then(|whole| {
+            let intent = whole.as_ref().unwrap_or(intent);
+            self.node.with_key(&intent.key, |key| judge::decoded(edition, intent, key))
+        });
+        Ok(unless_broken(facts)?.map(|decoded| decoded.facts))
+    }
+
+    fn needs(&self, intent: &Intent, bundle: &Bundle, at: UnixMillis) -> Result<Vec<Need>, Refusal> {
+        let judged = unless_broken(judged(&self.node, intent, ApprovalInput::Silent, bundle, at))?.flatten();
+        Ok(match judged.map(|judged| judged.decision) {
+            Some(Decision::NeedsApproval(needs)) => needs,
+            _ => Vec::new(),
+        })
+    }
+
+    fn transaction_id(&self, tenant: &Tenant, request: RequestId) -> Result<Option<String>, Refusal> {
+        let Some(stored) = self.node.sinks.outbox.result(tenant, &request)? else { return Ok(None) };
+        let SignResult { signed_payload, transaction_id, .. } =
+            SignResult::decode(stored.as_slice()).map_err(|_| Reason::Tampered)?;
+        // Only the result of an EVM transaction is stored with its payload.
+        let of_evm = (!signed_payload.is_empty()).then(|| tally_chains::evm_transaction_hash(&signed_payload));
+        Ok(of_evm.or(Some(transaction_id).filter(|id| !id.is_empty())))
+    }
+
+    fn freeze_scope(&self, name: &FreezeName) -> Result<Option<Scope>, Refusal> {
+        Ok(self.node.sinks.outbox.freeze_scope(name)?)
+    }
+
+    fn owner(&self, key: &KeyName) -> Option<Tenant> {
+        self.node.with_key(key, |key| key.tenant().cloned())
+    }
+}

@@ -1,0 +1,142 @@
+//! NATS JetStream: an event counts as delivered when the stream has acknowledged that it is stored.
+
+use super::publisher::{ANSWER_MAX, Failure};
+use super::settings::{self, secret};
+use crate::config::Sink;
+use anyhow::{Context as _, anyhow, ensure};
+use async_nats::connection::State;
+use async_nats::jetstream::context::{Context, ContextBuilder, PublishError, PublishErrorKind};
+use async_nats::jetstream::message::PublishMessage;
+use async_nats::{Client, ConnectOptions, ServerAddr};
+use rustls::ClientConfig;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use tally_events::{Audience, CONTENT_TYPE, CloudEvent};
+use tokio::time::timeout;
+use zeroize::Zeroizing;
+
+/// How subjects begin where the configuration does not say.
+const SUBJECT: &str = "tally.events";
+
+/// In a subject, the place of the tenant where an event has none.
+const NO_TENANT: &str = "_";
+
+/// The servers of one cluster of NATS.
+pub(super) struct NatsSink {
+    servers: Vec<ServerAddr>,
+    subject: String,
+    tls: Option<ClientConfig>,
+    login: Login,
+}
+
+enum Login {
+    None,
+    Credentials(Zeroizing<String>),
+    Password(String, Zeroizing<String>),
+}
+
+/// One connection to them.
+pub(super) struct NatsLink<'a> {
+    sink: &'a NatsSink,
+    client: Client,
+    stream: Context,
+}
+
+impl NatsSink {
+    pub(super) fn new(sink: &Sink, urls: &str) -> anyhow::Result<Self> {
+        ensure!(!urls.contains('@'), "the URL has a user; give `user` and `password_file`, or `credentials_file`");
+        let all = || urls.split(',').map(str::trim);
+        let has_tls = all().all(|url| url.starts_with("tls://"));
+        let servers = all().map(|url| url.parse().ok().filter(|_| has_tls || url.starts_with("nats://")));
+        let servers = servers.collect::<Option<_>>();
+        let servers =
+            servers.context("the URL is tls://host:port or nats://host:port; several of one sort have `,` between")?;
+        ensure!(has_tls || sink.ca.is_none(), "`ca` is for a URL that begins with tls://");
+        let subject = sink.subject.clone().unwrap_or_else(|| SUBJECT.into());
+        let is_word =
+            |word: &str| !word.is_empty() && word.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c));
+        ensure!(subject.split('.').all(is_word), "`subject` is words with `.` between, such as {SUBJECT}");
+        let login = match (&sink.credentials_file, sink.user.clone().zip(sink.password_file.as_ref())) {
+            (Some(file), _) => Login::Credentials(secret(file, "credentials_file")?),
+            (None, Some((user, file))) => Login::Password(user, secret(file, "password_file")?),
+            (None, None) => Login::None,
+        };
+        let this = Self { servers, subject, tls: has_tls.then(|| settings::tls(sink)).transpose()?, login };
+        this.options().map(|_| this)
+    }
+
+    fn options(&self) -> anyhow::Result<ConnectOptions> {
+        let mut options = ConnectOptions::new().name("tallyd");
+        if let Some(tls) = &self.tls {
+            options = options.require_tls(true).tls_client_config(tls.clone());
+        }
+        Ok(match &self.login {
+            Login::None => options,
+            // The library's error may quote the file.
+            Login::Credentials(text) => options
+                .credentials(&format!("{}\n", text.as_str()))
+                .map_err(|_| anyhow!("`credentials_file` is no .creds file of NATS"))?,
+            Login::Password(user, password) => options.user_and_password(user.clone(), password.to_string()),
+        })
+    }
+
+    /// The library would connect again by itself and go on sending, so that later events overtake those that were lost
+    /// with the connection. Here it never does: the publisher begins anew at the first event without an acknowledgement.
+    pub(super) async fn link(&self) -> Result<NatsLink<'_>, Failure> {
+        let was_connected = Arc::new(AtomicBool::new(false));
+        let flag = was_connected.clone();
+        let options = self.options()?.reconnect_to_server_callback(move |_, _| {
+            let is_again = flag.load(Ordering::Relaxed);
+            async move { if is_again { std::future::pending().await } else { None } }
+        });
+        let connected = timeout(ANSWER_MAX, options.connect(self.servers.clone())).await;
+        let connected = connected.map_err(|_| anyhow!("NATS does not answer within {} s", ANSWER_MAX.as_secs()))?;
+        let client =
+            connected.map_err(|error| anyhow!("cannot connect to NATS: {}", error.to_string().escape_debug()))?;
+        was_connected.store(true, Ordering::Relaxed);
+        Ok(NatsLink { sink: self, stream: ContextBuilder::new().timeout(ANSWER_MAX).build(client.clone()), client })
+    }
+
+    /// `tally.events.acme.request.signed.v1`
+    fn subject_of(&self, event: &CloudEvent) -> String {
+        let tenant = match &event.audience {
+            Audience::Tenant(tenant) => tenant.as_str().replace('.', "_"),
+            Audience::Everyone | Audience::Unknown => NO_TENANT.into(),
+        };
+        format!("{}.{tenant}.{}", self.subject, event.kind.type_name().trim_start_matches("tally."))
+    }
+}
+
+impl NatsLink<'_> {
+    pub(super) fn is_lost(&self) -> bool {
+        self.client.connection_state() == State::Disconnected
+    }
+
+    /// Sends all, and then passes each to `stored` as the stream acknowledges it. A duplicate is a success.
+    pub(super) async fn send(&self, events: &[CloudEvent], mut stored: impl FnMut(&CloudEvent)) -> Result<(), Failure> {
+        let mut sent = Vec::with_capacity(events.len());
+        for event in events {
+            let message = PublishMessage::build().message_id(&event.id).header("Content-Type", CONTENT_TYPE);
+            let ack = self.stream.send_publish(self.sink.subject_of(event), message.payload(event.body().into())).await;
+            sent.push(ack.map_err(|error| self.fault(event, &error))?);
+        }
+        for (event, ack) in events.iter().zip(sent) {
+            ack.await.map_err(|error| self.fault(event, &error))?;
+            stored(event);
+        }
+        Ok(())
+    }
+
+    fn fault(&self, event: &CloudEvent, error: &PublishError) -> anyhow::Error {
+        let (subject, all) = (self.sink.subject_of(event), &self.sink.subject);
+        match error.kind() {
+            PublishErrorKind::StreamNotFound => {
+                anyhow!("no stream takes {subject}: make one with the subjects `{all}.>`")
+            }
+            PublishErrorKind::TimedOut => {
+                anyhow!("no acknowledgement for {subject}: is the server there, and may the user publish it?")
+            }
+            _ => anyhow!("NATS has not stored {subject}: {}", error.to_string().escape_debug()),
+        }
+    }
+}

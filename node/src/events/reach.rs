@@ -1,0 +1,110 @@
+//! Which addresses a webhook may be at. An operator names the URL, but others say what its name resolves to, and a node
+//! stands inside a network that outsiders must not reach through it.
+
+use anyhow::{Context as _, ensure};
+use ipnet::IpNet;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+const fn v4(a: u8, b: u8, c: u8, bits: u8) -> IpNet {
+    IpNet::new_assert(IpAddr::V4(Ipv4Addr::new(a, b, c, 0)), bits)
+}
+
+const fn v6(a: u16, b: u16, bits: u8) -> IpNet {
+    IpNet::new_assert(IpAddr::V6(Ipv6Addr::new(a, b, 0, 0, 0, 0, 0, 0)), bits)
+}
+
+/// What is not on the internet, by IANA's registries of special-purpose addresses, and multicast.
+const SPECIAL: [IpNet; 19] = [
+    v4(0, 0, 0, 8),
+    v4(10, 0, 0, 8),
+    v4(100, 64, 0, 10),
+    v4(127, 0, 0, 8),
+    v4(169, 254, 0, 16),
+    v4(172, 16, 0, 12),
+    v4(192, 0, 0, 24),
+    v4(192, 0, 2, 24),
+    v4(192, 88, 99, 24),
+    v4(192, 168, 0, 16),
+    v4(198, 18, 0, 15),
+    v4(198, 51, 100, 24),
+    v4(203, 0, 113, 24),
+    v4(224, 0, 0, 4),
+    v4(240, 0, 0, 4),
+    v6(0x2001, 0, 23),
+    v6(0x2001, 0xdb8, 32),
+    v6(0x2002, 0, 16),
+    v6(0x3fff, 0, 20),
+];
+
+/// All of IPv6 that is on the internet is in here.
+const GLOBAL: IpNet = v6(0x2000, 0, 3);
+
+/// Addresses of IPv4 behind a translator (RFC 6052).
+const NAT64: IpNet = v6(0x64, 0xff9b, 96);
+
+/// The addresses that one sink may be at.
+pub(super) struct Reach {
+    allowed: Vec<IpNet>,
+    /// Without TLS, only the networks that the operator has named are safe.
+    has_tls: bool,
+}
+
+impl Reach {
+    pub(super) fn new(allow: &[String], has_tls: bool) -> anyhow::Result<Self> {
+        let network = |text: &String| {
+            let read = text.parse().ok().or_else(|| text.parse::<IpAddr>().ok().map(IpNet::from));
+            read.with_context(|| format!("`allow`: `{text}` is no address, and no network such as 10.1.2.0/24"))
+        };
+        ensure!(has_tls || !allow.is_empty(), "use https://; http:// is only for the networks that `allow` names");
+        Ok(Self { allowed: allow.iter().map(network).collect::<Result<_, _>>()?, has_tls })
+    }
+
+    /// Refuses an address, and names the setting that would allow it.
+    pub(super) fn check(&self, address: IpAddr) -> anyhow::Result<()> {
+        let address = unwrapped(address);
+        if self.allowed.iter().any(|network| network.contains(&address)) {
+            return Ok(());
+        }
+        let is_public =
+            (address.is_ipv4() || GLOBAL.contains(&address)) && !SPECIAL.iter().any(|net| net.contains(&address));
+        let setting = IpNet::from(address);
+        ensure!(
+            is_public,
+            "{address} is a private address; if the sink is meant to be there, add \"{setting}\" to `allow`"
+        );
+        ensure!(self.has_tls, "{address} is not in `allow`, and http:// is only for those networks: use https://");
+        Ok(())
+    }
+}
+
+/// The address of IPv4 that one of IPv6 stands for.
+fn unwrapped(address: IpAddr) -> IpAddr {
+    match address {
+        IpAddr::V6(whole) if NAT64.contains(&address) => {
+            let [.., a, b, c, d] = whole.octets();
+            IpAddr::from([a, b, c, d])
+        }
+        other => other.to_canonical(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_public_and_allowed_addresses_pass_however_they_are_written() {
+        let passes = |reach: &Reach, address: &str| reach.check(address.parse().unwrap()).is_ok();
+        let usual = Reach::new(&[], true).unwrap();
+        let private = "0.0.0.0 10.0.0.1 100.127.255.255 127.0.0.2 169.254.1.1 172.31.0.1 192.168.1.1 198.19.0.1 224.0.0.1 \
+                       255.255.255.255 :: ::1 fe80::1 fd00::1 ff02::1 ::ffff:10.0.0.1 ::10.0.0.1 64:ff9b::7f00:1 \
+                       64:ff9b:1::1 2002:a00:1:: 2001::1 2001:db8::1";
+        private.split(' ').for_each(|address| assert!(!passes(&usual, address), "{address}"));
+        let public = "9.255.255.255 100.128.0.0 172.32.0.0 2001:200::1 2a00::1 ::ffff:11.0.0.1 64:ff9b::b00:1";
+        public.split(' ').for_each(|address| assert!(passes(&usual, address), "{address}"));
+        let plain = Reach::new(&["10.1.2.0/24".into(), "::1".into()], false).unwrap();
+        assert!(passes(&plain, "10.1.2.9") && passes(&plain, "::ffff:10.1.2.9") && passes(&plain, "::1"));
+        assert!(!passes(&plain, "10.1.3.9") && !passes(&plain, "11.0.0.1"));
+        assert!(Reach::new(&[], false).is_err() && Reach::new(&["intranet".into()], true).is_err());
+    }
+}

@@ -1,0 +1,122 @@
+//! A sink's configuration with its files read and checked. Nothing here connects to anybody.
+
+use super::http::{Format, HttpSink};
+use super::nats::NatsSink;
+use crate::config::{Sink, SinkKind};
+use anyhow::{Context as _, anyhow, ensure};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::{ClientConfig, RootCertStore};
+use std::io::Read as _;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+use std::sync::Arc;
+use tally_domain::{NodeName, SinkName};
+use tally_events::webhook::Secrets;
+use tally_events::{Filter, Kind, Since};
+use zeroize::Zeroizing;
+
+/// Largest file with a secret: a `.creds` file of NATS has a few kilobytes.
+const SECRET_MAX_BYTES: usize = 64 * 1024;
+
+/// One sink, ready to run.
+pub struct Settings {
+    pub(super) name: SinkName,
+    pub(super) kind: SinkKind,
+    pub(super) filter: Filter,
+    pub(super) since: Option<Since>,
+    /// `since` as it is written.
+    pub(super) since_text: String,
+    pub(super) target: Target,
+}
+
+/// Where events go.
+pub(super) enum Target {
+    Http(HttpSink),
+    Nats(Box<NatsSink>),
+}
+
+/// Checks a sink without starting it.
+///
+/// # Errors
+/// A sentence for the operator.
+pub fn check(sink: &Sink, node: &NodeName) -> anyhow::Result<()> {
+    Settings::read(sink, node).map(drop)
+}
+
+impl Settings {
+    pub(super) fn read(sink: &Sink, node: &NodeName) -> anyhow::Result<Self> {
+        let read = || {
+            let usual = if sink.kind.is_chat() { vec![Kind::Waiting.word().to_owned()] } else { Vec::new() };
+            let filter = Filter::new(sink.events.as_ref().unwrap_or(&usual), &sink.tenants)?;
+            let since = sink.since.as_deref().map(str::parse).transpose().context("`since`")?;
+            if let Some(Since::Cursor(of, _)) = &since {
+                ensure!(of == node, "`since`: the cursor is of {of}, and this is {node}; a moment works at every node");
+            }
+            anyhow::Ok(Self {
+                name: sink.name.clone(),
+                kind: sink.kind,
+                filter: filter.only_asked_here(sink.only_asked_here),
+                since,
+                since_text: sink.since.clone().unwrap_or_default(),
+                target: target(sink)?,
+            })
+        };
+        read().with_context(|| format!("[[sink]] `{}`", sink.name))
+    }
+}
+
+fn target(sink: &Sink) -> anyhow::Result<Target> {
+    let url = match &sink.url_file {
+        Some(file) => secret(file, "url_file")?,
+        None => Zeroizing::new(sink.url.clone().unwrap_or_default()),
+    };
+    let format = match sink.kind {
+        SinkKind::Nats => return NatsSink::new(sink, &url).map(|sink| Target::Nats(Box::new(sink))),
+        SinkKind::Slack => Format::Slack { details: sink.details },
+        SinkKind::Teams => Format::Teams { details: sink.details },
+        SinkKind::Webhook => {
+            let missing = || anyhow!(tally_events::EventsError::Secret).context("there is no `secret_file`");
+            let file = sink.secret_file.as_ref().ok_or_else(missing)?;
+            let secrets = Secrets::parse(&secret(file, "secret_file")?);
+            Format::Webhook(secrets.with_context(|| format!("`secret_file` {}", file.display()))?)
+        }
+    };
+    HttpSink::new(sink, &url, format).map(Target::Http)
+}
+
+/// The text of a file that only its owner may read, as editors save it and without space around it.
+pub(super) fn secret(file: &Path, field: &str) -> anyhow::Result<Zeroizing<String>> {
+    let shown = file.display();
+    let unreadable = || format!("`{field}`: cannot read {shown}");
+    let opened = std::fs::File::open(file).with_context(unreadable)?;
+    let is_private = opened.metadata().with_context(unreadable)?.permissions().mode() & 0o077 == 0;
+    ensure!(is_private, "`{field}`: {shown} holds a secret but others can read it; run: chmod 0400 {shown}");
+    let mut bytes = Zeroizing::new(Vec::with_capacity(SECRET_MAX_BYTES + 1));
+    opened.take(SECRET_MAX_BYTES as u64 + 1).read_to_end(&mut bytes).with_context(unreadable)?;
+    ensure!(bytes.len() <= SECRET_MAX_BYTES, "`{field}`: {shown} is too large for a secret; correct the path");
+    // The error would quote a byte.
+    let text =
+        tally_domain::text::read(&bytes).map_err(|_| anyhow!("`{field}`: {shown} is no text; save it as UTF-8"))?;
+    ensure!(!text.trim().is_empty(), "`{field}`: {shown} is empty");
+    Ok(Zeroizing::new(text.trim().to_owned()))
+}
+
+/// TLS that trusts the authorities in the sink's `ca`, or else those of the system.
+pub(super) fn tls(sink: &Sink) -> anyhow::Result<ClientConfig> {
+    let authorities: Vec<_> = match &sink.ca {
+        Some(file) => CertificateDer::pem_file_iter(file)
+            .and_then(Iterator::collect)
+            .with_context(|| format!("`ca`: cannot read the certificates in {}", file.display()))?,
+        None => rustls_native_certs::load_native_certs().certs,
+    };
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(authorities);
+    ensure!(
+        !roots.is_empty(),
+        "no authority to trust: name a PEM file as `ca`, or install the package ca-certificates"
+    );
+    let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
+    let builder = builder.with_safe_default_protocol_versions().context("no version of TLS")?;
+    Ok(builder.with_root_certificates(roots).with_no_client_auth())
+}

@@ -1,0 +1,85 @@
+//! The sinks of events that run, and how each one fares.
+
+use crate::config::SinkKind;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread::JoinHandle;
+use tally_domain::ports::store::Outbox;
+use tally_domain::{SinkName, UnixMillis};
+use tally_events::Position;
+use tokio::sync::watch;
+
+/// All sinks.
+pub struct Sinks {
+    /// Their own way to the store.
+    pub outbox: Arc<dyn Outbox>,
+    running: Mutex<Vec<Running>>,
+}
+
+/// A sink's thread.
+pub struct Running {
+    /// What the thread last said.
+    pub progress: watch::Receiver<Progress>,
+    /// Tells it to stop.
+    pub stop: watch::Sender<bool>,
+    /// The thread.
+    pub thread: JoinHandle<()>,
+}
+
+/// How a sink fares.
+#[derive(Debug, Clone)]
+pub struct Progress {
+    /// The sink.
+    pub name: SinkName,
+    /// Its kind.
+    pub kind: SinkKind,
+    /// The first event that it has not acknowledged.
+    pub next: Position,
+    /// The time of that event, if there is one.
+    pub oldest: Option<UnixMillis>,
+    /// What is wrong with it.
+    pub trouble: Option<Trouble>,
+}
+
+/// A sink that fails.
+#[derive(Debug, Clone)]
+pub struct Trouble {
+    /// Since when it has only failed.
+    pub since: UnixMillis,
+    /// The last fault, for the operator. It has neither the path of the URL nor the body of an answer.
+    pub fault: String,
+    /// When it is tried again; `None` if it is paused until the next reload or start.
+    pub next_try: Option<UnixMillis>,
+}
+
+impl Sinks {
+    /// None runs yet.
+    pub fn new(outbox: Arc<dyn Outbox>) -> Self {
+        Self { outbox, running: Mutex::default() }
+    }
+
+    /// How each one fares, in the order of the configuration.
+    pub fn progress(&self) -> Vec<Progress> {
+        let of = |sink: &Running| {
+            let progress = sink.progress.borrow().clone();
+            let since = progress.oldest.unwrap_or_else(crate::clock::now);
+            let crashed =
+                || Trouble { since, fault: "its thread has crashed; see the node's log".into(), next_try: None };
+            Progress { trouble: sink.thread.is_finished().then(crashed).or(progress.trouble), ..progress }
+        };
+        self.running().iter().map(of).collect()
+    }
+
+    /// Adds one that has started.
+    pub fn add(&self, sink: Running) {
+        self.running().push(sink);
+    }
+
+    /// Takes all out, to stop them.
+    pub fn take(&self) -> Vec<Running> {
+        std::mem::take(&mut self.running())
+    }
+
+    fn running(&self) -> MutexGuard<'_, Vec<Running>> {
+        self.running.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

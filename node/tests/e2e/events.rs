@@ -1,0 +1,285 @@
+//! What happens in a cluster reaches a webhook, NATS, two chats and the command line, the same at each.
+
+mod faults;
+
+use crate::freezes::{freeze, unfreeze};
+use crate::harness::admins::{self, ALICE, BOB, TIGHTER};
+use crate::harness::cards::{self, CANARY};
+use crate::harness::certs::write_secret;
+use crate::harness::cluster::{Cluster, Makeup, VENDOR};
+use crate::harness::orders::*;
+use crate::harness::people::{approves, asked, done, holds, says};
+use crate::harness::sinks::{self, Nats, Receiver, SECRET, eventually, from_the_beginning};
+use crate::harness::{ports, released, stock, vault};
+use serde_json::{Value, json};
+use std::io::{BufRead as _, BufReader};
+use std::process::{Command, Stdio};
+use tally_client::{Client, EventQuery, Order};
+use tally_domain::approval::Verdict;
+use tally_domain::{Purpose, Reason, RequestId, Scheme, Scope};
+
+const LIMITS: &str = "[[limit]]\nid = \"hot-day\"\nkey = \"hot\"\nasset = \"USDC\"\nmax = \"1_000\"\nper = \"24h\"\n";
+
+/// What a client says in its own words.
+const NOTE: &str = "invoice-of-<!channel>";
+const MESSAGE: &str = "a message that may be a credential";
+
+/// The name of a payee, which admins write.
+const PAYEE: &str = "<https://example.com|Paper & Ink>";
+
+const USDC_UNIT: u128 = 1_000_000;
+
+fn pay(name: &str, nonce: u64, whole: u128) -> Order {
+    Order::sign_evm(key(name), "eip155:1", usdc(1, nonce, whole * USDC_UNIT)).note(NOTE)
+}
+
+fn chat(cluster: &Cluster, receiver: &Receiver, i: usize, kind: &str, more: &str) -> String {
+    write_secret(&cluster.nodes[i].dir.join(kind), format!("\u{feff}{}?sig=1\r\n", receiver.url(kind)).as_bytes());
+    format!(
+        "[[sink]]\nname = \"{kind}\"\nkind = \"{kind}\"\nurl_file = \"{kind}\"\nca = \"../ca.pem\"\nallow = [\"127.0.0.1\"]\n\
+         tenants = [\"acme\"]\n{more}\n"
+    )
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn what_happens_reaches_every_sink_in_order_and_without_secrets() {
+    let mut cluster = Cluster::prepare_as(Makeup { signers: 3, witnesses: 0, limits: Some(LIMITS) });
+    std::fs::write(cluster.dir.path().join("policy/lists/vendors.txt"), format!("{VENDOR} = {PAYEE}\n")).unwrap();
+    std::fs::write(cluster.dir.path().join("policy/bundle.toml"), "version = 1\nedition = 2\n").unwrap();
+    cluster.of_tenant("stranger", "other", "[]");
+    let first = admins::sign_first(&cluster, 24 * 3_600_000);
+    let receiver = Receiver::start(Some(&cluster.authority.issue("spiffe://test/receiver"))).await;
+    let nats = Nats::start(&cluster).await;
+    nats.make_stream().await;
+    let all = "since = \"beginning\"\nevents = [\"*\", \"kek.used\", \"domain.used\"]";
+    let at_first = [
+        receiver.webhook("all", all),
+        nats.sink(all),
+        receiver.webhook("other", "tenants = [\"other\"]"),
+        chat(&cluster, &receiver, 0, "slack", "details = true\nonly_asked_here = true"),
+    ];
+    sinks::configure(&cluster, 0, &at_first.concat());
+    let at_second =
+        [chat(&cluster, &receiver, 1, "teams", ""), chat(&cluster, &receiver, 1, "slack", "only_asked_here = true")];
+    sinks::configure(&cluster, 1, &at_second.concat());
+    (0..3).for_each(|i| cluster.launch(i, &[]));
+    cluster.all_serving().await;
+
+    let (approved, hash) = requests_take_each_way(&cluster, &receiver).await;
+    let token = the_rest_happens(&cluster, &first).await;
+    let told = sinks::read(&cluster, 0, from_the_beginning(&["*", "kek.used", "domain.used"])).await;
+    let last = told.last().unwrap();
+    // Under another bundle than most of them were sent under: a replay has the same bytes.
+    assert_eq!(receiver.up_to("all", last).await[..told.len()], told);
+    assert!(receiver.got("all").iter().all(|one| one.verifies(SECRET) && one.header("webhook-id") == one.json()["id"]));
+    let (subjects, bodies): (Vec<_>, Vec<_>) = nats.up_to(last).await.into_iter().unzip();
+    assert_eq!(bodies, told);
+    assert!(
+        ["acme.request.signed.v1", "_.bundle.activated.v1"]
+            .iter()
+            .all(|end| subjects.contains(&format!("tally.events.{end}")))
+    );
+    let kinds = "request.asked request.permitted request.waiting request.approved request.rejected request.cancelled \
+                 request.expired request.refused request.signed limit.nearly_used limit.reached freeze.set freeze.lifted \
+                 bundle.proposed bundle.activated key.created kek.changed kek.used domain.changed domain.used node.started";
+    sinks::assert_told(&cluster, 0, &kinds.split(' ').collect::<Vec<_>>()).await;
+    for secret in [CANARY, &token, NOTE, MESSAGE, &hex::encode(MESSAGE), "app=ledger"] {
+        assert!(told.iter().all(|event| !event.contains(secret)), "{secret}");
+    }
+    let others = receiver.up_to("other", last).await;
+    assert!(others.iter().all(|event| !event.contains("acme") && !event.contains("\"hot\"")), "{others:?}");
+
+    a_payment_tells_its_story_at_every_node(&cluster, approved, &hash).await;
+    a_replay_calls_nobody_to_what_is_over(&cluster, &receiver).await;
+    the_command_line_reads_from_any_place(&cluster, &told).await;
+    the_example_receiver_takes_a_replay(&cluster, &told).await;
+}
+
+/// Gives the request that persons have approved, and its transaction's hash.
+async fn requests_take_each_way(cluster: &Cluster, receiver: &Receiver) -> (RequestId, String) {
+    let client = cluster.at(0);
+    create_hot(&client).await;
+    create_fast(&client).await;
+    create(&client, "cold", Scheme::EcdsaSecp256k1, Purpose::Transaction).await;
+    let sign = async |order| client.sign(&client.seal(order).unwrap()).await;
+    let expires = asked(&client, pay("cold", 9, 2_000).valid_for(8_000)).await.request_id();
+    sign(pay("hot", 0, 850)).await.unwrap();
+    assert_eq!(reason(sign(pay("hot", 1, 200)).await), Reason::VelocityLimit);
+    assert_eq!(reason(sign(pay("hot", 1, 5_000)).await), Reason::PolicyDenied);
+    sign(Order::sign_message(key("fast"), MESSAGE.into())).await.unwrap();
+
+    let large = asked(&client, pay("cold", 0, 2_500)).await;
+    let id = large.request_id();
+    chats_call_persons_and_link_nowhere(receiver, id).await;
+    approves(&client, id, "alice").await.unwrap();
+    assert_eq!(reason(client.sign(&large).await), Reason::ApprovalsRequired);
+    approves(&client, id, "dora").await.unwrap();
+    let hash = tally_chains::evm_transaction_hash(&done(cluster, 0, id).await.signed_payload);
+    assert_eq!(reason(sign(pay("cold", 0, 2_501).request_id(id)).await), Reason::RequestIdConflict);
+
+    let rejected = asked(&client, pay("cold", 1, 2_600)).await.request_id();
+    holds(cluster, 0, rejected, 0).await;
+    says(&client, rejected, "bob", Verdict::Reject).await.unwrap();
+    client.cancel_request(asked(&client, pay("cold", 2, 2_700)).await.request_id()).await.unwrap();
+    let has_expired =
+        async || story(cluster, 0, expires).await.into_iter().find(|event| event["type"] == "tally.request.expired.v1");
+    assert_eq!(eventually("a request expires", has_expired).await["data"]["movements"][0]["amount"], "2000");
+    (id, hash)
+}
+
+/// Gives a card's token.
+async fn the_rest_happens(cluster: &Cluster, first: &admins::Signed) -> String {
+    let client: &Client = &cluster.at(0);
+    vault::create_kek(client, "vault", 0).await.unwrap();
+    vault::wrap(client, "vault", MESSAGE.as_bytes()).await.unwrap();
+    cards::make_domain(client, &cards::spec("cards", cards::hybrid())).await.unwrap();
+    let token = cards::tokenize(client, "cards", CANARY).await.unwrap().token;
+    assert_eq!(cards::reveal(client, "cards", &token).await.unwrap(), CANARY);
+    cards::change(client, "cards", tally_tokenization::DomainChange::Suspend).await.unwrap();
+    let scope = Scope::Key(key("hot"));
+    unfreeze(client, &scope, &[&freeze(client, &scope).await.unwrap()]).await.unwrap();
+    let tighter = first.next(2, TIGHTER, &[ALICE, BOB]);
+    admins::propose(client, &tighter).await.unwrap();
+    admins::decides_by(cluster, 0, &tighter).await;
+    token.as_str().to_owned()
+}
+
+async fn story(cluster: &Cluster, i: usize, id: RequestId) -> Vec<Value> {
+    let all = sinks::read(cluster, i, from_the_beginning(&["request"])).await;
+    all.iter()
+        .map(|event| event.parse::<Value>().unwrap())
+        .filter(|event| event["subject"] == format!("acme/{id}"))
+        .collect()
+}
+
+async fn a_payment_tells_its_story_at_every_node(cluster: &Cluster, id: RequestId, hash: &str) {
+    let own = story(cluster, 0, id).await;
+    let types: Vec<_> = own.iter().map(|event| event["type"].as_str().unwrap().split('.').nth(2).unwrap()).collect();
+    assert_eq!(types, ["asked", "waiting", "approved", "approved", "permitted", "signed"]);
+    assert_eq!(own[1]["data"]["needs"], json!([[{ "rule": "payouts-large", "groups": { "treasury": 1, "risk": 1 } }]]));
+    for i in 0..3 {
+        let signed = story(cluster, i, id).await.pop().unwrap();
+        let data = &signed["data"];
+        assert_eq!((&signed["occurrence"], &data["transaction_id"]), (&own[5]["occurrence"], &json!(hash)));
+        assert_eq!(data["origin"], if i == 0 { "client" } else { "peer" });
+        let paid = &data["movements"][0];
+        assert_eq!(
+            [&paid["amount"], &paid["units"], &paid["asset"], &paid["to"]],
+            ["2500", "2500000000", "USDC", VENDOR]
+        );
+        // This one has only heard of a signature that two others made, or was one of them.
+        let message = sinks::read(cluster, i, from_the_beginning(&["request.signed"])).await;
+        assert!(message.iter().any(|event| event.contains("\"content\":\"message\"")), "node {i}");
+    }
+    let limits = sinks::read(cluster, 0, from_the_beginning(&["limit"])).await;
+    let limits: Vec<Value> = limits.iter().map(|event| event.parse().unwrap()).collect();
+    assert_eq!(
+        (&limits[0]["type"], &limits[0]["data"]["used_percent"]),
+        (&json!("tally.limit.nearly_used.v1"), &json!(85))
+    );
+    assert!(
+        limits[1]["type"] == "tally.limit.reached.v1" && limits[1]["data"]["room_at"].is_string() && limits.len() == 2
+    );
+}
+
+async fn chats_call_persons_and_link_nowhere(receiver: &Receiver, id: RequestId) {
+    let command = format!("tally approve {id} --key");
+    let of = async |chat| {
+        eventually(chat, async || receiver.got(chat).into_iter().find(|one| one.body.contains(&command))).await
+    };
+    let (slack, teams) = (of("slack").await.json(), of("teams").await.json());
+    assert_eq!(
+        receiver.got("slack").iter().filter(|one| one.body.contains(&command)).count(),
+        1,
+        "of two nodes one tells"
+    );
+    let section = &slack["blocks"][0]["text"];
+    assert_eq!([&slack["text"], &section["type"]], ["A payment waits for you", "plain_text"]);
+    let text = section["text"].as_str().unwrap();
+    assert!(text.contains("2500 USDC") && text.contains("1 of treasury and 1 of risk"), "{text}");
+    assert!(text.contains("(&lt;https://example.com|Paper &amp; Ink&gt;)"), "{text}");
+    let card = &teams["attachments"][0];
+    assert_eq!(
+        [&card["contentType"], &card["content"]["type"]],
+        ["application/vnd.microsoft.card.adaptive", "AdaptiveCard"]
+    );
+    let all = teams.to_string();
+    assert!(!all.contains("2500 USDC") && !all.contains("http") && !all.contains("Action"), "{all}");
+    let times: Vec<_> = receiver.got("slack").iter().map(|one| one.at).collect();
+    assert!(times.windows(2).all(|pair| (pair[1] - pair[0]).as_millis() >= 1_000), "Slack takes one a second");
+}
+
+async fn a_replay_calls_nobody_to_what_is_over(cluster: &Cluster, receiver: &Receiver) {
+    let before = receiver.got("teams").len();
+    let config = std::fs::read_to_string(cluster.nodes[1].dir.join("node.toml")).unwrap();
+    let again = "kind = \"teams\"\nsince = 2026-01-01\nevents = [\"request.waiting\", \"freeze\"]";
+    std::fs::write(cluster.nodes[1].dir.join("node.toml"), config.replace("kind = \"teams\"", again)).unwrap();
+    cluster.hang_up(1);
+    let told = receiver.at_least("teams", before + 2).await.split_off(before);
+    assert!(told[0].body.contains("freeze.set hot") && told[1].body.contains("freeze.lifted hot"), "{}", told[0].body);
+}
+
+fn tally(cluster: &Cluster, client: &str, words: &str) -> Command {
+    let mut command = Command::new(released::todays("tally"));
+    command
+        .arg("events")
+        .args(words.split(' '))
+        .env("TALLY_PROFILE", cluster.dir.path().join(client).join("profile.toml"));
+    command
+}
+
+async fn the_command_line_reads_from_any_place(cluster: &Cluster, told: &[String]) {
+    let lines = |words: &str| {
+        let output = tally(cluster, "payouts-1", words).output().unwrap();
+        assert!(output.status.success(), "{}", stock::said(&output));
+        String::from_utf8(output.stdout).unwrap().lines().map(str::to_owned).collect::<Vec<_>>()
+    };
+    let every = "--type * --type kek.used --type domain.used";
+    // Behind `asked`, which shares its leaf with the verdict.
+    let at = told.iter().position(|event| event.contains("tally.request.asked.v1")).unwrap();
+    let cursor = told[at].parse::<Value>().unwrap()["cursor"].as_str().unwrap().to_owned();
+    assert_eq!(lines(&format!("--json --since {cursor} --count 9 {every}")), told[at + 1..at + 10]);
+    assert!(lines("--node node-2 --type freeze")[0].contains(" freeze.set hot; "));
+    let mut follower = tally(cluster, "payouts-1", "--json --follow --since 1h --type freeze.set --count 2");
+    let mut follower = follower.stdout(Stdio::piped()).spawn().unwrap();
+    let mut printed = BufReader::new(follower.stdout.take().unwrap()).lines();
+    assert!(printed.next().unwrap().unwrap().contains("\"scope\":\"key\""));
+    freeze(&cluster.at(2), &Scope::All).await.unwrap();
+    assert!(printed.next().unwrap().unwrap().contains("\"scope\":\"all\"") && follower.wait().unwrap().success());
+    for (client, words, code) in [
+        ("reader", "--json", 3),
+        ("payouts-1", "--type signed", 2),
+        ("payouts-1", "--tenant acmee", 1),
+        ("payouts-1", "--since yesterday", 2),
+    ] {
+        assert_eq!(tally(cluster, client, words).output().unwrap().status.code(), Some(code), "{words}");
+    }
+    for since in ["node-2/0", "node-1/999999"] {
+        let query = EventQuery { since: since.into(), ..EventQuery::default() };
+        assert_eq!(
+            reason(cluster.at(0).read_events(query, |_| std::ops::ControlFlow::Break(())).await),
+            Reason::ParameterRange
+        );
+    }
+}
+
+/// The example checks with the specification's library for Python.
+async fn the_example_receiver_takes_a_replay(cluster: &Cluster, told: &[String]) {
+    let (port, printed) = (ports::free(), cluster.dir.path().join("received"));
+    let mut example = tokio::process::Command::new(stock::events());
+    example.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/events/receiver.py"));
+    example.args(["--port", &port.to_string(), "--secret-file"]).arg(cluster.nodes[0].dir.join("secret"));
+    let _example = example.stdout(std::fs::File::create(&printed).unwrap()).kill_on_drop(true).spawn().unwrap();
+    let sink = format!(
+        "[[sink]]\nname = \"example\"\nkind = \"webhook\"\nurl = \"http://localhost:{port}\"\nallow = [\"127.0.0.1\", \"::1\"]\n\
+         secret_file = \"secret\"\ntenants = [\"acme\"]\nevents = [\"bundle\"]\nsince = \"2026-01-01\"\n"
+    );
+    sinks::configure(cluster, 0, &sink);
+    cluster.hang_up(0);
+    let bundles = told.iter().filter(|event| event.contains("\"tally.bundle.")).map(|event| event.parse().unwrap());
+    let bundles: Vec<Value> = bundles.collect();
+    let received = || {
+        std::fs::read_to_string(&printed).unwrap().lines().filter_map(|line| line.parse().ok()).collect::<Vec<Value>>()
+    };
+    eventually("the example prints", async || (received() == bundles).then_some(())).await;
+}

@@ -1,0 +1,163 @@
+//! `sources.toml`: the services whose signed statements rules may read, such as a risk engine.
+
+use super::doubts::Doubts;
+use super::reading::{self, NAME_FORM, Source as File};
+use crate::error::{BundleError, Problem};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::str::FromStr;
+use tally_domain::dsse::VerifyingKey;
+use tally_domain::source::SOURCES_MAX;
+use tally_domain::{Edition, ModelName, SourceName, VerdictName};
+use toml::Spanned;
+
+/// Most keys of a source: the one in use and the next, at two sites. A node may try each.
+const KEYS_MAX: usize = 4;
+
+const SOURCE_FORM: &str = "a-z, 0-9 and `_`, a letter first, and no word of Cedar or of the context such as `tx`";
+const KEY_FORM: &str = "`ed25519:` and 64 hex digits, or `p256:` and 66, as `tally keyfile new` prints it";
+
+/// Words of Cedar, and the records that contexts have.
+const TAKEN: [&str; 25] = [
+    "true",
+    "false",
+    "if",
+    "then",
+    "else",
+    "in",
+    "is",
+    "like",
+    "has",
+    "now",
+    "tx",
+    "allowance",
+    "typed",
+    "payment",
+    "message",
+    "opaque",
+    "raw",
+    "spec",
+    "key",
+    "shares",
+    "wrap",
+    "kek",
+    "token",
+    "domain",
+    "freeze",
+];
+
+/// The sources by name.
+pub(crate) type Sources = BTreeMap<SourceName, StatementSource>;
+
+/// One source.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct StatementSource {
+    /// By their text.
+    pub(crate) keys: BTreeMap<String, VerifyingKey>,
+    pub(crate) models: BTreeSet<ModelName>,
+    /// If its statements have a score: the highest.
+    pub(crate) max_score: Option<u32>,
+    /// Empty if its statements have no verdict.
+    pub(crate) verdicts: BTreeSet<VerdictName>,
+}
+
+#[derive(serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+struct SourcesToml {
+    #[serde(default)]
+    source: Vec<SourceToml>,
+}
+
+#[derive(serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+struct SourceToml {
+    name: Spanned<String>,
+    keys: Spanned<Vec<Spanned<String>>>,
+    models: Spanned<Vec<Spanned<String>>>,
+    max_score: Option<u32>,
+    #[serde(default)]
+    verdicts: Vec<Spanned<String>>,
+}
+
+/// Reads the file. `others` are the keys of the roster: with one of a client's, the client could vouch for itself.
+pub(crate) fn load(file: &str, text: &str, others: &BTreeSet<String>, doubts: &Doubts) -> Result<Sources, BundleError> {
+    if doubts.edition() < Edition::Two {
+        return Err(BundleError::whole(file, Problem::LaterEdition { what: "this file" }));
+    }
+    let (rows, file) = (reading::toml::<SourcesToml>(file, text)?.source, File { file, text });
+    if let Some(row) = rows.get(SOURCES_MAX) {
+        return Err(file.error(&row.name, Problem::TooLarge { what: "the number of sources", limit: SOURCES_MAX }));
+    }
+    let mut sources = Sources::new();
+    for row in &rows {
+        let name = file.value(&row.name, "name of a source", SOURCE_FORM, source_name)?;
+        if sources.insert(name.clone(), source(&file, row, others)?).is_some() {
+            return Err(file.error(&row.name, Problem::Duplicate { what: "source", value: name.to_string() }));
+        }
+    }
+    Ok(sources)
+}
+
+fn source_name(text: &str) -> Option<SourceName> {
+    let is_word = text.starts_with(|c: char| c.is_ascii_lowercase())
+        && text.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'_');
+    SourceName::parse(text).ok().filter(|_| is_word && !TAKEN.contains(&text))
+}
+
+fn source(file: &File<'_>, row: &SourceToml, others: &BTreeSet<String>) -> Result<StatementSource, BundleError> {
+    let lacks = |what, want| Problem::Value { what, given: row.name.get_ref().clone(), want };
+    if !(1..=KEYS_MAX).contains(&row.keys.get_ref().len()) {
+        return Err(file.error(&row.keys, lacks("source", "1 to 4 `keys`")));
+    }
+    if row.models.get_ref().is_empty() {
+        return Err(file.error(&row.models, lacks("source", "one of `models` at least")));
+    }
+    if row.max_score.is_none() && row.verdicts.is_empty() {
+        return Err(file.error(&row.name, lacks("source", "`max_score`, `verdicts` or both: what its statements say")));
+    }
+    let mut keys = BTreeMap::new();
+    for given in row.keys.get_ref() {
+        let key = file.value(given, "public key", KEY_FORM, |text| VerifyingKey::parse(text).ok())?;
+        if others.contains(given.get_ref()) {
+            let want = "a key of the source's own; roster.toml has this one";
+            return Err(file.error(given, Problem::Value { what: "public key", given: key.to_string(), want }));
+        }
+        keys.insert(key.to_string(), key);
+    }
+    let (models, verdicts) = (names(file, row.models.get_ref(), "model")?, names(file, &row.verdicts, "verdict")?);
+    Ok(StatementSource { keys, models, max_score: row.max_score, verdicts })
+}
+
+fn names<T: FromStr + Ord>(
+    file: &File<'_>,
+    given: &[Spanned<String>],
+    what: &'static str,
+) -> Result<BTreeSet<T>, BundleError> {
+    given.iter().map(|one| file.value(one, what, NAME_FORM, |text| text.parse().ok())).collect()
+}
+
+impl StatementSource {
+    /// The type of its record in Cedar's schema.
+    pub(crate) fn record_type(&self) -> String {
+        let score = if self.max_score.is_some() { ", score: Long" } else { "" };
+        let verdict = if self.verdicts.is_empty() { "" } else { ", verdict: String" };
+        format!("{{ model: String{score}{verdict} }}")
+    }
+
+    /// Whether every statement that counts for this source counts for `other` too, and says the same there.
+    pub(crate) fn is_within(&self, other: &Self) -> bool {
+        self.keys.keys().all(|key| other.keys.contains_key(key))
+            && self.models.is_subset(&other.models)
+            && (self.max_score, &self.verdicts) == (other.max_score, &other.verdicts)
+    }
+}
+
+impl fmt::Display for StatementSource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let keys = self.keys.keys().map(|key| format!("key {key}"));
+        let models = self.models.iter().map(|model| format!("model {model}"));
+        let score = self.max_score.map(|most| format!("scores up to {most}"));
+        let verdicts = self.verdicts.iter().map(|verdict| format!("verdict {verdict}"));
+        f.write_str(&keys.chain(models).chain(score).chain(verdicts).collect::<Vec<_>>().join(", "))
+    }
+}

@@ -1,0 +1,56 @@
+//! What sources say in a case: `statements = { risk = { score = 12 } }`.
+
+use super::{Asked, CaseToml, Reader};
+use crate::bundle::NAME_FORM;
+use crate::error::{BundleError, Problem};
+use tally_domain::source::SourceStatement;
+use tally_domain::{Digest, UnixMillis};
+use toml::Spanned;
+
+#[derive(serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct StatementToml {
+    score: Option<u32>,
+    verdict: Option<Spanned<String>>,
+    /// Without it, the first that the bundle admits.
+    model: Option<Spanned<String>>,
+}
+
+impl Reader<'_> {
+    pub(super) fn statements(&self, row: &CaseToml, asked: &Asked) -> Result<Vec<SourceStatement>, BundleError> {
+        if let Some(name) = row.statements.keys().next().filter(|_| !matches!(asked, Asked::Sign(_))) {
+            return Err(self.unknown(name, "source", "only requests to sign have statements"));
+        }
+        row.statements.iter().map(|(name, said)| self.statement(name, said)).collect()
+    }
+
+    fn statement(&self, name: &Spanned<String>, row: &StatementToml) -> Result<SourceStatement, BundleError> {
+        let unknown = || self.unknown(name, "source", "sources are those of sources.toml");
+        let mut sources = self.bundle.sources.iter();
+        let (known, source) = sources.find(|(known, _)| known.as_str() == name.get_ref()).ok_or_else(unknown)?;
+        let model = match &row.model {
+            Some(given) => self.source.value(given, "model", NAME_FORM, |text| text.parse().ok())?,
+            None => source.models.first().ok_or_else(unknown)?.clone(),
+        };
+        let verdict = row.verdict.as_ref().map(|given| {
+            let known = source.verdicts.iter().find(|known| known.as_str() == given.get_ref()).cloned();
+            known.ok_or_else(|| self.unknown(given, "verdict", "see sources.toml"))
+        });
+        let has_score = source.max_score.zip(row.score).is_some_and(|(most, score)| score <= most);
+        if has_score != (source.max_score.is_some() || row.score.is_some())
+            || verdict.is_some() == source.verdicts.is_empty()
+        {
+            let want =
+                "the `score` up to `max_score` and the `verdict` that sources.toml has for it; for a missing one, none";
+            return Err(self.source.error(name, Problem::Value { what: "statement", given: known.to_string(), want }));
+        }
+        Ok(SourceStatement {
+            source: known.clone(),
+            subject: Digest([0; 32]),
+            model,
+            score: row.score,
+            verdict: verdict.transpose()?,
+            expires_at: UnixMillis(u64::MAX),
+        })
+    }
+}

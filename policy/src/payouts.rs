@@ -1,0 +1,67 @@
+//! What a request pays and to whom, in one form for all chains and for banks: for ledgers and notices, not for rules.
+
+use crate::bundle::Bundle;
+use crate::summary::{exact, plain};
+use tally_domain::facts::{Amount, AssetRef, Authorization, Facts};
+
+/// One payment.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Payout {
+    /// The symbol that `assets.toml` gives the asset, or a currency's code.
+    pub asset: Option<String>,
+    /// In whole units of it, exactly.
+    pub amount: Option<String>,
+    /// The token's contract or mint; `None` for a native coin or a currency.
+    pub contract: Option<String>,
+    /// The number of the piece, of an asset that is counted by pieces.
+    pub item: Option<String>,
+    /// In smallest units.
+    pub units: Amount,
+    /// The address or account.
+    pub to: String,
+    /// The name that a list gives it.
+    pub payee: Option<String>,
+}
+
+/// All that leaves by a request. Change, fees and allowances are not among it.
+pub fn payouts(bundle: &Bundle, facts: &Facts) -> Vec<Payout> {
+    let payee = |to: &str| bundle.name_of(to).map(plain);
+    let on_chain = |asset: &AssetRef, amount: Amount, to: &str| {
+        let counted = bundle.assets.counted(facts.chain(), asset, amount);
+        Payout {
+            asset: counted.as_ref().map(|counted| counted.asset.symbol.clone()),
+            amount: counted.as_ref().map(|counted| exact(&counted.amount, counted.asset.decimals)),
+            contract: asset.contract().map(str::to_owned),
+            item: counted.as_ref().map(|counted| counted.item.clone()).filter(|item| !item.is_empty()),
+            units: counted.map_or(amount, |counted| counted.amount),
+            to: to.into(),
+            payee: payee(to),
+        }
+    };
+    match facts {
+        Facts::Transaction(tx) => tx.movements.iter().map(|one| on_chain(&one.asset, one.amount, &one.to)).collect(),
+        Facts::Spend(spend) => {
+            spend.payouts.iter().map(|one| on_chain(&one.asset, u128::from(one.amount).into(), &one.to)).collect()
+        }
+        Facts::TypedData(typed) => match typed.authorization.as_deref() {
+            Some(Authorization::Transfer { movement, .. }) => {
+                vec![on_chain(&movement.asset, movement.amount, &movement.to)]
+            }
+            _ => Vec::new(),
+        },
+        Facts::Payment(file) => {
+            let transfers = file.blocks.iter().flat_map(|block| &block.transfers);
+            let each = transfers.map(|one| Payout {
+                asset: Some(file.currency.code().into()),
+                amount: Some(file.currency.units(&one.amount)),
+                contract: None,
+                item: None,
+                units: one.amount,
+                to: one.creditor.to_string(),
+                payee: payee(one.creditor.as_str()),
+            });
+            each.collect()
+        }
+        Facts::Message(_) | Facts::AddressProof(_) | Facts::Raw(_) | Facts::RawList(_) | Facts::Opaque(_) => Vec::new(),
+    }
+}

@@ -1,0 +1,222 @@
+//! Sources: which statements count, what rules make of one that is missing, and what a change of sources is.
+
+use crate::common::bundle::*;
+use tally_domain::dsse::SigningKey;
+use tally_domain::source::SourceStatement;
+use tally_domain::*;
+use tally_policy::{
+    Bundle, Case, Decision, DecisionRequest, Direction, PolicyAction, Unfounded, VoidStatement, changes, decide,
+};
+
+const SIGN: &str = r#"(principal, action == Action::"sign", resource)"#;
+const USDC_UNIT: u128 = 1_000_000;
+
+fn engine() -> SigningKey {
+    SigningKey::p256(&[77; 32]).unwrap()
+}
+
+fn sources() -> String {
+    let key = engine().verifying_key();
+    format!(
+        "[[source]]\nname = \"risk\"\nkeys = [\"{key}\"]\nmodels = [\"m1\", \"m2\"]\nmax_score = 100\nverdicts = [\"low\", \"high\"]\n"
+    )
+}
+
+fn files(sources: &str, rules: &[(&str, &str)]) -> Files {
+    let rule = |(n, (effect, when)): (usize, &(&str, &str))| format!("@id(\"r{n}\") {effect} {SIGN} {when};\n");
+    let mut files = with("policy.cedar", &rules.iter().enumerate().map(rule).collect::<String>());
+    files.insert("bundle.toml".into(), b"version = 1\nedition = 2\n".into());
+    files.insert("sources.toml".into(), sources.into());
+    files
+}
+
+fn under(rules: &[(&str, &str)]) -> Bundle {
+    bundle(&files(&sources(), rules))
+}
+
+fn unscored() -> Intent {
+    Intent {
+        request_id: RequestId([1; 16]),
+        tenant: "acme".parse().unwrap(),
+        client: "payouts-1".parse().unwrap(),
+        action: Action::Sign,
+        key: "hot".parse().unwrap(),
+        path: DerivationPath::default(),
+        kind: ContentKind::EvmTransaction,
+        chain: "eip155:1".into(),
+        content: vec![2],
+        detached: None,
+        purpose: Purpose::Transaction,
+        not_before: EVENING,
+        expires_at: EVENING.plus(60_000),
+        min_bundle_version: 0,
+        note: String::new(),
+        cluster: "prod".parse().unwrap(),
+        statements: Vec::new(),
+    }
+}
+
+fn said(score: u32) -> SourceStatement {
+    SourceStatement {
+        source: "risk".parse().unwrap(),
+        subject: unscored().digest(),
+        model: "m1".parse().unwrap(),
+        score: Some(score),
+        verdict: "low".parse().ok(),
+        expires_at: EVENING.plus(1),
+    }
+}
+
+fn with_statement(statement: &SourceStatement, key: &SigningKey) -> Intent {
+    Intent { statements: vec![statement.sign(key)], ..unscored() }
+}
+
+fn scored(score: u32) -> Intent {
+    with_statement(&said(score), &engine())
+}
+
+fn pay(bundle: &Bundle, intent: &Intent, whole: u128) -> Decision {
+    decide(bundle, &DecisionRequest::of(intent, PolicyAction::Sign(&payout(whole * USDC_UNIT))), EVENING)
+}
+
+#[test]
+fn a_statement_counts_only_if_it_is_the_sources_own_about_this_request_and_as_the_bundle_expects() {
+    let changed = |change: fn(&mut SourceStatement)| {
+        let mut statement = said(0);
+        change(&mut statement);
+        with_statement(&statement, &engine())
+    };
+    let void = [
+        (unscored(), VoidStatement::Absent),
+        (changed(|s| s.source = "riks".parse().unwrap()), VoidStatement::OfUnknown("riks".parse().unwrap())),
+        (with_statement(&said(0), &SigningKey::ed25519(&[1; 32])), VoidStatement::Signature),
+        (Intent { content: vec![3], ..scored(0) }, VoidStatement::OtherRequest),
+        (Intent { request_id: RequestId([2; 16]), ..scored(0) }, VoidStatement::OtherRequest),
+        (changed(|s| s.model = "m0".parse().unwrap()), VoidStatement::Model("m0".parse().unwrap())),
+        (changed(|s| s.score = None), VoidStatement::Values),
+        (scored(101), VoidStatement::Values),
+        (changed(|s| s.verdict = "LOW".parse().ok()), VoidStatement::Values),
+        (changed(|s| s.expires_at = EVENING), VoidStatement::Expired(EVENING)),
+    ];
+    let ways: [&[_]; 4] = [
+        &[("permit", "when { context.risk.score <= 70 }")],
+        &[("permit", "unless { context.risk.score > 70 }")],
+        &[("forbid", "when { context.risk.score > 70 }"), ("permit", "")],
+        &[("forbid", "unless { context[\"risk\"].score <= 70 }"), ("permit", "")],
+    ];
+    for rules in ways {
+        let bundle = under(rules);
+        assert!([0, 70].iter().all(|score| matches!(pay(&bundle, &scored(*score), 1), Decision::Permit { .. })));
+        assert_eq!(denied(pay(&bundle, &scored(71), 1)).reason, Reason::PolicyDenied);
+        for (intent, why) in &void {
+            let denial = denied(pay(&bundle, intent, 1));
+            let missing = denial.statement.unwrap();
+            assert_eq!((denial.reason, &*missing.rule, &missing.why), (Reason::StatementMissing, "r0", why));
+        }
+    }
+}
+
+#[test]
+fn only_a_rule_that_comes_to_read_a_statement_misses_it() {
+    let large = r#"when { context.tx.amount.greaterThan(decimal("100")) && context.risk.verdict == "high" }"#;
+    let bundle = under(&[("permit", "when { context.risk.score < 10 }"), ("permit", ""), ("forbid", large)]);
+    assert_eq!([pay(&bundle, &scored(9), 100), pay(&bundle, &unscored(), 100)], [permit("r0"), permit("r1")]);
+    assert_eq!(denied(pay(&bundle, &unscored(), 101)).statement.unwrap().rule, "r2");
+    let hopeless =
+        denied(pay(&under(&[("permit", "when { context.risk.score < 10 }"), ("forbid", "")]), &unscored(), 1));
+    assert_eq!((hopeless.reason, hopeless.forbidden_by), (Reason::PolicyDenied, vec!["r1".to_owned()]));
+}
+
+#[test]
+fn rules_and_sources_that_cannot_mean_what_they_say_are_refused() {
+    for (when, said) in [
+        ("when { context has risk && context.risk.score > 70 }", "cannot ask whether a statement is there"),
+        ("when { context has risk.score }", "cannot ask whether a statement is there"),
+        ("when { {all: context}.all has risk }", "nor use `context` as a whole"),
+        ("when { context.risk.verdict == \"High\" }", "there is no verdict `High`"),
+        ("when { [\"low\", \"hgih\"].contains(context.risk.verdict) }", "there is no verdict `hgih`"),
+        ("when { context.risk.score > 700 }", "`700` is not a valid bound for a score"),
+        ("when { 100 < context.risk.score }", "bound for a score"),
+        ("when { context.risk.score == 101 }", "bound for a score"),
+        ("when { context.fraud.score > 1 }", "fraud"),
+    ] {
+        let error = refused(&files(&sources(), &[("forbid", when)])).to_string();
+        assert!(error.starts_with("policy.cedar") && error.contains(said), "{when}: {error}");
+    }
+    let mut freezes = files(&sources(), &[]);
+    freezes.insert(
+        "policy.cedar".into(),
+        b"@id(\"r\") forbid (principal, action, resource) when { context.risk.score > 1 };".into(),
+    );
+    assert!(refused(&freezes).to_string().contains("risk"), "no source keeps anybody from a freeze");
+    let (own, of_client) =
+        (engine().verifying_key().to_string(), bundle(&example()).roster().clients[0].intent_key.to_string());
+    for (from, to, said) in [
+        ("\"risk\"", "\"tx\"", "name of a source"),
+        ("\"risk\"", "\"a: Long, b\"", "name of a source"),
+        (&own, &of_client, "roster.toml has this one"),
+        ("[\"m1\", \"m2\"]", "[]", "`models`"),
+        ("max_score = 100\nverdicts = [\"low\", \"high\"]", "", "`max_score`, `verdicts` or both"),
+        ("[[source]]", &(sources() + "[[source]]"), "is there twice"),
+    ] {
+        let error = refused(&files(&sources().replace(from, to), &[])).to_string();
+        assert!(error.starts_with("sources.toml") && error.contains(said), "{to}: {error}");
+    }
+    assert!(refused(&with("sources.toml", &sources())).to_string().contains("edition"));
+}
+
+#[test]
+fn a_new_source_with_a_forbid_and_a_model_less_tighten_and_a_new_key_waits() {
+    let directions =
+        |old: &Files, new: &Files| changes(&bundle(old), &bundle(new)).iter().map(|c| c.direction).collect::<Vec<_>>();
+    let rules = [("permit", ""), ("forbid", "when { context.risk.score > 70 }")];
+    let usual = files(&sources(), &rules);
+    assert_eq!(directions(&files("", &rules[..1]), &usual), [Direction::Tighter; 2]);
+    let other_key = SigningKey::ed25519(&[78; 32]).verifying_key().to_string();
+    for (from, to, direction) in [
+        (", \"m2\"", "", Direction::Tighter),
+        ("\"m2\"", "\"m3\"", Direction::Looser),
+        ("= 100", "= 1000", Direction::Looser),
+        (&engine().verifying_key().to_string(), &other_key, Direction::Looser),
+    ] {
+        assert_eq!(directions(&usual, &files(&sources().replace(from, to), &rules)), [direction], "{to}");
+    }
+}
+
+#[test]
+fn an_auditor_finds_permits_that_the_statements_rule_out_and_no_others() {
+    let audit = |rules: &[(&str, &str)], intent: &Intent| under(rules).audit_statements("r0", intent, EVENING);
+    let permit = [("permit", "when { context.tx.asset == \"USDC\" && context.risk.score < 10 }")];
+    let forbid = [("permit", ""), ("forbid", "when { context.risk.score > 70 }")];
+    for intent in [unscored(), scored(71)] {
+        assert!(
+            matches!(audit(&permit, &intent), Err(Unfounded::Condition { condition, .. }) if condition.contains("< 10"))
+        );
+        assert_eq!(audit(&forbid, &intent), Err(Unfounded::Forbidden { rule: "r1".into() }));
+        let by_amount = ("forbid", "when { context.tx.units > 5 && context.risk.score > 70 }");
+        assert!(audit(&[("permit", ""), by_amount], &intent).is_ok(), "the amount is not known");
+        assert!(audit(&[("permit", "when { context has tx }")], &intent).is_ok());
+    }
+    let line = "source risk says: score 9 of 100, low (model m1, until 2026-11-21T22:01:00.001Z)";
+    assert_eq!([audit(&permit, &scored(9)).unwrap(), audit(&forbid, &scored(9)).unwrap()], [[line]; 2]);
+}
+
+#[test]
+fn cases_say_what_sources_would() {
+    let mut files = files(&sources(), &[("permit", "when { context.risk.score < 10 }")]);
+    let case = |name: &str, more: &str| {
+        format!(
+            "[[case]]\nname = \"{name}\"\nclient = \"payouts-1\"\nkey = \"hot\"\nat = 2026-11-21T12:00:00Z\n\
+             transfer = {{ chain = \"eip155:1\", asset = \"USDC\", amount = \"1\", to = \"{VENDOR}\" }}\n{more}\n"
+        )
+    };
+    let cases = case("good", "statements = { risk = { score = 9, verdict = \"low\" } }\nexpect = \"permit\"")
+        + &case("none", "expect = \"deny\"\nreason = \"STATEMENT_MISSING\"");
+    files.insert("tests/risk.case.toml".into(), cases.into());
+    let bundle = bundle(&files);
+    let wrong: Vec<_> = Case::load_all(&bundle, &files).unwrap().iter().map(|case| case.run(&bundle).wrong).collect();
+    assert_eq!(wrong, [None, None]);
+    let beyond = case("beyond", "statements = { risk = { score = 710, verdict = \"low\" } }\nexpect = \"deny\"");
+    files.insert("tests/risk.case.toml".into(), beyond.into());
+    assert!(Case::load_all(&bundle, &files).is_err_and(|error| error.to_string().contains("`max_score`")));
+}
