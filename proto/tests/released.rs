@@ -81,9 +81,15 @@ fn nothing_of_the_released_contract_is_gone_or_changed() {
 }
 
 /// Who reads a signed body refuses a field that it does not know. A new one needs a line here, and may be written only where
-/// every node reads it. An order of new shares is a body of its own, which only a bundle of edition 2 permits.
-const NEW_IN_SIGNED_BODIES: [&str; 3] =
-    ["tally.v1.IntentBody field 16", "tally.v1.IntentBody field 17", "tally.v1.ShareOrderBody field"];
+/// every node reads it. An order of new shares is a body of its own, which only a bundle of edition 2 permits. So is a
+/// source's statement, which counts only under a bundle that names the source.
+const NEW_IN_SIGNED_BODIES: [&str; 5] = [
+    "tally.v1.IntentBody field 16",
+    "tally.v1.IntentBody field 17",
+    "tally.v1.IntentBody field 18",
+    "tally.v1.ShareOrderBody field",
+    "tally.v1.SourceStatementBody field",
+];
 
 #[test]
 fn signed_bodies_have_the_fields_that_nodes_of_the_release_know() {

@@ -51,7 +51,7 @@ const TAKEN: Gets = Refusal(Reason::KeyExists);
 const NO_NAME: Gets = NotThere(Reason::PolicyDenied);
 
 /// The method; another tenant's client, one of the tenant in no group, another tenant's auditor.
-const TABLE: [(&str, [Gets; 3]); 84] = [
+const TABLE: [(&str, [Gets; 3]); 85] = [
     ("SigningService/Sign", [NO_KEY, NO_RULE, NO_KEY]),
     ("SigningService/BatchSign", [NO_KEY, NO_RULE, NO_KEY]),
     ("SigningService/GetRequest", [NO_REQUEST, Theirs, NO_REQUEST]),
@@ -104,6 +104,7 @@ const TABLE: [(&str, [Gets; 3]); 84] = [
     ("LimitService/GetLimits", [Nothing, Theirs, Theirs]),
     ("AuditService/ReadEntries", [Refusal(Reason::Acl), Refusal(Reason::Acl), Theirs]),
     ("AuditService/GetCheckpoint", [Refusal(Reason::Acl), Refusal(Reason::Acl), Answer]),
+    ("AuditService/ReadEvents", [Refusal(Reason::Acl), Refusal(Reason::Acl), Theirs]),
     ("NodeService/GetStatus", [Nothing, Theirs, Theirs]),
     ("NodeService/ListPeers", [Answer, Answer, Answer]),
     ("NodeService/GetBackups", [Answer, Answer, Answer]),

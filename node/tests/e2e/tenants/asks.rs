@@ -112,6 +112,9 @@ impl Caller {
             ("ContentService", "PutContent") => {
                 vec![v1::PutContentRequest { sha256: vec![1; 32], size: 1, ..Default::default() }.encode_to_vec()]
             }
+            ("AuditService", "ReadEvents") => {
+                vec![v1::ReadEventsRequest { since: "beginning".into(), ..Default::default() }.encode_to_vec()]
+            }
             ("LimitService", "GetLimits")
             | ("AuditService", "ReadEntries" | "GetCheckpoint")
             | ("NodeService", "GetStatus" | "ListPeers" | "GetBackups")
