@@ -207,7 +207,8 @@ fn cases_say_what_sources_would() {
     let case = |name: &str, more: &str| {
         format!(
             "[[case]]\nname = \"{name}\"\nclient = \"payouts-1\"\nkey = \"hot\"\nat = 2026-11-21T12:00:00Z\n\
-             transfer = {{ chain = \"eip155:1\", asset = \"USDC\", amount = \"1\", to = \"{VENDOR}\" }}\n{more}\n"
+             transfer = {{ chain = \"eip155:1\", asset = \"USDC\", amount = \"1\", to = \"{VENDOR}\", fee = \"0.001\" }}\n\
+             {more}\n"
         )
     };
     let cases = case("good", "statements = { risk = { score = 9, verdict = \"low\" } }\nexpect = \"permit\"")
