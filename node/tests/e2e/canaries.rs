@@ -139,6 +139,8 @@ async fn s_3_1_no_secret_is_in_a_log_metric_trace_error_or_database() {
 
     let mut places: Vec<(String, Vec<u8>)> = vec![("an error".into(), errors.into_bytes())];
     places.extend(ports.iter().map(|port| ("metrics".into(), metrics(*port).into_bytes())));
+    let events = crate::harness::sinks::from_the_beginning(&["*", "kek.used", "domain.used"]);
+    places.push(("events".into(), crate::harness::sinks::read(&cluster, 0, events).await.concat().into_bytes()));
     for i in 0..3 {
         let limits = cluster.proc_file(i, "limits").unwrap();
         let core = limits.lines().find(|line| line.starts_with("Max core file size")).unwrap();
@@ -146,8 +148,6 @@ async fn s_3_1_no_secret_is_in_a_log_metric_trace_error_or_database() {
         // The last spans are sent at the end.
         cluster.stop(i);
     }
-    let events = crate::harness::sinks::from_the_beginning(&["*", "kek.used", "domain.used"]);
-    places.push(("events".into(), crate::harness::sinks::read(&cluster, 0, events).await.concat().into_bytes()));
     places.push(("a trace".into(), collector.bytes()));
     for node in &cluster.nodes {
         places.push((format!("{}'s log", node.name), std::fs::read(node.dir.join("tallyd.log")).unwrap()));
