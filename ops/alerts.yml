@@ -210,7 +210,7 @@ groups:
         annotations:
           summary: "Nodes decide by different policy bundles"
       - alert: TallySinkBehind
-        expr: tally_sink_behind_seconds > 600
+        expr: tally_sink_lag_seconds > 600
         for: 5m
         labels: { severity: ticket }
         annotations:

@@ -124,7 +124,7 @@ impl Page {
             let sink = sinks.iter().find(|sink| sink.name == *name).cloned().unwrap_or_default();
             let age_ms = if sink.oldest_ms == 0 { 0 } else { crate::node::now().0.saturating_sub(sink.oldest_ms) };
             metrics.set(&names::SINK_BEHIND, &[name], whole(sink.behind_leaves));
-            metrics.set(&names::SINK_BEHIND_SECONDS, &[name], seconds(age_ms));
+            metrics.set(&names::SINK_LAG, &[name], seconds(age_ms));
             metrics.set(&names::SINK_PAUSED, &[name], flag(sink.paused));
         }
     }

@@ -104,7 +104,7 @@ table! {
     SINK_EVENTS = counter("tally_sink_events_total", &["sink"], "Events that a sink has acknowledged.");
     SINK_FAILURES = counter("tally_sink_failures_total", &["sink"], "Deliveries to a sink that failed.");
     SINK_BEHIND = gauge("tally_sink_behind_leaves", &["sink"], "Leaves of the log that a sink has yet to pass.");
-    SINK_BEHIND_SECONDS = gauge("tally_sink_behind_seconds", &["sink"], "Age of the first event that a sink has not acknowledged.");
+    SINK_LAG = gauge("tally_sink_lag_seconds", &["sink"], "Age of the first event that a sink has not acknowledged.");
     SINK_PAUSED = gauge("tally_sink_paused", &["sink"], "1 if a sink is not tried again until a reload.");
     RELOAD_FAILED = gauge("tally_reload_failed", &[], "1 if the last reload was refused and what was there before stays in use.");
 }

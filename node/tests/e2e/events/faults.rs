@@ -84,7 +84,7 @@ async fn a_sink_that_misbehaves_holds_nothing_up_is_shown_and_loses_nothing() {
     );
     assert_ne!(tries[0].header("webhook-timestamp"), tries[2].header("webhook-timestamp"));
     assert_eq!(watch::number(&cluster, 0, "tally_sink_paused{sink=\"gone\"}"), 1.0);
-    assert!(watch::number(&cluster, 0, "tally_sink_behind_seconds{sink=\"away\"}") > 0.0);
+    assert!(watch::number(&cluster, 0, "tally_sink_lag_seconds{sink=\"away\"}") > 0.0);
     assert!(tally(&cluster, "node status").1["not_well"].to_string().contains("sink gone of node-1 is paused"));
     assert!(!cluster.log_of(0).contains("keeps to itself") && !cluster.log_of(0).contains("/moved"));
 
