@@ -2,6 +2,7 @@
 
 use crate::harness::cluster::Cluster;
 use crate::harness::orders::*;
+use crate::harness::sinks::{self, Receiver};
 use crate::harness::watch::*;
 use crate::shares::a_lost_share_is_seen_by_all;
 use std::collections::BTreeSet;
@@ -14,6 +15,9 @@ async fn numbers_are_shown_by_each_node_and_a_request_is_one_trace_across_nodes(
     let (collector, endpoint) = Collector::start().await;
     let mut cluster = Cluster::prepare(3);
     (0..3).for_each(|i| watch(&cluster, i, &endpoint));
+    // A sink's series are there only with a sink.
+    let receiver = Receiver::start(None).await;
+    sinks::configure(&cluster, 0, &receiver.webhook("ledger", ""));
     (0..3).for_each(|i| cluster.launch(i, &[]));
     cluster.all_serving().await;
     let ports: Vec<u16> = (0..3).map(|i| port(&cluster, i)).collect();
