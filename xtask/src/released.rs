@@ -129,7 +129,8 @@ pub fn optimised(root: &Path) -> anyhow::Result<(PathBuf, PathBuf)> {
         exchange(&target.join("release"), &home)?;
         fs::remove_dir_all(&tree).with_context(|| format!("cannot remove {}", tree.display()))?;
     }
-    gate(root, "optimised programs of today", &mut cargo())?;
+    // With the packages of `make build`, so that features are joined alike and its work is not done again.
+    gate(root, "optimised programs of today", cargo().args(["-p", "tally-recover"]))?;
     Ok((home, target.join("release")))
 }
 
