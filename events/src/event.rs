@@ -2,9 +2,12 @@
 
 use crate::kind::Kind;
 use crate::position::Position;
-use serde_json::{Map, Value, json};
+use serde::Serialize;
+use serde_json::{Map, Value};
+use std::fmt::Arguments;
+use std::sync::Arc;
 use tally_audit::event::Event;
-use tally_domain::{ClusterId, Digest, NodeName, RequestId, Tenant, UnixMillis};
+use tally_domain::{ClusterId, Digest, RequestId, Tenant, UnixMillis};
 
 /// The media type of an event in structured mode.
 pub const CONTENT_TYPE: &str = "application/cloudevents+json";
@@ -12,6 +15,9 @@ pub const CONTENT_TYPE: &str = "application/cloudevents+json";
 /// Bytes of the leaf's hash in an id. A node that was restored or replaced uses indices again, and a receiver must not
 /// take its new events for repeats.
 const ID_HASH_BYTES: usize = 8;
+
+/// Room for the event of a payment.
+const USUAL_BYTES: usize = 1280;
 
 /// Whose event it is.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,12 +39,15 @@ pub(crate) struct Told {
     pub(crate) subject: String,
     /// What tells it from others of its kind and subject; the same at each node that tells it.
     pub(crate) instance: String,
+    /// What every event of its request says, and what this one adds. No name is in both.
+    pub(crate) request: Option<Arc<Map<String, Value>>>,
     pub(crate) data: Map<String, Value>,
 }
 
 impl Told {
     pub(crate) fn new(kind: Kind, audience: Audience, subject: impl ToString) -> Self {
-        Self { kind, slot: 0, audience, subject: subject.to_string(), instance: String::new(), data: Map::new() }
+        let (instance, request, data) = Default::default();
+        Self { kind, slot: 0, audience, subject: subject.to_string(), instance, request, data }
     }
 
     /// Adds the [`members`] of an object.
@@ -76,50 +85,80 @@ pub struct CloudEvent {
     pub time: UnixMillis,
     /// Whose it is.
     pub audience: Audience,
-    /// All of it.
-    pub json: Value,
+    /// The bytes that are sent.
+    pub body: String,
+    pub(crate) is_from_peer: bool,
+}
+
+/// An event as it is written. It borrows all: copying trees of JSON was much of what a sink costs.
+#[derive(Serialize)]
+struct Written<'a> {
+    specversion: &'static str,
+    r#type: &'a str,
+    source: Arguments<'a>,
+    id: &'a str,
+    time: Arguments<'a>,
+    subject: &'a str,
+    datacontenttype: &'static str,
+    dataschema: Arguments<'a>,
+    partitionkey: &'a str,
+    occurrence: &'a str,
+    cursor: &'a str,
+    data: Data<'a>,
+}
+
+#[derive(Serialize)]
+struct Data<'a> {
+    #[serde(flatten)]
+    request: Option<&'a Map<String, Value>>,
+    #[serde(flatten)]
+    own: &'a Map<String, Value>,
+    node: &'a str,
+    leaf: LeafName<'a>,
+}
+
+#[derive(Serialize)]
+struct LeafName<'a> {
+    index: u64,
+    hash: &'a str,
 }
 
 impl CloudEvent {
     pub(crate) fn new(told: Told, cluster: &ClusterId, (index, hash): (u64, Digest), leaf: &Event) -> Self {
-        let Told { kind, slot, audience, subject, instance, mut data } = told;
-        let (position, node): (_, &NodeName) = (Position { leaf: index, slot }, &leaf.node);
-        let id = format!("{index}-{slot}-{}", hex::encode(hash.0.get(..ID_HASH_BYTES).unwrap_or_default()));
+        let Told { kind, slot, audience, subject, instance, request, data } = told;
+        let (position, node, hash) = (Position { leaf: index, slot }, &leaf.node, hex::encode(hash.0));
+        let id = format!("{index}-{slot}-{}", hash.get(..2 * ID_HASH_BYTES).unwrap_or_default());
         let parts = [kind.word(), &subject, &instance];
-        let occurrence = parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("/");
-        data.insert("node".into(), node.as_str().into());
-        data.insert("leaf".into(), json!({ "index": index, "hash": hash.to_string() }));
-        let mut json = json!({
-            "specversion": "1.0",
-            "type": kind.type_name(),
-            "source": format!("/tally/{cluster}/{node}"),
-            "id": id,
-            "time": leaf.time.to_string(),
-            "subject": subject,
-            "datacontenttype": "application/json",
-            "dataschema": format!("urn:tally:event:{}:1", kind.word()),
-            "partitionkey": subject,
-            "occurrence": occurrence,
-            "cursor": position.after().cursor(node),
-        });
-        if let Value::Object(members) = &mut json {
-            members.insert("data".into(), Value::Object(data));
-        }
-        Self { kind, position, id, time: leaf.time, audience, json }
+        let request = request.as_deref();
+        let mut body = Vec::with_capacity(USUAL_BYTES);
+        let written = Written {
+            specversion: "1.0",
+            r#type: kind.type_name(),
+            source: format_args!("/tally/{cluster}/{node}"),
+            id: &id,
+            time: format_args!("{}", leaf.time),
+            subject: &subject,
+            datacontenttype: "application/json",
+            dataschema: format_args!("urn:tally:event:{}:1", kind.word()),
+            partitionkey: &subject,
+            occurrence: &parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("/"),
+            cursor: &position.after().cursor(node),
+            data: Data { request, own: &data, node: node.as_str(), leaf: LeafName { index, hash: &hash } },
+        };
+        // Texts and JSON values into memory: that cannot fail.
+        let body = serde_json::to_writer(&mut body, &written).ok().and_then(|()| String::from_utf8(body).ok());
+        let is_from_peer = request.and_then(|request| request.get("origin")).is_some_and(|origin| origin == "peer");
+        Self { kind, position, id, time: leaf.time, audience, body: body.unwrap_or_default(), is_from_peer }
     }
 
-    /// The bytes that are sent.
-    pub fn body(&self) -> String {
-        self.json.to_string()
+    /// All of it, read back.
+    pub fn json(&self) -> Value {
+        serde_json::from_str(&self.body).unwrap_or_default()
     }
 
     /// The request, if this says that it waits for persons.
     pub fn waiting_request(&self) -> Option<(&Tenant, RequestId)> {
         let (Kind::Waiting, Audience::Tenant(tenant)) = (self.kind, &self.audience) else { return None };
-        Some((tenant, RequestId::from_slice(&hex::decode(self.json.pointer("/data/request")?.as_str()?).ok()?)?))
-    }
-
-    pub(crate) fn is_from_peer(&self) -> bool {
-        self.json.pointer("/data/origin").is_some_and(|origin| origin == "peer")
+        Some((tenant, RequestId::from_slice(&hex::decode(self.json().pointer("/data/request")?.as_str()?).ok()?)?))
     }
 }

@@ -56,7 +56,7 @@ impl Filter {
             (Some(tenants), Audience::Tenant(tenant)) => tenants.contains(tenant),
             (Some(_), Audience::Unknown) => false,
         };
-        self.wants(event.kind) && is_for_it && !(self.only_asked_here && event.is_from_peer())
+        self.wants(event.kind) && is_for_it && !(self.only_asked_here && event.is_from_peer)
     }
 }
 

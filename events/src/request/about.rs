@@ -51,7 +51,7 @@ pub(super) struct About {
     intent_leaf: Option<u64>,
     /// Whether it is a call to a KEK or with cards.
     pub(super) is_bulk: bool,
-    data: Map<String, Value>,
+    data: Arc<Map<String, Value>>,
 }
 
 /// The last requests that were told of.
@@ -96,7 +96,7 @@ impl Known {
             request: request.clone(),
             intent_leaf: received.map(|received| received.index),
             is_bulk: matches!(order, Some(ContentKind::WrapSpec | ContentKind::TokenCall)),
-            data,
+            data: Arc::new(data),
         });
         // Without a first leaf the answer depends on the leaf that asks.
         if first_leaf.is_some() {
@@ -112,7 +112,8 @@ impl Known {
 impl About {
     pub(super) fn told(&self, kind: Kind) -> Told {
         let Request { tenant, id, .. } = &self.request;
-        Told { data: self.data.clone(), ..Told::new(kind, Audience::Tenant(tenant.clone()), format!("{tenant}/{id}")) }
+        let told = Told::new(kind, Audience::Tenant(tenant.clone()), format_args!("{tenant}/{id}"));
+        Told { request: Some(self.data.clone()), ..told }
     }
 
     pub(super) fn is_first_decided_at(&self, leaf: Leaf) -> bool {

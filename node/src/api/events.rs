@@ -73,7 +73,7 @@ async fn tell(
     out: &Out,
 ) -> Result<(), Refusal> {
     let send = async |events: &[CloudEvent], next: Position| {
-        let events = events.iter().map(CloudEvent::body).collect();
+        let events = events.iter().map(|event| event.body.clone()).collect();
         // Room for one more stays free, for an error. `read` notices a reader that has gone.
         if let Some(room) = out.reserve_many(2).await.ok().and_then(|mut room| room.next()) {
             room.send(Ok(v1::ReadEventsResponse { events, cursor: next.cursor(node.name()) }));

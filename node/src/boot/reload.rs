@@ -25,7 +25,7 @@ pub async fn on_hangup(node: Arc<Node>, tls: Tls) {
         let (of, tls) = (node.clone(), tls.clone());
         // No other roster becomes active meanwhile.
         let _learning = node.bundles.learning().await;
-        // Reading files blocks, so it runs on a thread for that.
+        // Reading files blocks, so it runs on a thread for that. If it panics, the hook says so in the log.
         let _ = tokio::task::spawn_blocking(move || reload(&of, &tls, sinks)).await;
     }
 }

@@ -106,9 +106,9 @@ impl HttpSink {
 
     fn request(&self, event: &CloudEvent) -> anyhow::Result<Request<Full<Bytes>>> {
         let (content_type, body) = match self.format {
-            Format::Webhook(_) => (CONTENT_TYPE, event.body()),
-            Format::Slack { details } => ("application/json", notice::slack(&event.json, details).to_string()),
-            Format::Teams { details } => ("application/json", notice::teams(&event.json, details).to_string()),
+            Format::Webhook(_) => (CONTENT_TYPE, event.body.clone()),
+            Format::Slack { details } => ("application/json", notice::slack(&event.json(), details).to_string()),
+            Format::Teams { details } => ("application/json", notice::teams(&event.json(), details).to_string()),
         };
         let mut request = Request::post(self.path.as_str())
             .header(header::HOST, &self.authority)

@@ -99,11 +99,16 @@ impl NatsSink {
 
     /// `tally.events.acme.request.signed.v1`
     fn subject_of(&self, event: &CloudEvent) -> String {
-        let tenant = match &event.audience {
-            Audience::Tenant(tenant) => tenant.as_str().replace('.', "_"),
-            Audience::Everyone | Audience::Unknown => NO_TENANT.into(),
-        };
-        format!("{}.{tenant}.{}", self.subject, event.kind.type_name().trim_start_matches("tally."))
+        format!("{}.{}.{}", self.subject, token(&event.audience), event.kind.type_name().trim_start_matches("tally."))
+    }
+}
+
+/// The tenant's place in a subject. NATS gives rights by subject, so no two tenants share one: no name has a `%`.
+fn token(audience: &Audience) -> String {
+    match audience {
+        Audience::Tenant(tenant) if tenant.as_str() == NO_TENANT => "%5F".into(),
+        Audience::Tenant(tenant) => tenant.as_str().replace('.', "%2E"),
+        Audience::Everyone | Audience::Unknown => NO_TENANT.into(),
     }
 }
 
@@ -117,7 +122,7 @@ impl NatsLink<'_> {
         let mut sent = Vec::with_capacity(events.len());
         for event in events {
             let message = PublishMessage::build().message_id(&event.id).header("Content-Type", CONTENT_TYPE);
-            let ack = self.stream.send_publish(self.sink.subject_of(event), message.payload(event.body().into())).await;
+            let ack = self.stream.send_publish(self.sink.subject_of(event), message.payload(event.body.clone().into())).await;
             sent.push(ack.map_err(|error| self.fault(event, &error))?);
         }
         for (event, ack) in events.iter().zip(sent) {
@@ -138,5 +143,18 @@ impl NatsLink<'_> {
             }
             _ => anyhow!("NATS has not stored {subject}: {}", error.to_string().escape_debug()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tally_domain::Tenant;
+
+    #[test]
+    fn each_tenant_has_a_token_of_its_own() {
+        let of = |name| token(&Audience::Tenant(Tenant::parse(name).unwrap()));
+        assert_eq!(["a.b", "a_b", "_", "."].map(of), ["a%2Eb", "a_b", "%5F", "%2E"]);
+        assert_eq!(token(&Audience::Everyone), "_");
     }
 }
