@@ -100,11 +100,11 @@ class Cluster:
         ticks = sum(int(field) for file in files for field in file.read_text().rsplit(")", 1)[1].split()[11:13])
         return ticks / os.sysconf("SC_CLK_TCK")
 
-    def use(self, name: str, sink: str, since: str) -> None:
-        """Gives each node this sink alone, or none."""
+    def use(self, name: str, sink: str, since: str, first_only: bool = False) -> None:
+        """Gives each node this sink alone, or none; or only the first node, which has the long log."""
         entry = f'[[sink]]\nname = "{name}"\ntenants = ["*"]\n{sink}\nsince = "{since}"\n' if sink else ""
         for file, pid in self.pids().items():
-            file.write_text(self.usual[file] + entry)
+            file.write_text(self.usual[file] + ("" if first_only and file.parent.name != "node-1" else entry))
             os.kill(pid, signal.SIGHUP)
         time.sleep(0.5)
 
@@ -126,7 +126,7 @@ def by_turns(cluster: Cluster, load: str, sinks: dict[str, str], behind: bool) -
     for run in range(RUNS):
         for name, sink in sinks.items():
             now = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
-            cluster.use(name, sink, f"1970-01-0{run + 1}" if behind else now)
+            cluster.use(name, sink, f"1970-01-0{run + 1}" if behind else now, first_only=behind)
             runs[name].append(cluster.sign(LOADS[load]))
     for name, figures in runs.items():
         rate, cpu, share = (statistics.median(column) for column in zip(*figures))

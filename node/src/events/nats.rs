@@ -122,7 +122,8 @@ impl NatsLink<'_> {
         let mut sent = Vec::with_capacity(events.len());
         for event in events {
             let message = PublishMessage::build().message_id(&event.id).header("Content-Type", CONTENT_TYPE);
-            let ack = self.stream.send_publish(self.sink.subject_of(event), message.payload(event.body.clone().into())).await;
+            let ack =
+                self.stream.send_publish(self.sink.subject_of(event), message.payload(event.body.clone().into())).await;
             sent.push(ack.map_err(|error| self.fault(event, &error))?);
         }
         for (event, ack) in events.iter().zip(sent) {

@@ -31,6 +31,12 @@ const POLL: Duration = Duration::from_millis(100);
 /// How often the position is written while it moves. A crash repeats the events of so long.
 const SAVE_EVERY: Duration = Duration::from_secs(1);
 
+/// A sink that gives way reads its next page when the log has grown by two thirds of one, so it still gains on a node
+/// that is never idle; or after a second.
+const GROWTH_MAX: u64 = PAGE_LEAVES as u64 * 2 / 3;
+const GIVE_WAY_MAX: Duration = Duration::from_secs(1);
+const LOOK: Duration = Duration::from_millis(10);
+
 /// An idle connection is given up before a firewall forgets it without a word.
 const IDLE_MAX: Duration = Duration::from_secs(30);
 
@@ -160,12 +166,24 @@ impl Publisher {
                 self.is_well(None);
                 sleep(POLL).await;
             } else {
-                tokio::task::yield_now().await;
+                self.give_way().await?;
             }
             if link.is_some() && used.elapsed() > IDLE_MAX {
                 return Ok(());
             }
         }
+    }
+
+    /// Between two pages of a backlog, waits while the node works on requests. A low priority is not enough: the
+    /// kernel's share of a delivery, and a receiver on the same machine, have none.
+    async fn give_way(&self) -> Result<(), Refusal> {
+        tokio::task::yield_now().await;
+        let (end, until) = (|| self.node.sinks.outbox.log_end(), Instant::now() + GIVE_WAY_MAX);
+        let enough = end()? + GROWTH_MAX;
+        while self.node.inflight.count() > 0 && Instant::now() < until && end()? < enough {
+            sleep(LOOK).await;
+        }
+        Ok(())
     }
 
     async fn send(&mut self, link: &mut Link<'_>, events: &[CloudEvent]) -> Result<(), Failure> {
