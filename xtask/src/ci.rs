@@ -15,16 +15,24 @@ const CARGO_DENY: &str = "0.20.2";
 type Gate = (&'static str, &'static [&'static str]);
 
 /// Cheapest first. The dependencies on other people's code come before anything is linked.
-const BEFORE_DENY: [Gate; 4] = [
+const BEFORE_DENY: [Gate; 3] = [
     ("format", &["fmt", "--all", "--", "--check"]),
     ("generated code", &["xtask", "codegen", "--check"]),
     ("tidy", &["xtask", "tidy"]),
-    ("clippy", &["clippy", "--locked", "--workspace", "--all-targets", "--", "-D", "warnings"]),
 ];
 
 /// `--all-targets` compiles with the very features that the tests will want, so nothing is built twice, and it leaves the
 /// binaries where the end-to-end tests look for them.
-const AFTER_DENY: Gate = ("build", &["build", "--locked", "--workspace", "--all-targets"]);
+const AFTER_DENY: Gate = ("build, with clippy", &["build", "--locked", "--workspace", "--all-targets"]);
+
+/// Cargo with clippy as the compiler of the workspace's own crates, and warnings as errors. `cargo clippy` starts the same
+/// program with the same two variables, but only to check: it would read every dependency a second time, which is a
+/// sixth of the whole gate.
+pub(crate) fn linting_cargo() -> Command {
+    let mut cargo = Command::new("cargo");
+    cargo.env("RUSTC_WORKSPACE_WRAPPER", "clippy-driver").env("CLIPPY_ARGS", "-Dwarnings");
+    cargo
+}
 
 /// Runs all gates.
 pub fn run(root: &Path) -> anyhow::Result<()> {
@@ -36,7 +44,7 @@ pub fn run(root: &Path) -> anyhow::Result<()> {
     let checks = ["check", "--hide-inclusion-graph", "licenses", "bans", "sources"];
     gate(root, "licences, bans, sources", Command::new(deny).args(["--locked", "--log-level", "error"]).args(checks))?;
     let (headline, arguments) = AFTER_DENY;
-    gate(root, headline, Command::new("cargo").args(arguments))?;
+    gate(root, headline, linting_cargo().args(arguments))?;
     released::programs(root)?;
     println!("\n==> tests");
     let tests = Instant::now();
@@ -95,7 +103,7 @@ pub fn long_by_turns(root: &Path) -> anyhow::Result<()> {
 pub fn long(root: &Path, part: Option<Long>) -> anyhow::Result<()> {
     if part != Some(Long::Speed) {
         let build = ["build", "--locked", "--workspace", "--examples", "--bins"];
-        gate(root, "programs", Command::new("cargo").args(build))?;
+        gate(root, "programs", linting_cargo().args(build))?;
     }
     LONG.into_iter().chain([Long::Speed]).filter(|one| part.is_none_or(|part| part == *one)).try_for_each(|one| {
         match one {
@@ -112,7 +120,7 @@ pub fn long(root: &Path, part: Option<Long>) -> anyhow::Result<()> {
 
 /// Names the whole workspace, so that cargo joins features as in `make test` and compiles nothing again.
 fn end_to_end(filter: &str) -> Command {
-    let mut test = Command::new("cargo");
+    let mut test = linting_cargo();
     test.args(["test", "--locked", "--workspace", "--test", "e2e", filter, "--", "--nocapture"]);
     test
 }

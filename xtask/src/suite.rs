@@ -113,7 +113,7 @@ fn lane(queue: &Mutex<VecDeque<Program>>, failed: &Mutex<Vec<String>>) {
 
 fn programs(root: &Path) -> anyhow::Result<Vec<Program>> {
     let arguments = ["test", "--locked", "--workspace", "--no-run", "--message-format=json-render-diagnostics"];
-    let mut cargo = Command::new("cargo");
+    let mut cargo = crate::ci::linting_cargo();
     cargo.args(arguments).current_dir(root).stdout(Stdio::piped());
     let mut building = cargo.spawn().context("cannot start cargo")?;
     let output = building.stdout.take().context("cargo has no output")?;
