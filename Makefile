@@ -1,22 +1,26 @@
 # Everything a newcomer or a build machine needs. The gate itself is in xtask/.
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build demo test test-hsm fmt
+.PHONY: help setup build demo demo-stop test test-hsm fmt
 
 TARGET_DIR := $(or $(CARGO_TARGET_DIR),target)
+DEMO_DIR := $(TARGET_DIR)/demo
 
 help: ## List these targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-9s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-setup: ## Install SoftHSM 2, g++, cvc5, nats-server, Node.js and Python's venv if they are missing (apt-get; sudo when not root)
+setup: ## Install SoftHSM 2, g++, cvc5, nats-server, Chromium, Node.js and Python's venv if they are missing (apt-get; sudo when not root)
 	@scripts/setup
 
 build: ## Build tallyd, hsmd, tally and tally-recover, optimised
 	cargo build --locked --release -p tally-node -p tally-hsm-adapter -p tally-cli -p tally-recover
 
-demo: setup ## Build and run the whole tour on a throw-away cluster
+demo: setup demo-stop ## Build and run the whole tour; its cluster keeps running, for a look at its console
 	cargo build --locked -p tally-node -p tally-hsm-adapter -p tally-cli -p tally-recover
-	$(TARGET_DIR)/debug/tally demo
+	$(TARGET_DIR)/debug/tally demo --keep $(DEMO_DIR)
+
+demo-stop: ## Stop the demo's cluster, and delete it
+	@if [ -d $(DEMO_DIR) ]; then $(TARGET_DIR)/debug/tally dev down --dir $(DEMO_DIR) >/dev/null; rm -rf $(DEMO_DIR); fi
 
 test: setup ## Run every check and test, as continuous integration does
 	cargo xtask ci

@@ -243,6 +243,11 @@ pub enum What {
         /// The client's signed [`tally_domain::cancel::Cancellation`].
         cancellation: Envelope,
     },
+    /// A client says what became of a signature; checked by this node.
+    Reported {
+        /// The client's signed [`tally_domain::outcome::Outcome`].
+        outcome: Envelope,
+    },
     /// Something happened with a policy bundle.
     Bundle(BundleEvent),
     /// The operator of another node accepts this node as it is, after it was restored from an older copy.
@@ -403,6 +408,7 @@ impl Event {
             What::Waiting(_) => "waiting",
             What::Said { .. } => "said",
             What::Cancelled { .. } => "cancelled",
+            What::Reported { .. } => "reported",
             What::Accepted { .. } => "restore-accepted",
             What::Banned { .. } => "banned",
             What::HandedOver { .. } => "handed-over",

@@ -34,7 +34,7 @@ use ledger::{Ledger, Scope};
 use machines::Machine;
 use std::collections::BTreeSet;
 use tally_domain::key::end::EndState;
-use tally_domain::{Digest, KeyName, NodeName, RequestId, Tenant, UnixMillis};
+use tally_domain::{Approval, Digest, KeyName, NodeName, RequestId, Tenant, UnixMillis};
 use walk::Walk;
 
 /// Most findings that are collected from one log: a damaged log is as wrong with a thousand of them as with a million.
@@ -57,6 +57,8 @@ pub struct Report {
     pub permits: Vec<PermitLine>,
     /// Refused requests, in order.
     pub refusals: Vec<RefusalLine>,
+    /// What persons have signed, in order.
+    pub approvals: Vec<ApprovalLine>,
     /// Partial signatures that were released.
     pub releases: u64,
     /// Requests with a signature that verifies.
@@ -88,6 +90,17 @@ pub struct PermitLine {
     pub summary: String,
     /// The statements of sources that counted for it, each in words.
     pub statements: Vec<String>,
+}
+
+/// One approval or rejection.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ApprovalLine {
+    /// What the person has signed.
+    pub approval: Approval,
+    /// With which key or passkey.
+    pub key: String,
+    /// Why the person rejects; empty if that is not said.
+    pub reason: String,
 }
 
 /// One step of a key's end at one node.

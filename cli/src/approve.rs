@@ -16,7 +16,7 @@ use serde_json::json;
 use std::io::{BufRead as _, IsTerminal as _, Write as _};
 use std::path::{Path, PathBuf};
 use tally_client::{Client, ClientError, PendingInfo, SaidInfo, signing_key};
-use tally_domain::approval::Verdict;
+use tally_domain::approval::{APPROVAL_TYPE, Verdict};
 use tally_domain::dsse::{Envelope, SigningKey};
 use tally_domain::{Approval, PersonName, RequestId};
 
@@ -32,6 +32,9 @@ pub struct Approve {
 pub struct Reject {
     #[command(flatten)]
     asked: Asked,
+    /// Why, in one line. It goes into every log. Needs a bundle of edition 2.
+    #[arg(long, value_parser = |text: &str| Approval::is_reason(text).then(|| text.to_owned()).ok_or("give one line of at most 256 bytes"))]
+    reason: Option<String>,
 }
 
 #[derive(Debug, clap::Args)]
@@ -50,19 +53,19 @@ struct Asked {
 impl Approve {
     /// Runs it.
     pub async fn run(self, client: &Client) -> anyhow::Result<Shown> {
-        self.asked.run(client, Verdict::Approve).await
+        self.asked.run(client, Verdict::Approve, "").await
     }
 }
 
 impl Reject {
     /// Runs it.
     pub async fn run(self, client: &Client) -> anyhow::Result<Shown> {
-        self.asked.run(client, Verdict::Reject).await
+        self.asked.run(client, Verdict::Reject, &self.reason.unwrap_or_default()).await
     }
 }
 
 impl Asked {
-    async fn run(self, client: &Client, verdict: Verdict) -> anyhow::Result<Shown> {
+    async fn run(self, client: &Client, verdict: Verdict, reason: &str) -> anyhow::Result<Shown> {
         let key = signing_key(&self.key).map_err(ClientError::from)?;
         if !self.yes && !std::io::stdin().is_terminal() {
             return Err(Usage("without a terminal, look with `tally request show` first and give --yes".into()).into());
@@ -75,7 +78,7 @@ impl Asked {
         if !self.yes {
             confirm(&agreed, verdict)?;
         }
-        let taken = sign(client, &agreed, &person, &key, verdict).await?;
+        let taken = sign(client, &agreed, &person, &key, verdict, reason).await?;
         Ok(shown(&agreed, &person, verdict, &taken))
     }
 }
@@ -85,7 +88,7 @@ pub async fn decide(client: &Client, id: RequestId, key: &Path, verdict: Verdict
     let key = signing_key(key).map_err(ClientError::from)?;
     let agreed = agreed(client, id).await?;
     if let Person::Asked(person) = person::of(&agreed, &key.verifying_key(), verdict)? {
-        sign(client, &agreed, &person, &key, verdict).await?;
+        sign(client, &agreed, &person, &key, verdict, "").await?;
     }
     Ok(agreed)
 }
@@ -96,9 +99,10 @@ async fn sign(
     person: &PersonName,
     key: &SigningKey,
     verdict: Verdict,
+    reason: &str,
 ) -> anyhow::Result<Taken> {
-    let envelope = statement(client, &agreed.shown, person.clone(), verdict).sign(key);
-    submit(client, &envelope).await
+    let body = statement(client, &agreed.shown, person.clone(), verdict).to_bytes_with_reason(reason);
+    submit(client, &key.seal(APPROVAL_TYPE, body)).await
 }
 
 /// The same statement each time, so that the same command again changes nothing.

@@ -11,12 +11,14 @@ use crate::{input, policy};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use tally_audit::export::{CHECKPOINT_FILE, ENTRIES_FILE, parse_entries};
+use tally_audit::merkle;
 use tally_audit::note::NOTE_MAX_BYTES;
 use tally_audit::verify::{
-    Approvers, Basis, ExportedLog, Problem, RefusalLine, Report, verify_partial, verify_together,
+    ApprovalLine, Approvers, Basis, ExportedLog, Problem, RefusalLine, Report, verify_partial, verify_together,
 };
 use tally_client::Exit;
-use tally_domain::{NodeName, Reason};
+use tally_domain::approval::Verdict;
+use tally_domain::{Approval, NodeName, Reason};
 
 /// Largest log that is read into memory to be verified: some four million requests.
 const LOG_MAX_BYTES: u64 = 16 * 1024 * 1024 * 1024;
@@ -41,9 +43,12 @@ pub enum Audit {
         /// Take the logs of some nodes; without it, a node of the roster without a log is a finding.
         #[arg(long)]
         partial: bool,
-        /// List permits, refusals and warnings.
+        /// List permits, refusals, who has approved or rejected, and warnings.
         #[arg(long)]
         verbose: bool,
+        /// The root that a report names, as it is printed there: that node's log must have had it.
+        #[arg(long, value_name = "NODE:LEAVES:ROOT")]
+        root: Option<String>,
     },
 }
 
@@ -57,7 +62,10 @@ impl Audit {
                 drop(progress);
                 Ok(export::shown(&logs))
             }
-            Self::Verify { dir, bundle, partial, verbose } => {
+            Self::Verify { dir, bundle, partial, verbose, root } => {
+                if let Some(finding) = root.map(|root| other_root(&dir, &root)).transpose()?.flatten() {
+                    return Ok(bad(&[finding]));
+                }
                 verified(&dir, &bundle, if partial { Extent::Partial } else { Extent::All }, verbose)
             }
         }
@@ -70,6 +78,19 @@ fn verified(dir: &Path, bundle: &Path, extent: Extent, verbose: bool) -> anyhow:
         Ok(reports) => good(&reports, verbose),
         Err(findings) => bad(&findings),
     })
+}
+
+/// The finding, if the first leaves of a node's log have another root than a report says.
+fn other_root(dir: &Path, given: &str) -> anyhow::Result<Option<String>> {
+    let parts = <[&str; 3]>::try_from(given.split(':').collect::<Vec<_>>()).ok();
+    let read =
+        parts.and_then(|[node, size, root]| Some((NodeName::parse(node).ok()?, size.parse::<usize>().ok()?, root)));
+    let (node, size, root) =
+        read.ok_or_else(|| Usage("--root is NODE:LEAVES:ROOT, as the end of a report has it".into()))?;
+    let entries = parse_entries(&input::file(&dir.join(node.as_str()).join(ENTRIES_FILE), LOG_MAX_BYTES)?)?;
+    let hashes = entries.get(..size).map(|first| first.iter().map(|leaf| merkle::leaf_hash(leaf)).collect::<Vec<_>>());
+    let is_it = hashes.is_some_and(|hashes| merkle::root(&hashes).to_string().eq_ignore_ascii_case(root));
+    Ok((!is_it).then(|| format!("log of {node}: its first {size} leaves do not have the report's root")))
 }
 
 /// Which logs must be there.
@@ -177,6 +198,13 @@ fn good(reports: &[Report], verbose: bool) -> Shown {
             lines.extend(
                 report.refusals.iter().map(|r| field(if waits(r) { "waiting" } else { "refusal" }, refusal(r))),
             );
+            for ApprovalLine { approval, key, reason } in &report.approvals {
+                let why = if reason.is_empty() { String::new() } else { format!(": {reason:?}") };
+                lines.push(field(
+                    said(approval),
+                    format!("{} by {} with {key}{why}", approval.request_id, approval.person),
+                ));
+            }
             lines.extend(report.warnings.iter().map(|w| field("warning", w)));
         } else if !report.warnings.is_empty() {
             lines.push(field("warnings", format!("{}; see them with --verbose", report.warnings.len())));
@@ -190,7 +218,17 @@ fn bad(findings: &[String]) -> Shown {
     Shown::with_exit(Exit::Other, text, json!({ "verified": false, "findings": findings }))
 }
 
+fn said(approval: &Approval) -> &'static str {
+    if approval.verdict == Verdict::Approve { "approved" } else { "rejected" }
+}
+
 fn to_json(report: &Report) -> Value {
+    let approvals = report.approvals.iter().map(|ApprovalLine { approval, key, reason }| {
+        json!({
+            "tenant": approval.tenant, "request_id": approval.request_id.to_string(), "person": approval.person,
+            "verdict": said(approval), "key": key, "reason": reason,
+        })
+    });
     let permits = report.permits.iter().map(|p| {
         json!({
             "leaf": p.leaf, "tenant": p.tenant.as_str(), "request_id": p.request_id.to_string(), "rule": p.rule,
@@ -211,7 +249,7 @@ fn to_json(report: &Report) -> Value {
     });
     json!({
         "node": report.node.as_str(), "entries": report.entries, "root": report.root.to_string(),
-        "former": report.former,
+        "former": report.former, "approvals": approvals.collect::<Vec<_>>(),
         "intents": report.intents, "permits": permits.collect::<Vec<_>>(), "refusals": refusals.collect::<Vec<_>>(),
         "waiting_for_persons": waiting(report),
         "releases": report.releases, "signatures": report.signatures, "keys": report.keys,
@@ -247,6 +285,7 @@ mod tests {
             permits: Vec::new(),
             key_ends: Vec::new(),
             refusals: [Reason::ApprovalsRequired, Reason::PolicyDenied, Reason::ApprovalsRequired].map(refused).into(),
+            approvals: Vec::new(),
             releases: 0,
             signatures: 0,
             keys: 0,

@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path};
 use tally_audit::verify::Approvers;
-use tally_domain::dsse::VerifyingKey;
+use tally_domain::passkey::PersonKey;
 use tally_domain::text::NotText;
 use tally_domain::{ClientId, Digest, Intent, PersonName, UnixMillis};
 use tally_policy::{BUNDLE_MAX_BYTES, Bundle, FILES_MAX};
@@ -92,7 +92,7 @@ impl Approvers for OfBundle<'_> {
         self.0.digest()
     }
 
-    fn keys(&self, person: &PersonName) -> Option<Vec<VerifyingKey>> {
+    fn keys(&self, person: &PersonName) -> Option<Vec<PersonKey>> {
         self.0.keys_of(person)
     }
 

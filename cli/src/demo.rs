@@ -3,6 +3,7 @@
 mod approve;
 mod children;
 mod collector;
+mod console;
 mod freeze;
 mod jwt;
 mod limit;
@@ -102,8 +103,10 @@ fn any_ran(dir: &Path) -> bool {
 
 fn kept(dir: &Path, client: &tally_client::Client) -> String {
     format!(
-        "{}\nThe nodes keep running. Stop them: tally dev down --dir {}",
+        "{}\nThe nodes keep running. Stop them: tally dev down --dir {}\n\n\
+         A payment waits for you. Open this page, choose \"Try as alice\", and approve it:\n  {}",
         hints(dir, client, Keys::OfTheTour),
-        quoted(dir)
+        quoted(dir),
+        crate::dev::console::first_page(dir).unwrap_or_default()
     )
 }

@@ -1,6 +1,7 @@
 //! `tally dev`: a cluster for development on one machine, each node with its own directory, token and log.
 
 pub mod cluster;
+pub mod console;
 pub mod files;
 pub mod init;
 mod pids;

@@ -33,6 +33,7 @@ mod policy;
 mod profile;
 mod programs;
 mod recovery;
+mod report;
 mod request;
 mod setup;
 mod sign;
@@ -97,6 +98,8 @@ enum Command {
     /// Show requests.
     #[command(subcommand)]
     Request(request::Request),
+    /// Sum up a period: signatures, refusals, approvals, limits and changes; or write its payments as CSV.
+    Report(report::Report),
     /// Show what has happened at a node; with --json as CloudEvents, one on each line. For auditors.
     Events(events::Events),
     /// Check, sign, propose and try policy bundles, and show what is left of their limits.
@@ -163,6 +166,7 @@ async fn run(command: Command, profile: &profile::ProfileArg, out: Out) -> anyho
         Command::Reject(reject) => reject.run(&profile.client()?).await,
         Command::Approvals(approvals) => approvals.run(&profile.client()?, out).await,
         Command::Request(request) => request.run(&profile.client()?, out).await,
+        Command::Report(report) => report.run(&profile.client()?, out).await,
         Command::Events(events) => events.run(&profile.client()?, out).await,
         Command::Policy(policy) => policy.run(profile).await,
         Command::Audit(audit) => audit.run(profile).await,

@@ -144,7 +144,7 @@ impl Policy {
             Self::Explain { id } => explain::run(profile, id).await,
             Self::Replay { draft, since } => ask::replay(profile, &draft, &since).await,
             Self::Nodes(nodes) => nodes.run(),
-            Self::Sign(sign) => sign.run(),
+            Self::Sign(sign) => sign.run(profile).await,
             Self::Limits => limits::run(&profile.client()?).await,
             Self::Test { dir } => test::run(&dir),
         }

@@ -1,5 +1,6 @@
 //! `tally request`: shows, watches and cancels requests.
 
+pub mod list;
 pub mod watch;
 
 use crate::approve;
@@ -8,10 +9,8 @@ use crate::output::{Out, Shown, field};
 use crate::words::utc;
 use serde_json::{Value, json};
 use tally_client::{Client, RequestInfo, RequestState};
+use tally_domain::outcome::Progress;
 use tally_domain::{Action, ClientId, Reason, RequestId};
-
-/// Most requests of one page; the nodes' own limit.
-const PAGE_MAX: u32 = 200;
 
 /// What nodes say of a request that enough persons have approved.
 const APPROVED: &str = "approved";
@@ -25,11 +24,19 @@ pub enum Request {
         #[arg(value_parser = input::request_id)]
         id: RequestId,
     },
-    /// The newest requests.
-    List {
-        /// How many.
-        #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=10_000))]
-        limit: u32,
+    /// The newest requests with time, amount and payee, or those that a filter finds.
+    List(list::List),
+    /// Tells every node what became of a signed payment. Nodes sign and never send, so only a client knows.
+    Outcome {
+        /// 32 hex digits.
+        #[arg(value_parser = input::request_id)]
+        id: RequestId,
+        /// sent: it is with the network or the bank; final: it is paid; failed: it will not be.
+        #[arg(value_parser = |word: &str| Progress::parse(word).ok_or("give sent, final or failed"))]
+        progress: Progress,
+        /// The transaction's hash, or the bank's reference.
+        #[arg(long, default_value = "")]
+        transaction: String,
     },
     /// Takes back a request of this profile's client, for good. What is signed stays signed.
     Cancel {
@@ -65,7 +72,17 @@ impl Request {
                 Ok(planned(&request, &client.profile().client))
             }
             Self::Cancel { id, dry_run: false } => Ok(cancelled(&client.cancel_request(id).await?)),
-            Self::List { limit } => list(client, limit).await,
+            Self::List(list) => list.run(client, out).await,
+            Self::Outcome { id, progress, transaction } => {
+                let untold = client.report_outcome(id, progress, &transaction, crate::policy::now()).await?;
+                let lines = untold.iter().map(|(endpoint, why)| field("not told", format!("{endpoint}: {why}")));
+                let lines: Vec<_> =
+                    std::iter::once(format!("request {id} is {}", progress.as_str())).chain(lines).collect();
+                let untold: Vec<_> = untold.iter().map(|(endpoint, _)| endpoint).collect();
+                let document =
+                    json!({ "request_id": id.to_string(), "progress": progress.as_str(), "not_told": untold });
+                Ok(Shown::done(lines.join("\n"), document))
+            }
             Self::Watch { from, count } => watch::run(client, out, from, count).await,
         }
     }
@@ -100,25 +117,6 @@ fn with(request: &RequestInfo, more: Value) -> Value {
         members.extend(more);
     }
     document
-}
-
-async fn list(client: &Client, limit: u32) -> anyhow::Result<Shown> {
-    let limit_all = usize::try_from(limit).unwrap_or(usize::MAX);
-    let (mut requests, mut page) = (Vec::new(), None);
-    while requests.len() < limit_all {
-        let answer = client.requests(limit.min(PAGE_MAX), page.as_deref()).await?;
-        // A page token that leads nowhere must not keep us here.
-        let was_empty = answer.requests.is_empty();
-        requests.extend(answer.requests);
-        page = answer.next;
-        if page.is_none() || was_empty {
-            break;
-        }
-    }
-    requests.truncate(limit_all);
-    let lines: Vec<_> = requests.iter().map(line).collect();
-    let text = if lines.is_empty() { "no requests".into() } else { lines.join("\n") };
-    Ok(Shown::done(text, json!({ "requests": requests.iter().map(to_json).collect::<Vec<_>>() })))
 }
 
 fn line(r: &RequestInfo) -> String {

@@ -10,6 +10,7 @@
 //! A retry always sends the *same* envelope. The request id in it names one intent for ever, so that sending it twice,
 //! to whichever nodes, can give one signature only.
 
+mod activity;
 mod answer;
 mod approvals;
 mod audit;
@@ -42,6 +43,7 @@ mod watch;
 mod witnesses;
 mod wrap;
 
+pub use activity::{Indexed, Report, ReportTable, RequestDetails, RequestFilter, RequestPayment, Tenants};
 pub use answer::{
     ActiveRule, BanInfo, CertificateInfo, ChangeInfo, ChangedKek, Child, CreatedKek, CreatedKey, DataKey, DecidedInfo,
     Deleted, DomainInfo, DomainKeyInfo, DoneBy, ExplainedInfo, Found, FreezeInfo, Frozen, HeardBan, HeardInfo, HsmInfo,

@@ -2,14 +2,18 @@
 //! is good for nothing else.
 
 use crate::digest::Digest;
-use crate::dsse::{Envelope, SigningKey, VerifyingKey};
+use crate::dsse::{Envelope, SigningKey};
 use crate::ids::{ClusterId, PersonName, RequestId, Tenant};
 use crate::intent::decode_canonical;
+use crate::passkey::{PersonKey, Weight};
 use crate::time::UnixMillis;
 use prost::Message as _;
 
 /// DSSE payload type of an approval.
 pub const APPROVAL_TYPE: &str = "application/vnd.tally.approval.v1+protobuf";
+
+/// Longest reason of a rejection: as a client's note, it goes into every log.
+pub const REASON_MAX_BYTES: usize = 256;
 
 /// A person's decision about a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -74,11 +78,18 @@ struct Body {
     person: String,
     #[prost(uint64, tag = "9")]
     expires_at_ms: u64,
+    #[prost(string, tag = "10")]
+    reason: String,
 }
 
 impl Approval {
     /// The canonical bytes that a person signs.
     pub fn to_bytes(&self) -> Vec<u8> {
+        self.to_bytes_with_reason("")
+    }
+
+    /// The same for a rejection that says why, from edition 2 on; see [`Approval::is_reason`].
+    pub fn to_bytes_with_reason(&self, reason: &str) -> Vec<u8> {
         Body {
             cluster: self.cluster.as_str().into(),
             tenant: self.tenant.as_str().into(),
@@ -89,8 +100,19 @@ impl Approval {
             verdict: self.verdict.number(),
             person: self.person.as_str().into(),
             expires_at_ms: self.expires_at.0,
+            reason: reason.into(),
         }
         .encode_to_vec()
+    }
+
+    /// Whether a text can be a reason: one line of at most [`REASON_MAX_BYTES`].
+    pub fn is_reason(text: &str) -> bool {
+        text.len() <= REASON_MAX_BYTES && !text.chars().any(char::is_control)
+    }
+
+    /// The reason of a rejection that was read before; empty if it gives none.
+    pub fn reason(envelope: &Envelope) -> String {
+        Body::decode(envelope.payload.as_slice()).map(|body| body.reason).unwrap_or_default()
     }
 
     /// Signs the approval.
@@ -123,15 +145,20 @@ impl Approval {
     }
 
     /// Checks the signature over the received payload and only then reads it. The envelope must name the key that
-    /// signed it: otherwise the name could be changed without breaking the signature.
+    /// signed it: otherwise the name could be changed without breaking the signature. A passkey approves at as many pages
+    /// as the bundle asks for, and rejects at one.
     ///
     /// # Errors
     /// [`BadApproval`].
-    pub fn open(envelope: &Envelope, keys: &[VerifyingKey]) -> Result<Self, BadApproval> {
-        let named = envelope.signatures.first().map(|s| s.key_id.as_str());
-        let key = keys.iter().find(|key| Some(key.to_string().as_str()) == named).ok_or(BadApproval::Signature)?;
-        key.verify_envelope(envelope, APPROVAL_TYPE).map_err(|_| BadApproval::Signature)?;
-        Self::read(&envelope.payload)
+    pub fn open<K: Clone + Into<PersonKey>>(envelope: &Envelope, keys: &[K]) -> Result<Self, BadApproval> {
+        let ([only], APPROVAL_TYPE) = (envelope.signatures.as_slice(), envelope.payload_type.as_str()) else {
+            return Err(BadApproval::Signature);
+        };
+        let key = keys.iter().cloned().map(K::into).find(|key| key.to_string() == only.key_id);
+        let weight = key.and_then(|key| key.weigh(envelope, &only.signature)).ok_or(BadApproval::Signature)?;
+        let approval = Self::read(&envelope.payload)?;
+        let counts = weight == Weight::Full || approval.verdict == Verdict::Reject;
+        if counts { Ok(approval) } else { Err(BadApproval::Signature) }
     }
 
     fn read(payload: &[u8]) -> Result<Self, BadApproval> {
@@ -140,6 +167,8 @@ impl Approval {
     }
 
     fn from_body(b: &Body) -> Option<Self> {
+        let may_say_why = b.reason.is_empty() || b.verdict == Verdict::Reject.number();
+        (may_say_why && Self::is_reason(&b.reason)).then_some(())?;
         Some(Self {
             cluster: ClusterId::parse(&b.cluster).ok()?,
             tenant: Tenant::parse(&b.tenant).ok()?,

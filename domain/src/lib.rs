@@ -27,6 +27,8 @@ pub mod kek;
 pub mod key;
 pub mod limit;
 pub mod network;
+pub mod outcome;
+pub mod passkey;
 pub mod path;
 pub mod ports;
 pub mod quorum;

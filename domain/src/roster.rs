@@ -2,8 +2,11 @@
 //! bundle.
 
 use crate::boot::Believed;
-use crate::dsse::VerifyingKey;
+use crate::cancel::{BadCancellation, CANCELLATION_TYPE, Cancellation};
+use crate::dsse::{Envelope, VerifyingKey};
 use crate::ids::{ClientId, ClusterId, KeyName, NodeName, Tenant};
+use crate::intent::{self, Action, BadIntent, Intent};
+use crate::passkey::Passkey;
 use crate::quorum::{Quorum, Tolerance};
 
 /// Group whose clients may read logs, which show every tenant's requests, and see rules.
@@ -113,6 +116,43 @@ pub struct RosterClient {
     pub tls_spki_sha256: Vec<String>,
     /// Its groups, for policy.
     pub groups: Vec<String>,
+    /// The passkeys of the persons who operate it. They stop things in its name: they freeze, veto and cancel.
+    pub operators: Vec<Passkey>,
+}
+
+impl RosterClient {
+    /// Opens an intent of this client.
+    ///
+    /// # Errors
+    /// As [`Intent::open`].
+    pub fn open_intent(&self, envelope: &Envelope) -> Result<Intent, BadIntent> {
+        if !self.is_by_operator(envelope, intent::PAYLOAD_TYPE) {
+            return Intent::open(envelope, &self.intent_key);
+        }
+        // A page can have a passkey sign anything, so nothing but a stop counts.
+        Intent::claimed_client(envelope)?;
+        let intent = Intent::read_unverified(envelope)?;
+        if matches!(intent.action, Action::Freeze | Action::VetoPolicy) {
+            Ok(intent)
+        } else {
+            Err(BadIntent::Signature)
+        }
+    }
+
+    /// Opens a cancellation of this client.
+    ///
+    /// # Errors
+    /// As [`Cancellation::open`].
+    pub fn open_cancellation(&self, envelope: &Envelope) -> Result<Cancellation, BadCancellation> {
+        match self.is_by_operator(envelope, CANCELLATION_TYPE) {
+            true => Cancellation::read_checked(envelope),
+            false => Cancellation::open(envelope, &self.intent_key),
+        }
+    }
+
+    fn is_by_operator(&self, envelope: &Envelope, payload_type: &str) -> bool {
+        self.operators.iter().any(|passkey| passkey.has_signed(envelope, payload_type))
+    }
 }
 
 impl Roster {

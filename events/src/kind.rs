@@ -44,6 +44,8 @@ kinds! {
     Failed = "request.failed";
     /// It is signed.
     Signed = "request.signed";
+    /// A client says what became of its signature.
+    Reported = "request.reported";
     /// A request takes a limit near to its end.
     LimitNearlyUsed = "limit.nearly_used";
     /// A limit has no room for a request.

@@ -27,3 +27,4 @@ pub use filter::Filter;
 pub use kind::Kind;
 pub use position::{Position, Since};
 pub use reader::{Log, PAGE_LEAVES, Page, Reader};
+pub use request::Particulars;

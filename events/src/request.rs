@@ -4,17 +4,19 @@ mod about;
 mod limits;
 
 pub(crate) use about::Known;
+pub use about::Particulars;
 
-use crate::event::{Audience, Told};
+use crate::event::{Audience, CloudEvent, Told};
 use crate::kind::Kind;
-use crate::reader::{Log, Reader};
+use crate::reader::{Log, Reader, read};
 use about::{Leaf, Request};
 use serde_json::{Value, json};
 use tally_audit::event::{Event, LineStood, Verdict, Waiting, What};
 use tally_domain::cancel::Cancellation;
+use tally_domain::outcome::Outcome;
 use tally_domain::reason::Class;
 use tally_domain::source::SourceStatement;
-use tally_domain::{Approval, Digest, NodeName, Reason, Refusal, RequestId, approval};
+use tally_domain::{Approval, Digest, NodeName, Reason, Refusal, RequestId, Tenant, approval};
 
 /// The slots of the events of a decision. Those of its limits follow.
 const ASKED: u32 = 0;
@@ -40,6 +42,16 @@ impl<L: Log> Reader<L> {
                 let asked = Cancellation::read_checked(cancellation).map_err(|_| Reason::Tampered)?;
                 self.tell(Kind::Cancelled, at, &Request::new(&asked.tenant, asked.request_id, asked.intent_digest))?
             }
+            What::Reported { outcome } => {
+                let said = Outcome::read_checked(outcome).ok_or(Reason::Tampered)?;
+                let told =
+                    self.tell(Kind::Reported, at, &Request::new(&said.tenant, said.request_id, said.intent_digest))?;
+                let data = json!({
+                    "progress": said.progress.as_str(), "by": said.client, "at": said.at.to_string(),
+                    "transaction_id": Some(&said.transaction).filter(|id| !id.is_empty()),
+                });
+                told.map(|told| told.instance(format!("{}/{}", said.client, said.at.0)).with(data))
+            }
             What::Completed { tenant, request_id, intent_digest, signatures, .. }
                 if self.filter.wants(Kind::Signed) =>
             {
@@ -53,6 +65,41 @@ impl<L: Log> Reader<L> {
             _ => None,
         };
         Ok(Vec::from_iter(told))
+    }
+
+    /// What events leave out of a request, for a reader within the node. `None` if the log does not have its intent.
+    ///
+    /// # Errors
+    /// `STORAGE`, `TAMPERED`.
+    pub fn particulars(
+        &mut self,
+        tenant: &Tenant,
+        id: RequestId,
+        intent: Digest,
+        at: &CloudEvent,
+    ) -> Result<Option<Particulars>, Refusal> {
+        let at = Leaf { index: at.position.leaf, time: at.time };
+        self.known.about(&mut self.log, at, &Request::new(tenant, id, intent))?.particulars(&mut self.log)
+    }
+
+    /// Why a person has rejected a request, by the event of that; empty if the person has not said.
+    ///
+    /// # Errors
+    /// `STORAGE`, `TAMPERED`.
+    pub fn reason(&self, rejected: &CloudEvent) -> Result<String, Refusal> {
+        let leaves = self.log.leaves(rejected.position.leaf, 1)?;
+        Ok(match leaves.first().map(|leaf| read(leaf)).transpose()?.map(|leaf| leaf.what) {
+            Some(What::Said { approval }) => Approval::reason(&approval),
+            _ => String::new(),
+        })
+    }
+
+    /// The hash of a leaf, if the log has it.
+    ///
+    /// # Errors
+    /// `STORAGE`.
+    pub fn leaf_hash(&self, index: u64) -> Result<Option<Digest>, Refusal> {
+        Ok(self.log.leaves(index, 1)?.first().map(|leaf| tally_audit::merkle::leaf_hash(leaf)))
     }
 
     /// An event with all that is said of every request, if the filter wants its kind.

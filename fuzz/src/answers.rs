@@ -94,7 +94,8 @@ fn request() -> v1::Request {
 
 fn pending() -> v1::PendingRequest {
     let key = world::client().verifying_key().to_string();
-    let said = v1::PersonSaid { person: "alice".into(), verdict: "approved".into(), at_ms: NOW.0, key };
+    let said =
+        v1::PersonSaid { person: "alice".into(), verdict: "approved".into(), at_ms: NOW.0, key, ..Default::default() };
     v1::PendingRequest {
         node: "node-1".into(),
         tenant: "acme".into(),

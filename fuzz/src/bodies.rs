@@ -23,7 +23,7 @@ pub const WORDS: &[&str] = &["node-1", "node-2", "acme", "test", "*", "\u{0}\u{0
 
 type Reader = fn(&[u8]) -> Option<Vec<u8>>;
 
-const READERS: [(&str, Reader); 8] = [
+const READERS: [(&str, Reader); 9] = [
     ("vote", |b| VoteBody::from_bytes(b).ok().map(|vote| vote.to_bytes())),
     ("claims", |b| Claims::from_bytes(b).ok().map(|claims| checked(&claims))),
     ("record", |b| KeyRecord::from_bytes(b).ok().map(|record| record.to_bytes())),
@@ -31,7 +31,11 @@ const READERS: [(&str, Reader); 8] = [
     ("freeze", |b| Freeze::from_bytes(b).ok().map(|freeze| freeze.to_bytes())),
     ("approval", |b| {
         let envelope = Envelope { payload: b.to_vec(), payload_type: String::new(), signatures: vec![] };
-        Approval::read_checked(&envelope).ok().map(|approval| approval.to_bytes())
+        Approval::read_checked(&envelope).ok().map(|read| read.to_bytes_with_reason(&Approval::reason(&envelope)))
+    }),
+    ("outcome", |b| {
+        let envelope = Envelope { payload: b.to_vec(), payload_type: String::new(), signatures: vec![] };
+        tally_domain::outcome::Outcome::read_checked(&envelope).map(|outcome| outcome.to_bytes())
     }),
     ("cancellation", |b| {
         let envelope = Envelope { payload: b.to_vec(), payload_type: String::new(), signatures: vec![] };

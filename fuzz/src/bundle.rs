@@ -78,8 +78,10 @@ pub fn archives() -> Vec<Vec<u8>> {
     vec![ARCHIVE.to_bytes(), signed.to_bytes()]
 }
 
-/// The file that takes longest to read.
 const SOURCES: &str = "sources.toml";
+const CONSOLE: &str = "console.toml";
+
+/// The file that takes longest to read.
 const RULES: &str = "policy.cedar";
 
 /// The example with one rule, for what is wrong with other files.
@@ -102,7 +104,7 @@ pub fn file(bytes: &[u8]) -> Verdict {
     let mut files = match path.as_str() {
         RULES => example(),
         of_vault if VAULT.iter().any(|(known, _)| *known == of_vault) => vault(),
-        SOURCES => {
+        SOURCES | CONSOLE => {
             let mut files = vault();
             files.insert("bundle.toml".into(), b"version = 1\nedition = 2\n".into());
             files
@@ -243,6 +245,10 @@ pub fn files() -> Vec<Vec<u8>> {
     let sources = format!(
         "[[source]]\nname = \"risk\"\nkeys = [\"{key}\"]\nmodels = [\"m1\"]\nmax_score = 9\nverdicts = [\"low\"]\n"
     );
-    let all = EXAMPLE.into_iter().chain(VAULT).chain([(SOURCES, sources.as_str())]);
+    let console = "rp_id = \"a.example\"\npages_needed = 1\n[pages]\nnode-1 = \"https://b.a.example:8443\"\n\
+                   [[view]]\ngroup = \"treasury\"\ntenants = [\"acme\"]\nscreens = [\"rules\"]\n\
+                   [[passkey]]\nperson = \"alice\"\nlabel = \"phone\"\nsynced = true\nid = \"AQ\"\n\
+                   key = \"MCowBQYDK2VwAyEA11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo\"\n";
+    let all = EXAMPLE.into_iter().chain(VAULT).chain([(SOURCES, sources.as_str()), (CONSOLE, console)]);
     all.map(|(path, text)| [path.as_bytes(), &[0], text.as_bytes()].concat()).collect()
 }

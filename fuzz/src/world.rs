@@ -66,6 +66,7 @@ pub fn roster() -> Roster {
             intent_key: client().verifying_key(),
             tls_spki_sha256: vec![],
             groups: vec![],
+            operators: Vec::new(),
         }],
         tolerance: Tolerance::usual(2, 2),
         earlier: vec![],

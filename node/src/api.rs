@@ -1,5 +1,6 @@
 //! gRPC handlers. Each identifies the caller, opens a span with the request id, and calls the use case; nothing more.
 
+mod activity;
 mod approval;
 mod audit;
 mod certificates;
@@ -21,10 +22,11 @@ mod visibility;
 mod watch;
 mod wrap;
 
+pub use activity::service as activity;
 pub use approval::service as approval;
 pub use audit::service as audit;
 pub use certificates::first_ends;
-pub use clients::{key, node, signing};
+pub use clients::{key, node, signing, whole_status};
 pub use content::service as content;
 pub use freeze::service as freeze;
 pub use limits::service as limits;
@@ -44,10 +46,11 @@ use tally_domain::{KeyName, Reason, Refusal, Tenant};
 use tonic::{Request, Status};
 
 /// Full names, for health checks of one service.
-pub const NAMES: [&str; 12] = [
+pub const NAMES: [&str; 13] = [
     "tally.v1.SigningService",
     "tally.v1.ContentService",
     "tally.v1.ApprovalService",
+    "tally.v1.ActivityService",
     "tally.v1.KeyService",
     "tally.v1.KeyWrapService",
     "tally.v1.TokenService",

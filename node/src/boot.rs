@@ -135,6 +135,7 @@ pub async fn boot(config: Config) -> anyhow::Result<(Arc<Node>, Tls, Unread)> {
         keks,
         vaults,
         sinks,
+        activity: Default::default(),
         home_backups: HomeBackups::default(),
         freezes,
         key_ends,

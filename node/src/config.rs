@@ -2,6 +2,7 @@
 //! file.
 
 mod address;
+mod console;
 mod fault;
 mod policy;
 mod recovery;
@@ -10,6 +11,7 @@ mod shown;
 mod signing;
 mod sink;
 
+pub use console::Console;
 pub use policy::Policy;
 pub use recovery::Recovery;
 pub use rpc::{Account, Rpc};
@@ -78,6 +80,9 @@ pub struct Config {
     /// The JSON-RPC endpoint; off without this section.
     #[serde(default)]
     pub rpc: Option<Rpc>,
+    /// The page for persons; off without this section.
+    #[serde(default)]
+    pub console: Option<Console>,
     /// Where events are sent.
     #[serde(default, rename = "sink")]
     pub sinks: Vec<Sink>,
@@ -374,10 +379,12 @@ impl Config {
             .chain(config.rpc.as_mut().map(|rpc| &mut rpc.intent_key))
             .chain(config.hsm.env.values_mut().filter(move |value| is_path(base, value)))
             .chain(config.sinks.iter_mut().flat_map(Sink::paths))
+            .chain(config.console.iter_mut().flat_map(Console::paths))
             .chain(standby);
         paths.into_iter().chain(optional).for_each(|p| *p = base.join(&*p));
         let rpc = config.rpc.as_ref().map_or(Ok(()), |rpc| rpc.check(config.listen));
-        let checked = config.hsm.check().and(rpc).and(sink::check(&config.sinks));
+        let console = config.console.as_ref().map_or(Ok(()), |console| console.check(config.listen, config.mode));
+        let checked = config.hsm.check().and(rpc).and(console).and(sink::check(&config.sinks));
         checked.with_context(|| format!("the configuration {} is not valid", file.display()))?;
         Ok(Self { file: absolute, ..config })
     }

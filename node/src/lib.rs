@@ -7,6 +7,7 @@
 //!
 //! Each folder holds one concept and uses only the folders after it in the order of `cargo xtask tidy`.
 
+mod activity;
 mod api;
 mod approval;
 mod backup;
@@ -14,6 +15,7 @@ mod boot;
 mod bundle;
 mod clock;
 pub mod config;
+mod console;
 mod disk;
 mod events;
 mod freeze;

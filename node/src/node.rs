@@ -1,6 +1,7 @@
 //! The state of one node: what it holds in memory, and its handles to the store, the token and its peers. The other
 //! folders hold the operations on this state.
 
+pub mod activity;
 pub mod approvals;
 pub mod backoff;
 pub mod backups;
@@ -154,6 +155,8 @@ pub struct Node {
     pub checkpoints: Checkpoints,
     /// Where events are sent.
     pub sinks: sinks::Sinks,
+    /// The index of the log.
+    pub activity: activity::Activity,
     /// Metrics.
     pub metrics: Arc<Metrics>,
     /// When each key last signed.

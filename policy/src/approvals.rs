@@ -1,12 +1,13 @@
 //! Approvals of persons: which count for a request, and whether a rule has enough of them (S-2.2 step 13).
 
-use crate::bundle::{APPROVALS_MAX, Bundle, DAY_MS, Quorum, missing};
+use crate::bundle::{APPROVALS_MAX, Bundle, DAY_MS, Person, Quorum, missing};
 use crate::decide::Need;
 use std::collections::BTreeSet;
 use tally_domain::approval::{Approval, BadApproval, Verdict};
 use tally_domain::dsse::{Envelope, VerifyingKey};
+use tally_domain::passkey::PersonKey;
 use tally_domain::time::CLOCK_TOLERANCE_MS;
-use tally_domain::{ClientId, Digest, PersonName, RequestId, Tenant, UnixMillis};
+use tally_domain::{ClientId, Digest, Edition, PersonName, RequestId, Tenant, UnixMillis};
 
 /// Longest that an approval counts (S-2.2 step 4): a request that nobody has signed for in a day is asked for again.
 pub const APPROVAL_VALIDITY_MAX_MS: u64 = DAY_MS;
@@ -63,6 +64,9 @@ pub enum VoidApproval {
     /// It would count for too long.
     #[error("the approval is valid for longer than a day; sign one for less")]
     TooLong,
+    /// A rejection says why under a bundle of edition 1.
+    #[error("a rejection can say why from edition 2 on; reject without a reason")]
+    Reason,
 }
 
 impl Approvals {
@@ -117,7 +121,11 @@ pub fn check_approval(
 ) -> Result<Approval, VoidApproval> {
     let claimed = Approval::claimed_person(envelope)?;
     let person = bundle.groups.person(&claimed).ok_or(VoidApproval::UnknownPerson)?;
-    let approval = Approval::open(envelope, &person.keys)?;
+    let approval = Approval::open(envelope, &person.all_keys())?;
+    // Nodes of the first release cannot read a reason.
+    if bundle.edition() < Edition::Two && !Approval::reason(envelope).is_empty() {
+        return Err(VoidApproval::Reason);
+    }
     if operates(bundle, &approval.person, subject.client) {
         return Err(VoidApproval::Initiator);
     }
@@ -172,12 +180,12 @@ impl Bundle {
         })
     }
 
-    /// A person's keys.
-    pub fn keys_of(&self, person: &PersonName) -> Option<Vec<VerifyingKey>> {
-        self.groups.person(person).map(|person| person.keys.clone())
+    /// A person's keys and passkeys.
+    pub fn keys_of(&self, person: &PersonName) -> Option<Vec<PersonKey>> {
+        self.groups.person(person).map(Person::all_keys)
     }
 
-    /// The persons whom these needs ask, with their keys, but without those who operate the client.
+    /// The persons whom these needs ask, with their keys in files, but without those who operate the client.
     pub fn approvers(&self, needs: &[Need], client: &ClientId) -> Vec<(PersonName, Vec<VerifyingKey>)> {
         let asked = self.groups.persons().filter(|(name, p)| self.asks(needs, name) && !p.clients.contains(client));
         asked.map(|(name, person)| (name.clone(), person.keys.clone())).collect()

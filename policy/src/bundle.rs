@@ -4,6 +4,7 @@ mod abi;
 mod address;
 mod admins;
 mod assets;
+mod console;
 mod content;
 mod contracts;
 mod doubts;
@@ -38,6 +39,7 @@ pub(crate) use sources::{Sources, StatementSource};
 pub(crate) use spans::DAY_MS;
 
 pub use admins::Admins;
+pub use console::{Console, Enrolled, Screen, Sight, View};
 pub use header::{
     BUNDLE_TYPE, Header, LOOSENING_DELAY_DEFAULT_MS, LOOSENING_DELAY_MIN_MS, VALIDITY_MAX_MS, VERSION_STEP_MAX,
     Validity,
@@ -67,7 +69,7 @@ pub type Files = BTreeMap<String, Vec<u8>>;
 /// Largest bundle, all files together: a person reads the rules, and a list of 90,000 addresses still fits.
 pub const BUNDLE_MAX_BYTES: usize = 4 * 1024 * 1024;
 
-/// Most files of a bundle: nine, and a list or a file of cases each for more purposes than anyone can review.
+/// Most files of a bundle: ten, and a list or a file of cases each for more purposes than anyone can review.
 pub const FILES_MAX: usize = 256;
 
 pub(crate) const POLICY: &str = "policy.cedar";
@@ -79,6 +81,7 @@ pub(crate) const GROUPS: &str = "groups.toml";
 pub(crate) const CONTRACTS: &str = "contracts.toml";
 pub(crate) const NETWORKS: &str = "networks.toml";
 pub(crate) const SOURCES: &str = "sources.toml";
+pub(crate) const CONSOLE: &str = "console.toml";
 
 /// A policy bundle, loaded and checked.
 pub struct Bundle {
@@ -96,6 +99,7 @@ pub struct Bundle {
     pub(crate) networks: Networks,
     pub(crate) sources: Sources,
     pub(crate) groups: Groups,
+    console: Option<Console>,
     pub(crate) limits: Vec<Limit>,
     pub(crate) rules: Rules,
     pub(crate) vocabulary: Vocabulary,

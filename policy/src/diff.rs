@@ -1,10 +1,12 @@
 //! What changes from one bundle to the next, and whether it only tightens. Nodes run no solver, so tighter is a closed
 //! list that they can check (S-2.3): add a forbid, delete a permit, lower a limit, raise an approval count, take from
 //! an allow-list, add to a deny-list; and take away who may do something: a client, one of its TLS keys or groups, a
-//! person, an admin, a key of theirs; a source's key or model. Anything else is looser. So is a change that may take one
+//! person, an admin, a key of theirs; a source's key or model; a page or a view of the console.
+//! Anything else is looser. So is a change that may take one
 //! of the two protecting powers from a client ([`Taken`]).
 
 mod clients;
+mod console;
 mod limits;
 mod lists;
 mod name_use;
@@ -74,6 +76,7 @@ pub fn changes(old: &Bundle, new: &Bundle) -> Vec<Change> {
     all.extend(changed.map(|(_, file, words)| Change::new(Direction::Looser, file, "", words)));
     all.extend(networks(old, new));
     all.extend(sources(old, new));
+    all.extend(console::changes(old.console(), new.console()));
     all.extend(nodes::described(old.roster(), new.roster()));
     all.extend(clients::changes(old, new, &powers));
     all.extend(people::admins(old.admins(), new.admins()));

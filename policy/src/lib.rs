@@ -1,7 +1,8 @@
 //! (client, key, facts, approvals, bundle, now) to a [`Decision`], as a pure function (S-2.2).
 //!
 //! Does: loads a policy bundle (`policy.cedar`, `assets.toml`, `roster.toml`, `bundle.toml`, and if they are there
-//! `limits.toml`, `groups.toml`, `contracts.toml`, `networks.toml`, `sources.toml`, `lists/*.txt`, `abi/*.json`), refuses
+//! `limits.toml`, `groups.toml`, `contracts.toml`, `networks.toml`, `sources.toml`, `console.toml`,
+//! `lists/*.txt`, `abi/*.json`), refuses
 //! one that says anything this version does not enforce, and decides with
 //! [Cedar](https://www.cedarpolicy.com) in its strict, schema-checked mode
 //! ([`decide_approved`]). Checks who signed a bundle and what it follows ([`SignedBundle`]), which approvals count
@@ -28,8 +29,10 @@ mod cases;
 mod charges;
 mod decide;
 mod diff;
+mod edit;
 mod error;
 mod example;
+mod in_words;
 mod limits_shown;
 mod payouts;
 mod rules;
@@ -46,6 +49,7 @@ pub use bundle::{
     VALIDITY_MAX_MS, VERSION_STEP_MAX, Validity, earlier_entry, read_roster, span_words, with_nodes,
     with_nodes_and_voting,
 };
+pub use bundle::{Console, Enrolled, Screen, Sight, View};
 pub use cases::{Case, CaseReport, Threshold, unnoticed};
 pub use charges::{OverLimit, charges, happens_once, lines};
 pub use decide::{
@@ -53,8 +57,10 @@ pub use decide::{
     decide_approved,
 };
 pub use diff::{Change, Direction, Taken, changes, node_change, takes_only_from, tightened_for_0_1, tightens_only};
+pub use edit::Edit;
 pub use error::{BundleError, OpenError, Problem, SourceLocation};
 pub use example::EXAMPLE;
+pub use in_words::{Payee, PersonShown, likeness};
 pub use limits_shown::LimitShown;
 pub use payouts::{Payout, payouts};
 pub use rules::{DEPTH_MAX, Effect, RULE_MAX_BYTES, RULES_MAX, Rule};

@@ -69,6 +69,8 @@ pub struct Rule {
     pub effect: Effect,
     /// Who must approve; empty for a rule that asks nobody.
     pub approvals: Vec<Quorum>,
+    /// Its `@description`, or empty.
+    pub description: String,
     /// Its text in the file, from its first annotation on.
     pub text: String,
     /// What it says, in Cedar's JSON, without annotations.
@@ -168,6 +170,11 @@ impl Rules {
         &self.list
     }
 
+    /// A rule's conditions in its author's words.
+    pub(crate) fn conditions_of(&self, rule: &Rule) -> Vec<&str> {
+        rule.conditions.iter().map(|number| self.conditions.shown(*number)).collect()
+    }
+
     /// The keys that rules name, each as often as they do.
     pub(crate) fn keys(&self) -> impl Iterator<Item = &str> {
         self.list.iter().flat_map(|rule| references::named("Key", &rule.meaning))
@@ -240,6 +247,7 @@ impl Rules {
             id: draft.id.clone(),
             effect,
             approvals: draft.approvals.clone(),
+            description: draft.policy.annotation("description").unwrap_or_default().into(),
             text: source::span(file, draft.tokens).to_owned(),
             meaning,
             conditions: conditions.collect::<Result<_, _>>()?,
@@ -249,6 +257,17 @@ impl Rules {
 }
 
 impl Rule {
+    /// The names in a part of its scope: `principal`, `action` or `resource`. None where it is for all.
+    pub fn names_in(&self, part: &str) -> Vec<&str> {
+        let kinds = ["Client", "Group", "Action", "Key", "Domain"];
+        self.meaning
+            .get(part)
+            .iter()
+            .flat_map(|scope| kinds.map(|kind| references::named(kind, scope)))
+            .flatten()
+            .collect()
+    }
+
     /// The actions that its scope names.
     pub(crate) fn actions(&self) -> Vec<&str> {
         self.meaning.get("action").map(|scope| references::named("Action", scope)).unwrap_or_default()

@@ -82,8 +82,11 @@ fn nothing_of_the_released_contract_is_gone_or_changed() {
 
 /// Who reads a signed body refuses a field that it does not know. A new one needs a line here, and may be written only where
 /// every node reads it. An order of new shares is a body of its own, which only a bundle of edition 2 permits. So is a
-/// source's statement, which counts only under a bundle that names the source.
-const NEW_IN_SIGNED_BODIES: [&str; 5] = [
+/// source's statement, which counts only under a bundle that names the source. Nodes take a
+/// rejection's reason and an outcome only under edition 2.
+const NEW_IN_SIGNED_BODIES: [&str; 7] = [
+    "tally.v1.ApprovalBody field 10",
+    "tally.v1.OutcomeBody field",
     "tally.v1.IntentBody field 16",
     "tally.v1.IntentBody field 17",
     "tally.v1.IntentBody field 18",

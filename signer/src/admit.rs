@@ -98,7 +98,7 @@ impl Opened {
 pub fn open(bundle: &Bundle, envelope: Envelope) -> Result<Opened, Refusal> {
     let claimed = Intent::claimed_client(&envelope)?;
     let client = bundle.roster().client(&claimed).ok_or(Reason::UnknownClient)?;
-    let intent = Intent::open(&envelope, &client.intent_key)?;
+    let intent = client.open_intent(&envelope)?;
     if intent.cluster != bundle.roster().cluster {
         return Err(Refusal::new(Reason::Acl).with("field", "cluster"));
     }

@@ -17,6 +17,7 @@ use tally_policy::{
     APPROVALS_MAX, ApprovalSubject, Approvals, Bundle, Decision, DecisionRequest, Need, PolicyAction, Shown,
     VoidApproval, check_approval, decide, decide_approved, shown_with,
 };
+use tally_tokenization::plain::holds_card;
 
 /// A request that persons may have to approve, as this node reads it: to sign with any key, or to use a token domain.
 #[derive(Debug, Clone, Copy)]
@@ -159,6 +160,9 @@ impl<'a> Question<'a> {
     ) -> Result<Approval, Refusal> {
         let subject = self.subject(bundle);
         let approval = check_approval(bundle, &subject, envelope, now).map_err(|void| void_refusal(&void))?;
+        if holds_card(Approval::reason(envelope).as_bytes()) {
+            return Err(Refusal::new(Reason::CardInText).with("field", "reason"));
+        }
         match decide(bundle, &self.request(), now) {
             Decision::NeedsApproval(needs) if bundle.asks(&needs, &approval.person) => {}
             Decision::NeedsApproval(_) => {
@@ -297,6 +301,7 @@ fn void_refusal(void: &VoidApproval) -> Refusal {
             tally_domain::approval::BadApproval::Signature => Reason::ApprovalSignature.into(),
         },
         VoidApproval::UnknownPerson => Reason::ApprovalSignature.into(),
+        VoidApproval::Reason => Refusal::malformed("reason"),
         VoidApproval::Initiator => Reason::ApprovalInitiator.into(),
         VoidApproval::OtherRequest => mismatch("request_id"),
         VoidApproval::OtherIntent => mismatch("intent_digest"),

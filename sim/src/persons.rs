@@ -6,8 +6,9 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use tally_audit::verify::Approvers;
 use tally_domain::approval::Verdict;
-use tally_domain::dsse::{Envelope, SigningKey, VerifyingKey};
+use tally_domain::dsse::{Envelope, SigningKey};
 use tally_domain::key::{KeyRecord, KeyState};
+use tally_domain::passkey::PersonKey;
 use tally_domain::{Approval, ClientId, Digest, Intent, PersonName, UnixMillis};
 use tally_policy::Bundle;
 use tally_signer::admit;
@@ -90,7 +91,7 @@ impl Approvers for OfBundle<'_> {
         self.0.digest()
     }
 
-    fn keys(&self, person: &PersonName) -> Option<Vec<VerifyingKey>> {
+    fn keys(&self, person: &PersonName) -> Option<Vec<PersonKey>> {
         self.0.keys_of(person)
     }
 

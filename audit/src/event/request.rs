@@ -61,6 +61,7 @@ impl Event {
             | What::EpochErased { .. }
             | What::KeyEndVoted { .. }
             | What::KeyErased { .. }
+            | What::Reported { .. }
             | What::BackedUp { .. }
             | What::Bundle(_)
             | What::Accepted { .. }

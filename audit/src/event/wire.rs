@@ -35,7 +35,7 @@ pub(super) struct Leaf {
     time_ms: u64,
     #[prost(
         oneof = "Body",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 30, 35, 40, 41, 42, 43, 44, 45, 50, 51, 52, 60, 70, 71, 72, 80, 95, 100, 101, 102, 110, 115"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 30, 35, 40, 41, 42, 43, 44, 45, 50, 51, 52, 53, 60, 70, 71, 72, 80, 95, 100, 101, 102, 110, 115"
     )]
     body: Option<Body>,
 }
@@ -108,6 +108,8 @@ enum Body {
     Said(Envelope),
     #[prost(message, tag = "52")]
     Cancelled(Envelope),
+    #[prost(message, tag = "53")]
+    Reported(Envelope),
     #[prost(message, tag = "60")]
     Bundle(bundle::BundleBody),
     #[prost(message, tag = "70")]
@@ -299,6 +301,7 @@ impl From<&What> for Body {
             What::Waiting(waiting) => Self::Waiting(waiting.into()),
             What::Said { approval } => Self::Said(approval.clone()),
             What::Cancelled { cancellation } => Self::Cancelled(cancellation.clone()),
+            What::Reported { outcome } => Self::Reported(outcome.clone()),
             What::Bundle(event) => Self::Bundle(event.into()),
             What::Accepted { statement } => Self::Accepted(statement.clone()),
             What::Banned { key, epoch, peer, what } => Self::Banned(Banned {
@@ -412,6 +415,7 @@ impl TryFrom<Body> for What {
             Body::Waiting(waiting) => Self::Waiting(waiting.try_into()?),
             Body::Said(approval) => Self::Said { approval },
             Body::Cancelled(cancellation) => Self::Cancelled { cancellation },
+            Body::Reported(outcome) => Self::Reported { outcome },
             Body::Bundle(event) => Self::Bundle(event.try_into()?),
             Body::Accepted(statement) => Self::Accepted { statement },
             Body::Banned(b) => {

@@ -2,7 +2,7 @@
 
 use super::bundles::{self, Bundles};
 use std::collections::BTreeSet;
-use tally_domain::dsse::VerifyingKey;
+use tally_domain::passkey::PersonKey;
 use tally_domain::roster::Roster;
 use tally_domain::{ClientId, Digest, Intent, PersonName, UnixMillis};
 
@@ -12,7 +12,7 @@ pub trait Approvers {
     fn bundle(&self) -> Digest;
 
     /// The keys of a person; nothing for one that the bundle does not name.
-    fn keys(&self, person: &PersonName) -> Option<Vec<VerifyingKey>>;
+    fn keys(&self, person: &PersonName) -> Option<Vec<PersonKey>>;
 
     /// Whether these persons are enough for what a client asks under a rule, and all rules where they are several with `,`
     /// between. A rule that asks nobody is met by nobody; one that the bundle does not have is met by no one.

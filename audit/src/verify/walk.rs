@@ -102,6 +102,7 @@ impl<'a> Walk<'a> {
             intents: 0,
             permits: Vec::new(),
             refusals: Vec::new(),
+            approvals: Vec::new(),
             releases: 0,
             signatures: 0,
             keys: 0,
@@ -246,6 +247,7 @@ impl<'a> Walk<'a> {
             What::Waiting(waiting) => self.waiting(&waiting),
             What::Said { approval } => self.approval(&approval),
             What::Cancelled { cancellation } => self.cancelled(&cancellation),
+            What::Reported { outcome } => self.reported(&outcome),
             What::Bundle(event) => self.bundle(&event),
             What::Accepted { statement } => self.accepted(&statement),
             What::Banned { key, peer, .. } => {
@@ -295,7 +297,7 @@ impl<'a> Walk<'a> {
     fn believe(&self, envelope: &Envelope) -> Result<Intent, Problem> {
         let client = Intent::claimed_client(envelope)?;
         let known = self.roster.client(&client).ok_or(Problem::UnknownClient { client: client.clone() })?;
-        let intent = Intent::open(envelope, &known.intent_key)?;
+        let intent = known.open_intent(envelope)?;
         self.contents.check(&intent)?;
         if intent.tenant == known.tenant { Ok(intent) } else { Err(Problem::OtherTenant { client }) }
     }

@@ -2,7 +2,8 @@
 
 use super::collector::Collector;
 use super::{
-    approve, children, freeze, jwt, limit, logs, lost, outage, policy, risk, search, sign, token, wallets, wrap,
+    approve, children, console, freeze, jwt, limit, logs, lost, outage, policy, risk, search, sign, token, wallets,
+    wrap,
 };
 use crate::dev::cluster::Cluster;
 use crate::dev::init::{Init, SIGNERS, WITNESSES};
@@ -44,6 +45,7 @@ pub enum Step {
     Logs,
     Search,
     MachineLost,
+    Console,
 }
 
 impl Step {
@@ -74,6 +76,7 @@ impl Step {
         Self::Logs,
         Self::Search,
         Self::MachineLost,
+        Self::Console,
     ];
 
     /// What it shows.
@@ -110,6 +113,7 @@ impl Step {
             Self::Logs => "the logs are exported and verified offline; one flipped byte is found",
             Self::Search => "the card number of before is in no database, log, trace or metric",
             Self::MachineLost => "of three signers without a witness one is lost; its keys and cards outlive it",
+            Self::Console => "a payment is left waiting for one more person, at a node's page",
         }
     }
 }
@@ -164,6 +168,7 @@ impl Tour {
             Step::Logs => logs::verified(self).await,
             Step::Search => search::everything(self).await,
             Step::MachineLost => lost::replaced(&self.dir.join("three-signers"), self.tallyd.as_deref()).await,
+            Step::Console => console::left_waiting(self).await,
         }
     }
 

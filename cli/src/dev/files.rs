@@ -133,7 +133,7 @@ per = "24h"
 /// `lists/vendors.txt`
 pub const VENDORS: &str = "\
 # Who is paid without asking anyone. The second and third accounts of every local EVM node.
-0x70997970C51812dc3A010C7d01b50e0d17dc79C8
+0x70997970C51812dc3A010C7d01b50e0d17dc79C8 = Hosting vendor
 0x3C44CdDdB6a900fa2b585dd299e03d12FA4293BC
 # Addresses from the test vectors of standards: everybody has their keys.
 bc1qw508d6qejxtdg4y5r3zarvary0c5xw7kv8f3t4 = Paper vendor

@@ -1,7 +1,7 @@
 //! `tally dev init`: everything that a cluster on this machine needs, in one directory.
 
 use super::files::{self, Mode, NodeFacts};
-use super::{cluster, recovery, softhsm};
+use super::{cluster, console, recovery, softhsm};
 use crate::bundle;
 use crate::cert::authority::{Authority, DAYS_MAX, Subject};
 use crate::cert::pem;
@@ -41,7 +41,8 @@ pub struct Init {
     /// How many more nodes that vote where a limit applies, and hold no share of any key.
     #[arg(long, default_value_t = WITNESSES, value_parser = clap::value_parser!(u8).range(0..=8))]
     pub witnesses: u8,
-    /// The first node listens here on 127.0.0.1, the others on the ports after it; 0 picks free ports.
+    /// The first node listens here on 127.0.0.1, the others on the ports after it, and their consoles 100 above; 0
+    /// picks free ports.
     #[arg(long, default_value_t = BASE_PORT)]
     pub base_port: u16,
     /// The node program; without it the one beside this program, or on the PATH.
@@ -71,7 +72,7 @@ impl Init {
         let tallyd = cluster::find_tallyd(self.tallyd.as_deref())?;
         let module = softhsm::module()?;
         let dir = new_dir(&self.dir)?;
-        let addresses = self.addresses()?;
+        let (addresses, pages) = self.addresses()?;
         // It holds private keys, and may lie in someone's repository.
         files::write(&dir.join(".gitignore"), "*\n", Mode::Public)?;
         let authority = Authority::create(&dir, &files::CLUSTER.parse()?, DAYS_MAX)?;
@@ -91,6 +92,7 @@ impl Init {
         let roster = files::roster(&nodes, &intent_key, &client_spki, &public(&admins));
         let risk = keyfile::create(&dir.join(files::RISK_KEY), Scheme::Ed25519)?.verifying_key();
         policy(&dir.join("policy"), &roster, &groups, &files::sources(&risk.to_string()))?;
+        files::write(&dir.join("policy/console.toml"), &console::make(&dir, &pages)?, Mode::Public)?;
         pin(&dir, &nodes, &admins)?;
         examples(&dir.join("examples"))?;
         Ok(addresses)
@@ -100,16 +102,21 @@ impl Init {
         self.nodes.saturating_add(self.witnesses)
     }
 
-    fn addresses(&self) -> anyhow::Result<Vec<String>> {
-        if self.base_port != 0 {
-            let ports = (0..u16::from(self.all())).map(|i| self.base_port.checked_add(i));
-            let ports = ports.collect::<Option<Vec<_>>>().ok_or_else(|| Usage("--base-port is too high".into()))?;
-            return Ok(ports.iter().map(|p| format!("127.0.0.1:{p}")).collect());
-        }
-        // All are held at once, so that no port is picked twice; the nodes take them when they start.
-        let held = (0..self.all()).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<Result<Vec<_>, _>>();
-        let held = held.context("cannot find free ports")?;
-        held.iter().map(|l| Ok(l.local_addr()?.to_string())).collect()
+    /// Those of the nodes, and those of their consoles.
+    fn addresses(&self) -> anyhow::Result<(Vec<String>, Vec<String>)> {
+        let count = u16::from(self.all());
+        let mut all: Vec<String> = if self.base_port == 0 {
+            // All are held at once, so that no port is picked twice; the nodes take them when they start.
+            let held = (0..2 * count).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<Result<Vec<_>, _>>();
+            let held = held.context("cannot find free ports")?;
+            held.iter().map(|l| anyhow::Ok(l.local_addr()?.to_string())).collect::<Result<_, _>>()?
+        } else {
+            let above = (0..count).chain(console::PORTS_ABOVE..console::PORTS_ABOVE + count);
+            let ports = above.map(|i| Some(format!("127.0.0.1:{}", self.base_port.checked_add(i)?)));
+            ports.collect::<Option<_>>().ok_or_else(|| Usage("--base-port is too high".into()))?
+        };
+        let pages = all.split_off(count.into());
+        Ok((all, pages))
     }
 }
 

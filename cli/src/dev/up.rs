@@ -1,7 +1,7 @@
 //! `tally dev up`: runs all nodes until told to stop.
 
 use super::cluster::Cluster;
-use super::pids;
+use super::{console, pids};
 use crate::output::{Out, Progress, Shown};
 use crate::profile;
 use crate::words::quoted;
@@ -43,7 +43,8 @@ impl Up {
         }
         drop(starting);
         out.say(&hints(&self.dir, &client, Keys::Unknown));
-        out.document(&json!({ "endpoints": client.endpoints().collect::<Vec<_>>(), "dir": self.dir }));
+        let endpoints: Vec<_> = client.endpoints().collect();
+        out.document(&json!({ "endpoints": endpoints, "dir": self.dir, "console": console::first_page(&self.dir) }));
         let exit = watch(&mut cluster, &mut stop, out).await?;
         cluster.stop_all().await?;
         // `dev replace` may have started some.
@@ -121,6 +122,7 @@ pub fn hints(dir: &Path, client: &Client, keys: Keys) -> String {
     let at = |name: &str| quoted(&dir.join(name));
     let mut lines: Vec<_> =
         client.endpoints().enumerate().map(|(i, e)| format!("node-{} listens at {e}", i + 1)).collect();
+    lines.extend(console::first_page(&dir).map(|page| format!("The console of node-1 is at {page}")));
     lines.extend(["Try in another terminal:".to_owned(), format!("  export TALLY_PROFILE={}", at(profile::DEFAULT))]);
     lines.push("  tally node status".into());
     if keys == Keys::Unknown {

@@ -3,12 +3,14 @@
 use super::{diff, read, show};
 use crate::bundle;
 use crate::output::{Shown, Usage, field};
+use crate::profile::ProfileArg;
 use anyhow::{Context as _, bail};
 use serde_json::{Value, json};
 use std::io::Write as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use tally_domain::dsse::SigningKey;
+use tally_domain::{Edition, NodeName};
 use tally_policy::{Admins, Bundle, Files, SignedBundle, VALIDITY_MAX_MS, Validity};
 
 const DAY_MS: u64 = 24 * 3_600_000;
@@ -39,7 +41,7 @@ pub struct Sign {
 }
 
 impl Sign {
-    pub fn run(self) -> anyhow::Result<Shown> {
+    pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<Shown> {
         if !self.dry_run && (self.keys.is_empty() || self.out.is_none()) {
             return Err(Usage("--key and --out are needed, or --dry-run".into()).into());
         }
@@ -50,6 +52,8 @@ impl Sign {
         if let Some(previous) = &previous {
             tally_policy::node_change(previous, &bundle).context("no node would take this bundle")?;
         }
+        let is_raised = previous.as_ref().is_some_and(|previous| previous.edition() < bundle.edition());
+        let warning = if is_raised && bundle.console().is_some() { check_nodes(profile, &bundle).await? } else { None };
         let admins = previous.as_ref().unwrap_or(&bundle).admins();
         if !self.dry_run {
             for path in &self.keys {
@@ -60,7 +64,9 @@ impl Sign {
                 write(out, &signed.to_bytes())?;
             }
         }
-        shown(&signed, admins, previous.as_ref().map(|previous| diff::between(previous, &bundle)))
+        let mut changes = previous.as_ref().map(|previous| diff::between(previous, &bundle));
+        changes.iter_mut().for_each(|(lines, _)| lines.extend(warning.clone()));
+        shown(&signed, admins, changes)
     }
 
     /// What others have signed already, if it is of these files, or else a new envelope.
@@ -80,6 +86,42 @@ impl Sign {
         }
         Ok(signed)
     }
+}
+
+/// Refuses to sign passkeys into a cluster with nodes that cannot read them. Gives a warning if not all nodes say.
+async fn check_nodes(profile: &ProfileArg, bundle: &Bundle) -> anyhow::Result<Option<String>> {
+    let mut said = Vec::new();
+    if let Ok(client) = profile.client() {
+        for one in (0..).map_while(|index| client.only(index)) {
+            said.extend(one.once().node().await.ok());
+        }
+    }
+    let needed = bundle.edition().number();
+    let reads = |name: &NodeName| {
+        let told = said
+            .iter()
+            .flat_map(|status| &status.peers)
+            .filter(|peer| peer.node == *name)
+            .find_map(|peer| peer.edition);
+        // A node of the first release shows itself by saying nothing of its peers' editions.
+        let own = || said.iter().find(|status| status.node == *name)?.peers.iter().find(|peer| peer.reachable);
+        told.or_else(|| own().map(|peer| peer.edition.map_or(Edition::One, |_| Edition::NEWEST).number()))
+    };
+    let named = |is: &dyn Fn(Option<u32>) -> bool| {
+        let nodes = bundle.roster().nodes.iter().filter(|node| is(reads(&node.name)));
+        nodes.map(|node| node.name.as_str()).collect::<Vec<_>>().join(", ")
+    };
+    let (old, unknown) = (named(&|reads| reads.is_some_and(|reads| reads < needed)), named(&|reads| reads.is_none()));
+    anyhow::ensure!(
+        old.is_empty(),
+        "nothing is signed: {old} cannot read console.toml and edition {needed}; update them first"
+    );
+    Ok((!unknown.is_empty()).then(|| {
+        field(
+            "warning",
+            format!("it is not known whether {unknown} can read console.toml; with a profile they are asked"),
+        )
+    }))
 }
 
 /// Signs, if the key is of an admin and the signatures that are there are good.

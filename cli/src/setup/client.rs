@@ -93,6 +93,7 @@ fn card(dir: &Path) -> anyhow::Result<Shown> {
         intent_key: keyfile::read(&dir.join(profile.intent_key.ok_or_else(missing)?))?.verifying_key(),
         tls_spki_sha256: vec![pem::spki_sha256(&pem::read_key(&dir.join(profile.tls.key))?)],
         groups: Default::default(),
+        operators: Vec::new(),
     };
     super::write_card(dir, &Card { cluster: profile.cluster, entry: Entry::Client(client) })
 }

@@ -12,6 +12,7 @@ mod boots;
 mod freezes;
 mod hsm_keys;
 mod operating;
+mod passkeys;
 mod public_keys;
 mod wrap;
 mod wycheproof;

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use tally_audit::event::{Origin, What};
 use tally_domain::facts::Facts;
 use tally_domain::{Action, ContentKind, Digest, Intent, Refusal, RequestId, Tenant, UnixMillis};
-use tally_policy::{Payout, payouts};
+use tally_policy::{Bundle, Payout, payouts, summary};
 use tally_tokenization::scrub::scrub;
 
 /// Most movements in an event, which then has some 40 KiB: CloudEvents asks everybody to pass on 64.
@@ -52,6 +52,17 @@ pub(super) struct About {
     /// Whether it is a call to a KEK or with cards.
     pub(super) is_bulk: bool,
     data: Arc<Map<String, Value>>,
+}
+
+/// What events do not say of a request.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Particulars {
+    /// The client's note.
+    pub note: String,
+    /// What it signs, in words; empty for other requests.
+    pub summary: String,
+    /// All that it pays.
+    pub payouts: Vec<Payout>,
 }
 
 /// The last requests that were told of.
@@ -120,6 +131,18 @@ impl About {
         self.intent_leaf.is_some_and(|intent| intent + 1 == leaf.index)
     }
 
+    pub(super) fn particulars(&self, log: &mut impl Log) -> Result<Option<Particulars>, Refusal> {
+        let Some(index) = self.intent_leaf else { return Ok(None) };
+        let Some(received) = find(log, index, self.request.intent)? else { return Ok(None) };
+        let mut particulars = Particulars { note: received.intent.note.clone(), ..Particulars::default() };
+        if let Some((bundle, facts)) = decoded(log, &received)? {
+            particulars.summary = masked(&summary(&bundle, &facts));
+            particulars.payouts = payouts(&bundle, &facts);
+            particulars.payouts.iter_mut().for_each(|payout| payout.to = account(&payout.to));
+        }
+        Ok(Some(particulars))
+    }
+
     pub(super) fn intent(&self, log: &impl Log) -> Result<Option<Intent>, Refusal> {
         let Some(index) = self.intent_leaf else { return Ok(None) };
         Ok(find(log, index, self.request.intent)?.map(|received| received.intent))
@@ -144,26 +167,34 @@ fn find(log: &impl Log, from: u64, digest: Digest) -> Result<Option<Received>, R
 }
 
 /// What a request to sign does, under the bundle of its time.
-fn content(log: &mut impl Log, received: &Received) -> Result<Value, Refusal> {
+fn decoded(log: &mut impl Log, received: &Received) -> Result<Option<(Arc<Bundle>, Facts)>, Refusal> {
     if received.intent.action != Action::Sign {
-        return Ok(Value::Null);
+        return Ok(None);
     }
-    let Some(bundle) = log.bundle(received.bundle, received.time)? else { return Ok(Value::Null) };
-    let Some(facts) = log.facts(&received.intent, bundle.edition())? else { return Ok(Value::Null) };
+    let Some(bundle) = log.bundle(received.bundle, received.time)? else { return Ok(None) };
+    Ok(log.facts(&received.intent, bundle.edition())?.map(|facts| (bundle, facts)))
+}
+
+fn content(log: &mut impl Log, received: &Received) -> Result<Value, Refusal> {
+    let Some((bundle, facts)) = decoded(log, received)? else { return Ok(Value::Null) };
     let all = payouts(&bundle, &facts);
     let movements: Vec<_> = all.iter().take(MOVEMENTS_MAX).map(movement).collect();
     let chain = Some(facts.chain()).filter(|chain| !chain.is_empty());
     Ok(json!({ "content": sort(&facts), "chain": chain, "movement_count": all.len(), "movements": movements }))
 }
 
+/// Payment files are signed as they are, and an account without an IBAN may be a card's number.
+fn account(to: &str) -> String {
+    if to.starts_with("other:") { masked(to) } else { to.to_owned() }
+}
+
+fn masked(text: &str) -> String {
+    String::from_utf8_lossy(&scrub(text.as_bytes()).0).into_owned()
+}
+
 fn movement(payout: &Payout) -> Value {
     let Payout { asset, amount, contract, item, units, to, payee } = payout;
-    // Payment files are signed as they are, and an account without an IBAN may be a card's number.
-    let to = if to.starts_with("other:") {
-        String::from_utf8_lossy(&scrub(to.as_bytes()).0).into_owned()
-    } else {
-        to.clone()
-    };
+    let to = account(to);
     Value::Object(members(json!({
         "asset": asset, "amount": amount, "contract": contract, "item": item, "units": units.to_string(), "to": to,
         "payee": payee,

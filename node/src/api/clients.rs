@@ -232,39 +232,7 @@ impl NodeService for Clients {
         request: Request<v1::GetStatusRequest>,
     ) -> Result<Response<v1::GetStatusResponse>, Status> {
         let visibility = visibility(&self.0, &request)?;
-        let node = &self.0;
-        let hsm = load::token(wire::hsm_out(node.hsm.status().await), &visibility);
-        Ok(Response::new(v1::GetStatusResponse {
-            cluster: node.boot.cluster.to_string(),
-            node: node.name().to_string(),
-            version: env!("CARGO_PKG_VERSION").into(),
-            incarnation: node.boot.incarnation.0,
-            bundle_digest: node.bundle().digest().0.to_vec(),
-            bundle_version: node.bundle().version(),
-            time_ms: now().0,
-            started_at_ms: node.started_at.0,
-            log_size: node.store.log_size().map_err(|e| status(&e.into()))?,
-            sessions: u32::try_from(node.sessions.count()).unwrap_or(u32::MAX),
-            keys: u32::try_from(node.keys.all().len() + node.hsm_keys.all().len()).unwrap_or(u32::MAX),
-            hsm: Some(hsm),
-            peers: peers(node),
-            bans: suspicion::bans(node, &visibility),
-            recovering: node.check_not_fenced().is_err(),
-            learning: crate::peers::hand_over::status(node).map_err(|r| status(&r))?,
-            freezes: visibility.freezes(node),
-            role: role(node, node.name()),
-            quorum: Some(quorum(node)),
-            key_uses: load::key_uses(node, &visibility),
-            load: Some(load::load(node)),
-            reload: node.reload.get().map(|last| load::reload(last, &visibility)),
-            stages: load::stages(node),
-            heard_bans: suspicion::heard_bans(node, &visibility),
-            interrupted_checks: suspicion::interrupted_checks(node, &visibility).map_err(|e| status(&e.into()))?,
-            bundle_not_after_ms: node.bundle().header().validity.map_or(0, |v| v.not_after.0),
-            key_signers: key_signers(node, |tenant| visibility.owned_by(Some(tenant))),
-            certificates: certificates::ends(node, &visibility),
-            sinks: if visibility.all() { super::events::sinks(node) } else { Vec::new() },
-        }))
+        node_status(&self.0, &visibility).await.map(Response::new).map_err(|r| status(&r))
     }
 
     async fn get_backups(
@@ -288,6 +256,49 @@ impl NodeService for Clients {
         client(&self.0, &request)?;
         Ok(Response::new(v1::ListPeersResponse { peers: peers(&self.0) }))
     }
+}
+
+/// The node's status as an auditor sees it.
+///
+/// # Errors
+/// `STORAGE`, `TAMPERED`.
+pub async fn whole_status(node: &Arc<Node>) -> Result<v1::GetStatusResponse, Refusal> {
+    node_status(node, &Visibility::WHOLE).await
+}
+
+async fn node_status(node: &Arc<Node>, visibility: &Visibility) -> Result<v1::GetStatusResponse, Refusal> {
+    let hsm = load::token(wire::hsm_out(node.hsm.status().await), visibility);
+    Ok(v1::GetStatusResponse {
+        cluster: node.boot.cluster.to_string(),
+        node: node.name().to_string(),
+        version: env!("CARGO_PKG_VERSION").into(),
+        incarnation: node.boot.incarnation.0,
+        bundle_digest: node.bundle().digest().0.to_vec(),
+        bundle_version: node.bundle().version(),
+        time_ms: now().0,
+        started_at_ms: node.started_at.0,
+        log_size: node.store.log_size()?,
+        sessions: u32::try_from(node.sessions.count()).unwrap_or(u32::MAX),
+        keys: u32::try_from(node.keys.all().len() + node.hsm_keys.all().len()).unwrap_or(u32::MAX),
+        hsm: Some(hsm),
+        peers: peers(node),
+        bans: suspicion::bans(node, visibility),
+        recovering: node.check_not_fenced().is_err(),
+        learning: crate::peers::hand_over::status(node)?,
+        freezes: visibility.freezes(node),
+        role: role(node, node.name()),
+        quorum: Some(quorum(node)),
+        key_uses: load::key_uses(node, visibility),
+        load: Some(load::load(node)),
+        reload: node.reload.get().map(|last| load::reload(last, visibility)),
+        stages: load::stages(node),
+        heard_bans: suspicion::heard_bans(node, visibility),
+        interrupted_checks: suspicion::interrupted_checks(node, visibility)?,
+        bundle_not_after_ms: node.bundle().header().validity.map_or(0, |v| v.not_after.0),
+        key_signers: key_signers(node, |tenant| visibility.owned_by(Some(tenant))),
+        certificates: certificates::ends(node, visibility),
+        sinks: if visibility.all() { super::events::sinks(node) } else { Vec::new() },
+    })
 }
 
 fn role(node: &Node, name: &NodeName) -> String {

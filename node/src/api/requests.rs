@@ -15,7 +15,7 @@ const PAGE_DEFAULT: u32 = 50;
 const PAGE_MAX: u32 = 200;
 
 /// Most bytes of results on a page, well below the 4 MiB that gRPC's clients take: a list of signatures has up to 90 KB.
-const PAGE_MAX_BYTES: usize = 3 * 1024 * 1024;
+pub const PAGE_MAX_BYTES: usize = 3 * 1024 * 1024;
 
 /// Whether this node reports a request. Work that another node does alone is reported there: this node has at most
 /// voted on it, and never hears how it ended.
@@ -80,10 +80,7 @@ pub fn page(
     tenant: &Tenant,
     wanted: &v1::ListRequestsRequest,
 ) -> Result<v1::ListRequestsResponse, Refusal> {
-    let size = match wanted.page_size {
-        0 => PAGE_DEFAULT,
-        n => n.min(PAGE_MAX),
-    };
+    let size = page_size(wanted);
     let before = match wanted.page_token.as_str() {
         "" => None,
         token => Some(page_start(node, tenant, token)?),
@@ -97,9 +94,27 @@ pub fn page(
     let full = fitting < rows.len() || rows.len() == usize::try_from(size).unwrap_or(usize::MAX);
     rows.truncate(fitting);
     let next_page_token = rows.last().filter(|_| full).map(|row| row.claim.request.to_string()).unwrap_or_default();
-    let told = rows.into_iter().filter(|row| is_reported_here(node, row));
-    let requests = told.map(|row| approval::with_waiting_state(node, shown_to(client, node, row), tenant));
+    let requests = rows.into_iter().filter_map(|row| listed(node, client, row).transpose());
     Ok(v1::ListRequestsResponse { requests: requests.collect::<Result<_, _>>()?, next_page_token })
+}
+
+/// How many requests a page has at most.
+pub fn page_size(wanted: &v1::ListRequestsRequest) -> u32 {
+    match wanted.page_size {
+        0 => PAGE_DEFAULT,
+        n => n.min(PAGE_MAX),
+    }
+}
+
+/// A request as lists show it, if this node reports it.
+///
+/// # Errors
+/// `STORAGE`, `TAMPERED`.
+pub fn listed(node: &Node, client: &ClientId, row: RequestRow) -> Result<Option<v1::Request>, Refusal> {
+    let tenant = row.claim.tenant.clone();
+    is_reported_here(node, &row)
+        .then(|| approval::with_waiting_state(node, shown_to(client, node, row), &tenant))
+        .transpose()
 }
 
 fn page_start(node: &Node, tenant: &Tenant, token: &str) -> Result<u64, Refusal> {

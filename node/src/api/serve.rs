@@ -48,6 +48,7 @@ signed!(intent: CreateDomainRequest, ChangeDomainRequest, TokenizeRequest, Revea
 signed!(intent: GetTokenRequest, SuspendTokenRequest, ResumeTokenRequest, DeleteTokenRequest);
 signed!(intent: ChangeSharesRequest);
 signed!(approval: SubmitApprovalRequest);
+signed!(outcome: ReportOutcomeRequest);
 signed!(cancellation: CancelRequestRequest);
 
 /// Makes a call's span for [`serve`]. A macro, because the name of a span must be a constant.

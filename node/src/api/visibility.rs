@@ -18,22 +18,25 @@ const TIES: [&str; 3] = ["key", "domain", "client"];
 
 /// What one caller may see.
 pub struct Visibility {
-    tenant: Tenant,
+    tenant: Option<Tenant>,
     auditor: bool,
     /// Whether the cluster has no other tenant's clients: then things without a known owner are this tenant's.
     alone: bool,
 }
 
 impl Visibility {
+    /// Everything.
+    pub const WHOLE: Self = Self { tenant: None, auditor: true, alone: false };
+
     /// What a client of the roster may see.
     pub fn of(client: &RosterClient, roster: &Roster) -> Self {
         let alone = roster.clients.iter().all(|other| other.tenant == client.tenant);
-        Self { tenant: client.tenant.clone(), auditor: is_auditor(client), alone }
+        Self { tenant: Some(client.tenant.clone()), auditor: is_auditor(client), alone }
     }
 
     /// Whether the caller may see what `owner` has; `None` is an owner that this node does not know.
     pub fn owned_by(&self, owner: Option<&Tenant>) -> bool {
-        self.auditor || owner.map_or(self.alone, |owner| *owner == self.tenant)
+        self.auditor || owner.map_or(self.alone, |owner| Some(owner) == self.tenant.as_ref())
     }
 
     /// Whether the caller may see what belongs to a key.
@@ -124,7 +127,7 @@ mod tests {
     use tally_domain::LimitId;
 
     fn visibility(tenant: &str, auditor: bool, alone: bool) -> Visibility {
-        Visibility { tenant: Tenant::parse(tenant).unwrap(), auditor, alone }
+        Visibility { tenant: Tenant::parse(tenant).ok(), auditor, alone }
     }
 
     fn limit(scope: &[(&'static str, &str)], by: &[&'static str]) -> LimitShown {

@@ -145,7 +145,7 @@ fn open(node: &Node, envelope: &Envelope) -> Result<Cancellation, Refusal> {
     };
     let client = Cancellation::claimed_client(envelope).map_err(malformed)?;
     let known = roster.client(&client).ok_or(Reason::UnknownClient)?;
-    let asked = Cancellation::open(envelope, &known.intent_key).map_err(malformed)?;
+    let asked = known.open_cancellation(envelope).map_err(malformed)?;
     if asked.tenant != known.tenant || asked.cluster != roster.cluster {
         return Err(Reason::Acl.into());
     }

@@ -7,7 +7,7 @@ use crate::request::aside_for_row;
 use std::sync::Arc;
 use tally_domain::approval::Verdict;
 use tally_domain::ports::store::{ApprovalRow, WaitingRow};
-use tally_domain::{Reason, Refusal, Tenant};
+use tally_domain::{Approval, Reason, Refusal, Tenant, passkey};
 use tally_policy::{ApprovalPath, Need, Quorum};
 use tally_proto::v1;
 use tally_signer::approval::ApprovalState;
@@ -214,12 +214,18 @@ fn person_said(row: &ApprovalRow) -> v1::PersonSaid {
         Verdict::Approve => "approved",
         Verdict::Reject => "rejected",
     };
-    let key = tally_signer::approval::envelope_of(row).and_then(|e| e.signatures.into_iter().next()).map(|s| s.key_id);
+    let envelope = tally_signer::approval::envelope_of(row).unwrap_or_default();
+    let named = envelope.signatures.first().map(|s| s.key_id.clone()).unwrap_or_default();
+    // Clients of the first release refuse a `key` that they cannot read.
+    let (key, passkey) =
+        if named.starts_with(passkey::PREFIX) { (String::new(), named) } else { (named, String::new()) };
     v1::PersonSaid {
         person: row.person.to_string(),
         verdict: verdict.into(),
         at_ms: row.at.0,
-        key: key.unwrap_or_default(),
+        key,
+        passkey,
+        reason: Approval::reason(&envelope),
     }
 }
 

@@ -1,6 +1,7 @@
 //! Runs a node: accepts TLS connections, serves gRPC with reflection and health, does the background work, and stops
 //! cleanly.
 
+use crate::activity;
 use crate::api;
 use crate::api::metrics_page;
 use crate::approval;
@@ -10,6 +11,7 @@ use crate::boot::log_check::Unread;
 use crate::boot::reload;
 use crate::bundle;
 use crate::config::Config;
+use crate::console;
 use crate::events;
 use crate::freeze;
 use crate::home_backup;
@@ -102,6 +104,7 @@ pub async fn run(config: Config) -> anyhow::Result<()> {
         .add_service(api::token(node.clone()))
         .add_service(api::freeze(node.clone(), limit))
         .add_service(api::approval(node.clone(), limit))
+        .add_service(api::activity(node.clone(), limit))
         .add_service(api::policy(node.clone()))
         .add_service(api::limits(node.clone(), limit))
         .add_service(api::audit(node.clone(), limit))
@@ -110,33 +113,29 @@ pub async fn run(config: Config) -> anyhow::Result<()> {
         .serve_with_incoming_shutdown(connections, stop_signal());
     let server = tokio::spawn(server);
     hear_first(&node).await;
+    console::serve(&node).await?;
     open.send_replace(true);
     for service in std::iter::once("").chain(api::NAMES) {
         health.set_service_status(service, tonic_health::ServingStatus::Serving).await;
     }
     tracing::info!(node = %node.name(), address = %node.config.listen, incarnation = node.boot.incarnation.0,
         bundle = %node.bundle().digest(), "serving");
-    let learning = tokio::spawn(peers::hand_over::learn(node.clone()));
-    let housekeeping = tokio::spawn(keep_house(node.clone()));
+    let background = [
+        tokio::spawn(peers::hand_over::learn(node.clone())).abort_handle(),
+        tokio::spawn(keep_house(node.clone())).abort_handle(),
+        tokio::spawn(vault::run_maintenance(node.clone())).abort_handle(),
+        tokio::spawn(key::shares::after::maintain(node.clone())).abort_handle(),
+        tokio::spawn(shares::maintain(node.clone())).abort_handle(),
+        tokio::spawn(backup::maintain(node.clone())).abort_handle(),
+        tokio::spawn(home_backup::maintain(node.clone())).abort_handle(),
+        tokio::spawn(key::erase::maintain(node.clone())).abort_handle(),
+        tokio::spawn(presign::maintain(node.clone())).abort_handle(),
+        tokio::spawn(activity::maintain(node.clone())).abort_handle(),
+    ];
     let rpc = rpc.map(|(rpc, listener)| (rpc.clone(), tokio::spawn(rpc.serve(listener, tls, places))));
-    let vaults = tokio::spawn(vault::run_maintenance(node.clone()));
-    let epochs = tokio::spawn(key::shares::after::maintain(node.clone()));
-    let shares = tokio::spawn(shares::maintain(node.clone()));
-    let backups = tokio::spawn(backup::maintain(node.clone()));
-    let home_backups = tokio::spawn(home_backup::maintain(node.clone()));
-    let erasing = tokio::spawn(key::erase::maintain(node.clone()));
-    let presigning = tokio::spawn(presign::maintain(node.clone()));
     let log = tokio::spawn(read_log(node.clone(), unread));
     server.await.context("the server crashed")?.context("the server failed")?;
-    learning.abort();
-    housekeeping.abort();
-    vaults.abort();
-    epochs.abort();
-    shares.abort();
-    backups.abort();
-    home_backups.abort();
-    erasing.abort();
-    presigning.abort();
+    background.iter().for_each(|task| task.abort());
     if let Some((rpc, serving)) = rpc {
         rpc.stop(&serving).await;
     }

@@ -161,3 +161,16 @@ fn names_that_a_collector_may_use_are_names() {
         assert!(load(bad).unwrap_err().contains("`hosts` under [metrics] are names"), "{bad}");
     }
 }
+
+#[test]
+fn a_console_without_a_device_is_refused_in_production_and_beyond_this_machine() {
+    let console =
+        |mode: &str, section: &str| load(mode, &format!("pin_fd = 7\n[console]\n{section}")).err().unwrap_or_default();
+    let (development, trial) = ("mode = \"development\"", "listen = \"127.0.0.1:2\"\ntrial_keys = \"k\"");
+    assert_eq!(console(development, trial), "");
+    assert!(console("", trial).contains("`trial_keys` lets anybody who opens the page approve"));
+    let open = "listen = \"0.0.0.0:2\"\ncert = \"c\"\nkey = \"k\"";
+    assert_eq!(console("", open), "");
+    assert!(console(development, &format!("{open}\ntrial_keys = \"k\"")).contains("trial_keys"));
+    assert!(console("", "listen = \"0.0.0.0:2\"").contains("needs `cert` and `key`"));
+}

@@ -61,23 +61,33 @@ pub fn replay(
     caller: &Caller,
     out: &mpsc::Sender<Result<v1::ReplayResponse, Status>>,
 ) -> Result<v1::ReplayCounts, Refusal> {
+    let counts = replay_with(node, draft, since, |change| {
+        still_auditor(node, caller)?;
+        Ok(out.blocking_send(Ok(v1::ReplayResponse { part: Some(Part::Change(change)) })).is_ok())
+    })?;
+    still_auditor(node, caller).map(|()| counts)
+}
+
+/// Gives each decision that the draft changes to `take`, until that returns `false`. This blocks.
+///
+/// # Errors
+/// `STORAGE`, `TAMPERED`, and the errors of `take`.
+pub fn replay_with(
+    node: &Node,
+    draft: &Arc<Bundle>,
+    since: UnixMillis,
+    mut take: impl FnMut(v1::ReplayChange) -> Result<bool, Refusal>,
+) -> Result<v1::ReplayCounts, Refusal> {
     let longest_ms = draft.limits_shown().iter().map(|limit| horizon_ms(limit.window_ms)).max().unwrap_or(0);
     // Leaves that are written later change no story.
     let (from, end) = (since.minus(longest_ms), history::size(node)?);
     let stories = stories(node, from, end)?;
     let mut replay = Replay { node, draft, windows: Windows::default(), counts: v1::ReplayCounts::default() };
-    let mut listening = true;
     scan_requests(node, from, end, |entry| {
         let story = stories.get(&(entry.tenant.clone(), entry.request));
         let Some(story) = story.filter(|story| story.leaf == entry.leaf) else { return Ok(true) };
-        if let Some(change) = replay.step(&entry, story, entry.time >= since) {
-            still_auditor(node, caller)?;
-            let response = v1::ReplayResponse { part: Some(Part::Change(change)) };
-            listening = out.blocking_send(Ok(response)).is_ok();
-        }
-        Ok(listening)
+        replay.step(&entry, story, entry.time >= since).map_or(Ok(true), &mut take)
     })?;
-    still_auditor(node, caller)?;
     let assumes = ASSUMES.map(str::to_owned).to_vec();
     Ok(v1::ReplayCounts { assumes, ..replay.counts })
 }

@@ -27,6 +27,7 @@ mod cards_limits;
 mod cards_others;
 mod check_config;
 mod children;
+mod console;
 mod devices;
 mod editions;
 mod events;

@@ -3,7 +3,7 @@
 use crate::harness::admins::{self, ALICE, BOB, Signed, decides_by};
 use crate::harness::cluster::Cluster;
 use crate::harness::orders::*;
-use crate::harness::people::{approves, asked, done, minute};
+use crate::harness::people::{approves, asked, done, minute, until};
 use crate::harness::released::{self, LIMIT, Made, program, todays};
 use crate::releases_output::same;
 use std::path::PathBuf;
@@ -52,6 +52,7 @@ async fn a_cluster_of_the_release_is_updated_node_by_node_and_goes_on_with_every
     everything(&cluster, &made, 2, "one of three").await;
     released::pays(&cluster.at(2), &made, 1, 300).await;
     a_newer_edition_waits_for_the_others(&cluster, &first, 2).await;
+    nobody_signs_passkeys_in_yet(&cluster, &first).await;
     let second = takes_a_bundle(&cluster, &first, 0).await;
 
     // Two of three; signing goes on while a node is exchanged.
@@ -101,6 +102,23 @@ async fn a_newer_edition_waits_for_the_others(cluster: &Cluster, first: &Signed,
         let named: String = refused.metadata.values().cloned().collect();
         assert!(named.contains("node-1") && named.contains("node-2"), "{refused:?}");
     }
+}
+
+/// The nodes of the release are named before an admin has signed what they could not read.
+async fn nobody_signs_passkeys_in_yet(cluster: &Cluster, first: &Signed) {
+    let (dir, previous) = (cluster.dir.path().join("next"), cluster.dir.path().join("previous.bundle"));
+    let mut files = first.next(2, ("bundle.toml", "version = 2", "version = 2\nedition = 2"), &[]).files;
+    files.insert("console.toml".into(), b"rp_id = \"localhost\"\n[pages]\nnode-3 = \"http://localhost:1\"\n".into());
+    for (name, content) in files {
+        std::fs::create_dir_all(dir.join(&name).parent().unwrap()).unwrap();
+        std::fs::write(dir.join(name), content).unwrap();
+    }
+    std::fs::write(&previous, first.bytes()).unwrap();
+    let command = format!("policy sign {} --previous {} --dry-run", dir.display(), previous.display());
+    // A node that is slow to answer is only warned of.
+    let refuses = async |_| Some(crate::key_ends::tally(cluster, &command)).filter(|(code, _)| *code != 0);
+    let (_, said) = until(cluster, 2, "says who is too old", refuses).await;
+    assert!(said.to_string().contains("nothing is signed: node-1, node-2 cannot read console.toml"), "{said}");
 }
 
 /// A bundle that tightens, given to one node, decides at all.

@@ -51,7 +51,7 @@ const TAKEN: Gets = Refusal(Reason::KeyExists);
 const NO_NAME: Gets = NotThere(Reason::PolicyDenied);
 
 /// The method; another tenant's client, one of the tenant in no group, another tenant's auditor.
-const TABLE: [(&str, [Gets; 3]); 85] = [
+const TABLE: [(&str, [Gets; 3]); 89] = [
     ("SigningService/Sign", [NO_KEY, NO_RULE, NO_KEY]),
     ("SigningService/BatchSign", [NO_KEY, NO_RULE, NO_KEY]),
     ("SigningService/GetRequest", [NO_REQUEST, Theirs, NO_REQUEST]),
@@ -62,6 +62,10 @@ const TABLE: [(&str, [Gets; 3]); 85] = [
     ("ApprovalService/ListPending", [Nothing, Theirs, Nothing]),
     ("ApprovalService/GetSummary", [NO_REQUEST, Theirs, NO_REQUEST]),
     ("ApprovalService/SubmitApproval", [NO_REQUEST, Theirs, NO_REQUEST]),
+    ("ActivityService/SearchRequests", [Nothing, Theirs, Nothing]),
+    ("ActivityService/ExportRequests", [Nothing, Theirs, Nothing]),
+    ("ActivityService/GetReport", [Nothing, Theirs, Nothing]),
+    ("ActivityService/ReportOutcome", [NO_REQUEST; 3]),
     ("KeyService/CreateKey", [TAKEN, NO_NAME, NO_NAME]),
     ("KeyService/ChangeShares", [NO_KEY, NO_RULE, NO_KEY]),
     ("KeyService/RetireKey", [NO_KEY, NO_RULE, NO_KEY]),

@@ -4,6 +4,7 @@ use super::reading::{NAME_FORM, Source, plain_name};
 use crate::error::{BundleError, Problem};
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::dsse::VerifyingKey;
+use tally_domain::passkey::{Passkey, PersonKey};
 use toml::Spanned;
 
 /// Most admins: each signature is checked at every node.
@@ -13,7 +14,9 @@ const ADMINS_MAX: usize = 16;
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Admins {
     /// Name and key, by the key's text. One person may have several keys and counts once.
-    keys: BTreeMap<String, (String, VerifyingKey)>,
+    keys: BTreeMap<String, (String, PersonKey)>,
+    /// The admins without a key so far, each with the error that this is unless `console.toml` has a passkey.
+    keyless: BTreeMap<String, BundleError>,
     needed: Option<usize>,
 }
 
@@ -26,8 +29,22 @@ pub(super) struct AdminToml {
 
 impl Admins {
     /// The name and key of the admin with this key, given as text.
-    pub(super) fn by_key(&self, text: &str) -> Option<(&str, &VerifyingKey)> {
+    pub(super) fn by_key(&self, text: &str) -> Option<(&str, &PersonKey)> {
         self.keys.get(text).map(|(name, key)| (name.as_str(), key))
+    }
+
+    /// Gives an admin a passkey; `false` if no admin has that name.
+    pub(super) fn enrol(&mut self, name: &str, passkey: &Passkey) -> bool {
+        let is_admin = self.keyless.remove(name).is_some() || self.names().contains(name);
+        if is_admin {
+            self.keys.insert(passkey.to_string(), (name.into(), PersonKey::Passkey(passkey.clone())));
+        }
+        is_admin
+    }
+
+    /// Refuses an admin with neither key nor passkey.
+    pub(super) fn check_keys(&self) -> Result<(), BundleError> {
+        self.keyless.values().next().cloned().map_or(Ok(()), Err)
     }
 
     /// Their names.
@@ -35,11 +52,11 @@ impl Admins {
         self.keys.values().map(|(name, _)| name.as_str()).collect()
     }
 
-    /// The keys of each, as text.
+    /// The keys of each, as text, without passkeys.
     pub(crate) fn keys_by_name(&self) -> BTreeMap<&str, BTreeSet<&str>> {
         let mut all: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
-        for (key, (name, _)) in &self.keys {
-            all.entry(name).or_default().insert(key);
+        for (text, (name, key)) in &self.keys {
+            all.entry(name).or_default().extend(matches!(key, PersonKey::File(_)).then_some(text.as_str()));
         }
         all
     }
@@ -67,11 +84,11 @@ impl Admins {
                 return Err(source.error(&row.name, problem));
             }
             if row.keys.get_ref().is_empty() {
-                return Err(source.error(&row.keys, Problem::NoKeys { name }));
+                admins.keyless.insert(name.clone(), source.error(&row.keys, Problem::NoKeys { name: name.clone() }));
             }
             for given in row.keys.get_ref() {
                 let key = key(given)?;
-                admins.keys.insert(key.to_string(), (name.clone(), key));
+                admins.keys.insert(key.to_string(), (name.clone(), key.into()));
             }
         }
         match needed {

@@ -1,11 +1,12 @@
 //! Loads a bundle from its files.
 
+use super::console::{Console, Holders};
 use super::doubts::Doubts;
 use super::header::{Header, Stated};
 use super::keys::KeyNames;
 use super::limits::{self, Limit};
 use super::{ASSETS, BUNDLE, BUNDLE_MAX_BYTES, Bundle, CONTRACTS, FILES_MAX, Files, GROUPS, LIMITS, POLICY, ROSTER};
-use super::{NETWORKS, Networks, SOURCES, Sources, sources};
+use super::{CONSOLE, NETWORKS, Networks, SOURCES, Sources, sources};
 use super::{abi, assets::Assets, contracts::Contracts, groups::Groups, lists, reading, roster};
 use crate::accounts::Accounts;
 use crate::cases;
@@ -26,17 +27,21 @@ pub(super) fn load(files: &Files, signed: Option<Header>) -> Result<Bundle, Bund
         true => Contracts::load(CONTRACTS, reading::text(files, CONTRACTS)?, &abis, &assets, &doubts)?,
         false => Contracts::default(),
     };
-    let roster::Loaded { roster, groups: client_groups, admins, keys } =
+    let roster::Loaded { mut roster, groups: client_groups, mut admins, keys } =
         roster::load(ROSTER, reading::text(files, ROSTER)?)?;
     let header = header(stated, &roster.cluster, signed)?;
     let sources = match files.contains_key(SOURCES) {
         true => sources::load(SOURCES, reading::text(files, SOURCES)?, &keys, &doubts)?,
         false => Sources::new(),
     };
-    let groups = match files.contains_key(GROUPS) {
-        true => Groups::load(GROUPS, reading::text(files, GROUPS)?, &roster, keys)?,
+    let mut groups = match files.contains_key(GROUPS) {
+        true => Groups::load(GROUPS, reading::text(files, GROUPS)?, &roster, keys.clone(), edition)?,
         false => Groups::default(),
     };
+    let holders = Holders { roster: &mut roster, groups: &mut groups, admins: &mut admins, taken: keys };
+    let console = files.contains_key(CONSOLE).then(|| Console::load(reading::text(files, CONSOLE)?, holders, &doubts));
+    let console = console.transpose()?;
+    admins.check_keys().and(groups.check_keys())?;
     let vocabulary = Vocabulary::new(&contracts, &sources).map_err(|p| BundleError::whole(CONTRACTS, p))?;
     let limits: Vec<Limit> = match files.contains_key(LIMITS) {
         true => {
@@ -90,6 +95,7 @@ pub(super) fn load(files: &Files, signed: Option<Header>) -> Result<Bundle, Bund
         networks,
         sources,
         groups,
+        console,
         limits,
         rules,
         vocabulary,
@@ -131,7 +137,7 @@ fn check_files(files: &Files) -> Result<(), BundleError> {
         let problem = Problem::TooLarge { what: "the size in bytes", limit: BUNDLE_MAX_BYTES };
         return Err(BundleError::whole("bundle", problem));
     }
-    let fixed = [POLICY, ASSETS, ROSTER, BUNDLE, LIMITS, GROUPS, CONTRACTS, NETWORKS, SOURCES];
+    let fixed = [POLICY, ASSETS, ROSTER, BUNDLE, LIMITS, GROUPS, CONTRACTS, NETWORKS, SOURCES, CONSOLE];
     let named =
         |path: &str| lists::name_of(path).or_else(|| cases::name_of(path)).or_else(|| abi::name_of(path)).is_some();
     let known = |path: &str| fixed.contains(&path) || named(path);

@@ -4,8 +4,9 @@ use super::reading::{self, NAME_FORM, Source, plain_name};
 use crate::error::{BundleError, Problem};
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::dsse::VerifyingKey;
+use tally_domain::passkey::{Passkey, PersonKey};
 use tally_domain::roster::Roster;
-use tally_domain::{ClientId, PersonName};
+use tally_domain::{ClientId, Edition, PersonName};
 use toml::Spanned;
 
 const KEY_FORM: &str = "`ed25519:` and 64 hex digits";
@@ -18,13 +19,18 @@ const ROWS_MAX: usize = 1_000;
 pub(crate) struct Groups {
     persons: BTreeMap<PersonName, Person>,
     groups: BTreeMap<String, BTreeSet<PersonName>>,
+    /// The groups whose persons may have no synced passkey.
+    device_bound: BTreeSet<String>,
+    /// The persons without a key so far, each with the error that this is unless `console.toml` has a passkey.
+    keyless: BTreeMap<PersonName, BundleError>,
 }
 
 /// A person who approves.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Person {
-    /// Any of these keys speaks for the person, who counts once.
+    /// Any of these keys and passkeys speaks for the person, who counts once.
     pub(crate) keys: Vec<VerifyingKey>,
+    pub(crate) passkeys: Vec<Passkey>,
     /// Clients that the person operates: what these ask for, the person does not approve.
     pub(crate) clients: BTreeSet<ClientId>,
 }
@@ -52,6 +58,15 @@ struct PersonToml {
 struct GroupToml {
     name: Spanned<String>,
     persons: Spanned<Vec<Spanned<String>>>,
+    passkeys: Option<Spanned<String>>,
+}
+
+impl Person {
+    /// Keys and passkeys.
+    pub(crate) fn all_keys(&self) -> Vec<PersonKey> {
+        let passkeys = self.passkeys.iter().cloned().map(PersonKey::Passkey);
+        self.keys.iter().cloned().map(PersonKey::File).chain(passkeys).collect()
+    }
 }
 
 impl Groups {
@@ -61,6 +76,7 @@ impl Groups {
         text: &str,
         roster: &Roster,
         mut taken: BTreeSet<String>,
+        edition: Edition,
     ) -> Result<Self, BundleError> {
         let source = Source { file, text };
         let rows: GroupsToml = reading::toml(file, text)?;
@@ -72,6 +88,11 @@ impl Groups {
         for row in &rows.person {
             let name = source.value(&row.name, "person", NAME_FORM, |s| PersonName::parse(s).ok())?;
             let person = person(&source, row, roster, &mut taken)?;
+            if person.keys.is_empty() {
+                loaded
+                    .keyless
+                    .insert(name.clone(), source.error(&row.keys, Problem::NoKeys { name: name.to_string() }));
+            }
             if loaded.persons.insert(name.clone(), person).is_some() {
                 return Err(source.error(&row.name, Problem::Duplicate { what: "person", value: name.to_string() }));
             }
@@ -79,11 +100,45 @@ impl Groups {
         for row in &rows.group {
             let name = source.value(&row.name, "group", NAME_FORM, plain_name)?;
             let members = loaded.members(&source, row)?;
+            if let Some(given) = &row.passkeys {
+                if edition < Edition::Two {
+                    return Err(source.error(given, Problem::FieldOfEditionTwo { field: "passkeys" }));
+                }
+                source.value(given, "sort of passkeys", "`device-bound`", |word| {
+                    (word == "device-bound").then_some(())
+                })?;
+                loaded.device_bound.insert(name.clone());
+            }
             if loaded.groups.insert(name.clone(), members).is_some() {
                 return Err(source.error(&row.name, Problem::Duplicate { what: "group", value: name }));
             }
         }
         Ok(loaded)
+    }
+
+    /// Gives a person a passkey; returns how many the person has now.
+    pub(super) fn enrol(&mut self, name: &PersonName, passkey: &Passkey) -> usize {
+        self.keyless.remove(name);
+        self.persons.get_mut(name).map_or(0, |person| {
+            person.passkeys.push(passkey.clone());
+            person.passkeys.len()
+        })
+    }
+
+    /// Refuses a person with neither key nor passkey.
+    pub(super) fn check_keys(&self) -> Result<(), BundleError> {
+        self.keyless.values().next().cloned().map_or(Ok(()), Err)
+    }
+
+    /// The groups of a person.
+    pub(crate) fn of(&self, person: &PersonName) -> BTreeSet<String> {
+        self.groups.iter().filter(|(_, persons)| persons.contains(person)).map(|(name, _)| name.clone()).collect()
+    }
+
+    /// A group of the person that admits no synced passkey.
+    pub(super) fn device_bound_group_of(&self, person: &PersonName) -> Option<&str> {
+        let has = |group: &&String| self.group(group).is_some_and(|persons| persons.contains(person));
+        self.device_bound.iter().find(has).map(String::as_str)
     }
 
     /// The person of that name.
@@ -128,9 +183,6 @@ fn person(
     roster: &Roster,
     taken: &mut BTreeSet<String>,
 ) -> Result<Person, BundleError> {
-    if row.keys.get_ref().is_empty() {
-        return Err(source.error(&row.keys, Problem::NoKeys { name: row.name.get_ref().clone() }));
-    }
     let mut keys = Vec::new();
     for given in row.keys.get_ref() {
         let key = source.value(given, "public key of a person", KEY_FORM, ed25519)?;
@@ -147,7 +199,7 @@ fn person(
         let unknown = || Problem::UnknownName { what: "client", name: name.clone(), known };
         clients.insert(client.ok_or_else(|| source.error(given, unknown()))?.id.clone());
     }
-    Ok(Person { keys, clients })
+    Ok(Person { keys, passkeys: Vec::new(), clients })
 }
 
 fn ed25519(text: &str) -> Option<VerifyingKey> {

@@ -195,6 +195,7 @@ impl Reader<'_> {
             intent_key: self.key(&row.intent_key)?,
             tls_spki_sha256: row.tls_spki_sha256.iter().map(|s| self.spki(s)).collect::<Result<_, _>>()?,
             groups: row.groups.iter().map(|g| self.name(g, "group", plain_name)).collect::<Result<_, _>>()?,
+            operators: Vec::new(),
         })
     }
 

@@ -6,6 +6,7 @@ use crate::error::{BundleError, OpenError};
 use prost::Message as _;
 use std::collections::BTreeSet;
 use tally_domain::dsse::{Envelope, Signature, SigningKey, content_digest, pae};
+use tally_domain::passkey::Weight;
 use tally_domain::time::CLOCK_TOLERANCE_MS;
 use tally_domain::{ClusterId, Digest, UnixMillis};
 
@@ -95,20 +96,30 @@ impl SignedBundle {
         files(body(&self.envelope.payload)?)
     }
 
-    /// The names of those of `admins` that have signed.
+    /// The names of those of `admins` that have signed; with a passkey, at as many pages as are needed.
     ///
     /// # Errors
     /// [`OpenError::Signature`] when a signature is by none of them or does not verify.
     pub fn signers(&self, admins: &Admins) -> Result<BTreeSet<String>, OpenError> {
-        let signed = pae(&self.envelope.payload_type, &self.envelope.payload);
         let name = |s: &Signature| {
             let wrong = || OpenError::Signature { key: s.key_id.clone() };
             // The hint must be the key's own text, so that not one byte of a signed bundle is free.
             let (name, key) = admins.by_key(&s.key_id).ok_or_else(wrong)?;
-            key.verify(&signed, &s.signature).map_err(|_| wrong())?;
-            Ok(name.to_owned())
+            let weight = key.weigh(&self.envelope, &s.signature).ok_or_else(wrong)?;
+            Ok((weight == Weight::Full).then(|| name.to_owned()))
         };
-        self.envelope.signatures.iter().map(name).collect()
+        self.envelope.signatures.iter().map(name).filter_map(Result::transpose).collect()
+    }
+
+    /// The signatures so far, unchecked.
+    pub fn signatures(&self) -> &[Signature] {
+        &self.envelope.signatures
+    }
+
+    /// Adds a signature that was made elsewhere, in place of an earlier one of the same key. It is not checked.
+    pub fn attach(&mut self, signature: Signature) {
+        self.envelope.signatures.retain(|other| other.key_id != signature.key_id);
+        self.envelope.signatures.push(signature);
     }
 
     /// Adds one admin's signature. A second one by the same key changes nothing.

@@ -35,7 +35,8 @@ fn described(client: &RosterClient) -> String {
 
 fn changed(was: &RosterClient, is: &RosterClient, old: &Bundle, new: &Bundle, powers: &Powers<'_>) -> Vec<Change> {
     // Every field is looked at: one that is added to the roster does not compile here until it is.
-    let RosterClient { id, tenant, intent_key, tls_spki_sha256, groups } = is;
+    // Its operators' passkeys are compared with the persons.
+    let RosterClient { id, tenant, intent_key, tls_spki_sha256, groups, operators: _ } = is;
     let change = |direction, words: String| Change::new(direction, ROSTER, id.as_str(), words);
     let mut all = Vec::new();
     if was.tenant != *tenant {

@@ -335,6 +335,16 @@ pub enum Problem {
         /// As the rule says it.
         approvals: String,
     },
+    /// A synced passkey where a group admits none.
+    #[error(
+        "`{person}` is in `{group}`, whose passkeys are device-bound, and this one is synced; enrol a security key"
+    )]
+    SyncedPasskey {
+        /// The person.
+        person: String,
+        /// The group.
+        group: String,
+    },
     /// Somebody without a key.
     #[error("`{name}` has no keys; name at least one")]
     NoKeys {

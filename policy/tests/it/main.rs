@@ -16,6 +16,7 @@ mod allowances;
 mod approvals;
 mod bundles;
 mod cases;
+mod console;
 mod contracts;
 mod decide;
 mod diff;

@@ -343,9 +343,14 @@ pub struct PersonSaid {
     /// When this node wrote it down.
     #[prost(uint64, tag = "3")]
     pub at_ms: u64,
-    /// With which key of theirs: "ed25519:" and 64 hex digits.
+    /// With which key of theirs: "ed25519:" and 64 hex digits; or with which passkey: "passkey:" and 64 hex digits.
     #[prost(string, tag = "10")]
     pub key: ::prost::alloc::string::String,
+    #[prost(string, tag = "11")]
+    pub passkey: ::prost::alloc::string::String,
+    /// Why they reject, if they say.
+    #[prost(string, tag = "12")]
+    pub reason: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Approver {
@@ -379,6 +384,9 @@ pub struct ApprovalBody {
     /// At most a day from now.
     #[prost(uint64, tag = "9")]
     pub expires_at_ms: u64,
+    /// Why the person rejects: one line of at most 256 bytes. From edition 2 on, and never with an approval.
+    #[prost(string, tag = "10")]
+    pub reason: ::prost::alloc::string::String,
 }
 /// Generated client implementations.
 pub mod approval_service_client {
@@ -841,6 +849,1722 @@ pub mod approval_service_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "tally.v1.ApprovalService";
     impl<T> tonic::server::NamedService for ApprovalServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CancelRequestRequest {
+    /// An envelope around a CancellationBody, of type application/vnd.tally.cancellation.v1+protobuf, with the key of the intent.
+    #[prost(message, optional, tag = "1")]
+    pub cancellation: ::core::option::Option<Envelope>,
+}
+/// What a client signs to take back a request, encoded canonically.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CancellationBody {
+    #[prost(string, tag = "1")]
+    pub cluster: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub client: ::prost::alloc::string::String,
+    /// 16 bytes.
+    #[prost(bytes = "vec", tag = "4")]
+    pub request_id: ::prost::alloc::vec::Vec<u8>,
+    /// As a Request has it.
+    #[prost(bytes = "vec", tag = "5")]
+    pub intent_digest: ::prost::alloc::vec::Vec<u8>,
+    #[prost(string, tag = "6")]
+    pub key: ::prost::alloc::string::String,
+    /// As in the IntentBody.
+    #[prost(uint32, tag = "7")]
+    pub action: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CancelRequestResponse {
+    #[prost(message, optional, tag = "1")]
+    pub request: ::core::option::Option<Request>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BatchSignRequest {
+    /// An envelope around an IntentBody with action 1.
+    #[prost(message, optional, tag = "1")]
+    pub intent: ::core::option::Option<Envelope>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BatchSignResponse {
+    /// Which message of the stream this answers, from 0.
+    #[prost(uint64, tag = "1")]
+    pub index: u64,
+    #[prost(oneof = "batch_sign_response::Outcome", tags = "2, 3")]
+    pub outcome: ::core::option::Option<batch_sign_response::Outcome>,
+}
+/// Nested message and enum types in `BatchSignResponse`.
+pub mod batch_sign_response {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Outcome {
+        #[prost(message, tag = "2")]
+        Signed(super::SignResponse),
+        #[prost(message, tag = "3")]
+        Failure(super::SignFailure),
+    }
+}
+/// What a call of its own would have ended with: the code of its status and its ErrorInfo.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SignFailure {
+    #[prost(int32, tag = "1")]
+    pub code: i32,
+    #[prost(string, tag = "2")]
+    pub reason: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub message: ::prost::alloc::string::String,
+    /// What ErrorInfo has as its metadata; each name once.
+    #[prost(message, repeated, tag = "4")]
+    pub metadata: ::prost::alloc::vec::Vec<SignFailureDetail>,
+    /// What RetryInfo says of a call that was shed; else 0.
+    #[prost(uint64, tag = "5")]
+    pub retry_after_ms: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SignFailureDetail {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub value: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WatchRequestsRequest {
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    /// From an answer of the same node; then all changes since that are told, also after a restart of the node. Empty: those
+    /// from now on. The node's name and "/0": all that the node has ever seen.
+    #[prost(string, tag = "2")]
+    pub cursor: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WatchRequestsResponse {
+    /// Only the first answer may have none: it says where the stream begins.
+    #[prost(message, optional, tag = "1")]
+    pub request: ::core::option::Option<Request>,
+    /// Everything up to here has been told.
+    #[prost(string, tag = "2")]
+    pub cursor: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SignRequest {
+    /// An envelope around an IntentBody with action 1.
+    #[prost(message, optional, tag = "1")]
+    pub intent: ::core::option::Option<Envelope>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SignResponse {
+    /// Of a list the first, as in public_key, signed_bytes and ethereum_signature.
+    #[prost(message, optional, tag = "1")]
+    pub signature: ::core::option::Option<Signature>,
+    /// The complete EVM transaction, ready to send; empty for messages. With a format, what that says.
+    #[prost(bytes = "vec", tag = "2")]
+    pub signed_payload: ::prost::alloc::vec::Vec<u8>,
+    /// The (derived) public key that the signature verifies under, for Taproot the output's; of a key in an HSM its
+    /// SubjectPublicKeyInfo, DER.
+    #[prost(bytes = "vec", tag = "3")]
+    pub public_key: ::prost::alloc::vec::Vec<u8>,
+    /// The rule that permitted it.
+    #[prost(string, tag = "4")]
+    pub rule: ::prost::alloc::string::String,
+    /// The votes of all signers; none for a key in an HSM.
+    #[prost(message, optional, tag = "5")]
+    pub certificate: ::core::option::Option<Certificate>,
+    /// The bytes that were signed: a 32-byte digest for ECDSA, Taproot and RSA, the message for Ed25519. For a Taproot output
+    /// with scripts their Merkle root follows.
+    #[prost(bytes = "vec", tag = "6")]
+    pub signed_bytes: ::prost::alloc::vec::Vec<u8>,
+    /// The node whose HSM signed; empty for a threshold key.
+    #[prost(string, tag = "7")]
+    pub home: ::prost::alloc::string::String,
+    /// The signature as contracts and the libraries of wallets take it: r, s and v (27 or 28), 65 bytes. Of ECDSA over secp256k1
+    /// only, and empty for transactions, whose signed_payload has it.
+    #[prost(bytes = "vec", tag = "8")]
+    pub ethereum_signature: ::prost::alloc::vec::Vec<u8>,
+    /// All signatures in the order of the request, if it asks for a list of them or is a transaction of Bitcoin or Solana; else
+    /// empty.
+    #[prost(message, repeated, tag = "9")]
+    pub signatures: ::prost::alloc::vec::Vec<ListedSignature>,
+    /// For Bitcoin and Solana, what signed_payload is. "psbt": the PSBT with our signatures, binary, in its own version, not
+    /// finalised. "bitcoin-message": the witness of BIP-322, whose text is "smp" and its Base64. "solana-transaction": the
+    /// transaction, with zeros where others have yet to sign. "solana-message": 1, the signature and the off-chain message.
+    /// Lists and streams of requests leave signed_payload and final_transaction out: ask GetRequest.
+    #[prost(string, tag = "10")]
+    pub format: ::prost::alloc::string::String,
+    /// Of a transaction with a format, once it has all its signatures: its id as explorers write it, and its bytes, ready to send.
+    #[prost(string, tag = "11")]
+    pub transaction_id: ::prost::alloc::string::String,
+    #[prost(bytes = "vec", tag = "12")]
+    pub final_transaction: ::prost::alloc::vec::Vec<u8>,
+}
+/// One signature of a list; the fields are as in SignResponse.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListedSignature {
+    #[prost(message, optional, tag = "1")]
+    pub signature: ::core::option::Option<Signature>,
+    #[prost(bytes = "vec", tag = "2")]
+    pub public_key: ::prost::alloc::vec::Vec<u8>,
+    #[prost(bytes = "vec", tag = "3")]
+    pub signed_bytes: ::prost::alloc::vec::Vec<u8>,
+    /// The child that signed.
+    #[prost(uint32, repeated, tag = "4")]
+    pub path: ::prost::alloc::vec::Vec<u32>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Signature {
+    /// ECDSA: r and s, 32 bytes each, low s. Ed25519: 64 bytes (RFC 8032). RSA: PSS with SHA-256 and a salt of 32 bytes.
+    #[prost(bytes = "vec", tag = "1")]
+    pub bytes: ::prost::alloc::vec::Vec<u8>,
+    /// ECDSA over secp256k1 only: 0 or 1.
+    #[prost(uint32, tag = "2")]
+    pub recovery_id: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetRequestRequest {
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    /// 16 bytes.
+    #[prost(bytes = "vec", tag = "2")]
+    pub request_id: ::prost::alloc::vec::Vec<u8>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetRequestResponse {
+    #[prost(message, optional, tag = "1")]
+    pub request: ::core::option::Option<Request>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListRequestsRequest {
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    /// At most 200; 0 means 50. A page with large results has fewer.
+    #[prost(uint32, tag = "2")]
+    pub page_size: u32,
+    /// From the answer before; empty for the first page.
+    #[prost(string, tag = "3")]
+    pub page_token: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListRequestsResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub requests: ::prost::alloc::vec::Vec<Request>,
+    /// Empty on the last page.
+    #[prost(string, tag = "2")]
+    pub next_page_token: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Request {
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(bytes = "vec", tag = "2")]
+    pub request_id: ::prost::alloc::vec::Vec<u8>,
+    #[prost(string, tag = "3")]
+    pub client: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub key: ::prost::alloc::string::String,
+    /// "sign", "create_key", "create_hsm_key", "generate_data_key", "wrap", "unwrap", "rewrap", "create_kek" or "change_kek".
+    #[prost(string, tag = "5")]
+    pub action: ::prost::alloc::string::String,
+    #[prost(bytes = "vec", tag = "6")]
+    pub intent_digest: ::prost::alloc::vec::Vec<u8>,
+    #[prost(enumeration = "RequestState", tag = "7")]
+    pub state: i32,
+    /// Reason word, if refused.
+    #[prost(string, tag = "8")]
+    pub reason: ::prost::alloc::string::String,
+    /// The result, if a signature was completed.
+    #[prost(message, optional, tag = "9")]
+    pub result: ::core::option::Option<SignResponse>,
+    #[prost(uint64, tag = "10")]
+    pub received_at_ms: u64,
+    #[prost(uint64, tag = "11")]
+    pub updated_at_ms: u64,
+    /// While it waits for persons; not in lists.
+    #[prost(message, optional, tag = "12")]
+    pub pending: ::core::option::Option<PendingRequest>,
+    /// What persons have said of it; not in lists.
+    #[prost(message, repeated, tag = "13")]
+    pub said: ::prost::alloc::vec::Vec<PersonSaid>,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum RequestState {
+    Unspecified = 0,
+    Received = 1,
+    Refused = 2,
+    Completed = 3,
+    /// Until enough persons have approved it.
+    AwaitingApproval = 4,
+}
+impl RequestState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "REQUEST_STATE_UNSPECIFIED",
+            Self::Received => "REQUEST_STATE_RECEIVED",
+            Self::Refused => "REQUEST_STATE_REFUSED",
+            Self::Completed => "REQUEST_STATE_COMPLETED",
+            Self::AwaitingApproval => "REQUEST_STATE_AWAITING_APPROVAL",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "REQUEST_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "REQUEST_STATE_RECEIVED" => Some(Self::Received),
+            "REQUEST_STATE_REFUSED" => Some(Self::Refused),
+            "REQUEST_STATE_COMPLETED" => Some(Self::Completed),
+            "REQUEST_STATE_AWAITING_APPROVAL" => Some(Self::AwaitingApproval),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod signing_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Signs what policy permits at every node.
+    #[derive(Debug, Clone)]
+    pub struct SigningServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl SigningServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> SigningServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> SigningServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            SigningServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Signs, or refuses. The same intent again gives the same bytes. What persons must approve is refused with
+        /// APPROVALS_REQUIRED until they have, and is signed then without its client.
+        pub async fn sign(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SignRequest>,
+        ) -> std::result::Result<tonic::Response<super::SignResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.SigningService/Sign",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.SigningService", "Sign"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Signs many. Each intent is answered as soon as it is done, in any order. The node reads on while it has fewer than 16 of
+        /// the stream in work; when it stops it answers those, and ends the stream: send again what has no answer.
+        pub async fn batch_sign(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::BatchSignRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::BatchSignResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.SigningService/BatchSign",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.SigningService", "BatchSign"));
+            self.inner.streaming(req, path, codec).await
+        }
+        /// One request as this node knows it.
+        pub async fn get_request(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetRequestRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetRequestResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.SigningService/GetRequest",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.SigningService", "GetRequest"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// The tenant's requests, newest first.
+        pub async fn list_requests(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListRequestsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListRequestsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.SigningService/ListRequests",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.SigningService", "ListRequests"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Takes back a request to sign or to reveal, by the word of the client whose it is. Once this is answered nobody can make
+        /// its signature any more. ALREADY_SIGNED: it is too late. IN_DOUBT: too few nodes have answered yet; ask again.
+        pub async fn cancel_request(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CancelRequestRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CancelRequestResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.SigningService/CancelRequest",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.SigningService", "CancelRequest"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// The tenant's requests as they change at this node, each as it is now; what has changed several times in short may come
+        /// once. The stream ends when the node stops: go on from the last cursor.
+        pub async fn watch_requests(
+            &mut self,
+            request: impl tonic::IntoRequest<super::WatchRequestsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::WatchRequestsResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.SigningService/WatchRequests",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.SigningService", "WatchRequests"));
+            self.inner.server_streaming(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod signing_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with SigningServiceServer.
+    #[async_trait]
+    pub trait SigningService: std::marker::Send + std::marker::Sync + 'static {
+        /// Signs, or refuses. The same intent again gives the same bytes. What persons must approve is refused with
+        /// APPROVALS_REQUIRED until they have, and is signed then without its client.
+        async fn sign(
+            &self,
+            request: tonic::Request<super::SignRequest>,
+        ) -> std::result::Result<tonic::Response<super::SignResponse>, tonic::Status>;
+        /// Server streaming response type for the BatchSign method.
+        type BatchSignStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::BatchSignResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Signs many. Each intent is answered as soon as it is done, in any order. The node reads on while it has fewer than 16 of
+        /// the stream in work; when it stops it answers those, and ends the stream: send again what has no answer.
+        async fn batch_sign(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::BatchSignRequest>>,
+        ) -> std::result::Result<tonic::Response<Self::BatchSignStream>, tonic::Status>;
+        /// One request as this node knows it.
+        async fn get_request(
+            &self,
+            request: tonic::Request<super::GetRequestRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetRequestResponse>,
+            tonic::Status,
+        >;
+        /// The tenant's requests, newest first.
+        async fn list_requests(
+            &self,
+            request: tonic::Request<super::ListRequestsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListRequestsResponse>,
+            tonic::Status,
+        >;
+        /// Takes back a request to sign or to reveal, by the word of the client whose it is. Once this is answered nobody can make
+        /// its signature any more. ALREADY_SIGNED: it is too late. IN_DOUBT: too few nodes have answered yet; ask again.
+        async fn cancel_request(
+            &self,
+            request: tonic::Request<super::CancelRequestRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CancelRequestResponse>,
+            tonic::Status,
+        >;
+        /// Server streaming response type for the WatchRequests method.
+        type WatchRequestsStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::WatchRequestsResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// The tenant's requests as they change at this node, each as it is now; what has changed several times in short may come
+        /// once. The stream ends when the node stops: go on from the last cursor.
+        async fn watch_requests(
+            &self,
+            request: tonic::Request<super::WatchRequestsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<Self::WatchRequestsStream>,
+            tonic::Status,
+        >;
+    }
+    /// Signs what policy permits at every node.
+    #[derive(Debug)]
+    pub struct SigningServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> SigningServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for SigningServiceServer<T>
+    where
+        T: SigningService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/tally.v1.SigningService/Sign" => {
+                    #[allow(non_camel_case_types)]
+                    struct SignSvc<T: SigningService>(pub Arc<T>);
+                    impl<
+                        T: SigningService,
+                    > tonic::server::UnaryService<super::SignRequest> for SignSvc<T> {
+                        type Response = super::SignResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SignRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SigningService>::sign(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SignSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tally.v1.SigningService/BatchSign" => {
+                    #[allow(non_camel_case_types)]
+                    struct BatchSignSvc<T: SigningService>(pub Arc<T>);
+                    impl<
+                        T: SigningService,
+                    > tonic::server::StreamingService<super::BatchSignRequest>
+                    for BatchSignSvc<T> {
+                        type Response = super::BatchSignResponse;
+                        type ResponseStream = T::BatchSignStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::BatchSignRequest>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SigningService>::batch_sign(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = BatchSignSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tally.v1.SigningService/GetRequest" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetRequestSvc<T: SigningService>(pub Arc<T>);
+                    impl<
+                        T: SigningService,
+                    > tonic::server::UnaryService<super::GetRequestRequest>
+                    for GetRequestSvc<T> {
+                        type Response = super::GetRequestResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetRequestRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SigningService>::get_request(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetRequestSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tally.v1.SigningService/ListRequests" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListRequestsSvc<T: SigningService>(pub Arc<T>);
+                    impl<
+                        T: SigningService,
+                    > tonic::server::UnaryService<super::ListRequestsRequest>
+                    for ListRequestsSvc<T> {
+                        type Response = super::ListRequestsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListRequestsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SigningService>::list_requests(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListRequestsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tally.v1.SigningService/CancelRequest" => {
+                    #[allow(non_camel_case_types)]
+                    struct CancelRequestSvc<T: SigningService>(pub Arc<T>);
+                    impl<
+                        T: SigningService,
+                    > tonic::server::UnaryService<super::CancelRequestRequest>
+                    for CancelRequestSvc<T> {
+                        type Response = super::CancelRequestResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CancelRequestRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SigningService>::cancel_request(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CancelRequestSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tally.v1.SigningService/WatchRequests" => {
+                    #[allow(non_camel_case_types)]
+                    struct WatchRequestsSvc<T: SigningService>(pub Arc<T>);
+                    impl<
+                        T: SigningService,
+                    > tonic::server::ServerStreamingService<super::WatchRequestsRequest>
+                    for WatchRequestsSvc<T> {
+                        type Response = super::WatchRequestsResponse;
+                        type ResponseStream = T::WatchRequestsStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::WatchRequestsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SigningService>::watch_requests(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = WatchRequestsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for SigningServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "tally.v1.SigningService";
+    impl<T> tonic::server::NamedService for SigningServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// All that is given must hold. Texts are found anywhere, in any case.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RequestFilter {
+    /// When the node first heard of it: from, and before. 0 for no bound.
+    #[prost(uint64, tag = "1")]
+    pub since_ms: u64,
+    #[prost(uint64, tag = "2")]
+    pub until_ms: u64,
+    /// As in RequestDetails; "signed" also finds "sent", "final" and "unpaid".
+    #[prost(string, tag = "3")]
+    pub state: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub key: ::prost::alloc::string::String,
+    /// In a payee's address or name.
+    #[prost(string, tag = "5")]
+    pub payee: ::prost::alloc::string::String,
+    #[prost(string, tag = "6")]
+    pub note: ::prost::alloc::string::String,
+    /// In either; or the whole id of the request or of its transaction.
+    #[prost(string, tag = "7")]
+    pub text: ::prost::alloc::string::String,
+    /// One payment is of at least and at most so many whole units, such as "2500" or "0.05".
+    #[prost(string, tag = "8")]
+    pub least: ::prost::alloc::string::String,
+    #[prost(string, tag = "9")]
+    pub most: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SearchRequestsRequest {
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub filter: ::core::option::Option<RequestFilter>,
+    /// As in ListRequestsRequest.
+    #[prost(uint32, tag = "3")]
+    pub page_size: u32,
+    #[prost(string, tag = "4")]
+    pub page_token: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SearchRequestsResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub requests: ::prost::alloc::vec::Vec<FoundRequest>,
+    /// Empty on the last page.
+    #[prost(string, tag = "2")]
+    pub next_page_token: ::prost::alloc::string::String,
+    /// Leaves of the log that the index does not have yet.
+    #[prost(uint64, tag = "3")]
+    pub behind_leaves: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FoundRequest {
+    #[prost(message, optional, tag = "1")]
+    pub request: ::core::option::Option<Request>,
+    /// None if the index does not have it.
+    #[prost(message, optional, tag = "2")]
+    pub details: ::core::option::Option<RequestDetails>,
+}
+/// A text is empty where there is none.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RequestDetails {
+    /// "asked", "permitted", "waiting", "refused", "failed", "rejected", "cancelled", "expired" or "signed"; after that, by a
+    /// client's word, "sent", "final" or "unpaid".
+    #[prost(string, tag = "1")]
+    pub state: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub rule: ::prost::alloc::string::String,
+    /// The word of a refusal, or what a person gave for a rejection.
+    #[prost(string, tag = "3")]
+    pub reason: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub note: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub transaction: ::prost::alloc::string::String,
+    /// How many payments it has, and the first ten.
+    #[prost(uint64, tag = "6")]
+    pub payment_count: u64,
+    #[prost(message, repeated, tag = "7")]
+    pub payments: ::prost::alloc::vec::Vec<RequestPayment>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RequestPayment {
+    #[prost(string, tag = "1")]
+    pub asset: ::prost::alloc::string::String,
+    /// In whole units, exactly.
+    #[prost(string, tag = "2")]
+    pub amount: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub address: ::prost::alloc::string::String,
+    /// The name that a list gives it.
+    #[prost(string, tag = "4")]
+    pub payee: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExportRequestsRequest {
+    /// The caller's; or, for an auditor, "*" for all.
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub filter: ::core::option::Option<RequestFilter>,
+    /// "en" or "zh"; empty for English.
+    #[prost(string, tag = "3")]
+    pub language: ::prost::alloc::string::String,
+    /// From the answer before; empty for the first part.
+    #[prost(string, tag = "4")]
+    pub page_token: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExportRequestsResponse {
+    /// UTF-8; the parts one after the other are the file. A part may have 16 MiB.
+    #[prost(bytes = "vec", tag = "1")]
+    pub csv: ::prost::alloc::vec::Vec<u8>,
+    /// Empty after the last part.
+    #[prost(string, tag = "2")]
+    pub next_page_token: ::prost::alloc::string::String,
+    /// If this is not 0, the answer has nothing else.
+    #[prost(uint64, tag = "3")]
+    pub behind_leaves: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetReportRequest {
+    /// As in ExportRequestsRequest.
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    /// From, and before; 0 for now.
+    #[prost(uint64, tag = "2")]
+    pub since_ms: u64,
+    #[prost(uint64, tag = "3")]
+    pub until_ms: u64,
+    #[prost(string, tag = "4")]
+    pub language: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetReportResponse {
+    #[prost(string, tag = "1")]
+    pub title: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "2")]
+    pub tables: ::prost::alloc::vec::Vec<ReportTable>,
+    /// The same as one file, with charts.
+    #[prost(string, tag = "3")]
+    pub html: ::prost::alloc::string::String,
+    /// If this is not 0, the answer has nothing else.
+    #[prost(uint64, tag = "4")]
+    pub behind_leaves: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReportTable {
+    /// "summary", "signatures", "payments", "refusals", "approvals", "limits", "rules", "keys", "backups" or "roots".
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub title: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "3")]
+    pub columns: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, repeated, tag = "4")]
+    pub rows: ::prost::alloc::vec::Vec<ReportRow>,
+    #[prost(string, tag = "5")]
+    pub remark: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReportRow {
+    #[prost(string, repeated, tag = "1")]
+    pub cells: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReportOutcomeRequest {
+    /// An envelope around an OutcomeBody, of type application/vnd.tally.outcome.v1+protobuf, with the caller's intent key.
+    #[prost(message, optional, tag = "1")]
+    pub outcome: ::core::option::Option<Envelope>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReportOutcomeResponse {}
+/// What a client signs about a signed request of its tenant, encoded canonically. From edition 2 on.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OutcomeBody {
+    #[prost(string, tag = "1")]
+    pub cluster: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub client: ::prost::alloc::string::String,
+    #[prost(bytes = "vec", tag = "4")]
+    pub request_id: ::prost::alloc::vec::Vec<u8>,
+    #[prost(bytes = "vec", tag = "5")]
+    pub intent_digest: ::prost::alloc::vec::Vec<u8>,
+    /// 1 = sent, 2 = final, 3 = failed.
+    #[prost(uint32, tag = "6")]
+    pub progress: u32,
+    /// The transaction's hash or the bank's reference: up to 128 letters, digits and ._:/-
+    #[prost(string, tag = "7")]
+    pub transaction: ::prost::alloc::string::String,
+    /// By the client's clock. Of several outcomes the latest counts.
+    #[prost(uint64, tag = "8")]
+    pub at_ms: u64,
+}
+/// Generated client implementations.
+pub mod activity_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// What was asked, paid and refused, from one node's log. The node keeps an index of it, which it begins at the first call:
+    /// while `behind_leaves` of an answer is not 0, ask again.
+    #[derive(Debug, Clone)]
+    pub struct ActivityServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl ActivityServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> ActivityServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> ActivityServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            ActivityServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// The tenant's requests that a filter finds, newest first. Without a filter those of ListRequests.
+        pub async fn search_requests(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SearchRequestsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SearchRequestsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.ActivityService/SearchRequests",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.ActivityService", "SearchRequests"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Requests as CSV, one row for each payment, part by part.
+        pub async fn export_requests(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ExportRequestsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ExportRequestsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.ActivityService/ExportRequests",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.ActivityService", "ExportRequests"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// A period in tables.
+        pub async fn get_report(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetReportRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetReportResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.ActivityService/GetReport",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.ActivityService", "GetReport"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// What became of a signature. The node writes it into its log and tells no other: send it to each.
+        pub async fn report_outcome(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReportOutcomeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReportOutcomeResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.ActivityService/ReportOutcome",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.ActivityService", "ReportOutcome"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod activity_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with ActivityServiceServer.
+    #[async_trait]
+    pub trait ActivityService: std::marker::Send + std::marker::Sync + 'static {
+        /// The tenant's requests that a filter finds, newest first. Without a filter those of ListRequests.
+        async fn search_requests(
+            &self,
+            request: tonic::Request<super::SearchRequestsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SearchRequestsResponse>,
+            tonic::Status,
+        >;
+        /// Requests as CSV, one row for each payment, part by part.
+        async fn export_requests(
+            &self,
+            request: tonic::Request<super::ExportRequestsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ExportRequestsResponse>,
+            tonic::Status,
+        >;
+        /// A period in tables.
+        async fn get_report(
+            &self,
+            request: tonic::Request<super::GetReportRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetReportResponse>,
+            tonic::Status,
+        >;
+        /// What became of a signature. The node writes it into its log and tells no other: send it to each.
+        async fn report_outcome(
+            &self,
+            request: tonic::Request<super::ReportOutcomeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReportOutcomeResponse>,
+            tonic::Status,
+        >;
+    }
+    /// What was asked, paid and refused, from one node's log. The node keeps an index of it, which it begins at the first call:
+    /// while `behind_leaves` of an answer is not 0, ask again.
+    #[derive(Debug)]
+    pub struct ActivityServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> ActivityServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for ActivityServiceServer<T>
+    where
+        T: ActivityService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/tally.v1.ActivityService/SearchRequests" => {
+                    #[allow(non_camel_case_types)]
+                    struct SearchRequestsSvc<T: ActivityService>(pub Arc<T>);
+                    impl<
+                        T: ActivityService,
+                    > tonic::server::UnaryService<super::SearchRequestsRequest>
+                    for SearchRequestsSvc<T> {
+                        type Response = super::SearchRequestsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SearchRequestsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ActivityService>::search_requests(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SearchRequestsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tally.v1.ActivityService/ExportRequests" => {
+                    #[allow(non_camel_case_types)]
+                    struct ExportRequestsSvc<T: ActivityService>(pub Arc<T>);
+                    impl<
+                        T: ActivityService,
+                    > tonic::server::UnaryService<super::ExportRequestsRequest>
+                    for ExportRequestsSvc<T> {
+                        type Response = super::ExportRequestsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ExportRequestsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ActivityService>::export_requests(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ExportRequestsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tally.v1.ActivityService/GetReport" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetReportSvc<T: ActivityService>(pub Arc<T>);
+                    impl<
+                        T: ActivityService,
+                    > tonic::server::UnaryService<super::GetReportRequest>
+                    for GetReportSvc<T> {
+                        type Response = super::GetReportResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetReportRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ActivityService>::get_report(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetReportSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tally.v1.ActivityService/ReportOutcome" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReportOutcomeSvc<T: ActivityService>(pub Arc<T>);
+                    impl<
+                        T: ActivityService,
+                    > tonic::server::UnaryService<super::ReportOutcomeRequest>
+                    for ReportOutcomeSvc<T> {
+                        type Response = super::ReportOutcomeResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReportOutcomeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ActivityService>::report_outcome(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReportOutcomeSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for ActivityServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "tally.v1.ActivityService";
+    impl<T> tonic::server::NamedService for ActivityServiceServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
@@ -8866,985 +10590,6 @@ pub mod policy_service_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "tally.v1.PolicyService";
     impl<T> tonic::server::NamedService for PolicyServiceServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
-    }
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct CancelRequestRequest {
-    /// An envelope around a CancellationBody, of type application/vnd.tally.cancellation.v1+protobuf, with the key of the intent.
-    #[prost(message, optional, tag = "1")]
-    pub cancellation: ::core::option::Option<Envelope>,
-}
-/// What a client signs to take back a request, encoded canonically.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct CancellationBody {
-    #[prost(string, tag = "1")]
-    pub cluster: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub tenant: ::prost::alloc::string::String,
-    #[prost(string, tag = "3")]
-    pub client: ::prost::alloc::string::String,
-    /// 16 bytes.
-    #[prost(bytes = "vec", tag = "4")]
-    pub request_id: ::prost::alloc::vec::Vec<u8>,
-    /// As a Request has it.
-    #[prost(bytes = "vec", tag = "5")]
-    pub intent_digest: ::prost::alloc::vec::Vec<u8>,
-    #[prost(string, tag = "6")]
-    pub key: ::prost::alloc::string::String,
-    /// As in the IntentBody.
-    #[prost(uint32, tag = "7")]
-    pub action: u32,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct CancelRequestResponse {
-    #[prost(message, optional, tag = "1")]
-    pub request: ::core::option::Option<Request>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct BatchSignRequest {
-    /// An envelope around an IntentBody with action 1.
-    #[prost(message, optional, tag = "1")]
-    pub intent: ::core::option::Option<Envelope>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct BatchSignResponse {
-    /// Which message of the stream this answers, from 0.
-    #[prost(uint64, tag = "1")]
-    pub index: u64,
-    #[prost(oneof = "batch_sign_response::Outcome", tags = "2, 3")]
-    pub outcome: ::core::option::Option<batch_sign_response::Outcome>,
-}
-/// Nested message and enum types in `BatchSignResponse`.
-pub mod batch_sign_response {
-    #[derive(Clone, PartialEq, ::prost::Oneof)]
-    pub enum Outcome {
-        #[prost(message, tag = "2")]
-        Signed(super::SignResponse),
-        #[prost(message, tag = "3")]
-        Failure(super::SignFailure),
-    }
-}
-/// What a call of its own would have ended with: the code of its status and its ErrorInfo.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct SignFailure {
-    #[prost(int32, tag = "1")]
-    pub code: i32,
-    #[prost(string, tag = "2")]
-    pub reason: ::prost::alloc::string::String,
-    #[prost(string, tag = "3")]
-    pub message: ::prost::alloc::string::String,
-    /// What ErrorInfo has as its metadata; each name once.
-    #[prost(message, repeated, tag = "4")]
-    pub metadata: ::prost::alloc::vec::Vec<SignFailureDetail>,
-    /// What RetryInfo says of a call that was shed; else 0.
-    #[prost(uint64, tag = "5")]
-    pub retry_after_ms: u64,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SignFailureDetail {
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub value: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct WatchRequestsRequest {
-    #[prost(string, tag = "1")]
-    pub tenant: ::prost::alloc::string::String,
-    /// From an answer of the same node; then all changes since that are told, also after a restart of the node. Empty: those
-    /// from now on. The node's name and "/0": all that the node has ever seen.
-    #[prost(string, tag = "2")]
-    pub cursor: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct WatchRequestsResponse {
-    /// Only the first answer may have none: it says where the stream begins.
-    #[prost(message, optional, tag = "1")]
-    pub request: ::core::option::Option<Request>,
-    /// Everything up to here has been told.
-    #[prost(string, tag = "2")]
-    pub cursor: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct SignRequest {
-    /// An envelope around an IntentBody with action 1.
-    #[prost(message, optional, tag = "1")]
-    pub intent: ::core::option::Option<Envelope>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct SignResponse {
-    /// Of a list the first, as in public_key, signed_bytes and ethereum_signature.
-    #[prost(message, optional, tag = "1")]
-    pub signature: ::core::option::Option<Signature>,
-    /// The complete EVM transaction, ready to send; empty for messages. With a format, what that says.
-    #[prost(bytes = "vec", tag = "2")]
-    pub signed_payload: ::prost::alloc::vec::Vec<u8>,
-    /// The (derived) public key that the signature verifies under, for Taproot the output's; of a key in an HSM its
-    /// SubjectPublicKeyInfo, DER.
-    #[prost(bytes = "vec", tag = "3")]
-    pub public_key: ::prost::alloc::vec::Vec<u8>,
-    /// The rule that permitted it.
-    #[prost(string, tag = "4")]
-    pub rule: ::prost::alloc::string::String,
-    /// The votes of all signers; none for a key in an HSM.
-    #[prost(message, optional, tag = "5")]
-    pub certificate: ::core::option::Option<Certificate>,
-    /// The bytes that were signed: a 32-byte digest for ECDSA, Taproot and RSA, the message for Ed25519. For a Taproot output
-    /// with scripts their Merkle root follows.
-    #[prost(bytes = "vec", tag = "6")]
-    pub signed_bytes: ::prost::alloc::vec::Vec<u8>,
-    /// The node whose HSM signed; empty for a threshold key.
-    #[prost(string, tag = "7")]
-    pub home: ::prost::alloc::string::String,
-    /// The signature as contracts and the libraries of wallets take it: r, s and v (27 or 28), 65 bytes. Of ECDSA over secp256k1
-    /// only, and empty for transactions, whose signed_payload has it.
-    #[prost(bytes = "vec", tag = "8")]
-    pub ethereum_signature: ::prost::alloc::vec::Vec<u8>,
-    /// All signatures in the order of the request, if it asks for a list of them or is a transaction of Bitcoin or Solana; else
-    /// empty.
-    #[prost(message, repeated, tag = "9")]
-    pub signatures: ::prost::alloc::vec::Vec<ListedSignature>,
-    /// For Bitcoin and Solana, what signed_payload is. "psbt": the PSBT with our signatures, binary, in its own version, not
-    /// finalised. "bitcoin-message": the witness of BIP-322, whose text is "smp" and its Base64. "solana-transaction": the
-    /// transaction, with zeros where others have yet to sign. "solana-message": 1, the signature and the off-chain message.
-    /// Lists and streams of requests leave signed_payload and final_transaction out: ask GetRequest.
-    #[prost(string, tag = "10")]
-    pub format: ::prost::alloc::string::String,
-    /// Of a transaction with a format, once it has all its signatures: its id as explorers write it, and its bytes, ready to send.
-    #[prost(string, tag = "11")]
-    pub transaction_id: ::prost::alloc::string::String,
-    #[prost(bytes = "vec", tag = "12")]
-    pub final_transaction: ::prost::alloc::vec::Vec<u8>,
-}
-/// One signature of a list; the fields are as in SignResponse.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListedSignature {
-    #[prost(message, optional, tag = "1")]
-    pub signature: ::core::option::Option<Signature>,
-    #[prost(bytes = "vec", tag = "2")]
-    pub public_key: ::prost::alloc::vec::Vec<u8>,
-    #[prost(bytes = "vec", tag = "3")]
-    pub signed_bytes: ::prost::alloc::vec::Vec<u8>,
-    /// The child that signed.
-    #[prost(uint32, repeated, tag = "4")]
-    pub path: ::prost::alloc::vec::Vec<u32>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Signature {
-    /// ECDSA: r and s, 32 bytes each, low s. Ed25519: 64 bytes (RFC 8032). RSA: PSS with SHA-256 and a salt of 32 bytes.
-    #[prost(bytes = "vec", tag = "1")]
-    pub bytes: ::prost::alloc::vec::Vec<u8>,
-    /// ECDSA over secp256k1 only: 0 or 1.
-    #[prost(uint32, tag = "2")]
-    pub recovery_id: u32,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct GetRequestRequest {
-    #[prost(string, tag = "1")]
-    pub tenant: ::prost::alloc::string::String,
-    /// 16 bytes.
-    #[prost(bytes = "vec", tag = "2")]
-    pub request_id: ::prost::alloc::vec::Vec<u8>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct GetRequestResponse {
-    #[prost(message, optional, tag = "1")]
-    pub request: ::core::option::Option<Request>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListRequestsRequest {
-    #[prost(string, tag = "1")]
-    pub tenant: ::prost::alloc::string::String,
-    /// At most 200; 0 means 50. A page with large results has fewer.
-    #[prost(uint32, tag = "2")]
-    pub page_size: u32,
-    /// From the answer before; empty for the first page.
-    #[prost(string, tag = "3")]
-    pub page_token: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ListRequestsResponse {
-    #[prost(message, repeated, tag = "1")]
-    pub requests: ::prost::alloc::vec::Vec<Request>,
-    /// Empty on the last page.
-    #[prost(string, tag = "2")]
-    pub next_page_token: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Request {
-    #[prost(string, tag = "1")]
-    pub tenant: ::prost::alloc::string::String,
-    #[prost(bytes = "vec", tag = "2")]
-    pub request_id: ::prost::alloc::vec::Vec<u8>,
-    #[prost(string, tag = "3")]
-    pub client: ::prost::alloc::string::String,
-    #[prost(string, tag = "4")]
-    pub key: ::prost::alloc::string::String,
-    /// "sign", "create_key", "create_hsm_key", "generate_data_key", "wrap", "unwrap", "rewrap", "create_kek" or "change_kek".
-    #[prost(string, tag = "5")]
-    pub action: ::prost::alloc::string::String,
-    #[prost(bytes = "vec", tag = "6")]
-    pub intent_digest: ::prost::alloc::vec::Vec<u8>,
-    #[prost(enumeration = "RequestState", tag = "7")]
-    pub state: i32,
-    /// Reason word, if refused.
-    #[prost(string, tag = "8")]
-    pub reason: ::prost::alloc::string::String,
-    /// The result, if a signature was completed.
-    #[prost(message, optional, tag = "9")]
-    pub result: ::core::option::Option<SignResponse>,
-    #[prost(uint64, tag = "10")]
-    pub received_at_ms: u64,
-    #[prost(uint64, tag = "11")]
-    pub updated_at_ms: u64,
-    /// While it waits for persons; not in lists.
-    #[prost(message, optional, tag = "12")]
-    pub pending: ::core::option::Option<PendingRequest>,
-    /// What persons have said of it; not in lists.
-    #[prost(message, repeated, tag = "13")]
-    pub said: ::prost::alloc::vec::Vec<PersonSaid>,
-}
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum RequestState {
-    Unspecified = 0,
-    Received = 1,
-    Refused = 2,
-    Completed = 3,
-    /// Until enough persons have approved it.
-    AwaitingApproval = 4,
-}
-impl RequestState {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "REQUEST_STATE_UNSPECIFIED",
-            Self::Received => "REQUEST_STATE_RECEIVED",
-            Self::Refused => "REQUEST_STATE_REFUSED",
-            Self::Completed => "REQUEST_STATE_COMPLETED",
-            Self::AwaitingApproval => "REQUEST_STATE_AWAITING_APPROVAL",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "REQUEST_STATE_UNSPECIFIED" => Some(Self::Unspecified),
-            "REQUEST_STATE_RECEIVED" => Some(Self::Received),
-            "REQUEST_STATE_REFUSED" => Some(Self::Refused),
-            "REQUEST_STATE_COMPLETED" => Some(Self::Completed),
-            "REQUEST_STATE_AWAITING_APPROVAL" => Some(Self::AwaitingApproval),
-            _ => None,
-        }
-    }
-}
-/// Generated client implementations.
-pub mod signing_service_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    /// Signs what policy permits at every node.
-    #[derive(Debug, Clone)]
-    pub struct SigningServiceClient<T> {
-        inner: tonic::client::Grpc<T>,
-    }
-    impl SigningServiceClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
-    impl<T> SigningServiceClient<T>
-    where
-        T: tonic::client::GrpcService<tonic::body::Body>,
-        T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
-    {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> SigningServiceClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            SigningServiceClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
-        /// Signs, or refuses. The same intent again gives the same bytes. What persons must approve is refused with
-        /// APPROVALS_REQUIRED until they have, and is signed then without its client.
-        pub async fn sign(
-            &mut self,
-            request: impl tonic::IntoRequest<super::SignRequest>,
-        ) -> std::result::Result<tonic::Response<super::SignResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/tally.v1.SigningService/Sign",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("tally.v1.SigningService", "Sign"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Signs many. Each intent is answered as soon as it is done, in any order. The node reads on while it has fewer than 16 of
-        /// the stream in work; when it stops it answers those, and ends the stream: send again what has no answer.
-        pub async fn batch_sign(
-            &mut self,
-            request: impl tonic::IntoStreamingRequest<Message = super::BatchSignRequest>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::BatchSignResponse>>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/tally.v1.SigningService/BatchSign",
-            );
-            let mut req = request.into_streaming_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("tally.v1.SigningService", "BatchSign"));
-            self.inner.streaming(req, path, codec).await
-        }
-        /// One request as this node knows it.
-        pub async fn get_request(
-            &mut self,
-            request: impl tonic::IntoRequest<super::GetRequestRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetRequestResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/tally.v1.SigningService/GetRequest",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("tally.v1.SigningService", "GetRequest"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// The tenant's requests, newest first.
-        pub async fn list_requests(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ListRequestsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListRequestsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/tally.v1.SigningService/ListRequests",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("tally.v1.SigningService", "ListRequests"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Takes back a request to sign or to reveal, by the word of the client whose it is. Once this is answered nobody can make
-        /// its signature any more. ALREADY_SIGNED: it is too late. IN_DOUBT: too few nodes have answered yet; ask again.
-        pub async fn cancel_request(
-            &mut self,
-            request: impl tonic::IntoRequest<super::CancelRequestRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CancelRequestResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/tally.v1.SigningService/CancelRequest",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("tally.v1.SigningService", "CancelRequest"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// The tenant's requests as they change at this node, each as it is now; what has changed several times in short may come
-        /// once. The stream ends when the node stops: go on from the last cursor.
-        pub async fn watch_requests(
-            &mut self,
-            request: impl tonic::IntoRequest<super::WatchRequestsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::WatchRequestsResponse>>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/tally.v1.SigningService/WatchRequests",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("tally.v1.SigningService", "WatchRequests"));
-            self.inner.server_streaming(req, path, codec).await
-        }
-    }
-}
-/// Generated server implementations.
-pub mod signing_service_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with SigningServiceServer.
-    #[async_trait]
-    pub trait SigningService: std::marker::Send + std::marker::Sync + 'static {
-        /// Signs, or refuses. The same intent again gives the same bytes. What persons must approve is refused with
-        /// APPROVALS_REQUIRED until they have, and is signed then without its client.
-        async fn sign(
-            &self,
-            request: tonic::Request<super::SignRequest>,
-        ) -> std::result::Result<tonic::Response<super::SignResponse>, tonic::Status>;
-        /// Server streaming response type for the BatchSign method.
-        type BatchSignStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::BatchSignResponse, tonic::Status>,
-            >
-            + std::marker::Send
-            + 'static;
-        /// Signs many. Each intent is answered as soon as it is done, in any order. The node reads on while it has fewer than 16 of
-        /// the stream in work; when it stops it answers those, and ends the stream: send again what has no answer.
-        async fn batch_sign(
-            &self,
-            request: tonic::Request<tonic::Streaming<super::BatchSignRequest>>,
-        ) -> std::result::Result<tonic::Response<Self::BatchSignStream>, tonic::Status>;
-        /// One request as this node knows it.
-        async fn get_request(
-            &self,
-            request: tonic::Request<super::GetRequestRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetRequestResponse>,
-            tonic::Status,
-        >;
-        /// The tenant's requests, newest first.
-        async fn list_requests(
-            &self,
-            request: tonic::Request<super::ListRequestsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListRequestsResponse>,
-            tonic::Status,
-        >;
-        /// Takes back a request to sign or to reveal, by the word of the client whose it is. Once this is answered nobody can make
-        /// its signature any more. ALREADY_SIGNED: it is too late. IN_DOUBT: too few nodes have answered yet; ask again.
-        async fn cancel_request(
-            &self,
-            request: tonic::Request<super::CancelRequestRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CancelRequestResponse>,
-            tonic::Status,
-        >;
-        /// Server streaming response type for the WatchRequests method.
-        type WatchRequestsStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::WatchRequestsResponse, tonic::Status>,
-            >
-            + std::marker::Send
-            + 'static;
-        /// The tenant's requests as they change at this node, each as it is now; what has changed several times in short may come
-        /// once. The stream ends when the node stops: go on from the last cursor.
-        async fn watch_requests(
-            &self,
-            request: tonic::Request<super::WatchRequestsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<Self::WatchRequestsStream>,
-            tonic::Status,
-        >;
-    }
-    /// Signs what policy permits at every node.
-    #[derive(Debug)]
-    pub struct SigningServiceServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> SigningServiceServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for SigningServiceServer<T>
-    where
-        T: SigningService,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
-    {
-        type Response = http::Response<tonic::body::Body>;
-        type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
-            Poll::Ready(Ok(()))
-        }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
-                "/tally.v1.SigningService/Sign" => {
-                    #[allow(non_camel_case_types)]
-                    struct SignSvc<T: SigningService>(pub Arc<T>);
-                    impl<
-                        T: SigningService,
-                    > tonic::server::UnaryService<super::SignRequest> for SignSvc<T> {
-                        type Response = super::SignResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SignRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as SigningService>::sign(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SignSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tally.v1.SigningService/BatchSign" => {
-                    #[allow(non_camel_case_types)]
-                    struct BatchSignSvc<T: SigningService>(pub Arc<T>);
-                    impl<
-                        T: SigningService,
-                    > tonic::server::StreamingService<super::BatchSignRequest>
-                    for BatchSignSvc<T> {
-                        type Response = super::BatchSignResponse;
-                        type ResponseStream = T::BatchSignStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                tonic::Streaming<super::BatchSignRequest>,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as SigningService>::batch_sign(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = BatchSignSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tally.v1.SigningService/GetRequest" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetRequestSvc<T: SigningService>(pub Arc<T>);
-                    impl<
-                        T: SigningService,
-                    > tonic::server::UnaryService<super::GetRequestRequest>
-                    for GetRequestSvc<T> {
-                        type Response = super::GetRequestResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetRequestRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as SigningService>::get_request(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetRequestSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tally.v1.SigningService/ListRequests" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListRequestsSvc<T: SigningService>(pub Arc<T>);
-                    impl<
-                        T: SigningService,
-                    > tonic::server::UnaryService<super::ListRequestsRequest>
-                    for ListRequestsSvc<T> {
-                        type Response = super::ListRequestsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListRequestsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as SigningService>::list_requests(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListRequestsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tally.v1.SigningService/CancelRequest" => {
-                    #[allow(non_camel_case_types)]
-                    struct CancelRequestSvc<T: SigningService>(pub Arc<T>);
-                    impl<
-                        T: SigningService,
-                    > tonic::server::UnaryService<super::CancelRequestRequest>
-                    for CancelRequestSvc<T> {
-                        type Response = super::CancelRequestResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CancelRequestRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as SigningService>::cancel_request(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CancelRequestSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/tally.v1.SigningService/WatchRequests" => {
-                    #[allow(non_camel_case_types)]
-                    struct WatchRequestsSvc<T: SigningService>(pub Arc<T>);
-                    impl<
-                        T: SigningService,
-                    > tonic::server::ServerStreamingService<super::WatchRequestsRequest>
-                    for WatchRequestsSvc<T> {
-                        type Response = super::WatchRequestsResponse;
-                        type ResponseStream = T::WatchRequestsStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::WatchRequestsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as SigningService>::watch_requests(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = WatchRequestsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.server_streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
-            }
-        }
-    }
-    impl<T> Clone for SigningServiceServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "tally.v1.SigningService";
-    impl<T> tonic::server::NamedService for SigningServiceServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

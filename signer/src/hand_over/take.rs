@@ -112,7 +112,7 @@ fn signed_for(objection: &Objection, bound: &BoundRequest, bundle: &Bundle) -> O
         return (said.verdict == Verdict::Reject).then_some((said.request_id, said.intent_digest));
     }
     let client = bundle.roster().client(&Cancellation::claimed_client(&envelope).ok()?)?;
-    let said = Cancellation::open(&envelope, &client.intent_key).ok()?;
+    let said = client.open_cancellation(&envelope).ok()?;
     (client.tenant == bound.tenant).then_some((said.request_id, said.intent_digest))
 }
 

@@ -7,11 +7,13 @@ use super::purity::without_tests;
 use super::tree::SourceFile;
 
 /// The folders of `node/src`, each with what it is for in ARCHITECTURE.md. A folder may use those after it.
-const ORDER: [&str; 27] = [
+const ORDER: [&str; 29] = [
     "boot",
     "testing",
     "json_rpc",
+    "console",
     "api",
+    "activity",
     "events",
     "key",
     "sign",

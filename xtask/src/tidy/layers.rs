@@ -7,7 +7,7 @@ use super::purity::PURE;
 use super::tree::{Member, room};
 
 /// A room and the rooms that it may depend on. ARCHITECTURE.md draws the same table.
-const ARROWS: [(&str, &[&str]); 22] = [
+const ARROWS: [(&str, &[&str]); 23] = [
     ("domain", &[]),
     ("policy", &["domain"]),
     ("chains", &["domain"]),
@@ -21,6 +21,7 @@ const ARROWS: [(&str, &[&str]); 22] = [
     ("hsm-adapter", &["domain"]),
     ("store", &["domain"]),
     ("medium", &["domain", "recovery"]),
+    ("activity", &["domain", "policy", "events"]),
     ("recover", &["domain", "chains", "mpc", "tokenization", "recovery", "medium", "hsm-adapter"]),
     (
         "node",
@@ -38,6 +39,7 @@ const ARROWS: [(&str, &[&str]); 22] = [
             "store",
             "recovery",
             "medium",
+            "activity",
         ],
     ),
     ("client", &["proto", "domain", "tokenization"]),
@@ -74,7 +76,7 @@ const ARROWS: [(&str, &[&str]); 22] = [
 /// A family of crates (the name itself, or the name and a hyphen) and the only rooms that may name it.
 const CONFINED: [(&str, &[&str]); 3] = [
     ("cryptoki", &["hsm-adapter", "p11fault", "softhsm-tests"]),
-    ("rusqlite", &["store"]),
+    ("rusqlite", &["store", "activity"]),
     ("tonic", &["proto", "node", "client", "cli"]),
 ];
 

@@ -113,6 +113,9 @@ pub enum Problem {
     /// The cancellation is not believed.
     #[error("the cancellation is not believed: {0}")]
     Cancellation(BadCancellation),
+    /// The outcome is not believed.
+    #[error("the outcome is not signed by a client of the request's tenant")]
+    Outcome,
     /// Signed for although the client had taken it back.
     #[error("the node went on with request {request} after its client had cancelled it")]
     AfterCancellation {

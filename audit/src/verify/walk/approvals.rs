@@ -3,12 +3,14 @@
 
 use super::{Request, Walk};
 use crate::event::Waiting;
+use crate::verify::ApprovalLine;
 use crate::verify::basis::Approvers;
 use crate::verify::finding::{ApprovalProblem, Problem};
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::approval::Verdict;
 use tally_domain::cancel::Cancellation;
 use tally_domain::dsse::{Envelope, content_digest};
+use tally_domain::outcome::Outcome;
 use tally_domain::time::CLOCK_TOLERANCE_MS;
 use tally_domain::vote::VoteBody;
 use tally_domain::{Action, Approval, Digest, Intent, PersonName, RequestId};
@@ -62,6 +64,12 @@ impl Walk<'_> {
         if !matches!(self.intents.get(&approval.intent_digest), Some(Ok(_))) {
             return Err(ApprovalProblem::WithoutIntent { person, request }.into());
         }
+        let key = envelope.signatures.first().map(|signature| signature.key_id.clone()).unwrap_or_default();
+        self.report.approvals.push(ApprovalLine {
+            approval: approval.clone(),
+            key,
+            reason: Approval::reason(envelope),
+        });
         match approval.verdict {
             Verdict::Approve => drop(self.approvals.approvals.insert(content_digest(envelope), approval)),
             Verdict::Reject => drop(self.approvals.rejected.insert((approval.tenant, request), person)),
@@ -72,12 +80,17 @@ impl Walk<'_> {
     pub(super) fn cancelled(&mut self, envelope: &Envelope) -> Result<(), Problem> {
         let client = Cancellation::claimed_client(envelope).map_err(Problem::Cancellation)?;
         let known = self.roster.client(&client).ok_or(Problem::UnknownClient { client })?;
-        let asked = Cancellation::open(envelope, &known.intent_key).map_err(Problem::Cancellation)?;
+        let asked = known.open_cancellation(envelope).map_err(Problem::Cancellation)?;
         if asked.tenant != known.tenant {
             return Err(Problem::OtherTenant { client: asked.client });
         }
         self.approvals.cancelled.insert((asked.tenant, asked.request_id));
         Ok(())
+    }
+
+    /// What became of a signature is the word of a client of its tenant.
+    pub(super) fn reported(&self, envelope: &Envelope) -> Result<(), Problem> {
+        Outcome::open(envelope, self.roster).map(drop).ok_or(Problem::Outcome)
     }
 
     /// The statements of sources under which an intent was permitted just now.

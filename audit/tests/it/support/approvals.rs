@@ -6,7 +6,8 @@ use tally_audit::event::{Waiting, What};
 use tally_audit::verify::Approvers;
 use tally_domain::approval::Verdict;
 use tally_domain::cancel::Cancellation;
-use tally_domain::dsse::{Envelope, SigningKey, VerifyingKey, content_digest};
+use tally_domain::dsse::{Envelope, SigningKey, content_digest};
+use tally_domain::passkey::PersonKey;
 use tally_domain::*;
 
 /// The rule that asks two of them.
@@ -28,9 +29,9 @@ impl Approvers for Persons {
         bundle()
     }
 
-    fn keys(&self, person: &PersonName) -> Option<Vec<VerifyingKey>> {
+    fn keys(&self, person: &PersonName) -> Option<Vec<PersonKey>> {
         let named = ["alice", "bob", "carol"].contains(&person.as_str());
-        named.then(|| vec![key_of(person.as_str()).verifying_key()])
+        named.then(|| vec![key_of(person.as_str()).verifying_key().into()])
     }
 
     fn enough(&self, rule: &str, client: &ClientId, persons: &BTreeSet<PersonName>) -> bool {

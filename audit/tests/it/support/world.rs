@@ -75,6 +75,7 @@ impl World {
                 intent_key: client.verifying_key(),
                 tls_spki_sha256: vec![],
                 groups: vec![],
+                operators: Vec::new(),
             }],
             tolerance: Tolerance::usual(3, 3),
             earlier: vec![],

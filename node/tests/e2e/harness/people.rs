@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 use tally_audit::verify::Approvers;
 use tally_client::{Client, ClientError, Order, PendingInfo, RequestState, SealedIntent, Signed};
 use tally_domain::approval::Verdict;
-use tally_domain::dsse::{Envelope, SigningKey, VerifyingKey};
+use tally_domain::dsse::{Envelope, SigningKey};
+use tally_domain::passkey::PersonKey;
 use tally_domain::{
     Approval, ClientId, ClusterId, Digest, Intent, KeySpec, PersonName, Purpose, Reason, RequestId, Scheme, Threshold,
     UnixMillis,
@@ -23,7 +24,7 @@ impl Approvers for OfBundle<'_> {
         self.0.digest()
     }
 
-    fn keys(&self, person: &PersonName) -> Option<Vec<VerifyingKey>> {
+    fn keys(&self, person: &PersonName) -> Option<Vec<PersonKey>> {
         self.0.keys_of(person)
     }
 

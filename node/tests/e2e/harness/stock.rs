@@ -66,13 +66,28 @@ pub fn pay_py() -> PathBuf {
 /// `examples/typescript`, compiled; gives `sign.js`.
 pub fn sign_js() -> PathBuf {
     let build = |dir: &Path| done(Command::new("npm").args(["run", "--silent", "build"]).current_dir(dir));
-    npm("typescript", &["package.json", "package-lock.json", "tsconfig.json", "src/sign.ts"], build)
-        .join("dist/sign.js")
+    npm(
+        "typescript",
+        &example("typescript"),
+        &["package.json", "package-lock.json", "tsconfig.json", "src/sign.ts"],
+        build,
+    )
+    .join("dist/sign.js")
 }
 
 /// `examples/ethers` with its packages, and anvil among them.
 pub fn ethers() -> PathBuf {
-    npm("ethers", &["package.json", "package-lock.json", "pay.mjs"], |_| ())
+    npm("ethers", &example("ethers"), &["package.json", "package-lock.json", "pay.mjs"], |_| ())
+}
+
+/// A copy of `console/` with its packages, and its page compiled anew.
+pub fn console() -> PathBuf {
+    let from = root().join("console");
+    let below = ["src", "test"].into_iter().flat_map(|dir| files(&from.join(dir)));
+    let below: Vec<_> = below.map(|file| file.strip_prefix(&from).unwrap().to_str().unwrap().to_owned()).collect();
+    let top = ["package.json", "package-lock.json", "tsconfig.json", "biome.json"];
+    let sources: Vec<_> = top.into_iter().chain(below.iter().map(String::as_str)).collect();
+    npm("console", &from, &sources, |dir| done(Command::new("npm").args(["run", "--silent", "build"]).current_dir(dir)))
 }
 
 /// anvil: its package, which npm has installed if this is x86-64, or what is on the PATH.
@@ -86,9 +101,8 @@ pub fn anvil() -> PathBuf {
     "anvil".into()
 }
 
-fn npm(name: &str, sources: &[&str], build: impl Fn(&Path)) -> PathBuf {
+fn npm(name: &str, from: &Path, sources: &[&str], build: impl Fn(&Path)) -> PathBuf {
     needs("npm");
-    let from = example(name);
     let paths: Vec<_> = sources.iter().map(|source| from.join(source)).collect();
     prepared(name, &paths, |dir| {
         for source in sources {

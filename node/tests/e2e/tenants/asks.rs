@@ -103,7 +103,7 @@ impl Caller {
     pub fn asks(&self, method: &str, of: &Of) -> Vec<Vec<u8>> {
         let (service, call) = method.split_once('/').unwrap();
         match (service, call) {
-            ("SigningService" | "ApprovalService", _) => self.about_requests(call, of),
+            ("SigningService" | "ApprovalService" | "ActivityService", _) => self.about_requests(call, of),
             ("KeyService" | "FreezeService", _) => self.about_keys(call, of),
             ("KeyWrapService", _) => self.about_keks(call, of),
             ("TokenService", _) => self.about_cards(call, of),
@@ -138,6 +138,26 @@ impl Caller {
             "GetSummary" => self.named(of.waits),
             "ListRequests" | "ListPending" => v1::ListRequestsRequest { tenant, ..Default::default() }.encode_to_vec(),
             "WatchRequests" => v1::WatchRequestsRequest { tenant, cursor: "node-1/0".into() }.encode_to_vec(),
+            "SearchRequests" => {
+                let filter = Some(v1::RequestFilter { since_ms: 1, ..Default::default() });
+                v1::SearchRequestsRequest { tenant, filter, ..Default::default() }.encode_to_vec()
+            }
+            "ExportRequests" | "GetReport" => v1::GetReportRequest { tenant, ..Default::default() }.encode_to_vec(),
+            // Of another intent than the request's, which the tenant's own client is not told either.
+            "ReportOutcome" => {
+                let profile = self.client.profile();
+                let outcome = tally_domain::outcome::Outcome {
+                    cluster: profile.cluster.clone(),
+                    tenant: profile.tenant.clone(),
+                    client: profile.client.clone(),
+                    request_id: of.request,
+                    intent_digest: tally_domain::Digest([0; 32]),
+                    progress: tally_domain::outcome::Progress::Sent,
+                    transaction: String::new(),
+                    at: tally_domain::UnixMillis(1),
+                };
+                v1::ReportOutcomeRequest { outcome: Some(raw::wire(outcome.sign(&self.intent_key))) }.encode_to_vec()
+            }
             "SubmitApproval" => {
                 let tenant = self.client.profile().tenant.clone();
                 let shown = PendingInfo { tenant, request_id: of.waits, ..of.shown.clone() };

@@ -1,0 +1,58 @@
+//! What an approver should know of a request's payees. It is advice of one node, and no part of what is signed.
+
+use crate::error::ActivityError;
+use crate::index::Index;
+use crate::search::Entry;
+use rusqlite::params;
+use serde::Serialize;
+use std::collections::BTreeSet;
+use tally_policy::{Bundle, likeness};
+
+/// Most payees that advice names; of a payroll's first run all are new.
+const NAMED_MAX: usize = 100;
+
+/// What stands out among the payees.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+pub struct Advice {
+    /// How many of them this key has never signed a payment to.
+    pub first_count: usize,
+    /// The first of those.
+    pub first: Vec<String>,
+    /// Payees, each with another address that begins and ends alike: one on a list, or one that this key has paid.
+    pub alike: Vec<(String, String)>,
+}
+
+impl Index {
+    /// Looks at all payees of a request.
+    ///
+    /// # Errors
+    /// [`ActivityError`].
+    pub fn advice(&self, entry: &Entry, bundle: &Bundle) -> Result<Advice, ActivityError> {
+        let mut query =
+            self.connection.prepare_cached("SELECT DISTINCT address, likeness FROM payment WHERE seq = ?1")?;
+        let payees: Vec<(String, String)> =
+            query.query_map([entry.place], |row| row.try_into())?.collect::<Result<_, _>>()?;
+        let listed = bundle.listed_like(&payees.iter().map(|(_, like)| like.clone()).collect::<BTreeSet<_>>());
+        let listed: BTreeSet<_> =
+            listed.into_iter().filter_map(|payee| Some((likeness(&payee.address)?, payee.address))).collect();
+        let mut query = self
+            .connection
+            .prepare_cached("SELECT address FROM paid WHERE tenant = ?1 AND key = ?2 AND likeness = ?3")?;
+        let mut advice = Advice::default();
+        for (address, like) in payees {
+            let paid = query.query_map(params![entry.tenant, entry.key, like], |row| row.get(0))?;
+            let paid: Vec<String> = paid.collect::<Result<_, _>>()?;
+            let on_lists = listed.range((like.clone(), String::new())..).take_while(|(other, _)| *other == like);
+            let twin =
+                on_lists.map(|(_, other)| other).chain(&paid).find(|other| !like.is_empty() && **other != address);
+            advice
+                .alike
+                .extend(twin.filter(|_| advice.alike.len() < NAMED_MAX).map(|twin| (address.clone(), twin.clone())));
+            if !paid.contains(&address) {
+                advice.first_count += 1;
+                advice.first.extend((advice.first.len() < NAMED_MAX).then_some(address));
+            }
+        }
+        Ok(advice)
+    }
+}

@@ -1,0 +1,100 @@
+//! Requests as CSV (RFC 4180) for spreadsheets: one row for each payment.
+
+use crate::error::ActivityError;
+use crate::index::Index;
+use crate::language::Language;
+use crate::search::{Filter, Payment, Scope};
+use tally_domain::UnixMillis;
+
+/// Requests that are read at once, and the bytes from which a part ends with its request.
+const PAGE: u32 = 200;
+const PART_BYTES: usize = 256 * 1024;
+
+const HEADINGS: [&str; 16] = [
+    "Time (UTC)",
+    "Tenant",
+    "Request",
+    "Client",
+    "Action",
+    "Key",
+    "State",
+    "Amount",
+    "Asset",
+    "Address",
+    "Payee",
+    "Note",
+    "Rule",
+    "Reason",
+    "Approved by",
+    "Transaction",
+];
+
+impl Index {
+    /// A part of the file, newest first, and `after` for the next; that is empty at the end. The first part, with
+    /// an empty `after`, has the byte-order mark by which Excel knows UTF-8, and the headings.
+    ///
+    /// # Errors
+    /// [`ActivityError`].
+    pub fn csv(
+        &self,
+        scope: &Scope,
+        filter: &Filter,
+        after: &str,
+        language: Language,
+    ) -> Result<(String, String), ActivityError> {
+        let headings = || format!("\u{feff}{}\r\n", HEADINGS.map(|heading| cell(&language.say(heading))).join(","));
+        let (mut text, mut next) = (if after.is_empty() { headings() } else { String::new() }, String::new());
+        for entry in self.search(scope, filter, after, PAGE, 0)? {
+            let story = self.story(&entry)?;
+            let mut persons: Vec<_> =
+                story.iter().filter(|step| step.kind == "request.approved").map(|step| step.who.as_str()).collect();
+            persons.sort_unstable();
+            persons.dedup();
+            let head =
+                [&entry.tenant, &entry.id, &entry.client, &entry.action, &entry.key, &language.say(&entry.state)];
+            let head = format!("{},{}", moment(entry.time), head.map(|text| cell(text)).join(","));
+            let tail = [&entry.note, &entry.rule, &entry.reason, &persons.join(" "), &entry.transaction]
+                .map(|text| cell(text))
+                .join(",");
+            let mut payments = self.payments(&entry, u32::MAX)?;
+            payments.resize_with(payments.len().max(1), Payment::default);
+            for Payment { asset, amount, address, payee } in payments {
+                text.extend([
+                    &head,
+                    ",",
+                    &amount,
+                    ",",
+                    &[asset, address, payee].map(|text| cell(&text)).join(","),
+                    ",",
+                    &tail,
+                    "\r\n",
+                ]);
+            }
+            next = entry.token();
+            if text.len() >= PART_BYTES {
+                break;
+            }
+        }
+        Ok((text, next))
+    }
+}
+
+/// `2026-12-01 08:00:00`, which spreadsheets read as a time.
+pub(crate) fn moment(time: i64) -> String {
+    UnixMillis(time.cast_unsigned()).to_string().replace('T', " ").chars().take("2026-12-01 08:00:00".len()).collect()
+}
+
+/// A text that stays text. A spreadsheet runs what begins like a formula (OWASP, "CSV Injection"), also in the wide forms
+/// of East Asia, and turns what has no word in it into a number or a date. An apostrophe before it stops both. Where
+/// the separator is `;` it would split at that too, so a formula after one gets the same.
+fn cell(text: &str) -> String {
+    let is_formula = |part: &str| {
+        part.trim_start_matches([' ', '"']).starts_with(['=', '+', '-', '@', '\t', '\r', '＝', '＋', '－', '＠'])
+    };
+    let is_number =
+        text.contains(|c: char| c.is_ascii_digit()) && !text.contains(|c: char| c.is_alphabetic() && !"eE".contains(c));
+    let parts: Vec<_> =
+        text.split(';').map(|part| if is_formula(part) { format!("'{part}") } else { part.to_owned() }).collect();
+    let mark = if is_number && !is_formula(text) { "'" } else { "" };
+    if text.is_empty() { String::new() } else { format!("\"{mark}{}\"", parts.join(";").replace('"', "\"\"")) }
+}

@@ -1,0 +1,163 @@
+//! The index's file, and how it follows the log.
+
+use crate::error::ActivityError;
+use crate::take::{Taken, take};
+use rusqlite::{Connection, ErrorCode, OptionalExtension as _, params};
+use std::fs::OpenOptions;
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::Path;
+use tally_domain::{Digest, RequestId, Tenant};
+use tally_events::{CloudEvent, Kind, Log, Position, Reader};
+
+/// A file with another number is made anew: nothing is ever migrated.
+const VERSION: u32 = 1;
+
+/// `request` has all that a search reads in one narrow row, so that the worst search is one pass over it. `groups` are
+/// those that were asked, each between commas; `low` and `high` are its least and greatest payment, sortable; `payees`
+/// and `words` are in lower case.
+const SCHEMA: &str = "
+    CREATE TABLE position (leaf INTEGER NOT NULL, hash BLOB NOT NULL) STRICT;
+    CREATE TABLE request (
+        seq INTEGER PRIMARY KEY, time INTEGER NOT NULL, tenant TEXT NOT NULL, key TEXT NOT NULL, state TEXT NOT NULL,
+        groups TEXT NOT NULL, low TEXT, high TEXT, words TEXT NOT NULL, payees TEXT NOT NULL
+    ) STRICT;
+    CREATE TABLE detail (
+        seq INTEGER PRIMARY KEY, tenant TEXT NOT NULL, id TEXT NOT NULL, intent TEXT NOT NULL, client TEXT NOT NULL,
+        action TEXT NOT NULL, note TEXT NOT NULL, summary TEXT NOT NULL, payments INTEGER NOT NULL,
+        rule TEXT NOT NULL DEFAULT '', reason TEXT NOT NULL DEFAULT '', transaction_id TEXT NOT NULL DEFAULT '',
+        reported TEXT NOT NULL DEFAULT '', UNIQUE (id, tenant)
+    ) STRICT;
+    CREATE INDEX detail_by_transaction ON detail (lower(transaction_id)) WHERE transaction_id <> '';
+    CREATE TABLE payment (
+        seq INTEGER NOT NULL, place INTEGER NOT NULL, asset TEXT NOT NULL, amount TEXT NOT NULL, sortable TEXT NOT NULL,
+        address TEXT NOT NULL, payee TEXT NOT NULL, likeness TEXT NOT NULL, PRIMARY KEY (seq, place)
+    ) STRICT, WITHOUT ROWID;
+    CREATE TABLE paid (
+        tenant TEXT NOT NULL, key TEXT NOT NULL, likeness TEXT NOT NULL, address TEXT NOT NULL,
+        PRIMARY KEY (tenant, key, likeness, address)
+    ) STRICT, WITHOUT ROWID;
+    CREATE TABLE event (
+        leaf INTEGER NOT NULL, time INTEGER NOT NULL, kind TEXT NOT NULL, seq INTEGER, tenant TEXT, key TEXT,
+        who TEXT NOT NULL, detail TEXT NOT NULL
+    ) STRICT;
+    CREATE INDEX event_by_request ON event (seq) WHERE seq IS NOT NULL;
+    CREATE INDEX event_by_time ON event (time);";
+
+const TABLES: [&str; 6] = ["position", "request", "detail", "payment", "paid", "event"];
+
+/// The index of one log.
+pub struct Index {
+    pub(crate) connection: Connection,
+}
+
+impl Index {
+    /// Opens the file. One that is missing, damaged or of another version is made anew, and empty.
+    ///
+    /// # Errors
+    /// [`ActivityError`].
+    pub fn open(path: &Path) -> Result<Self, ActivityError> {
+        match Self::connect(path) {
+            Ok(Some(index)) => return Ok(index),
+            Err(error) if !error.is_damage() => return Err(error),
+            Ok(None) | Err(_) => Self::remove(path)?,
+        }
+        Self::connect(path)?.ok_or(rusqlite::Error::InvalidQuery.into())
+    }
+
+    /// Removes the files of an index that is not open.
+    ///
+    /// # Errors
+    /// [`ActivityError::File`].
+    pub fn remove(path: &Path) -> Result<(), ActivityError> {
+        for ending in ["-wal", "-shm", ""] {
+            let mut name = path.as_os_str().to_owned();
+            name.push(ending);
+            match std::fs::remove_file(name) {
+                Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error.into()),
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn connect(path: &Path) -> Result<Option<Self>, ActivityError> {
+        // It has clients' notes, so it is as private as the store.
+        OpenOptions::new().append(true).create(true).mode(0o600).open(path)?;
+        let connection = Connection::open(path)?;
+        connection.set_prepared_statement_cache_capacity(64);
+        connection.pragma_update_and_check(None, "journal_mode", "WAL", |_| Ok(()))?;
+        // A power cut may take the last commits, which are then read again.
+        connection.pragma_update(None, "synchronous", "NORMAL")?;
+        match connection.pragma_query_value(None, "user_version", |row| row.get::<_, u32>(0))? {
+            0 => connection.execute_batch(&format!("BEGIN; {SCHEMA} PRAGMA user_version = {VERSION}; COMMIT"))?,
+            VERSION => {}
+            _ => return Ok(None),
+        }
+        Ok(Some(Self { connection }))
+    }
+
+    /// Takes the next page of the log's leaves before `end`; gives how many leaves the index has then. If the log is not
+    /// the one that was read, as after a restore, it begins again.
+    ///
+    /// # Errors
+    /// [`ActivityError`].
+    pub fn follow(&mut self, reader: &mut Reader<impl Log>, end: u64) -> Result<u64, ActivityError> {
+        let change = self.connection.transaction()?;
+        let last =
+            change.query_one("SELECT leaf, hash FROM position", [], |row| Ok((row.get(0)?, Digest(row.get(1)?))));
+        let from = match last.optional()?.map(|(leaf, hash): (i64, _)| (leaf.cast_unsigned(), hash)) {
+            Some((leaf, hash)) if reader.leaf_hash(leaf)? == Some(hash) => leaf + 1,
+            Some(_) => {
+                TABLES.iter().try_for_each(|table| change.execute_batch(&format!("DELETE FROM {table}"))).map(|()| 0)?
+            }
+            None => 0,
+        };
+        let page = reader.page(Position::at(from), end)?;
+        for event in &page.events {
+            let (kind, leaf, time) = (event.kind, event.position.leaf, event.time);
+            let data = event.json().get_mut("data").map(serde_json::Value::take).unwrap_or_default();
+            let reason = if kind == Kind::Rejected { reader.reason(event)? } else { String::new() };
+            let taken = Taken { kind, leaf, time, data, reason };
+            take(&change, &taken, || particulars(reader, &taken, event))?;
+        }
+        if let Some(last) = page.next.leaf.checked_sub(1).filter(|last| *last >= from)
+            && let Some(hash) = reader.leaf_hash(last)?
+        {
+            change.execute("DELETE FROM position", [])?;
+            change.execute("INSERT INTO position VALUES (?1, ?2)", params![last.cast_signed(), hash.0])?;
+        }
+        change.commit()?;
+        Ok(page.next.leaf)
+    }
+
+    /// Takes events that come from no log, in one step: made data, for tests and measurements.
+    ///
+    /// # Errors
+    /// [`ActivityError`].
+    pub fn fill(&mut self, all: impl Iterator<Item = (Taken, tally_events::Particulars)>) -> Result<(), ActivityError> {
+        let change = self.connection.transaction()?;
+        for (taken, particulars) in all {
+            take(&change, &taken, || Ok(particulars))?;
+        }
+        Ok(change.commit()?)
+    }
+}
+
+fn particulars(
+    reader: &mut Reader<impl Log>,
+    taken: &Taken,
+    event: &CloudEvent,
+) -> Result<tally_events::Particulars, ActivityError> {
+    let intent = hex::decode(taken.text("intent")).ok().and_then(|bytes| Digest::from_slice(&bytes));
+    let name = Tenant::parse(taken.text("tenant")).ok().zip(RequestId::from_hex(taken.text("request")));
+    let Some(((tenant, id), intent)) = name.zip(intent) else { return Ok(tally_events::Particulars::default()) };
+    Ok(reader.particulars(&tenant, id, intent, event)?.unwrap_or_default())
+}
+
+impl ActivityError {
+    /// Whether the file is damaged, so that only a new one helps.
+    pub fn is_damage(&self) -> bool {
+        let Self::Database(error) = self else { return false };
+        matches!(error.sqlite_error_code(), Some(ErrorCode::DatabaseCorrupt | ErrorCode::NotADatabase))
+    }
+}

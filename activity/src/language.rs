@@ -1,0 +1,115 @@
+//! The words of reports and of CSV, in English and Simplified Chinese.
+
+/// A language.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Deserialize)]
+pub enum Language {
+    /// English.
+    #[default]
+    #[serde(rename = "en")]
+    English,
+    /// Simplified Chinese.
+    #[serde(rename = "zh")]
+    Chinese,
+}
+
+const CHINESE: &[(&str, &str)] = &[
+    ("Report", "报告"),
+    ("Summary", "概览"),
+    ("What", "事项"),
+    ("Count", "次数"),
+    ("Requests", "请求"),
+    ("Signatures", "签名"),
+    ("Refusals", "拒绝"),
+    ("Approvals", "批准"),
+    ("Rejections", "驳回"),
+    ("Signatures by day (UTC)", "每日签名（UTC）"),
+    ("Day", "日期"),
+    ("Signed payments", "已签名的付款"),
+    ("Tenant", "租户"),
+    ("Key", "密钥"),
+    ("Asset", "资产"),
+    ("State", "状态"),
+    ("Payments", "付款笔数"),
+    ("Amount", "金额"),
+    ("Reason", "原因"),
+    ("Rule", "规则"),
+    ("Meaning", "含义"),
+    ("Person", "人员"),
+    ("Limits near their end", "接近用尽的限额"),
+    ("Limit", "限额"),
+    ("Highest use, %", "最高使用率（%）"),
+    ("Times without room", "额度不足次数"),
+    ("Changes of rules", "规则变更"),
+    ("Keys and freezes", "密钥与冻结"),
+    ("Backups", "备份"),
+    ("Time (UTC)", "时间（UTC）"),
+    ("Detail", "详情"),
+    ("Leaf", "日志条目"),
+    ("Nothing in this period.", "此期间没有记录。"),
+    ("Only the newest are listed.", "仅列出最新的记录。"),
+    ("How to check this report", "如何核验本报告"),
+    ("Node", "节点"),
+    ("Leaves of its log", "日志条目数"),
+    ("Root", "根哈希"),
+    ("Signed checkpoint", "已签名的检查点"),
+    ("Command", "命令"),
+    ("Request", "请求"),
+    ("Client", "客户端"),
+    ("Action", "操作"),
+    ("Address", "地址"),
+    ("Payee", "收款方"),
+    ("Note", "备注"),
+    ("Approved by", "批准人"),
+    ("Transaction", "交易"),
+    ("asked", "已提交"),
+    ("permitted", "已许可"),
+    ("waiting", "等待批准"),
+    ("refused", "已拒绝"),
+    ("failed", "失败"),
+    ("rejected", "已驳回"),
+    ("cancelled", "已取消"),
+    ("expired", "已过期"),
+    ("signed", "已签名（未确认发送）"),
+    ("sent", "已发送"),
+    ("final", "已支付"),
+    ("unpaid", "未支付"),
+    ("bundle proposed", "提议规则包"),
+    ("bundle activated", "规则包生效"),
+    ("bundle vetoed", "规则包被否决"),
+    ("bundle forked", "规则包分叉"),
+    ("freeze set", "冻结"),
+    ("freeze lifted", "解除冻结"),
+    ("key created", "创建密钥"),
+    ("key reshared", "更新密钥分片"),
+    ("key retired", "停用密钥"),
+    ("key destroyed", "销毁密钥"),
+    ("key erased", "擦除密钥分片"),
+    ("kek changed", "变更密钥加密密钥"),
+    ("domain changed", "变更令牌域"),
+    ("backup written", "写入备份"),
+    ("backup restored", "从备份恢复"),
+];
+
+impl Language {
+    /// Reads `en` or `zh`; empty is English.
+    pub fn parse(word: &str) -> Option<Self> {
+        match word {
+            "" | "en" => Some(Self::English),
+            "zh" => Some(Self::Chinese),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn tag(self) -> &'static str {
+        match self {
+            Self::English => "en",
+            Self::Chinese => "zh-Hans",
+        }
+    }
+
+    /// One of our own words, given in English.
+    pub(crate) fn say(self, english: &str) -> String {
+        let found = CHINESE.iter().find(|(word, _)| self == Self::Chinese && *word == english);
+        found.map_or(english, |(_, chinese)| chinese).to_owned()
+    }
+}

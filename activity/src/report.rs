@@ -1,0 +1,226 @@
+//! A period in tables, from one pass over its events.
+
+mod html;
+
+use crate::amount::Sum;
+use crate::csv::moment;
+use crate::error::ActivityError;
+use crate::index::Index;
+use crate::language::Language;
+use crate::search::{Conditions, Scope};
+use rusqlite::params_from_iter;
+use serde::Serialize;
+use std::collections::{BTreeMap, VecDeque};
+use tally_domain::{Digest, NodeName, Reason, UnixMillis};
+
+/// Most changes that one table lists: some pages of print.
+const LISTED_MAX: usize = 500;
+
+/// From one moment up to another.
+#[derive(Debug, Clone, Copy)]
+pub struct Period {
+    /// The first moment of it.
+    pub since: UnixMillis,
+    /// The first after it.
+    pub until: UnixMillis,
+}
+
+/// The log that a report is made from.
+#[derive(Debug, Clone)]
+pub struct Root {
+    /// Whose it is.
+    pub node: NodeName,
+    /// Its leaves.
+    pub size: u64,
+    /// Their Merkle root.
+    pub root: Digest,
+    /// The node's signed note on both.
+    pub checkpoint: String,
+}
+
+/// One table. All is text, in the report's language.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Table {
+    /// Its name for programs, the same in each language.
+    pub id: &'static str,
+    /// Its heading.
+    pub title: String,
+    /// The headings of its columns.
+    pub columns: Vec<String>,
+    /// Its rows.
+    pub rows: Vec<Vec<String>>,
+    /// The column whose whole numbers are drawn as bars.
+    pub bars: Option<usize>,
+    /// What is said below it, or empty.
+    pub remark: String,
+}
+
+/// A report.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Report {
+    /// Its heading, with the period.
+    pub title: String,
+    /// Its tables.
+    pub tables: Vec<Table>,
+    #[serde(skip)]
+    language: Language,
+}
+
+#[derive(Default)]
+struct Counts {
+    kinds: BTreeMap<String, u64>,
+    days: BTreeMap<String, u64>,
+    refusals: BTreeMap<(String, String), u64>,
+    persons: BTreeMap<String, [u64; 2]>,
+    limits: BTreeMap<String, [u64; 2]>,
+    /// Of rules, of keys, and backups; each with whether some are left out.
+    changes: [(VecDeque<Vec<String>>, bool); 3],
+}
+
+/// Leaf, time, kind, key, who and detail.
+type Event = (i64, i64, String, Option<String>, String, String);
+
+impl Counts {
+    fn add(&mut self, (leaf, time, kind, key, who, detail): Event, language: Language) {
+        let [rules, keys, backups] = &mut self.changes;
+        let list = match kind.split_once('.').unwrap_or_default() {
+            ("bundle", _) => Some(rules),
+            ("backup", _) => Some(backups),
+            ("request" | "limit", _) => None,
+            _ => Some(keys),
+        };
+        if let Some((rows, is_cut)) = list {
+            let said = [detail.as_str(), who.as_str()].join(" ").trim().to_owned();
+            rows.push_back(vec![
+                moment(time),
+                language.say(&kind.replace('.', " ")),
+                key.unwrap_or_default(),
+                said,
+                leaf.to_string(),
+            ]);
+            *is_cut |= rows.len() > LISTED_MAX && rows.pop_front().is_some();
+        }
+        match kind.as_str() {
+            "request.signed" => {
+                *self.days.entry(moment(time).chars().take("2026-12-01".len()).collect()).or_default() += 1
+            }
+            "request.refused" => *self.refusals.entry((detail, who)).or_default() += 1,
+            "request.approved" => self.persons.entry(who).or_default()[0] += 1,
+            "request.rejected" => self.persons.entry(who).or_default()[1] += 1,
+            "limit.nearly_used" | "limit.reached" => {
+                let [highest, full] = self.limits.entry(who).or_default();
+                *highest = detail.parse().unwrap_or(0).max(*highest);
+                *full += u64::from(kind == "limit.reached");
+            }
+            _ => {}
+        }
+        *self.kinds.entry(kind).or_default() += 1;
+    }
+}
+
+impl Index {
+    /// What has happened in a period, as far as a scope shows it and the log of `root` has it.
+    ///
+    /// # Errors
+    /// [`ActivityError`].
+    pub fn report(
+        &self,
+        scope: &Scope,
+        period: Period,
+        root: &Root,
+        language: Language,
+    ) -> Result<Report, ActivityError> {
+        let mut conditions = Conditions::default();
+        let [since, until, size] =
+            [period.since.0, period.until.0, root.size].map(|n| conditions.bind(i64::try_from(n).unwrap_or(i64::MAX)));
+        let (requests, others) = (conditions.shown(scope, "request"), conditions.shown(scope, "event"));
+        let events = format!(
+            "event LEFT JOIN request USING (seq) WHERE event.time >= {since} AND event.time < {until} AND leaf < {size}
+             AND iif(seq IS NULL, {others} OR (event.key IS NULL AND event.tenant IS NULL), {requests})"
+        );
+        let mut counts = Counts::default();
+        let mut query =
+            self.connection.prepare(&format!("SELECT leaf, event.time, kind, event.key, who, detail FROM {events}"))?;
+        for event in query.query_map(params_from_iter(&conditions.values), |row| row.try_into())? {
+            counts.add(event?, language);
+        }
+        let mut sums: BTreeMap<[String; 4], (u64, Sum)> = BTreeMap::new();
+        let mut query = self.connection.prepare(&format!(
+            "SELECT tenant, key, asset, state, amount FROM request JOIN payment USING (seq)
+             WHERE seq IN (SELECT seq FROM {events} AND kind = 'request.signed')"
+        ))?;
+        for payment in query.query_map(params_from_iter(&conditions.values), |row| row.try_into())? {
+            let (tenant, key, asset, state, amount): (_, _, _, String, String) = payment?;
+            let (count, sum) = sums.entry([tenant, key, asset, language.say(&state)]).or_default();
+            *count += 1;
+            sum.add(&amount);
+        }
+        let paid = sums
+            .into_iter()
+            .map(|(what, (count, sum))| what.into_iter().chain([count.to_string(), sum.text()]).collect());
+        let [since, until] = [period.since, period.until].map(|time| moment(i64::try_from(time.0).unwrap_or(i64::MAX)));
+        let title = format!("{}: {since} – {until} UTC", language.say("Report"));
+        Ok(Report { title, tables: tables(counts, paid.collect(), root, language), language })
+    }
+}
+
+fn tables(counts: Counts, paid: Vec<Vec<String>>, root: &Root, language: Language) -> Vec<Table> {
+    let table = |id, title, columns: &[&str], rows: Vec<Vec<String>>, bars| Table {
+        id,
+        title: language.say(title),
+        columns: columns.iter().map(|column| language.say(column)).collect(),
+        remark: if rows.is_empty() { language.say("Nothing in this period.") } else { String::new() },
+        rows,
+        bars,
+    };
+    let Counts { kinds, days, refusals, persons, limits, changes } = counts;
+    let totals = [
+        ("Requests", "asked"),
+        ("Signatures", "signed"),
+        ("Refusals", "refused"),
+        ("Approvals", "approved"),
+        ("Rejections", "rejected"),
+    ];
+    let total =
+        |(what, kind)| vec![language.say(what), kinds.get(&format!("request.{kind}")).unwrap_or(&0).to_string()];
+    let days = days.into_iter().map(|(day, count)| vec![day, count.to_string()]);
+    let refusals = refusals.into_iter().map(|((reason, rule), count)| {
+        let meaning = Reason::parse(&reason).map(Reason::sentence).unwrap_or_default().to_owned();
+        vec![reason, rule, meaning, count.to_string()]
+    });
+    let pairs = |all: BTreeMap<String, [u64; 2]>| {
+        all.into_iter().map(|(name, [a, b])| vec![name, a.to_string(), b.to_string()]).collect()
+    };
+    let mut all = vec![
+        table("summary", "Summary", &["What", "Count"], totals.map(total).into(), Some(1)),
+        table("signatures", "Signatures by day (UTC)", &["Day", "Signatures"], days.collect(), Some(1)),
+        table("payments", "Signed payments", &["Tenant", "Key", "Asset", "State", "Payments", "Amount"], paid, None),
+        table("refusals", "Refusals", &["Reason", "Rule", "Meaning", "Count"], refusals.collect(), Some(3)),
+        table("approvals", "Approvals", &["Person", "Approvals", "Rejections"], pairs(persons), Some(1)),
+        table(
+            "limits",
+            "Limits near their end",
+            &["Limit", "Highest use, %", "Times without room"],
+            pairs(limits),
+            Some(1),
+        ),
+    ];
+    let lists = [("rules", "Changes of rules"), ("keys", "Keys and freezes"), ("backups", "Backups")];
+    for ((id, title), (rows, is_cut)) in lists.into_iter().zip(changes) {
+        let listed = table(id, title, &["Time (UTC)", "What", "Key", "Detail", "Leaf"], rows.into(), None);
+        all.push(if is_cut { Table { remark: language.say("Only the newest are listed."), ..listed } } else { listed });
+    }
+    let Root { node, size, root, checkpoint } = root;
+    let command =
+        format!("tally audit export --out logs && tally audit verify logs --bundle FIRST --root {node}:{size}:{root}");
+    let rows = [("Node", node.to_string()), ("Leaves of its log", size.to_string()), ("Root", root.to_string())];
+    let rows = rows.into_iter().chain([("Signed checkpoint", checkpoint.clone()), ("Command", command)]);
+    all.push(table(
+        "roots",
+        "How to check this report",
+        &["What", "Detail"],
+        rows.map(|(what, text)| vec![language.say(what), text]).collect(),
+        None,
+    ));
+    all
+}

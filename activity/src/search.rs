@@ -1,0 +1,368 @@
+//! Finds requests, and tells their stories.
+
+use crate::amount::sortable;
+use crate::error::ActivityError;
+use crate::index::Index;
+use rusqlite::types::Value;
+use rusqlite::{Row, params, params_from_iter};
+use serde::{Deserialize, Serialize};
+use tally_domain::{RequestId, Tenant};
+use tally_policy::Sight;
+
+/// How a request can stand. `signed` also finds the three after it, which are a client's word.
+pub const STATES: [&str; 12] = [
+    "asked",
+    "permitted",
+    "waiting",
+    "refused",
+    "failed",
+    "rejected",
+    "cancelled",
+    "expired",
+    "signed",
+    "sent",
+    "final",
+    "unpaid",
+];
+
+/// Longest text that is searched for: a note has as many bytes.
+const TEXT_MAX_BYTES: usize = 256;
+
+/// Events of a story: a request that is refused again and again has no end of them.
+const STORY_MAX: u32 = 200;
+
+/// Whose requests somebody may see.
+#[derive(Debug, Clone)]
+pub enum Scope {
+    /// An auditor: all.
+    All,
+    /// A client: its tenant's.
+    Tenant(Tenant),
+    /// A person.
+    Person(Sight),
+}
+
+/// What is searched for; all that is given must hold. Texts are found anywhere, in any case.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Filter {
+    /// Asked for from this time on, in Unix milliseconds.
+    pub since: Option<u64>,
+    /// And before this one.
+    pub until: Option<u64>,
+    /// One of [`STATES`].
+    pub state: String,
+    /// The key's name.
+    pub key: String,
+    /// In a payee's address or name.
+    pub payee: String,
+    /// In the note.
+    pub note: String,
+    /// In either; or the whole id of the request or of its transaction.
+    pub text: String,
+    /// One payment is of at least so many whole units.
+    pub least: String,
+    /// And the same one of at most so many.
+    pub most: String,
+}
+
+/// One payment of a request.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+#[expect(missing_docs, reason = "as in events")]
+pub struct Payment {
+    pub asset: String,
+    pub amount: String,
+    pub address: String,
+    pub payee: String,
+}
+
+/// A request as the index has it. A text is empty where there is none.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Entry {
+    #[serde(skip)]
+    pub(crate) place: i64,
+    /// When this node first heard of it, in Unix milliseconds.
+    pub time: i64,
+    /// Its tenant.
+    pub tenant: String,
+    /// Its id, in hex.
+    pub id: String,
+    /// The digest of its intent, in hex.
+    pub intent: String,
+    /// Who asks.
+    pub client: String,
+    /// For what.
+    pub action: String,
+    /// With which key.
+    pub key: String,
+    /// One of [`STATES`].
+    pub state: String,
+    /// The rule of the last decision.
+    pub rule: String,
+    /// The word of a refusal, or what a person gave for a rejection.
+    pub reason: String,
+    /// The client's note.
+    pub note: String,
+    /// The beginning of what it signs, in words.
+    pub summary: String,
+    /// Its transaction on the chain or at the bank.
+    pub transaction: String,
+    /// How many payments it has.
+    pub payment_count: i64,
+    /// The first of them.
+    pub payments: Vec<Payment>,
+}
+
+impl Entry {
+    /// Names it as the end of a page.
+    pub fn token(&self) -> String {
+        format!("{}/{}", self.tenant, self.id)
+    }
+}
+
+/// One step of a request's story.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Happening {
+    /// Its leaf in the log.
+    pub leaf: i64,
+    /// In Unix milliseconds.
+    pub time: i64,
+    /// The event's type, such as `request.approved`.
+    pub kind: String,
+    /// The person, client, rule or limit.
+    pub who: String,
+    /// The reason, progress, percentage or end.
+    pub detail: String,
+}
+
+/// Conditions of a query on `request`, with their values. No text of a user gets into the SQL itself.
+#[derive(Default)]
+pub(crate) struct Conditions {
+    all: Vec<String>,
+    pub(crate) values: Vec<Value>,
+}
+
+impl Conditions {
+    /// The placeholder of a value.
+    pub(crate) fn bind(&mut self, value: impl Into<Value>) -> String {
+        self.values.push(value.into());
+        format!("?{}", self.values.len())
+    }
+
+    /// Adds a condition in which `$` stands for the value.
+    fn add(&mut self, sql: &str, value: impl Into<Value>) {
+        let bound = self.bind(value);
+        self.all.push(sql.replace('$', &bound));
+    }
+
+    fn one_of<T: ToString>(&mut self, column: &str, names: Option<impl IntoIterator<Item = T>>) -> String {
+        let Some(names) = names else { return "1".into() };
+        let bound: Vec<_> = names.into_iter().map(|name| self.bind(name.to_string())).collect();
+        format!("{column} IN ({})", bound.join(", "))
+    }
+
+    /// What a scope shows of a table with `tenant` and `key`; of `request` also what has asked the person's groups.
+    pub(crate) fn shown(&mut self, scope: &Scope, table: &str) -> String {
+        let [tenant, key] = ["tenant", "key"].map(|column| format!("{table}.{column}"));
+        let sight = match scope {
+            Scope::All => return "1".into(),
+            Scope::Tenant(own) => return self.one_of(&tenant, Some([own])),
+            Scope::Person(sight) => sight,
+        };
+        let mut ways = vec!["0".to_owned()];
+        for view in &sight.views {
+            ways.push(format!(
+                "{} AND {}",
+                self.one_of(&tenant, view.tenants.as_ref()),
+                self.one_of(&key, view.keys.as_ref())
+            ));
+        }
+        for group in sight.groups.iter().filter(|_| table == "request") {
+            ways.push(format!("instr(groups, {})", self.bind(format!(",{group},"))));
+        }
+        format!("({})", ways.join(" OR "))
+    }
+
+    fn of(scope: &Scope, filter: &Filter) -> Result<Self, ActivityError> {
+        let mut this = Self::default();
+        let shown = this.shown(scope, "request");
+        this.all.push(shown);
+        for (sql, time) in [("time >= $", filter.since), ("time < $", filter.until)] {
+            time.into_iter().for_each(|time| this.add(sql, i64::try_from(time).unwrap_or(i64::MAX)));
+        }
+        match filter.state.as_str() {
+            "" => {}
+            "signed" => this.all.push("state IN ('signed', 'sent', 'final', 'unpaid')".into()),
+            state if STATES.contains(&state) => this.add("state = $", state.to_owned()),
+            _ => {
+                let want = "asked, permitted, waiting, refused, failed, rejected, cancelled, expired, signed, sent, final or unpaid";
+                return Err(ActivityError::Filter { field: "state", want });
+            }
+        }
+        if !filter.key.is_empty() {
+            this.add("key = $", filter.key.clone());
+        }
+        let anywhere = "(instr(words, $) OR instr(payees, $) OR seq IN (SELECT seq FROM detail WHERE id = $ UNION ALL
+                         SELECT seq FROM detail WHERE lower(transaction_id) = $ AND transaction_id <> ''))";
+        let texts = [
+            ("payee", "instr(payees, $)", &filter.payee),
+            ("note", "instr(words, $)", &filter.note),
+            ("text", anywhere, &filter.text),
+        ];
+        for (field, sql, text) in texts.into_iter().filter(|(.., text)| !text.trim().is_empty()) {
+            if text.len() > TEXT_MAX_BYTES {
+                return Err(ActivityError::Filter { field, want: "at most 256 bytes" });
+            }
+            this.add(sql, folded(text));
+        }
+        this.amounts(filter).map(|()| this)
+    }
+
+    fn amounts(&mut self, filter: &Filter) -> Result<(), ActivityError> {
+        let want = "a number such as 2500 or 0.05, with a point and without marks between thousands";
+        let read = |field, text: &str, none: &str| match text.trim() {
+            "" => Ok(none.to_owned()),
+            text => sortable(text).ok_or(ActivityError::Filter { field, want }),
+        };
+        if filter.least.trim().is_empty() && filter.most.trim().is_empty() {
+            return Ok(());
+        }
+        let (least, most) =
+            (self.bind(read("amount", &filter.least, "")?), self.bind(read("amount", &filter.most, "a")?));
+        self.all.push(format!(
+            "high >= {least} AND low <= {most} AND (low = high OR EXISTS
+                 (SELECT 1 FROM payment WHERE payment.seq = request.seq AND sortable BETWEEN {least} AND {most}))"
+        ));
+        Ok(())
+    }
+}
+
+/// A text as the index has it: in lower case, and an IBAN without the spaces that people write into it.
+fn folded(text: &str) -> String {
+    let iban = tally_domain::Account::iban(&text.split_whitespace().collect::<String>().to_uppercase());
+    iban.map_or_else(|| text.trim().to_lowercase(), |iban| iban.as_str().to_lowercase())
+}
+
+const COLUMNS: &str = "seq, time, request.tenant, id, intent, client, action, key, state, rule, reason, note, summary,
+                       transaction_id, payments";
+
+fn entry(row: &Row<'_>) -> rusqlite::Result<Entry> {
+    let (
+        place,
+        time,
+        tenant,
+        id,
+        intent,
+        client,
+        action,
+        key,
+        state,
+        rule,
+        reason,
+        note,
+        summary,
+        transaction,
+        payment_count,
+    ) = row.try_into()?;
+    let payments = Vec::new();
+    Ok(Entry {
+        place,
+        time,
+        tenant,
+        id,
+        intent,
+        client,
+        action,
+        key,
+        state,
+        rule,
+        reason,
+        note,
+        summary,
+        transaction,
+        payment_count,
+        payments,
+    })
+}
+
+impl Index {
+    /// The newest requests that a filter finds, each with its first `payments`. `after` is the [`Entry::token`] of the
+    /// last one of the page before, or empty.
+    ///
+    /// # Errors
+    /// [`ActivityError`].
+    pub fn search(
+        &self,
+        scope: &Scope,
+        filter: &Filter,
+        after: &str,
+        limit: u32,
+        payments: u32,
+    ) -> Result<Vec<Entry>, ActivityError> {
+        let mut conditions = Conditions::of(scope, filter)?;
+        if !after.is_empty() {
+            let name =
+                after.split_once('/').and_then(|(tenant, id)| Tenant::parse(tenant).ok().zip(RequestId::from_hex(id)));
+            let last = name.map(|(tenant, id)| self.find(scope, &tenant, id, 0)).transpose()?.flatten();
+            let want = "from this node's answer; begin with the first page again";
+            conditions.add("seq < $", last.ok_or(ActivityError::Filter { field: "page_token", want })?.place);
+        }
+        let found =
+            format!("SELECT seq FROM request WHERE {} ORDER BY seq DESC LIMIT {limit}", conditions.all.join(" AND "));
+        self.entries(&format!("seq IN ({found})"), conditions.values, payments)
+    }
+
+    /// One request, if the scope shows it.
+    ///
+    /// # Errors
+    /// [`ActivityError`].
+    pub fn find(
+        &self,
+        scope: &Scope,
+        tenant: &Tenant,
+        id: RequestId,
+        payments: u32,
+    ) -> Result<Option<Entry>, ActivityError> {
+        let mut conditions = Conditions::of(scope, &Filter::default())?;
+        conditions.add("id = $", id.to_string());
+        conditions.add("detail.tenant = $", tenant.to_string());
+        Ok(self.entries(&conditions.all.join(" AND "), conditions.values, payments)?.pop())
+    }
+
+    fn entries(&self, condition: &str, values: Vec<Value>, payments: u32) -> Result<Vec<Entry>, ActivityError> {
+        let sql = format!("SELECT {COLUMNS} FROM request JOIN detail USING (seq) WHERE {condition} ORDER BY seq DESC");
+        let mut query = self.connection.prepare_cached(&sql)?;
+        let mut entries = query.query_map(params_from_iter(values), entry)?.collect::<Result<Vec<_>, _>>()?;
+        for entry in &mut entries {
+            entry.payments = self.payments(entry, payments)?;
+        }
+        Ok(entries)
+    }
+
+    pub(crate) fn payments(&self, entry: &Entry, most: u32) -> Result<Vec<Payment>, ActivityError> {
+        let sql = "SELECT asset, amount, address, payee FROM payment WHERE seq = ?1 AND place < ?2 ORDER BY place";
+        let payment = |row: &Row<'_>| {
+            row.try_into().map(|(asset, amount, address, payee)| Payment { asset, amount, address, payee })
+        };
+        Ok(self
+            .connection
+            .prepare_cached(sql)?
+            .query_map(params![entry.place, most], payment)?
+            .collect::<Result<_, _>>()?)
+    }
+
+    /// What has happened to a request, in order; of a very long story the end.
+    ///
+    /// # Errors
+    /// [`ActivityError`].
+    pub fn story(&self, entry: &Entry) -> Result<Vec<Happening>, ActivityError> {
+        let sql = "SELECT leaf, time, kind, who, detail FROM event WHERE seq = ?1 ORDER BY rowid DESC LIMIT ?2";
+        let step = |row: &Row<'_>| {
+            row.try_into().map(|(leaf, time, kind, who, detail)| Happening { leaf, time, kind, who, detail })
+        };
+        let mut query = self.connection.prepare_cached(sql)?;
+        let mut story = query.query_map(params![entry.place, STORY_MAX], step)?.collect::<Result<Vec<_>, _>>()?;
+        story.reverse();
+        Ok(story)
+    }
+}

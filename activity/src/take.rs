@@ -1,0 +1,184 @@
+//! What one event changes in the index.
+
+use crate::amount::sortable;
+use crate::error::ActivityError;
+use rusqlite::{Connection, OptionalExtension as _, params};
+use serde_json::Value;
+use tally_domain::{Reason, UnixMillis};
+use tally_events::{Kind, Particulars};
+use tally_policy::likeness;
+
+/// As much of a request's summary as a list shows.
+const SUMMARY_MAX_CHARS: usize = 300;
+
+/// An event as the index takes it.
+#[derive(Debug, Clone)]
+pub struct Taken {
+    /// Its type.
+    pub kind: Kind,
+    /// Its leaf.
+    pub leaf: u64,
+    /// When that was written.
+    pub time: UnixMillis,
+    /// Its `data`, as `docs/events.schema.json` has it.
+    pub data: Value,
+    /// Why a person rejects.
+    pub reason: String,
+}
+
+impl Taken {
+    /// A field as text; empty if there is none.
+    pub(crate) fn text(&self, field: &str) -> &str {
+        self.data.get(field).and_then(Value::as_str).unwrap_or_default()
+    }
+
+    fn any(&self, field: &str) -> String {
+        self.data
+            .get(field)
+            .map(|value| value.as_str().map_or_else(|| value.to_string(), str::to_owned))
+            .unwrap_or_default()
+    }
+
+    /// Who or what it names, and what else a story or a report says of it.
+    fn words(&self) -> (String, String) {
+        let (who, detail) = match self.kind {
+            Kind::Rejected => return (self.any("person"), self.reason.clone()),
+            Kind::Approved => ("person", ""),
+            Kind::Asked => ("client", ""),
+            Kind::Permitted => ("rule", ""),
+            Kind::Waiting => ("", "until"),
+            Kind::Refused | Kind::Failed => ("rule", "reason"),
+            Kind::Signed => ("", "transaction_id"),
+            Kind::Reported => ("by", "progress"),
+            Kind::LimitNearlyUsed | Kind::LimitReached => ("limit", "used_percent"),
+            Kind::BundleProposed | Kind::BundleActivated | Kind::BundleVetoed | Kind::BundleForked => ("by", "version"),
+            Kind::KeyReshared | Kind::BackupWritten => ("", "epoch"),
+            Kind::KekChanged | Kind::DomainChanged => ("", "change"),
+            _ => ("by", "scheme"),
+        };
+        (self.any(who), self.any(detail))
+    }
+}
+
+pub(crate) fn take(
+    c: &Connection,
+    taken: &Taken,
+    particulars: impl FnOnce() -> Result<Particulars, ActivityError>,
+) -> Result<(), ActivityError> {
+    let family = taken.kind.word().split('.').next().unwrap_or_default();
+    let seq = match family {
+        "request" | "limit" => match request(c, taken, particulars)? {
+            Some(seq) => advance(c, seq, taken).map(|()| Some(seq))?,
+            None => return Ok(()),
+        },
+        "node" => return Ok(()),
+        _ => None,
+    };
+    let (who, detail) = taken.words();
+    let [tenant, key] =
+        ["tenant", "key"].map(|field| Some(taken.text(field)).filter(|name| seq.is_none() && !name.is_empty()));
+    let (leaf, time, kind) = (taken.leaf.cast_signed(), taken.time.0.cast_signed(), taken.kind.word());
+    let mut insert = c.prepare_cached("INSERT INTO event VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8)")?;
+    insert.execute(params![leaf, time, kind, seq, tenant, key, who, detail])?;
+    Ok(())
+}
+
+/// The request's number, which it gets now if it is new. `None` for an event that names no request, or another intent
+/// than the one that has the id.
+fn request(
+    c: &Connection,
+    taken: &Taken,
+    particulars: impl FnOnce() -> Result<Particulars, ActivityError>,
+) -> Result<Option<i64>, ActivityError> {
+    let [tenant, id, intent] = ["tenant", "request", "intent"].map(|field| taken.text(field));
+    let mut find = c.prepare_cached("SELECT seq, intent, reason FROM detail WHERE id = ?1 AND tenant = ?2")?;
+    let known: Option<(i64, String, String)> = find.query_one([id, tenant], |row| row.try_into()).optional()?;
+    match known {
+        _ if tenant.is_empty() => return Ok(None),
+        Some((seq, known, _)) if known == intent => return Ok(Some(seq)),
+        // The one refusal that leaves an id free.
+        Some((seq, _, reason)) if reason == Reason::ValidityTooLong.as_str() => {
+            for table in ["request", "detail", "payment", "event"] {
+                c.execute(&format!("DELETE FROM {table} WHERE seq = ?1"), [seq])?;
+            }
+        }
+        Some(_) => return Ok(None),
+        None => {}
+    }
+    let Particulars { note, summary, payouts } = particulars()?;
+    let amount = |one: &tally_policy::Payout| one.amount.clone().unwrap_or_else(|| one.units.to_string());
+    let sorted = || payouts.iter().filter_map(|one| sortable(&amount(one)));
+    let payees = payouts.iter().map(|one| format!("{} {}\n", one.to, one.payee.as_deref().unwrap_or_default()));
+    let (time, payees) = (taken.time.0.cast_signed(), payees.collect::<String>().to_lowercase());
+    let mut insert = c.prepare_cached("INSERT INTO request VALUES (NULL, ?1, ?2, ?3, 'asked', '', ?4, ?5, ?6, ?7)")?;
+    let seq = insert.insert(params![
+        time,
+        tenant,
+        taken.text("key"),
+        sorted().min(),
+        sorted().max(),
+        note.to_lowercase(),
+        payees
+    ])?;
+    let sql = "INSERT INTO detail (seq, tenant, id, intent, client, action, note, summary, payments)
+               VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9)";
+    let summary: String = summary.chars().take(SUMMARY_MAX_CHARS).collect();
+    let (client, action, count) = (taken.text("client"), taken.text("action"), payouts.len().cast_signed());
+    c.prepare_cached(sql)?.execute(params![seq, tenant, id, intent, client, action, note, summary, count])?;
+    let mut insert = c.prepare_cached("INSERT INTO payment VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8)")?;
+    for (place, one) in (0_i64..).zip(&payouts) {
+        let unknown = || format!("units of {}", one.contract.as_deref().unwrap_or("the native coin"));
+        let (asset, amount) = (one.asset.clone().unwrap_or_else(unknown), amount(one));
+        let [sortable, payee, likeness] =
+            [sortable(&amount), one.payee.clone(), likeness(&one.to)].map(Option::unwrap_or_default);
+        insert.execute(params![seq, place, asset, amount, sortable, one.to, payee, likeness])?;
+    }
+    Ok(Some(seq))
+}
+
+/// How final a state is. A request never goes back to a lower one: a node may hear late, or tell `expired` of what others
+/// have signed.
+fn finality(state: &str) -> u8 {
+    match state {
+        "sent" | "final" | "unpaid" => 4,
+        "signed" => 3,
+        "rejected" | "cancelled" => 2,
+        "expired" => 1,
+        _ => 0,
+    }
+}
+
+fn advance(c: &Connection, seq: i64, taken: &Taken) -> Result<(), ActivityError> {
+    let state = match (taken.kind, taken.text("progress")) {
+        (Kind::Asked | Kind::Approved | Kind::LimitNearlyUsed | Kind::LimitReached, _) => return Ok(()),
+        (Kind::Reported, "failed") => "unpaid",
+        (Kind::Reported, progress) => progress,
+        (kind, _) => kind.word().trim_start_matches("request."),
+    };
+    let sql = "SELECT state, groups, reported FROM request JOIN detail USING (seq) WHERE seq = ?1";
+    let (before, mut groups, reported): (String, String, String) =
+        c.prepare_cached(sql)?.query_one([seq], |row| row.try_into())?;
+    if finality(state) < finality(&before) || taken.text("at") < reported.as_str() {
+        return Ok(());
+    }
+    let ways =
+        taken.data.get("needs").and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_array).flatten();
+    for group in ways.clone().filter_map(|way| way.get("groups")?.as_object()).flat_map(serde_json::Map::keys) {
+        if !groups.contains(&format!(",{group},")) {
+            groups.extend([",", group, ","]);
+        }
+    }
+    c.prepare_cached("UPDATE request SET state = ?2, groups = ?3 WHERE seq = ?1")?
+        .execute(params![seq, state, groups])?;
+    let rule = ways.clone().find_map(|way| way.get("rule")?.as_str()).unwrap_or(taken.text("rule"));
+    let reason = if taken.kind == Kind::Rejected { &taken.reason } else { taken.text("reason") };
+    let sql = "UPDATE detail SET rule = iif(?2 = '', rule, ?2), reason = ?3, transaction_id = iif(?4 = '', transaction_id, ?4),
+                                 reported = ?5 WHERE seq = ?1";
+    c.prepare_cached(sql)?.execute(params![seq, rule, reason, taken.text("transaction_id"), taken.text("at")])?;
+    if taken.kind == Kind::Signed {
+        let sql = "INSERT OR IGNORE INTO paid
+                   SELECT tenant, key, likeness, address FROM request JOIN payment USING (seq) WHERE seq = ?1";
+        c.prepare_cached(sql)?.execute([seq])?;
+    }
+    Ok(())
+}

@@ -1,0 +1,53 @@
+//! The consoles of a development cluster: a page at each node, and passkeys that need no device.
+
+use super::files::PEOPLE;
+use crate::disk::make_dir;
+use crate::keyfile::{self, Scheme};
+use anyhow::Context as _;
+use std::io::Write as _;
+use std::path::Path;
+use std::sync::Arc;
+use tally_domain::passkey::{Passkey, RelyingParty};
+use tally_policy::Enrolled;
+
+/// A node's page is so many ports above the node.
+pub const PORTS_ABOVE: u16 = 100;
+
+/// Browsers take `localhost` for secure without a certificate.
+const RP_ID: &str = "localhost";
+
+/// The private keys of the passkeys, below the cluster's directory.
+const TRIAL_KEYS: &str = "client/passkeys";
+
+/// Gives each node a console at its address, and each person a passkey; returns `console.toml`.
+pub fn make(dir: &Path, addresses: &[String]) -> anyhow::Result<String> {
+    let mut parts =
+        vec![format!("# The nodes' pages, who signs there, and who sees what.\nrp_id = \"{RP_ID}\"\n\n[pages]\n")];
+    for (number, address) in (1..).zip(addresses) {
+        parts.push(format!("node-{number} = \"http://{}\"\n", address.replace("127.0.0.1", RP_ID)));
+        let config = dir.join(format!("node-{number}/node.toml"));
+        let section = format!("\n[console]\nlisten = \"{address}\"\ntrial_keys = \"../{TRIAL_KEYS}\"\n");
+        let file = std::fs::OpenOptions::new().append(true).open(&config);
+        file.and_then(|mut file| file.write_all(section.as_bytes()))
+            .with_context(|| format!("cannot write {}", config.display()))?;
+    }
+    parts.push("\n[[view]]\ngroup = \"treasury\"\ntenants = [\"*\"]\nscreens = [\"rules\", \"nodes\"]\n".into());
+    make_dir(&dir.join(TRIAL_KEYS))?;
+    let party = Arc::new(RelyingParty { id: RP_ID.into(), pages: Default::default(), pages_needed: 1 });
+    for name in PEOPLE {
+        let key = keyfile::create(&dir.join(TRIAL_KEYS).join(format!("{name}.key")), Scheme::Ed25519)?.verifying_key();
+        let passkey =
+            Passkey { id: format!("trial-{name}").into(), key: key.into(), synced: false, party: party.clone() };
+        parts.extend([
+            "\n".into(),
+            Enrolled { person: name.parse()?, admin: true, label: "trial".into(), passkey }.entry(),
+        ]);
+    }
+    Ok(parts.concat())
+}
+
+/// The address of the first node's page, if the cluster has one.
+pub fn first_page(dir: &Path) -> Option<String> {
+    let config: toml::Table = std::fs::read_to_string(dir.join("node-1/node.toml")).ok()?.parse().ok()?;
+    Some(format!("http://{}", config.get("console")?.get("listen")?.as_str()?.replace("127.0.0.1", RP_ID)))
+}

@@ -1,0 +1,101 @@
+//! `tally report`: a period from one node's log, as text, as a page that prints, or as CSV.
+
+use crate::output::{Out, Shown, Usage};
+use crate::policy::now;
+use crate::request::list::{indexed, since, until};
+use anyhow::Context as _;
+use serde_json::json;
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+use tally_client::{Client, ReportTable, RequestFilter, Tenants};
+use tally_domain::UnixMillis;
+
+/// `tally report`
+#[derive(Debug, clap::Args)]
+pub struct Report {
+    /// From then on: a span such as 30d, or a day or moment in UTC such as 2026-12-01.
+    #[arg(long, value_name = "WHEN", value_parser = since)]
+    since: UnixMillis,
+    /// Up to then; a day counts whole. Without it up to now.
+    #[arg(long, value_name = "WHEN", value_parser = until)]
+    until: Option<UnixMillis>,
+    /// A new file: NAME.html for the report with charts, NAME.csv for every request, one row for each payment. Without it
+    /// the report is printed.
+    #[arg(long, value_name = "FILE")]
+    out: Option<PathBuf>,
+    /// English, or Simplified Chinese.
+    #[arg(long, default_value = "en", value_parser = ["en", "zh"])]
+    language: String,
+    /// Of all tenants; for auditors.
+    #[arg(long)]
+    all_tenants: bool,
+}
+
+impl Report {
+    /// Runs it.
+    pub async fn run(self, client: &Client, out: Out) -> anyhow::Result<Shown> {
+        let period = self.since..self.until.unwrap_or_else(now);
+        if period.is_empty() {
+            return Err(Usage("the period must begin before it ends, and before now".into()).into());
+        }
+        let tenants = if self.all_tenants { Tenants::All } else { Tenants::Own };
+        let report = async || indexed(out, async || client.report(tenants, period.clone(), &self.language).await).await;
+        let Some(path) = &self.out else {
+            let report = report().await?.found;
+            let tables: Vec<_> = report.tables.iter().map(table_json).collect();
+            let text = std::iter::once(report.title.clone()).chain(report.tables.iter().map(table_text));
+            return Ok(Shown::done(
+                text.collect::<Vec<_>>().join("\n\n"),
+                json!({ "title": report.title, "tables": tables }),
+            ));
+        };
+        let ending = path.extension().unwrap_or_default().to_string_lossy().to_lowercase();
+        if !["html", "htm", "csv"].contains(&ending.as_str()) {
+            return Err(Usage("--out ends with .html or .csv".into()).into());
+        }
+        crate::disk::must_be_new(path)?;
+        let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        let cannot = || format!("cannot write {}", path.display());
+        // The file appears whole or not at all.
+        let mut file = tempfile::NamedTempFile::new_in(folder).with_context(cannot)?;
+        if ending == "csv" {
+            let filter = RequestFilter { since_ms: period.start.0, until_ms: period.end.0, ..RequestFilter::default() };
+            let mut page = Some(String::new());
+            while let Some(next) = page {
+                let part = indexed(out, async || {
+                    client.export_requests(tenants, filter.clone(), &self.language, Some(&next)).await
+                })
+                .await?;
+                file.write_all(&part.found).with_context(cannot)?;
+                page = part.next;
+            }
+        } else {
+            file.write_all(report().await?.found.html.as_bytes()).with_context(cannot)?;
+        }
+        file.persist_noclobber(path).with_context(cannot)?;
+        Ok(Shown::done(format!("{} is written", path.display()), json!({ "file": path })))
+    }
+}
+
+fn table_json(table: &ReportTable) -> serde_json::Value {
+    let rows: Vec<_> = table.rows.iter().map(|row| &row.cells).collect();
+    json!({ "id": table.id, "title": table.title, "columns": table.columns, "rows": rows, "remark": table.remark })
+}
+
+fn table_text(table: &ReportTable) -> String {
+    let rows = || {
+        std::iter::once(&table.columns)
+            .filter(|_| !table.rows.is_empty())
+            .chain(table.rows.iter().map(|row| &row.cells))
+    };
+    let width = |column| {
+        rows().filter_map(|cells| cells.get(column)).map(|cell: &String| cell.chars().count()).max().unwrap_or(0)
+    };
+    let widths: Vec<_> = (0..table.columns.len()).map(width).collect();
+    let line = |cells: &Vec<String>| {
+        cells.iter().zip(&widths).map(|(cell, width)| format!("  {cell:width$}")).collect::<String>()
+    };
+    let remark = (!table.remark.is_empty()).then(|| format!("  {}", table.remark));
+    let lines = std::iter::once(table.title.clone()).chain(rows().map(line)).chain(remark);
+    lines.map(|line| line.trim_end().replace(char::is_control, " ")).collect::<Vec<_>>().join("\n")
+}

@@ -1,0 +1,175 @@
+//! `tally request list`: the newest requests, or those that a filter finds.
+
+use super::{line, with};
+use crate::output::{Out, Shown, Usage};
+use crate::policy::now;
+use crate::words::utc;
+use serde_json::{Value, json};
+use tally_client::{Client, ClientError, Code, Indexed, RequestDetails, RequestFilter, RequestInfo, RequestPayment};
+use tally_domain::UnixMillis;
+use tally_domain::time::parse_span;
+
+/// Most requests of one page; the nodes' own limit.
+const PAGE_MAX: u32 = 200;
+
+const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
+
+/// `tally request list`
+#[derive(Debug, clap::Args)]
+pub struct List {
+    /// How many.
+    #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    limit: u32,
+    /// Asked for from then on: a span such as 30d, or a day or moment in UTC such as 2026-12-01.
+    #[arg(long, value_name = "WHEN", value_parser = since)]
+    since: Option<UnixMillis>,
+    /// And up to then; a day counts whole.
+    #[arg(long, value_name = "WHEN", value_parser = until)]
+    until: Option<UnixMillis>,
+    /// With a payment of so many whole units, such as 2500, 100..500, 1000.. or ..0.05.
+    #[arg(long)]
+    amount: Option<String>,
+    /// With this in a payee's name or address, in any case.
+    #[arg(long)]
+    payee: Option<String>,
+    /// With this in the note, in any case.
+    #[arg(long)]
+    note: Option<String>,
+    /// In this state. `signed` also finds sent, final and unpaid, which are a client's word.
+    #[arg(long, value_parser = ["asked", "permitted", "waiting", "refused", "failed", "rejected", "cancelled", "expired", "signed", "sent", "final", "unpaid"])]
+    state: Option<String>,
+    /// With this key.
+    #[arg(long)]
+    key: Option<String>,
+}
+
+/// Reads the beginning of a period.
+pub fn since(text: &str) -> Result<UnixMillis, Usage> {
+    let ago = parse_span(text).map(|seconds| now().minus(u64::from(seconds) * 1_000));
+    let wrong = || {
+        Usage("give a span such as 30d, or a day or moment in UTC such as 2026-12-01 or 2026-12-01T08:00:00Z".into())
+    };
+    ago.or_else(|| day(text)).or_else(|| UnixMillis::parse_utc(text)).ok_or_else(wrong)
+}
+
+/// Reads the first moment after a period.
+pub fn until(text: &str) -> Result<UnixMillis, Usage> {
+    day(text).map_or_else(|| since(text), |day| Ok(day.plus(DAY_MS)))
+}
+
+fn day(text: &str) -> Option<UnixMillis> {
+    UnixMillis::parse_utc(&format!("{text}T00:00:00Z"))
+}
+
+/// Asks until the node's index has all of its log.
+pub async fn indexed<T>(
+    out: Out,
+    ask: impl AsyncFn() -> Result<Indexed<T>, ClientError>,
+) -> Result<Indexed<T>, ClientError> {
+    loop {
+        match ask().await? {
+            answer if answer.behind == 0 => return Ok(answer),
+            answer => out.note(&format!("the node reads its log into an index: {} leaves are left", answer.behind)),
+        }
+    }
+}
+
+type Found = Vec<(RequestInfo, Option<RequestDetails>)>;
+
+impl List {
+    fn filter(&self) -> RequestFilter {
+        let [amount, payee, note, state, key] = [&self.amount, &self.payee, &self.note, &self.state, &self.key]
+            .map(|text| text.clone().unwrap_or_default());
+        let (least, most) = amount.split_once("..").unwrap_or((&amount, &amount));
+        let [since_ms, until_ms] = [self.since, self.until].map(|time| time.map_or(0, |time| time.0.max(1)));
+        RequestFilter {
+            since_ms,
+            until_ms,
+            state,
+            key,
+            payee,
+            note,
+            text: String::new(),
+            least: least.into(),
+            most: most.into(),
+        }
+    }
+
+    pub async fn run(self, client: &Client, out: Out) -> anyhow::Result<Shown> {
+        let limit = usize::try_from(self.limit).unwrap_or(usize::MAX);
+        let (mut requests, mut page) = (Vec::new(), None);
+        while requests.len() < limit {
+            let (found, next) = self.page(client, out, page.as_deref()).await?;
+            requests.extend(found);
+            // A page token that leads nowhere must not keep us here.
+            if next.is_none() || next == page {
+                break;
+            }
+            page = next;
+        }
+        requests.truncate(limit);
+        let lines: Vec<_> = requests.iter().map(|(request, details)| detailed(request, details.as_ref())).collect();
+        let text = if lines.is_empty() { "no requests".into() } else { lines.join("\n") };
+        let listed = requests
+            .iter()
+            .map(|(request, details)| with(request, json!({ "details": details.as_ref().map(to_json) })));
+        Ok(Shown::done(text, json!({ "requests": listed.collect::<Vec<_>>() })))
+    }
+
+    async fn page(
+        &self,
+        client: &Client,
+        out: Out,
+        page: Option<&str>,
+    ) -> Result<(Found, Option<String>), ClientError> {
+        let size = self.limit.min(PAGE_MAX);
+        let search = async || client.search_requests(self.filter(), size, page).await;
+        if self.filter() != RequestFilter::default() {
+            return indexed(out, search).await.map(|answer| (answer.found, answer.next));
+        }
+        match search().await {
+            Ok(answer) => {
+                if answer.behind > 0 {
+                    out.note("amounts and payees are missing until the node has read its log into an index");
+                }
+                Ok((answer.found, answer.next))
+            }
+            // A node of the first release.
+            Err(ClientError::Status { code: Code::Unimplemented, .. }) => {
+                let answer = client.requests(size, page).await?;
+                Ok((answer.requests.into_iter().map(|request| (request, None)).collect(), answer.next))
+            }
+            Err(error) => Err(error),
+        }
+    }
+}
+
+fn detailed(request: &RequestInfo, details: Option<&RequestDetails>) -> String {
+    let mut parts = vec![utc(request.received_at)];
+    if let Some(details) = details {
+        parts.extend(details.payments.first().map(|RequestPayment { asset, amount, address, payee }| {
+            let name = if payee.is_empty() { String::new() } else { format!(" ({payee})") };
+            format!("{amount} {asset} to {address}{name}")
+        }));
+        parts.extend((details.payment_count > 1).then(|| format!("and {} more", details.payment_count - 1)));
+        parts.extend(match details.state.as_str() {
+            "signed" if details.payment_count > 0 => Some("not known to be sent".into()),
+            state @ ("sent" | "final" | "unpaid") => Some(format!("{state}, says a client")),
+            "rejected" if !details.reason.is_empty() => Some(format!("because {:?}", details.reason)),
+            _ => None,
+        });
+        parts.extend((!details.note.is_empty()).then(|| format!("{:?}", details.note)));
+    }
+    format!("{}  {}", line(request), parts.join("  ").replace(char::is_control, " "))
+}
+
+fn to_json(details: &RequestDetails) -> Value {
+    let RequestDetails { state, rule, reason, note, transaction, payment_count, payments } = details;
+    let payments = payments
+        .iter()
+        .map(|p| json!({ "asset": p.asset, "amount": p.amount, "address": p.address, "payee": p.payee }));
+    json!({
+        "state": state, "rule": rule, "reason": reason, "note": note, "transaction": transaction,
+        "payment_count": payment_count, "payments": payments.collect::<Vec<_>>(),
+    })
+}

@@ -1,0 +1,174 @@
+//! Searches, exports and reports, and what became of a signature.
+
+use crate::answer::{self, BadField, RequestInfo};
+use crate::client::Client;
+use crate::error::ClientError;
+use crate::pulse::Patience;
+use crate::times::{Limits, READ};
+use tally_domain::outcome::{Outcome, Progress};
+use tally_domain::{RequestId, UnixMillis};
+use tally_proto::v1;
+use tally_proto::v1::activity_service_client::ActivityServiceClient;
+
+pub use v1::{ReportTable, RequestDetails, RequestFilter, RequestPayment};
+
+/// A report reads all events of its period.
+const LOOK: Limits = Limits::of(60, 120, Patience::LONG);
+
+/// Largest answer: the CSV of the largest payroll, which comes in one part.
+const ANSWER_MAX_BYTES: usize = 32 * 1024 * 1024;
+
+/// An answer of a node's index of its log, which the node begins at the first question.
+#[derive(Debug, Clone, PartialEq)]
+#[non_exhaustive]
+pub struct Indexed<T> {
+    /// The answer.
+    pub found: T,
+    /// Where the next page begins, if there may be one.
+    pub next: Option<String>,
+    /// Leaves of the log that the index lacks. While there are any, ask again.
+    pub behind: u64,
+}
+
+/// A report.
+#[derive(Debug, Clone, PartialEq)]
+#[non_exhaustive]
+pub struct Report {
+    /// Its heading.
+    pub title: String,
+    /// Its tables.
+    pub tables: Vec<ReportTable>,
+    /// The same as one file, with charts.
+    pub html: String,
+}
+
+/// Whose requests an export or a report is of.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Tenants {
+    /// The profile's tenant's.
+    Own,
+    /// All; for auditors.
+    All,
+}
+
+fn indexed<T>(found: T, next: String, behind: u64) -> Result<Indexed<T>, BadField> {
+    Ok(Indexed { found, next: Some(next).filter(|next| !next.is_empty()), behind })
+}
+
+impl Client {
+    /// A page of the tenant's requests that a filter finds, newest first, with amounts and payees.
+    ///
+    /// # Errors
+    /// [`ClientError`], here and below.
+    pub async fn search_requests(
+        &self,
+        filter: RequestFilter,
+        limit: u32,
+        page: Option<&str>,
+    ) -> Result<Indexed<Vec<(RequestInfo, Option<RequestDetails>)>>, ClientError> {
+        let (tenant, page_token) = (self.whose(Tenants::Own), page.unwrap_or_default().into());
+        let request = v1::SearchRequestsRequest { tenant, filter: Some(filter), page_size: limit, page_token };
+        let send = |c, r: v1::SearchRequestsRequest| async move {
+            ActivityServiceClient::new(c).max_decoding_message_size(ANSWER_MAX_BYTES).search_requests(r).await
+        };
+        let read = |page: v1::SearchRequestsResponse| {
+            let found = page.requests.into_iter().map(|one| Ok((answer::request(one.request)?, one.details)));
+            indexed(found.collect::<Result<_, BadField>>()?, page.next_page_token, page.behind_leaves)
+        };
+        self.call(LOOK, request, send, read).await
+    }
+
+    /// A part of the CSV of the requests that a filter finds. `language` is `en` or `zh`.
+    ///
+    /// # Errors
+    /// [`ClientError`].
+    pub async fn export_requests(
+        &self,
+        tenants: Tenants,
+        filter: RequestFilter,
+        language: &str,
+        page: Option<&str>,
+    ) -> Result<Indexed<Vec<u8>>, ClientError> {
+        let (tenant, page_token) = (self.whose(tenants), page.unwrap_or_default().into());
+        let request = v1::ExportRequestsRequest { tenant, filter: Some(filter), language: language.into(), page_token };
+        let send = |c, r: v1::ExportRequestsRequest| async move {
+            ActivityServiceClient::new(c).max_decoding_message_size(ANSWER_MAX_BYTES).export_requests(r).await
+        };
+        self.call(LOOK, request, send, |part| indexed(part.csv, part.next_page_token, part.behind_leaves)).await
+    }
+
+    /// The report of a period, from the log of the first node that answers.
+    ///
+    /// # Errors
+    /// [`ClientError`].
+    pub async fn report(
+        &self,
+        tenants: Tenants,
+        period: std::ops::Range<UnixMillis>,
+        language: &str,
+    ) -> Result<Indexed<Report>, ClientError> {
+        let request = v1::GetReportRequest {
+            tenant: self.whose(tenants),
+            since_ms: period.start.0,
+            until_ms: period.end.0,
+            language: language.into(),
+        };
+        let send = |c, r: v1::GetReportRequest| async move {
+            ActivityServiceClient::new(c).max_decoding_message_size(ANSWER_MAX_BYTES).get_report(r).await
+        };
+        let read = |v1::GetReportResponse { title, tables, html, behind_leaves }| {
+            indexed(Report { title, tables, html }, String::new(), behind_leaves)
+        };
+        self.call(LOOK, request, send, read).await
+    }
+
+    /// Tells every node what became of a signed request; gives the endpoints that have not taken it, each with why.
+    /// Telling it again does no harm.
+    ///
+    /// # Errors
+    /// [`ClientError`] if no node has taken it.
+    pub async fn report_outcome(
+        &self,
+        id: RequestId,
+        progress: Progress,
+        transaction: &str,
+        at: UnixMillis,
+    ) -> Result<Vec<(String, ClientError)>, ClientError> {
+        if !Outcome::is_transaction(transaction) {
+            return Err(ClientError::Order { field: "transaction", want: "up to 128 letters, digits and ._:/-" });
+        }
+        let (profile, intent_digest) = (self.profile(), self.find_request(id).await?.intent_digest);
+        let (cluster, tenant, client) = (profile.cluster.clone(), profile.tenant.clone(), profile.client.clone());
+        let outcome = Outcome {
+            cluster,
+            tenant,
+            client,
+            request_id: id,
+            intent_digest,
+            progress,
+            transaction: transaction.into(),
+            at,
+        };
+        let request =
+            v1::ReportOutcomeRequest { outcome: Some(crate::order::to_wire(&outcome.sign(profile.intent_key()?))) };
+        let send =
+            |c, r: v1::ReportOutcomeRequest| async move { ActivityServiceClient::new(c).report_outcome(r).await };
+        let mut untold = Vec::new();
+        for (endpoint, one) in self.endpoints().zip((0..).map_while(|index| self.only(index))) {
+            let told = one.once().call(READ, request.clone(), send, |_| Ok(())).await;
+            untold.extend(told.err().map(|error| (endpoint.to_owned(), error)));
+        }
+        if untold.len() < self.endpoints().count() {
+            Ok(untold)
+        } else {
+            untold.into_iter().next().map_or(Ok(Vec::new()), |(_, error)| Err(error))
+        }
+    }
+
+    fn whose(&self, tenants: Tenants) -> String {
+        match tenants {
+            Tenants::Own => self.profile().tenant.to_string(),
+            Tenants::All => "*".into(),
+        }
+    }
+}

@@ -1,0 +1,164 @@
+// A development cluster with a second tenant, a payroll, and rules that ask for two pages.
+
+import { execFile, spawn } from "node:child_process";
+import { once } from "node:events";
+import { appendFileSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+
+export const VENDOR = "0x70997970c51812dc3a010c7d01b50e0d17dc79c8";
+/** Begins and ends as the vendor's does. */
+export const TWIN = `0x7099${"0".repeat(32)}79c8`;
+
+const NODES = ["node-1", "node-2", "node-3"];
+
+const RULES = `
+@id("anybody") @approvals("2 of treasury")
+permit (principal == Client::"payouts-1", action == Action::"sign", resource == Key::"hot")
+when { context.tx.asset == "USDC" && context.tx.amount == decimal("77") };
+
+@id("salaries") @approvals("1 of hr")
+permit (principal == Client::"globex-1", action == Action::"sign_payment", resource == Key::"salaries");
+`;
+
+const CASE = `[[case]]
+name = "a small payment"
+client = "payouts-1"
+key = "hot"
+at = 2026-11-21T12:00:00Z
+transfer = { chain = "eip155:1", asset = "USDC", amount = "900", to = "${VENDOR}", fee = "0.001" }
+expect = "permit"
+`;
+
+const transfer = (name, iban, amount) => `<CdtTrfTxInf><PmtId><EndToEndId>${name}</EndToEndId></PmtId>
+  <Amt><InstdAmt Ccy="EUR">${amount}</InstdAmt></Amt><Cdtr><Nm>${name}</Nm></Cdtr>
+  <CdtrAcct><Id><IBAN>${iban}</IBAN></Id></CdtrAcct></CdtTrfTxInf>`;
+
+const PAYROLL = `<?xml version="1.0" encoding="UTF-8"?>
+<Document xmlns="urn:iso:std:iso:20022:tech:xsd:pain.001.001.09"><CstmrCdtTrfInitn>
+<GrpHdr><MsgId>salaries-12</MsgId><CreDtTm>2026-12-01T08:00:00</CreDtTm><NbOfTxs>2</NbOfTxs><InitgPty><Nm>Globex</Nm></InitgPty></GrpHdr>
+<PmtInf><PmtInfId>1</PmtInfId><PmtMtd>TRF</PmtMtd><ReqdExctnDt><Dt>2026-12-28</Dt></ReqdExctnDt><Dbtr><Nm>Globex</Nm></Dbtr>
+<DbtrAcct><Id><IBAN>NL91ABNA0417164300</IBAN></Id></DbtrAcct><DbtrAgt><FinInstnId><BICFI>ABNANL2A</BICFI></FinInstnId></DbtrAgt>
+${transfer("First", "DE89370400440532013000", "4200.50")}${transfer("Second", "GB29NWBK60161331926819", "3900.00")}
+</PmtInf></CstmrCdtTrfInitn></Document>`;
+
+/** Asks until the answer is true. The bound only ends a test that would hang. */
+export async function until(what, ask) {
+  for (const end = Date.now() + 180_000; Date.now() < end; await new Promise((done) => setTimeout(done, 250))) {
+    const answer = await ask();
+    if (answer) return answer;
+  }
+  throw new Error(`never: ${what}`);
+}
+
+export class Cluster {
+  #nonce = 0;
+
+  constructor(program, dir) {
+    Object.assign(this, { program, dir });
+  }
+
+  /** The JSON of a command, however it ends. */
+  ask(words, ...more) {
+    return new Promise((done) => {
+      const answer = (error, out, stderr) => done({ ...JSON.parse(out || "{}"), exit: error?.code ?? 0, stderr });
+      execFile(
+        this.program,
+        ["--json", ...words.split(" "), ...more],
+        { cwd: this.dir, env: { ...process.env, TALLY_PROFILE: undefined } },
+        answer,
+      );
+    });
+  }
+
+  /** A command that must succeed; a busy machine may need several tries. */
+  tally(words, ...more) {
+    return until(words, async () => {
+      const answer = await this.ask(words, ...more);
+      if (![0, 5].includes(answer.exit)) throw new Error(`tally ${words}: ${JSON.stringify(answer)}`);
+      return answer.exit === 0 && answer;
+    });
+  }
+
+  read = (path) => readFileSync(join(this.dir, path), "utf8");
+  change = (path, edit) => writeFileSync(join(this.dir, path), edit(this.read(path)));
+
+  async make() {
+    const { addresses } = await this.tally("dev init --base-port 0 --witnesses 0 --dir .");
+    await this.tally(`client init globex --cluster dev --tenant globex --id globex-1 --endpoint ${addresses}`);
+    await this.tally("cert sign globex/client.csr --authority . --client globex-1 --out globex.pem");
+    await this.tally("cert install globex globex.pem --ca ca.pem");
+    await this.tally("policy enrol policy globex/card.toml --group operators");
+    appendFileSync(join(this.dir, "policy/policy.cedar"), RULES);
+    appendFileSync(join(this.dir, "policy/groups.toml"), '\n[[group]]\nname = "hr"\npersons = ["bob"]\n');
+    this.change("policy/limits.toml", (text) => text.replace('"5_000"', '"50_000"'));
+    this.change("policy/console.toml", (text) => text.replace('tenants = ["*"]', 'tenants = ["acme"]'));
+    mkdirSync(join(this.dir, "policy/tests"));
+    writeFileSync(join(this.dir, "policy/tests/small.case.toml"), CASE);
+    writeFileSync(join(this.dir, "payroll.xml"), PAYROLL);
+    rmSync(join(this.dir, "policy.bundle"));
+    const { bundle } = await this.tally(
+      "policy sign policy --key client/admins/alice.key --key client/admins/bob.key --out policy.bundle",
+    );
+    // What loosens becomes active within the test.
+    this.configure(
+      (text) =>
+        `${text.replace(/sha256:\w+/, `sha256:${bundle.digest}`)}delay_max = "1s"\n[signing]\npresignatures = 0\n`,
+    );
+    this.pages = NODES.map((node) => this.read("policy/console.toml").match(`${node} = "(.*)"`)[1]);
+  }
+
+  configure(edit) {
+    for (const node of NODES) this.change(`${node}/node.toml`, edit);
+  }
+
+  async up() {
+    this.running = spawn(this.program, ["dev", "up", "--dir", "."], {
+      cwd: this.dir,
+      stdio: ["ignore", "pipe", "inherit"],
+    });
+    let said = "";
+    this.running.stdout.on("data", (more) => {
+      said += more;
+    });
+    await until("dev up names the page", () => said.includes(this.pages[0]));
+    await this.tally("node status");
+  }
+
+  async down() {
+    if (this.running?.exitCode !== null) return;
+    this.running.kill();
+    await once(this.running, "exit");
+  }
+
+  /** Waits until every node decides by this version. */
+  active(version) {
+    return until(`version ${version}`, async () =>
+      (await this.ask("node status")).nodes?.every((node) => node.bundle_version === version),
+    );
+  }
+
+  /** Asks for a payment of whole USDC; gives its id. */
+  async pay(whole, note, to = VENDOR) {
+    const tx = JSON.parse(this.read("examples/usdc-250.json"));
+    const input = `0xa9059cbb${to.slice(2).padStart(64, "0")}${(whole * 1e6).toString(16).padStart(64, "0")}`;
+    writeFileSync(join(this.dir, "tx.json"), JSON.stringify({ ...tx, input, nonce: this.#nonce++ }));
+    return this.request(
+      `sign hot --evm-tx tx.json${whole > 1000 || to !== VENDOR ? " --valid-for 2h" : ""}`,
+      `--note=${note}`,
+    );
+  }
+
+  async request(words, ...more) {
+    const id = crypto.randomUUID().replaceAll("-", "");
+    await until(words, async () => {
+      const answer = await this.ask(`${words} --request-id ${id}`, ...more);
+      if ([1, 2].includes(answer.exit)) throw new Error(JSON.stringify(answer));
+      return answer.exit !== 5;
+    });
+    return id;
+  }
+
+  becomes(id, state, more = "") {
+    return until(`${id} is ${state}`, async () => (await this.ask(`request show ${id}${more}`)).state === state);
+  }
+}

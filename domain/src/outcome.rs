@@ -1,0 +1,135 @@
+//! Outcomes: a client's signed word on what became of a signature. Nodes sign and never send, so only a client knows.
+
+use crate::digest::Digest;
+use crate::dsse::{Envelope, SigningKey};
+use crate::ids::{ClientId, ClusterId, RequestId, Tenant};
+use crate::intent::decode_canonical;
+use crate::roster::Roster;
+use crate::time::UnixMillis;
+use prost::Message as _;
+
+/// DSSE payload type of an outcome.
+pub const OUTCOME_TYPE: &str = "application/vnd.tally.outcome.v1+protobuf";
+
+/// Longest name of a transaction: Solana's has 88 characters.
+const TRANSACTION_MAX_BYTES: usize = 128;
+
+/// How far a signed payment has come.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Progress {
+    /// It is with the network or the bank.
+    Sent = 1,
+    /// It is paid.
+    Final = 2,
+    /// It is not paid, and will not be.
+    Failed = 3,
+}
+
+impl Progress {
+    const ALL: [Self; 3] = [Self::Sent, Self::Final, Self::Failed];
+
+    /// Its word.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Sent => "sent",
+            Self::Final => "final",
+            Self::Failed => "failed",
+        }
+    }
+
+    /// Reads the word.
+    pub fn parse(word: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|progress| progress.as_str() == word)
+    }
+}
+
+/// What a client signs about a request of its tenant.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Outcome {
+    /// Cluster of the request.
+    pub cluster: ClusterId,
+    /// Tenant of the request.
+    pub tenant: Tenant,
+    /// The client that says so; another than the one that asked may have sent the payment.
+    pub client: ClientId,
+    /// The request.
+    pub request_id: RequestId,
+    /// Digest of its intent.
+    pub intent_digest: Digest,
+    /// What became of it.
+    pub progress: Progress,
+    /// The transaction's hash or the bank's reference; see [`Outcome::is_transaction`].
+    pub transaction: String,
+    /// By the client's clock. Of several outcomes the latest counts.
+    pub at: UnixMillis,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct Body {
+    #[prost(string, tag = "1")]
+    cluster: String,
+    #[prost(string, tag = "2")]
+    tenant: String,
+    #[prost(string, tag = "3")]
+    client: String,
+    #[prost(bytes = "vec", tag = "4")]
+    request_id: Vec<u8>,
+    #[prost(bytes = "vec", tag = "5")]
+    intent_digest: Vec<u8>,
+    #[prost(uint32, tag = "6")]
+    progress: u32,
+    #[prost(string, tag = "7")]
+    transaction: String,
+    #[prost(uint64, tag = "8")]
+    at_ms: u64,
+}
+
+impl Outcome {
+    /// Whether a text can name a transaction: up to 128 letters, digits and `._:/-`. It may be empty.
+    pub fn is_transaction(text: &str) -> bool {
+        text.len() <= TRANSACTION_MAX_BYTES && text.bytes().all(|b| b.is_ascii_alphanumeric() || b"._:/-".contains(&b))
+    }
+
+    /// The canonical bytes that the client signs.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        Body {
+            cluster: self.cluster.as_str().into(),
+            tenant: self.tenant.as_str().into(),
+            client: self.client.as_str().into(),
+            request_id: self.request_id.0.to_vec(),
+            intent_digest: self.intent_digest.0.to_vec(),
+            progress: self.progress as u32,
+            transaction: self.transaction.clone(),
+            at_ms: self.at.0,
+        }
+        .encode_to_vec()
+    }
+
+    /// Signs it.
+    pub fn sign(&self, key: &SigningKey) -> Envelope {
+        key.seal(OUTCOME_TYPE, self.to_bytes())
+    }
+
+    /// Reads one without checking its signature; `None` if the bytes are not canonical and valid.
+    pub fn read_checked(envelope: &Envelope) -> Option<Self> {
+        let body: Body = decode_canonical(&envelope.payload).ok()?;
+        Some(Self {
+            cluster: ClusterId::parse(&body.cluster).ok()?,
+            tenant: Tenant::parse(&body.tenant).ok()?,
+            client: ClientId::parse(&body.client).ok()?,
+            request_id: RequestId::from_slice(&body.request_id)?,
+            intent_digest: Digest::from_slice(&body.intent_digest)?,
+            progress: Progress::ALL.into_iter().find(|progress| *progress as u32 == body.progress)?,
+            transaction: Some(body.transaction).filter(|text| Self::is_transaction(text))?,
+            at: UnixMillis(body.at_ms),
+        })
+    }
+
+    /// Reads one that a client of the roster has signed for its own tenant and this cluster.
+    pub fn open(envelope: &Envelope, roster: &Roster) -> Option<Self> {
+        let outcome = Self::read_checked(envelope)?;
+        let client = roster.client(&outcome.client)?;
+        client.intent_key.verify_envelope(envelope, OUTCOME_TYPE).ok()?;
+        (outcome.tenant == client.tenant && outcome.cluster == roster.cluster).then_some(outcome)
+    }
+}

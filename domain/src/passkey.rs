@@ -1,0 +1,285 @@
+//! Passkeys: keys of persons that sign through a browser (WebAuthn level 3, section 7.2; `docs/adr/0026`).
+//!
+//! The challenge is the digest of what a key in a file would sign, so a passkey signs any envelope, and every node and
+//! auditor checks it without the page. Nodes keep no state for it: the signature counter decides nothing, because synced
+//! passkeys have none.
+
+mod key;
+mod words;
+
+pub use key::CredentialKey;
+pub use words::words;
+
+use crate::approval::APPROVAL_TYPE;
+use crate::digest::{Digest, TaggedHash};
+use crate::dsse::{Envelope, SigningKey, VerifyingKey, content_digest};
+use crate::ids::NodeName;
+use crate::intent::decode_canonical;
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::Arc;
+
+/// Most approvals under one touch: a morning's payments. Each approval carries the digests of all.
+pub const LIST_MAX: usize = 50;
+
+/// Most pages that a bundle may ask for, and assertions in a signature.
+pub const PAGES_NEEDED_MAX: usize = 3;
+
+/// Longest signature. A usual one has 300 bytes for each page; 32 of the longest still fit a message between nodes.
+pub const SIGNATURE_MAX_BYTES: usize = 5 * 1024;
+
+/// Longest client data, and longest extensions of an authenticator; browsers write some 250 bytes and none.
+const CLIENT_DATA_MAX_BYTES: usize = 1024;
+const EXTENSIONS_MAX_BYTES: usize = 1024;
+
+/// How the name of a passkey begins.
+pub const PREFIX: &str = "passkey:";
+
+/// Flags of authenticator data (section 6.1).
+const USER_PRESENT: u8 = 0x01;
+const USER_VERIFIED: u8 = 0x04;
+const BACKUP_ELIGIBLE: u8 = 0x08;
+const BACKED_UP: u8 = 0x10;
+const NEW_CREDENTIAL: u8 = 0x40;
+const HAS_EXTENSIONS: u8 = 0x80;
+
+/// The cluster as browsers know it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RelyingParty {
+    /// The domain that passkeys are made for.
+    pub id: String,
+    /// The origin of each node's page; no two are the same.
+    pub pages: BTreeMap<NodeName, String>,
+    /// At the pages of how many nodes a person approves, and an admin signs a bundle.
+    pub pages_needed: usize,
+}
+
+/// An enrolled passkey.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Passkey {
+    /// The id by which its authenticator finds it.
+    pub id: Vec<u8>,
+    /// Its public key, and with that its algorithm.
+    pub key: CredentialKey,
+    /// Whether it may be copied to other devices.
+    pub synced: bool,
+    /// Where it is used.
+    pub party: Arc<RelyingParty>,
+}
+
+/// What an authenticator gives for one touch.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Assertion {
+    /// What the authenticator says.
+    #[prost(bytes = "vec", tag = "1")]
+    pub authenticator_data: Vec<u8>,
+    /// What the browser says, as JSON.
+    #[prost(bytes = "vec", tag = "2")]
+    pub client_data: Vec<u8>,
+    /// Over both. ES256: r and s, low s.
+    #[prost(bytes = "vec", tag = "3")]
+    pub signature: Vec<u8>,
+}
+
+/// What a passkey puts into the `signature` of an envelope, encoded canonically.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct PasskeySignature {
+    /// One for each page.
+    #[prost(message, repeated, tag = "1")]
+    pub assertions: Vec<Assertion>,
+    /// If one touch gave several approvals: the digests of all, ascending.
+    #[prost(bytes = "vec", repeated, tag = "2")]
+    pub list: Vec<Vec<u8>>,
+}
+
+/// Why a passkey's signature does not count.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum BadAssertion {
+    /// Too long, or not as WebAuthn writes it.
+    #[error("the passkey's answer is not well formed")]
+    Form,
+    /// For another challenge.
+    #[error("the passkey has signed something else")]
+    Challenge,
+    /// At a page that the bundle does not name, or twice at one.
+    #[error("the passkey was used at a page that console.toml does not name, or twice at one")]
+    Origin,
+    /// Within another site's page.
+    #[error("the passkey was used in a frame")]
+    Frame,
+    /// For another relying party.
+    #[error("the passkey is for another `rp_id`")]
+    Party,
+    /// Without a touch, or without PIN, face or finger.
+    #[error("the device has not checked who uses it: set a PIN, a face or a finger on it")]
+    Unverified,
+    /// Synced although it was enrolled as bound to its device, or the reverse.
+    #[error("the passkey is not `synced` as it was enrolled: enrol it again")]
+    Backup,
+    /// The arithmetic.
+    #[error("the passkey's signature does not verify")]
+    Signature,
+}
+
+impl Passkey {
+    /// Checks a signature over an envelope's content; gives at how many pages it was made, at least one.
+    ///
+    /// # Errors
+    /// [`BadAssertion`].
+    pub fn pages(&self, envelope: &Envelope, signature: &[u8]) -> Result<usize, BadAssertion> {
+        let fits = signature.len() <= SIGNATURE_MAX_BYTES;
+        let read = fits.then(|| decode_canonical::<PasskeySignature>(signature).ok()).flatten();
+        let read = read.filter(|read| (1..=PAGES_NEEDED_MAX).contains(&read.assertions.len()));
+        let PasskeySignature { assertions, list } = read.ok_or(BadAssertion::Form)?;
+        let own = content_digest(envelope);
+        let challenge = if list.is_empty() { own } else { listed(&list, own, &envelope.payload_type)? };
+        let pages = assertions.iter().map(|assertion| self.check(challenge.as_bytes(), assertion));
+        let pages = pages.collect::<Result<BTreeSet<_>, _>>()?;
+        if pages.len() == assertions.len() { Ok(pages.len()) } else { Err(BadAssertion::Origin) }
+    }
+
+    /// Checks one touch; gives the node at whose page it was.
+    ///
+    /// # Errors
+    /// [`BadAssertion`].
+    pub fn check(&self, challenge: &[u8], assertion: &Assertion) -> Result<&NodeName, BadAssertion> {
+        let page = self.page(challenge, &assertion.client_data)?;
+        self.check_authenticator(&assertion.authenticator_data)?;
+        self.key.verify(&assertion.signed(), &assertion.signature).map_err(|_| BadAssertion::Signature)?;
+        Ok(page)
+    }
+
+    /// The "limited verification algorithm" of section 5.8.1.2, which needs no reader of JSON. Browsers from before
+    /// level 2 end after the origin.
+    fn page(&self, challenge: &[u8], client_data: &[u8]) -> Result<&NodeName, BadAssertion> {
+        let text = std::str::from_utf8(client_data).ok().filter(|text| text.len() <= CLIENT_DATA_MAX_BYTES);
+        let rest = text.and_then(|text| text.strip_prefix(r#"{"type":"webauthn.get","challenge":""#));
+        let (given, rest) = rest.and_then(|rest| rest.split_once(r#"","origin":""#)).ok_or(BadAssertion::Form)?;
+        let (origin, rest) = rest.split_once('"').ok_or(BadAssertion::Form)?;
+        if given != URL_SAFE_NO_PAD.encode(challenge) {
+            return Err(BadAssertion::Challenge);
+        }
+        let is_top = rest.strip_prefix(r#","crossOrigin":false"#).is_some_and(|rest| rest.starts_with(['}', ',']));
+        if !is_top && rest != "}" {
+            return Err(BadAssertion::Frame);
+        }
+        self.party.pages.iter().find(|(_, page)| *page == origin).map(|(node, _)| node).ok_or(BadAssertion::Origin)
+    }
+
+    fn check_authenticator(&self, data: &[u8]) -> Result<(), BadAssertion> {
+        let Some((party, [flags, _, _, _, _, extensions @ ..])) = data.split_first_chunk::<32>() else {
+            return Err(BadAssertion::Form);
+        };
+        let has = |flag: u8| flags & flag != 0;
+        let announced = has(HAS_EXTENSIONS) != extensions.is_empty();
+        if has(NEW_CREDENTIAL) || !announced || extensions.len() > EXTENSIONS_MAX_BYTES {
+            Err(BadAssertion::Form)
+        } else if party != Digest::of(self.party.id.as_bytes()).as_bytes() {
+            Err(BadAssertion::Party)
+        } else if !has(USER_PRESENT) || !has(USER_VERIFIED) {
+            Err(BadAssertion::Unverified)
+        } else if has(BACKUP_ELIGIBLE) != self.synced || has(BACKED_UP) && !self.synced {
+            Err(BadAssertion::Backup)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Whether it has signed the envelope, alone and at any page. That is enough to stop something.
+    pub fn has_signed(&self, envelope: &Envelope, payload_type: &str) -> bool {
+        let [only] = envelope.signatures.as_slice() else { return false };
+        let named = only.key_id.strip_prefix(PREFIX).filter(|_| envelope.payload_type == payload_type);
+        let is_named = named.is_some_and(|named| named == self.key.fingerprint().to_string());
+        is_named && self.pages(envelope, &only.signature).is_ok()
+    }
+}
+
+/// `passkey:` and the fingerprint, as envelopes name it.
+impl fmt::Display for Passkey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{PREFIX}{}", self.key.fingerprint())
+    }
+}
+
+/// The challenge of a list that has this approval. Nothing else is signed in lists: a page could hide it there.
+fn listed(list: &[Vec<u8>], own: Digest, payload_type: &str) -> Result<Digest, BadAssertion> {
+    let digests: Option<Vec<_>> = list.iter().map(|digest| Digest::from_slice(digest)).collect();
+    let digests = digests.filter(|all| (2..=LIST_MAX).contains(&all.len()) && all.is_sorted_by(|a, b| a < b));
+    let digests = digests.filter(|_| payload_type == APPROVAL_TYPE).ok_or(BadAssertion::Form)?;
+    if digests.contains(&own) { Ok(list_challenge(&digests)) } else { Err(BadAssertion::Challenge) }
+}
+
+/// What one touch signs for several approvals, whose digests are in ascending order.
+pub fn list_challenge(digests: &[Digest]) -> Digest {
+    digests.iter().fold(TaggedHash::new("tally/v1/approvals"), |hash, digest| hash.field(&digest.0)).finish()
+}
+
+impl Assertion {
+    /// What a browser and an authenticator that is bound to its device would give, from a key in a file: for trying the
+    /// console without a device, and for tests.
+    pub fn simulated(key: &SigningKey, rp_id: &str, origin: &str, challenge: &[u8]) -> Self {
+        let challenge = URL_SAFE_NO_PAD.encode(challenge);
+        let client_data =
+            format!(r#"{{"type":"webauthn.get","challenge":"{challenge}","origin":"{origin}","crossOrigin":false}}"#);
+        let authenticator_data =
+            [&Digest::of(rp_id.as_bytes()).0[..], &[USER_PRESENT | USER_VERIFIED], &[0; 4]].concat();
+        let unsigned = Self { authenticator_data, client_data: client_data.into(), signature: Vec::new() };
+        Self { signature: key.sign(&unsigned.signed()), ..unsigned }
+    }
+
+    /// The bytes that the authenticator signs.
+    pub fn signed(&self) -> Vec<u8> {
+        [&self.authenticator_data[..], &Digest::of(&self.client_data).0].concat()
+    }
+}
+
+/// A key of a person or an admin.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum PersonKey {
+    /// One that `tally` reads from a file.
+    File(VerifyingKey),
+    /// One that signs at the console.
+    Passkey(Passkey),
+}
+
+/// How far a good signature goes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Weight {
+    /// It counts.
+    Full,
+    /// It is a passkey's, made at fewer pages than the bundle asks for: it stops things, and permits nothing.
+    TooFewPages,
+}
+
+impl PersonKey {
+    /// Checks one of an envelope's signatures; `None` if it is not this key's.
+    pub fn weigh(&self, envelope: &Envelope, signature: &[u8]) -> Option<Weight> {
+        match self {
+            Self::File(key) => {
+                let signed = crate::dsse::pae(&envelope.payload_type, &envelope.payload);
+                key.verify(&signed, signature).ok().map(|()| Weight::Full)
+            }
+            Self::Passkey(key) => {
+                let is_enough = key.pages(envelope, signature).ok()? >= key.party.pages_needed;
+                Some(if is_enough { Weight::Full } else { Weight::TooFewPages })
+            }
+        }
+    }
+}
+
+impl From<VerifyingKey> for PersonKey {
+    fn from(key: VerifyingKey) -> Self {
+        Self::File(key)
+    }
+}
+
+impl fmt::Display for PersonKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::File(key) => write!(f, "{key}"),
+            Self::Passkey(key) => write!(f, "{key}"),
+        }
+    }
+}

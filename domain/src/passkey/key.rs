@@ -1,0 +1,88 @@
+//! The public key of a passkey, in the three algorithms that devices use.
+
+use crate::digest::Digest;
+use crate::dsse::{BadSignature, VerifyingKey};
+use crate::spki::PublicKey;
+use rsa::pkcs8::{DecodePublicKey as _, EncodePublicKey as _};
+use rsa::traits::PublicKeyParts as _;
+
+/// Shortest RSA modulus, which is that of Windows Hello. The crate `rsa` reads none above 4,096 bits.
+const RSA_MIN_BITS: usize = 2_048;
+
+/// The key of ES256, EdDSA (Ed25519) or RS256.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CredentialKey {
+    spki: Vec<u8>,
+    algorithm: Algorithm,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Algorithm {
+    Curve(Box<VerifyingKey>),
+    Rs256(Box<rsa::RsaPublicKey>),
+}
+
+impl CredentialKey {
+    /// Reads a SubjectPublicKeyInfo, as a browser's `getPublicKey()` gives it, in its one encoding.
+    pub fn from_spki(der: &[u8]) -> Option<Self> {
+        let algorithm = match PublicKey::from_spki(der) {
+            Ok(PublicKey::P256(key)) => Algorithm::Curve(Box::new(VerifyingKey::P256(key))),
+            Ok(PublicKey::Ed25519(key)) => Algorithm::Curve(Box::new(VerifyingKey::Ed25519(key))),
+            _ => {
+                let key = rsa::RsaPublicKey::from_public_key_der(der).ok()?;
+                let is_good = key.n().bits() >= RSA_MIN_BITS && key.to_public_key_der().ok()?.as_bytes() == der;
+                Algorithm::Rs256(Box::new(is_good.then_some(key)?))
+            }
+        };
+        Some(Self { spki: der.to_vec(), algorithm })
+    }
+
+    /// The SubjectPublicKeyInfo.
+    pub fn spki(&self) -> &[u8] {
+        &self.spki
+    }
+
+    /// SHA-256 of that.
+    pub fn fingerprint(&self) -> Digest {
+        Digest::of(&self.spki)
+    }
+
+    /// The same key as one in a file, if there can be such a one.
+    pub fn as_file_key(&self) -> Option<&VerifyingKey> {
+        match &self.algorithm {
+            Algorithm::Curve(key) => Some(key),
+            Algorithm::Rs256(_) => None,
+        }
+    }
+
+    /// An authenticator's signature in the one form that nodes accept: it writes ES256 in DER, and with either s.
+    pub fn canonical(&self, signature: Vec<u8>) -> Vec<u8> {
+        let is_ecdsa = matches!(self.as_file_key(), Some(VerifyingKey::P256(_)));
+        let read = p256::ecdsa::Signature::from_der(&signature).ok().filter(|_| is_ecdsa);
+        read.map_or(signature, |read| read.normalize_s().to_bytes().to_vec())
+    }
+
+    /// Checks a signature in that form.
+    ///
+    /// # Errors
+    /// [`BadSignature`].
+    pub fn verify(&self, message: &[u8], signature: &[u8]) -> Result<(), BadSignature> {
+        match &self.algorithm {
+            Algorithm::Curve(key) => key.verify(message, signature),
+            Algorithm::Rs256(key) => {
+                let scheme = rsa::Pkcs1v15Sign::new::<rsa::sha2::Sha256>();
+                key.verify(scheme, &Digest::of(message).0, signature).map_err(|_| BadSignature)
+            }
+        }
+    }
+}
+
+impl From<VerifyingKey> for CredentialKey {
+    fn from(key: VerifyingKey) -> Self {
+        let public = match key.clone() {
+            VerifyingKey::Ed25519(key) => PublicKey::Ed25519(key),
+            VerifyingKey::P256(key) => PublicKey::P256(key),
+        };
+        Self { spki: public.to_spki(), algorithm: Algorithm::Curve(Box::new(key)) }
+    }
+}

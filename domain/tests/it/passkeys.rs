@@ -1,0 +1,163 @@
+//! Passkeys: the specification's vectors, and each rule of a node broken by itself.
+
+use aws_lc_rs::signature as lc;
+use prost::Message as _;
+use std::sync::Arc;
+use tally_domain::approval::APPROVAL_TYPE;
+use tally_domain::dsse::{Envelope, SigningKey, content_digest};
+use tally_domain::passkey::*;
+use tally_domain::{Digest, intent};
+
+const PAGES: [&str; 2] = ["https://example.org", "https://two.example.org"];
+
+fn enrolled(key: CredentialKey, synced: bool) -> Passkey {
+    let pages = ["node-1", "node-2"].into_iter().zip(PAGES).map(|(node, page)| (node.parse().unwrap(), page.into()));
+    let party = Arc::new(RelyingParty { id: "example.org".into(), pages: pages.collect(), pages_needed: 2 });
+    Passkey { id: vec![1], key, synced, party }
+}
+
+#[test]
+fn the_published_vectors_verify_and_three_of_them_count() {
+    let mut outcomes = Vec::new();
+    for line in include_str!("../vectors/webauthn.txt").lines().filter(|line| !line.starts_with('#')) {
+        let (name, rest) = line.split_once(' ').unwrap();
+        let parts: Vec<_> = rest.split(' ').map(|part| hex::decode(part).unwrap()).collect();
+        let [spki, challenge, authenticator_data, client_data, signature] = parts.try_into().unwrap();
+        let key = CredentialKey::from_spki(&spki).unwrap();
+        let assertion = Assertion { signature: key.canonical(signature), authenticator_data, client_data };
+        assert_eq!(key.verify(&assertion.signed(), &assertion.signature), Ok(()), "{name}");
+        assert!(key.verify(&assertion.signed()[1..], &assertion.signature).is_err(), "{name}");
+        let synced = assertion.authenticator_data[32] & 0x08 != 0;
+        outcomes.push(enrolled(key, synced).check(&challenge, &assertion).err());
+    }
+    let count = |outcome| outcomes.iter().filter(|one| **one == outcome).count();
+    assert_eq!([None, Some(BadAssertion::Unverified), Some(BadAssertion::Frame)].map(count), [3, 7, 2]);
+}
+
+fn key() -> SigningKey {
+    SigningKey::p256(&[9; 32]).unwrap()
+}
+
+fn touch(page: &str, challenge: Digest) -> Assertion {
+    Assertion::simulated(&key(), "example.org", page, challenge.as_bytes())
+}
+
+#[test]
+fn each_rule_refuses_a_touch_that_is_signed_well() {
+    use BadAssertion::*;
+    let challenge = Digest([7; 32]);
+    let check = |synced: bool, change: &dyn Fn(&mut Assertion)| {
+        let mut assertion = touch(PAGES[0], challenge);
+        change(&mut assertion);
+        assertion.signature = key().sign(&assertion.signed());
+        enrolled(key().verifying_key().into(), synced).check(challenge.as_bytes(), &assertion).err()
+    };
+    let long = format!("false,\"x\":\"{}\"}}", "a".repeat(1024));
+    for (from, to, wanted) in [
+        ("false}", "false,\"more\":1}", None),
+        (",\"crossOrigin\":false", "", None),
+        ("webauthn.get", "webauthn.create", Some(Form)),
+        ("{", " {", Some(Form)),
+        ("false}", &long, Some(Form)),
+        ("BwcH", "CAcH", Some(Challenge)),
+        ("\",\"origin", "=\",\"origin", Some(Challenge)),
+        ("example.org", "example.org.evil.example", Some(Origin)),
+        ("example.org", "example.org:8443", Some(Origin)),
+        ("https", "http", Some(Origin)),
+        ("false", "true", Some(Frame)),
+        ("false}", "falsehood}", Some(Frame)),
+    ] {
+        let change = |a: &mut Assertion| {
+            a.client_data = String::from_utf8_lossy(&a.client_data).replacen(from, to, 1).into_bytes()
+        };
+        assert_eq!(check(false, &change), wanted, "{to}");
+    }
+    for (synced, flags, extensions, wanted) in [
+        (false, 0x04, 0, Some(Unverified)),
+        (false, 0x01, 0, Some(Unverified)),
+        (false, 0x0d, 0, Some(Backup)),
+        (false, 0x15, 0, Some(Backup)),
+        (true, 0x05, 0, Some(Backup)),
+        (true, 0x0d, 0, None),
+        (true, 0x1d, 0, None),
+        (false, 0x45, 0, Some(Form)),
+        (false, 0x85, 1024, None),
+        (false, 0x85, 1025, Some(Form)),
+        (false, 0x85, 0, Some(Form)),
+        (false, 0x05, 1, Some(Form)),
+    ] {
+        let change = |a: &mut Assertion| {
+            a.authenticator_data[32] = flags;
+            a.authenticator_data.extend(vec![0; extensions]);
+        };
+        assert_eq!(check(synced, &change), wanted, "{flags:#x} {extensions}");
+    }
+    assert_eq!(check(false, &|a| a.authenticator_data[0] ^= 1), Some(Party));
+    assert_eq!(check(false, &|a| a.authenticator_data.truncate(36)), Some(Form));
+    assert_eq!(check(false, &|a| a.authenticator_data[33..].fill(0xff)), None, "the counter decides nothing");
+}
+
+#[test]
+fn a_signature_has_one_form_and_the_algorithm_of_its_key() {
+    let (challenge, passkey) = (Digest([7; 32]), enrolled(key().verifying_key().into(), false));
+    let good = touch(PAGES[0], challenge);
+    let (r, s) = p256::ecdsa::Signature::from_slice(&good.signature).unwrap().split_scalars();
+    let high = p256::ecdsa::Signature::from_scalars(r, -s).unwrap();
+    let other = SigningKey::ed25519(&[9; 32]).sign(&good.signed());
+    for signature in [high.to_bytes().to_vec(), high.to_der().as_bytes().to_vec(), other] {
+        assert_eq!(
+            passkey.check(challenge.as_bytes(), &Assertion { signature, ..good.clone() }),
+            Err(BadAssertion::Signature)
+        );
+    }
+    assert_eq!(passkey.key.canonical(high.to_der().as_bytes().to_vec()), good.signature);
+    let point = &passkey.key.spki()[26..];
+    lc::UnparsedPublicKey::new(&lc::ECDSA_P256_SHA256_FIXED, point).verify(&good.signed(), &good.signature).unwrap();
+}
+
+fn unsigned(payload_type: &str, byte: u8) -> Envelope {
+    Envelope { payload: vec![byte], payload_type: payload_type.into(), signatures: Vec::new() }
+}
+
+#[test]
+fn pages_are_counted_once_and_no_bit_of_a_signature_is_free() {
+    let (envelope, passkey) = (unsigned(APPROVAL_TYPE, 1), enrolled(key().verifying_key().into(), false));
+    let at = |pages: &[&str]| {
+        let assertions = pages.iter().map(|page| touch(page, content_digest(&envelope))).collect();
+        PasskeySignature { assertions, list: Vec::new() }.encode_to_vec()
+    };
+    let weigh = |pages| PersonKey::Passkey(passkey.clone()).weigh(&envelope, &at(pages));
+    assert_eq!([weigh(&PAGES), weigh(&PAGES[..1]), weigh(&[])], [Some(Weight::Full), Some(Weight::TooFewPages), None]);
+    assert_eq!(passkey.pages(&envelope, &at(&[PAGES[0]; 2])), Err(BadAssertion::Origin));
+    let good = at(&PAGES[..1]);
+    for bit in 0..good.len() * 8 {
+        let mut bad = good.clone();
+        bad[bit / 8] ^= 1 << (bit % 8);
+        assert!(passkey.pages(&envelope, &bad).is_err(), "{bit}");
+    }
+}
+
+#[test]
+fn one_touch_signs_the_approvals_of_its_list_and_nothing_else() {
+    let passkey = enrolled(key().verifying_key().into(), false);
+    let over = |all: &[Envelope]| {
+        let mut digests: Vec<_> = all.iter().map(content_digest).collect();
+        digests.sort();
+        let assertions = vec![touch(PAGES[0], list_challenge(&digests))];
+        PasskeySignature { assertions, list: digests.iter().map(|digest| digest.0.to_vec()).collect() }.encode_to_vec()
+    };
+    let all: Vec<_> = (0..51).map(|byte| unsigned(APPROVAL_TYPE, byte)).collect();
+    let signature = over(&all[..50]);
+    assert!(all[..50].iter().all(|one| passkey.pages(one, &signature) == Ok(1)));
+    assert_eq!(passkey.pages(&all[50], &signature), Err(BadAssertion::Challenge));
+    assert_eq!(passkey.pages(&all[0], &over(&all)), Err(BadAssertion::Form));
+    let hidden = [all[0].clone(), unsigned(intent::PAYLOAD_TYPE, 0)];
+    assert_eq!(passkey.pages(&hidden[1], &over(&hidden)), Err(BadAssertion::Form));
+}
+
+/// The first words of BIP-39's vectors for these bytes.
+#[test]
+fn words_are_those_of_bip_39() {
+    assert_eq!(words(&Digest([0x7f; 32])), "legal winner thank year wave sausage");
+    assert_eq!(words(&Digest([0x80; 32])), "letter advice cage absurd amount doctor");
+}

@@ -1,0 +1,147 @@
+//! Keeps the index of the log (docs/activity.md), and takes clients' word on what became of signatures.
+//!
+//! A node where nobody searches pays nothing for the index: it follows the log only for a while after a search.
+
+use crate::disk::commit;
+use crate::events::reader;
+use crate::life::Call;
+use crate::log::checkpoint;
+use crate::node::{Node, now};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, PoisonError};
+use std::time::{Duration, Instant};
+use tally_activity::{ActivityError, Index, Language, Period, Report, Root, Scope};
+use tally_audit::checkpoint::{Checkpoint, origin};
+use tally_audit::event::What;
+use tally_domain::outcome::Outcome;
+use tally_domain::ports::store::{RequestState, Step};
+use tally_domain::time::CLOCK_TOLERANCE_MS;
+use tally_domain::{Action, Edition, Reason, Refusal};
+use tally_tokenization::plain::holds_card;
+use tokio::sync::Semaphore;
+
+/// The index, in the data directory.
+const FILE: &str = "activity.db";
+
+/// Longest that a question waits for the index to reach the log's end; then it is told how far that is.
+const CATCH_UP_MAX: Duration = Duration::from_secs(2);
+
+/// How long the index follows the log after a question: over a weekend, for those who look every working day.
+const FOLLOW_MS: u64 = 4 * 24 * 60 * 60 * 1_000;
+
+/// In the background it works so long, and then leaves the index to questions and the processor to signatures. Near the
+/// log's end it rests longer, and so reads many leaves at once.
+const TURN: Duration = Duration::from_millis(200);
+const REST: Duration = Duration::from_secs(5);
+
+/// Questions that are answered or wait; each holds a thread.
+static QUESTIONS: Semaphore = Semaphore::const_new(8);
+
+/// An answer of the index.
+pub struct Indexed<T> {
+    /// The answer.
+    pub found: T,
+    /// Leaves of the log that the index did not have.
+    pub behind: u64,
+}
+
+/// Brings the index up to date as far as time allows, and asks it.
+///
+/// # Errors
+/// `OVERLOADED`, `STORAGE`, `TAMPERED`; `PARAMETER_RANGE` for a filter that is not valid.
+pub async fn ask<T: Send + 'static>(
+    node: &Arc<Node>,
+    question: impl FnOnce(&Index, u64) -> Result<T, ActivityError> + Send + 'static,
+) -> Result<Indexed<T>, Refusal> {
+    node.activity.asked_at.store(now().0, Ordering::Relaxed);
+    let (place, node) = (QUESTIONS.try_acquire().map_err(|_| Reason::Overloaded)?, node.clone());
+    let work = move || {
+        let _place = place;
+        follow(&node, CATCH_UP_MAX, |index, behind| Ok(Indexed { found: question(index, behind)?, behind }))
+    };
+    Ok(tokio::task::spawn_blocking(work).await.map_err(|_| Reason::Bug)??)
+}
+
+fn follow<T>(
+    node: &Arc<Node>,
+    time: Duration,
+    then: impl FnOnce(&Index, u64) -> Result<T, ActivityError>,
+) -> Result<T, ActivityError> {
+    let (path, until) = (node.config.data_dir.join(FILE), Instant::now() + time);
+    let mut kept = node.activity.index.lock().unwrap_or_else(PoisonError::into_inner);
+    let index = kept.take().map_or_else(|| Index::open(&path), Ok)?;
+    let index = kept.insert(index);
+    let all = tally_events::Filter::new(&[], &[]).map_err(|_| Refusal::from(Reason::Bug))?;
+    let (mut reader, end) = (reader(node, all), node.sinks.outbox.log_end().map_err(Refusal::from)?);
+    let outcome = loop {
+        match index.follow(&mut reader, end) {
+            Ok(read) if read < end && Instant::now() < until => {}
+            read => break read.and_then(|read| then(index, end.saturating_sub(read))),
+        }
+    };
+    if outcome.as_ref().is_err_and(ActivityError::is_damage) {
+        tracing::warn!("the index of the log is damaged, and is made anew");
+        *kept = None;
+        Index::remove(&path)?;
+    }
+    outcome
+}
+
+/// Follows the log while the index is in use, until the node stops.
+pub async fn maintain(node: Arc<Node>) {
+    loop {
+        let (of, mut pause) = (node.clone(), REST);
+        if now().minus(FOLLOW_MS).0 < node.activity.asked_at.load(Ordering::Relaxed) {
+            // The next question meets the same fault, and tells it.
+            let turn = tokio::task::spawn_blocking(move || follow(&of, TURN, |_, behind| Ok(behind))).await;
+            pause = if matches!(turn, Ok(Ok(1..))) { TURN } else { REST };
+        }
+        tokio::time::sleep(pause).await;
+    }
+}
+
+/// A report of the log up to a checkpoint that is signed now; none while the index is behind.
+///
+/// # Errors
+/// As [`ask`]; `HSM`.
+pub async fn report(
+    node: &Arc<Node>,
+    scope: Scope,
+    period: Period,
+    language: Language,
+) -> Result<Indexed<Option<Report>>, Refusal> {
+    if period.since >= period.until {
+        return Err(Refusal::new(Reason::ParameterRange).with("detail", "the period must begin before it ends"));
+    }
+    let ((size, note), name) = (checkpoint::note(node).await?, origin(&node.boot.cluster, node.name()));
+    let signed = Checkpoint::open(&note, &name, &name, &node.hsm.identity()).map_err(|_| Reason::Tampered)?;
+    let root = Root { node: node.name().clone(), size, root: signed.root, checkpoint: note };
+    ask(node, move |index, behind| (behind == 0).then(|| index.report(&scope, period, &root, language)).transpose())
+        .await
+}
+
+/// Writes a client's outcome into the log.
+///
+/// # Errors
+/// `INTENT_SIGNATURE`, `REQUEST_NOT_FOUND`, `PARAMETER_RANGE`, `CLOCK_SKEW`, `CARD_IN_TEXT`, `STORAGE`.
+pub async fn note_outcome(Call { node, client, envelope }: Call) -> Result<(), Refusal> {
+    let (bundle, range) = (node.bundle(), |detail| Refusal::new(Reason::ParameterRange).with("detail", detail));
+    Outcome::read_checked(&envelope).ok_or_else(|| Refusal::malformed("outcome"))?;
+    let said = Outcome::open(&envelope, bundle.roster())
+        .filter(|said| said.client == client)
+        .ok_or(Reason::IntentSignature)?;
+    let row = node.store.request(&said.tenant, &said.request_id)?;
+    let row = row.filter(|row| row.claim.intent_digest == said.intent_digest).ok_or(Reason::RequestNotFound)?;
+    if bundle.edition() < Edition::Two {
+        Err(range("outcomes are logged under a bundle of edition 2"))
+    } else if row.claim.action != Action::Sign || !matches!(row.state, RequestState::Completed(_)) {
+        Err(range("this node has no signature of the request"))
+    } else if said.at > now().plus(CLOCK_TOLERANCE_MS) {
+        // It would count as the latest for too long.
+        Err(Reason::ClockSkew.into())
+    } else if holds_card(said.transaction.as_bytes()) {
+        Err(Refusal::new(Reason::CardInText).with("field", "transaction"))
+    } else {
+        commit(&node, Step { writes: Vec::new(), leaves: vec![node.leaf(What::Reported { outcome: envelope })] }).await
+    }
+}

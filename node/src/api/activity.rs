@@ -1,0 +1,172 @@
+//! Calls of clients that search, export and report, and say what became of a signature.
+
+use super::serve::{Effort, serve, span};
+use super::{client, refused, requests, same_tenant};
+use crate::activity::{self, Indexed};
+use crate::node::{Node, now};
+use crate::request::auditors::is_auditor;
+use crate::wire::reply::status;
+use std::sync::Arc;
+use tally_activity::{Entry, Filter, Language, Payment, Period, Scope};
+use tally_domain::roster::RosterClient;
+use tally_domain::{Reason, Refusal, RequestId, Tenant, UnixMillis};
+use tally_proto::v1;
+use tally_proto::v1::activity_service_server::{ActivityService, ActivityServiceServer};
+use tonic::{Request, Response, Status};
+
+/// Payments of a request in a list; an export has all.
+const PAYMENTS_LISTED: u32 = 10;
+
+/// One node's service.
+pub struct Activities(Arc<Node>);
+
+/// `ActivityService`.
+pub fn service(node: Arc<Node>, limit: usize) -> ActivityServiceServer<Activities> {
+    ActivityServiceServer::new(Activities(node)).max_decoding_message_size(limit)
+}
+
+#[tonic::async_trait]
+impl ActivityService for Activities {
+    async fn search_requests(
+        &self,
+        request: Request<v1::SearchRequestsRequest>,
+    ) -> Result<Response<v1::SearchRequestsResponse>, Status> {
+        let (client, wanted) = (client(&self.0, &request)?, request.into_inner());
+        same_tenant(&client, &tenant(&wanted.tenant)?)?;
+        let v1::SearchRequestsRequest { tenant, filter, page_size, page_token } = wanted;
+        let page = v1::ListRequestsRequest { tenant, page_size, page_token };
+        let found = match filter_in(filter) {
+            none if none == Filter::default() => listed(&self.0, &client, &page).await,
+            filter => found(&self.0, &client, filter, page).await,
+        };
+        found.map(Response::new).map_err(|r| status(&r))
+    }
+
+    async fn export_requests(
+        &self,
+        request: Request<v1::ExportRequestsRequest>,
+    ) -> Result<Response<v1::ExportRequestsResponse>, Status> {
+        let (client, wanted) = (client(&self.0, &request)?, request.into_inner());
+        let (scope, filter, language) =
+            (scope(&client, &wanted.tenant)?, filter_in(wanted.filter), language(&wanted.language)?);
+        let part = activity::ask(&self.0, move |index, behind| {
+            (behind == 0).then(|| index.csv(&scope, &filter, &wanted.page_token, language)).transpose()
+        });
+        let Indexed { found, behind } = part.await.map_err(|r| status(&r))?;
+        let (csv, next_page_token) = found.unwrap_or_default();
+        Ok(Response::new(v1::ExportRequestsResponse { csv: csv.into(), next_page_token, behind_leaves: behind }))
+    }
+
+    async fn get_report(
+        &self,
+        request: Request<v1::GetReportRequest>,
+    ) -> Result<Response<v1::GetReportResponse>, Status> {
+        let (client, wanted) = (client(&self.0, &request)?, request.into_inner());
+        let until = Some(UnixMillis(wanted.until_ms)).filter(|until| until.0 > 0).unwrap_or_else(now);
+        let period = Period { since: UnixMillis(wanted.since_ms), until };
+        let report = activity::report(&self.0, scope(&client, &wanted.tenant)?, period, language(&wanted.language)?);
+        let Indexed { found, behind } = report.await.map_err(|r| status(&r))?;
+        let table = |table: tally_activity::Table| v1::ReportTable {
+            id: table.id.into(),
+            title: table.title,
+            columns: table.columns,
+            rows: table.rows.into_iter().map(|cells| v1::ReportRow { cells }).collect(),
+            remark: table.remark,
+        };
+        let (html, title, tables) =
+            found.map(|report| (report.html(), report.title, report.tables)).unwrap_or_default();
+        let tables = tables.into_iter().map(table).collect();
+        Ok(Response::new(v1::GetReportResponse { title, tables, html, behind_leaves: behind }))
+    }
+
+    async fn report_outcome(
+        &self,
+        request: Request<v1::ReportOutcomeRequest>,
+    ) -> Result<Response<v1::ReportOutcomeResponse>, Status> {
+        let work = |call, _| async { activity::note_outcome(call).await.map(|()| v1::ReportOutcomeResponse {}) };
+        serve(&self.0, request, span!("outcome"), Effort::ToTheEnd, work).await
+    }
+}
+
+/// A page of the store's requests. It is given without details if the index fails: a list must work on a full disk.
+async fn listed(
+    node: &Arc<Node>,
+    client: &RosterClient,
+    page: &v1::ListRequestsRequest,
+) -> Result<v1::SearchRequestsResponse, Refusal> {
+    let v1::ListRequestsResponse { requests, next_page_token } =
+        requests::page(node, &client.id, &client.tenant, page)?;
+    let (ids, tenant): (Vec<_>, _) =
+        (requests.iter().map(|one| RequestId::from_slice(&one.request_id)).collect(), client.tenant.clone());
+    let entries = activity::ask(node, move |index, _| {
+        let find = |id: Option<_>| id.map_or(Ok(None), |id| index.find(&Scope::All, &tenant, id, PAYMENTS_LISTED));
+        ids.into_iter().map(find).collect::<Result<Vec<_>, _>>()
+    });
+    let entries = entries.await.inspect_err(|refusal| tracing::warn!(%refusal, "requests are listed without details"));
+    let Indexed { found, behind } = entries.unwrap_or(Indexed { found: Vec::new(), behind: 0 });
+    let mut details = found.into_iter().map(|entry| entry.map(details));
+    let requests = requests
+        .into_iter()
+        .map(|request| v1::FoundRequest { request: Some(request), details: details.next().flatten() });
+    Ok(v1::SearchRequestsResponse { requests: requests.collect(), next_page_token, behind_leaves: behind })
+}
+
+async fn found(
+    node: &Arc<Node>,
+    client: &RosterClient,
+    filter: Filter,
+    page: v1::ListRequestsRequest,
+) -> Result<v1::SearchRequestsResponse, Refusal> {
+    let (scope, size) = (Scope::Tenant(client.tenant.clone()), requests::page_size(&page));
+    let search =
+        activity::ask(node, move |index, _| index.search(&scope, &filter, &page.page_token, size, PAYMENTS_LISTED));
+    let Indexed { found, behind } = search.await?;
+    let mut answer = v1::SearchRequestsResponse { behind_leaves: behind, ..Default::default() };
+    let (mut bytes, is_full) = (0, u32::try_from(found.len()) == Ok(size));
+    for entry in found {
+        let row =
+            RequestId::from_hex(&entry.id).map(|id| node.store.request(&client.tenant, &id)).transpose()?.flatten();
+        answer.next_page_token = entry.token();
+        if let Some(request) = row.map(|row| requests::listed(node, &client.id, row)).transpose()?.flatten() {
+            bytes += prost::Message::encoded_len(&request);
+            answer.requests.push(v1::FoundRequest { request: Some(request), details: Some(details(entry)) });
+        }
+        if bytes > requests::PAGE_MAX_BYTES {
+            return Ok(answer);
+        }
+    }
+    if !is_full {
+        answer.next_page_token.clear();
+    }
+    Ok(answer)
+}
+
+fn details(entry: Entry) -> v1::RequestDetails {
+    let Entry { state, rule, reason, note, transaction, payment_count, payments, .. } = entry;
+    let payment = |Payment { asset, amount, address, payee }| v1::RequestPayment { asset, amount, address, payee };
+    let (payment_count, payments) = (payment_count.cast_unsigned(), payments.into_iter().map(payment).collect());
+    v1::RequestDetails { state, rule, reason, note, transaction, payment_count, payments }
+}
+
+fn filter_in(filter: Option<v1::RequestFilter>) -> Filter {
+    let v1::RequestFilter { since_ms, until_ms, state, key, payee, note, text, least, most } =
+        filter.unwrap_or_default();
+    let [since, until] = [since_ms, until_ms].map(|time| Some(time).filter(|time| *time > 0));
+    Filter { since, until, state, key, payee, note, text, least, most }
+}
+
+fn tenant(name: &str) -> Result<Tenant, Status> {
+    Tenant::parse(name).map_err(|_| status(&Refusal::malformed("tenant")))
+}
+
+fn scope(client: &RosterClient, name: &str) -> Result<Scope, Status> {
+    match name {
+        "*" if is_auditor(client) => Ok(Scope::All),
+        "*" => Err(refused(Reason::Acl)),
+        name => same_tenant(client, &tenant(name)?).map(|()| Scope::Tenant(client.tenant.clone())),
+    }
+}
+
+fn language(word: &str) -> Result<Language, Status> {
+    Language::parse(word).ok_or_else(|| status(&Refusal::malformed("language")))
+}

@@ -1,0 +1,258 @@
+//! Drafts of the next bundle: edited, tried, and signed by admins. One that has a signature is kept as the file that
+//! `tally policy sign` writes, so page and terminal can take turns.
+
+use super::answer::{Answer, Bytes, Fault, aside, text};
+use super::rules::{Texts, texts};
+use super::sessions::Visitor;
+use super::touch::Touch;
+use crate::bundle::{self, BUNDLE_MAX_BYTES, editions, propose};
+use crate::log::replay::replay_with;
+use crate::node::{Node, now};
+use prost::Message as _;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::path::PathBuf;
+use std::sync::Arc;
+use tally_domain::dsse::Signature;
+use tally_domain::passkey::PasskeySignature;
+use tally_domain::{Digest, Reason, Refusal, RequestId, Tenant};
+use tally_policy::{
+    Bundle, Case, Direction, Edit, Files, Screen, SignedBundle, Trust, VALIDITY_MAX_MS, Validity, changes,
+    tightens_only,
+};
+use tokio::sync::Mutex;
+
+/// Where signed drafts are, in the data directory, and how many: they go when their predecessor does.
+const FOLDER: &str = "drafts";
+const DRAFTS_MAX: usize = 32;
+
+/// A draft is valid from so long ago, for nodes whose clocks are behind.
+const EARLY_MS: u64 = 5 * 60 * 1_000;
+
+/// How far back a replay goes, and how many of its changes are shown.
+const REPLAYED_MS: u64 = 30 * 24 * 60 * 60 * 1_000;
+const CHANGES_SHOWN: usize = 200;
+
+/// One signature at a time, so that none is lost; and one replay, because each reads a month of the log.
+static SIGNING: Mutex<()> = Mutex::const_new(());
+static REPLAYING: Mutex<()> = Mutex::const_new(());
+
+/// Where a draft comes from.
+#[derive(Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Source {
+    /// From the page, with one more change by a form.
+    Files(Texts, Option<Edit>),
+    /// From this node's folder, by its digest.
+    Kept(String),
+    /// A file.
+    File(Bytes),
+}
+
+/// A draft as a file.
+#[derive(Deserialize)]
+pub struct Draft {
+    file: Bytes,
+}
+
+/// An admin's touch over a draft.
+#[derive(Deserialize)]
+pub struct Signing {
+    file: Bytes,
+    touch: Touch,
+}
+
+fn path(node: &Node, digest: Digest) -> PathBuf {
+    node.config.data_dir.join(FOLDER).join(format!("{digest}.bundle"))
+}
+
+/// The drafts that can still follow the active bundle. The others are removed.
+fn kept(node: &Node, active: &Bundle) -> Vec<SignedBundle> {
+    let files = std::fs::read_dir(node.config.data_dir.join(FOLDER)).into_iter().flatten().flatten();
+    let live = |file: std::fs::DirEntry| {
+        let signed = SignedBundle::from_bytes(&std::fs::read(file.path()).ok()?).ok()?;
+        let is_valid = signed.header().validity.is_some_and(|valid| now() < valid.not_after);
+        let is_live = is_valid && signed.header().version > active.version();
+        if !is_live && let Err(error) = std::fs::remove_file(file.path()) {
+            tracing::warn!(%error, "an old draft stays");
+        }
+        (is_live && signed.header().previous == Some(active.digest()) && file.path() == path(node, signed.digest()))
+            .then_some(signed)
+    };
+    files.filter_map(live).collect()
+}
+
+/// The drafts that wait for admins.
+pub fn listed(node: &Node, active: &Bundle) -> Vec<Value> {
+    let shown = |signed: &SignedBundle| {
+        let by = signed.signers(active.admins()).unwrap_or_default();
+        json!({ "digest": signed.digest().to_string(), "version": signed.header().version, "signed_by": by })
+    };
+    // Another node may have had the last signature.
+    let proposed = bundle::all(node).unwrap_or_default();
+    let is_draft = |signed: &&SignedBundle| proposed.iter().all(|known| known.row.bundle.digest != signed.digest());
+    kept(node, active).iter().filter(is_draft).map(shown).collect()
+}
+
+fn read(bytes: &[u8]) -> Result<SignedBundle, Fault> {
+    let signed = SignedBundle::from_bytes(bytes).map_err(|error| propose::refusal(&error))?;
+    if bytes.len() > BUNDLE_MAX_BYTES { Err(Reason::Oversized.into()) } else { Ok(signed) }
+}
+
+/// Loads a draft, and checks that it follows the active bundle.
+fn open(signed: &SignedBundle, active: &Bundle) -> Result<Bundle, Fault> {
+    if signed.header().previous != Some(active.digest()) {
+        return Err(Refusal::new(Reason::BundleChain)
+            .with("detail", "other rules have become active; begin the draft again")
+            .into());
+    }
+    Ok(signed.open(Trust::Reopened(signed.digest()), now()).map_err(|error| propose::refusal(&error))?)
+}
+
+/// Checks a draft, and says what it changes. Files that do not load come back with the fault, so that nothing is lost.
+pub async fn check(node: &Arc<Node>, visitor: Visitor, source: Source) -> Answer {
+    visitor.opens(Screen::Rules)?;
+    let node = node.clone();
+    aside(move || {
+        let active = &visitor.bundle;
+        let signed = match source {
+            Source::File(Bytes(bytes)) => read(&bytes)?,
+            Source::Kept(digest) => kept(&node, active)
+                .into_iter()
+                .find(|one| one.digest().to_string() == digest)
+                .ok_or(Reason::BundleNotFound)?,
+            Source::Files(before, edit) => {
+                let version =
+                    bundle::all(&node)?.iter().map(|known| known.row.bundle.version).fold(active.version(), u64::max)
+                        + 1;
+                let files: Files =
+                    before.iter().map(|(path, text)| (path.clone(), text.clone().into_bytes())).collect();
+                let files =
+                    edit.iter().chain([&Edit::Version { version }]).try_fold(files, |files, edit| edit.apply(files));
+                let not_before = now().minus(EARLY_MS);
+                let validity = Validity { not_before, not_after: not_before.plus(VALIDITY_MAX_MS) };
+                match files.map_err(Into::into).and_then(|files| SignedBundle::pack(&files, Some(active), validity)) {
+                    Ok(signed) => read(&signed.to_bytes())?,
+                    Err(problem) => return Ok(json!({ "files": before, "problem": problem.to_string() })),
+                }
+            }
+        };
+        described(&node, active, &signed)
+    })
+    .await
+}
+
+fn described(node: &Node, active: &Bundle, signed: &SignedBundle) -> Answer {
+    let (draft, header, files) = (open(signed, active)?, signed.header(), signed.files().map_err(Fault::range)?);
+    let all = changes(active, &draft);
+    let changes = all.iter().map(
+        |c| json!({ "looser": c.direction == Direction::Looser, "file": c.file, "item": c.item, "words": c.words }),
+    );
+    // A case names its own time, so it is run on the files alone, as by `tally policy test`: they never run out.
+    let before = SignedBundle::from_bytes(&bundle::bytes(node, &active.digest())?).map_err(|_| Reason::Tampered)?;
+    let before = before.files().map_err(Fault::range)?;
+    let (before, after) = (Bundle::load(&before).map_err(Fault::range)?, Bundle::load(&files).map_err(Fault::range)?);
+    let cases = Case::load_all(&after, &files).map_err(Fault::range)?;
+    let changed = cases
+        .iter()
+        .map(|case| (case.run(&before), case.run(&after)))
+        .filter(|(was, is)| was.found != is.found || is.wrong.is_some());
+    let changed =
+        changed.map(|(was, is)| json!({ "name": is.name, "was": was.found, "is": is.found, "expected": is.wrong }));
+    let too_old = editions::check(node, active, &draft, &bundle::consents::gone(node, active.roster())).err();
+    let checked = json!({
+        "file": text(&signed.to_bytes()), "version": header.version, "previous": active.digest().to_string(),
+        "not_before": header.validity.map(|valid| valid.not_before.0), "not_after": header.validity.map(|valid| valid.not_after.0),
+        "delay": header.loosening_delay_ms, "wait": (!tightens_only(&all)).then_some(active.header().loosening_delay_ms),
+        "changes": changes.collect::<Vec<_>>(), "cases": cases.len(), "changed_cases": changed.collect::<Vec<_>>(),
+        "doubts": draft.doubts().iter().map(ToString::to_string).collect::<Vec<_>>(),
+        "too_old": too_old.map(|refusal| Fault::from(refusal).shown().1),
+        "signed_by": signed.signers(active.admins()).map_err(|error| propose::refusal(&error))?,
+    });
+    Ok(json!({ "files": texts(signed)?, "checked": checked }))
+}
+
+/// Decides the last 30 days' requests under a draft. Of the changed ones it lists those that the person may see.
+pub async fn replay(node: &Arc<Node>, visitor: Visitor, Draft { file }: Draft) -> Answer {
+    visitor.opens(Screen::Rules)?;
+    let (only, node) = (REPLAYING.try_lock().map_err(|_| Reason::Overloaded)?, node.clone());
+    aside(move || {
+        let (_only, draft, mut shown) = (only, bundle::judge::draft(&node, &file.0)?, Vec::new());
+        let counts = replay_with(&node, &draft, now().minus(REPLAYED_MS), |change| {
+            let name = Tenant::parse(&change.tenant).ok().zip(RequestId::from_slice(&change.request_id));
+            let row = name.map(|(tenant, id)| node.store.request(&tenant, &id)).transpose()?.flatten();
+            if shown.len() < CHANGES_SHOWN && row.is_some_and(|row| visitor.sight.views(&row.claim.tenant, &row.claim.key)) {
+                shown.push(json!({ "time": change.time_ms, "summary": change.summary, "was": change.was, "is": change.now }));
+            }
+            Ok(true)
+        })?;
+        let changed = counts.tightened + counts.loosened + counts.otherwise;
+        Ok(json!({ "requests": counts.requests, "changed": changed, "tightened": counts.tightened, "loosened": counts.loosened, "shown": shown }))
+    })
+    .await
+}
+
+/// Adds an admin's signature and keeps the draft; proposes it once enough admins have signed.
+pub async fn sign(node: &Arc<Node>, visitor: Visitor, Signing { file, touch }: Signing) -> Answer {
+    node.check_not_fenced()?;
+    let (_one, of) = (SIGNING.lock().await, node.clone());
+    let (signed, mut answer, is_enough) = aside(move || {
+        let (active, mut signed) = (&visitor.bundle, read(&file.0)?);
+        let others = kept(&of, active);
+        for signature in others
+            .iter()
+            .filter(|other| other.digest() == signed.digest())
+            .flat_map(SignedBundle::signatures)
+            .collect::<Vec<_>>()
+        {
+            // Of two signatures of one passkey the longer has more pages.
+            if !signed
+                .signatures()
+                .iter()
+                .any(|own| own.key_id == signature.key_id && own.signature.len() >= signature.signature.len())
+            {
+                signed.attach(signature.clone());
+            }
+        }
+        add(&mut signed, &visitor, &touch)?;
+        let answer = described(&of, active, &signed)?;
+        if others.len() >= DRAFTS_MAX && !path(&of, signed.digest()).exists() {
+            return Err(Reason::Overloaded.into());
+        }
+        keep(&of, &signed).map_err(|error| Refusal::new(Reason::Storage).with("detail", error.to_string()))?;
+        let signers = signed.signers(active.admins()).map_or(0, |names| names.len());
+        Ok((signed, answer, active.admins().needed().is_some_and(|needed| signers >= needed)))
+    })
+    .await?;
+    if is_enough && let Value::Object(members) = &mut answer {
+        let proposed = propose::propose(node, &signed.to_bytes()).await?;
+        members.insert("proposed".into(), json!(proposed.proposal.map(|proposal| proposal.state)));
+        if let Err(error) = std::fs::remove_file(path(node, signed.digest())) {
+            tracing::warn!(%error, "a proposed draft stays");
+        }
+    }
+    Ok(answer)
+}
+
+/// Adds a touch to what the same passkey has signed at other pages.
+fn add(signed: &mut SignedBundle, visitor: &Visitor, touch: &Touch) -> Result<(), Fault> {
+    let enrolled = Some(touch.own_passkey(visitor)?).filter(|enrolled| enrolled.admin).ok_or(Fault::UnknownPasskey)?;
+    let (key_id, digest) = (enrolled.passkey.to_string(), signed.digest());
+    let before = signed.signatures().iter().find(|own| own.key_id == key_id);
+    let before = before.and_then(|own| PasskeySignature::decode(own.signature.as_slice()).ok()).unwrap_or_default();
+    let mut by_page = std::collections::BTreeMap::new();
+    for assertion in before.assertions.into_iter().chain(touch.assertions(enrolled)) {
+        by_page.insert(enrolled.passkey.check(digest.as_bytes(), &assertion).map_err(Fault::Passkey)?, assertion);
+    }
+    let assertions = by_page.into_values().take(enrolled.passkey.party.pages_needed).collect();
+    signed.attach(Signature { key_id, signature: PasskeySignature { assertions, list: Vec::new() }.encode_to_vec() });
+    Ok(())
+}
+
+fn keep(node: &Node, signed: &SignedBundle) -> std::io::Result<()> {
+    let (folder, path) = (node.config.data_dir.join(FOLDER), path(node, signed.digest()));
+    std::fs::create_dir_all(&folder)?;
+    std::fs::write(folder.join("new"), signed.to_bytes())?;
+    std::fs::File::open(folder.join("new"))?.sync_all()?;
+    std::fs::rename(folder.join("new"), path)
+}

@@ -1,0 +1,156 @@
+//! HTTP around the console: who may call, how much, and what browsers are told to forbid.
+
+use super::answer::{Answer, Fault, read};
+use super::files::file;
+use super::sessions::{self, SESSION_MS};
+use super::{Console, call, touch};
+use crate::net::deadline;
+use crate::node::{Node, now};
+use http_body_util::{BodyExt as _, Full, Limited};
+use hyper::body::{Bytes, Incoming};
+use hyper::header::{self, HeaderValue};
+use hyper::http::request::Parts;
+use hyper::{Method, Request, Response, StatusCode};
+use std::sync::Arc;
+use std::time::Duration;
+use tally_domain::Reason;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, timeout};
+
+/// Largest body of anybody, and of a person who is logged in: the largest bundle twice over, for its escapes.
+const STRANGER_MAX_BYTES: usize = 16 * 1024;
+const BODY_MAX_BYTES: usize = 4 * 1024 * 1024;
+
+/// Longest wait for a body: a bundle from a phone.
+const BODY_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Calls of persons at once. A page makes one or two.
+static CALLS: Semaphore = Semaphore::const_new(16);
+
+/// On every answer. No script or style but the page's files, no text that becomes HTML, no frame around it.
+const GUARDS: [(&str, &str); 6] = [
+    (
+        "content-security-policy",
+        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; \
+         form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'",
+    ),
+    ("cache-control", "no-store"),
+    ("x-content-type-options", "nosniff"),
+    ("referrer-policy", "same-origin"),
+    ("cross-origin-opener-policy", "same-origin"),
+    ("cross-origin-resource-policy", "same-origin"),
+];
+
+/// This page as browsers know it.
+pub struct Place {
+    /// Its origin.
+    pub origin: String,
+    /// The domain that passkeys are for.
+    pub rp_id: String,
+}
+
+type Reply = Response<Full<Bytes>>;
+
+/// Answers one request.
+pub async fn answer(console: Arc<Console>, request: Request<Incoming>) -> Reply {
+    let (head, body) = request.into_parts();
+    let place = match place(&console.node, field(&head, "host")) {
+        Ok(place) => place,
+        Err(advice) => return plain(StatusCode::MISDIRECTED_REQUEST, advice),
+    };
+    let Some(name) = head.uri.path().strip_prefix("/api/") else {
+        let found = file(head.uri.path()).filter(|_| matches!(head.method, Method::GET | Method::HEAD));
+        return found.map_or_else(
+            || plain(StatusCode::NOT_FOUND, "there is no such page".into()),
+            |(kind, content)| reply(StatusCode::OK, kind, content),
+        );
+    };
+    // The nodes of one domain are one site, so a cookie's `SameSite` does not keep their pages apart.
+    let is_own = field(&head, "sec-fetch-site") == "same-origin" && field(&head, "origin") == place.origin;
+    if head.method != Method::POST || !is_own || field(&head, "content-type") != "application/json" {
+        return plain(StatusCode::FORBIDDEN, "only this node's own page calls here; programs use gRPC".into());
+    }
+    let (is_secure, node) = (place.origin.starts_with("https:"), console.node.clone());
+    // Browsers do not keep the cookies of one host's ports apart, and not all take `Secure` from localhost.
+    let cookie = format!("{}tally-{}=", if is_secure { "__Host-" } else { "" }, node.name());
+    let token = field(&head, "cookie").split(';').find_map(|part| part.trim().strip_prefix(&cookie));
+    // What the page asks by itself does not keep a session alive.
+    let is_active = field(&head, "tally-idle").is_empty();
+    let visitor = token.and_then(|token| console.sessions.visitor(token, node.bundle(), now(), is_active));
+    let most = if visitor.is_some() { BODY_MAX_BYTES } else { STRANGER_MAX_BYTES };
+    let Ok(Ok(body)) = timeout(BODY_TIMEOUT, Limited::new(body, most).collect()).await else {
+        return json(Err(if visitor.is_some() { Reason::Oversized.into() } else { Fault::LoggedOut }));
+    };
+    let (body, name) = (body.to_bytes(), name.to_owned());
+    match (name.as_str(), visitor) {
+        ("hello", visitor) => json(Ok(sessions::hello(&console, &place, visitor.as_ref()))),
+        ("enrol", _) => json(read(&body).and_then(|new| touch::enrol(&place, new))),
+        ("trial", _) => json(read(&body).and_then(|asked| touch::trial(&node, &place, &asked))),
+        ("login", _) => {
+            match read(&body).and_then(|login| console.sessions.begin(&node.bundle(), node.name(), login, now())) {
+                Ok(token) => {
+                    let secure = if is_secure { "; Secure" } else { "" };
+                    let set = format!(
+                        "{cookie}{}; Path=/; HttpOnly; SameSite=Strict; Max-Age={}{secure}",
+                        token.as_str(),
+                        SESSION_MS / 1_000
+                    );
+                    let mut reply = json(Ok(serde_json::json!({})));
+                    reply.headers_mut().extend(HeaderValue::from_str(&set).map(|set| (header::SET_COOKIE, set)));
+                    reply
+                }
+                Err(fault) => json(Err(fault)),
+            }
+        }
+        (_, None) => json(Err(Fault::LoggedOut)),
+        (_, Some(visitor)) => {
+            let Ok(slot) = CALLS.try_acquire() else { return json(Err(Reason::Overloaded.into())) };
+            // In a task of its own: a browser that hangs up does not stop it halfway.
+            let work = async move { call(&console, visitor, &name, &body).await };
+            let work = tokio::spawn(deadline::run_until(Instant::now() + deadline::CALL_MAX, Arc::new(slot), work));
+            json(work.await.unwrap_or_else(|_| Err(Reason::Bug.into())))
+        }
+    }
+}
+
+/// The page that a `Host` names, or what to tell the visitor. Another name is never served: a site could have made its
+/// own name mean this machine.
+fn place(node: &Node, host: &str) -> Result<Place, String> {
+    let bundle = node.bundle();
+    if let Some(party) = bundle.console().map(|console| &console.party)
+        && let Some(origin) = party.pages.get(node.name())
+    {
+        let is_it = origin.split_once("://").is_some_and(|(_, own)| own == host);
+        let place = is_it.then(|| Place { origin: origin.clone(), rp_id: party.id.clone() });
+        return place.ok_or_else(|| format!("the console of {} is at {origin}", node.name()));
+    }
+    let name = host.split(':').next().unwrap_or_default();
+    let is_within = |parent: &str| name.strip_suffix(parent).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'));
+    let rp_id = node.config.console.as_ref().and_then(|console| console.rp_id.clone()).filter(|id| is_within(id));
+    let origin = format!("{}://{host}", if is_within("localhost") { "http" } else { "https" });
+    rp_id.map(|rp_id| Place { origin, rp_id }).ok_or_else(|| {
+        format!("console.toml of the active bundle has no page of {}; until it has, `rp_id` under [console] lets persons make passkeys", node.name())
+    })
+}
+
+fn field<'a>(head: &'a Parts, name: &str) -> &'a str {
+    head.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
+}
+
+fn json(answer: Answer) -> Reply {
+    let (status, body) = answer.map_or_else(|fault| fault.shown(), |value| (StatusCode::OK, value));
+    reply(status, "application/json", body.to_string())
+}
+
+fn plain(status: StatusCode, text: String) -> Reply {
+    reply(status, "text/plain; charset=utf-8", text)
+}
+
+fn reply(status: StatusCode, kind: &'static str, body: impl Into<Bytes>) -> Reply {
+    let mut reply = Response::new(Full::new(body.into()));
+    *reply.status_mut() = status;
+    for (name, value) in GUARDS.into_iter().chain([("content-type", kind)]) {
+        reply.headers_mut().insert(name, HeaderValue::from_static(value));
+    }
+    reply
+}

@@ -1,0 +1,56 @@
+//! Searches, CSV and reports, of what a person may see.
+
+use super::answer::Answer;
+use super::sessions::Visitor;
+use crate::activity::{self, Indexed};
+use crate::node::Node;
+use serde::Deserialize;
+use serde_json::json;
+use std::sync::Arc;
+use tally_activity::{Entry, Filter, Language, Period, Scope};
+use tally_domain::UnixMillis;
+
+/// Requests on a page, and the payments that each shows.
+const PAGE: u32 = 50;
+const PAYMENTS_LISTED: u32 = 1;
+
+/// A search, or a part of its CSV.
+#[derive(Deserialize)]
+pub struct Search {
+    filter: Filter,
+    /// `next` of the answer before; empty at first.
+    after: String,
+    language: Language,
+}
+
+/// A report.
+#[derive(Deserialize)]
+pub struct Wanted {
+    since: u64,
+    until: u64,
+    language: Language,
+}
+
+pub async fn search(node: &Arc<Node>, visitor: Visitor, Search { filter, after, .. }: Search) -> Answer {
+    let search = activity::ask(node, move |index, _| {
+        index.search(&Scope::Person(visitor.sight), &filter, &after, PAGE, PAYMENTS_LISTED)
+    });
+    let Indexed { found, behind } = search.await?;
+    let next = found.last().filter(|_| u32::try_from(found.len()) == Ok(PAGE)).map(Entry::token).unwrap_or_default();
+    Ok(json!({ "entries": found, "next": next, "behind": behind }))
+}
+
+pub async fn csv(node: &Arc<Node>, visitor: Visitor, Search { filter, after, language }: Search) -> Answer {
+    let part = activity::ask(node, move |index, behind| {
+        (behind == 0).then(|| index.csv(&Scope::Person(visitor.sight), &filter, &after, language)).transpose()
+    });
+    let Indexed { found, behind } = part.await?;
+    let (csv, next) = found.unwrap_or_default();
+    Ok(json!({ "csv": csv, "next": next, "behind": behind }))
+}
+
+pub async fn report(node: &Arc<Node>, visitor: Visitor, Wanted { since, until, language }: Wanted) -> Answer {
+    let period = Period { since: UnixMillis(since), until: UnixMillis(until) };
+    let Indexed { found, behind } = activity::report(node, Scope::Person(visitor.sight), period, language).await?;
+    Ok(json!({ "html": found.as_ref().map(|report| report.html()), "report": found, "behind": behind }))
+}

@@ -1,0 +1,115 @@
+//! How the nodes are, as this one sees them; and the two ways to stop something, a freeze and a veto.
+
+use super::answer::Answer;
+use super::rules::proposals;
+use super::sessions::Visitor;
+use super::touch::Signed;
+use crate::life::Call;
+use crate::node::Node;
+use crate::request::tenants::owner;
+use crate::{api, backup, bundle, freeze};
+use serde_json::{Value, json};
+use std::sync::Arc;
+use tally_domain::intent::PAYLOAD_TYPE;
+use tally_domain::{Action, Intent, KeyName, Refusal, Tenant};
+use tally_policy::Screen;
+use tally_proto::v1;
+
+const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
+
+/// How far ahead ends are shown.
+const MONTH_MS: u64 = 31 * DAY_MS;
+
+/// A drill is due a year after the last one that passed.
+const DRILL_MS: u64 = 365 * DAY_MS;
+
+pub async fn status(node: &Arc<Node>, visitor: &Visitor) -> Answer {
+    visitor.opens(Screen::Nodes)?;
+    let (status, backups) = (api::whole_status(node).await?, backup::status::of(node, |_| true));
+    let operates = |tenant: &Tenant| {
+        visitor
+            .sight
+            .clients
+            .iter()
+            .filter_map(|id| visitor.bundle.roster().client(id))
+            .any(|client| client.tenant == *tenant)
+    };
+    // The tenant of a key whose name the person may know.
+    let known = |name: &str| {
+        let key = KeyName::parse(name).ok()?;
+        owner(node, &key).filter(|tenant| operates(tenant) || visitor.sight.views(tenant, &key))
+    };
+    let keys = status
+        .key_uses
+        .iter()
+        .filter(|key| key.state == "active")
+        .filter_map(|key| Some(json!({ "name": key.name, "tenant": known(&key.name)? })));
+    let freezes = status.freezes.iter().filter(|freeze| freeze.key.is_empty() || known(&freeze.key).is_some());
+    let freezes = freezes.map(
+        |freeze| json!({ "key": freeze.key, "at": freeze.time_ms, "by": freeze.name.as_ref().map(|name| &name.node) }),
+    );
+    let own = json!({ "name": status.node, "role": status.role, "state": own_state(&status) });
+    let peers =
+        status.peers.iter().map(|peer| json!({ "name": peer.node, "role": peer.role, "state": state(peer, &status) }));
+    let is_shown = |end: &&v1::CertificateEnd| {
+        end.whose != "client" || visitor.sight.clients.iter().any(|id| id.as_str() == end.name)
+    };
+    let certificates = status
+        .certificates
+        .iter()
+        .filter(is_shown)
+        .map(|end| (end.not_after_ms, end.whose.as_str(), end.name.as_str()));
+    let drill = (backups.drill_passed_ms > 0).then_some((backups.drill_passed_ms + DRILL_MS, "drill", ""));
+    let mut ends: Vec<_> = certificates.chain([(status.bundle_not_after_ms, "bundle", "")]).chain(drill).collect();
+    ends.retain(|(at, ..)| (1..status.time_ms + MONTH_MS).contains(at));
+    ends.sort_unstable();
+    let lacks_share = |signer: &v1::KeySigner| !["", "opens"].contains(&signer.share.as_str());
+    let troubles = [
+        ("banned", !status.bans.is_empty()),
+        ("share", status.key_signers.iter().flat_map(|keys| &keys.signers).any(lacks_share)),
+        ("backup", backups.missing_count > 0 || !backups.faults.is_empty() || backups.drill == "failed"),
+        ("sink", status.sinks.iter().any(|sink| sink.failing_since_ms > 0)),
+        ("expired", ends.iter().any(|(at, what, _)| *at < status.time_ms && *what != "drill")),
+    ];
+    Ok(json!({
+        "nodes": std::iter::once(own).chain(peers).collect::<Vec<_>>(), "keys": keys.collect::<Vec<_>>(),
+        "freezes": freezes.collect::<Vec<_>>(),
+        "troubles": troubles.iter().filter(|(_, holds)| *holds).map(|(what, _)| what).collect::<Vec<_>>(),
+        "ends": ends.iter().map(|(at, what, name)| json!({ "at": at, "what": what, "name": name })).collect::<Vec<_>>(),
+        // Whoever may veto must see what.
+        "proposals": if visitor.sight.clients.is_empty() { Vec::<Value>::new() } else { proposals(node)? },
+    }))
+}
+
+fn own_state(status: &v1::GetStatusResponse) -> &'static str {
+    match status {
+        _ if status.recovering => "fenced",
+        _ if status.learning.is_some() => "learning",
+        _ if !status.hsm.as_ref().is_some_and(|hsm| hsm.ok) => "token",
+        _ => "well",
+    }
+}
+
+fn state(peer: &v1::Peer, own: &v1::GetStatusResponse) -> &'static str {
+    match peer {
+        _ if !peer.reachable => "away",
+        _ if peer.fenced => "fenced",
+        _ if peer.learning => "learning",
+        _ if peer.bundle_digest != own.bundle_digest => "behind",
+        _ => "well",
+    }
+}
+
+/// Freezes or vetoes, in the name of a client that the person operates, and as that client's rules permit.
+pub async fn stop(node: &Arc<Node>, visitor: &Visitor, signed: Signed) -> Answer {
+    let envelope = signed.envelope(visitor, PAYLOAD_TYPE)?;
+    let Intent { client, action, .. } = Intent::read_unverified(&envelope).map_err(Refusal::from)?;
+    let call = Call { node: node.clone(), client, envelope };
+    let told = match action {
+        Action::VetoPolicy => {
+            bundle::gossip::retry_on_new_bundle(node, || bundle::veto::veto(call.clone())).await?.told
+        }
+        _ => bundle::gossip::retry_on_new_bundle(node, || freeze::freeze(call.clone())).await?.told,
+    };
+    Ok(json!({ "not_told": told.map(|told| told.waiting).unwrap_or_default() }))
+}

@@ -1,0 +1,41 @@
+//! The console in a real browser (`console/test`), and its compiled page.
+
+use crate::harness::{released, stock};
+use std::path::Path;
+use std::process::Command;
+
+/// Most bytes of all the page's files together, compressed.
+const PAGE_MAX_BYTES: usize = 100_000;
+
+fn passes(command: &mut Command) -> Vec<u8> {
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{command:?}: {}", stock::said(&output));
+    output.stdout
+}
+
+#[test]
+fn the_page_is_what_its_source_compiles_to_and_is_small() {
+    let (tools, page) = (stock::console(), Path::new(env!("CARGO_MANIFEST_DIR")).join("../console/page"));
+    passes(Command::new("npm").args(["run", "--silent", "lint"]).current_dir(&tools));
+    let mut bytes = 0;
+    for file in std::fs::read_dir(page).unwrap().map(|entry| entry.unwrap().path()) {
+        bytes += passes(Command::new("gzip").arg("--stdout").arg(&file)).len();
+        if file.extension().is_some_and(|ending| ending == "js") {
+            let compiled = std::fs::read(tools.join("page").join(file.file_name().unwrap())).unwrap();
+            assert!(
+                compiled == std::fs::read(&file).unwrap(),
+                "{} is old; in console/: npm ci && npm run build",
+                file.display()
+            );
+        }
+    }
+    assert!(bytes <= PAGE_MAX_BYTES, "{bytes}");
+}
+
+#[test]
+fn persons_enrol_approve_look_up_and_change_rules_in_chromium() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut node = Command::new("node");
+    node.arg(stock::console().join("test/tour.mjs")).arg(released::todays("tally")).arg(folder.path());
+    passes(&mut node);
+}

@@ -1,0 +1,242 @@
+//! `console.toml`: the nodes' pages, the persons' passkeys, and who sees what there (docs/console.md).
+
+mod views;
+
+pub use views::{Screen, Sight, View};
+
+use super::doubts::Doubts;
+use super::groups::Groups;
+use super::reading::{self, Source};
+use super::{Admins, Bundle, CONSOLE};
+use crate::error::{BundleError, Problem};
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use tally_domain::passkey::{CredentialKey, PAGES_NEEDED_MAX, Passkey, RelyingParty, words};
+use tally_domain::roster::Roster;
+use tally_domain::{Edition, NodeName, PersonName};
+use toml::Spanned;
+
+/// Most passkeys of a person: a phone, a laptop, a key in the safe, and their successors.
+const PASSKEYS_MAX: usize = 8;
+
+/// Longest id of a credential (WebAuthn level 3, section 7.1), and longest label.
+const ID_MAX_BYTES: usize = 1_023;
+const LABEL_MAX_CHARS: usize = 64;
+
+const PAGE_FORM: &str = "https://, a name in lower case at or below `rp_id`, a port unless it is 443, and no `/` at the \
+                         end; http:// is for localhost only";
+const ENROLLED_FORM: &str = "as the console's page for new passkeys has written it";
+
+/// What `console.toml` says.
+#[derive(Debug, Clone)]
+pub struct Console {
+    /// The cluster as browsers know it, with the pages of the nodes that the roster has.
+    pub party: Arc<RelyingParty>,
+    /// In the order of the file.
+    pub passkeys: Vec<Enrolled>,
+    /// In the order of the file.
+    pub views: Vec<View>,
+    /// All pages of the file. A change of nodes changes nothing else, so a page may outlast its node.
+    pub(crate) stated_pages: BTreeMap<NodeName, String>,
+}
+
+/// A passkey and its holder.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Enrolled {
+    /// A person of `groups.toml`.
+    pub person: PersonName,
+    /// Whether it also signs bundles, as the admin of that name.
+    pub admin: bool,
+    /// Which device it is, for people.
+    pub label: String,
+    /// The passkey.
+    pub passkey: Passkey,
+}
+
+#[derive(serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ConsoleToml {
+    rp_id: Spanned<String>,
+    pages_needed: Option<Spanned<usize>>,
+    pages: BTreeMap<Spanned<String>, Spanned<String>>,
+    #[serde(default)]
+    passkey: Vec<PasskeyToml>,
+    #[serde(default)]
+    view: Vec<views::ViewToml>,
+}
+
+#[derive(serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+struct PasskeyToml {
+    person: Spanned<String>,
+    #[serde(default)]
+    admin: bool,
+    label: Spanned<String>,
+    synced: Spanned<bool>,
+    id: Spanned<String>,
+    key: Spanned<String>,
+}
+
+/// Those whom passkeys speak for.
+pub(super) struct Holders<'a> {
+    pub(super) roster: &'a mut Roster,
+    pub(super) groups: &'a mut Groups,
+    pub(super) admins: &'a mut Admins,
+    /// The public keys of the roster.
+    pub(super) taken: BTreeSet<String>,
+}
+
+impl Console {
+    /// Reads the file, and gives persons, admins and the clients that they operate their passkeys.
+    pub(super) fn load(text: &str, mut holders: Holders<'_>, doubts: &Doubts) -> Result<Self, BundleError> {
+        if doubts.edition() < Edition::Two {
+            return Err(BundleError::whole(CONSOLE, Problem::LaterEdition { what: "this file" }));
+        }
+        let (rows, source) = (reading::toml::<ConsoleToml>(CONSOLE, text)?, Source { file: CONSOLE, text });
+        let id = source.value(&rows.rp_id, "rp_id", "a domain in lower case, such as tally.example", domain)?;
+        let stated_pages = pages(&source, &rows, &id, holders.roster, doubts)?;
+        let pages_needed = rows.pages_needed.as_ref().map_or(1, |needed| *needed.get_ref());
+        if let Some(given) = &rows.pages_needed
+            && !(1..=PAGES_NEEDED_MAX.min(stated_pages.len())).contains(&pages_needed)
+        {
+            let want = "1 to 3, and no more than there are pages";
+            return Err(
+                source.error(given, Problem::Value { what: "pages_needed", given: pages_needed.to_string(), want })
+            );
+        }
+        let mut pages = stated_pages.clone();
+        pages.retain(|node, _| holders.roster.node(node).is_some());
+        let party = Arc::new(RelyingParty { id, pages, pages_needed });
+        let views = rows.view.iter().map(|row| View::load(&source, row, holders.groups)).collect::<Result<_, _>>()?;
+        holders.taken.extend(holders.groups.persons().flat_map(|(_, person)| &person.keys).map(ToString::to_string));
+        let passkeys = rows.passkey.iter().map(|row| holders.enrol(&source, row, &party)).collect::<Result<_, _>>()?;
+        Ok(Self { party, passkeys, views, stated_pages })
+    }
+}
+
+impl Holders<'_> {
+    fn enrol(
+        &mut self,
+        source: &Source<'_>,
+        row: &PasskeyToml,
+        party: &Arc<RelyingParty>,
+    ) -> Result<Enrolled, BundleError> {
+        let name = row.person.get_ref();
+        let unknown = |what, known| source.error(&row.person, Problem::UnknownName { what, name: name.clone(), known });
+        let person = PersonName::parse(name).ok().filter(|person| self.groups.person(person).is_some());
+        let person =
+            person.ok_or_else(|| unknown("person", "persons are those of groups.toml; one may have `keys = []`"))?;
+        let bytes = |text: &str| URL_SAFE_NO_PAD.decode(text).ok();
+        let id = |text: &str| bytes(text).filter(|id| (1..=ID_MAX_BYTES).contains(&id.len()));
+        let passkey = Passkey {
+            id: source.value(&row.id, "id of a passkey", ENROLLED_FORM, id)?,
+            key: source
+                .value(&row.key, "key of a passkey", ENROLLED_FORM, |text| CredentialKey::from_spki(&bytes(text)?))?,
+            synced: *row.synced.get_ref(),
+            party: party.clone(),
+        };
+        let label = source.value(&row.label, "label", "one line of at most 64 characters", label)?;
+        let key = passkey.key.as_file_key().map_or_else(|| passkey.to_string(), ToString::to_string);
+        for (what, at, value) in [("public key", &row.key, key), ("id of a passkey", &row.id, row.id.get_ref().clone())]
+        {
+            if !self.taken.insert(value.clone()) {
+                return Err(source.error(at, Problem::Duplicate { what, value }));
+            }
+        }
+        if let Some(group) = self.groups.device_bound_group_of(&person).filter(|_| passkey.synced) {
+            return Err(source.error(&row.synced, Problem::SyncedPasskey { person: name.clone(), group: group.into() }));
+        }
+        if row.admin && !self.admins.enrol(name, &passkey) {
+            return Err(unknown("admin", "admins are those of roster.toml; one may have `keys = []`"));
+        }
+        if self.groups.enrol(&person, &passkey) > PASSKEYS_MAX {
+            let problem = Problem::TooLarge { what: "the number of a person's passkeys", limit: PASSKEYS_MAX };
+            return Err(source.error(&row.person, problem));
+        }
+        let operates = |client: &_| self.groups.person(&person).is_some_and(|person| person.clients.contains(client));
+        let clients = self.roster.clients.iter_mut().filter(|client| operates(&client.id));
+        clients.for_each(|client| client.operators.push(passkey.clone()));
+        Ok(Enrolled { person, admin: row.admin, label, passkey })
+    }
+}
+
+fn pages(
+    source: &Source<'_>,
+    rows: &ConsoleToml,
+    rp_id: &str,
+    roster: &Roster,
+    doubts: &Doubts,
+) -> Result<BTreeMap<NodeName, String>, BundleError> {
+    let mut pages = BTreeMap::new();
+    for (name, given) in &rows.pages {
+        let node = source.value(name, "node name", reading::NAME_FORM, |name| NodeName::parse(name).ok())?;
+        if roster.node(&node).is_none() {
+            let known = "nodes are those of roster.toml, and no passkey counts at this page";
+            doubts.warn(source.error(name, Problem::UnknownName { what: "node", name: node.to_string(), known }));
+        }
+        let page = source.value(given, "page", PAGE_FORM, |page| is_origin(page, rp_id).then(|| page.to_owned()))?;
+        if pages.values().any(|other| *other == page) {
+            return Err(source.error(given, Problem::Duplicate { what: "page", value: page }));
+        }
+        pages.insert(node, page);
+    }
+    Ok(pages)
+}
+
+/// A domain as browsers write it. WebAuthn takes no IP address.
+fn domain(text: &str) -> Option<String> {
+    let is_label = |label: &str| {
+        let plain = label.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-');
+        plain && (1..=63).contains(&label.len())
+    };
+    let is_named = text.rsplit('.').next().is_some_and(|last| last.starts_with(|c: char| c.is_ascii_lowercase()));
+    (is_named && text.len() <= 253 && text.split('.').all(is_label)).then(|| text.to_owned())
+}
+
+/// Whether a text is an origin exactly as browsers write it (RFC 6454, section 6.2), and may use passkeys of `rp_id`.
+fn is_origin(text: &str, rp_id: &str) -> bool {
+    let Some((scheme, place)) = text.split_once("://") else { return false };
+    let (host, port) = place.split_once(':').map_or((place, None), |(host, port)| (host, Some(port)));
+    let is_within = |parent: &str| host.strip_suffix(parent).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'));
+    let usual = match scheme {
+        "https" => 443,
+        "http" if is_within("localhost") => 80,
+        _ => return false,
+    };
+    let is_port = |port: &str| port.parse::<u16>().is_ok_and(|n| n != 0 && n != usual && n.to_string() == port);
+    domain(host).is_some() && is_within(rp_id) && port.is_none_or(is_port)
+}
+
+fn label(text: &str) -> Option<String> {
+    let is_plain = !text.chars().any(|c| c.is_control() || reading::is_invisible(c));
+    (is_plain && text.chars().count() <= LABEL_MAX_CHARS).then(|| text.to_owned())
+}
+
+impl Enrolled {
+    /// Six words of its key. Its holder reads them at the enrolment, and tells them to the admins.
+    pub fn words(&self) -> String {
+        words(&self.passkey.key.fingerprint())
+    }
+
+    /// Its entry in `console.toml`.
+    pub fn entry(&self) -> String {
+        let Self { person, admin, label, passkey } = self;
+        format!(
+            "[[passkey]]\nperson = \"{person}\"\n{}label = {}\nsynced = {}\nid = \"{}\"\nkey = \"{}\"\n",
+            if *admin { "admin = true\n" } else { "" },
+            toml::Value::from(label.as_str()),
+            passkey.synced,
+            URL_SAFE_NO_PAD.encode(&passkey.id),
+            URL_SAFE_NO_PAD.encode(passkey.key.spki()),
+        )
+    }
+}
+
+impl Bundle {
+    /// What `console.toml` says, if the bundle has one.
+    pub fn console(&self) -> Option<&Console> {
+        self.console.as_ref()
+    }
+}

@@ -1,0 +1,135 @@
+//! `[[view]]`: what a group of persons sees at the console, beside the requests that ask it.
+
+use super::super::groups::Groups;
+use super::super::reading::{NAME_FORM, Source};
+use crate::bundle::Bundle;
+use crate::error::{BundleError, Problem};
+use std::collections::BTreeSet;
+use std::fmt;
+use tally_domain::{ClientId, KeyName, PersonName, Tenant};
+use toml::Spanned;
+
+/// Stands for all tenants.
+const ALL: &str = "*";
+
+/// One rule for viewing. Without `tenants` it shows no request.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct View {
+    /// The group of persons that it is for.
+    pub group: String,
+    /// Whose requests it shows; `None` for all tenants'.
+    pub tenants: Option<BTreeSet<Tenant>>,
+    /// With which keys; `None` for all of theirs.
+    pub keys: Option<BTreeSet<KeyName>>,
+    /// The screens about the whole cluster that it opens.
+    pub screens: BTreeSet<Screen>,
+}
+
+/// A screen about the whole cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Screen {
+    /// The whole bundle, with the lists of all tenants.
+    Rules,
+    /// How the nodes are.
+    Nodes,
+}
+
+#[derive(serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ViewToml {
+    group: Spanned<String>,
+    #[serde(default)]
+    tenants: Vec<Spanned<String>>,
+    keys: Option<Vec<Spanned<String>>>,
+    #[serde(default)]
+    screens: BTreeSet<Screen>,
+}
+
+/// What one person may see and do at the console.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Sight {
+    /// The person's groups: the person sees the requests that have asked one of them.
+    pub groups: BTreeSet<String>,
+    /// The rules for these groups.
+    pub views: Vec<View>,
+    /// The clients that the person operates.
+    pub clients: BTreeSet<ClientId>,
+    /// Whether a passkey of the person signs bundles.
+    pub admin: bool,
+}
+
+impl View {
+    pub(super) fn load(source: &Source<'_>, row: &ViewToml, groups: &Groups) -> Result<Self, BundleError> {
+        let group = row.group.get_ref().clone();
+        if groups.group(&group).is_none() {
+            let known = "groups of persons are those of groups.toml";
+            return Err(source.error(&row.group, Problem::UnknownName { what: "group of persons", name: group, known }));
+        }
+        if row.tenants.is_empty() && (row.keys.is_some() || row.screens.is_empty()) {
+            let message = "a view needs `tenants`, such as [\"acme\"] or [\"*\"], or `screens` alone".into();
+            return Err(source.error(&row.group, Problem::Toml { message }));
+        }
+        let tenant = |given| source.value(given, "tenant", NAME_FORM, |name| Tenant::parse(name).ok());
+        let key = |given| source.value(given, "key", NAME_FORM, |name| KeyName::parse(name).ok());
+        let is_all = matches!(row.tenants.as_slice(), [only] if only.get_ref() == ALL);
+        let tenants = (!is_all).then(|| row.tenants.iter().map(tenant).collect()).transpose()?;
+        let keys = row.keys.as_ref().map(|keys| keys.iter().map(key).collect()).transpose()?;
+        Ok(Self { group, tenants, keys, screens: row.screens.clone() })
+    }
+
+    fn shows(&self, tenant: &Tenant, key: &KeyName) -> bool {
+        self.tenants.as_ref().is_none_or(|all| all.contains(tenant))
+            && self.keys.as_ref().is_none_or(|all| all.contains(key))
+    }
+}
+
+impl fmt::Display for View {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fn names<T: ToString>(all: &BTreeSet<T>) -> String {
+            all.iter().map(T::to_string).collect::<Vec<_>>().join(", ")
+        }
+        let keys = self.keys.as_ref().map(|keys| format!(" with the keys {}", names(keys))).unwrap_or_default();
+        let requests = match &self.tenants {
+            None => Some(format!("the requests of all tenants{keys}")),
+            Some(tenants) => (!tenants.is_empty()).then(|| format!("the requests of {}{keys}", names(tenants))),
+        };
+        let screens = self.screens.iter().map(|screen| match screen {
+            Screen::Rules => "the rules".to_owned(),
+            Screen::Nodes => "the nodes".to_owned(),
+        });
+        write!(f, "{} sees {}", self.group, requests.into_iter().chain(screens).collect::<Vec<_>>().join(" and "))
+    }
+}
+
+impl Sight {
+    /// Whether a rule shows the person all requests with a tenant's key.
+    pub fn views(&self, tenant: &Tenant, key: &KeyName) -> bool {
+        self.views.iter().any(|view| view.shows(tenant, key))
+    }
+
+    /// Whether the person may open a screen. Admins need the rules to sign them, and operators the nodes to freeze.
+    pub fn opens(&self, screen: Screen) -> bool {
+        let by_office = match screen {
+            Screen::Rules => self.admin,
+            Screen::Nodes => !self.clients.is_empty(),
+        };
+        by_office || self.views.iter().any(|view| view.screens.contains(&screen))
+    }
+}
+
+impl Bundle {
+    /// What a person may see; nothing for one that the bundle does not name.
+    pub fn sight(&self, person: &PersonName) -> Sight {
+        let (Some(console), Some(known)) = (self.console(), self.groups.person(person)) else {
+            return Sight::default();
+        };
+        let groups = self.groups.of(person);
+        Sight {
+            views: console.views.iter().filter(|view| groups.contains(&view.group)).cloned().collect(),
+            groups,
+            clients: known.clients.clone(),
+            admin: console.passkeys.iter().any(|enrolled| enrolled.person == *person && enrolled.admin),
+        }
+    }
+}

@@ -1,0 +1,200 @@
+//! Everyday changes of a bundle's files. Only the bytes that change are replaced, so comments and order stay. Nothing is
+//! checked here that loading the result checks.
+
+use crate::bundle::{BUNDLE, CONSOLE, Files, GROUPS, LIMITS, file_text, plain_name};
+use crate::error::{BundleError, Problem};
+use std::collections::{BTreeMap, BTreeSet};
+use toml::{Spanned, Value};
+
+/// One change.
+#[derive(Debug, Clone, PartialEq, Eq, serde::Deserialize)]
+#[serde(tag = "edit", rename_all = "snake_case", deny_unknown_fields)]
+#[expect(missing_docs, reason = "the fields are those of the files")]
+pub enum Edit {
+    /// Puts an address or account on a list; the name may be empty.
+    AddPayee { list: String, address: String, name: String },
+    /// Takes one off a list.
+    RemovePayee { list: String, address: String },
+    /// Gives a limit another `max` or `count`.
+    SetLimit { id: String, max: String },
+    /// Adds an entry `[[passkey]]`, and its person, if new; the person joins these groups.
+    Enrol { entry: String, groups: BTreeSet<String> },
+    /// Takes a passkey away, by its `id`.
+    RemovePasskey { id: String },
+    /// Takes a person away, out of all groups and with all passkeys.
+    RemovePerson { name: String },
+    /// Gives the bundle a number.
+    Version { version: u64 },
+}
+
+impl Edit {
+    /// The files with this change.
+    ///
+    /// # Errors
+    /// [`BundleError`] when the thing is not there, or not written in the usual way.
+    pub fn apply(&self, mut files: Files) -> Result<Files, BundleError> {
+        match self {
+            Self::AddPayee { list, address, name } => change(&mut files, &list_path(list)?, |text| {
+                let (address, name) = (one_line(address, "address")?, one_line(name, "name")?);
+                Ok(appended(
+                    text,
+                    &if name.is_empty() { format!("{address}\n") } else { format!("{address} = {name}\n") },
+                ))
+            })?,
+            Self::RemovePayee { list, address } => {
+                change(&mut files, &list_path(list)?, |text| without_line(text, address))?
+            }
+            Self::SetLimit { id, max } => change(&mut files, LIMITS, |text| set_limit(text, id, max.trim()))?,
+            Self::Enrol { entry, groups } => enrol(&mut files, entry, groups)?,
+            Self::RemovePasskey { id } => change(&mut files, CONSOLE, |text| {
+                Some(without(text, "passkey", ("id", id)))
+                    .filter(|left| left != text)
+                    .ok_or_else(|| absent("passkey", id))
+            })?,
+            Self::RemovePerson { name } => remove_person(&mut files, name)?,
+            Self::Version { version } => change(&mut files, BUNDLE, |text| {
+                let fields: Fields = toml::from_str(text).unwrap_or_default();
+                fields.get("version").map(|old| replaced(text, old, version)).ok_or_else(|| absent("field", "version"))
+            })?,
+        }
+        Ok(files)
+    }
+}
+
+type Fields = BTreeMap<String, Spanned<Value>>;
+
+fn change(
+    files: &mut Files,
+    path: &str,
+    edit: impl FnOnce(&str) -> Result<String, Problem>,
+) -> Result<(), BundleError> {
+    let before = if files.contains_key(path) { file_text(files, path)? } else { "" };
+    let after = edit(before).map_err(|problem| BundleError::whole(path, problem))?;
+    files.insert(path.into(), after.into_bytes());
+    Ok(())
+}
+
+fn absent(what: &'static str, name: &str) -> Problem {
+    Problem::UnknownName { what, name: name.into(), known: "if it is there, change the file as text" }
+}
+
+fn list_path(list: &str) -> Result<String, BundleError> {
+    let name = plain_name(list).ok_or_else(|| BundleError::whole("lists", absent("list", list)))?;
+    Ok(format!("lists/{name}.txt"))
+}
+
+fn one_line<'a>(text: &'a str, what: &'static str) -> Result<&'a str, Problem> {
+    let wrong = || Problem::Value { what, given: text.into(), want: "one line without `#`" };
+    Some(text.trim()).filter(|text| !text.chars().any(|c| c.is_control() || c == '#')).ok_or_else(wrong)
+}
+
+fn appended(text: &str, more: &str) -> String {
+    [text, if text.is_empty() || text.ends_with('\n') { "" } else { "\n" }, more].concat()
+}
+
+fn without_line(text: &str, address: &str) -> Result<String, Problem> {
+    let has_it = |line: &&str| {
+        let entry = line.split('#').next().unwrap_or_default();
+        let mut words = entry.split(|c: char| c.is_whitespace() || "=,;\"".contains(c));
+        !address.is_empty() && words.any(|word| word.eq_ignore_ascii_case(address))
+    };
+    let left: String = text.split_inclusive('\n').filter(|line| !has_it(line)).collect();
+    Some(left).filter(|left| left != text).ok_or_else(|| absent("payee", address))
+}
+
+fn set_limit(text: &str, id: &str, max: &str) -> Result<String, Problem> {
+    let count = max.replace('_', "").parse::<i64>().map_or_else(|_| Value::from(max), Value::from);
+    let mut found = false;
+    let after = each(text, "limit", |block, fields| {
+        let (old, new) =
+            fields.get("max").map(|old| (old, Value::from(max))).or(fields.get("count").zip(Some(count.clone())))?;
+        has(fields, ("id", id)).then(|| replaced(block, old, &new)).inspect(|_| found = true)
+    });
+    if found { Ok(after) } else { Err(absent("limit", id)) }
+}
+
+fn enrol(files: &mut Files, entry: &str, groups: &BTreeSet<String>) -> Result<(), BundleError> {
+    let entry = format!("{}\n", entry.trim());
+    let person = fields_of(&entry, "passkey").and_then(|fields| plain_name(fields.get("person")?.get_ref().as_str()?));
+    let message =
+        "paste the one entry that begins with [[passkey]], as the page for new passkeys has written it".into();
+    let person = person.ok_or(BundleError::whole(CONSOLE, Problem::Toml { message }))?;
+    change(files, CONSOLE, |text| Ok(appended(text, &format!("\n{entry}"))))?;
+    change(files, GROUPS, |text| {
+        let is_new = without(text, "person", ("name", &person)) == text;
+        let text = if is_new {
+            appended(text, &format!("\n[[person]]\nname = \"{person}\"\nkeys = []\n"))
+        } else {
+            text.into()
+        };
+        let is_chosen = |fields: &Fields| groups.iter().any(|group| has(fields, ("name", group)));
+        Ok(members(&text, |fields, persons| {
+            if is_chosen(fields) && !persons.contains(&Value::from(person.as_str())) {
+                persons.push(person.as_str().into());
+            }
+        }))
+    })
+}
+
+fn remove_person(files: &mut Files, name: &str) -> Result<(), BundleError> {
+    change(files, GROUPS, |text| {
+        let left = Some(without(text, "person", ("name", name))).filter(|left| left != text);
+        let left = left.ok_or_else(|| absent("person", name))?;
+        Ok(members(&left, |_, persons| persons.retain(|person| person.as_str() != Some(name))))
+    })?;
+    if files.contains_key(CONSOLE) {
+        change(files, CONSOLE, |text| Ok(without(text, "passkey", ("person", name))))
+    } else {
+        Ok(())
+    }
+}
+
+/// The text with the `persons` of its groups as `edit` leaves them.
+fn members(text: &str, edit: impl Fn(&Fields, &mut Vec<Value>)) -> String {
+    each(text, "group", |block, fields| {
+        let old = fields.get("persons")?;
+        let mut persons = old.get_ref().as_array()?.clone();
+        edit(fields, &mut persons);
+        Some(Value::from(persons)).filter(|new| new != old.get_ref()).map(|new| replaced(block, old, &new))
+    })
+}
+
+/// The text without the tables `[[kind]]` that have this field. Comments after one belong to the next, and stay.
+fn without(text: &str, kind: &str, field: (&str, &str)) -> String {
+    each(text, kind, |block, fields| {
+        let end = fields.values().map(|value| value.span().end).max().filter(|_| has(fields, field))?;
+        Some(
+            block.get(end..)?.split_once('\n').map_or("", |(_, rest)| rest.trim_start_matches(['\r', '\n'])).to_owned(),
+        )
+    })
+}
+
+/// The text with each table `[[kind]]` replaced by what `edit` gives for it, if anything.
+fn each(text: &str, kind: &str, mut edit: impl FnMut(&str, &Fields) -> Option<String>) -> String {
+    let mut blocks = vec![String::new()];
+    for line in text.split_inclusive('\n') {
+        match blocks.last_mut().filter(|_| !line.trim_start().starts_with('[')) {
+            Some(block) => block.push_str(line),
+            None => blocks.push(line.to_owned()),
+        }
+    }
+    let edited = |block: String| fields_of(&block, kind).and_then(|fields| edit(&block, &fields)).unwrap_or(block);
+    blocks.into_iter().map(edited).collect()
+}
+
+/// The fields of a text that is one table `[[kind]]` and nothing else.
+fn fields_of(block: &str, kind: &str) -> Option<Fields> {
+    let mut tables: BTreeMap<String, Vec<Fields>> = toml::from_str(block).ok()?;
+    let [only] = <[Fields; 1]>::try_from(tables.remove(kind)?).ok()?;
+    tables.is_empty().then_some(only)
+}
+
+fn has(fields: &Fields, (name, value): (&str, &str)) -> bool {
+    fields.get(name).is_some_and(|given| given.get_ref().as_str() == Some(value))
+}
+
+fn replaced(text: &str, old: &Spanned<Value>, new: &impl ToString) -> String {
+    let mut text = text.to_owned();
+    text.replace_range(old.span(), &new.to_string());
+    text
+}

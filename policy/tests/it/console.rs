@@ -1,0 +1,253 @@
+//! `console.toml`: what loads, what a passkey may sign, what a change of it is; and changes by forms.
+
+use crate::common::bundle::*;
+use crate::common::treasury::*;
+use prost::Message as _;
+use std::sync::Arc;
+use tally_domain::approval::{APPROVAL_TYPE, Verdict};
+use tally_domain::cancel::{CANCELLATION_TYPE, Cancellation};
+use tally_domain::dsse::{Envelope, Signature, content_digest};
+use tally_domain::passkey::{Assertion, Passkey, PasskeySignature, RelyingParty};
+use tally_domain::*;
+use tally_policy::{Direction, Edit, Enrolled, Screen, VoidApproval, changes, check_approval, likeness};
+
+const PAGES: [&str; 2] = ["https://one.tally.example", "https://two.tally.example:8443"];
+
+fn enrolled(person: &str, seed: u8) -> Enrolled {
+    let party = Arc::new(RelyingParty { id: String::new(), pages: Default::default(), pages_needed: 1 });
+    let passkey = Passkey { id: vec![seed], key: key(seed).verifying_key().into(), synced: false, party };
+    Enrolled { person: person.parse().unwrap(), admin: false, label: "phone".into(), passkey }
+}
+
+/// The example with two pages; alice has the passkey 101, and zoe, who operates the client and is an admin, 102.
+fn files() -> Files {
+    let mut files = treasury();
+    let nodes = bundle(&files).roster().nodes.iter().map(|node| node.name.clone()).collect::<Vec<_>>();
+    let console = format!(
+        "rp_id = \"tally.example\"\npages_needed = 2\n[pages]\n{} = \"{}\"\n{} = \"{}\"\n\n\
+         [[view]]\ngroup = \"treasury\"\ntenants = [\"acme\"]\nkeys = [\"hot\"]\n\n{}\n{}",
+        nodes[0],
+        PAGES[0],
+        nodes[1],
+        PAGES[1],
+        enrolled("alice", 101).entry(),
+        Enrolled { admin: true, ..enrolled("zoe", 102) }.entry()
+    );
+    files.insert("console.toml".into(), console.into());
+    files.insert("bundle.toml".into(), "version = 1\nedition = 2\n".into());
+    files
+        .get_mut("groups.toml")
+        .unwrap()
+        .extend(b"\n[[person]]\nname = \"zoe\"\nkeys = []\nclients = [\"payout-service\"]\n");
+    files.get_mut("roster.toml").unwrap().extend(b"\n[[admin]]\nname = \"zoe\"\nkeys = []\n");
+    files
+}
+
+fn edited(path: &str, from: &str, to: &str) -> Files {
+    let mut files = files();
+    change(&mut files, path, from, to);
+    files
+}
+
+fn touched(seed: u8, digest: Digest, pages: &[&str]) -> Signature {
+    let assertions =
+        pages.iter().map(|page| Assertion::simulated(&key(seed), "tally.example", page, digest.as_bytes()));
+    let signature = PasskeySignature { assertions: assertions.collect(), list: Vec::new() }.encode_to_vec();
+    Signature { key_id: enrolled("any", seed).passkey.to_string(), signature }
+}
+
+fn sealed(seed: u8, payload_type: &str, payload: Vec<u8>, pages: &[&str]) -> Envelope {
+    let unsigned = Envelope { payload, payload_type: payload_type.into(), signatures: Vec::new() };
+    Envelope { signatures: vec![touched(seed, content_digest(&unsigned), pages)], ..unsigned }
+}
+
+#[test]
+fn a_passkey_approves_at_two_pages_and_rejects_at_one() {
+    let desk = Desk::with(&files(), payout(50_000_000_000));
+    let check = |person, seed, verdict, reason, pages| {
+        let envelope = sealed(seed, APPROVAL_TYPE, desk.statement(person, verdict).to_bytes_with_reason(reason), pages);
+        check_approval(&desk.bundle, &desk.subject(), &envelope, EVENING).is_ok()
+    };
+    assert!(check("alice", 101, Verdict::Approve, "", &PAGES));
+    assert!(!check("alice", 101, Verdict::Approve, "", &PAGES[..1]));
+    assert!(!check("alice", 101, Verdict::Approve, "only a rejection says why", &PAGES));
+    assert!(!check("bob", 101, Verdict::Approve, "", &PAGES));
+    assert!(check("alice", 101, Verdict::Reject, "wrong invoice", &PAGES[1..]));
+    assert!(!check("alice", 101, Verdict::Reject, "two\nlines", &PAGES));
+    let by_file = desk.statement("alice", Verdict::Approve).sign(&key(ALICE));
+    assert!(check_approval(&desk.bundle, &desk.subject(), &by_file, EVENING).is_ok());
+
+    let first = Desk::new(payout(50_000_000_000));
+    let why = key(ALICE).seal(APPROVAL_TYPE, first.statement("alice", Verdict::Reject).to_bytes_with_reason("no"));
+    assert_eq!(check_approval(&first.bundle, &first.subject(), &why, EVENING), Err(VoidApproval::Reason));
+}
+
+#[test]
+fn an_admin_counts_once_the_passkey_has_signed_at_two_pages() {
+    let (active, mut next) = (bundle(&files()), signed(&files(), None, &[]));
+    let mut by = |seed, pages| {
+        next.attach(touched(seed, next.digest(), pages));
+        next.signers(active.admins()).map(Vec::from_iter).ok()
+    };
+    assert_eq!(by(102, &PAGES[..1]), Some(vec![]));
+    assert_eq!(by(102, &PAGES), Some(vec!["zoe".to_owned()]));
+    assert_eq!(by(101, &PAGES), None, "alice's passkey is not for bundles");
+}
+
+#[test]
+fn an_operator_stops_things_in_the_clients_name_and_does_nothing_else() {
+    let bundle = bundle(&files());
+    let client = bundle.roster().client(&"payout-service".parse().unwrap()).unwrap();
+    let (cluster, tenant, key) =
+        (bundle.roster().cluster.clone(), client.tenant.clone(), KeyName::parse("hot").unwrap());
+    let intent = |action| Intent {
+        request_id: RequestId([1; 16]),
+        tenant: tenant.clone(),
+        client: client.id.clone(),
+        action,
+        key: key.clone(),
+        path: DerivationPath::default(),
+        kind: ContentKind::FreezeSpec,
+        chain: String::new(),
+        content: vec![1],
+        detached: None,
+        purpose: Purpose::Message,
+        not_before: EVENING,
+        expires_at: EVENING,
+        min_bundle_version: 0,
+        note: String::new(),
+        cluster: cluster.clone(),
+        statements: Vec::new(),
+    };
+    let opens = |seed, action| {
+        client.open_intent(&sealed(seed, intent::PAYLOAD_TYPE, intent(action).to_bytes(), &PAGES[..1])).is_ok()
+    };
+    assert!(opens(102, Action::Freeze) && opens(102, Action::VetoPolicy));
+    assert!(!opens(102, Action::Sign) && !opens(102, Action::Unfreeze) && !opens(101, Action::Freeze));
+    let (request_id, intent_digest) = (RequestId([1; 16]), Digest([2; 32]));
+    let body = Cancellation {
+        cluster: cluster.clone(),
+        tenant: tenant.clone(),
+        client: client.id.clone(),
+        request_id,
+        intent_digest,
+        key: key.clone(),
+        action: Action::Sign,
+    };
+    let cancels =
+        |seed| client.open_cancellation(&sealed(seed, CANCELLATION_TYPE, body.to_bytes(), &PAGES[..1])).is_ok();
+    assert!(cancels(102) && !cancels(101));
+}
+
+#[test]
+fn mistakes_are_named() {
+    let twice = format!("{}\n[[passkey]]", enrolled("bob", 101).entry());
+    let also_a_file = format!("{}\n[[passkey]]", enrolled("bob", ALICE).entry());
+    for (path, from, to, said) in [
+        ("bundle.toml", "edition = 2", "", "edition 2"),
+        ("console.toml", "\"tally.example\"", "\"10.0.0.1\"", "rp_id"),
+        ("console.toml", "https://one", "http://one", "localhost only"),
+        ("console.toml", "one.tally.example", "onetally.example", "below `rp_id`"),
+        ("console.toml", "one.tally.example", "one.tally.example/", "no `/`"),
+        ("console.toml", "8443", "443", "unless it is 443"),
+        ("console.toml", "two.tally.example:8443", "one.tally.example", "page"),
+        ("console.toml", "pages_needed = 2", "pages_needed = 3", "no more than there are pages"),
+        ("console.toml", "\"alice\"", "\"nobody\"", "persons are those of groups.toml"),
+        ("console.toml", "[[passkey]]", &twice, "public key"),
+        ("console.toml", "[[passkey]]", &also_a_file, "public key"),
+        ("console.toml", "admin = true", "", "`zoe` has no keys"),
+        ("console.toml", "\"treasury\"", "\"nobody\"", "group of persons"),
+        ("console.toml", "tenants = [\"acme\"]", "", "needs `tenants`"),
+        ("roster.toml", "name = \"zoe\"", "name = \"zed\"", "admins are those of roster.toml"),
+    ] {
+        let error = refused(&edited(path, from, to)).to_string();
+        assert!(error.contains(said), "{to}: {error}");
+    }
+    let mut bound = edited("groups.toml", "name = \"treasury\"", "name = \"treasury\"\npasskeys = \"device-bound\"");
+    bundle(&bound);
+    change(&mut bound, "console.toml", "synced = false", "synced = true");
+    assert!(refused(&bound).to_string().contains("device-bound"));
+}
+
+#[test]
+fn a_view_shows_its_tenants_keys_to_its_group() {
+    let bundle = bundle(&files());
+    let [alice, zoe] = ["alice", "zoe"].map(|name| bundle.sight(&name.parse().unwrap()));
+    let views = |sight: &tally_policy::Sight, tenant: &str, key: &str| {
+        sight.views(&tenant.parse().unwrap(), &key.parse().unwrap())
+    };
+    assert!(
+        views(&alice, "acme", "hot")
+            && !views(&alice, "acme", "bank")
+            && !views(&alice, "other", "hot")
+            && !views(&zoe, "acme", "hot")
+    );
+    assert!(
+        !alice.opens(Screen::Rules)
+            && !alice.opens(Screen::Nodes)
+            && zoe.opens(Screen::Rules)
+            && zoe.opens(Screen::Nodes)
+    );
+}
+
+fn directions(after: &Files) -> Vec<Direction> {
+    changes(&bundle(&files()), &bundle(after)).iter().map(|change| change.direction).collect()
+}
+
+#[test]
+fn what_gives_a_power_waits_and_what_takes_one_does_not() {
+    use Direction::{Looser, Tighter};
+    for (from, to, wanted) in [
+        ("\"phone\"", "\"old phone\"", &[][..]),
+        ("pages_needed = 2", "pages_needed = 1", &[Looser]),
+        ("8443", "8444", &[Tighter, Looser]),
+        ("synced = false", "synced = true", &[Tighter, Looser]),
+        ("keys = [\"hot\"]", "", &[Tighter, Looser]),
+    ] {
+        assert_eq!(directions(&edited("console.toml", from, to)), wanted, "{to}");
+    }
+    let new = enrolled("yan", 103);
+    let with_yan = Edit::Enrol { entry: new.entry(), groups: ["treasury".into()].into() }.apply(files()).unwrap();
+    assert_eq!(directions(&with_yan), [Looser; 3], "the person, the group, the passkey");
+    assert!(changes(&bundle(&files()), &bundle(&with_yan)).iter().any(|change| change.words.contains(&new.words())));
+    let without = Edit::RemovePerson { name: "yan".into() }.apply(with_yan).unwrap();
+    assert_eq!(directions(&without), []);
+    assert_eq!(directions(&Edit::RemovePasskey { id: "ZQ".into() }.apply(files()).unwrap()), [Tighter]);
+}
+
+#[test]
+fn a_form_changes_its_own_bytes_and_no_others() {
+    let (list, address) = (|| "vendors".to_owned(), || STRANGER.to_owned());
+    let added =
+        Edit::AddPayee { list: list(), address: address(), name: " Müller & Co ".into() }.apply(files()).unwrap();
+    assert_eq!(
+        text(&added, "lists/vendors.txt"),
+        format!("{}{STRANGER} = Müller & Co\n", text(&files(), "lists/vendors.txt"))
+    );
+    assert_eq!(Edit::RemovePayee { list: list(), address: address() }.apply(added).unwrap(), files());
+    let limit = bundle(&files()).limits_shown().remove(0);
+    let lowered = Edit::SetLimit { id: limit.id.to_string(), max: "7".into() }.apply(files()).unwrap();
+    let (before, after) = (text(&files(), "limits.toml"), text(&lowered, "limits.toml"));
+    assert_eq!(before.lines().zip(after.lines()).filter(|(was, is)| was != is).count(), 1);
+    assert_eq!(directions(&lowered), [Direction::Tighter]);
+    let two = format!("{}[[view]]\ngroup = \"treasury\"\ntenants = [\"*\"]\n", enrolled("yan", 103).entry());
+    for wrong in [
+        Edit::AddPayee { list: list(), address: address(), name: format!("x\n{VENDOR}") },
+        Edit::AddPayee { list: "../roster".into(), address: address(), name: String::new() },
+        Edit::RemovePayee { list: list(), address: address() },
+        Edit::SetLimit { id: "none".into(), max: "1".into() },
+        Edit::Enrol { entry: two, groups: [].into() },
+    ] {
+        assert!(wrong.apply(files()).is_err(), "{wrong:?}");
+    }
+}
+
+#[test]
+fn addresses_look_alike_by_their_ends() {
+    let twin = format!("0x7099{}79C8", "0".repeat(32));
+    assert_eq!(bundle(&files()).listed_like(&likeness(&twin).into_iter().collect())[0].address, VENDOR);
+    assert_ne!(
+        likeness("bc1qw508d6qejxtdg4y5r3zarvary0c5xw7kv8f3t4"),
+        likeness("bc1qx508d6qejxtdg4y5r3zarvary0c5xw7kv8f3t4")
+    );
+}
