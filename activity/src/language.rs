@@ -46,6 +46,11 @@ const CHINESE: &[(&str, &str)] = &[
     ("Detail", "详情"),
     ("Leaf", "日志条目"),
     ("Nothing in this period.", "此期间没有记录。"),
+    (
+        "The file of the cluster's first rules, whose digest the nodes have pinned.",
+        "集群最初的规则文件，节点已固定其摘要。",
+    ),
+    ("FIRST.bundle", "FIRST.bundle"),
     ("Only the newest are listed.", "仅列出最新的记录。"),
     ("How to check this report", "如何核验本报告"),
     ("Node", "节点"),

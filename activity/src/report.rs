@@ -211,10 +211,13 @@ fn tables(counts: Counts, paid: Vec<Vec<String>>, root: &Root, language: Languag
         all.push(if is_cut { Table { remark: language.say("Only the newest are listed."), ..listed } } else { listed });
     }
     let Root { node, size, root, checkpoint } = root;
-    let command =
-        format!("tally audit export --out logs && tally audit verify logs --bundle FIRST --root {node}:{size}:{root}");
+    let command = format!(
+        "tally audit export --out logs && tally audit verify logs --bundle FIRST.bundle --root {node}:{size}:{root}"
+    );
     let rows = [("Node", node.to_string()), ("Leaves of its log", size.to_string()), ("Root", root.to_string())];
     let rows = rows.into_iter().chain([("Signed checkpoint", checkpoint.clone()), ("Command", command)]);
+    let first = language.say("The file of the cluster's first rules, whose digest the nodes have pinned.");
+    let rows = rows.chain([("FIRST.bundle", first)]);
     all.push(table(
         "roots",
         "How to check this report",

@@ -187,6 +187,9 @@ impl Conditions {
         let mut this = Self::default();
         let shown = this.shown(scope, "request");
         this.all.push(shown);
+        if filter.since.zip(filter.until).is_some_and(|(since, until)| since >= until) {
+            return Err(ActivityError::Filter { field: "until", want: "later than `since`" });
+        }
         for (sql, time) in [("time >= $", filter.since), ("time < $", filter.until)] {
             time.into_iter().for_each(|time| this.add(sql, i64::try_from(time).unwrap_or(i64::MAX)));
         }
@@ -227,8 +230,11 @@ impl Conditions {
         if filter.least.trim().is_empty() && filter.most.trim().is_empty() {
             return Ok(());
         }
-        let (least, most) =
-            (self.bind(read("amount", &filter.least, "")?), self.bind(read("amount", &filter.most, "a")?));
+        let (least, most) = (read("amount", &filter.least, "")?, read("amount", &filter.most, "a")?);
+        if least > most {
+            return Err(ActivityError::Filter { field: "amount", want: "a range with the smaller number first" });
+        }
+        let (least, most) = (self.bind(least), self.bind(most));
         self.all.push(format!(
             "high >= {least} AND low <= {most} AND (low = high OR EXISTS
                  (SELECT 1 FROM payment WHERE payment.seq = request.seq AND sortable BETWEEN {least} AND {most}))"

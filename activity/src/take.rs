@@ -172,8 +172,11 @@ fn advance(c: &Connection, seq: i64, taken: &Taken) -> Result<(), ActivityError>
         .execute(params![seq, state, groups])?;
     let rule = ways.clone().find_map(|way| way.get("rule")?.as_str()).unwrap_or(taken.text("rule"));
     let reason = if taken.kind == Kind::Rejected { &taken.reason } else { taken.text("reason") };
-    let sql = "UPDATE detail SET rule = iif(?2 = '', rule, ?2), reason = ?3, transaction_id = iif(?4 = '', transaction_id, ?4),
-                                 reported = ?5 WHERE seq = ?1";
+    // An id that the node has computed of the signed transaction stays, whatever a client says.
+    let sql = "UPDATE detail SET rule = iif(?2 = '', rule, ?2), reason = ?3, reported = ?5, transaction_id = coalesce(
+                   (SELECT detail FROM event WHERE seq = ?1 AND kind = 'request.signed' AND detail NOT IN ('', 'null')),
+                   nullif(?4, ''), transaction_id)
+               WHERE seq = ?1";
     c.prepare_cached(sql)?.execute(params![seq, rule, reason, taken.text("transaction_id"), taken.text("at")])?;
     if taken.kind == Kind::Signed {
         let sql = "INSERT OR IGNORE INTO paid

@@ -63,10 +63,11 @@ impl Audit {
                 Ok(export::shown(&logs))
             }
             Self::Verify { dir, bundle, partial, verbose, root } => {
-                if let Some(finding) = root.map(|root| other_root(&dir, &root)).transpose()?.flatten() {
+                if let Some(finding) = root.as_ref().map(|root| other_root(&dir, root)).transpose()?.flatten() {
                     return Ok(bad(&[finding]));
                 }
-                verified(&dir, &bundle, if partial { Extent::Partial } else { Extent::All }, verbose)
+                let shown = verified(&dir, &bundle, if partial { Extent::Partial } else { Extent::All }, verbose)?;
+                Ok(if root.is_some() { shown.and_if_done("the log has had the report's root") } else { shown })
             }
         }
     }

@@ -39,6 +39,12 @@ pub struct Out {
 }
 
 impl Shown {
+    /// With one more line of text, if the command has succeeded.
+    #[must_use]
+    pub fn and_if_done(self, line: &str) -> Self {
+        if self.exit == Exit::Done { Self { text: format!("{}\n{line}", self.text), ..self } } else { self }
+    }
+
     /// A result.
     pub fn done(text: impl Into<String>, json: Value) -> Self {
         Self::with_exit(Exit::Done, text, json)

@@ -4,7 +4,7 @@ import { checkbox, fill, h, Outcome, redraw, tick } from "./dom.js";
 import { challengeOf, LIST_MAX, send, sign } from "./passkey.js";
 import { shown, together } from "./payment.js";
 import { APPROVAL, verdict } from "./statements.js";
-import { fault, t } from "./words.js";
+import { fault, list, t } from "./words.js";
 export const linkTo = ({ tenant, id }) => `#request/${tenant}/${id}`;
 const signed = ([, clientData]) => JSON.parse(new TextDecoder().decode(fromBase64(clientData)));
 export async function approve(session, requests, outcome, before) {
@@ -26,7 +26,10 @@ export async function approve(session, requests, outcome, before) {
     redraw(only ? t("youApproved") : t("approvedOf", requests.length, requests.length));
 }
 export async function waiting(session, main, idle) {
-    const { requests } = await call("waiting", {}, idle);
+    const { requests, drafts } = await call("waiting", {}, idle);
+    const unsigned = drafts
+        .filter(({ signed_by }) => !signed_by.includes(session.me.person))
+        .map(({ version, signed_by }) => h("p", "card", h("a", { href: "#rules" }, t("keptDraft", version, list(signed_by) || "–"))));
     const [mine, others] = [true, false].map((open) => requests.filter(({ approved }) => approved.includes(session.me.person) !== open));
     const chosen = new Set();
     const [outcome, bar] = [new Outcome(), h("div", "row")];
@@ -52,7 +55,8 @@ export async function waiting(session, main, idle) {
         return h("article", "card", shown(request, linkTo(request)), h("div", "row", actions), own.element);
     };
     return [
-        mine?.length ? mine.map(card) : h("p", "card", t("nothingWaits")),
+        unsigned,
+        mine?.length ? mine.map(card) : unsigned.length === 0 && h("p", "card", t("nothingWaits")),
         bar,
         outcome.element,
         others?.length

@@ -23,7 +23,8 @@ const STYLES: Record<string, string> = {
 
 /** "Signed" is said to be no more than that wherever money is meant to move. */
 export function badge({ state, action, payment_count }: Entry): HTMLElement {
-  const word = state === "signed" && payment_count > 0 ? "signed only" : state;
+  const isOnly = (state === "signed" && payment_count > 0) || (state === "permitted" && action === "sign");
+  const word = isOnly ? `${state} only` : state;
   const style = state === "permitted" && action !== "sign" ? "good" : (STYLES[state] ?? "bad");
   return h("span", `badge ${style}`, known(`state ${word}`) ?? word);
 }
@@ -108,8 +109,9 @@ export async function request(session: Session, tenant: string, id: string, idle
           : undefined;
     return [time(at), theirs(known(kind, who, said ?? detail) ?? kind), String(leaf)];
   };
+  const isOver = entry && pending && ["rejected", "cancelled", "expired"].includes(pending.state);
   return [
-    h("article", "card", pending ? [shown(pending), actions(session, pending)] : entry && done(entry)),
+    h("article", "card", pending && !isOver ? [shown(pending), actions(session, pending)] : entry && done(entry)),
     story.length > 0 && [h("h2", "", t("story")), table([t("time"), t("what"), t("leaf")], story.map(step))],
   ];
 }

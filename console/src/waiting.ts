@@ -6,7 +6,7 @@ import { type Child, checkbox, fill, h, Outcome, redraw, tick } from "./dom.js";
 import { challengeOf, LIST_MAX, send, sign, type Touch } from "./passkey.js";
 import { shown, together } from "./payment.js";
 import { APPROVAL, verdict } from "./statements.js";
-import { fault, t } from "./words.js";
+import { fault, list, t } from "./words.js";
 
 /** What one page hands to the next, in the fragment of a link. It is no secret, and alone approves nothing. */
 interface Handed {
@@ -53,7 +53,13 @@ export async function approve(session: Session, requests: Pending[], outcome: Ou
 }
 
 export async function waiting(session: Session, main: HTMLElement, idle: boolean): Promise<Child> {
-  const { requests } = await call<{ requests: Pending[] }>("waiting", {}, idle);
+  type Answer = { requests: Pending[]; drafts: { version: number; signed_by: string[] }[] };
+  const { requests, drafts } = await call<Answer>("waiting", {}, idle);
+  const unsigned = drafts
+    .filter(({ signed_by }) => !signed_by.includes(session.me.person))
+    .map(({ version, signed_by }) =>
+      h("p", "card", h("a", { href: "#rules" }, t("keptDraft", version, list(signed_by) || "–"))),
+    );
   const [mine, others] = [true, false].map((open) =>
     requests.filter(({ approved }) => approved.includes(session.me.person) !== open),
   );
@@ -81,7 +87,8 @@ export async function waiting(session: Session, main: HTMLElement, idle: boolean
     return h("article", "card", shown(request, linkTo(request)), h("div", "row", actions), own.element);
   };
   return [
-    mine?.length ? mine.map(card) : h("p", "card", t("nothingWaits")),
+    unsigned,
+    mine?.length ? mine.map(card) : unsigned.length === 0 && h("p", "card", t("nothingWaits")),
     bar,
     outcome.element,
     others?.length

@@ -75,7 +75,8 @@ async function personsEnrolAndAdminsSign() {
   await desk.page.reload();
   await desk.press("Sign as admin");
   await desk.sees("You have signed");
-  await sits("bob", 1, "rules");
+  await sits("bob", 1, "");
+  await desk.page.getByRole("link", { name: "Version 2 waits for admins" }).click();
   await desk.press("Open");
   await desk.press("Sign as admin");
   await desk.sees(/Version 2 is (proposed|active)/);
@@ -192,6 +193,7 @@ async function aListARejectionAndACancellation() {
   await dana.examine("request");
   await dana.press("Reject for good");
   await dana.sees("dana rejects: 地址不对");
+  assert.match(await dana.text(), /State\s+Rejected/);
   await sits("carol", 2, `request/acme/${ids.unwanted}`);
   await desk.sees("You operate the client that asks");
   await desk.unfold("Take it back");
@@ -262,7 +264,11 @@ async function activityAndReports() {
 
   const list = async (filter) => (await cluster.tally(`request list ${filter}`)).requests;
   const [{ request_id, details }] = await list("--amount 2500 --payee hosting --since 1h");
-  assert.deepEqual([request_id, details.state, details.transaction], [ids.first, "final", "0xfeed"]);
+  assert.deepEqual([request_id, details.state], [ids.first, "final"]);
+  assert.match(details.transaction, /^0x[0-9a-f]{64}$/, "the node's own id, not the client's");
+  for (const reversed of ["--amount 5000..100", "--since 1h --until 2h"]) {
+    assert.equal((await cluster.ask(`request list ${reversed}`)).reason, "PARAMETER_RANGE");
+  }
   assert.equal((await list("--state rejected"))[0].details.reason, "地址不对");
   assert.equal((await list("--limit 1"))[0].details.payments[0].amount, "4500");
   for (const file of ["report.html", "report.csv"]) await cluster.tally(`report --since 1d --out ${file}`);
@@ -278,7 +284,7 @@ async function rulesChangeByFormAndAsText() {
   await desk.sees("1 of 1 change or fail");
   assert.match(await desk.text(), /a small payment\s+permit.*\s+deny.*VELOCITY_LIMIT/);
   await desk.press("Replay the last 30 days");
-  await desk.sees(/requests, [1-9] come out otherwise: [1-9] stricter/);
+  await desk.sees(/requests, [1-9] come out otherwise .*: [1-9] stricter/);
   await desk.examine("rules");
   await desk.press("Discard");
   await desk.page.getByText("Draft of version").waitFor({ state: "detached" });

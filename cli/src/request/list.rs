@@ -35,8 +35,8 @@ pub struct List {
     /// With this in the note, in any case.
     #[arg(long)]
     note: Option<String>,
-    /// In this state. `signed` also finds sent, final and unpaid, which are a client's word.
-    #[arg(long, value_parser = ["asked", "permitted", "waiting", "refused", "failed", "rejected", "cancelled", "expired", "signed", "sent", "final", "unpaid"])]
+    /// In this state. `signed`, or `completed`, also finds sent, final and unpaid: a client's word for `outcome`.
+    #[arg(long, value_parser = ["asked", "permitted", "waiting", "refused", "failed", "rejected", "cancelled", "expired", "signed", "completed", "sent", "final", "unpaid"])]
     state: Option<String>,
     /// With this key.
     #[arg(long)]
@@ -85,7 +85,7 @@ impl List {
         RequestFilter {
             since_ms,
             until_ms,
-            state,
+            state: state.replace("completed", "signed"),
             key,
             payee,
             note,

@@ -1,6 +1,7 @@
 //! Requests that wait for a person: what the page shows of them, and what the person signs.
 
 use super::answer::{Answer, Fault};
+use super::drafts;
 use super::sessions::Visitor;
 use super::touch::Signed;
 use crate::activity;
@@ -61,7 +62,8 @@ pub async fn list(node: &Arc<Node>, visitor: &Visitor) -> Answer {
     // A person can decide without advice, and is told that there is none.
     let mut advice = advice.await.map(|indexed| indexed.found).unwrap_or_default().into_iter();
     let all = all.into_iter().map(|(row, pending)| shown(node, visitor, &row, pending, json!(advice.next().flatten())));
-    Ok(json!({ "requests": all.collect::<Vec<_>>() }))
+    let drafts = if visitor.sight.admin { drafts::listed(node, &visitor.bundle) } else { Vec::new() };
+    Ok(json!({ "requests": all.collect::<Vec<_>>(), "drafts": drafts }))
 }
 
 /// One request with its story and, while it waits, with all that a decision needs. One that the person may not see is
