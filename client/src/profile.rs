@@ -3,9 +3,10 @@
 use crate::error::ClientError;
 use std::fs::File;
 use std::io::Read as _;
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use tally_domain::dsse::SigningKey;
+use tally_domain::secret::is_handed_over;
 use tally_domain::{ClientId, ClusterId, SecretBytes, Tenant};
 use zeroize::Zeroizing;
 
@@ -172,8 +173,8 @@ fn read(path: &Path, secrecy: Secrecy) -> Result<Zeroizing<Vec<u8>>, ProfileErro
     let failed = |source| ProfileError::Read { path: path.into(), source };
     let file = File::open(path).map_err(failed)?;
     // The mode of the opened file, not of whatever the path names a moment later.
-    let mode = file.metadata().map_err(failed)?.permissions().mode() & 0o7777;
-    if matches!(secrecy, Secrecy::Secret) && !SECRET_MODES.contains(&mode) {
+    let (mode, owner) = file.metadata().map(|file| (file.mode() & 0o7777, file.uid())).map_err(failed)?;
+    if matches!(secrecy, Secrecy::Secret) && !SECRET_MODES.contains(&mode) && !is_handed_over(mode, owner) {
         return Err(ProfileError::Exposed { path: path.into(), mode });
     }
     let mut bytes = Zeroizing::new(Vec::new());

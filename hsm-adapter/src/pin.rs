@@ -5,10 +5,11 @@ use crate::config::configuration;
 use serde::{Deserialize, Serialize};
 use std::fs::{File, Metadata};
 use std::io::Read as _;
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use tally_domain::SecretBytes;
 use tally_domain::ports::hsm::HsmError;
+use tally_domain::secret::is_handed_over;
 
 /// Longest PIN. PKCS#11 PINs are far shorter; this keeps a wrong path from being read whole.
 const PIN_MAX_BYTES: usize = 256;
@@ -101,8 +102,8 @@ fn credential(directory: Option<PathBuf>, name: &str) -> Result<SecretBytes, Hsm
 fn private_line(path: &Path, what: &str, modes: &[u32]) -> Result<SecretBytes, HsmError> {
     let file = File::open(path).map_err(|e| unreadable(what, &e))?;
     let metadata: Metadata = file.metadata().map_err(|e| unreadable(what, &e))?;
-    let mode = metadata.permissions().mode() & 0o777;
-    if !metadata.is_file() || !modes.contains(&mode) {
+    let mode = metadata.mode() & 0o777;
+    if !metadata.is_file() || !(modes.contains(&mode) || is_handed_over(mode, metadata.uid())) {
         return Err(refuse(what, &format!("has mode {mode:04o}: make it a file of mode 0400 or 0600")));
     }
     line(file, what)
@@ -137,6 +138,7 @@ fn unreadable(what: &str, e: &std::io::Error) -> HsmError {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::os::unix::fs::PermissionsExt as _;
 
     #[test]
     fn s_4_5_a_credential_is_a_private_file_of_systemd_s_directory_and_no_other() {

@@ -3,6 +3,7 @@
 
 mod address;
 mod console;
+mod credentials;
 mod fault;
 mod policy;
 mod recovery;
@@ -344,7 +345,11 @@ impl Config {
         let text = std::fs::read_to_string(file).with_context(|| {
             format!("cannot read the configuration {}; `--config` names a node.toml", file.display())
         })?;
-        Self::parse(&text, file)
+        let mut config = Self::parse(&text, file)?;
+        if let Some(directory) = std::env::var_os("CREDENTIALS_DIRECTORY") {
+            credentials::take(&mut config, Path::new(&directory));
+        }
+        Ok(config)
     }
 
     /// Reads the text of `file`, which its paths are relative to.

@@ -5,6 +5,7 @@ use clap::{CommandFactory as _, Parser};
 use clap_complete::Shell;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use tally_domain::ports::hsm::HsmError;
 use tally_domain::quorum::{Consent, Seat, Tolerance};
 use tally_domain::{KeyName, NodeName};
 use tally_node::config::{Config, Isolation, LogFormat};
@@ -75,6 +76,9 @@ const THREAD_STACK_BYTES: usize = 4 * 1024 * 1024;
 /// Longest wait for threads at the end: one that reads a medium which hangs never comes back.
 const THREADS_END_MAX: std::time::Duration = std::time::Duration::from_secs(10);
 
+/// `EX_NOPERM` of sysexits.h. The unit does not start the node again after it: a few more tries would lock the token.
+const PIN_REFUSED: u8 = 77;
+
 fn main() -> ExitCode {
     match start(&Args::parse()) {
         Ok(()) => ExitCode::SUCCESS,
@@ -82,7 +86,8 @@ fn main() -> ExitCode {
             // One line with all its causes; a log that is read by machines stays readable.
             let line = format!("tallyd: {error:#}\n");
             let _ = std::io::Write::write_all(&mut std::io::stderr(), line.as_bytes());
-            ExitCode::FAILURE
+            let is_pin = error.chain().any(|cause| matches!(cause.downcast_ref(), Some(HsmError::PinRefused)));
+            if is_pin { ExitCode::from(PIN_REFUSED) } else { ExitCode::FAILURE }
         }
     }
 }

@@ -8,7 +8,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConfig, RootCertStore};
 use std::io::Read as _;
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::sync::Arc;
 use tally_domain::{NodeName, SinkName};
@@ -90,7 +90,8 @@ pub(super) fn secret(file: &Path, field: &str) -> anyhow::Result<Zeroizing<Strin
     let shown = file.display();
     let unreadable = || format!("`{field}`: cannot read {shown}");
     let opened = std::fs::File::open(file).with_context(unreadable)?;
-    let is_private = opened.metadata().with_context(unreadable)?.permissions().mode() & 0o077 == 0;
+    let is_private = opened.metadata().map(|file| crate::net::tls::is_private(file.mode(), file.uid()));
+    let is_private = is_private.with_context(unreadable)?;
     ensure!(is_private, "`{field}`: {shown} holds a secret but others can read it; run: chmod 0400 {shown}");
     let mut bytes = Zeroizing::new(Vec::with_capacity(SECRET_MAX_BYTES + 1));
     opened.take(SECRET_MAX_BYTES as u64 + 1).read_to_end(&mut bytes).with_context(unreadable)?;

@@ -229,13 +229,18 @@ fn todo(error: &rustls::Error) -> &'static str {
     }
 }
 
+/// Whether only its owner, or the service that root has given it to, can read a file.
+pub fn is_private(mode: u32, owner: u32) -> bool {
+    mode & 0o077 == 0 || tally_domain::secret::is_handed_over(mode, owner)
+}
+
 /// Checks that only its owner can read a private key.
 pub fn check_private(path: &std::path::Path) -> anyhow::Result<()> {
-    use std::os::unix::fs::PermissionsExt as _;
+    use std::os::unix::fs::MetadataExt as _;
     let shown = path.display();
     let metadata = std::fs::metadata(path)
         .with_context(|| format!("cannot read {shown}; put the key there, or correct the path in the configuration"))?;
-    if metadata.permissions().mode() & 0o077 != 0 {
+    if !is_private(metadata.mode(), metadata.uid()) {
         // If the path is wrong, hiding the file that is there does not help.
         let start = std::fs::read(path).unwrap_or_default();
         let has = |words: &str| start.windows(words.len()).any(|at| at == words.as_bytes());

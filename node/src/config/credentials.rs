@@ -1,0 +1,17 @@
+//! Secrets that systemd hands to the service (`LoadCredential=` in ops/systemd/tallyd.service). They take the place of the
+//! files that node.toml names, which only root can read then; so one configuration serves the service and root's commands.
+
+use super::Config;
+use std::path::Path;
+
+const PIN: &str = "tally.pin";
+const TLS_KEY: &str = "tally.tls-key";
+
+pub(super) fn take(config: &mut Config, directory: &Path) {
+    if directory.join(PIN).exists() {
+        (config.hsm.pin_file, config.hsm.pin_fd, config.hsm.pin_credential) = (None, None, Some(PIN.into()));
+    }
+    if directory.join(TLS_KEY).exists() {
+        config.tls.key = directory.join(TLS_KEY);
+    }
+}
