@@ -13,3 +13,4 @@ mod files;
 mod intents;
 mod profiles;
 mod servers;
+mod vectors;

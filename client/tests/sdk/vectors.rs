@@ -1,0 +1,97 @@
+//! What the clients in other languages are held to (`clients/`), held against this one.
+
+use crate::files::Files;
+use crate::servers::{Script, nobody, start};
+use prost::Message as _;
+use serde_json::Value;
+use std::time::Duration;
+use tally_client::{Client, ClientError, Exit, Order, Profile, Refused};
+use tally_domain::dsse::SigningKey;
+use tally_domain::intent::PAYLOAD_TYPE;
+use tally_domain::{DerivationPath, Intent, KeyName, Reason, RequestId, UnixMillis};
+use tonic::Code;
+
+fn vectors(name: &str) -> Vec<Value> {
+    let all: Value = serde_json::from_str(include_str!("../../../clients/vectors.json")).unwrap();
+    all[name].as_array().unwrap().clone()
+}
+
+fn kind(exit: Exit) -> &'static str {
+    match exit {
+        Exit::Denied => "denied",
+        Exit::NeedsApproval => "approval",
+        Exit::Unavailable => "unavailable",
+        Exit::Done | Exit::Other | Exit::Usage => "other",
+    }
+}
+
+#[test]
+fn the_table_of_reasons_says_what_this_client_does() {
+    let row = |&reason: &Reason| {
+        let (endpoint, metadata) = Default::default();
+        let refused = Refused { endpoint, reason, code: Code::Unknown, metadata, retry_after: None };
+        let error = ClientError::Refused(Box::new(refused));
+        format!("  \"{}\": [\"{}\", {}]", reason.as_str(), kind(error.exit()), error.is_transient())
+    };
+    let (rows, table): (Vec<_>, _) =
+        (Reason::ALL.iter().map(row).collect(), include_str!("../../../clients/reasons.json"));
+    let missing: Vec<_> = rows.iter().filter(|row| !table.contains(*row)).collect();
+    assert!(missing.is_empty(), "clients/reasons.json lacks {missing:#?}");
+    assert_eq!(table.lines().count(), rows.len() + 2);
+}
+
+#[test]
+fn intents_are_those_of_the_vectors() {
+    let profile = Profile::load(&Files::new(&["https://127.0.0.1:7101".into()]).path()).unwrap();
+    for vector in vectors("intents") {
+        let (text, number) = (|name: &str| vector[name].as_str().unwrap(), |name: &str| vector[name].as_u64().unwrap());
+        let (key, content) = (KeyName::parse(text("key")).unwrap(), hex::decode(text("content")).unwrap());
+        let order = match number("kind") {
+            1 => Order::sign_evm(key, text("chain"), content),
+            2 => Order::sign_message(key, content),
+            4 => Order::sign_raw(key, content.try_into().unwrap()),
+            50 => Order::sign_typed_data(key, text("chain"), content),
+            _ => Order::sign_personal_message(key, content),
+        };
+        let steps = vector["path"].as_array().unwrap().iter().map(|step| format!("/{step}"));
+        let path = DerivationPath::parse(&format!("m{}", steps.collect::<String>())).unwrap();
+        let order = order.path(path).note(text("note")).request_id(RequestId::from_hex(text("request_id")).unwrap());
+        let intent = order.valid_for(number("valid_for_ms")).seal(&profile).unwrap().intent().clone();
+        // This client reads the clock itself, so its times are moved to the vector's.
+        let expires_at = UnixMillis(number("now_ms") + number("valid_for_ms").min(tally_client::APPROVAL_TIME_MAX_MS));
+        let not_before = expires_at.minus(intent.expires_at.0 - intent.not_before.0);
+        let body = Intent { not_before, expires_at, ..intent }.to_bytes();
+        assert_eq!(
+            hex::encode(SigningKey::ed25519(&[7; 32]).seal(PAYLOAD_TYPE, body).encode_to_vec()),
+            text("envelope")
+        );
+    }
+}
+
+#[tokio::test]
+async fn calls_go_as_in_the_vectors() {
+    let files = Files::new(&[]);
+    for vector in vectors("calls") {
+        let (mut scripts, mut endpoints) = (Vec::new(), Vec::new());
+        for node in vector["nodes"].as_array().unwrap() {
+            let (script, words) = (Script::default(), node.as_array().into_iter().flatten());
+            // The code is wrong on purpose: the reason decides.
+            let refusals = words.map(|word| (Code::Internal, Reason::parse(word.as_str().unwrap()).unwrap()));
+            script.refusals.lock().unwrap().extend(refusals);
+            *script.retry_after.lock().unwrap() = vector["retry_after_ms"].as_u64().map(Duration::from_millis);
+            endpoints.push(if node.is_null() { nobody().await } else { start(&files, &script).await });
+            scripts.push(script);
+        }
+        files.profile(&endpoints);
+        let client = Client::new(Profile::load(&files.path()).unwrap()).unwrap();
+        let intent = client.seal(Order::sign_message(KeyName::parse("fast").unwrap(), b"hello".to_vec())).unwrap();
+        let ends = match client.sign(&intent).await {
+            Ok(_) => "signed".into(),
+            Err(error) => {
+                format!("{} {}", kind(error.exit()), error.refused().map_or("UNREACHABLE", |one| one.reason.as_str()))
+            }
+        };
+        let sends: Vec<_> = scripts.iter().map(|script| script.seen.lock().unwrap().len()).collect();
+        assert_eq!((&Value::from(ends), &Value::from(sends)), (&vector["ends"], &vector["sends"]), "{vector}");
+    }
+}

@@ -1,0 +1,25 @@
+"""Client of Tigertally. Accounts for Ethereum are in `tigertally.evm`."""
+
+from .client import Client, Request, Signed
+from .errors import Denied, NeedsApproval, Refused, TallyError, Unavailable, Unreachable, UsageError, WrongAnswer
+from .intent import Intent, Kind, Options, Order
+from .profile import Profile
+
+__all__ = [
+    "Client",
+    "Denied",
+    "Intent",
+    "Kind",
+    "NeedsApproval",
+    "Options",
+    "Order",
+    "Profile",
+    "Refused",
+    "Request",
+    "Signed",
+    "TallyError",
+    "Unavailable",
+    "Unreachable",
+    "UsageError",
+    "WrongAnswer",
+]

@@ -1,0 +1,204 @@
+"""The installed package against the vectors, scripted servers, a real cluster and a chain. ../../test/packages.py runs it."""
+
+import dataclasses
+import json
+import os
+import shutil
+import signal
+import socket
+import subprocess
+import tempfile
+import threading
+import unittest
+import uuid
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import grpc
+import tigertally as tally
+from eth_account import Account as Local
+from eth_account.messages import encode_defunct, encode_typed_data
+from google.rpc import error_details_pb2, status_pb2
+from tigertally.evm import Account
+from tigertally.intent import seal
+from web3 import Web3
+
+WORLD = json.loads(os.environ["WORLD"])
+CLUSTER, KEYS = Path(WORLD["cluster"]), WORLD["keys"]
+VENDOR, USDC = "0x70997970C51812dc3A010C7d01b50e0d17dc79C8", "0xA0b86991c6218b36c1d19D4a2e9Eb0cE3606eB48"
+PROFILE = tally.Profile.load()
+# The machine may be busy.
+PATIENT = {"timeout": 180.0}
+
+
+def usdc(whole, nonce):
+    data = f"0xa9059cbb{VENDOR[2:]:0>64}{whole * 10**6:064x}"
+    fees = {"maxFeePerGas": 10**10, "maxPriorityFeePerGas": 1}
+    return {"chainId": 1, "nonce": nonce, "gas": 90_000, "to": USDC, "data": data, "value": 0, **fees}
+
+
+def say(verdict, request_id, person):
+    command = [WORLD["tally"], verdict, request_id, "--key", CLUSTER / f"client/people/{person}.key", "--yes"]
+    while (code := subprocess.run(command, capture_output=True, check=False).returncode) == 5:
+        pass
+    assert code == 0
+
+
+class Vectors(unittest.TestCase):
+    def test_intents(self):
+        profile = dataclasses.replace(PROFILE, intent_key=b"ed25519:" + b"07" * 32)
+        for one in WORLD["intents"]:
+            order = tally.Order(
+                one["key"], tally.Kind(one["kind"]), bytes.fromhex(one["content"]), one["chain"], one["path"]
+            )
+            options = {"request_id": one["request_id"], "note": one["note"], "valid_for": one["valid_for_ms"] / 1000}
+            self.assertEqual(seal(profile, order, options, one["now_ms"]).envelope.hex(), one["envelope"])
+
+    def scripted(self, words, retry_after_ms, seen):
+        """A server that refuses with these words, and then signs; for None, a port where nobody listens."""
+        if words is None:
+            with socket.create_server(("127.0.0.1", 0)) as free:
+                return f"https://127.0.0.1:{free.getsockname()[1]}"
+
+        def sign(request, context):
+            seen.append(request)
+            if len(seen) > len(words):
+                return b""
+            status = status_pb2.Status()
+            status.details.add().Pack(error_details_pb2.ErrorInfo(reason=words[len(seen) - 1], domain="tally"))
+            if retry_after_ms:
+                status.details.add().Pack(error_details_pb2.RetryInfo(retry_delay={"nanos": retry_after_ms * 10**6}))
+            context.set_trailing_metadata([("grpc-status-details-bin", status.SerializeToString())])
+            return context.abort(grpc.StatusCode.INTERNAL, "no")
+
+        methods = {"Sign": grpc.unary_unary_rpc_method_handler(sign)}
+        server = grpc.server(
+            ThreadPoolExecutor(1), [grpc.method_handlers_generic_handler("tally.v1.SigningService", methods)]
+        )
+        pair = [(CLUSTER / "node-1" / name).read_bytes() for name in ("node.key", "node.pem")]
+        port = server.add_secure_port("127.0.0.1:0", grpc.ssl_server_credentials([pair], PROFILE.ca, True))
+        server.start()
+        self.addCleanup(server.stop, None)
+        return f"https://127.0.0.1:{port}"
+
+    def test_calls(self):
+        kinds = {tally.Denied: "denied", tally.NeedsApproval: "approval", tally.Unavailable: "unavailable"}
+        for one in WORLD["calls"]:
+            seen = [[] for _ in one["nodes"]]
+            endpoints = [
+                self.scripted(words, one.get("retry_after_ms"), own)
+                for words, own in zip(one["nodes"], seen, strict=True)
+            ]
+            with tally.Client(dataclasses.replace(PROFILE, endpoints=endpoints)) as client:
+                try:
+                    ends = client.sign(tally.Order("fast", tally.Kind.MESSAGE, b"hello"), lambda _: True) and "signed"
+                except tally.Refused as error:
+                    ends = f"{next((kinds[kind] for kind in kinds if isinstance(error, kind)), 'other')} {error.reason}"
+            self.assertEqual((ends, list(map(len, seen))), (one["ends"], one["sends"]), one)
+            self.assertLessEqual(len({request for own in seen for request in own}), 1, "always the same envelope")
+
+    def test_an_unfinished_request_is_taken_up_with_its_envelope(self):
+        seen, order, once = [], tally.Order("fast", tally.Kind.MESSAGE, b""), {"request_id": str(uuid.uuid4())}
+        with tally.Client(
+            dataclasses.replace(PROFILE, endpoints=[self.scripted(["VOTERS"] * 2, None, seen)])
+        ) as client:
+            self.assertRaises(tally.Unavailable, client.sign, order, lambda _: True, **once)
+            client.sign(order, lambda _: True, **once)
+        self.assertEqual(seen, seen[:1] * 3)
+
+    def test_an_answer_without_a_signature_is_not_believed(self):
+        with tally.Client(dataclasses.replace(PROFILE, endpoints=[self.scripted([], None, [])])) as client:
+            self.assertRaises(tally.WrongAnswer, Account(client, "hot", VENDOR).sign_transaction, usdc(1, 0))
+            self.assertRaises(
+                tally.WrongAnswer, client.sign_message, "fast", bytes.fromhex(KEYS["fast"]["public_key"]), b""
+            )
+
+    def test_profiles_say_what_is_wrong_and_show_no_key(self):
+        self.assertNotIn("PRIVATE", repr(PROFILE))
+        with tempfile.TemporaryDirectory() as folder:
+            shutil.copy(CLUSTER / "ca.pem", folder)
+            copy = Path(shutil.copytree(CLUSTER / "client", f"{folder}/client"))
+            (copy / "intent.key").chmod(0o644)
+            self.assertRaisesRegex(tally.UsageError, "chmod 0400", tally.Profile.load, copy / "profile.toml")
+            self.assertRaisesRegex(tally.UsageError, "cannot read", tally.Profile.load, copy / "none.toml")
+
+
+class Cluster(unittest.TestCase):
+    def setUp(self):
+        self.client = self.enterContext(tally.Client.from_profile())
+        self.hot, self.said, self.mail = (
+            Account(self.client, one, KEYS[one]["evm_address"]) for one in ("hot", "said", "mail")
+        )
+
+    def test_a_chain_takes_each_type_from_web3(self):
+        w3 = Web3(Web3.HTTPProvider(WORLD["chain"]))
+        w3.provider.make_request("anvil_setBalance", [self.hot.address, hex(10**20)])
+        w3.middleware_onion.add(self.hot.middleware(**PATIENT))
+        for kind, more in enumerate([{"gasPrice": 10**10}, {"gasPrice": 10**10, "accessList": []}, {}]):
+            sent = w3.eth.send_transaction({"from": self.hot.address, "to": VENDOR, "value": 10**15, **more})
+            receipt = w3.eth.wait_for_transaction_receipt(sent)
+            self.assertEqual((receipt["status"], receipt["from"], receipt["type"]), (1, self.hot.address, kind))
+
+    def test_an_id_is_signed_once_and_results_are_checked(self):
+        once = {"request_id": str(uuid.uuid4()), **PATIENT}
+        raw = self.hot.sign_transaction(usdc(5, 100), **once)
+        with tally.Client(dataclasses.replace(PROFILE, endpoints=PROFILE.endpoints[::-1])) as other:
+            self.assertEqual(Account(other, "hot", self.hot.address).sign_transaction(usdc(5, 100), **once), raw)
+        self.assertRaisesRegex(tally.Refused, "REQUEST_ID_CONFLICT", self.hot.sign_transaction, usdc(6, 100), **once)
+        self.assertRaises(
+            tally.WrongAnswer, Account(self.client, "hot", VENDOR).sign_transaction, usdc(5, 101), **PATIENT
+        )
+        with self.assertRaises(tally.Denied) as denied:
+            self.hot.sign_transaction(usdc(5000, 102), **PATIENT)
+        self.assertEqual(
+            (denied.exception.reason, denied.exception.metadata["rule"]), ("POLICY_DENIED", "payouts-small")
+        )
+
+    def waiting(self, nonce):
+        with self.assertRaises(tally.NeedsApproval) as waits:
+            self.hot.sign_transaction(usdc(1500, nonce), valid_for=3600, note="Invoice 7", **PATIENT)
+        return waits.exception.request_id
+
+    def test_persons_approve_reject_and_a_client_cancels(self):
+        request_id = self.waiting(110)
+        self.assertRaises(tally.NeedsApproval, self.hot.sign_transaction, usdc(1500, 110), request_id=request_id)
+        threading.Timer(1, lambda: [say("approve", request_id, person) for person in ("alice", "bob")]).start()
+        raw = self.hot.sign_transaction(usdc(1500, 110), request_id=request_id, wait=180)
+        self.assertEqual(Local.recover_transaction(raw), self.hot.address)
+        for nonce, reason, end in [
+            (111, "REJECTED", lambda one: say("reject", one, "bob")),
+            (112, "CANCELLED", self.client.cancel),
+        ]:
+            end(request_id := self.waiting(nonce))
+            self.assertRaisesRegex(
+                tally.Refused, reason, self.hot.sign_transaction, usdc(1500, nonce), request_id=request_id, wait=180
+            )
+
+    def test_messages_and_typed_data(self):
+        signature = self.said.sign_message("你好", **PATIENT)
+        self.assertEqual(Local.recover_message(encode_defunct(text="你好"), signature=signature), self.said.address)
+        domain = [{"name": "name", "type": "string"}, {"name": "chainId", "type": "uint256"}]
+        types = {"EIP712Domain": domain, "Mail": [{"name": "n", "type": "uint256"}, {"name": "b", "type": "bytes"}]}
+        mail = {
+            "types": types,
+            "primaryType": "Mail",
+            "domain": {"name": "x", "chainId": 1},
+            "message": {"n": 2**70 + 1, "b": b"\1"},
+        }
+        signature = self.mail.sign_typed_data(mail, **PATIENT)
+        self.assertEqual(
+            Local.recover_message(encode_typed_data(full_message=mail), signature=signature), self.mail.address
+        )
+
+    def test_a_node_that_hangs_is_left(self):
+        public, config = bytes.fromhex(KEYS["fast"]["public_key"]), f"{CLUSTER}/node-1/node.toml"
+        self.client.sign_message("fast", public, b"before", **PATIENT)
+        pid = int(subprocess.check_output(["pgrep", "--full", f"tallyd --config {config}$"]))
+        os.kill(pid, signal.SIGSTOP)
+        try:
+            self.assertEqual(self.client.sign_message("fast", public, b"meanwhile", **PATIENT).rule, "messages")
+        finally:
+            os.kill(pid, signal.SIGCONT)
+
+
+unittest.main()

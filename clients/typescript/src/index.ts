@@ -1,0 +1,15 @@
+// Client of Tigertally. Accounts for Ethereum are in "@tigertally/client/ethers" and "@tigertally/client/viem".
+
+export { type Check, Client, type Request, type Signed } from "./client.js";
+export {
+  Denied,
+  NeedsApproval,
+  Refused,
+  TallyError,
+  Unavailable,
+  Unreachable,
+  UsageError,
+  WrongAnswer,
+} from "./errors.js";
+export { Kind, type Options, type Order, seal } from "./intent.js";
+export { Profile } from "./profile.js";
