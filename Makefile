@@ -1,7 +1,7 @@
 # Everything a newcomer or a build machine needs. The gate itself is in xtask/.
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build demo demo-stop test test-hsm fmt
+.PHONY: help setup build package demo demo-stop test test-hsm fmt
 
 TARGET_DIR := $(or $(CARGO_TARGET_DIR),target)
 DEMO_DIR := $(TARGET_DIR)/demo
@@ -14,6 +14,9 @@ setup: ## Install SoftHSM 2, g++, cvc5, nats-server, Chromium, Node.js and Pytho
 
 build: ## Build tallyd, hsmd, tally and tally-recover, optimised
 	cargo build --locked --release -p tally-node -p tally-hsm-adapter -p tally-cli -p tally-recover
+
+package: ## Build the Debian package, the wheel, the npm file and a bill of materials, in target/package
+	python3 scripts/package.py
 
 demo: setup demo-stop ## Build and run the whole tour; its cluster keeps running, for a look at its console
 	cargo build --locked -p tally-node -p tally-hsm-adapter -p tally-cli -p tally-recover

@@ -70,6 +70,7 @@ mod new_shares;
 mod nodes;
 mod outages;
 mod overload;
+mod packages;
 mod payments;
 mod peers;
 mod policies;

@@ -47,6 +47,11 @@ pub fn events() -> PathBuf {
     venv("events", example("events/requirements.txt"))
 }
 
+/// A Python with what the package `tigertally` needs, and with its linter and type checker.
+pub fn for_packages() -> PathBuf {
+    venv("packages", root().join("clients/test/requirements.txt"))
+}
+
 fn venv(name: &str, requirements: PathBuf) -> PathBuf {
     needs("python3");
     let dir = prepared(name, std::slice::from_ref(&requirements), |dir| {

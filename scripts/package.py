@@ -1,0 +1,163 @@
+"""Builds what a release has: the Debian package, the wheel, the npm file, a bill of materials and SHA256SUMS."""
+
+import argparse
+import gzip
+import hashlib
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+import tomllib
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parent.parent
+TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
+VERSION: str = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
+PROGRAMS = {"tallyd": "tally-node", "hsmd": "tally-hsm-adapter", "tally": "tally-cli", "tally-recover": "tally-recover"}
+CRATES = [word for crate in PROGRAMS.values() for word in ("-p", crate)]
+DOC = "usr/share/doc/tigertally"
+FILES = {
+    "ops/systemd/tallyd.service": "usr/lib/systemd/system/tallyd.service",
+    "ops/systemd/tigertally.sysusers": "usr/lib/sysusers.d/tigertally.conf",
+    "ops/systemd/tigertally.tmpfiles": "usr/lib/tmpfiles.d/tigertally.conf",
+    "ops/systemd/tallyd-admin": "usr/sbin/tallyd-admin",
+    "ops/systemd/module.conf": f"{DOC}/examples/module.conf",
+    "ops/alerts.yml": f"{DOC}/examples/alerts.yml",
+    "ops/grafana/tally.json": f"{DOC}/examples/grafana.json",
+    "ops/deb/postinst": "DEBIAN/postinst",
+    "ops/deb/prerm": "DEBIAN/prerm",
+    "LICENSE": f"{DOC}/copyright",
+}
+COMPLETIONS = {
+    "bash": "usr/share/bash-completion/completions/{}",
+    "zsh": "usr/share/zsh/vendor-completions/_{}",
+    "fish": "usr/share/fish/vendor_completions.d/{}.fish",
+}
+
+
+def run(*command: str | Path, cwd: Path = ROOT) -> bytes:
+    return subprocess.run(command, cwd=cwd, check=True, stdout=subprocess.PIPE).stdout
+
+
+def build() -> Path:
+    """Without the paths of this machine in them. In a folder of their own, since other flags would rebuild everything."""
+    cargo = Path(os.environ.get("CARGO_HOME", Path.home() / ".cargo"))
+    names = {ROOT: "/build", cargo: "/cargo", TARGET: "/target"}
+    environment = os.environ | {
+        "CARGO_ENCODED_RUSTFLAGS": "\x1f".join(f"--remap-path-prefix={path}={name}" for path, name in names.items()),
+        "CFLAGS": " ".join(f"-ffile-prefix-map={path}={name}" for path, name in names.items()),
+        "CARGO_TARGET_DIR": str(TARGET / "packaged"),
+    }
+    subprocess.run(["cargo", "build", "--locked", "--release", *CRATES], cwd=ROOT, env=environment, check=True)
+    return TARGET / "packaged/release"
+
+
+def bill_of_materials() -> bytes:
+    """CycloneDX 1.5, of the crates that are linked into the programs."""
+    locked = tomllib.loads((ROOT / "Cargo.lock").read_text())["package"]
+    sums = {(crate["name"], crate["version"]): crate.get("checksum") for crate in locked}
+    tree = run("cargo", "tree", "--locked", *CRATES, "-e", "normal,no-proc-macro", "--prefix=none", "-f", "{p}|{l}|")
+    components = [
+        {
+            "type": "library",
+            "name": name,
+            "version": version,
+            "purl": f"pkg:cargo/{name}@{version.replace('+', '%2B')}",
+            "licenses": [{"expression": licence.replace("/", " OR ")}] if licence else [],
+            "hashes": [{"alg": "SHA-256", "content": sums[name, version]}] if sums[name, version] else [],
+        }
+        for name, version, licence in sorted(
+            set(re.findall(r"^(\S+) v([^ |]+).*?\|(.*)\|", tree.decode(), re.MULTILINE))
+        )
+    ]
+    metadata = {"component": {"type": "application", "name": "tigertally", "version": VERSION}}
+    bill = {"bomFormat": "CycloneDX", "specVersion": "1.5", "metadata": metadata, "components": components}
+    return json.dumps(bill, indent=1).encode() + b"\n"
+
+
+def debian(programs: Path, bill: bytes, scratch: Path, out: Path) -> None:
+    def put(name: str, content: bytes) -> None:
+        file = scratch / "deb" / name
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_bytes(content)
+        file.chmod(0o755 if content.startswith((b"#!/", b"\x7fELF")) else 0o644)
+
+    for source, name in FILES.items():
+        put(name, (ROOT / source).read_bytes())
+    for page in (ROOT / "docs").glob("*.md"):
+        put(f"{DOC}/{page.name}", page.read_bytes())
+    put(f"{DOC}/changelog.gz", gzip.compress((ROOT / "CHANGELOG.md").read_bytes(), mtime=0))
+    put(f"{DOC}/bom.cdx.json", bill)
+    for name in PROGRAMS:
+        run("strip", "-o", scratch / name, programs / name)
+        put(f"usr/bin/{name}", (scratch / name).read_bytes())
+    for shell, place in COMPLETIONS.items():
+        put(place.format("tally"), run(programs / "tally", "completion", shell))
+        put(place.format("tallyd"), run(programs / "tallyd", "--completion", shell))
+    run(programs / "tally", "man", scratch / "man")
+    (scratch / "man/tallyd.1").write_bytes(run(programs / "tallyd", "--man"))
+    for page in (scratch / "man").iterdir():
+        put(f"usr/share/man/man1/{page.name}.gz", gzip.compress(page.read_bytes(), mtime=0))
+    needed = run("objdump", "--private-headers", *(scratch / name for name in PROGRAMS))
+    glibc = max(map(int, re.findall(rb"GLIBC_2\.(\d+)", needed)))
+    size = sum(file.stat().st_size for file in (scratch / "deb").rglob("*") if file.is_file())
+    control = f"""Package: tigertally
+Version: {VERSION}-1
+Architecture: {run("dpkg", "--print-architecture").decode().strip()}
+Maintainer: {os.environ.get("DEB_MAINTAINER", "The Tigertally project")}
+Installed-Size: {size // 1024}
+Depends: libc6 (>= 2.{glibc}), libgcc-s1, procps, systemd (>= 247)
+Suggests: softhsm2
+Section: admin
+Priority: optional
+Description: threshold and HSM signing under policy
+ A node, its command line, and the offline tool for backups.
+"""
+    put("DEBIAN/control", control.encode())
+    run("dpkg-deb", "--root-owner-group", "--build", scratch / "deb", out)
+
+
+def clients(scratch: Path, out: Path) -> None:
+    """Of a copy, so that nothing is installed into the checkout."""
+    shutil.copytree(ROOT / "clients", scratch / "clients", ignore=shutil.ignore_patterns("node_modules", "dist", "gen"))
+    shutil.copytree(ROOT / "proto/src/generated", scratch / "proto/src/generated")
+    run(sys.executable, "-m", "venv", scratch / "venv")
+    run(scratch / "venv/bin/pip", "wheel", "--quiet", "--no-deps", "--wheel-dir", out, scratch / "clients/python")
+    typescript = scratch / "clients/typescript"
+    run("npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund", "--prefer-offline", cwd=typescript)
+    run("npm", "run", "--silent", "lint", cwd=typescript)
+    run("npm", "pack", "--silent", "--pack-destination", out, cwd=typescript)
+    for file in (f"tigertally-{VERSION}-py3-none-any.whl", f"tigertally-client-{VERSION}.tgz"):
+        if not (out / file).exists():
+            sys.exit(f"there is no {file}: give the clients the version of Cargo.toml")
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--programs", type=Path, help="take the programs of this folder instead of building them")
+    parser.add_argument("--out", type=Path, default=TARGET / "package")
+    arguments = parser.parse_args()
+    # dpkg-deb and hatchling take it for all times in their files.
+    if "SOURCE_DATE_EPOCH" not in os.environ:
+        os.environ["SOURCE_DATE_EPOCH"] = run("git", "log", "-1", "--format=%ct").decode().strip()
+    os.umask(0o022)
+    programs, bill = (arguments.programs or build()).resolve(), bill_of_materials()
+    with tempfile.TemporaryDirectory() as folder:
+        scratch, made = Path(folder), Path(folder, "out")
+        made.mkdir()
+        (made / f"tigertally-{VERSION}.cdx.json").write_bytes(bill)
+        debian(programs, bill, scratch, made)
+        clients(scratch, made)
+        sums = "".join(
+            f"{hashlib.sha256(one.read_bytes()).hexdigest()}  {one.name}\n" for one in sorted(made.iterdir())
+        )
+        (made / "SHA256SUMS").write_text(sums)
+        shutil.copytree(made, arguments.out, dirs_exist_ok=True)
+    print(f"{sums}in {arguments.out}")
+
+
+if __name__ == "__main__":
+    main()
