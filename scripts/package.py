@@ -87,8 +87,9 @@ def debian(programs: Path, bill: bytes, scratch: Path, out: Path) -> None:
 
     for source, name in FILES.items():
         put(name, (ROOT / source).read_bytes())
-    for page in (ROOT / "docs").glob("*.md"):
-        put(f"{DOC}/{page.name}", page.read_bytes())
+    for name in ("README.md", "docs/**/*", "policy/examples/**/*", "policy/src/schema.cedarschema"):
+        for file in filter(Path.is_file, ROOT.glob(name)):
+            put(f"{DOC}/{file.relative_to(ROOT)}", file.read_bytes())
     put(f"{DOC}/changelog.gz", gzip.compress((ROOT / "CHANGELOG.md").read_bytes(), mtime=0))
     put(f"{DOC}/bom.cdx.json", bill)
     for name in PROGRAMS:

@@ -146,6 +146,7 @@ def clients_sign() -> None:
         python = re.findall(r"```python\n(.*?)```", manual, re.DOTALL)[0]
         for program in ([sys.executable, "-c", python], ["node", "typescript/pay.mjs"]):
             assert re.search("^sent 0x[0-9a-f]{64}$", said := run(*program, **more), re.MULTILINE), said
+        assert not any("VALIDITY_TOO_LONG" in log.read_text() for log in CLUSTER.glob("*/tallyd.log"))
         print(run("node", "typescript/client.mjs", **more))
 
 

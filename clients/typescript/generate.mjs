@@ -9,9 +9,11 @@ import {
   FileDescriptorSetSchema,
 } from "@bufbuild/protobuf/wkt";
 
+const protoFile = fromBinary(FileDescriptorSetSchema, readFileSync("../../proto/src/generated/tally.bin")).file;
+const withImports = (name) => [name, ...protoFile.find((file) => file.name === name).dependency.flatMap(withImports)];
 const request = create(CodeGeneratorRequestSchema, {
-  protoFile: fromBinary(FileDescriptorSetSchema, readFileSync("../../proto/src/generated/tally.bin")).file,
-  fileToGenerate: ["types", "approval", "signing"].map((name) => `tally/v1/${name}.proto`),
+  protoFile,
+  fileToGenerate: [...new Set(["tally/v1/signing.proto", "tally/v1/policy.proto"].flatMap(withImports))],
   parameter: "target=ts,import_extension=js",
 });
 const input = toBinary(CodeGeneratorRequestSchema, request);

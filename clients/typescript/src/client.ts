@@ -66,8 +66,14 @@ export class Client {
   async sign(order: Order, check: Check, options: Options = {}): Promise<Signed> {
     const { requestId, intent: fresh } = seal(this.profile, order, options);
     const earlier = this.#unfinished.get(requestId);
-    const intent = earlier && isDeepStrictEqual(earlier[0], order) ? earlier[1] : fresh;
     this.#unfinished.delete(requestId);
+    let intent = fresh;
+    if (earlier && isDeepStrictEqual(earlier[0], order)) {
+      intent = earlier[1];
+    } else if ((options.validForMs ?? options.waitMs ?? 0) > USUAL_MS) {
+      const short = seal(this.profile, order, { ...options, requestId, validForMs: USUAL_MS }).intent;
+      intent = (await this.#mayAskPersons(order, short)) ? fresh : short;
+    }
     const { waitMs = 0, timeoutMs = SIGN_MS } = options;
     let wrong = new WrongAnswer(`the result is not the signature of this order by the pinned key ${order.key}`);
     const afterwards = (error: unknown) => {
@@ -75,7 +81,7 @@ export class Client {
         this.#unfinished.delete(this.#unfinished.keys().next().value ?? "");
       }
       if (error instanceof Refused && error.reason === "VALIDITY_TOO_LONG" && options.validForMs !== USUAL_MS) {
-        // No rule asks persons, and then nodes take short requests only. This refusal leaves the id free.
+        // No rule asks persons after all. This refusal leaves the id free.
         return this.sign(order, check, { ...options, requestId, validForMs: USUAL_MS });
       }
       // A repeated id has other times than at first, so it is another intent to the nodes.
@@ -96,6 +102,16 @@ export class Client {
       if (error instanceof TallyError) error.requestId = requestId;
       throw error;
     }
+  }
+
+  /** Nodes take a long request only if it does, and to find out by trying would put a refusal into their logs. */
+  #mayAskPersons({ key }: Order, { payload }: Envelope): Promise<boolean> {
+    return this.#nodes
+      .call(key, (service, call) => service.simulate({ intent: payload }, call), READ_MS)
+      .then(
+        ({ judgement }) => judgement?.verdict !== "permit",
+        () => true,
+      );
   }
 
   /** With an Ed25519 key for messages, whose public key is the one of your own configuration. */

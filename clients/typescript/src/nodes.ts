@@ -4,6 +4,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { type CallOptions, type Client, ConnectError, createClient } from "@connectrpc/connect";
 import { createGrpcTransport, Http2SessionManager } from "@connectrpc/connect-node";
 import { ofCall, Refused, Unreachable, unreachable } from "./errors.js";
+import { PolicyService } from "./gen/tally/v1/policy_pb.js";
 import { SigningService } from "./gen/tally/v1/signing_pb.js";
 import type { Profile } from "./profile.js";
 
@@ -20,7 +21,7 @@ const WITHOUT_VOTERS_MAX = 2;
 /** The text for approvers of the largest payment file. */
 const ANSWER_MAX_BYTES = 32 * 1024 * 1024;
 
-type Service = Client<typeof SigningService>;
+type Service = Client<typeof SigningService> & Pick<Client<typeof PolicyService>, "simulate">;
 type Send<T> = (service: Service, options: CallOptions) => Promise<T>;
 
 interface Link {
@@ -62,7 +63,8 @@ export class Nodes {
     this.links = profile.endpoints.map((endpoint) => {
       const sessionManager = new Http2SessionManager(endpoint, {}, profile.tls());
       const transport = createGrpcTransport({ baseUrl: endpoint, sessionManager, readMaxBytes: ANSWER_MAX_BYTES });
-      return { endpoint, sessionManager, service: createClient(SigningService, transport) };
+      const { simulate } = createClient(PolicyService, transport);
+      return { endpoint, sessionManager, service: { ...createClient(SigningService, transport), simulate } };
     });
   }
 

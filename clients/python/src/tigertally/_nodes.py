@@ -65,8 +65,9 @@ class Nodes:
         return True
 
     def once(self, endpoint: str, method: str, request: bytes, seconds: float) -> Any:
-        """One attempt at a method of SigningService. It ends early if the node hangs while another one does not."""
-        call: Any = self._channel(endpoint).unary_unary(f"/tally.v1.SigningService/{method}")
+        """One attempt. It ends early if the node hangs while another one does not."""
+        service = "PolicyService" if method == "Simulate" else "SigningService"
+        call: Any = self._channel(endpoint).unary_unary(f"/tally.v1.{service}/{method}")
         answer = call.future(request, timeout=seconds)
         others = [other for other in self.endpoints if other != endpoint]
         try:

@@ -87,11 +87,22 @@ class Client:
         intent = seal(self.profile, order, options)
         if (earlier := self._unfinished.pop(intent.request_id, None)) and earlier[0] == order:
             intent = earlier[1]
+        elif options.get("valid_for", options.get("wait", 0)) > USUAL_SECONDS:
+            short = seal(self.profile, order, options | {"request_id": intent.request_id, "valid_for": USUAL_SECONDS})
+            intent = intent if self._may_ask_persons(order, short) else short
         try:
             return self._obtain(order, intent, check, options)
         except TallyError as error:
             error.request_id = intent.request_id
             raise
+
+    def _may_ask_persons(self, order: Order, intent: Intent) -> bool:
+        """Nodes take a long request only if it does, and to find out by trying would put a refusal into their logs."""
+        request = encode("SimulateRequest", intent=message("Envelope").FromString(intent.envelope).payload)
+        try:
+            return bool(self._nodes.call(order.key, "Simulate", request, _READ_SECONDS).judgement.verdict != "permit")
+        except Refused:
+            return True
 
     def _obtain(self, order: Order, intent: Intent, check: Check, options: Options) -> Signed:
         request = encode("SignRequest", intent=message("Envelope").FromString(intent.envelope))
@@ -106,7 +117,7 @@ class Client:
             raise
         except Refused as error:
             if error.reason == "VALIDITY_TOO_LONG" and options.get("valid_for") != USUAL_SECONDS:
-                # No rule asks persons, and then nodes take short requests only. This refusal leaves the id free.
+                # No rule asks persons after all. This refusal leaves the id free.
                 options = options | {"request_id": intent.request_id, "valid_for": USUAL_SECONDS}
                 return self._obtain(order, seal(self.profile, order, options), check, options)
             # A repeated id has other times than at first, so it is another intent to the nodes.
