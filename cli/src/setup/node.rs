@@ -21,7 +21,7 @@ const TLS_KEY: &str = "node.key";
 #[derive(Debug, clap::Subcommand)]
 pub enum Setup {
     /// Make a node's configuration, its identity on the token, a TLS key, a certificate request and its card for the roster.
-    /// Run it on the node's machine, as the node's user. Overwrites nothing.
+    /// Run it on the node's machine, as the node's user, or as root for the Debian package. Overwrites nothing.
     Init(Box<Init>),
     /// Write the card of a node that is there, with the keys that it uses.
     Card(Machine),

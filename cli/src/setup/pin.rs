@@ -54,9 +54,15 @@ impl Pin {
             }
         }
         let (name, version, run) = (&config.name, bundle.version(), format!("tallyd --config {}", quoted(&file)));
-        let text = format!(
-            "{name} begins with version {version}, {pinned}\nCheck and start it: {run} --check-config && {run}"
-        );
+        // The package's node must not run as root, who sets it up.
+        let start = match file.starts_with("/etc/tigertally") {
+            true => {
+                "chown -R tally: /var/lib/tigertally && tallyd-admin --check-config && systemctl enable --now tallyd"
+                    .into()
+            }
+            false => format!("{run} --check-config && {run}"),
+        };
+        let text = format!("{name} begins with version {version}, {pinned}\nCheck and start it: {start}");
         Ok(Shown::done(text, json!({ "config": file, "pinned": pinned, "version": version })))
     }
 }

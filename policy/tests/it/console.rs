@@ -19,7 +19,7 @@ fn enrolled(person: &str, seed: u8) -> Enrolled {
     Enrolled { person: person.parse().unwrap(), admin: false, label: "phone".into(), passkey }
 }
 
-/// The example with two pages; alice has the passkey 101, and zoe, who operates the client and is an admin, 102.
+/// The example with two pages; bob has the passkey 101, and zoe, who operates the client and is an admin, 102.
 fn files() -> Files {
     let mut files = treasury();
     let nodes = bundle(&files).roster().nodes.iter().map(|node| node.name.clone()).collect::<Vec<_>>();
@@ -30,7 +30,7 @@ fn files() -> Files {
         PAGES[0],
         nodes[1],
         PAGES[1],
-        enrolled("alice", 101).entry(),
+        enrolled("bob", 101).entry(),
         Enrolled { admin: true, ..enrolled("zoe", 102) }.entry()
     );
     files.insert("console.toml".into(), console.into());
@@ -68,17 +68,17 @@ fn a_passkey_approves_at_two_pages_and_rejects_at_one() {
         let envelope = sealed(seed, APPROVAL_TYPE, desk.statement(person, verdict).to_bytes_with_reason(reason), pages);
         check_approval(&desk.bundle, &desk.subject(), &envelope, EVENING).is_ok()
     };
-    assert!(check("alice", 101, Verdict::Approve, "", &PAGES));
-    assert!(!check("alice", 101, Verdict::Approve, "", &PAGES[..1]));
-    assert!(!check("alice", 101, Verdict::Approve, "only a rejection says why", &PAGES));
-    assert!(!check("bob", 101, Verdict::Approve, "", &PAGES));
-    assert!(check("alice", 101, Verdict::Reject, "wrong invoice", &PAGES[1..]));
-    assert!(!check("alice", 101, Verdict::Reject, "two\nlines", &PAGES));
-    let by_file = desk.statement("alice", Verdict::Approve).sign(&key(ALICE));
+    assert!(check("bob", 101, Verdict::Approve, "", &PAGES));
+    assert!(!check("bob", 101, Verdict::Approve, "", &PAGES[..1]));
+    assert!(!check("bob", 101, Verdict::Approve, "only a rejection says why", &PAGES));
+    assert!(!check("carol", 101, Verdict::Approve, "", &PAGES));
+    assert!(check("bob", 101, Verdict::Reject, "wrong invoice", &PAGES[1..]));
+    assert!(!check("bob", 101, Verdict::Reject, "two\nlines", &PAGES));
+    let by_file = desk.statement("bob", Verdict::Approve).sign(&key(BOB));
     assert!(check_approval(&desk.bundle, &desk.subject(), &by_file, EVENING).is_ok());
 
     let first = Desk::new(payout(50_000_000_000));
-    let why = key(ALICE).seal(APPROVAL_TYPE, first.statement("alice", Verdict::Reject).to_bytes_with_reason("no"));
+    let why = key(BOB).seal(APPROVAL_TYPE, first.statement("bob", Verdict::Reject).to_bytes_with_reason("no"));
     assert_eq!(check_approval(&first.bundle, &first.subject(), &why, EVENING), Err(VoidApproval::Reason));
 }
 
@@ -91,7 +91,7 @@ fn an_admin_counts_once_the_passkey_has_signed_at_two_pages() {
     };
     assert_eq!(by(102, &PAGES[..1]), Some(vec![]));
     assert_eq!(by(102, &PAGES), Some(vec!["zoe".to_owned()]));
-    assert_eq!(by(101, &PAGES), None, "alice's passkey is not for bundles");
+    assert_eq!(by(101, &PAGES), None, "bob's passkey is not for bundles");
 }
 
 #[test]
@@ -141,8 +141,8 @@ fn an_operator_stops_things_in_the_clients_name_and_does_nothing_else() {
 
 #[test]
 fn mistakes_are_named() {
-    let twice = format!("{}\n[[passkey]]", enrolled("bob", 101).entry());
-    let also_a_file = format!("{}\n[[passkey]]", enrolled("bob", ALICE).entry());
+    let twice = format!("{}\n[[passkey]]", enrolled("carol", 101).entry());
+    let also_a_file = format!("{}\n[[passkey]]", enrolled("carol", BOB).entry());
     for (path, from, to, said) in [
         ("bundle.toml", "edition = 2", "", "edition 2"),
         ("console.toml", "\"tally.example\"", "\"10.0.0.1\"", "rp_id"),
@@ -152,7 +152,7 @@ fn mistakes_are_named() {
         ("console.toml", "8443", "443", "unless it is 443"),
         ("console.toml", "two.tally.example:8443", "one.tally.example", "page"),
         ("console.toml", "pages_needed = 2", "pages_needed = 3", "no more than there are pages"),
-        ("console.toml", "\"alice\"", "\"nobody\"", "persons are those of groups.toml"),
+        ("console.toml", "\"bob\"", "\"nobody\"", "persons are those of groups.toml"),
         ("console.toml", "[[passkey]]", &twice, "public key"),
         ("console.toml", "[[passkey]]", &also_a_file, "public key"),
         ("console.toml", "admin = true", "", "`zoe` has no keys"),
@@ -172,21 +172,18 @@ fn mistakes_are_named() {
 #[test]
 fn a_view_shows_its_tenants_keys_to_its_group() {
     let bundle = bundle(&files());
-    let [alice, zoe] = ["alice", "zoe"].map(|name| bundle.sight(&name.parse().unwrap()));
+    let [bob, zoe] = ["bob", "zoe"].map(|name| bundle.sight(&name.parse().unwrap()));
     let views = |sight: &tally_policy::Sight, tenant: &str, key: &str| {
         sight.views(&tenant.parse().unwrap(), &key.parse().unwrap())
     };
     assert!(
-        views(&alice, "acme", "hot")
-            && !views(&alice, "acme", "bank")
-            && !views(&alice, "other", "hot")
+        views(&bob, "acme", "hot")
+            && !views(&bob, "acme", "bank")
+            && !views(&bob, "other", "hot")
             && !views(&zoe, "acme", "hot")
     );
     assert!(
-        !alice.opens(Screen::Rules)
-            && !alice.opens(Screen::Nodes)
-            && zoe.opens(Screen::Rules)
-            && zoe.opens(Screen::Nodes)
+        !bob.opens(Screen::Rules) && !bob.opens(Screen::Nodes) && zoe.opens(Screen::Rules) && zoe.opens(Screen::Nodes)
     );
 }
 
