@@ -11,6 +11,7 @@ use tally_domain::freeze::{Freeze, Unfreeze};
 use tally_domain::key::KeyRecord;
 use tally_domain::key::end::{KeyEnd, KeyEndVote};
 use tally_domain::limit::{Charge, LineId};
+use tally_domain::outcome::{Outcome, Progress};
 use tally_domain::ports::hsm::{KekId, KeyCheckValue};
 use tally_domain::restored::{Acceptance, Start};
 use tally_domain::vote::VoteBody;
@@ -23,6 +24,7 @@ pub const WORDS: &[&str] = &["node-1", "node-2", "acme", "test", "*", "\u{0}\u{0
 
 type Reader = fn(&[u8]) -> Option<Vec<u8>>;
 
+/// A new one goes last: the examples of the last release name theirs by its place.
 const READERS: [(&str, Reader); 9] = [
     ("vote", |b| VoteBody::from_bytes(b).ok().map(|vote| vote.to_bytes())),
     ("claims", |b| Claims::from_bytes(b).ok().map(|claims| checked(&claims))),
@@ -33,15 +35,15 @@ const READERS: [(&str, Reader); 9] = [
         let envelope = Envelope { payload: b.to_vec(), payload_type: String::new(), signatures: vec![] };
         Approval::read_checked(&envelope).ok().map(|read| read.to_bytes_with_reason(&Approval::reason(&envelope)))
     }),
-    ("outcome", |b| {
-        let envelope = Envelope { payload: b.to_vec(), payload_type: String::new(), signatures: vec![] };
-        tally_domain::outcome::Outcome::read_checked(&envelope).map(|outcome| outcome.to_bytes())
-    }),
     ("cancellation", |b| {
         let envelope = Envelope { payload: b.to_vec(), payload_type: String::new(), signatures: vec![] };
         Cancellation::read_checked(&envelope).ok().map(|cancellation| cancellation.to_bytes())
     }),
     ("acceptance", |b| Acceptance::from_bytes(b).ok().map(|acceptance| acceptance.to_bytes())),
+    ("outcome", |b| {
+        let envelope = Envelope { payload: b.to_vec(), payload_type: String::new(), signatures: vec![] };
+        Outcome::read_checked(&envelope).map(|outcome| outcome.to_bytes())
+    }),
 ];
 
 /// Whatever is read as claims has disjoint pieces within their lines, and sums that do not overflow.
@@ -166,6 +168,12 @@ pub fn limited_vote() -> VoteBody {
     VoteBody { claims: Some(claims()), ..vote(&[1, 2]) }
 }
 
+fn outcome() -> Outcome {
+    let Cancellation { cluster, tenant, client, request_id, intent_digest, .. } = cancellation();
+    let (progress, transaction) = (Progress::Sent, "0xfeed".into());
+    Outcome { cluster, tenant, client, request_id, intent_digest, progress, transaction, at: NOW }
+}
+
 fn cancellation() -> Cancellation {
     Cancellation {
         cluster: world::cluster(),
@@ -230,6 +238,7 @@ pub fn examples() -> Vec<Vec<u8>> {
         (5, approval().to_bytes()),
         (6, cancellation().to_bytes()),
         (7, acceptance().to_bytes()),
+        (8, outcome().to_bytes()),
     ];
     all.into_iter().map(|(which, bytes)| [&[which], bytes.as_slice()].concat()).collect()
 }

@@ -107,6 +107,7 @@ pub fn file(bytes: &[u8]) -> Verdict {
         SOURCES | CONSOLE => {
             let mut files = vault();
             files.insert("bundle.toml".into(), b"version = 1\nedition = 2\n".into());
+            files.insert("groups.toml".into(), include_bytes!("../../policy/examples/treasury/groups.toml").into());
             files
         }
         of_tests if of_tests.starts_with("tests/") => example(),
@@ -248,7 +249,7 @@ pub fn files() -> Vec<Vec<u8>> {
     let console = "rp_id = \"a.example\"\npages_needed = 1\n[pages]\nnode-1 = \"https://b.a.example:8443\"\n\
                    [[view]]\ngroup = \"treasury\"\ntenants = [\"acme\"]\nscreens = [\"rules\"]\n\
                    [[passkey]]\nperson = \"alice\"\nlabel = \"phone\"\nsynced = true\nid = \"AQ\"\n\
-                   key = \"MCowBQYDK2VwAyEA11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo\"\n";
+                   key = \"MCowBQYDK2VwAyEAJ3R-2jQuCxkvPvfTq83U8PuUG9YARtCZVcRbTODPrLo\"\n";
     let all = EXAMPLE.into_iter().chain(VAULT).chain([(SOURCES, sources.as_str()), (CONSOLE, console)]);
     all.map(|(path, text)| [path.as_bytes(), &[0], text.as_bytes()].concat()).collect()
 }

@@ -11,6 +11,7 @@ fn the_descriptor_set_names_every_service() {
     let mut services: Vec<&str> = set.file.iter().flat_map(|f| &f.service).map(|s| s.name()).collect();
     services.sort_unstable();
     let expected = [
+        "ActivityService",
         "ApprovalService",
         "AuditService",
         "ContentService",

@@ -77,7 +77,7 @@ fn a_passkey_approves_at_two_pages_and_rejects_at_one() {
     let by_file = desk.statement("bob", Verdict::Approve).sign(&key(BOB));
     assert!(check_approval(&desk.bundle, &desk.subject(), &by_file, EVENING).is_ok());
 
-    let first = Desk::new(payout(50_000_000_000));
+    let first = Desk::with(&changed("bundle.toml", "edition = 2", ""), payout(50_000_000_000));
     let why = key(BOB).seal(APPROVAL_TYPE, first.statement("bob", Verdict::Reject).to_bytes_with_reason("no"));
     assert_eq!(check_approval(&first.bundle, &first.subject(), &why, EVENING), Err(VoidApproval::Reason));
 }
