@@ -1,5 +1,5 @@
-//! Plays every target for some seconds, from a seed that is another each time. It is a program of its own, so that it can be
-//! told which target, for how long, from which seed:
+//! Plays every target for some seconds, from one seed, so that a commit gets the same verdict each time. It is a program of
+//! its own, so that it can be told which target, for how long, from which seed:
 //!
 //! `cargo test -p tally-fuzz --test decoders -- [--target NAME] [--seconds N] [--seed N] [--input FILE] [--list]`
 #![allow(
@@ -11,11 +11,14 @@
 
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 use tally_fuzz::{Budget, TARGETS, Target, named, play, smallest};
 
 /// For all targets together.
 const SECONDS: u64 = 60;
+
+/// Other seeds are for `--seed`, and for `cargo xtask long fuzz`, which draws its own.
+const SEED: u64 = 1;
 
 /// As a node's threads have.
 const STACK_BYTES: usize = 4 * 1024 * 1024;
@@ -31,8 +34,7 @@ struct Asked {
 
 impl Asked {
     fn read() -> Result<Self, String> {
-        let now = UNIX_EPOCH.elapsed().map_or(0, |since| since.as_nanos() as u64);
-        let mut asked = Self { targets: TARGETS.to_vec(), seconds: None, seed: now, input: None, lists: false };
+        let mut asked = Self { targets: TARGETS.to_vec(), seconds: None, seed: SEED, input: None, lists: false };
         let mut arguments = std::env::args().skip(1);
         while let Some(argument) = arguments.next() {
             let mut value = || arguments.next().ok_or_else(|| format!("{argument} needs a value"));

@@ -15,6 +15,9 @@ pub const PARTS_MAX: u8 = 16;
 /// First byte of a lock.
 const VERSION: u8 = 1;
 
+/// Largest locked private half. That of RSA-8192 has under 5 KB, and a key that is read must fit its file when it is written.
+const LOCKED_MAX_BYTES: usize = 16 * 1024;
+
 /// The encrypted private half, and the digest of each part.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Lock {
@@ -36,6 +39,9 @@ impl Lock {
     pub(crate) fn from_bytes(bytes: &[u8], key: Digest) -> Option<Self> {
         let ([VERSION, needed, count, rest @ ..], _) = bytes.split_last_chunk::<32>()? else { return None };
         let (parts, ciphertext) = rest.split_at_checked(usize::from(*count) * 32)?;
+        if ciphertext.len() > LOCKED_MAX_BYTES {
+            return None;
+        }
         let parts = parts.chunks(32).filter_map(Digest::from_slice).collect();
         let lock = Self { needed: *needed, parts, ciphertext: ciphertext.to_vec() };
         (is_split(*needed, *count) && lock.to_bytes(key) == bytes).then_some(lock)
