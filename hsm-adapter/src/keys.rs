@@ -169,9 +169,25 @@ pub fn generate(session: &Session, key: Key, rules: Rules) -> Result<(), Fault> 
     keep(session, key, made, rules)
 }
 
+/// How often, and after what pause, a new key is looked for again: within half of an operation's usual time.
+const LOOKS_AGAIN: usize = 10;
+const LOOK_PAUSE: std::time::Duration = std::time::Duration::from_millis(100);
+
+/// Looks for a key that was just made. In a cluster of HSMs the call may reach one that does not have it yet ("Key
+/// synchronization" in the AWS CloudHSM user guide).
+pub fn until_found<T>(mut look: impl FnMut() -> Result<Option<T>, Fault>) -> Result<Option<T>, Fault> {
+    for _ in 0..LOOKS_AGAIN {
+        if let Some(found) = look()? {
+            return Ok(Some(found));
+        }
+        std::thread::sleep(LOOK_PAUSE);
+    }
+    look()
+}
+
 /// Checks the attributes of a key that was just made, and destroys the key if they are wrong.
 pub fn keep(session: &Session, key: Key, made: ObjectHandle, rules: Rules) -> Result<(), Fault> {
-    match find(session, key, rules) {
+    match until_found(|| find(session, key, rules)) {
         Ok(Some(_)) => Ok(()),
         Ok(None) => Err(Fault::broken("C_GenerateKey", "a key that is not found")),
         Err(fault) => {
@@ -294,4 +310,15 @@ fn encrypts() -> Vec<Attribute> {
 
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|b| format!("{b:02x}")).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_key_that_one_hsm_of_a_cluster_lacks_is_found_at_another() {
+        let mut answers = [None, None, Some(7)].into_iter();
+        assert!(matches!(until_found(|| Ok(answers.next().flatten())), Ok(Some(7))));
+    }
 }

@@ -318,7 +318,7 @@ impl WorkerSession {
         let proven = fresh.get(self.shared.token.module).ok_or_else(no_session);
         let proven = proven.and_then(|session| {
             let _changing = self.changing()?;
-            let found = keys::find(session, key, self.rules())?
+            let found = keys::until_found(|| keys::find(session, key, self.rules()))?
                 .ok_or_else(|| Fault::broken("C_GenerateKey", "a key that is not found"))?;
             match key {
                 Key::Sealing(_) | Key::Kek(_) if !seal::probe(self, session, found, key)? => {

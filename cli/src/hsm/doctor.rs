@@ -89,24 +89,36 @@ impl Doctor {
     }
 
     fn text(&self, report: &Report) -> String {
-        let mut lines: Vec<_> = report.findings.iter().map(line).collect();
+        let mut lines: Vec<_> = std::iter::once(verdict(report)).chain(report.findings.iter().map(line)).collect();
         match (&report.capability, &self.out) {
             (Some(_), Some(out)) => lines.push(format!("the capability file is {}", out.display())),
             (Some(capability), None) => lines.push(format!("\n{}\n", capability.trim_end())),
             (None, _) => {}
         }
-        lines.push(match report.usable {
-            Some(true) => "a node can use this token".into(),
-            Some(false) => "a node cannot use this token as it is: see the lines that say NEEDED".into(),
-            None => "nothing has been done".into(),
-        });
         lines.join("\n")
     }
 }
 
+/// Whether a node can run on the token, and with what missing.
+fn verdict(report: &Report) -> String {
+    let lacking = |only_needed: bool| {
+        let bad = report.findings.iter().filter(|finding| !is_good(finding) && (finding.needed || !only_needed));
+        bad.map(|finding| finding.check.as_str()).collect::<Vec<_>>().join(", ")
+    };
+    match (report.usable, lacking(false)) {
+        (None, _) => "nothing has been done".into(),
+        (Some(true), lacks) if lacks.is_empty() => "a node can use this token".into(),
+        (Some(true), lacks) => format!("a node can use this token, without: {lacks}"),
+        (Some(false), _) => format!("a node cannot use this token as it is; it needs: {}", lacking(true)),
+    }
+}
+
+fn is_good(finding: &Finding) -> bool {
+    matches!(finding.verdict.as_str(), "ok" | "differs" | "planned")
+}
+
 fn line(finding: &Finding) -> String {
-    let good = matches!(finding.verdict.as_str(), "ok" | "differs" | "planned");
-    let needed = if finding.needed && !good { "NEEDED, " } else { "" };
+    let needed = if finding.needed && !is_good(finding) { "NEEDED, " } else { "" };
     let verdict = finding.verdict.replace('-', " ");
     let said = field(&finding.check, format!("{needed}{verdict}: {}", finding.what));
     match &finding.todo {

@@ -35,6 +35,7 @@ fn the_doctor_says_what_a_node_needs_and_writes_the_capability_file_once() {
     {
         assert!(ran.stdout.contains(words), "{words}: {}", ran.stdout);
     }
+    assert!(ran.stdout.starts_with("a node can use this token, without: "), "{}", ran.stdout);
     assert!(!ran.stdout.contains("NEEDED, not offered"));
     assert_eq!(std::fs::read_to_string(well.path("vault.toml")).unwrap(), "name = \"ACME vault\"\n");
     let again = doctor(&well, &["--out", "vault.toml"]);

@@ -7,13 +7,17 @@ use crate::fault::Fault;
 /// Enough for bits that are biased by a hundredth to show.
 const BYTES: usize = 64 * 1024;
 
+/// Most that Nitrokey's NetHSM gives in one call, by its module's list of features. A node asks for less.
+const AT_ONCE_BYTES: usize = 1024;
+
 /// Share of ones that a fair source stays within: some fifteen standard deviations.
 const ONES: std::ops::RangeInclusive<f64> = 0.49..=0.51;
 
 pub fn numbers(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
     let draw = || {
         let mut bytes = vec![0; BYTES];
-        patient.call("C_GenerateRandom", |s| s.generate_random_slice(&mut bytes)).map(|()| bytes)
+        let fill = |piece: &mut [u8]| patient.call("C_GenerateRandom", |s| s.generate_random_slice(piece));
+        bytes.chunks_mut(AT_ONCE_BYTES).try_for_each(fill).map(|()| bytes)
     };
     let (first, second) = (draw()?, draw()?);
     let ones: u32 = first.iter().map(|byte| byte.count_ones()).sum();
@@ -22,6 +26,6 @@ pub fn numbers(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
         found(Verdict::Wrong, format!("the same bytes twice, or {share:.3} of the bits are ones"))
             .so("do not use this token: its keys can be guessed")
     } else {
-        found(Verdict::Ok, format!("{BYTES} bytes at a time"))
+        found(Verdict::Ok, format!("{BYTES} bytes, twice"))
     }])
 }
