@@ -6,6 +6,8 @@ use anyhow::Context as _;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 use std::collections::BTreeMap;
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -114,5 +116,9 @@ fn tell(node: &Running, signal: Signal) -> anyhow::Result<()> {
 /// command line any more.
 fn is_running(node: &Running) -> bool {
     let line = std::fs::read(format!("/proc/{}/cmdline", node.pid.as_raw_nonzero())).unwrap_or_default();
-    line.split(|b| *b == 0).any(|argument| argument == node.config.as_os_str().as_encoded_bytes())
+    // The directory may be spelt otherwise now, as with `..`.
+    let real = node.config.canonicalize().ok();
+    let is_config =
+        |path: &Path| path == node.config || path.is_absolute() && real.is_some() && path.canonicalize().ok() == real;
+    line.split(|b| *b == 0).any(|argument| is_config(Path::new(OsStr::from_bytes(argument))))
 }
