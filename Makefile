@@ -9,17 +9,17 @@ DEMO_DIR := $(TARGET_DIR)/demo
 help: ## List these targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-9s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-setup: ## Install SoftHSM 2, g++, cvc5, nats-server, Chromium, Node.js and Python's venv if they are missing (apt-get; sudo when not root)
+setup: ## Install SoftHSM 2, g++, cvc5, nats-server, PostgreSQL, Chromium, Node.js and Python's venv if they are missing (apt-get; sudo when not root)
 	@scripts/setup
 
 build: ## Build tallyd, hsmd, tally and tally-recover, optimised
-	cargo build --locked --release -p tally-node -p tally-hsm-adapter -p tally-cli -p tally-recover
+	cargo build --locked --release -p tallyd -p hsmd -p tally -p tally-recover
 
 package: ## Build the Debian package, the wheel, the npm file and a bill of materials, in target/package
 	python3 scripts/package.py
 
 demo: setup demo-stop ## Build and run the whole tour; its cluster keeps running, for a look at its console
-	cargo build --locked -p tally-node -p tally-hsm-adapter -p tally-cli -p tally-recover
+	cargo build --locked -p tallyd -p hsmd -p tally -p tally-recover
 	$(TARGET_DIR)/debug/tally demo --keep $(DEMO_DIR)
 
 demo-stop: ## Stop the demo's cluster, and delete it

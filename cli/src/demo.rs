@@ -11,7 +11,9 @@ mod logs;
 mod lost;
 mod outage;
 mod policy;
+mod postgres;
 mod receiver;
+mod replicas;
 mod risk;
 mod search;
 mod sign;
@@ -40,6 +42,18 @@ pub struct Demo {
     /// The node program; without it the one beside this program, or on the PATH.
     #[arg(long)]
     tallyd: Option<PathBuf>,
+    /// Where the nodes keep their state. With `postgres` node-1 has two replicas, and its owner is killed half-way.
+    #[arg(long, value_name = "ENGINE", default_value = "sqlite", conflicts_with = "keep")]
+    store: Store,
+}
+
+/// The kinds of store.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+enum Store {
+    /// A file for each node.
+    Sqlite,
+    /// A journal for each node, on a server that the tour starts and stops.
+    Postgres,
 }
 
 impl Demo {
@@ -57,7 +71,7 @@ impl Demo {
         let began = Instant::now();
         let scratch = tempfile::Builder::new().prefix("tally-demo-").tempdir().context("cannot make a directory")?;
         let dir = self.keep.clone().unwrap_or_else(|| scratch.path().to_owned());
-        let mut tour = Tour::new(dir.clone(), self.tallyd.clone());
+        let mut tour = Tour::new(dir.clone(), self.tallyd.clone(), self.store);
         let mut told = Vec::new();
         let mut failed = false;
         for (number, step) in (1_u32..).zip(Step::ALL) {

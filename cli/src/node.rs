@@ -1,8 +1,10 @@
 //! `tally node`: how the nodes are.
 
+mod brief;
 mod certificates;
 mod health;
 mod learning;
+mod replicas;
 pub mod signers;
 mod sinks;
 mod suspicion;
@@ -25,7 +27,11 @@ use tally_domain::{KeyName, UnixMillis};
 pub enum Node {
     /// Every endpoint of the profile. Ends with 0 only if all answer, hold the same policy bundle within its time, have a
     /// token that works and clocks that agree, and enough can vote where limits apply; else with 5, and says what is wrong.
-    Status,
+    Status {
+        /// Also show each node's token, peers, keys, queue and sinks.
+        #[arg(long)]
+        verbose: bool,
+    },
     #[command(flatten)]
     Setup(crate::setup::node::Setup),
 }
@@ -33,9 +39,9 @@ pub enum Node {
 impl Node {
     /// Runs it.
     pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<Shown> {
-        let client = match self {
+        let (client, verbose) = match self {
             Self::Setup(setup) => return setup.run(),
-            Self::Status => profile.client()?,
+            Self::Status { verbose } => (profile.client()?, verbose),
         };
         let asked = client.endpoints().enumerate().filter_map(|(i, endpoint)| Some((endpoint, client.only(i)?)));
         let asked = asked.map(async |(endpoint, one)| {
@@ -44,7 +50,7 @@ impl Node {
             ((endpoint, answer), apart)
         });
         let (answers, apart): (Vec<_>, Vec<_>) = join_all(asked).await.into_iter().unzip();
-        Ok(shown(&answers, most_are_apart(apart.into_iter().flatten()).saturating_neg()))
+        Ok(shown(&answers, most_are_apart(apart.into_iter().flatten()).saturating_neg(), verbose))
     }
 }
 
@@ -61,18 +67,18 @@ fn apart(there: UnixMillis, here: UnixMillis) -> i64 {
 }
 
 /// `own_off_ms` is how far this machine's clock is off, by most nodes' clocks: that is no fault of theirs.
-fn shown(answers: &[Answer<'_>], own_off_ms: i64) -> Shown {
+fn shown(answers: &[Answer<'_>], own_off_ms: i64, verbose: bool) -> Shown {
     let (wrong, votes) = (troubles(answers), Votes::of(answers));
     let exit = if wrong.is_empty() { Exit::Done } else { Exit::Unavailable };
     let keys = signer_health(answers);
-    // First what an operator must know: which keys sign, with whom, and what the next loss would do.
-    let line = |keys: &SignerHealth| if keys.is_well() { keys.line() } else { format!("NOT WELL: {}", keys.line()) };
-    let mut text: Vec<_> = keys.iter().map(line).collect();
-    text.extend(answers.iter().map(|(endpoint, answer)| record(endpoint, answer)));
-    // Where they do not suffice it is said below.
+    let up = answers.iter().filter(|(_, answer)| answer.is_ok()).count();
+    let mut text = vec![brief::verdict(up, answers.len(), wrong.len())];
+    text.extend(wrong.iter().map(|what| format!("NOT WELL: {what}")));
+    // Which keys sign, with whom, and what the next loss would do.
+    text.extend(keys.iter().map(SignerHealth::line).filter(|line| !wrong.contains(line)));
     text.extend(votes.as_ref().filter(|votes| votes.suffice()).map(Votes::words));
-    let below = wrong.iter().filter(|what| !keys.iter().any(|keys| keys.line() == **what));
-    text.extend(below.map(|what| format!("NOT WELL: {what}")));
+    let record = if verbose { record } else { brief::record };
+    text.extend(answers.iter().map(|(endpoint, answer)| record(endpoint, answer)));
     if is_off(own_off_ms) {
         text.push(format!("This machine's clock is {}, by most nodes' clocks: set it.", offset_words(own_off_ms)));
     }
@@ -102,6 +108,7 @@ fn record(endpoint: &str, answer: &Result<NodeInfo, ClientError>) -> String {
         field("work", format!("{} keys, {} sessions", node.keys, node.sessions)),
     ];
     lines.extend(certificates::lines(node));
+    lines.extend(replicas::lines(node));
     lines.extend(work::lines(node));
     lines.extend(hsm("hsm", &node.hsm));
     lines.extend(node.hsm.standby.iter().flat_map(|standby| hsm("standby", standby)));
@@ -199,7 +206,7 @@ fn to_json(endpoint: &str, answer: &Result<NodeInfo, ClientError>) -> Value {
             "may_be_bad": node.quorum.faulty, "may_have_forgotten": node.quorum.restored,
         },
         "certificates": certificates::to_json(node),
-        "sinks": sinks::to_json(node), "recovering": node.recovering, "freezes": node.freezes.iter().map(freeze::to_json).collect::<Vec<_>>(),
+        "replicas": replicas::to_json(node), "sinks": sinks::to_json(node), "recovering": node.recovering, "freezes": node.freezes.iter().map(freeze::to_json).collect::<Vec<_>>(),
     });
     told.as_object_mut().into_iter().for_each(|told| told.extend(suspicion::to_json(node)));
     told
@@ -258,6 +265,7 @@ pub mod tests {
             bundle_not_after: None,
             suspicions: tally_client::Suspicions::default(),
             sinks: Vec::new(),
+            replicas: None,
             presignatures: std::collections::BTreeMap::new(),
             key_signers: vec![],
             certificates: vec![],
@@ -365,15 +373,27 @@ pub mod tests {
     }
 
     #[test]
+    fn the_verdict_comes_first_and_a_node_takes_one_line_unless_something_needs_a_look() {
+        let text = |node, verbose| format!("{:?}", shown(&[("a", Ok(node))], 0, verbose));
+        assert!(text(node("node-1"), false).contains("\"WELL: 1 of 1 nodes answer\\n"));
+        assert_eq!(
+            brief::record("a", &Ok(node("node-1"))),
+            "node-1 up at a: signer, 0.1.0, bundle 1, token ok, 0 of 0 peers"
+        );
+        assert!(brief::record("a", &Ok(eloquent())).contains("FENCED"));
+        assert!(text(eloquent(), true).contains("812 leaves") && !text(eloquent(), false).contains("812 leaves"));
+    }
+
+    #[test]
     fn what_is_not_well_is_said_and_does_not_end_with_0() {
-        let well = format!("{:?}", shown(&[("a", Ok(node("node-1")))], 250));
+        let well = format!("{:?}", shown(&[("a", Ok(node("node-1")))], 250, false));
         assert!(!well.contains("NOT WELL") && !well.contains("This machine"));
-        let behind = format!("{:?}", shown(&[("a", Ok(node("node-1")))], -420_000));
+        let behind = format!("{:?}", shown(&[("a", Ok(node("node-1")))], -420_000, false));
         assert!(
             behind.contains("This machine's clock is 7 min behind, by most nodes' clocks") && behind.contains("Done")
         );
         let over = NodeInfo { time: UnixMillis(2), bundle_not_after: Some(UnixMillis(1)), ..node("node-1") };
-        let text = format!("{:?}", shown(&[("a", Ok(over))], 0));
+        let text = format!("{:?}", shown(&[("a", Ok(over))], 0, false));
         assert!(text.contains("NOT WELL: the bundle of node-1 EXPIRED") && text.contains("Unavailable"), "{text}");
     }
 }

@@ -15,12 +15,7 @@ pub fn find(name: &str, option: &str, given: Option<&Path>) -> anyhow::Result<Pa
     let path = std::env::var_os("PATH").unwrap_or_default();
     let on_path = std::env::split_paths(&path).map(|dir| dir.join(name));
     let found = beside.into_iter().chain(on_path).find(|candidate| candidate.is_file());
-    let package = match name {
-        "tallyd" => "tally-node",
-        "hsmd" => "tally-hsm-adapter",
-        other => other,
-    };
     let missing =
-        format!("the program `{name}` is not beside `tally`; give {option} PATH, or install cargo's package {package}");
+        format!("the program `{name}` is not beside `tally`; give {option} PATH, or install cargo's package {name}");
     found.ok_or_else(|| Usage(missing).into())
 }

@@ -8,6 +8,7 @@ mod learning;
 mod limit;
 mod load;
 mod node;
+mod replicas;
 mod request;
 mod signers;
 mod sink;
@@ -34,6 +35,7 @@ pub use node::{
     QuorumInfo, Suspicions,
 };
 pub(crate) use node::{node, policy};
+pub use replicas::{FollowerInfo, ReplicasInfo};
 pub use request::{ListedSignature, RequestInfo, RequestPage, RequestState, Signed};
 pub(crate) use request::{page, request, signed};
 pub use signers::{CertificateInfo, KeySigner, KeySigners};

@@ -1,5 +1,6 @@
 //! Connections to nodes: mutual TLS, made when first needed and made again when they break.
 
+use crate::dial::Dial;
 use crate::error::ClientError;
 use crate::profile::{Profile, ProfileError};
 use std::sync::Arc;
@@ -14,8 +15,8 @@ use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How often a quiet connection with a call on it is probed, and how long an answer may take: finds a node whose
-/// machine is gone without waiting for TCP.
-const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
+/// machine is gone without waiting for TCP, by the time that another of its replicas has taken over.
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A node and the connection to it.
@@ -80,8 +81,7 @@ pub(crate) fn links(profile: &Profile) -> Result<Vec<Link>, ClientError> {
             .connect_timeout(CONNECT_TIMEOUT)
             .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
             .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
-            .tcp_nodelay(true)
-            .connect_lazy();
+            .connect_with_connector_lazy(Dial::new());
         Ok(Link { endpoint: url.as_str().into(), channel })
     };
     let links: Result<Vec<_>, tonic::transport::Error> = profile.endpoints.iter().map(link).collect();

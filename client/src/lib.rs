@@ -21,6 +21,7 @@ mod channel;
 mod client;
 mod clock;
 mod content;
+mod dial;
 mod error;
 mod events;
 mod expiry;
@@ -46,13 +47,13 @@ mod wrap;
 pub use activity::{Indexed, Report, ReportTable, RequestDetails, RequestFilter, RequestPayment, Tenants};
 pub use answer::{
     ActiveRule, BanInfo, CertificateInfo, ChangeInfo, ChangedKek, Child, CreatedKek, CreatedKey, DataKey, DecidedInfo,
-    Deleted, DomainInfo, DomainKeyInfo, DoneBy, ExplainedInfo, Found, FreezeInfo, Frozen, HeardBan, HeardInfo, HsmInfo,
-    InterruptedCheckInfo, JudgementInfo, KekInfo, KekVersionInfo, KeyBacking, KeyInfo, KeySigner, KeySigners, KeyUse,
-    LatencyInfo, LearningInfo, LimitChargeInfo, LimitInfo, LimitsInfo, LineInfo, ListedSignature, NodeInfo, NotActive,
-    OutcomeInfo, PathInfo, PeerInfo, PendingInfo, PolicyInfo, PresignatureStock, ProposalInfo, Proposed, QuorumInfo,
-    ReplayCounts, ReplayedChange, RequestInfo, RequestPage, RequestState, Revealed, RotationInfo, SaidInfo, Signed,
-    SinkInfo, StageInfo, Stands, Suspicions, TellerInfo, TokenInfo, Tokenized, Told, Unfrozen, Unwrapped, VetoedBundle,
-    WorkInfo, Wrapped, WrappedBy, together,
+    Deleted, DomainInfo, DomainKeyInfo, DoneBy, ExplainedInfo, FollowerInfo, Found, FreezeInfo, Frozen, HeardBan,
+    HeardInfo, HsmInfo, InterruptedCheckInfo, JudgementInfo, KekInfo, KekVersionInfo, KeyBacking, KeyInfo, KeySigner,
+    KeySigners, KeyUse, LatencyInfo, LearningInfo, LimitChargeInfo, LimitInfo, LimitsInfo, LineInfo, ListedSignature,
+    NodeInfo, NotActive, OutcomeInfo, PathInfo, PeerInfo, PendingInfo, PolicyInfo, PresignatureStock, ProposalInfo,
+    Proposed, QuorumInfo, ReplayCounts, ReplayedChange, ReplicasInfo, RequestInfo, RequestPage, RequestState, Revealed,
+    RotationInfo, SaidInfo, Signed, SinkInfo, StageInfo, Stands, Suspicions, TellerInfo, TokenInfo, Tokenized, Told,
+    Unfrozen, Unwrapped, VetoedBundle, WorkInfo, Wrapped, WrappedBy, together,
 };
 pub use audit::LogCheckpoint;
 pub use backups::{BackupItem, BackupsInfo, OldBackup};

@@ -1,7 +1,7 @@
 //! How late a call into a module that hangs comes back to its caller, beyond the operation's deadline: with worker threads, and
 //! with a process.
 //!
-//! `cargo bench -p tally-hsm-adapter --bench deadline`
+//! `cargo bench -p hsmd --bench deadline`
 #![allow(clippy::unwrap_used, clippy::print_stdout, missing_docs, reason = "a measuring program, run by hand")]
 
 use std::path::{Path, PathBuf};

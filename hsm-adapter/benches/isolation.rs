@@ -1,7 +1,7 @@
 //! What it costs to have the PKCS#11 module behind worker threads, and behind a process: sealing 32 bytes, signing with the
 //! identity key, and the fingerprints of 256 cards, beside the same calls of the module in a bare loop, all in one run.
 //!
-//! `cargo bench -p tally-hsm-adapter --bench isolation`
+//! `cargo bench -p hsmd --bench isolation`
 #![allow(
     clippy::unwrap_used,
     clippy::indexing_slicing,

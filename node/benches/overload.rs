@@ -1,7 +1,7 @@
 //! What a client that keeps to what there is gets while another one asks for ten times what the nodes can do: its latencies
 //! before, during and after, beside a floor from the same moments (a bare call over mTLS), and the memory of the nodes.
 //!
-//! `cargo bench -p tally-node --bench overload [-- SECONDS]`
+//! `cargo bench -p tallyd --bench overload [-- SECONDS]`
 //!
 //! Nodes and clients share the machine. Who asks too much runs only where nobody else wants to, so that what is seen is what
 //! its calls cost the nodes, and not what making them costs.

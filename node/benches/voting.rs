@@ -2,7 +2,7 @@
 //! run: one peer echo, one grouped fsync, an admission for each voter on as many cores as there are, and the verification of
 //! each vote that is needed.
 //!
-//! `cargo bench -p tally-node --bench voting`
+//! `cargo bench -p tallyd --bench voting`
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

@@ -13,6 +13,7 @@ mod load;
 pub mod metrics_page;
 mod peer;
 mod policy;
+mod replica;
 mod requests;
 mod serve;
 mod signatures;
@@ -32,6 +33,7 @@ pub use freeze::service as freeze;
 pub use limits::service as limits;
 pub use peer::service as peer;
 pub use policy::service as policy;
+pub use replica::service as replica;
 pub use token::service as token;
 #[cfg(feature = "testing")]
 pub use watch::parse_cursor;
@@ -46,7 +48,7 @@ use tally_domain::{KeyName, Reason, Refusal, Tenant};
 use tonic::{Request, Status};
 
 /// Full names, for health checks of one service.
-pub const NAMES: [&str; 13] = [
+pub const NAMES: [&str; 14] = [
     "tally.v1.SigningService",
     "tally.v1.ContentService",
     "tally.v1.ApprovalService",
@@ -60,6 +62,7 @@ pub const NAMES: [&str; 13] = [
     "tally.v1.AuditService",
     "tally.v1.NodeService",
     "tally.v1.PeerService",
+    "tally.v1.ReplicaService",
 ];
 
 /// The client that calls, as the roster of the active bundle has it.

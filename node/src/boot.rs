@@ -4,17 +4,21 @@ mod at_rest;
 mod bundle_dir;
 mod check;
 mod first_bundle;
+mod follow;
 mod log_check;
 pub mod memory;
+pub mod moving;
 mod reload;
 pub mod restore;
 mod serve;
+mod store;
 mod token;
 
 pub use at_rest::{accept_restore, lift_ban};
 pub use bundle_dir::load_bundle;
 pub use check::faults;
 pub use serve::run;
+pub use store::must_start_again;
 pub use token::init_identity;
 
 use crate::config::Config;
@@ -23,6 +27,7 @@ use crate::log::checkpoint;
 use crate::net::connections::Connections;
 use crate::net::links::Peers;
 use crate::net::load::Load;
+use crate::net::owner::OwnerLink;
 use crate::net::tls::Tls;
 use crate::node::approvals::Approvals;
 use crate::node::backups::Backups;
@@ -43,6 +48,7 @@ use crate::node::learning::Learning;
 use crate::node::lines::Lines;
 use crate::node::named_lines::NamedLines;
 use crate::node::reload::LastReload;
+use crate::node::replicas::Replication;
 use crate::node::shares::Shares;
 use crate::node::sinks::Sinks;
 use crate::node::{Node, fresh_rng, now};
@@ -50,13 +56,13 @@ use crate::sign;
 use crate::watch::metrics::{Metrics, token::Metered};
 use first_bundle::First;
 use log_check::Unread;
+use store::Writable;
 
 use crate::node::logged_decisions::LoggedDecisions;
 use crate::node::vaults::Vaults;
 use anyhow::{Context as _, bail};
 use prost::Message as _;
 use rand::Rng as _;
-use std::os::unix::fs::DirBuilderExt as _;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use tally_audit::event::{BundleEvent, What};
@@ -65,6 +71,7 @@ use tally_domain::ports::store::{Step, Store, Write};
 use tally_domain::restored::Start;
 use tally_domain::{Incarnation, NodeName};
 use tally_policy::Bundle;
+use tally_replica::Replica;
 use tally_signer::boot::{BootIdentity, Uncertified};
 use tally_signer::fence::Kept;
 use tally_signer::hand_over;
@@ -72,15 +79,17 @@ use tally_signer::presign::Pool;
 use tally_store::SqliteStore;
 
 /// Checks all that must hold before the node serves, and builds its state. Also gives the older part of the log, which
-/// is checked while the node serves.
+/// is checked while the node serves. `owned` is the store of a replica that has taken over.
 ///
 /// # Errors
 /// A sentence for the operator.
-pub async fn boot(config: Config) -> anyhow::Result<(Arc<Node>, Tls, Unread)> {
+pub async fn boot(config: Config, owned: Option<Writable>) -> anyhow::Result<(Arc<Node>, Tls, Unread)> {
     let backups = Backups::new(&config)?;
-    let store = open_store(&config)?;
-    let (vaults, sinks) = (Vaults::new(store.clone()), Sinks::new(store.clone()));
-    let store: Arc<dyn Store> = store;
+    let writable = match owned {
+        Some(owned) => owned,
+        None => Writable::open(&config).await?,
+    };
+    let store = writable.store.clone();
     let First { bundle, begin } = first_bundle::find(&config, &*store)?;
     let bundle = Arc::new(bundle);
     let roster = Arc::new(bundle.roster().clone());
@@ -101,30 +110,81 @@ pub async fn boot(config: Config) -> anyhow::Result<(Arc<Node>, Tls, Unread)> {
         tracing::error!(fault = format!("{fault:#}"), "peers and clients will refuse this node");
     }
     let metrics = Arc::new(Metrics::default());
-    let hsm = token::connect(&config).context("cannot use the token")?;
-    let hsm: Arc<dyn Hsm> = Arc::new(Metered::new(hsm, metrics.clone()));
+    let hsm: Arc<dyn Hsm> = Arc::new(Metered::new(writable.token(&config)?, metrics.clone()));
     if hsm.identity() != own.identity {
         bail!("the token's identity key is not the one that the roster names for `{}`", config.name);
     }
     let unread = log_check::begin(&*store, &config, &hsm.identity())?;
     let (boot, earlier_starts) = incarnate(&config, &*store, &*hsm, &bundle, begin).await?;
-    let boot = Arc::new(boot);
     sign::pending_checks::count_interrupted(&*store, &boot).await?;
+    let peers = Peers::new(&config.name, &roster, &tls)?;
+    let owner = |ownership| Replication::Owner { ownership, steps_of_followers: 0.into() };
+    let replication = writable.ownership.map_or(Replication::Alone, owner);
+    let parts =
+        Parts { store, replication, hsm, tls: tls.clone(), bundle, boot, earlier_starts, peers, backups, metrics };
+    let node = load(config, parts)?;
+    checkpoint::note(&node).await.context("cannot sign a checkpoint of the log")?;
+    node.peers.load_fences(&*node.store).context("cannot read what peers have shown")?;
+    Ok((Arc::new(node), tls, unread))
+}
+
+/// The node as a follower has it. It has no peers, and a boot key that nobody has certified: it only labels leaves with the
+/// owner's start.
+fn follower(
+    config: Config,
+    replica: &Replica,
+    (hsm, tls): (&Arc<dyn Hsm>, &Tls),
+    bundle: Arc<Bundle>,
+    (owner, revision): (Arc<OwnerLink>, u64),
+) -> anyhow::Result<Node> {
+    let parts = Parts {
+        store: replica.store.clone(),
+        replication: Replication::Follower { owner, revision },
+        hsm: hsm.clone(),
+        tls: tls.clone(),
+        bundle,
+        boot: uncertified(&config, replica.store.incarnation()?).certified(String::new(), Vec::new()),
+        earlier_starts: Vec::new(),
+        peers: Peers::default(),
+        backups: Backups::new(&config)?,
+        metrics: Arc::default(),
+    };
+    load(config, parts)
+}
+
+/// What a node has that is not read from its store.
+struct Parts {
+    store: Arc<SqliteStore>,
+    replication: Replication,
+    hsm: Arc<dyn Hsm>,
+    tls: Tls,
+    bundle: Arc<Bundle>,
+    boot: BootIdentity,
+    earlier_starts: Vec<Start>,
+    peers: Peers,
+    backups: Backups,
+    metrics: Arc<Metrics>,
+}
+
+/// Reads what a node keeps in memory.
+fn load(config: Config, parts: Parts) -> anyhow::Result<Node> {
+    let Parts { store, replication, hsm, tls, bundle, boot, earlier_starts, peers, backups, metrics } = parts;
+    let (vaults, sinks) = (Vaults::new(store.clone()), Sinks::new(store.clone()));
     let (keys, bans) = (Keys::load(&*store)?, Bans::load(&*store)?);
     let hsm_keys = HsmKeys::load(&*store)?;
     let keks = Keks::load(&*store)?;
     let (freezes, key_ends) = (Freezes::load(&*store)?, KeyEnds::load(&*store)?);
     let last_signed = LastSigned::load(&*store).context("cannot read the end of the log")?;
-    let peers = Peers::new(&config.name, &roster, &tls)?;
-    let fences = Fences::load(&*store, &config.name, &roster).context("cannot read what peers have signed")?;
+    let fences = Fences::load(&*store, &config.name, bundle.roster()).context("cannot read what peers have signed")?;
     let recovering = AtomicBool::new(!fences.may_resume());
-    let node = Node {
+    Ok(Node {
         pool: Arc::new(Pool::new(config.name.clone(), config.signing.presignatures.into())),
         config,
         learning: Learning::load(&*store)?,
         bundles: Bundles::new(bundle),
-        boot,
+        boot: Arc::new(boot),
         store,
+        replication,
         hsm,
         keys,
         bans,
@@ -140,7 +200,7 @@ pub async fn boot(config: Config) -> anyhow::Result<(Arc<Node>, Tls, Unread)> {
         freezes,
         key_ends,
         approvals: Approvals::default(),
-        tls: tls.clone(),
+        tls,
         connections: Connections::new(metrics.clone()),
         peers,
         fences,
@@ -162,21 +222,13 @@ pub async fn boot(config: Config) -> anyhow::Result<(Arc<Node>, Tls, Unread)> {
         last_signed,
         started_at: now(),
         recovering,
-    };
-    checkpoint::note(&node).await.context("cannot sign a checkpoint of the log")?;
-    node.peers.load_fences(&*node.store).context("cannot read what peers have shown")?;
-    Ok((Arc::new(node), tls, unread))
+    })
 }
 
-fn open_store(config: &Config) -> anyhow::Result<Arc<SqliteStore>> {
-    std::fs::DirBuilder::new()
-        .recursive(true)
-        .mode(0o700)
-        .create(&config.data_dir)
-        .with_context(|| format!("cannot make the data directory {}", config.data_dir.display()))?;
-    let path = config.data_dir.join("tally.db");
-    let store = SqliteStore::open(&path).with_context(|| format!("cannot open the store {}", path.display()))?;
-    Ok(Arc::new(store))
+fn uncertified(config: &Config, incarnation: Incarnation) -> Uncertified {
+    let mut seed = [0; 32];
+    fresh_rng().fill_bytes(&mut seed);
+    Uncertified::new(config.cluster.clone(), config.name.clone(), incarnation, &seed)
 }
 
 /// The stored starts and signatures of a node.
@@ -195,9 +247,7 @@ async fn incarnate(
     begin: Option<(Write, Option<Vec<u8>>)>,
 ) -> anyhow::Result<(BootIdentity, Vec<Start>)> {
     let incarnation = Incarnation(store.incarnation()?.0 + 1);
-    let mut seed = [0; 32];
-    fresh_rng().fill_bytes(&mut seed);
-    let uncertified = Uncertified::new(config.cluster.clone(), config.name.clone(), incarnation, &seed);
+    let uncertified = uncertified(config, incarnation);
     let signature = hsm.sign_identity(uncertified.to_sign()).await.context("the token cannot sign as this node")?;
     let boot = uncertified.certified(hsm.identity().to_string(), signature);
     let leaf = boot.leaf(

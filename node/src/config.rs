@@ -11,6 +11,7 @@ mod rpc;
 mod shown;
 mod signing;
 mod sink;
+mod store;
 
 pub use console::Console;
 pub use policy::Policy;
@@ -19,6 +20,7 @@ pub use rpc::{Account, Rpc};
 pub use shown::{Metrics, Traces};
 pub use signing::Signing;
 pub use sink::{Sink, SinkKind};
+pub use store::Store;
 
 use anyhow::{Context as _, bail};
 use serde::Deserialize;
@@ -50,6 +52,9 @@ pub struct Config {
     pub listen: std::net::SocketAddr,
     /// Where the node keeps its state.
     pub data_dir: PathBuf,
+    /// The database of this node's replicas; without this section the node is one process with a file.
+    #[serde(default)]
+    pub store: Option<Store>,
     /// The signed policy bundle that the node begins with.
     #[serde(default)]
     pub policy: Option<Policy>,
@@ -173,6 +178,9 @@ pub struct Hsm {
     /// Worker sessions.
     #[serde(default = "default_workers")]
     pub workers: u32,
+    /// Longest wait for one operation of the token.
+    #[serde(default)]
+    pub timeout: Timeout,
     /// Where the module runs.
     #[serde(default)]
     pub isolation: Isolation,
@@ -184,6 +192,29 @@ pub struct Hsm {
     /// absolute.
     #[serde(default)]
     pub env: BTreeMap<String, PathBuf>,
+}
+
+/// A span of 1 to 60 seconds: three times what a Luna's client waits before it fails over (`ReceiveTimeout`).
+#[derive(Debug, Clone, Copy, Deserialize)]
+#[serde(try_from = "String")]
+pub struct Timeout(pub std::time::Duration);
+
+impl Default for Timeout {
+    /// A soft token takes microseconds, a network HSM milliseconds.
+    fn default() -> Self {
+        Self(std::time::Duration::from_secs(2))
+    }
+}
+
+impl TryFrom<String> for Timeout {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        let seconds = parse_span(&text).filter(|seconds| (1..=60).contains(seconds));
+        seconds
+            .map(|s| Self(std::time::Duration::from_secs(s.into())))
+            .ok_or("`timeout` under [hsm] is \"1s\" to \"60s\"")
+    }
 }
 
 /// Where the PKCS#11 module runs.
@@ -315,8 +346,9 @@ impl Log {
                 "`log.level` is `{level}`: use off, error, warn, info, debug or trace, or a filter such as `tally_node=debug`"
             );
         }
-        // cryptoki logs an error for each mechanism that it has no name for. The client of NATS would log its login.
-        EnvFilter::try_new(format!("{level},cryptoki=off,async_nats=off,{TRACE}=off"))
+        // cryptoki logs an error for each mechanism that it has no name for. The client of NATS would log its login,
+        // and that of PostgreSQL every value.
+        EnvFilter::try_new(format!("{level},cryptoki=off,async_nats=off,tokio_postgres=off,{TRACE}=off"))
             .context("`log.level` is not a filter")
     }
 }
@@ -385,11 +417,13 @@ impl Config {
             .chain(config.hsm.env.values_mut().filter(move |value| is_path(base, value)))
             .chain(config.sinks.iter_mut().flat_map(Sink::paths))
             .chain(config.console.iter_mut().flat_map(Console::paths))
+            .chain(config.store.iter_mut().flat_map(Store::paths))
             .chain(standby);
         paths.into_iter().chain(optional).for_each(|p| *p = base.join(&*p));
         let rpc = config.rpc.as_ref().map_or(Ok(()), |rpc| rpc.check(config.listen));
         let console = config.console.as_ref().map_or(Ok(()), |console| console.check(config.listen, config.mode));
-        let checked = config.hsm.check().and(rpc).and(console).and(sink::check(&config.sinks));
+        let store = config.store.as_ref().map_or(Ok(()), |store| store.check(config.listen));
+        let checked = config.hsm.check().and(rpc).and(console).and(store).and(sink::check(&config.sinks));
         checked.with_context(|| format!("the configuration {} is not valid", file.display()))?;
         Ok(Self { file: absolute, ..config })
     }

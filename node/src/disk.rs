@@ -5,6 +5,7 @@ pub mod failpoint;
 
 use crate::node::Node;
 use crate::node::lines::Taking;
+use crate::node::replicas::Replication;
 use crate::watch::metrics::names;
 use failpoint::{Failpoint, Moment};
 use std::time::Instant;
@@ -19,6 +20,8 @@ pub enum CommitError {
     /// The step has a vote, a claim or a release, and this node was restored from an older copy: it may have forgotten
     /// earlier ones.
     Recovering,
+    /// This replica follows, and the owner has not said that it took the step.
+    NotTaken,
     /// The store has refused the step.
     Store(StoreError),
 }
@@ -27,6 +30,7 @@ impl From<CommitError> for Refusal {
     fn from(error: CommitError) -> Self {
         match error {
             CommitError::Recovering => Reason::Recovering.into(),
+            CommitError::NotTaken => Reason::Storage.into(),
             CommitError::Store(error) => {
                 let refusal = Self::from(error.clone());
                 match refusal.reason {
@@ -53,6 +57,9 @@ pub async fn commit(node: &Node, step: Step) -> Result<(), Refusal> {
 /// # Errors
 /// [`CommitError`].
 pub async fn write(node: &Node, mut step: Step) -> Result<(), CommitError> {
+    if let Replication::Follower { owner, revision } = &node.replication {
+        return if owner.commit(&step, *revision).await { Ok(()) } else { Err(CommitError::NotTaken) };
+    }
     let failpoint = Failpoint::of(&step);
     failpoint.pass(Moment::Before);
     failpoint.check_disk_space().map_err(CommitError::Store)?;
@@ -79,7 +86,7 @@ pub async fn write(node: &Node, mut step: Step) -> Result<(), CommitError> {
     Ok(())
 }
 
-/// Makes a step durable without a running node: during its start, or when an operator changes a stopped one.
+/// Makes a step durable without a running node: during its start, to renew its lease, or when an operator changes a stopped one.
 ///
 /// # Errors
 /// [`StoreError`].

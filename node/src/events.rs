@@ -8,7 +8,7 @@ mod log;
 mod nats;
 mod publisher;
 mod reach;
-mod settings;
+pub mod settings;
 
 pub use log::{NodeLog, check_tenants, position, reader};
 pub use settings::check;

@@ -40,6 +40,7 @@ pub async fn saved(node: &Node, key: &KeyName) -> Result<(), Refusal> {
 /// `BACKUP_FAILED`, `STORAGE`.
 pub async fn proven(node: &Node, kek: &KeyName, version: KekId) -> Result<(), Refusal> {
     if node.backups.target().is_some() && node.vaults.store.key_copy(&version.0)?.is_some_and(|(_, proven)| !proven) {
+        node.check_owner()?;
         return saved(node, kek).await;
     }
     Ok(())
@@ -50,6 +51,7 @@ pub async fn proven(node: &Node, kek: &KeyName, version: KekId) -> Result<(), Re
 /// # Errors
 /// `BACKUP_FAILED`.
 pub fn check_medium(node: &Node) -> Result<(), Refusal> {
+    node.check_owner()?;
     if node.backups.known().fault.is_some() { Err(failed(node)) } else { Ok(()) }
 }
 

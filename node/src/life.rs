@@ -99,6 +99,8 @@ pub async fn run<W: Work>(
         deadline::check()?;
         let _turn = W::prepare(node, intent).await;
         let before = request.or_log(request::stored_result(node, &request.opened)).await?;
+        // An answer that is given again writes no step, by which the owner would check a follower.
+        before.iter().try_for_each(|_| node.check_owner())?;
         if let Some(result) = &before
             && let Some(answer) = W::repeat(node, intent, result)?
         {
@@ -132,6 +134,8 @@ async fn decide<W: Work>(
     let may_wait = W::Ask::MAY_WAIT && before.is_none();
     match admitted {
         Ok(admitted) => Ok(admitted),
+        // A follower's copy may be old; the owner decides anew.
+        Err(refusal) if node.check_owner().is_err() => Err(refusal),
         Err(refusal) if refusal.reason == Reason::HomeNode => Err(refusal),
         Err(refusal) if may_wait => Err(approval::wait_or_refuse(node, opened, origin.clone(), refusal).await),
         Err(refusal) => Err(decisions::log_refusal(node, opened, origin.clone(), refusal).await),
@@ -145,6 +149,9 @@ async fn hold_against_limits<A: Ask>(
     log: LogPermit,
 ) -> Result<(Started<A>, Option<UnloggedPermit>), Refusal> {
     let (work, summary) = (permit.work(), permit.summary(&node.bundle()));
+    if !work.charges().is_empty() || !permit.approvals().is_empty() {
+        node.check_owner()?;
+    }
     if log == LogPermit::WithOutcome && work.charges().is_empty() {
         let unlogged = UnloggedPermit { rule: permit.rule().into(), summary };
         return Ok((permit.start_uncharged()?, Some(unlogged)));

@@ -3,11 +3,13 @@
 use anyhow::Context as _;
 use clap::{CommandFactory as _, Parser};
 use clap_complete::Shell;
+use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use tally_domain::ports::hsm::HsmError;
 use tally_domain::quorum::{Consent, Seat, Tolerance};
 use tally_domain::{KeyName, NodeName};
+use tally_node::Destination;
 use tally_node::config::{Config, Isolation, LogFormat};
 use tally_node::traces::Exporter;
 
@@ -62,12 +64,28 @@ struct Args {
     /// With --restore: take KEKs and cards from a backup that may not be the newest. What was deleted since comes back.
     #[arg(long, requires = "restore")]
     restore_older: bool,
+    /// Move the node's store into the database of [store], or out of it, prove that nothing is lost, and stop. All replicas
+    /// must be stopped.
+    #[arg(long, value_name = "ENGINE", conflicts_with_all = ["init", "check_config", "accept_restore", "lift_ban", "consent", "restore", "restore_request"])]
+    store_to: Option<Destination>,
+    /// With --store-to: check that the store can move, and move nothing.
+    #[arg(long, requires = "store_to")]
+    dry_run: bool,
+    /// With --store-to: print the proof as JSON.
+    #[arg(long, requires = "store_to")]
+    json: bool,
     /// Print what makes a shell complete this program's arguments, and stop.
     #[arg(long, value_name = "SHELL")]
     completion: Option<Shell>,
     /// Print this program's page for `man`, and stop.
     #[arg(long)]
     man: bool,
+}
+
+impl Args {
+    fn runs_node(&self) -> bool {
+        self.store_to.is_none() && self.restore_request.is_none() && self.restore.is_none()
+    }
 }
 
 /// Cedar recurses over a rule's expression: a debug build takes up to 50 KiB a level, of at most 24 levels.
@@ -133,7 +151,18 @@ fn start(args: &Args) -> anyhow::Result<()> {
     };
     start_log(&config, traces.as_ref())?;
     tally_node::keep_in_memory(&config)?;
+    // Now: after an update the running program has no path any more. A PIN from a descriptor cannot be read again.
+    let pin_fds = [config.hsm.pin_fd, config.hsm.standby.as_ref().and_then(|standby| standby.pin_fd)];
+    let program = std::env::current_exe().ok().filter(|_| pin_fds == [None; 2] && args.runs_node());
     let ended = runtime.block_on(with_secrets(args, config));
+    if let (Err(error), Some(program)) = (&ended, program)
+        && tally_node::must_start_again(error)
+    {
+        // Sessions, caches and boot key are another owner's past. Nothing of them outlives this.
+        tracing::warn!(%error, "starts again, as a follower");
+        let error = std::process::Command::new(program).args(std::env::args_os().skip(1)).exec();
+        return Err(error).context("cannot start again");
+    }
     if let Some(traces) = traces {
         traces.shut_down();
     }
@@ -153,8 +182,12 @@ fn consent_to_nodes(args: &Args, config: &Config) -> anyhow::Result<()> {
     })
 }
 
-/// What has shares in memory: a restore, or the node itself.
+/// What has secrets in memory: a move of the store, a restore, or the node itself.
 async fn with_secrets(args: &Args, config: Config) -> anyhow::Result<()> {
+    if let Some(to) = args.store_to {
+        let moved = tally_node::move_store(&config, to, args.dry_run).await?;
+        return print_line(&if args.json { moved.to_json().to_string() } else { moved.text() });
+    }
     if let Some(out) = &args.restore_request {
         let (id, out) = (tally_node::request_restore(&config, out).await?, out.display());
         return print_line(&format!(
@@ -237,7 +270,6 @@ fn allow_descriptors() {
 /// Sets what the PKCS#11 module reads from its environment by starting this program again with it: a running process
 /// cannot change its environment safely. A module in a process of its own is started with it.
 fn with_module_environment(config: &Config) -> anyhow::Result<()> {
-    use std::os::unix::process::CommandExt as _;
     let missing = config.hsm.env.iter().any(|(k, v)| std::env::var_os(k).as_deref() != Some(v.as_os_str()));
     if !missing || config.hsm.isolation == Isolation::Process {
         return Ok(());

@@ -5,13 +5,17 @@ pub mod caller;
 pub mod calls;
 pub mod connections;
 pub mod deadline;
+mod dial;
 pub mod expiry;
 pub mod gate;
 pub mod links;
 pub mod load;
+pub mod owner;
+pub mod relay;
 pub mod tls;
 pub mod turn;
 pub mod typed_errors;
+pub mod vouched;
 
 /// Ready when the node is told to stop.
 pub async fn stop_signal() {

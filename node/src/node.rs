@@ -27,6 +27,7 @@ pub mod lines;
 pub mod logged_decisions;
 pub mod named_lines;
 pub mod reload;
+pub mod replicas;
 pub mod sessions;
 pub mod shares;
 pub mod sinks;
@@ -61,6 +62,7 @@ use lines::Lines;
 use logged_decisions::LoggedDecisions;
 use named_lines::NamedLines;
 use reload::LastReload;
+use replicas::Replication;
 use sessions::Sessions;
 use shares::Shares;
 use std::sync::Arc;
@@ -90,6 +92,8 @@ pub struct Node {
     pub boot: Arc<BootIdentity>,
     /// Durable state.
     pub store: Arc<dyn Store>,
+    /// What this process is among the node's replicas.
+    pub replication: Replication,
     /// The token.
     pub hsm: Arc<dyn Hsm>,
     /// Keys and the shares that are in memory.
@@ -226,6 +230,14 @@ impl Node {
     /// `RECOVERING`, `LEARNING`.
     pub fn check_takes_part(&self) -> Result<(), Refusal> {
         self.check_not_fenced().and_then(|()| self.learning.check_over())
+    }
+
+    /// Ends a follower's try at what needs peers, or what the node must count in one place. The owner is asked instead.
+    ///
+    /// # Errors
+    /// `STORAGE`, which no client gets.
+    pub fn check_owner(&self) -> Result<(), Refusal> {
+        if matches!(self.replication, Replication::Follower { .. }) { Err(Reason::Storage.into()) } else { Ok(()) }
     }
 
     /// Refuses what needs a key share if this node holds none. The refusal names the nodes that do.

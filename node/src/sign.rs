@@ -42,7 +42,10 @@ pub async fn sign_opened(node: &Arc<Node>, opened: Opened, origin: Origin) -> Re
     let work = async {
         match node.hsm_keys.of(&opened.intent().tenant, &opened.intent().key) {
             Some(held) => hsm::sign(node, opened, origin, held).await,
-            None => lead::sign(&NodeHost::new(node), &opened, &origin).await,
+            None => {
+                node.check_owner()?;
+                lead::sign(&NodeHost::new(node), &opened, &origin).await
+            }
         }
     };
     tokio::time::timeout(SIGN_DEADLINE, aside_if(node, is_large, work)).await.unwrap_or(Err(Reason::Deadline.into()))

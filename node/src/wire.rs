@@ -3,6 +3,7 @@
 mod fence;
 mod freeze;
 pub mod reply;
+pub mod step;
 
 pub use fence::*;
 pub use freeze::*;

@@ -22,6 +22,7 @@ fn the_descriptor_set_names_every_service() {
         "NodeService",
         "PeerService",
         "PolicyService",
+        "ReplicaService",
         "SigningService",
         "TokenService",
     ];

@@ -1,5 +1,5 @@
 //! The port between the choices of [`lead`](crate::lead) and [`member`](crate::member) and the node that they run on.
-//! `tally-node` implements it with tokio, gRPC and SQLite; `tally-sim` with packets, a journal and a seed
+//! `tallyd` implements it with tokio, gRPC and SQLite; `tally-sim` with packets, a journal and a seed
 //! (`docs/adr/0018-leader-and-member-over-a-port.md`).
 
 use crate::admit::{Opened, Permit, Subject};

@@ -1,4 +1,4 @@
-//! One suite for `tally-hsm-adapter`, run against each kind of PKCS#11 module ([`Kind`]):
+//! One suite for `hsmd`, run against each kind of PKCS#11 module ([`Kind`]):
 //! - what the adapter does while all is well, and what it refuses: [`conformance`], [`resident`], [`keks`], [`vaults`], [`pair`],
 //!   [`pair_vaults`], [`backups`];
 //! - what the module itself computes and enforces: [`vectors`], [`mod@wycheproof`], [`attributes`];

@@ -68,7 +68,7 @@ fn store(c: &Connection, write: &Write) -> Result<(), StoreError> {
             run(c, sql, params![tenant.as_str(), by.request.0]).map(|_| ())
         }
         Write::Spend(presignature) => {
-            run(c, "INSERT INTO spent (presignature) VALUES (?1)", [presignature.0]).map(|_| ())
+            run(c, "INSERT INTO spent (presignature) VALUES (?1)", params![presignature.0]).map(|_| ())
         }
         Write::NameLine(named) => lines::name(c, named),
         Write::IndexContent(id) => {
@@ -94,7 +94,9 @@ fn store(c: &Connection, write: &Write) -> Result<(), StoreError> {
         Write::Ban { key, epoch, peer, what } => checks::ban(c, key, *epoch, peer, what),
         Write::CheckPending { session, key, epoch, peers } => checks::pending(c, session, key, *epoch, peers),
         Write::LiftBan { key, peer } => checks::lift(c, key, peer),
-        Write::CheckDone { session } => run(c, "DELETE FROM pending_check WHERE session = ?1", [session.0]).map(|_| ()),
+        Write::CheckDone { session } => {
+            run(c, "DELETE FROM pending_check WHERE session = ?1", params![session.0]).map(|_| ())
+        }
         Write::Incarnation(next) => set_incarnation(c, "", *next),
         Write::PeerIncarnation { node, incarnation } => set_incarnation(c, node.as_str(), *incarnation),
         Write::PeerHead { node, size, root } => peer_head(c, node, *size, root),
@@ -219,13 +221,13 @@ fn peer_kept(c: &Connection, node: &NodeName, kept: &[u8]) -> Result<(), StoreEr
 fn fence_peer(c: &Connection, node: &NodeName) -> Result<(), StoreError> {
     let sql = "INSERT INTO peer_head (node, size, root, fenced) VALUES (?1, 0, zeroblob(32), 1)
                ON CONFLICT (node) DO UPDATE SET fenced = 1";
-    run(c, sql, [node.as_str()]).map(|_| ())
+    run(c, sql, params![node.as_str()]).map(|_| ())
 }
 
 fn accept_peer(c: &Connection, node: &NodeName) -> Result<(), StoreError> {
-    run(c, "DELETE FROM peer_head WHERE node = ?1", [node.as_str()])?;
-    run(c, "DELETE FROM peer_kept WHERE node = ?1", [node.as_str()])?;
-    run(c, "DELETE FROM incarnation WHERE node = ?1", [node.as_str()]).map(|_| ())
+    run(c, "DELETE FROM peer_head WHERE node = ?1", params![node.as_str()])?;
+    run(c, "DELETE FROM peer_kept WHERE node = ?1", params![node.as_str()])?;
+    run(c, "DELETE FROM incarnation WHERE node = ?1", params![node.as_str()]).map(|_| ())
 }
 
 fn checkpoint(c: &Connection, size: u64, note: &str, frontier: &[u8]) -> Result<(), StoreError> {

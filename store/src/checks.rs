@@ -17,7 +17,7 @@ pub fn ban(c: &Connection, key: &KeyName, epoch: Epoch, peer: &NodeName, what: &
 
 /// Lifts a ban for an operator. Rows of earlier epochs count as long as they are there, so all of them go.
 pub fn lift(c: &Connection, key: &KeyName, peer: &NodeName) -> Result<(), StoreError> {
-    run(c, "DELETE FROM ban WHERE key = ?1 AND peer = ?2", [key.as_str(), peer.as_str()]).map(|_| ())
+    run(c, "DELETE FROM ban WHERE key = ?1 AND peer = ?2", params![key.as_str(), peer.as_str()]).map(|_| ())
 }
 
 pub fn pending(

@@ -16,7 +16,7 @@ use tally_domain::{Action, Digest, KeyName, LineId, RequestId, UnixMillis};
 pub fn store(c: &Connection, write: &HandOverWrite) -> Result<(), StoreError> {
     match write {
         HandOverWrite::Begin { needed } => {
-            run(c, "INSERT INTO hand_over (one, needed, finished) VALUES (1, ?1, 0)", [needed]).map(drop)
+            run(c, "INSERT INTO hand_over (one, needed, finished) VALUES (1, ?1, 0)", params![needed]).map(drop)
         }
         HandOverWrite::Progress(row) => {
             let sql = "INSERT OR REPLACE INTO teller (teller, next, pages, ids, claims, names)
@@ -38,7 +38,7 @@ pub fn store(c: &Connection, write: &HandOverWrite) -> Result<(), StoreError> {
                        ON CONFLICT DO UPDATE SET certificate = ?4, updated_at = ?5";
             run(c, sql, params![name.as_str(), row.record, row.intent, row.certificate, at.0.cast_signed()]).map(drop)
         }
-        HandOverWrite::Finish => run(c, "UPDATE hand_over SET finished = 1", []).map(drop),
+        HandOverWrite::Finish => run(c, "UPDATE hand_over SET finished = 1", params![]).map(drop),
     }
 }
 

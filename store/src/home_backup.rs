@@ -29,11 +29,11 @@ pub fn apply(c: &Connection, write: &BackupWrite) -> Result<(), StoreError> {
         }
         BackupWrite::Generation(generation) => {
             let sql = "INSERT INTO backup_generation VALUES (1, ?1) ON CONFLICT DO UPDATE SET generation = ?1";
-            run(c, sql, [generation.cast_signed()]).map(|_| ())
+            run(c, sql, params![generation.cast_signed()]).map(|_| ())
         }
         BackupWrite::Proven(objects) => {
             let sql = "UPDATE key_copy SET proven = 1 WHERE object = ?1";
-            objects.iter().try_for_each(|object| run(c, sql, [object]).map(|_| ()))
+            objects.iter().try_for_each(|object| run(c, sql, params![object]).map(|_| ()))
         }
         BackupWrite::Restore { name, file, seen, image, transfers } => {
             let sql = "INSERT INTO restored_key (name, file, seen) VALUES (?1, ?2, ?3)";
@@ -43,7 +43,7 @@ pub fn apply(c: &Connection, write: &BackupWrite) -> Result<(), StoreError> {
         }
         BackupWrite::RestorePage(name, page) => import::page(c, name, page),
         BackupWrite::Restored(name) => {
-            run(c, "UPDATE restored_key SET done = 1 WHERE name = ?1", [name.as_str()])?;
+            run(c, "UPDATE restored_key SET done = 1 WHERE name = ?1", params![name.as_str()])?;
             track::tend(c, name)
         }
     }

@@ -17,8 +17,12 @@ pub fn store(c: &Connection, key: &KeyName, write: &KeyEndWrite) -> Result<(), S
             run(c, sql, params![key, end.certified().as_str(), certificate]).map(|_| ())
         }
         KeyEndWrite::Destroyable => Ok(()),
-        KeyEndWrite::EraseShare => run(c, "UPDATE key SET sealed_share = x'' WHERE name = ?1", [key]).map(|_| ()),
-        KeyEndWrite::Erased => run(c, "UPDATE key_end SET state = 'destroyed' WHERE name = ?1", [key]).map(|_| ()),
+        KeyEndWrite::EraseShare => {
+            run(c, "UPDATE key SET sealed_share = x'' WHERE name = ?1", params![key]).map(|_| ())
+        }
+        KeyEndWrite::Erased => {
+            run(c, "UPDATE key_end SET state = 'destroyed' WHERE name = ?1", params![key]).map(|_| ())
+        }
     }
 }
 

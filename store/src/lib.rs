@@ -19,8 +19,6 @@ mod epoch;
 mod freeze;
 mod hand_over;
 mod home_backup;
-#[cfg(feature = "testing")]
-pub mod journal;
 mod kek;
 mod key_end;
 mod lines;
@@ -28,6 +26,7 @@ mod migrate;
 mod open;
 mod outbox;
 mod read;
+pub mod replica;
 mod sql;
 mod tables;
 #[cfg(feature = "testing")]
@@ -39,7 +38,7 @@ use checkpointer::Checkpointer;
 use open::Opened;
 use rusqlite::Connection;
 use std::fs::File;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tally_domain::activation::BundleName;
 use tally_domain::claim::LineMemory;
@@ -51,13 +50,15 @@ use tally_domain::ports::store::{
     PendingCheck, RequestRow, Step, Store, StoreError, UnfreezeRow, VetoRow, WaitingRow,
 };
 use tally_domain::{Digest, Incarnation, KeyName, LineId, NodeName, RequestId, Tenant};
-use writer::Writer;
+use writer::{Role, Writer};
 
 /// Options for opening a store.
 #[derive(Debug, Clone, Default)]
 pub struct Options {
     /// Quota of the database file in pages of 4 KiB; none means the disk is the limit.
     pub max_pages: Option<u32>,
+    /// Open it as one of a node's [replicas](replica): it takes no step before [`SqliteStore::own`].
+    pub replica: bool,
 }
 
 /// The state of one node in one SQLite file. Dropping it writes what is queued and closes the file.
@@ -70,6 +71,9 @@ pub struct SqliteStore {
     exporter: Mutex<Connection>,
     /// For sinks of events, which may read a million leaves in a row.
     outbox: Mutex<Connection>,
+    /// Held while the whole file is copied.
+    copying: Mutex<()>,
+    path: PathBuf,
     checkpointer: Arc<Checkpointer>,
     _lock: File,
 }
@@ -89,13 +93,19 @@ impl SqliteStore {
     /// # Errors
     /// As [`SqliteStore::open`].
     pub fn open_with(path: &Path, options: &Options) -> Result<Self, StoreError> {
-        let Opened { writer, reader, exporter, outbox, checkpointer, lock } = open::open(path, options)?;
+        let Opened { path, writer, reader, exporter, outbox, checkpointer, lock } = open::open(path, options)?;
         let checkpointer = Arc::new(checkpointer);
         Ok(Self {
-            writer: Writer::start(writer, checkpointer.clone())?,
+            writer: Writer::start(
+                writer,
+                if options.replica { Role::Follower } else { Role::Alone },
+                checkpointer.clone(),
+            )?,
             reader: Mutex::new(reader),
             exporter: Mutex::new(exporter),
             outbox: Mutex::new(outbox),
+            copying: Mutex::default(),
+            path,
             checkpointer,
             _lock: lock,
         })

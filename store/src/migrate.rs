@@ -4,8 +4,9 @@ use crate::sql::engine;
 use rusqlite::{Connection, TransactionBehavior};
 use tally_domain::ports::store::StoreError;
 
-/// In order; a file that was released is never changed, only followed by another.
-const MIGRATIONS: [&str; 23] = [
+/// In order; a file that was released is never changed, only followed by another. Replicas each run them, so none may
+/// depend on the time or on chance.
+pub const MIGRATIONS: [&str; 24] = [
     include_str!("../migrations/0001_first.sql"),
     include_str!("../migrations/0002_hsm_keys.sql"),
     include_str!("../migrations/0003_keks.sql"),
@@ -29,6 +30,7 @@ const MIGRATIONS: [&str; 23] = [
     include_str!("../migrations/0021_home_backups.sql"),
     include_str!("../migrations/0022_spent_presignatures.sql"),
     include_str!("../migrations/0023_sinks.sql"),
+    include_str!("../migrations/0024_replicas.sql"),
 ];
 
 /// Marks the file as ours in SQLite's header ("tlly"), so that another program's database is not taken over.
@@ -36,26 +38,41 @@ const APPLICATION_ID: i32 = 0x746c_6c79;
 
 /// Brings the schema up to the version that this program knows, with one transaction for each migration.
 pub fn migrate(c: &mut Connection) -> Result<(), StoreError> {
-    let version = usize::try_from(number(c, "SELECT user_version FROM pragma_user_version")?).unwrap_or(usize::MAX);
-    let known = MIGRATIONS.len();
+    let missing = missing(c, &MIGRATIONS)?;
+    let tables = number(c, "SELECT COUNT(*) FROM sqlite_schema")?;
+    let application = number(c, "SELECT application_id FROM pragma_application_id")?;
+    let ours = if tables == 0 && version(c)? == 0 { 0 } else { i64::from(APPLICATION_ID) };
+    if application != ours {
+        return Err(StoreError::Unavailable { what: "the file is another program's database".into() });
+    }
+    for (schema, script) in missing {
+        let tx = c.transaction_with_behavior(TransactionBehavior::Immediate).map_err(engine)?;
+        step(&tx, schema, script)?;
+        tx.commit().map_err(engine)?;
+    }
+    Ok(())
+}
+
+/// The number of the last migration that the file has.
+pub fn version(c: &Connection) -> Result<u32, StoreError> {
+    Ok(u32::try_from(number(c, "SELECT user_version FROM pragma_user_version")?).unwrap_or(u32::MAX))
+}
+
+/// Those of `scripts` that the file lacks, with their numbers.
+pub fn missing<'a>(c: &Connection, scripts: &[&'a str]) -> Result<Vec<(u32, &'a str)>, StoreError> {
+    let (version, known) = (version(c)? as usize, scripts.len());
     if version > known {
         let what = format!("the file has schema {version} and this program knows up to {known}; run a newer program");
         return Err(StoreError::Unavailable { what });
     }
-    let tables = number(c, "SELECT COUNT(*) FROM sqlite_schema")?;
-    let application = number(c, "SELECT application_id FROM pragma_application_id")?;
-    let ours = if tables == 0 && version == 0 { 0 } else { i64::from(APPLICATION_ID) };
-    if application != ours {
-        return Err(StoreError::Unavailable { what: "the file is another program's database".into() });
-    }
-    for (number, script) in (1_i64..).zip(MIGRATIONS).skip(version) {
-        let tx = c.transaction_with_behavior(TransactionBehavior::Immediate).map_err(engine)?;
-        tx.execute_batch(script).map_err(engine)?;
-        tx.pragma_update(None, "application_id", APPLICATION_ID).map_err(engine)?;
-        tx.pragma_update(None, "user_version", number).map_err(engine)?;
-        tx.commit().map_err(engine)?;
-    }
-    Ok(())
+    Ok((1..).zip(scripts.iter().copied()).skip(version).collect())
+}
+
+/// Runs one migration, inside the caller's transaction.
+pub fn step(c: &Connection, schema: u32, script: &str) -> Result<(), StoreError> {
+    c.execute_batch(script).map_err(engine)?;
+    c.pragma_update(None, "application_id", APPLICATION_ID).map_err(engine)?;
+    c.pragma_update(None, "user_version", schema).map_err(engine)
 }
 
 fn number(c: &Connection, sql: &str) -> Result<i64, StoreError> {

@@ -3,6 +3,7 @@
 use crate::Options;
 use crate::checkpointer::Checkpointer;
 use crate::migrate::migrate;
+use crate::replica::history;
 use crate::sql::{empty_log, engine};
 use rusqlite::config::DbConfig;
 use rusqlite::{Connection, OpenFlags};
@@ -30,8 +31,13 @@ const CACHE_KIB: i64 = 16 * 1024;
 /// Only the node's own user may read the file: it holds sealed shares and clients' requests.
 const FILE_MODE: u32 = 0o600;
 
+/// A copy that went on by itself would be a second node with the same identity.
+const MOVED: &str = "it is a replica's copy of a store that has moved to PostgreSQL; put [store] back into the configuration, or \
+                     move the store back with `tallyd --store-to sqlite`";
+
 /// The parts of an open store.
 pub struct Opened {
+    pub path: PathBuf,
     pub writer: Connection,
     pub reader: Connection,
     pub exporter: Connection,
@@ -48,12 +54,22 @@ pub fn open(path: &Path, options: &Options) -> Result<Opened, StoreError> {
     }
     let in_file = |e: StoreError| named(path, e);
     let path = create(path).map_err(|e| io(path, &e))?;
-    let lock = lock(&path)?;
+    let lock = lock(&path, options.replica)?;
     std::fs::set_permissions(&path, Permissions::from_mode(FILE_MODE)).map_err(|e| io(&path, &e))?;
     let mut writer = connect(&path).map_err(in_file)?;
     settle_writer(&writer).map_err(in_file)?;
     settle_log(&writer).map_err(in_file)?;
-    migrate(&mut writer).map_err(in_file)?;
+    match (history::is_active(&writer).map_err(in_file)?, options.replica) {
+        (false, _) => migrate(&mut writer).map_err(in_file)?,
+        // Its schema is the journal's.
+        (true, true) => {}
+        (true, false) => return Err(in_file(StoreError::Unavailable { what: MOVED.into() })),
+    }
+    if options.replica {
+        // The journal has each commit on its disk before this file does. Without an fsync at each commit, a loss of power
+        // takes the file back to an earlier one, and it catches up ("PRAGMA synchronous" in SQLite's manual).
+        writer.pragma_update(None, "synchronous", "NORMAL").map_err(engine)?;
+    }
     keep_in_memory(&writer).map_err(in_file)?;
     if let Some(pages) = options.max_pages {
         writer.pragma_update_and_check(None, "max_page_count", pages, |_| Ok(())).map_err(engine)?;
@@ -66,13 +82,13 @@ pub fn open(path: &Path, options: &Options) -> Result<Opened, StoreError> {
     settle_writer(&tidying).map_err(in_file)?;
     let file = File::open(&path).map_err(|e| io(&path, &e))?;
     let checkpointer = Checkpointer::new(&mut writer, tidying, file).map_err(in_file)?;
-    Ok(Opened { writer, reader, exporter, outbox, checkpointer, lock })
+    Ok(Opened { path, writer, reader, exporter, outbox, checkpointer, lock })
 }
 
 /// Makes the file if there is none, private from its first moment; returns its canonical path.
 ///
 /// An existing file is not opened here: closing a second descriptor would drop SQLite's own locks in this process.
-fn create(path: &Path) -> std::io::Result<PathBuf> {
+pub fn create(path: &Path) -> std::io::Result<PathBuf> {
     match OpenOptions::new().write(true).create_new(true).mode(FILE_MODE).open(path) {
         Ok(file) => {
             file.sync_all()?;
@@ -88,7 +104,7 @@ fn create(path: &Path) -> std::io::Result<PathBuf> {
 }
 
 /// Takes the lock that one open store holds: a file beside the database, never removed, so that there is only one.
-fn lock(path: &Path) -> Result<File, StoreError> {
+fn lock(path: &Path, is_replica: bool) -> Result<File, StoreError> {
     let mut name = OsString::from(path);
     name.push(".lock");
     let file = OpenOptions::new()
@@ -100,6 +116,12 @@ fn lock(path: &Path) -> Result<File, StoreError> {
         .map_err(|e| io(path, &e))?;
     match file.try_lock() {
         Ok(()) => Ok(file),
+        Err(TryLockError::WouldBlock) if is_replica => Err(StoreError::Unavailable {
+            what: format!(
+                "`{}` is open in a replica that runs; for a command, stop all replicas first",
+                path.display()
+            ),
+        }),
         Err(TryLockError::WouldBlock) => Err(StoreError::Unavailable {
             what: format!("`{}` is open in another node; each node needs a file of its own", path.display()),
         }),
@@ -107,7 +129,7 @@ fn lock(path: &Path) -> Result<File, StoreError> {
     }
 }
 
-fn connect(path: &Path) -> Result<Connection, StoreError> {
+pub fn connect(path: &Path) -> Result<Connection, StoreError> {
     let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     let c = Connection::open_with_flags(path, flags).map_err(engine)?;
     c.busy_timeout(BUSY_TIMEOUT).map_err(engine)?;
@@ -161,7 +183,7 @@ fn settle_log(c: &Connection) -> Result<(), StoreError> {
     })
 }
 
-fn io(path: &Path, e: &std::io::Error) -> StoreError {
+pub fn io(path: &Path, e: &std::io::Error) -> StoreError {
     StoreError::Unavailable { what: format!("`{}`: {e}", path.display()) }
 }
 

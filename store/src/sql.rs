@@ -1,17 +1,19 @@
 //! Running statements, and what an engine error means to the caller.
 
-use rusqlite::{Connection, Error, ErrorCode, Params, Row, ffi};
+use crate::replica::changes;
+use rusqlite::{Connection, Error, ErrorCode, Params, Row, ToSql, ffi};
 use tally_domain::ports::store::StoreError;
 
 /// Runs a statement that gives no rows; the number of rows it changed.
 ///
 /// Every statement that writes passes here, and gives the same rows when a replica runs it again: times and random values
 /// are parameters, and a `LIMIT` has an order without ties.
-pub fn run(c: &Connection, sql: &str, params: impl Params) -> Result<usize, StoreError> {
+pub fn run(c: &Connection, sql: &str, values: &[&dyn ToSql]) -> Result<usize, StoreError> {
     let mut statement = c.prepare_cached(sql).map_err(engine)?;
-    let changed = statement.execute(params).map_err(engine)?;
-    #[cfg(feature = "testing")]
-    crate::journal::add(c, &statement).map_err(engine)?;
+    let changed = statement.execute(values).map_err(engine)?;
+    if changed > 0 {
+        changes::note(sql, values, changed)?;
+    }
     Ok(changed)
 }
 

@@ -1,8 +1,10 @@
 //! A node's state in memory, with cells that change behind the store's back, as somebody with access to the file could
 //! change them.
 
+use crate::SqliteStore;
 use crate::apply::apply;
-use crate::migrate::migrate;
+use crate::migrate::{MIGRATIONS, migrate};
+use crate::replica::{Journal, Term, history};
 use crate::sql::{all, column, engine, first, run};
 use crate::vault::{keks, read as vault};
 use crate::{approvals, bundle, checks, claims, freeze, kek, key_end, lines, read};
@@ -106,9 +108,10 @@ impl Rows {
             all(&connection, sql, [kind], |row| column::<String>(row, 0))
         };
         for trigger in names("trigger")? {
-            run(&connection, &format!("DROP TRIGGER {trigger}"), [])?;
+            run(&connection, &format!("DROP TRIGGER {trigger}"), params![])?;
         }
-        let tables = names("table")?.into_iter().map(|name| Table::of(&connection, name)).collect::<Result<_, _>>()?;
+        let tables = names("table")?.into_iter().filter(|name| !history::TABLES.contains(&name.as_str()));
+        let tables = tables.map(|name| Table::of(&connection, name)).collect::<Result<_, _>>()?;
         connection.pragma_update(None, "foreign_keys", false).map_err(engine)?;
         connection.pragma_update(None, "ignore_check_constraints", true).map_err(engine)?;
         Ok(Self { connection, tables })
@@ -219,4 +222,19 @@ fn everything(c: &Connection, names: &Names) -> Result<String, StoreError> {
     add!(vault::tokens_of_card(c, domain, names.card, None, 100), vault::import(c, domain, &names.import));
     add!(vault::rotation(c, domain, Rotated::DataKey), vault::rotation(c, domain, Rotated::IndexKey));
     Ok(all)
+}
+
+impl SqliteStore {
+    /// As [`SqliteStore::own`], by a later release that has one more migration.
+    ///
+    /// # Errors
+    /// As [`SqliteStore::own`].
+    pub fn own_as_later_release(&self, term: Term, journal: Box<dyn Journal>, script: &str) -> Result<(), StoreError> {
+        self.own_with(term, journal, &[&MIGRATIONS[..], &[script]].concat())
+    }
+
+    /// Lends the connection that writes.
+    pub fn with_writer<T>(&self, work: impl FnOnce(&mut Connection) -> T) -> T {
+        work(&mut self.writer.pen().connection)
+    }
 }

@@ -146,6 +146,10 @@ impl Vault for SqliteStore {
     }
 
     fn forget(&self) -> Result<(), StoreError> {
+        // It would hold up all steps while it waits for the copy, and then fail.
+        if matches!(self.copying.try_lock(), Err(std::sync::TryLockError::WouldBlock)) {
+            return Err(StoreError::Unavailable { what: "the file is being copied; ask again".into() });
+        }
         self.checkpointer.empty()
     }
 }

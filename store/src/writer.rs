@@ -1,13 +1,15 @@
 //! The one thread that writes: it takes what is queued, applies it in one transaction with a savepoint a step, and
-//! answers when the transaction is on the disk.
+//! answers when the transaction is on the disk: its own, or that of the replicas' journal.
 
 use crate::apply::apply;
 use crate::checkpointer::{Background, Checkpointer, failed_fsync};
+use crate::replica::changes::Changes;
+use crate::replica::{Entry, Journal, Position, Term, history};
 use crate::sql::{engine, is_failed_fsync};
 use futures_channel::oneshot;
 use rusqlite::{Connection, Transaction, TransactionBehavior};
-use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use tally_domain::ports::Pending;
 use tally_domain::ports::store::{Committed, Step, StoreError};
@@ -23,23 +25,79 @@ struct Job {
     answer: oneshot::Sender<Result<Committed, StoreError>>,
 }
 
+/// The connection that writes, for one user at a time.
+pub struct Pen {
+    pub background: Background,
+    pub connection: Connection,
+    pub role: Role,
+}
+
+/// Who decides what is written.
+pub enum Role {
+    /// This store is the node's only one.
+    Alone,
+    /// Another replica does; steps are refused.
+    Follower,
+    /// This replica does, for all.
+    Owner(Owner),
+}
+
+/// A replica while it writes the journal.
+pub struct Owner {
+    pub journal: Box<dyn Journal>,
+    pub term: Term,
+    pub head: Position,
+}
+
+impl Owner {
+    /// Makes the changes of an open transaction durable in the journal. Without any it still asks the journal: a step that
+    /// only checks for a freeze proves nothing at a replica that has been replaced.
+    pub fn publish(&mut self, tx: &Connection, changes: &Changes) -> Result<(), StoreError> {
+        if changes.is_empty() {
+            return self.journal.confirm(self.head);
+        }
+        let entry = Entry { after: self.head, term: self.term, changes: changes.to_bytes() };
+        history::advance(tx, entry.position())?;
+        self.journal.append(&entry)?;
+        self.head = entry.position();
+        Ok(())
+    }
+}
+
+impl Pen {
+    /// Does `work` in a transaction, outside of steps and journal.
+    pub fn transact<T>(&mut self, work: impl FnOnce(&Connection) -> Result<T, StoreError>) -> Result<T, StoreError> {
+        let tx = self.connection.transaction_with_behavior(TransactionBehavior::Immediate).map_err(engine)?;
+        let done = work(&tx)?;
+        tx.commit().map(|()| done).map_err(engine)
+    }
+}
+
 /// The queue to the writing thread. Dropping it lets the thread finish the queue and waits for it.
 pub struct Writer {
     queue: Option<SyncSender<Job>>,
     thread: Option<JoinHandle<()>>,
+    pen: Arc<Mutex<Pen>>,
 }
 
 impl Writer {
     /// Starts the thread with its connection.
-    pub fn start(connection: Connection, checkpointer: Arc<Checkpointer>) -> Result<Self, StoreError> {
+    pub fn start(connection: Connection, role: Role, checkpointer: Arc<Checkpointer>) -> Result<Self, StoreError> {
         let no_thread = |e| StoreError::Unavailable { what: format!("no thread: {e}") };
         let (queue, jobs) = sync_channel(QUEUE_MAX);
         let background = Background::start(checkpointer.clone()).map_err(no_thread)?;
+        let pen = Arc::new(Mutex::new(Pen { background, connection, role }));
+        let shared = pen.clone();
         let thread = std::thread::Builder::new()
             .name("tally-store".into())
-            .spawn(move || write(connection, &jobs, &checkpointer, &background))
+            .spawn(move || write(&shared, &jobs, &checkpointer))
             .map_err(no_thread)?;
-        Ok(Self { queue: Some(queue), thread: Some(thread) })
+        Ok(Self { queue: Some(queue), thread: Some(thread), pen })
+    }
+
+    /// The connection, between two groups of steps. A transaction is undone when its user panics, so poison is ignored.
+    pub fn pen(&self) -> MutexGuard<'_, Pen> {
+        self.pen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Queues a step at once; the future is ready when it is on the disk or refused.
@@ -72,13 +130,14 @@ impl Drop for Writer {
 
 const GONE: &str = "the writing thread has died; restart the node";
 
-fn write(mut connection: Connection, jobs: &Receiver<Job>, checkpointer: &Checkpointer, background: &Background) {
+fn write(pen: &Mutex<Pen>, jobs: &Receiver<Job>, checkpointer: &Checkpointer) {
     while let Ok(first) = jobs.recv() {
+        let mut pen = pen.lock().unwrap_or_else(PoisonError::into_inner);
         let (steps, answers): (Vec<_>, Vec<_>) =
             std::iter::once(first).chain(jobs.try_iter().take(GROUP_MAX - 1)).map(|job| (job.step, job.answer)).unzip();
         let outcome = match checkpointer.stopped() {
             Some(e) => Err(e.clone().into()),
-            None => write_group(&mut connection, &steps),
+            None => write_group(&mut pen, &steps),
         };
         let results = outcome.unwrap_or_else(|failure| {
             tracing::error!(error = %failure.error, steps = steps.len(), "a group of steps was not written");
@@ -91,7 +150,7 @@ fn write(mut connection: Connection, jobs: &Receiver<Job>, checkpointer: &Checkp
             // A caller that no longer waits finds the step by reading.
             let _gone = answer.send(result);
         }
-        background.after_commit();
+        pen.background.after_commit();
     }
 }
 
@@ -107,21 +166,35 @@ impl From<StoreError> for Failure {
     }
 }
 
-fn write_group(connection: &mut Connection, steps: &[Step]) -> Result<Vec<Result<Committed, StoreError>>, Failure> {
-    let mut tx = connection.transaction_with_behavior(TransactionBehavior::Immediate).map_err(engine)?;
-    let mut results = Vec::with_capacity(steps.len());
-    for step in steps {
-        results.push(write_step(&mut tx, step)?);
+fn write_group(pen: &mut Pen, steps: &[Step]) -> Result<Vec<Result<Committed, StoreError>>, Failure> {
+    let mut tx = pen.connection.transaction_with_behavior(TransactionBehavior::Immediate).map_err(engine)?;
+    match &mut pen.role {
+        Role::Alone => {
+            let results = steps.iter().map(|step| write_step(&mut tx, |c| apply(c, step))).collect::<Result<_, _>>()?;
+            tx.commit().map(|()| results).map_err(commit_failure)
+        }
+        Role::Follower => Err(StoreError::Unavailable { what: "this replica is not the owner".into() }.into()),
+        Role::Owner(owner) => {
+            let mut changes = Changes::default();
+            let mut recorded =
+                |c: &Connection, step| changes.record(|| history::revise(c, step).and_then(|()| apply(c, step)));
+            let results =
+                steps.iter().map(|step| write_step(&mut tx, |c| recorded(c, step))).collect::<Result<_, _>>()?;
+            // From here on the journal may have what this file has not, and no other entry may take that number.
+            let committed = owner.publish(&tx, &changes).and_then(|()| tx.commit().map_err(engine));
+            committed.map(|()| results).map_err(|error| Failure { error, fatal: true })
+        }
     }
-    tx.commit().map_err(commit_failure)?;
-    Ok(results)
 }
 
 /// A step that does not fit is undone alone; an engine that fails takes the group with it, because SQLite may by then
 /// have rolled back the whole transaction.
-fn write_step(tx: &mut Transaction<'_>, step: &Step) -> Result<Result<Committed, StoreError>, StoreError> {
+fn write_step(
+    tx: &mut Transaction<'_>,
+    apply: impl FnOnce(&Connection) -> Result<Committed, StoreError>,
+) -> Result<Result<Committed, StoreError>, StoreError> {
     let savepoint = tx.savepoint().map_err(engine)?;
-    match apply(&savepoint, step) {
+    match apply(&savepoint) {
         Ok(committed) => savepoint.commit().map(|()| Ok(committed)).map_err(engine),
         Err(e @ StoreError::Unavailable { .. }) => Err(e),
         Err(e) => savepoint.finish().map(|()| Err(e)).map_err(engine),

@@ -52,6 +52,11 @@ pub fn run(root: &Path) -> anyhow::Result<()> {
     println!("==> tests: {:.1?}", tests.elapsed());
     // The tour is also a test: it ends with an error when a step does not show what it promises.
     gate(root, "demo", Command::new(target_dir(root).join("debug/tally")).arg("demo"))?;
+    gate(
+        root,
+        "demo on PostgreSQL",
+        Command::new(target_dir(root).join("debug/tally")).args(["demo", "--store", "postgres"]),
+    )?;
     println!("\n==> all gates passed in {:.0?}", start.elapsed());
     Ok(())
 }

@@ -39,10 +39,10 @@ const KEPT: [(&str, &str); 3] = [
 /// The tests that write what they hold later commits against, when `TALLY_RECORD` is set.
 const RECORDERS: [&[&str]; 5] = [
     &["-p", "tally-fuzz", "--test", "released"],
-    &["-p", "tally-cli", "--bin", "tally", "release"],
-    &["-p", "tally-node", "--bin", "tallyd", "release"],
-    &["-p", "tally-node", "--lib", "release"],
-    &["-p", "tally-node", "--test", "e2e", "releases_folder::"],
+    &["-p", "tally", "--bin", "tally", "release"],
+    &["-p", "tallyd", "--bin", "tallyd", "release"],
+    &["-p", "tallyd", "--lib", "release"],
+    &["-p", "tallyd", "--test", "e2e", "releases_folder::"],
 ];
 
 /// Makes the commit that is checked out the last release: writes `released/` anew.
@@ -106,31 +106,26 @@ pub fn programs(root: &Path) -> anyhow::Result<PathBuf> {
 pub fn optimised(root: &Path) -> anyhow::Result<(PathBuf, PathBuf)> {
     let (commit, target) = (commit(root)?, root.join(target_dir(root)));
     let home = target.join("released").join(&commit).join("optimised");
-    let cargo = || {
+    let cargo = |tree: &Path| {
         let mut cargo = Command::new("cargo");
-        cargo.args([
-            "build",
-            "--locked",
-            "--release",
-            "-p",
-            "tally-node",
-            "-p",
-            "tally-hsm-adapter",
-            "-p",
-            "tally-cli",
-        ]);
+        cargo.args(["build", "--locked", "--release"]);
+        // By folder: the packages had other names in the first release.
+        for folder in ["node", "hsm-adapter", "cli"] {
+            let manifest = fs::read_to_string(tree.join(folder).join("Cargo.toml")).unwrap_or_default();
+            cargo.arg("-p").arg(manifest.split('"').nth(1).unwrap_or(folder));
+        }
         cargo.arg("--target-dir").arg(&target);
         cargo
     };
     if !PROGRAMS.iter().all(|program| home.join(program).is_file()) {
         let tree = home.join("tree");
         check_out(root, &commit, &tree)?;
-        gate(&tree, "optimised programs of the release", apart(&mut cargo()))?;
+        gate(&tree, "optimised programs of the release", apart(&mut cargo(&tree)))?;
         exchange(&target.join("release"), &home)?;
         fs::remove_dir_all(&tree).with_context(|| format!("cannot remove {}", tree.display()))?;
     }
     // With the packages of `make build`, so that features are joined alike and its work is not done again.
-    gate(root, "optimised programs of today", cargo().args(["-p", "tally-recover"]))?;
+    gate(root, "optimised programs of today", cargo(root).args(["-p", "tally-recover"]))?;
     Ok((home, target.join("release")))
 }
 

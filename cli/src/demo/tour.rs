@@ -1,6 +1,8 @@
 //! The steps of the tour and what they share.
 
+use super::Store;
 use super::collector::Collector;
+use super::replicas::Replicas;
 use super::{
     approve, children, console, freeze, jwt, limit, logs, lost, outage, policy, risk, search, sign, token, wallets,
     wrap,
@@ -129,6 +131,8 @@ pub struct Tour {
     pub dir: PathBuf,
     tallyd: Option<PathBuf>,
     running: Option<(Cluster, Client)>,
+    store: Store,
+    replicas: Option<Replicas>,
     collector: Option<Collector>,
     hot: Option<KeyInfo>,
     pub transfer: Option<Done>,
@@ -136,8 +140,8 @@ pub struct Tour {
 
 impl Tour {
     /// A tour whose cluster will be in `dir`.
-    pub fn new(dir: PathBuf, tallyd: Option<PathBuf>) -> Self {
-        Self { dir, tallyd, running: None, collector: None, hot: None, transfer: None }
+    pub(super) fn new(dir: PathBuf, tallyd: Option<PathBuf>, store: Store) -> Self {
+        Self { dir, tallyd, running: None, store, replicas: None, collector: None, hot: None, transfer: None }
     }
 
     /// Takes one step.
@@ -155,7 +159,7 @@ impl Tour {
             Step::Unknown => sign::unknown(self).await,
             Step::Again => sign::again(self).await,
             Step::Approve => approve::approved(self).await,
-            Step::Bitcoin => wallets::bitcoin(self).await,
+            Step::Bitcoin => Ok([self.kill_owner().await?, wallets::bitcoin(self).await?].concat()),
             Step::Solana => wallets::solana(self).await,
             Step::Risk => risk::scored(self).await,
             Step::Limit => limit::reached(self).await,
@@ -214,10 +218,25 @@ impl Tour {
         self.collector = Some(collector);
         let mut cluster = Cluster::open(&self.dir, self.tallyd.as_deref())?;
         let client = profile::client(&self.dir.join(profile::DEFAULT))?;
+        let mut lines = vec![addresses.join(", ")];
+        if self.store == Store::Postgres {
+            let (replicas, line) = Replicas::start(&cluster, &addresses).await?;
+            self.replicas = Some(replicas);
+            lines.push(line);
+        }
         cluster.start_all()?;
         cluster.ready(&client).await?;
         self.running = Some((cluster, client));
-        Ok(vec![addresses.join(", ")])
+        Ok(lines)
+    }
+
+    /// Does nothing unless node-1 has replicas.
+    async fn kill_owner(&mut self) -> StepReport {
+        let (Some(replicas), Some((cluster, client))) = (&mut self.replicas, &mut self.running) else {
+            return Ok(Vec::new());
+        };
+        let lines = replicas.kill_owner(client).await?;
+        cluster.ready(client).await.map(|()| lines)
     }
 
     async fn keys(&mut self) -> StepReport {

@@ -40,6 +40,11 @@ impl Validity {
         }
     }
 
+    /// The words, if the end is near or past.
+    pub fn warning(self) -> Option<String> {
+        matches!(self, Self::Ending(..) | Self::Over(_)).then(|| self.words())
+    }
+
     /// The same in words.
     pub fn words(self) -> String {
         match self {
@@ -68,6 +73,7 @@ pub fn troubles(answers: &[Answer<'_>]) -> Vec<String> {
         bundles.insert(node.bundle_digest);
         found.extend(super::learning::trouble(node));
         found.extend(super::sinks::troubles(node));
+        found.extend(super::replicas::troubles(node));
         if node.recovering {
             found.push(format!("{} was restored from an older copy, and takes part in nothing", node.node));
         }

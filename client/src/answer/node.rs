@@ -48,6 +48,8 @@ pub struct NodeInfo {
     pub freezes: Vec<FreezeInfo>,
     /// Its sinks of events, for a client who sees all tenants.
     pub sinks: Vec<super::SinkInfo>,
+    /// Its replicas, if its store is in PostgreSQL; for a client who sees all tenants.
+    pub replicas: Option<super::ReplicasInfo>,
     /// Its role in the cluster.
     pub role: NodeRole,
     /// How many voters must agree where a limit applies.
@@ -256,6 +258,7 @@ pub(crate) fn node(s: v1::GetStatusResponse) -> Result<NodeInfo, BadField> {
         learning: s.learning.map(learning).transpose()?,
         freezes: freezes(s.freezes)?,
         sinks: s.sinks.into_iter().map(super::sink::sink).collect(),
+        replicas: s.replicas.map(super::replicas::replicas),
         role: NodeRole::parse(&s.role).ok_or(BadField("role"))?,
         quorum: QuorumInfo {
             voters: quorum.voters,

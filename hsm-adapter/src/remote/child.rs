@@ -30,7 +30,7 @@ pub fn beside_this_program() -> Result<PathBuf, HsmError> {
     let shown = program.display();
     Err(configuration(format!(
         "there is no program `{shown}`, which the PKCS#11 module runs in: install `{PROGRAM}` beside `{}` (cargo's \
-         package tally-hsm-adapter), or set `isolation = \"thread\"` under [hsm]",
+         package hsmd), or set `isolation = \"thread\"` under [hsm]",
         here.display()
     )))
 }

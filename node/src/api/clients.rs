@@ -298,6 +298,7 @@ async fn node_status(node: &Arc<Node>, visibility: &Visibility) -> Result<v1::Ge
         key_signers: key_signers(node, |tenant| visibility.owned_by(Some(tenant))),
         certificates: certificates::ends(node, visibility),
         sinks: if visibility.all() { super::events::sinks(node) } else { Vec::new() },
+        replicas: super::replica::replicas(node).filter(|_| visibility.all()),
     })
 }
 

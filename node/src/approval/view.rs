@@ -114,6 +114,8 @@ pub async fn with_approvals(
     if let Some(row) = super::waiting(node, tenant, id)?
         && super::check_open(node, tenant, id, &rows).is_ok()
     {
+        // It may take peers to decode it.
+        node.check_owner()?;
         let pending = view(node, &row).await.ok();
         // An approved request may be being signed at this moment.
         let approved = pending.as_ref().is_some_and(|pending| pending.state == APPROVED);

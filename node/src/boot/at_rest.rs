@@ -1,6 +1,7 @@
 //! Commands by which an operator changes the store of a stopped node.
 
 use super::kept;
+use super::store::Writable;
 use crate::config::Config;
 use crate::disk;
 use crate::node::now;
@@ -50,10 +51,9 @@ pub fn lift_ban(config: &Config, key: &KeyName, peer: &NodeName) -> anyhow::Resu
 /// # Errors
 /// When the store is in use or cannot be written, or when `step` fails.
 fn commit(config: &Config, step: impl FnOnce(&SqliteStore) -> anyhow::Result<Step>) -> anyhow::Result<()> {
-    let path = config.data_dir.join("tally.db");
-    let store = SqliteStore::open(&path).with_context(|| format!("cannot open the store {}", path.display()))?;
-    let step = step(&store)?;
-    let runtime = tokio::runtime::Builder::new_current_thread().build().context("cannot start the runtime")?;
-    runtime.block_on(disk::commit_at_rest(&store, step))?;
-    Ok(())
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime.context("cannot start the runtime")?.block_on(async {
+        let writable = Writable::open(config).await?;
+        Ok(disk::commit_at_rest(&*writable.store, step(&writable.store)?).await?)
+    })
 }

@@ -40,6 +40,8 @@ pub fn faults(file: &Path) -> Vec<String> {
     }
     outcomes.extend(config.rpc.as_ref().map(|rpc| endpoint(&config, rpc, bundle)));
     outcomes.extend(config.console.as_ref().map(crate::console::check));
+    outcomes
+        .extend(config.store.as_ref().map(|section| Ok(super::store::settings(&config, section)?.database.check()?)));
     outcomes.extend(config.sinks.iter().map(|sink| crate::events::check(sink, &config.name)));
     outcomes.into_iter().filter_map(Result::err).map(|error| format!("{error:#}")).collect()
 }
@@ -66,7 +68,8 @@ fn listeners(config: &Config) -> Vec<anyhow::Result<()>> {
     let metrics = config.metrics.as_ref().map(|metrics| ("metrics.listen", metrics.listen));
     let rpc = config.rpc.as_ref().map(|rpc| ("rpc.listen", rpc.listen));
     let console = config.console.as_ref().map(|console| ("console.listen", console.listen));
-    let all: Vec<_> = [Some(("listen", config.listen)), metrics, rpc, console].into_iter().flatten().collect();
+    let direct = config.store.as_ref().and_then(|store| Some(("store.direct_listen", store.direct_listen?)));
+    let all: Vec<_> = [Some(("listen", config.listen)), metrics, rpc, console, direct].into_iter().flatten().collect();
     let pairs = all.iter().enumerate().flat_map(|(i, one)| all.iter().skip(i + 1).map(move |other| (one, other)));
     let apart = pairs.map(|((one, address), (other, same))| {
         // With port 0 the system picks one that is free.

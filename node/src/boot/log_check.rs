@@ -12,6 +12,7 @@ use tally_audit::checkpoint::{Checkpoint, origin};
 use tally_audit::event::BundleEvent;
 use tally_audit::merkle::{Frontier, Subtree, leaf_hash};
 use tally_audit::{Event, What};
+use tally_domain::Digest;
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::ports::store::{Store, StoreError};
 
@@ -73,6 +74,33 @@ pub fn begin(store: &dyn Store, config: &Config, identity: &VerifyingKey) -> any
         std::fs::remove_file(&mark).with_context(|| format!("cannot remove {}", mark.display()))?;
     }
     Ok(Unread { signed: signed.size, mark, subtrees: rest })
+}
+
+/// Reads the whole log, and checks it against its checkpoint; gives its size and root.
+///
+/// # Errors
+/// A sentence for the operator.
+pub fn whole(store: &dyn Store, config: &Config, identity: &VerifyingKey) -> anyhow::Result<(u64, Digest)> {
+    let (origin, size) = (origin(&config.cluster, &config.name), store.log_size()?);
+    let signed = store.checkpoint()?.map(|row| Checkpoint::open(&row.note, &origin, &origin, identity)).transpose();
+    let signed = signed.context("the log's checkpoint is not signed by this node's token")?;
+    let mut read = Frontier::default();
+    let mut read_to = |end: u64| {
+        while read.size() < end {
+            let leaves =
+                store.leaves(read.size(), u32::try_from(end - read.size()).unwrap_or(READ_BATCH).min(READ_BATCH))?;
+            anyhow::ensure!(!leaves.is_empty(), "the log ends before leaf {end}: leaves were removed");
+            leaves.iter().for_each(|leaf| read.append(leaf_hash(leaf)));
+        }
+        Ok(read.root())
+    };
+    match signed {
+        Some(signed) if read_to(signed.size)? != signed.root => bail!(changed(signed.size)),
+        None if size > u64::from(READ_BATCH) => {
+            bail!("the log has {size} leaves but no checkpoint: somebody has removed it")
+        }
+        _ => Ok((size, read_to(size)?)),
+    }
 }
 
 impl Unread {

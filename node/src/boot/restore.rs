@@ -3,7 +3,9 @@
 
 mod shares;
 
-use super::{boot, open_store, token};
+use super::boot;
+use super::store::Writable;
+use super::token::create_sealing_key;
 use crate::config::{Config, Mode};
 use crate::home_backup;
 use crate::log::checkpoint;
@@ -13,7 +15,7 @@ use anyhow::{Context as _, ensure};
 use std::path::Path;
 use std::sync::Arc;
 use tally_domain::Digest;
-use tally_domain::ports::hsm::{Hsm, HsmError, SealingKeyId};
+use tally_domain::ports::hsm::{Hsm, SealingKeyId};
 use tally_medium::Medium;
 use tally_recovery::{Grant, KEY_FILE_MAX_BYTES, KeyBits, Label, PrivateKey};
 
@@ -50,8 +52,8 @@ pub struct Restored {
 /// A sentence for the operator.
 pub async fn request_restore(config: &Config, out: &Path) -> anyhow::Result<Digest> {
     // Fails while the node runs.
-    let _store = open_store(config)?;
-    let hsm = token::connect(config).context("cannot use the token")?;
+    let store = Writable::open(config).await?;
+    let hsm = store.token(config)?;
     if !config.data_dir.join(REQUEST_FILE).exists() {
         let bits = if config.mode == Mode::Development { KeyBits::Development } else { KeyBits::Production };
         create_sealing_key(&*hsm, SEALING_KEY).await?;
@@ -83,7 +85,7 @@ pub async fn restore(config: Config, grant: &Path, from: Option<&Path>, older: b
         config.data_dir.join(REQUEST_FILE).exists(),
         "this node has no open request: its restore is finished, or `--restore-request` must come first"
     );
-    let (node, ..) = boot(config).await?;
+    let (node, ..) = boot(config, None).await?;
     let key = request_key(&node.config, &*node.hsm).await?;
     let grant = Grant::open(&grant, &key).context("the file is no grant for this node's open request")?;
     let (mut files, mut restored) = (Vec::new(), Restored::default());
@@ -127,12 +129,4 @@ async fn request_key(config: &Config, hsm: &dyn Hsm) -> anyhow::Result<PrivateKe
     let opened = hsm.open(SEALING_KEY, REQUEST_FILE.into(), tally_medium::read(&path, KEY_FILE_MAX_BYTES)?).await;
     let advice = || format!("the token does not open {}; without that file a new request can be made", path.display());
     Ok(PrivateKey::from_pkcs8(&opened.with_context(advice)?)?)
-}
-
-/// Makes a sealing key, unless an earlier try has.
-async fn create_sealing_key(hsm: &dyn Hsm, id: SealingKeyId) -> Result<(), HsmError> {
-    match hsm.create_sealing_key(id).await {
-        Err(HsmError::KeyExists { .. }) => Ok(()),
-        outcome => outcome,
-    }
 }

@@ -7,11 +7,14 @@ use crate::api::metrics_page;
 use crate::approval;
 use crate::backup;
 use crate::boot::boot;
+use crate::boot::follow;
 use crate::boot::log_check::Unread;
 use crate::boot::reload;
+use crate::boot::store::{Writable, must_start_again};
 use crate::bundle;
 use crate::config::Config;
 use crate::console;
+use crate::disk;
 use crate::events;
 use crate::freeze;
 use crate::home_backup;
@@ -27,6 +30,7 @@ use crate::net::links::PEER_MESSAGE_MAX_BYTES;
 use crate::net::load::Shedding;
 use crate::net::stop_signal;
 use crate::net::typed_errors::TypedErrors;
+use crate::net::vouched;
 use crate::node::Node;
 use crate::peers;
 use crate::peers::shares;
@@ -34,12 +38,19 @@ use crate::sign::{approved, presign};
 use crate::vault;
 use crate::watch::traces::Traced;
 use anyhow::Context as _;
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use futures_util::stream::select_all;
 use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::key::KeyState;
+use tally_domain::ports::store::Step;
+use tally_replica::{Ownership, ReplicaError};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
+use tonic::body::Body;
 use tonic::transport::Server;
+use tower::util::MapRequestLayer;
 
 /// Streams on one connection. tonic's default would lift hyper's own limit.
 const STREAMS_MAX: u32 = 100;
@@ -59,22 +70,67 @@ const RESETS_MAX: usize = 20;
 /// and waiting requests, signs approved requests, maintains KEKs and signs checkpoints of the log.
 const HOUSEKEEPING: Duration = Duration::from_secs(2);
 
-/// Runs a node until it is told to stop.
+/// How often an owner looks whether it still is one.
+const LOOK_AT_LEASE: Duration = Duration::from_millis(50);
+
+/// Runs a node until it is told to stop. A replica follows first, and ends when it loses the lease.
 ///
 /// # Errors
 /// A sentence for the operator.
-pub async fn run(config: Config) -> anyhow::Result<()> {
-    let (node, tls, unread) = boot(config).await?;
+pub async fn run(mut config: Config) -> anyhow::Result<()> {
+    // One for follower and node: a signal between the two must not be lost.
+    let mut stop = stop_signal().boxed();
+    let Some(section) = config.store.clone() else { return serve(config, None, stop).await };
+    let Some(owned) = follow::until_owner(&mut config, &section, &mut stop).await? else { return Ok(()) };
+    let ownership = owned.ownership.clone().context("the replica has no lease")?;
+    let stop = stop.shared();
+    let ended = tokio::select! {
+        ended = serve(config, Some(owned), stop.clone().boxed()) => ended.map_err(|error| ownership.check().err().map_or(error, Into::into)),
+        lost = lost(&ownership) => Err(lost.into()),
+    };
+    ownership.release();
+    // Dropping it would wait for a database that hangs, while callers wait here; the process ends anyway.
+    std::mem::forget(ownership);
+    // A node that was told to stop does not start again, also if its lease has run out meanwhile.
+    ended.or_else(|error| if must_start_again(&error) && stop.now_or_never().is_some() { Ok(()) } else { Err(error) })
+}
+
+async fn lost(ownership: &Ownership) -> ReplicaError {
+    loop {
+        if let Err(lost) = ownership.check() {
+            return lost;
+        }
+        tokio::time::sleep(LOOK_AT_LEASE).await;
+    }
+}
+
+/// Renews the lease by an empty step, so that it runs out if the runtime, the writer or the disk hangs.
+async fn keep_lease(node: Arc<Node>) {
+    let Some(ownership) = node.replication.ownership() else { return };
+    ownership.serves();
+    loop {
+        // The writer logs why it fails.
+        let _failed = disk::commit_at_rest(&*node.store, Step::default()).await;
+        tokio::time::sleep(HOUSEKEEPING).await;
+    }
+}
+
+async fn serve(config: Config, owned: Option<Writable>, stop: BoxFuture<'static, ()>) -> anyhow::Result<()> {
+    let (node, tls, unread) = boot(config, owned).await?;
     home_backup::restore::check_finished(&node)?;
-    let listener = TcpListener::bind(node.config.listen)
-        .await
-        .with_context(|| format!("cannot listen on {}", node.config.listen))?;
+    let listener = follow::bind(node.config.listen).await?;
+    let direct = follow::bind_if(node.config.store.as_ref().and_then(|store| store.direct_listen)).await?;
+    tokio::spawn(keep_lease(node.clone()));
     let rpc = Endpoint::open(&node).await?;
     events::start(&node).await?;
     tokio::spawn(reload::on_hangup(node.clone(), tls.clone()));
     let places = node.connections.clone();
-    let own = tls.clone();
-    let connections = accept(listener, move || own.server(), places.clone());
+    let connections = select_all([listener].into_iter().chain(direct).map(|listener| {
+        let own = tls.clone();
+        accept(listener, move || own.server(), places.clone())
+    }));
+    let own = node.clone();
+    let vouched = move |call: http::Request<Body>| vouched::replace_caller(call, own.name(), own.replication.key());
     show_metrics(&node).await?;
     let (health, health_service) = tonic_health::server::health_reporter();
     let described = || {
@@ -88,6 +144,7 @@ pub async fn run(config: Config) -> anyhow::Result<()> {
     let limit = PEER_MESSAGE_MAX_BYTES;
     let (open, gate) = watch::channel(false);
     let server = bounded()
+        .layer(MapRequestLayer::new(vouched))
         .layer(Counted(node.metrics.clone()))
         .layer(Traced)
         .layer(Expiring)
@@ -110,7 +167,8 @@ pub async fn run(config: Config) -> anyhow::Result<()> {
         .add_service(api::audit(node.clone(), limit))
         .add_service(api::node(node.clone(), limit))
         .add_service(api::peer(node.clone(), limit))
-        .serve_with_incoming_shutdown(connections, stop_signal());
+        .add_service(api::replica(node.clone()))
+        .serve_with_incoming_shutdown(connections, stop);
     let server = tokio::spawn(server);
     hear_first(&node).await;
     console::serve(&node).await?;
@@ -172,7 +230,7 @@ async fn hear_first(node: &Arc<Node>) {
 }
 
 /// A gRPC server with limits on each connection.
-fn bounded() -> Server {
+pub(super) fn bounded() -> Server {
     Server::builder()
         .max_concurrent_streams(STREAMS_MAX)
         .initial_stream_window_size(WINDOW_BYTES)

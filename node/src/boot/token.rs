@@ -6,13 +6,9 @@ use anyhow::Context as _;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 use tally_domain::dsse::VerifyingKey;
-use tally_domain::ports::hsm::Hsm;
+use tally_domain::ports::hsm::{Hsm, HsmError, SealingKeyId};
 use tally_hsm_adapter::{PinSource, Pkcs11Hsm, Profile, RemoteConfig, RemoteHsm, Role, TokenPair};
-
-/// Longest wait for one operation of a token. A soft token takes microseconds, a network HSM milliseconds.
-const DEADLINE: Duration = Duration::from_secs(2);
 
 /// Makes the identity key on the token, if there is none, and gives its public half. Two tokens become a pair.
 ///
@@ -88,7 +84,7 @@ impl Token<'_> {
             token_serial: Some(self.serial.to_owned()),
             pin: self.pin.read()?,
             workers: self.config.hsm.workers,
-            deadline: DEADLINE,
+            deadline: self.config.hsm.timeout.0,
             role: Role::Only,
             recoverable: self.config.recovery.is_some(),
             mode: mode(self.config),
@@ -106,7 +102,7 @@ impl Token<'_> {
             token_serial: Some(self.serial.to_owned()),
             pin: self.pin,
             workers: self.config.hsm.workers,
-            deadline: DEADLINE,
+            deadline: self.config.hsm.timeout.0,
             role: Role::Only,
             recoverable: self.config.recovery.is_some(),
             mode: mode(self.config),
@@ -131,4 +127,12 @@ pub fn profile(path: Option<&Path>) -> anyhow::Result<Option<Profile>> {
     let text = std::fs::read_to_string(path)
         .with_context(|| format!("cannot read the capability file {shown}; `tally hsm doctor --out` writes one"))?;
     Profile::parse(&text).with_context(|| format!("the capability file {shown} is not valid")).map(Some)
+}
+
+/// Makes a sealing key, unless an earlier try has.
+pub async fn create_sealing_key(hsm: &dyn Hsm, id: SealingKeyId) -> Result<(), HsmError> {
+    match hsm.create_sealing_key(id).await {
+        Err(HsmError::KeyExists { .. }) => Ok(()),
+        outcome => outcome,
+    }
 }

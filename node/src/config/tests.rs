@@ -174,3 +174,22 @@ fn a_console_without_a_device_is_refused_in_production_and_beyond_this_machine()
     assert!(console(development, &format!("{open}\ntrial_keys = \"k\"")).contains("trial_keys"));
     assert!(console("", "listen = \"0.0.0.0:2\"").contains("needs `cert` and `key`"));
 }
+
+#[test]
+fn a_store_names_this_very_replica_and_never_shows_its_password() {
+    let with = |url_file: &str, more: &str| {
+        let store = format!("[store]\nengine = \"postgres\"\nurl_file = \"{url_file}\"\n{more}\n");
+        let text = "cluster = \"c\"\nname = \"n\"\nlisten = \"127.0.0.1:1\"\ndata_dir = \"d\"\n[tls]\nca = \"a\"\ncert = \"b\"\nkey = \"c\"\n\
+                    [hsm]\nmodule = \"m\"\ntoken_label = \"l\"\ntoken_serial = \"s\"\npin_file = \"p\"\ntimeout = \"25s\"\n";
+        Config::parse(&[text, &store].concat(), Path::new("/etc/node.toml")).map_err(|error| format!("{error:#}"))
+    };
+    let good = with("url", "advertise = \"[fd00::1]:7101\"").unwrap();
+    let store = good.store.unwrap();
+    assert!(store.synchronous_standby && store.url_file == Path::new("/etc/url") && good.hsm.timeout.0.as_secs() == 25);
+    for bad in ["0.0.0.0:7101", "host", "host:0", "https://host:7101"] {
+        assert!(with("url", &format!("advertise = \"{bad}\"")).unwrap_err().contains("`advertise`"), "{bad}");
+    }
+    assert!(with("url", "advertise = \"h:1\"\nsynchronous_commit = \"off\"").is_err());
+    let fault = with("postgresql://tally:secret@db/tally", "advertise = \"h:1\"").unwrap_err();
+    assert!(fault.contains("not the URL itself") && !fault.contains("secret"), "{fault}");
+}

@@ -86,7 +86,7 @@ fn target(sink: &Sink) -> anyhow::Result<Target> {
 }
 
 /// The text of a file that only its owner may read, as editors save it and without space around it.
-pub(super) fn secret(file: &Path, field: &str) -> anyhow::Result<Zeroizing<String>> {
+pub fn secret(file: &Path, field: &str) -> anyhow::Result<Zeroizing<String>> {
     let shown = file.display();
     let unreadable = || format!("`{field}`: cannot read {shown}");
     let opened = std::fs::File::open(file).with_context(unreadable)?;
@@ -105,7 +105,12 @@ pub(super) fn secret(file: &Path, field: &str) -> anyhow::Result<Zeroizing<Strin
 
 /// TLS that trusts the authorities in the sink's `ca`, or else those of the system.
 pub(super) fn tls(sink: &Sink) -> anyhow::Result<ClientConfig> {
-    let authorities: Vec<_> = match &sink.ca {
+    trusting(sink.ca.as_deref())
+}
+
+/// TLS that trusts the authorities in the file `ca`, or else those of the system.
+pub fn trusting(ca: Option<&Path>) -> anyhow::Result<ClientConfig> {
+    let authorities: Vec<_> = match ca {
         Some(file) => CertificateDer::pem_file_iter(file)
             .and_then(Iterator::collect)
             .with_context(|| format!("`ca`: cannot read the certificates in {}", file.display()))?,

@@ -59,6 +59,23 @@ impl Caller {
         }
     }
 
+    /// As a line of text, for a follower that vouches for it.
+    pub fn to_line(&self) -> String {
+        let uri = match &self.name {
+            Some(CertificateName::Node(cluster, name)) => format!("spiffe://{cluster}/node/{name}"),
+            Some(CertificateName::Client(cluster, id)) => format!("spiffe://{cluster}/client/{id}"),
+            None => String::new(),
+        };
+        format!("{} {} {uri}", self.ends.0, self.spki_sha256)
+    }
+
+    /// Reads [`Self::to_line`].
+    pub fn from_line(line: &str) -> Option<Self> {
+        let (ends, rest) = line.split_once(' ')?;
+        let (key, uri) = rest.split_once(' ')?;
+        Some(Self { name: CertificateName::parse(uri), spki_sha256: key.into(), ends: UnixMillis(ends.parse().ok()?) })
+    }
+
     /// The name in the certificate, whether or not the roster has it.
     pub fn certificate_name(&self) -> Option<&CertificateName> {
         self.name.as_ref()
@@ -131,7 +148,11 @@ impl Caller {
 
 impl CertificateName {
     fn read(cert: &X509Certificate<'_>) -> Option<Self> {
-        let (cluster, name) = only_uri(cert)?.strip_prefix("spiffe://")?.split_once('/')?;
+        Self::parse(only_uri(cert)?)
+    }
+
+    fn parse(uri: &str) -> Option<Self> {
+        let (cluster, name) = uri.strip_prefix("spiffe://")?.split_once('/')?;
         let cluster = ClusterId::parse(cluster).ok()?;
         match name.split_once('/')? {
             ("node", name) => Some(Self::Node(cluster, NodeName::parse(name).ok()?)),

@@ -29,6 +29,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Longest wait for a peer's answer to one call; admission and one fsync take milliseconds.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Silence after which a connection is probed. One to a replica that hangs is given up before another has taken over.
+const PING_AFTER: Duration = Duration::from_secs(3);
+
 /// Nodes greet each other every two seconds, both ways: a peer that has not been heard for longer may hang.
 const HEARD_LATELY_MS: u64 = 2_500;
 
@@ -117,7 +120,10 @@ impl Peers {
     pub fn dial(me: &NodeName, roster: &Roster, tls: &Tls) -> anyhow::Result<Channels> {
         let shared = Arc::new(roster.clone());
         let others = roster.nodes.iter().filter(|n| n.name != *me);
-        others.map(|n| Ok((n.name.clone(), channel(n, &shared, tls)?))).collect::<Result<_, _>>().map(Channels)
+        others
+            .map(|n| Ok((n.name.clone(), channel(n, &n.address, &shared, tls)?)))
+            .collect::<Result<_, _>>()
+            .map(Channels)
     }
 
     /// Uses these channels from now on; calls that are under way end on the old ones. What is known of a peer stays,
@@ -319,13 +325,17 @@ pub fn offset(theirs: UnixMillis, ours: UnixMillis) -> i64 {
     i64::try_from(i128::from(theirs.0) - i128::from(ours.0)).unwrap_or(i64::MAX)
 }
 
-fn channel(node: &RosterNode, roster: &Arc<Roster>, tls: &Tls) -> anyhow::Result<Channel> {
+/// A channel to `node` at `address`, not connected yet.
+///
+/// # Errors
+/// When the node's address is not `host:port`.
+pub fn channel(node: &RosterNode, address: &str, roster: &Arc<Roster>, tls: &Tls) -> anyhow::Result<Channel> {
     let endpoint = Endpoint::from_shared(format!("http://{}", node.address))?
         .connect_timeout(CONNECT_TIMEOUT)
         .tcp_nodelay(true)
-        .http2_keep_alive_interval(Duration::from_secs(20))
-        .keep_alive_timeout(Duration::from_secs(10));
-    let (name, address, roster, tls) = (node.name.clone(), node.address.clone(), roster.clone(), tls.clone());
+        .http2_keep_alive_interval(PING_AFTER)
+        .keep_alive_timeout(CALL_TIMEOUT);
+    let (name, address, roster, tls) = (node.name.clone(), address.to_owned(), roster.clone(), tls.clone());
     let connector = tower::service_fn(move |_: http::Uri| {
         let (name, address, roster, tls) = (name.clone(), address.clone(), roster.clone(), tls.clone());
         async move { tls.connect(&name, &address, &roster).await.map(TokioIo::new) }

@@ -20,6 +20,7 @@ use tokio_rustls::client::TlsStream;
 mod ends;
 
 use crate::net::caller::Caller;
+use crate::net::dial;
 use crate::net::expiry::Ending;
 
 /// Both sides of this node's TLS, with its present certificates. Open connections keep those that they were made with.
@@ -119,7 +120,7 @@ impl Tls {
         crate::net::caller::spki_sha256(own).context("the node's certificate does not read")
     }
 
-    /// Connects to a peer, and refuses any other node and any other key than the roster has for it. The connection ends
+    /// Connects to a peer at `address`, which is the roster's or a replica's, and refuses any other node and any other key than the roster has for it. The connection ends
     /// when the first of both certificates expires.
     ///
     /// # Errors
@@ -130,11 +131,10 @@ impl Tls {
         address: &str,
         roster: &Roster,
     ) -> std::io::Result<Ending<TlsStream<TcpStream>>> {
-        let name = server_name(address).map_err(std::io::Error::other)?;
-        let tcp = TcpStream::connect(address).await?;
-        tcp.set_nodelay(true)?;
-        let loaded = self.loaded();
-        let stream = loaded.client.connect(name, tcp).await?;
+        let named = roster.node(peer).map_or(address, |node| &node.address);
+        let (name, loaded) = (server_name(named).map_err(std::io::Error::other)?, self.loaded());
+        let addresses: Vec<_> = tokio::net::lookup_host(address).await?.collect();
+        let stream = dial::first(addresses.into_iter(), |tcp| loaded.client.connect(name.clone(), tcp)).await?;
         let certificate = stream.get_ref().1.peer_certificates().and_then(|c| c.first());
         let called = certificate.map_or_else(Caller::unknown, |c| Caller::of(c));
         match called.node(roster) {

@@ -83,6 +83,7 @@ fn admit(node: &Node, opened: Opened, before: Option<&[u8]>, beside: &Beside) ->
         (Order::Search { card: bound }, _) => {
             let card = beside.card(bound)?;
             loaded.keeps_subject(card.subject.as_ref())?;
+            node.check_owner()?;
             node.vaults.ask(&permit.intent().client, &card.pan)?;
             Task::Search(card)
         }

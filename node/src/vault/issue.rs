@@ -93,7 +93,9 @@ impl Issue {
         self.loaded.keeps_subject(card.subject.as_ref())?;
         match self.loaded.checked.spec().reuse {
             Reuse::Random => Ok(()),
-            Reuse::PerDomain | Reuse::PerSubject => node.vaults.ask(client, &card.pan),
+            Reuse::PerDomain | Reuse::PerSubject => {
+                node.check_owner().and_then(|()| node.vaults.ask(client, &card.pan))
+            }
         }
     }
 

@@ -52,6 +52,7 @@ mod harness {
     pub mod ports;
     pub mod raw;
     pub mod released;
+    pub mod replicas;
     pub mod secrets;
     pub mod sinks;
     pub mod stock;
@@ -84,6 +85,7 @@ mod releases;
 mod releases_folder;
 mod releases_output;
 mod reloads;
+mod replicas;
 mod resident;
 mod rollback;
 mod rpc;

@@ -10,6 +10,7 @@ use crate::harness::custody::parts;
 use crate::harness::orders::*;
 use crate::harness::people::{asked, minute};
 use crate::harness::released::{self, LIMIT, Made};
+use crate::harness::{ports, replicas};
 use rcgen::SanType;
 use serde_json::{Value, json};
 use std::net::{IpAddr, Ipv4Addr, TcpListener};
@@ -19,6 +20,7 @@ use std::time::{Duration, Instant};
 use tally_client::{Client, RequestState};
 use tally_domain::token::Token;
 use tally_domain::{PublicKey, Reason, RequestId};
+use tally_replica::testing::{Postgres, url};
 use tempfile::TempDir;
 
 const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../released/folder.tar.gz");
@@ -165,6 +167,7 @@ async fn todays_nodes_open_what_nodes_of_the_release_have_left() {
     }
     let (mut cluster, facts) = unpacked();
     let made = made(&facts);
+    to_postgres_and_back(&mut cluster, &made).await;
     (0..3).for_each(|i| cluster.back_up(i));
     (0..3).for_each(|i| cluster.launch(i, &[]));
     cluster.all_serving().await;
@@ -195,6 +198,38 @@ async fn todays_nodes_open_what_nodes_of_the_release_have_left() {
     // The release's leaves with today's behind them.
     let reports = admins::logs_verify(&cluster, &[&first, &second, &third]).await;
     assert!(reports.iter().all(|report| report.keys > 4), "{reports:?}");
+}
+
+/// The first node's folder moves to PostgreSQL as the release has left it. It comes back on an empty disk, with the same rows.
+async fn to_postgres_and_back(cluster: &mut Cluster, made: &Made) {
+    let (server, dir) = (Postgres::start(ports::free()), cluster.nodes[0].dir.clone());
+    let (config, alone) = (dir.join("node.toml"), std::fs::read_to_string(dir.join("node.toml")).unwrap());
+    let section = replicas::section(&dir, "database", &url(&[server.port], "postgres"), &format!("{}:{PORT}", host(0)));
+    std::fs::write(&config, [alone.as_str(), &section].concat()).unwrap();
+    let count = "SELECT (SELECT COUNT(*) FROM log), (SELECT COUNT(*) FROM token), (SELECT COUNT(*) FROM key)";
+    let file = rusqlite::Connection::open(dir.join("data/tally.db")).unwrap();
+    let released: (i64, i64, i64) = file.query_row(count, [], |row| row.try_into()).unwrap();
+    drop(file);
+    let there = replicas::move_store(&config, "postgres");
+    let rows = |name: &str| {
+        there["tables"].as_array().unwrap().iter().find(|t| t["table"] == name).unwrap()["rows"].as_i64().unwrap()
+    };
+    assert_eq!((there["log"]["size"].as_i64().unwrap(), rows("token"), rows("key")), released);
+    std::fs::remove_dir_all(dir.join("data")).unwrap();
+    let back = replicas::move_store(&config, "sqlite");
+    assert_eq!((&back["tables"], &back["log"]), (&there["tables"], &there["log"]));
+
+    // Once more, and the node runs in between.
+    replicas::move_store(&config, "postgres");
+    cluster.launch(0, &[]);
+    cluster.serving(0).await;
+    cluster.at(0).request(RequestId::from_hex(&made.request).unwrap()).await.unwrap();
+    cluster.stop(0);
+    std::fs::write(&config, &alone).unwrap();
+    assert!(cluster.refuses_to_start(0).contains("has moved to PostgreSQL"));
+    std::fs::write(&config, [alone.as_str(), &section].concat()).unwrap();
+    assert!(replicas::move_store(&config, "sqlite")["log"]["size"].as_i64() > Some(released.0));
+    std::fs::write(&config, alone).unwrap();
 }
 
 /// The release's keys get backups and new shares, and stay the same keys. Gives the bundle that this takes.

@@ -51,7 +51,7 @@ const TAKEN: Gets = Refusal(Reason::KeyExists);
 const NO_NAME: Gets = NotThere(Reason::PolicyDenied);
 
 /// The method; another tenant's client, one of the tenant in no group, another tenant's auditor.
-const TABLE: [(&str, [Gets; 3]); 89] = [
+const TABLE: [(&str, [Gets; 3]); 90] = [
     ("SigningService/Sign", [NO_KEY, NO_RULE, NO_KEY]),
     ("SigningService/BatchSign", [NO_KEY, NO_RULE, NO_KEY]),
     ("SigningService/GetRequest", [NO_REQUEST, Theirs, NO_REQUEST]),
@@ -112,6 +112,7 @@ const TABLE: [(&str, [Gets; 3]); 89] = [
     ("NodeService/GetStatus", [Nothing, Theirs, Theirs]),
     ("NodeService/ListPeers", [Answer, Answer, Answer]),
     ("NodeService/GetBackups", [Answer, Answer, Answer]),
+    ("ReplicaService/CommitSteps", [NO_NODE; 3]),
     ("PeerService/Greet", [NO_NODE; 3]),
     ("PeerService/ProposeSign", [NO_NODE; 3]),
     ("PeerService/Presign", [NO_NODE; 3]),

@@ -62,7 +62,11 @@ fn vault(c: &Connection, write: &VaultWrite) -> Result<(), StoreError> {
             // The backup of a deleted domain has no rows.
             for sql in ["DELETE FROM backup_page", "UPDATE backup_key SET older_kind = NULL"] {
                 let deleted = "SELECT id FROM token_domain WHERE tenant = ?1 AND name = ?2 AND state = 3";
-                run(c, &format!("{sql} WHERE domain = ({deleted})"), [domain.tenant.as_str(), domain.name.as_str()])?;
+                run(
+                    c,
+                    &format!("{sql} WHERE domain = ({deleted})"),
+                    params![domain.tenant.as_str(), domain.name.as_str()],
+                )?;
             }
             key_changed(c, domain.name.as_str())
         }
@@ -89,11 +93,11 @@ fn token(token: &Token) -> (u8, &str) {
 }
 
 fn forget_copy(c: &Connection, object: [u8; 16]) -> Result<(), StoreError> {
-    run(c, "DELETE FROM key_copy WHERE object = ?1", [object]).map(|_| ())
+    run(c, "DELETE FROM key_copy WHERE object = ?1", params![object]).map(|_| ())
 }
 
 pub(super) fn key_changed(c: &Connection, name: &str) -> Result<(), StoreError> {
-    run(c, "UPDATE backup_key SET changes = changes + 1 WHERE name = ?1", [name]).map(|_| ())
+    run(c, "UPDATE backup_key SET changes = changes + 1 WHERE name = ?1", params![name]).map(|_| ())
 }
 
 /// Notes the change of a token that the write alone does not show.
@@ -124,7 +128,7 @@ fn move_to_last_page<'a>(
         if noted.replace(page) != Some(page) {
             let sql = "INSERT INTO backup_page (domain, page) VALUES (?1, ?2)
                        ON CONFLICT DO UPDATE SET changes = changes + 1";
-            run(c, sql, [domain, page])?;
+            run(c, sql, params![domain, page])?;
         }
         let sql = "SELECT page FROM backup_row WHERE domain = ?1 AND kind = ?2 AND name = ?3";
         let former = first(c, sql, params![domain, kind, name], |row| column::<i64>(row, 0))?;
@@ -133,13 +137,14 @@ fn move_to_last_page<'a>(
         }
         if let Some(former) = former {
             let sql = "UPDATE backup_page SET outdated = 1 WHERE domain = ?1 AND page = ?2 AND outdated = 0";
-            run(c, sql, [domain, former])?;
+            run(c, sql, params![domain, former])?;
         }
         let sql = "INSERT INTO backup_row VALUES (?1, ?2, ?3, ?4) ON CONFLICT DO UPDATE SET page = ?4";
         run(c, sql, params![domain, kind, name, page])?;
         places = places.saturating_add(1);
     }
-    run(c, "UPDATE backup_key SET places = ?2, changes = changes + 1 WHERE domain = ?1", [domain, places]).map(|_| ())
+    run(c, "UPDATE backup_key SET places = ?2, changes = changes + 1 WHERE domain = ?1", params![domain, places])
+        .map(|_| ())
 }
 
 pub(super) fn tend(c: &Connection, name: &KeyName) -> Result<(), StoreError> {
@@ -147,7 +152,7 @@ pub(super) fn tend(c: &Connection, name: &KeyName) -> Result<(), StoreError> {
                VALUES (?1, (SELECT id FROM token_domain WHERE name = ?1),
                            (SELECT 1 FROM token_domain WHERE name = ?1 AND state <> 3))
                ON CONFLICT DO NOTHING";
-    run(c, sql, [name.as_str()])?;
+    run(c, sql, params![name.as_str()])?;
     let sql = "SELECT domain, older_kind, older_after FROM backup_key WHERE name = ?1 AND domain IS NOT NULL";
     match first(c, sql, [name.as_str()], |row| Ok((column(row, 0)?, column(row, 1)?, column(row, 2)?)))? {
         Some((domain, Some(kind), after)) => take_in_older(c, domain, kind, after),
@@ -184,7 +189,7 @@ fn empty_outdated(c: &Connection, domain: i64) -> Result<(), StoreError> {
         let sql = "SELECT kind, name FROM backup_row INDEXED BY backup_row_by_page WHERE domain = ?1 AND page = ?2";
         let rows: Vec<(u8, String)> = all(c, sql, [domain, page], |row| Ok((column(row, 0)?, column(row, 1)?)))?;
         move_to_last_page(c, domain, rows.iter().map(|(kind, name)| (*kind, name.as_str())))?;
-        run(c, "DELETE FROM backup_page WHERE domain = ?1 AND page = ?2", [domain, page])?;
+        run(c, "DELETE FROM backup_page WHERE domain = ?1 AND page = ?2", params![domain, page])?;
         moved += rows.len();
         if moved >= PAGE_ROWS as usize {
             break;

@@ -86,7 +86,7 @@ pub fn purge(c: &Connection, domain: &TokenDomain, tokens_max: u32) -> Result<()
         return Ok(());
     }
     for table in ["token_subject", "token_bucket", "rotation", "token_import", "backup_row"] {
-        run(c, &format!("DELETE FROM {table} WHERE domain = ?1"), [id])?;
+        run(c, &format!("DELETE FROM {table} WHERE domain = ?1"), params![id])?;
     }
     Ok(())
 }

@@ -74,7 +74,7 @@ pub fn gone(c: &Connection, key: DoomedKey) -> Result<(), StoreError> {
         DoomedKey::Kek(kek) => kek.object.0,
         DoomedKey::Index(id) => id.0,
     };
-    run(c, "DELETE FROM doomed_key WHERE object = ?1", [object]).map(|_| ())
+    run(c, "DELETE FROM doomed_key WHERE object = ?1", params![object]).map(|_| ())
 }
 
 pub fn doomed(c: &Connection) -> Result<Vec<DoomedKey>, StoreError> {

@@ -16,7 +16,6 @@ use crate::helpers::replay::{self, Replayed};
 use std::path::PathBuf;
 use tally_domain::ports::store::Store;
 use tally_sim::journal::JournalStore;
-use tally_store::SqliteStore;
 
 struct Engine {
     /// None only during a restart.
@@ -47,9 +46,9 @@ impl Engine {
 
     /// Closes the store and opens it again. The journal outlives a simulated process as it is.
     fn restart(&mut self) -> &dyn Store {
-        if let Some(file) = self.file() {
+        if let Some(dir) = &self.dir {
             self.store = None;
-            self.store = Some(Box::new(SqliteStore::open(&file).unwrap()));
+            self.store = Some(Box::new(dir.open()));
         }
         self.store()
     }

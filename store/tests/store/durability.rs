@@ -224,7 +224,7 @@ fn the_write_ahead_log_stays_short_under_writes_that_never_pause() {
 #[test]
 fn a_full_disk_refuses_the_step_and_the_store_goes_on() {
     let (_dir, path) = database();
-    let s = SqliteStore::open_with(&path, &Options { max_pages: Some(64) }).unwrap();
+    let s = SqliteStore::open_with(&path, &Options { max_pages: Some(64), ..Options::default() }).unwrap();
     wait(s.commit(step(1))).unwrap();
     let too_large = || Step { writes: vec![claim(2)], leaves: vec![vec![7; 1_000_000]] };
     for _ in 0..3 {

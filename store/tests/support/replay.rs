@@ -1,61 +1,88 @@
-//! Stores whose statements run a second time, as they will on replicas.
+//! Stores that are the owner among replicas, and whose statements run a second time at a follower.
 
-use rusqlite::Connection;
 use rusqlite::hooks::{AuthAction, AuthContext, Authorization};
-use rusqlite::types::Value;
 use std::path::Path;
-use tally_store::{SqliteStore, journal};
+use std::sync::{Arc, Mutex};
+use tally_domain::ports::store::StoreError;
+use tally_store::replica::{Entry, Journal, Position, Standing, Term};
+use tally_store::{Options, SqliteStore};
 use tempfile::TempDir;
 
-/// The directory of a store in `node.db`. At the end of the test everything that the store has written is written to an
-/// empty database too, which must then have the same rows.
-pub struct Replayed(TempDir);
+/// The directory of a store in `node.db`. At the end of the test a follower takes everything that the store has written,
+/// and must then have the same rows.
+pub struct Replayed {
+    dir: TempDir,
+    entries: Entries,
+}
+
+#[derive(Clone, Default)]
+struct Entries(Arc<Mutex<Vec<Entry>>>);
+
+impl Journal for Entries {
+    fn append(&mut self, entry: &Entry) -> Result<(), StoreError> {
+        self.0.lock().unwrap().push(entry.clone());
+        Ok(())
+    }
+
+    fn confirm(&mut self, _: Position) -> Result<(), StoreError> {
+        Ok(())
+    }
+}
 
 impl Replayed {
     pub fn new() -> Self {
-        let dir = TempDir::new().unwrap();
-        journal::keep(dir.path().canonicalize().unwrap());
-        Self(dir)
+        Self { dir: TempDir::new().unwrap(), entries: Entries::default() }
     }
 
     pub fn path(&self) -> &Path {
-        self.0.path()
+        self.dir.path()
+    }
+
+    /// Opens the store, for a new term.
+    pub fn open(&self) -> SqliteStore {
+        let store = self.replica("node.db");
+        store.own(Term(rand::random()), Box::new(self.entries.clone())).unwrap();
+        store
+    }
+
+    fn replica(&self, file: &str) -> SqliteStore {
+        let options = Options { replica: true, ..Options::default() };
+        let store = SqliteStore::open_with(&self.path().join(file), &options).unwrap();
+        if store.standing().unwrap() == Standing::Empty {
+            store.join(Term([0; 16])).unwrap();
+        }
+        store
+    }
+
+    fn replay(&self) {
+        let follower = self.replica("follower.db");
+        follower.with_writer(|c| {
+            c.authorizer(Some(repeatable)).unwrap();
+            // A LIMIT without an order takes other rows here.
+            c.pragma_update(None, "reverse_unordered_selects", true).unwrap();
+        });
+        follower.follow(&self.entries.0.lock().unwrap()).unwrap();
+        // The test may still have the store open.
+        let written = rusqlite::Connection::open(self.path().join("node.db")).unwrap();
+        written.backup("main", self.path().join("copy.db"), None::<fn(_)>).unwrap();
+        let owner = self.replica("copy.db");
+        assert_eq!(follower.table_digests().unwrap(), owner.table_digests().unwrap());
+        assert_eq!((follower.standing(), follower.revision()), (owner.standing(), owner.revision()));
     }
 }
 
 impl Drop for Replayed {
     fn drop(&mut self) {
         if !std::thread::panicking() {
-            replay(&self.path().join("node.db"));
+            self.replay();
         }
     }
 }
 
 pub fn store() -> (Replayed, SqliteStore) {
     let dir = Replayed::new();
-    let store = SqliteStore::open(&dir.path().join("node.db")).unwrap();
+    let store = dir.open();
     (dir, store)
-}
-
-fn replay(file: &Path) {
-    let written = Connection::open(file).unwrap();
-    // A store that has written nothing has no journal yet.
-    written.execute_batch(journal::TABLE).unwrap();
-    let mut replica = Connection::open_in_memory().unwrap();
-    let schema = "SELECT sql FROM sqlite_schema WHERE sql IS NOT NULL AND name <> 'journal' ORDER BY rowid";
-    for sql in texts(&written, schema) {
-        replica.execute(&sql, []).unwrap();
-    }
-    replica.authorizer(Some(repeatable)).unwrap();
-    // A LIMIT without an order takes other rows here.
-    replica.pragma_update(None, "reverse_unordered_selects", true).unwrap();
-    for sql in texts(&written, "SELECT statement FROM journal ORDER BY seq") {
-        replica.execute(&sql, []).map_err(|e| format!("{e}: {sql}")).unwrap();
-    }
-    replica.pragma_update(None, "reverse_unordered_selects", false).unwrap();
-    for table in texts(&replica, "SELECT name FROM sqlite_schema WHERE type = 'table'") {
-        assert_eq!(rows(&replica, &table), rows(&written, &table), "table {table}");
-    }
 }
 
 /// SQL functions that may give something else the next time.
@@ -81,21 +108,4 @@ fn repeatable(context: AuthContext<'_>) -> Authorization {
         AuthAction::Function { function_name } if UNREPEATABLE.contains(&function_name) => Authorization::Deny,
         _ => Authorization::Allow,
     }
-}
-
-fn texts(c: &Connection, sql: &str) -> Vec<String> {
-    let mut statement = c.prepare(sql).unwrap();
-    let texts = statement.query_map([], |row| row.get::<_, String>(0)).unwrap();
-    texts.map(|text| text.unwrap()).collect()
-}
-
-fn rows(c: &Connection, table: &str) -> Vec<Vec<Value>> {
-    let mut statement = c.prepare(&format!("SELECT * FROM {table}")).unwrap();
-    let columns = statement.column_count();
-    let mut found = statement.query([]).unwrap();
-    let mut rows = Vec::new();
-    while let Some(row) = found.next().unwrap() {
-        rows.push((0..columns).map(|column| row.get::<_, Value>(column).unwrap()).collect());
-    }
-    rows
 }

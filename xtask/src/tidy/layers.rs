@@ -7,7 +7,7 @@ use super::purity::PURE;
 use super::tree::{Member, room};
 
 /// A room and the rooms that it may depend on. ARCHITECTURE.md draws the same table.
-const ARROWS: [(&str, &[&str]); 23] = [
+const ARROWS: [(&str, &[&str]); 24] = [
     ("domain", &[]),
     ("policy", &["domain"]),
     ("chains", &["domain"]),
@@ -20,6 +20,7 @@ const ARROWS: [(&str, &[&str]); 23] = [
     ("proto", &[]),
     ("hsm-adapter", &["domain"]),
     ("store", &["domain"]),
+    ("replica", &["domain", "store"]),
     ("medium", &["domain", "recovery"]),
     ("activity", &["domain", "policy", "events"]),
     ("recover", &["domain", "chains", "mpc", "tokenization", "recovery", "medium", "hsm-adapter"]),
@@ -37,6 +38,7 @@ const ARROWS: [(&str, &[&str]); 23] = [
             "proto",
             "hsm-adapter",
             "store",
+            "replica",
             "recovery",
             "medium",
             "activity",
@@ -74,9 +76,10 @@ const ARROWS: [(&str, &[&str]); 23] = [
 ];
 
 /// A family of crates (the name itself, or the name and a hyphen) and the only rooms that may name it.
-const CONFINED: [(&str, &[&str]); 3] = [
+const CONFINED: [(&str, &[&str]); 4] = [
     ("cryptoki", &["hsm-adapter", "p11fault", "softhsm-tests"]),
     ("rusqlite", &["store", "activity"]),
+    ("tokio-postgres", &["replica"]),
     ("tonic", &["proto", "node", "client", "cli"]),
 ];
 

@@ -5,8 +5,10 @@ use std::path::Path;
 use super::Finding;
 use super::tree::SourceFile;
 
-/// The files that run statements: the door, the schema, and the journal of the door's statements.
-const DOORS: [&str; 3] = ["src/sql.rs", "src/migrate.rs", "src/journal.rs"];
+/// The files that run statements: the door, the schema, and what each replica does by itself: running the journal's
+/// statements, noting its place in it, and reading whole tables.
+const DOORS: [&str; 5] =
+    ["src/sql.rs", "src/migrate.rs", "src/replica/changes.rs", "src/replica/history.rs", "src/replica/copy.rs"];
 
 /// Methods of `rusqlite` that run a statement or prepare one.
 const METHODS: [&str; 6] = ["execute", "execute_batch", "prepare", "prepare_cached", "query_one", "query_row"];

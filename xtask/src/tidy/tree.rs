@@ -77,9 +77,14 @@ impl SourceFile {
     }
 }
 
-/// `tally-domain` is the room `domain`.
+/// `tally-domain` is the room `domain`. Packages with a program have its name, for `cargo install`.
 pub fn room(package: &str) -> &str {
-    package.strip_prefix("tally-").unwrap_or(package)
+    match package {
+        "tallyd" => "node",
+        "tally" => "cli",
+        "hsmd" => "hsm-adapter",
+        _ => package.strip_prefix("tally-").unwrap_or(package),
+    }
 }
 
 fn relative(path: &Path, base: &Path) -> PathBuf {

@@ -277,7 +277,7 @@ proptest! {
         ),
     ) {
         let dir = Replayed::new();
-        let s = open(dir.path());
+        let s = dir.open();
         let mut memory = LineMemory::default();
         let mut now = NOW;
         // Raised, lowered and raised again.

@@ -1,0 +1,97 @@
+//! A PostgreSQL server for the tour, on a free port of this machine and in a folder that goes with it.
+
+use crate::output::Usage;
+use anyhow::{Context as _, ensure};
+use rustix::process::{Pid, Signal, geteuid, kill_process};
+use std::net::TcpListener;
+use std::os::unix::process::CommandExt as _;
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+use tempfile::TempDir;
+
+/// PostgreSQL refuses to run as root.
+const NOBODY: u32 = 65_534;
+
+const START_MAX: Duration = Duration::from_secs(30);
+
+const MISSING: &str = "PostgreSQL is missing: run `apt-get install postgresql`";
+
+/// The server; stopped when it is dropped.
+pub struct Postgres {
+    process: Child,
+    port: String,
+    password: String,
+    _dir: TempDir,
+}
+
+/// Debian keeps the programs off the PATH.
+fn program(name: &str) -> Command {
+    let versions = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
+    let newest = versions.map(|version| version.path().join("bin")).filter(|bin| bin.join("initdb").exists()).max();
+    let mut command = Command::new(newest.map_or_else(|| PathBuf::from(name), |bin| bin.join(name)));
+    if geteuid().is_root() {
+        command.uid(NOBODY).gid(NOBODY);
+    }
+    command.current_dir("/").stdin(Stdio::null()).process_group(0);
+    command
+}
+
+fn run(command: &mut Command) -> anyhow::Result<()> {
+    let done = command.output().map_err(|_| Usage(MISSING.into()))?;
+    ensure!(
+        done.status.success(),
+        "{}: {}",
+        command.get_program().display(),
+        String::from_utf8_lossy(&done.stderr).trim()
+    );
+    Ok(())
+}
+
+impl Postgres {
+    /// Makes one and starts it.
+    pub async fn start() -> anyhow::Result<Self> {
+        let dir = tempfile::Builder::new().prefix("tally-postgres-").tempdir().context("cannot make a directory")?;
+        let (data, file, mut password) = (dir.path().join("data"), dir.path().join("password"), [0; 16]);
+        getrandom::fill(&mut password).ok().context("there is no randomness")?;
+        let password = hex::encode(password);
+        crate::disk::create(&file, &password, crate::disk::Mode::Secret)?;
+        if geteuid().is_root() {
+            [dir.path(), &file]
+                .into_iter()
+                .try_for_each(|path| std::os::unix::fs::chown(path, Some(NOBODY), Some(NOBODY)))?;
+        }
+        let settings = ["-U", "tally", "--auth=scram-sha-256", "--no-sync", "-E", "UTF8", "--locale=C", "--pwfile"];
+        run(program("initdb").arg(&data).args(settings).arg(&file))?;
+        let port = TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr())?.port().to_string();
+        let mut server = program("postgres");
+        server.arg("-D").arg(&data).args(["-h", "127.0.0.1", "-p", &port, "-k", ""]).stderr(Stdio::null());
+        let this = Self { process: server.spawn().context("cannot run postgres")?, port, password, _dir: dir };
+        let end = Instant::now() + START_MAX;
+        while run(&mut this.client("pg_isready")).is_err() {
+            ensure!(Instant::now() < end, "PostgreSQL does not start");
+            tokio::time::sleep(START_MAX / 300).await;
+        }
+        Ok(this)
+    }
+
+    fn client(&self, name: &str) -> Command {
+        let mut command = program(name);
+        command.args(["-h", "127.0.0.1", "-U", "tally", "-p", &self.port]).env("PGPASSWORD", &self.password);
+        command
+    }
+
+    /// Makes a database; gives its URL.
+    pub fn database(&self, name: &str) -> anyhow::Result<String> {
+        run(self.client("createdb").arg(name))?;
+        Ok(format!("postgresql://tally:{}@127.0.0.1:{}/{name}", self.password, self.port))
+    }
+}
+
+impl Drop for Postgres {
+    fn drop(&mut self) {
+        // An immediate shutdown; both fail only if it has gone already.
+        let _ = kill_process(Pid::from_child(&self.process), Signal::QUIT);
+        let _ = self.process.wait();
+    }
+}

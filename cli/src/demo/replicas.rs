@@ -1,0 +1,103 @@
+//! `tally demo --store postgres`: every node has its journal in PostgreSQL, and node-1 has two replicas. The first is the owner
+//! until it is killed. The second listens at the roster's address, since one machine has no name for both.
+
+use super::postgres::Postgres;
+use super::tour::StepReport;
+use crate::dev::cluster::{Cluster, NODE_LOG};
+use crate::disk::{self, Mode};
+use anyhow::{Context as _, ensure};
+use std::net::TcpListener;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+use tally_client::{Client, Order};
+use tally_domain::KeyName;
+
+/// Longest wait for an owner, on a busy machine.
+const OWNER_MAX: Duration = Duration::from_secs(60);
+
+const TICK: Duration = Duration::from_millis(100);
+
+/// What a replica logs when it has the lease.
+const OWNS: &str = "this replica is the owner now";
+
+/// The database, and the first replica of node-1.
+pub struct Replicas {
+    first: Child,
+    _server: Postgres,
+}
+
+impl Replicas {
+    /// Moves the stores of a cluster that has not run, and starts the first replica of node-1.
+    pub async fn start(cluster: &Cluster, addresses: &[String]) -> anyhow::Result<(Self, String)> {
+        let server = Postgres::start().await?;
+        for (number, address) in (1..).zip(addresses) {
+            let dir = cluster.dir().join(format!("node-{number}"));
+            disk::create(&dir.join("postgres.url"), server.database(&format!("node{number}"))?, Mode::Secret)?;
+            let section = format!(
+                "\n[store]\nengine = \"postgres\"\nurl_file = \"postgres.url\"\nadvertise = \"{address}\"\nsynchronous_standby = false\n"
+            );
+            let config = dir.join("node.toml");
+            disk::replace(&config, std::fs::read_to_string(&config)? + &section)?;
+            let moved = Command::new(cluster.tallyd())
+                .arg("--config")
+                .arg(&config)
+                .args(["--store-to", "postgres"])
+                .output()?;
+            ensure!(moved.status.success(), "{}", String::from_utf8_lossy(&moved.stderr).trim());
+        }
+        let dir = cluster.dir().join("node-1");
+        let address = first_config(&dir, addresses.first().context("there is no node")?)?;
+        let log = std::fs::File::options().create(true).append(true).open(dir.join(NODE_LOG))?;
+        let mut first = Command::new(cluster.tallyd());
+        first.arg("--config").arg(dir.join("first.toml")).stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
+        let (this, end) =
+            (Self { first: first.spawn().context("cannot run tallyd")?, _server: server }, Instant::now() + OWNER_MAX);
+        while !std::fs::read_to_string(dir.join(NODE_LOG))?.contains(OWNS) {
+            ensure!(Instant::now() < end, "the first replica of node-1 does not become the owner");
+            tokio::time::sleep(TICK).await;
+        }
+        Ok((this, format!("their journals are in PostgreSQL; node-1 has a second replica, its owner, at {address}")))
+    }
+
+    /// `kill -9` of the owner, and the same request at node-1 until it is signed.
+    pub async fn kill_owner(&mut self, client: &Client) -> StepReport {
+        let node = client.only(0).context("there is no node")?.once();
+        let owner = async || anyhow::Ok(node.node().await?.replicas.context("node-1 has no replicas")?.owner);
+        let (killed, intent) =
+            (owner().await?, node.seal(Order::sign_message(KeyName::parse("fast")?, b"taken over".to_vec()))?);
+        self.first.kill().context("cannot kill the owner")?;
+        let began = Instant::now();
+        while let Err(error) = node.sign(&intent).await {
+            ensure!(began.elapsed() < OWNER_MAX, "no replica of node-1 takes over: {error}");
+            tokio::time::sleep(TICK).await;
+        }
+        let (seconds, next) = (began.elapsed().as_secs_f64(), owner().await?);
+        ensure!(next != killed, "the replica that was killed is still the owner");
+        for other in (1..client.endpoints().count()).filter_map(|i| client.only(i)) {
+            ensure!(other.node().await?.peers.iter().all(|peer| !peer.fenced), "a node is fenced for the takeover");
+        }
+        Ok(vec![format!(
+            "before this step, kill -9 of node-1's owner: {seconds:.1} s later its replica at {next} has signed; nobody is fenced"
+        )])
+    }
+}
+
+/// Writes `first.toml`: node-1 with another disk and other ports. Gives its address.
+fn first_config(dir: &Path, roster_address: &str) -> anyhow::Result<String> {
+    let address = TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr())?.to_string();
+    let text = std::fs::read_to_string(dir.join("node.toml"))?
+        .replace(&format!("\"{roster_address}\""), &format!("\"{address}\""));
+    let mut config: toml::Table = text.parse()?;
+    config.insert("data_dir".into(), "first-data".into());
+    config.remove("console");
+    disk::create(&dir.join("first.toml"), config.to_string(), Mode::Public).map(|()| address)
+}
+
+impl Drop for Replicas {
+    fn drop(&mut self) {
+        // Both fail only if it has gone already.
+        let _ = self.first.kill();
+        let _ = self.first.wait();
+    }
+}

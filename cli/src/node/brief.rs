@@ -1,0 +1,43 @@
+//! A node in a line of `tally node status`, and below it only what an operator should look at.
+
+use super::{certificates, learning, replicas, sinks, suspicion};
+use crate::freeze;
+use crate::output::field;
+use tally_client::{ClientError, NodeInfo};
+
+/// The first line.
+pub fn verdict(up: usize, all: usize, troubles: usize) -> String {
+    match troubles {
+        0 => format!("WELL: {up} of {all} nodes answer"),
+        1 => format!("NOT WELL: {up} of {all} nodes answer, and 1 thing is wrong"),
+        _ => format!("NOT WELL: {up} of {all} nodes answer, and {troubles} things are wrong"),
+    }
+}
+
+pub fn record(endpoint: &str, answer: &Result<NodeInfo, ClientError>) -> String {
+    let node = match answer {
+        Ok(node) => node,
+        Err(error) => return format!("{endpoint} down\n{}", field("why", error)),
+    };
+    let (role, token) = (node.role.as_str(), if node.hsm.error.is_none() { "ok" } else { "NOT OK" });
+    let (reached, peers) = (node.peers.iter().filter(|peer| peer.reachable).count(), node.peers.len());
+    let mut lines = vec![format!(
+        "{} up at {endpoint}: {role}, {}, bundle {}, token {token}, {reached} of {peers} peers",
+        node.node, node.version, node.bundle_version
+    )];
+    lines.extend(super::Validity::of(node).warning().map(|words| field("bundle", words)));
+    lines.extend(certificates::lines(node));
+    lines.extend(replicas::lines(node));
+    lines.extend(learning::lines(node));
+    lines.extend(node.peers.iter().filter(|peer| peer.fenced).map(|peer| field("FENCED", &peer.node)));
+    lines.extend(node.freezes.iter().map(|f| field("FROZEN", freeze::line(f))));
+    lines.extend(suspicion::lines(node));
+    lines.extend(
+        sinks::lines(node)
+            .into_iter()
+            .zip(&node.sinks)
+            .filter(|(_, sink)| sink.failing.is_some())
+            .map(|(line, _)| line),
+    );
+    lines.join("\n")
+}

@@ -1,0 +1,63 @@
+//! A node's replicas and their database.
+
+use std::time::Duration;
+use tally_proto::v1;
+
+/// What the owner says.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ReplicasInfo {
+    /// The owner's address.
+    pub owner: String,
+    /// The number of the journal's last entry.
+    pub head: u64,
+    /// Entries that this owner has appended.
+    pub appends: u64,
+    /// Steps that followers have prepared for this owner.
+    pub steps_of_followers: u64,
+    /// The other replicas that were heard of within an hour.
+    pub followers: Vec<FollowerInfo>,
+    /// PostgreSQL's version.
+    pub server_version: String,
+    /// Its `synchronous_commit`.
+    pub synchronous_commit: String,
+    /// Its `synchronous_standby_names`.
+    pub synchronous_standby_names: String,
+    /// A setting of it that the next start would refuse.
+    pub refused_setting: Option<String>,
+}
+
+/// A replica that is not the owner.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FollowerInfo {
+    /// Its address.
+    pub address: String,
+    /// Entries that its copy lacks.
+    pub behind: u64,
+    /// Time since it last said so; it does every second.
+    pub silent: Duration,
+    /// Its program's version.
+    pub version: String,
+    /// Its program is older than the store's schema, so it cannot take over.
+    pub too_old: bool,
+}
+
+pub(super) fn replicas(r: v1::Replicas) -> ReplicasInfo {
+    let follower = |v1::Follower { address, behind, silent_ms, version, too_old }| FollowerInfo {
+        address,
+        behind,
+        silent: Duration::from_millis(silent_ms),
+        version,
+        too_old,
+    };
+    ReplicasInfo {
+        owner: r.owner,
+        head: r.head,
+        appends: r.appends,
+        steps_of_followers: r.steps_of_followers,
+        followers: r.followers.into_iter().map(follower).collect(),
+        server_version: r.server_version,
+        synchronous_commit: r.synchronous_commit,
+        synchronous_standby_names: r.synchronous_standby_names,
+        refused_setting: Some(r.refused_setting).filter(|setting| !setting.is_empty()),
+    }
+}

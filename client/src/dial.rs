@@ -1,0 +1,61 @@
+//! Connects to a name with several addresses, as a node's replicas have. One of them may be gone, or accept and then hang,
+//! so each new connection begins with another one.
+
+use hyper_util::rt::TokioIo;
+use std::io::{Error, ErrorKind};
+use std::task::{Context, Poll};
+use std::time::Duration;
+use tokio::net::{TcpStream, lookup_host};
+use tonic::codegen::http::Uri;
+use tonic::codegen::{BoxFuture, Service};
+
+/// Longest wait for one address while another is left to try.
+const ONE_MAX: Duration = Duration::from_secs(1);
+
+/// Makes the TCP connections of one endpoint.
+pub(crate) struct Dial {
+    /// Where among the addresses the next try begins.
+    next: usize,
+}
+
+impl Dial {
+    /// Clients begin in different places, and so spread over the replicas.
+    pub(crate) fn new() -> Self {
+        Self { next: getrandom::u32().unwrap_or_default() as usize }
+    }
+}
+
+impl Service<Uri> for Dial {
+    type Response = TokioIo<TcpStream>;
+    type Error = Error;
+    type Future = BoxFuture<Self::Response, Error>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Error>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, uri: Uri) -> Self::Future {
+        self.next = self.next.wrapping_add(1);
+        let first = self.next;
+        Box::pin(async move {
+            let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
+            let mut addresses: Vec<_> = lookup_host((host, uri.port_u16().unwrap_or(443))).await?.collect();
+            // Name servers change the order by themselves.
+            addresses.sort();
+            let before = first.checked_rem(addresses.len()).unwrap_or_default();
+            addresses.rotate_left(before);
+            let (last, others) =
+                addresses.split_last().ok_or_else(|| Error::new(ErrorKind::NotFound, "the name has no address"))?;
+            for address in others {
+                if let Ok(Ok(tcp)) = tokio::time::timeout(ONE_MAX, TcpStream::connect(address)).await {
+                    return ready(tcp);
+                }
+            }
+            ready(TcpStream::connect(last).await?)
+        })
+    }
+}
+
+fn ready(tcp: TcpStream) -> Result<TokioIo<TcpStream>, Error> {
+    tcp.set_nodelay(true).map(|()| TokioIo::new(tcp))
+}

@@ -1,0 +1,109 @@
+//! What an owner does for its followers, and tells of them.
+
+use super::refused;
+use crate::approval::cancel;
+use crate::disk::write;
+use crate::net::caller;
+use crate::net::owner::{BATCH_STEPS_MAX, STEP_BYTES_MAX, STEPS, answer_context};
+use crate::node::last_signed::Part;
+use crate::node::replicas::Replication;
+use crate::node::{Node, now};
+use crate::wire::reply::status;
+use crate::wire::step::{Batch, PreparedStep};
+use futures_util::future::join_all;
+use prost::Message as _;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use tally_domain::ports::store::{RequestState, Write};
+use tally_domain::{Action, Reason};
+use tally_proto::v1;
+use tally_proto::v1::replica_service_server::{ReplicaService, ReplicaServiceServer};
+use tally_store::replica::SCHEMA;
+use tonic::{Request, Response, Status};
+
+/// How far a follower's clock may be from the owner's: by that much it may misjudge an expiry.
+const CLOCKS_APART_MAX_MS: u64 = 2_000;
+
+/// One node's service.
+pub struct Replicas(Arc<Node>);
+
+/// `ReplicaService`.
+pub fn service(node: Arc<Node>) -> ReplicaServiceServer<Replicas> {
+    ReplicaServiceServer::new(Replicas(node)).max_decoding_message_size((BATCH_STEPS_MAX + 1) * STEP_BYTES_MAX)
+}
+
+#[tonic::async_trait]
+impl ReplicaService for Replicas {
+    async fn commit_steps(
+        &self,
+        request: Request<v1::CommitStepsRequest>,
+    ) -> Result<Response<v1::CommitStepsResponse>, Status> {
+        let node = self.0.clone();
+        let sender = caller::node(&request, node.bundle().roster()).map_err(|r| status(&r))?;
+        let key =
+            self.0.replication.key().filter(|_| sender == *node.name()).ok_or_else(|| refused(Reason::UnknownNode))?;
+        let sealed = request.into_inner().sealed;
+        let context = answer_context(&sealed);
+        let bytes = key.open(STEPS, sealed).ok_or_else(|| refused(Reason::UnknownNode))?;
+        // A field of another release would be dropped silently.
+        let batch = Batch::decode(&bytes[..]).ok().filter(|batch| batch.encoded_len() == bytes.len());
+        let fits = |batch: &Batch| {
+            batch.version == env!("CARGO_PKG_VERSION") && batch.time_ms.abs_diff(now().0) <= CLOCKS_APART_MAX_MS
+        };
+        let batch = batch.filter(fits).ok_or_else(|| refused(Reason::Malformed))?;
+        // In a task of its own: each request stays taken until its step is written, also if the follower hangs up.
+        let taken =
+            tokio::spawn(async move { join_all(batch.steps.into_iter().map(|step| commit(&node, step))).await });
+        let taken = taken.await.map_err(|_| refused(Reason::Bug))?.iter().map(|taken| taken.is_some().into()).collect();
+        Ok(Response::new(v1::CommitStepsResponse {
+            sealed: key.seal(&context, taken).map_err(|_| refused(Reason::Bug))?,
+        }))
+    }
+}
+
+/// Writes a step if this node would have decided the same: by the same keys, freezes and bundle, for a request that
+/// nobody else works on and that has no result.
+async fn commit(node: &Node, prepared: PreparedStep) -> Option<()> {
+    let Replication::Owner { ownership, steps_of_followers } = &node.replication else { return None };
+    let (tenant, request) = prepared.request()?;
+    let _guard = node.inflight.try_take(&tenant, request)?;
+    node.check_takes_part().and_then(|()| cancel::check_not_cancelled(node, &tenant, request)).ok()?;
+    let known = node.store.request(&tenant, &request).ok()?;
+    let has_result = known.as_ref().is_some_and(|row| matches!(row.state, RequestState::Completed(_)));
+    if has_result || ownership.replica().store.revision().ok()? != prepared.revision {
+        return None;
+    }
+    let step = prepared.into_step()?;
+    let completes = step.writes.iter().any(|write| matches!(write, Write::Complete { .. }));
+    write(node, step).await.ok()?;
+    steps_of_followers.fetch_add(1, Ordering::Relaxed);
+    if let Some(row) = known.filter(|row| completes && row.claim.action == Action::Sign) {
+        node.note_signed(&row.claim.key, Part::Led);
+    }
+    Some(())
+}
+
+/// The node's replicas, if it has a journal.
+pub fn replicas(node: &Node) -> Option<v1::Replicas> {
+    let Replication::Owner { ownership, steps_of_followers } = &node.replication else { return None };
+    let (status, owner) = (ownership.status(), ownership.replica().settings.address.clone());
+    let followers =
+        status.replicas.into_iter().filter(|replica| replica.address != owner).map(|replica| v1::Follower {
+            address: replica.address,
+            behind: replica.behind,
+            silent_ms: u64::try_from(replica.silent.as_millis()).unwrap_or(u64::MAX),
+            version: replica.version,
+            too_old: replica.schema < SCHEMA.into(),
+        });
+    Some(v1::Replicas {
+        followers: followers.collect(),
+        owner,
+        head: status.head,
+        appends: ownership.appends(),
+        steps_of_followers: steps_of_followers.load(Ordering::Relaxed),
+        server_version: status.server_version,
+        synchronous_commit: status.synchronous_commit.into(),
+        synchronous_standby_names: status.standbys,
+        refused_setting: status.weakness.map(|weakness| weakness.to_string()).unwrap_or_default(),
+    })
+}

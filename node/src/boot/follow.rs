@@ -1,0 +1,137 @@
+//! A replica until it becomes the owner: it keeps its copy up to date, passes connections on to the owner, and does what
+//! it can of the calls at its direct address.
+
+mod direct;
+mod rounds;
+
+use super::store::{self, Writable};
+use super::token;
+use crate::config::{self, Config};
+use crate::net::relay::relay;
+use crate::net::tls::Tls;
+use anyhow::Context as _;
+use futures_util::future::BoxFuture;
+use rounds::Rounds;
+use serde::{Deserialize, Serialize};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+use tally_domain::ports::hsm::Hsm;
+use tally_replica::{Follower, Replica, ReplicaError};
+use tokio::net::TcpListener;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::task::JoinSet;
+
+/// Pause before a database that does not answer at the start is asked again.
+const ASK_AGAIN: Duration = Duration::from_secs(1);
+
+/// Where the other replicas reach an owner.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+struct Listeners {
+    grpc: String,
+    rpc: Option<String>,
+    console: Option<String>,
+    metrics: Option<String>,
+}
+
+impl Listeners {
+    /// What listens on this machine only is not offered to replicas on others.
+    fn of(config: &Config, section: &config::Store) -> Self {
+        let host = section.host();
+        let is_local =
+            host == "localhost" || host.trim_matches(['[', ']']).parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+        let offered = |at: SocketAddr| {
+            (at.port() != 0 && (is_local || !at.ip().is_loopback())).then(|| format!("{host}:{}", at.port()))
+        };
+        Self {
+            grpc: section.advertise.clone(),
+            rpc: config.rpc.as_ref().and_then(|rpc| offered(rpc.listen)),
+            console: config.console.as_ref().and_then(|console| offered(console.listen)),
+            metrics: config.metrics.as_ref().and_then(|metrics| offered(metrics.listen)),
+        }
+    }
+}
+
+/// Follows until this replica is the owner; gives nothing if `stop` comes first. A reload meanwhile changes `config`.
+///
+/// # Errors
+/// A sentence for the operator.
+pub async fn until_owner(
+    config: &mut Config,
+    section: &config::Store,
+    stop: &mut BoxFuture<'static, ()>,
+) -> anyhow::Result<Option<Writable>> {
+    let mut hangups = signal(SignalKind::hangup()).context("cannot listen for SIGHUP")?;
+    // Ended processes of the token from before this program started itself again.
+    while let Ok(Some(_)) = rustix::process::wait(rustix::process::WaitOptions::NOHANG) {}
+    let (tls, hsm) = (Tls::load(&config.tls)?, token::connect(config).context("cannot use the token")?);
+    let replica = tokio::select! {
+        replica = reach(config, section, &*hsm) => replica?,
+        () = &mut *stop => return Ok(None),
+    };
+    let own = Listeners::of(config, section);
+    let follower = Follower::new(replica.clone(), serde_json::to_vec(&own).context("cannot write the addresses")?);
+    // Before the first round: a replica that cannot listen must not become the owner.
+    let (grpc, direct) = (bind(config.listen).await?, bind_if(section.direct_listen).await?);
+    let rpc = bind_if(config.rpc.as_ref().map(|rpc| rpc.listen)).await?;
+    let console = bind_if(config.console.as_ref().map(|console| console.listen)).await?;
+    let metrics = bind_if(config.metrics.as_ref().map(|metrics| metrics.listen)).await?;
+    let (rounds, mut owned) = Rounds::start(follower, own.grpc)?;
+    let mut serving = JoinSet::new();
+    serving.spawn(relay(grpc, rounds.owner(), |owner| Some(owner.as_ref()?.1.grpc.clone())));
+    rpc.map(|rpc| serving.spawn(relay(rpc, rounds.owner(), |owner| owner.as_ref()?.1.rpc.clone())));
+    console.map(|console| serving.spawn(relay(console, rounds.owner(), |owner| owner.as_ref()?.1.console.clone())));
+    metrics.map(|metrics| serving.spawn(relay(metrics, rounds.owner(), |owner| owner.as_ref()?.1.metrics.clone())));
+    let parts = direct::Parts { config: config.clone(), replica: replica.clone(), hsm: hsm.clone(), tls: tls.clone() };
+    direct.map(|direct| serving.spawn(direct::serve(direct, parts, rounds.clone())));
+    let ownership = loop {
+        tokio::select! {
+            () = &mut *stop => return Ok(None),
+            _ = hangups.recv() => match reload(config, &replica, &tls) {
+                Ok(()) => tracing::info!("reloaded: new connections use the new certificates"),
+                Err(fault) => tracing::error!(fault = format!("{fault:#}"), "reload refused: what was there before stays in use"),
+            },
+            owned = &mut owned => break owned.context("the thread that follows has crashed")??,
+        }
+    };
+    // The node listens at the same addresses.
+    serving.shutdown().await;
+    tracing::info!("this replica is the owner now");
+    Ok(Some(Writable::owned(ownership, hsm)))
+}
+
+/// Waits for a database that does not answer. Any other fault ends the start.
+async fn reach(config: &Config, section: &config::Store, hsm: &dyn Hsm) -> anyhow::Result<Arc<Replica>> {
+    let (file, mut said) = (store::file(config)?, String::new());
+    loop {
+        match store::replica(store::settings(config, section)?, file.clone(), hsm).await {
+            Err(error) if matches!(error.downcast_ref(), Some(ReplicaError::Unreachable { .. })) => {
+                if std::mem::replace(&mut said, error.to_string()) != said {
+                    tracing::warn!(%error, "waits for the database");
+                }
+                tokio::time::sleep(ASK_AGAIN).await;
+            }
+            outcome => return outcome,
+        }
+    }
+}
+
+fn reload(config: &mut Config, replica: &Replica, tls: &Tls) -> anyhow::Result<()> {
+    tls.reload(super::first_bundle::find(config, &*replica.store)?.bundle.roster(), &config.name)?;
+    config.sinks = Config::load(&config.file)?.sinks;
+    Ok(())
+}
+
+/// Listens.
+///
+/// # Errors
+/// A sentence for the operator.
+pub async fn bind(address: SocketAddr) -> anyhow::Result<TcpListener> {
+    TcpListener::bind(address).await.with_context(|| format!("cannot listen on {address}"))
+}
+
+/// As [`bind`], if there is an address.
+pub async fn bind_if(address: Option<SocketAddr>) -> anyhow::Result<Option<TcpListener>> {
+    let Some(address) = address else { return Ok(None) };
+    bind(address).await.map(Some)
+}

@@ -1,0 +1,100 @@
+//! `tallyd --store-to`: moves a stopped node's store to PostgreSQL or back, and says how it is known that nothing was lost.
+
+use super::store::{self, blocking};
+use super::{first_bundle, log_check, token};
+use crate::config::Config;
+use anyhow::{Context as _, ensure};
+use serde_json::json;
+use std::fmt::Write as _;
+use std::sync::Arc;
+use tally_domain::Digest;
+use tally_replica::{Proof, Replica};
+use tally_store::SqliteStore;
+
+/// Where a store goes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum Destination {
+    /// Into the database of `[store]`, for replicas.
+    Postgres,
+    /// Out of it, into this replica's `data_dir` alone.
+    Sqlite,
+}
+
+/// What a move has done.
+pub struct Moved {
+    to: Destination,
+    dry_run: bool,
+    /// With the log's size and root.
+    proof: Option<Proof<(u64, Digest)>>,
+}
+
+/// Moves the store; with `dry_run` only checks that it could.
+///
+/// # Errors
+/// A sentence for the operator.
+pub async fn move_store(config: &Config, to: Destination, dry_run: bool) -> anyhow::Result<Moved> {
+    let section = config
+        .store
+        .as_ref()
+        .context("the configuration has no [store], which names the database (docs/replicas.md)")?;
+    let (settings, hsm) = (store::settings(config, section)?, token::connect(config).context("cannot use the token")?);
+    let (own, identity) = (config.clone(), hsm.identity());
+    let check = move |copy: &SqliteStore| log_check::whole(copy, &own, &identity);
+    let proof = match to {
+        Destination::Postgres => {
+            let settings = blocking(move || tally_replica::check_move_in(&settings).map(|()| settings)).await??;
+            if dry_run {
+                return Ok(Moved { to, dry_run, proof: None });
+            }
+            let (store, key) = (store::file(config)?, store::new_key(&settings, &*hsm).await?);
+            tracing::info!("copies the store to the database, and reads it back");
+            Some(blocking(move || tally_replica::move_in(&Replica { settings, store, key }, check)).await??)
+        }
+        Destination::Sqlite => {
+            ensure!(!dry_run || first_bundle::has_run(config), "`data_dir` has no copy yet; a dry run makes none");
+            let replica: Arc<Replica> = store::replica(settings, store::file(config)?, &*hsm).await?;
+            tracing::info!("waits for the lease, and builds the store anew from the database");
+            blocking(move || tally_replica::move_out(&replica, dry_run, check)).await??
+        }
+    };
+    Ok(Moved { to, dry_run, proof })
+}
+
+impl Moved {
+    /// For people.
+    pub fn text(&self) -> String {
+        let mut text = String::new();
+        // Writing to a String cannot fail.
+        if let Some(Proof { tables, checked: (leaves, root) }) = &self.proof {
+            for table in tables.iter().filter(|table| table.rows > 0) {
+                let _ = writeln!(text, "{:<18} {:>10} rows  {}", table.table, table.rows, table.digest);
+            }
+            let _ = writeln!(text, "All {} tables are the same in the file and in the database.", tables.len());
+            let _ = writeln!(
+                text,
+                "The log has {leaves} leaves and the root {root}; it agrees with its signed checkpoint."
+            );
+        }
+        text + match (self.to, self.dry_run) {
+            (_, true) => "The store can move. Nothing has moved: this was a dry run.",
+            (Destination::Postgres, false) => {
+                "The store is in PostgreSQL. Start this replica, and others with an empty `data_dir`."
+            }
+            (Destination::Sqlite, false) => {
+                "The store is in `data_dir` alone. Remove [store] from the configuration, start the node, and delete the \
+                 `data_dir` of each other replica."
+            }
+        }
+    }
+
+    /// For scripts.
+    pub fn to_json(&self) -> serde_json::Value {
+        let tables = self.proof.iter().flat_map(|proof| &proof.tables);
+        let tables: Vec<_> =
+            tables.map(|t| json!({ "table": t.table, "rows": t.rows, "sha256": t.digest.to_string() })).collect();
+        let log =
+            self.proof.as_ref().map(|proof| json!({ "size": proof.checked.0, "root": proof.checked.1.to_string() }));
+        let to = if self.to == Destination::Postgres { "postgres" } else { "sqlite" };
+        json!({ "to": to, "moved": !self.dry_run, "tables": tables, "log": log })
+    }
+}

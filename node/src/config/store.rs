@@ -1,0 +1,89 @@
+//! `[store]`: replicas of this node on PostgreSQL (docs/replicas.md).
+
+use anyhow::ensure;
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer};
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use tally_replica::SynchronousCommit;
+
+/// The database that a node's replicas share.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Store {
+    /// Which kind.
+    pub engine: Engine,
+    /// File with its URL and password, readable by its owner only.
+    pub url_file: PathBuf,
+    /// The authority of its certificate. Only a database on this machine needs none.
+    pub ca: Option<PathBuf>,
+    /// Host and port at which the other replicas reach this one's `listen`.
+    pub advertise: String,
+    /// A second address for clients, at which this replica does what it can by itself while it follows.
+    #[serde(default, deserialize_with = "address")]
+    pub direct_listen: Option<SocketAddr>,
+    /// The weakest `synchronous_commit` of the server that is accepted.
+    #[serde(default = "on", deserialize_with = "commit")]
+    pub synchronous_commit: SynchronousCommit,
+    /// Whether the server must have a synchronous standby.
+    #[serde(default = "yes")]
+    pub synchronous_standby: bool,
+}
+
+/// The kinds of database. SQLite alone needs no `[store]`.
+#[derive(Debug, Clone, Copy, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Engine {
+    /// PostgreSQL.
+    Postgres,
+}
+
+fn on() -> SynchronousCommit {
+    SynchronousCommit::On
+}
+
+fn yes() -> bool {
+    true
+}
+
+fn address<'de, D: Deserializer<'de>>(from: D) -> Result<Option<SocketAddr>, D::Error> {
+    super::address::read(from).map(Some)
+}
+
+fn commit<'de, D: Deserializer<'de>>(from: D) -> Result<SynchronousCommit, D::Error> {
+    let read = SynchronousCommit::parse(&String::deserialize(from)?).filter(|read| *read != SynchronousCommit::Off);
+    read.ok_or_else(|| {
+        D::Error::custom("`synchronous_commit` is \"local\", \"remote_write\", \"on\" or \"remote_apply\"")
+    })
+}
+
+impl Store {
+    /// The host of `advertise`.
+    pub fn host(&self) -> &str {
+        self.advertise.rsplit_once(':').map_or("", |(host, _)| host)
+    }
+
+    pub(super) fn check(&self, own: SocketAddr) -> anyhow::Result<()> {
+        // Any later message would show the path, and with it the password.
+        let file = self.url_file.to_string_lossy();
+        ensure!(
+            !file.contains("://") && !file.contains("password="),
+            "[store] `url_file` names a file with the URL, not the URL itself"
+        );
+        let parsed = self.advertise.parse::<http::uri::Authority>().ok().filter(|_| !self.advertise.contains('@'));
+        ensure!(
+            parsed.is_some_and(|parsed| parsed.port_u16().is_some_and(|port| port != 0))
+                && !["", "0.0.0.0", "[::]"].contains(&self.host()),
+            "[store] `advertise` is the host and port of this very replica, such as \"10.0.0.11:7101\""
+        );
+        ensure!(
+            self.direct_listen != Some(own),
+            "[store] `direct_listen` is the node's own address; give it a port of its own"
+        );
+        Ok(())
+    }
+
+    pub(super) fn paths(&mut self) -> impl Iterator<Item = &mut PathBuf> {
+        std::iter::once(&mut self.url_file).chain(&mut self.ca)
+    }
+}

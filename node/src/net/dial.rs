@@ -1,0 +1,52 @@
+//! Connects to a name with several addresses, as a node's replicas have. One of them may be gone, or accept and then hang.
+
+use futures_util::future::select_ok;
+use std::io::{Error, ErrorKind, Result};
+use std::net::SocketAddr;
+use std::time::Duration;
+use tokio::net::TcpStream;
+
+/// How long an address is tried alone, before the next is tried beside it (RFC 8305, section 5).
+const HEAD_START: Duration = Duration::from_millis(250);
+
+/// The first connection whose `handshake` succeeds.
+///
+/// # Errors
+/// That of the last try, if all fail.
+pub async fn first<T, F: Future<Output = Result<T>>>(
+    addresses: impl Iterator<Item = SocketAddr>,
+    handshake: impl Fn(TcpStream) -> F,
+) -> Result<T> {
+    let handshake = &handshake;
+    let one = |(before, address): (u32, SocketAddr)| {
+        Box::pin(async move {
+            if before > 0 {
+                tokio::time::sleep(HEAD_START * before).await;
+            }
+            let tcp = TcpStream::connect(address).await?;
+            tcp.set_nodelay(true)?;
+            handshake(tcp).await
+        })
+    };
+    let tries: Vec<_> = (0..).zip(addresses).map(one).collect();
+    if tries.is_empty() {
+        return Err(Error::new(ErrorKind::NotFound, "the name has no address"));
+    }
+    select_ok(tries).await.map(|(connected, _)| connected)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::net::TcpListener;
+
+    #[tokio::test]
+    async fn an_address_that_accepts_and_hangs_does_not_hide_the_next() {
+        let (hangs, answers) =
+            (TcpListener::bind("127.0.0.1:0").await.unwrap(), TcpListener::bind("127.0.0.1:0").await.unwrap());
+        let addresses = [hangs.local_addr().unwrap(), answers.local_addr().unwrap()];
+        tokio::spawn(async move { answers.accept().await.unwrap().0.write_u8(7).await });
+        assert_eq!(first(addresses.into_iter(), |mut tcp| async move { tcp.read_u8().await }).await.unwrap(), 7);
+    }
+}

@@ -1,0 +1,30 @@
+//! Calls that a follower passes on to the owner. The follower has made the TLS handshake, and says with whom.
+
+use crate::net::caller::{Caller, CertificateName};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use http::{HeaderValue, Request};
+use tally_domain::NodeName;
+use tally_replica::JournalKey;
+
+/// The header with the sealed caller.
+pub const HEADER: &str = "tally-caller";
+
+const CONTEXT: &[u8] = b"tally/v1/caller";
+
+/// The header's value.
+pub fn header(key: &JournalKey, caller: &Caller) -> Option<HeaderValue> {
+    BASE64_STANDARD.encode(key.seal(CONTEXT, caller.to_line().into_bytes()).ok()?).try_into().ok()
+}
+
+/// Puts the caller that a replica of `own` vouches for in the place of that replica. Whoever else sends the header is
+/// nobody.
+pub fn replace_caller<B>(mut call: Request<B>, own: &NodeName, key: Option<&JournalKey>) -> Request<B> {
+    let Some(sealed) = call.headers_mut().remove(HEADER) else { return call };
+    let sender =
+        call.extensions().get::<Caller>().filter(|sender| !sender.is_over()).and_then(Caller::certificate_name);
+    let key = key.filter(|_| matches!(sender, Some(CertificateName::Node(_, name)) if name == own));
+    let line = key.and_then(|key| key.open(CONTEXT, BASE64_STANDARD.decode(sealed).ok()?));
+    let caller = line.and_then(|line| Caller::from_line(str::from_utf8(&line).ok()?));
+    call.extensions_mut().insert(caller.unwrap_or_else(Caller::unknown));
+    call
+}

@@ -1,0 +1,261 @@
+//! The steps that a follower may prepare, on their way to the owner: those of one signature of an HSM, one use of a KEK,
+//! and one card kept or revealed. No other write has a form here, so a follower cannot make one.
+
+use prost::Message;
+use tally_domain::ports::store::tokens::{CardFacts, NewToken, Sealed, VaultWrite};
+use tally_domain::ports::store::{ApprovalWrite, BundleWrite, FreezeWrite, KekWrite, ReserveId, Step, Write};
+use tally_domain::token::{Bin, Brand, DataKeyNumber, Fingerprint, IndexKeyNumber, Last4, TokenDomain};
+use tally_domain::{Action, Digest, DomainName, KekNumber, KeyName, RequestId, Subject, Tenant, UnixMillis};
+use tally_domain::{ClientId, token::Token};
+
+/// What one call of `CommitSteps` carries.
+#[derive(Clone, PartialEq, Message)]
+pub struct Batch {
+    /// The follower's clock, by which it has decided.
+    #[prost(uint64, tag = "1")]
+    pub time_ms: u64,
+    /// The follower's program.
+    #[prost(string, tag = "2")]
+    pub version: String,
+    #[prost(message, repeated, tag = "3")]
+    pub steps: Vec<PreparedStep>,
+}
+
+/// One step of one request.
+#[derive(Clone, PartialEq, Message)]
+pub struct PreparedStep {
+    /// The revision of the store whose keys, freezes and bundle the follower had.
+    #[prost(uint64, tag = "1")]
+    pub revision: u64,
+    #[prost(string, tag = "2")]
+    tenant: String,
+    #[prost(bytes, tag = "3")]
+    request: Vec<u8>,
+    #[prost(message, repeated, tag = "4")]
+    writes: Vec<OneWrite>,
+    #[prost(bytes, repeated, tag = "5")]
+    leaves: Vec<Vec<u8>>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct OneWrite {
+    #[prost(uint64, tag = "1")]
+    at: u64,
+    /// Of the key, KEK or domain.
+    #[prost(string, tag = "2")]
+    name: String,
+    #[prost(oneof = "Kind", tags = "3, 4, 5, 6, 7, 8, 9, 10")]
+    kind: Option<Kind>,
+}
+
+#[derive(Clone, PartialEq, prost::Oneof)]
+enum Kind {
+    #[prost(message, tag = "3")]
+    Reserve(Reserve),
+    #[prost(bytes, tag = "4")]
+    Complete(Vec<u8>),
+    #[prost(message, tag = "5")]
+    Unfrozen(()),
+    #[prost(message, tag = "6")]
+    NotRejected(()),
+    #[prost(bytes, tag = "7")]
+    StillActive(Vec<u8>),
+    #[prost(message, tag = "8")]
+    UseKek(UseKek),
+    #[prost(string, tag = "9")]
+    UseToken(String),
+    #[prost(message, boxed, tag = "10")]
+    PutToken(Box<PutToken>),
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Reserve {
+    #[prost(bytes, tag = "1")]
+    intent_digest: Vec<u8>,
+    #[prost(string, tag = "2")]
+    client: String,
+    #[prost(uint32, tag = "3")]
+    action: u32,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct UseKek {
+    #[prost(uint32, tag = "1")]
+    number: u32,
+    #[prost(bool, tag = "2")]
+    wrapped: bool,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct PutToken {
+    #[prost(string, tag = "1")]
+    token: String,
+    /// The data key's number, and IV with ciphertext.
+    #[prost(message, optional, tag = "2")]
+    sealed: Option<Numbered>,
+    #[prost(message, repeated, tag = "3")]
+    fingerprints: Vec<Numbered>,
+    #[prost(string, tag = "4")]
+    brand: String,
+    #[prost(string, tag = "5")]
+    bin: String,
+    #[prost(string, tag = "6")]
+    last4: String,
+    #[prost(uint32, tag = "7")]
+    digits: u32,
+    #[prost(string, optional, tag = "8")]
+    subject: Option<String>,
+    #[prost(uint64, optional, tag = "9")]
+    expires_at: Option<u64>,
+    #[prost(uint32, optional, tag = "10")]
+    uses_left: Option<u32>,
+    #[prost(string, optional, tag = "11")]
+    bucket: Option<String>,
+    #[prost(uint64, tag = "12")]
+    bucket_tokens_max: u64,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Numbered {
+    #[prost(uint32, tag = "1")]
+    number: u32,
+    #[prost(bytes, tag = "2")]
+    bytes: Vec<u8>,
+}
+
+impl PreparedStep {
+    /// None if the step is not one that a follower may prepare.
+    pub fn of(step: &Step, revision: u64) -> Option<Self> {
+        let (tenant, request) = step.writes.iter().find_map(|write| match write {
+            Write::ReserveId(ReserveId { tenant, request, .. }) | Write::Complete { tenant, request, .. } => {
+                Some((tenant, request))
+            }
+            _ => None,
+        })?;
+        let writes = step.writes.iter().map(write_out).collect::<Option<_>>()?;
+        let (tenant, request) = (tenant.to_string(), request.0.to_vec());
+        let prepared = Self { revision, tenant, request, writes, leaves: step.leaves.clone() };
+        // Tenant and request are sent once. This also shows that no field is left behind.
+        (prepared.writes()? == step.writes).then_some(prepared)
+    }
+
+    /// The request that it is of.
+    pub fn request(&self) -> Option<(Tenant, RequestId)> {
+        Some((Tenant::parse(&self.tenant).ok()?, RequestId::from_slice(&self.request)?))
+    }
+
+    /// The step; none if it does not read.
+    pub fn into_step(self) -> Option<Step> {
+        Some(Step { writes: self.writes()?, leaves: self.leaves })
+    }
+
+    fn writes(&self) -> Option<Vec<Write>> {
+        let (tenant, request) = self.request()?;
+        self.writes.iter().map(|write| write_in(write, tenant.clone(), request)).collect()
+    }
+}
+
+fn write_out(write: &Write) -> Option<OneWrite> {
+    let never = &UnixMillis(0);
+    let (at, name, kind) = match write {
+        Write::ReserveId(ReserveId { intent_digest, client, key, action, at, .. }) => {
+            let (intent_digest, client) = (intent_digest.0.to_vec(), client.to_string());
+            (at, key.as_str(), Kind::Reserve(Reserve { intent_digest, client, action: action.number() }))
+        }
+        Write::Complete { result, at, .. } => (at, "", Kind::Complete(result.clone())),
+        Write::Freeze(FreezeWrite::Unfrozen { key }) => (never, key.as_str(), Kind::Unfrozen(())),
+        Write::Approval(ApprovalWrite::NotRejected { .. }) => (never, "", Kind::NotRejected(())),
+        Write::Bundle(BundleWrite::StillActive { digest }) => (never, "", Kind::StillActive(digest.0.to_vec())),
+        Write::Kek(KekWrite::Use { kek, number, wrapped }) => {
+            (never, kek.as_str(), Kind::UseKek(UseKek { number: number.0, wrapped: *wrapped }))
+        }
+        Write::Vault(VaultWrite::Use { domain, token, at }) => {
+            (at, domain.name.as_str(), Kind::UseToken(token.as_str().into()))
+        }
+        Write::Vault(VaultWrite::PutTokens { domain, tokens, at }) => {
+            let [token] = &tokens[..] else { return None };
+            (at, domain.name.as_str(), Kind::PutToken(Box::new(token_out(token))))
+        }
+        _ => return None,
+    };
+    Some(OneWrite { at: at.0, name: name.into(), kind: Some(kind) })
+}
+
+fn write_in(OneWrite { at, name, kind }: &OneWrite, tenant: Tenant, request: RequestId) -> Option<Write> {
+    let (at, key) = (UnixMillis(*at), || KeyName::parse(name).ok());
+    let domain = |tenant| Some(TokenDomain { tenant, name: DomainName::parse(name).ok()? });
+    Some(match kind.as_ref()? {
+        Kind::Reserve(Reserve { intent_digest, client, action }) => Write::ReserveId(ReserveId {
+            tenant,
+            request,
+            intent_digest: Digest::from_slice(intent_digest)?,
+            client: ClientId::parse(client).ok()?,
+            key: key()?,
+            action: Action::from_number(*action)?,
+            at,
+        }),
+        Kind::Complete(result) => Write::Complete { tenant, request, result: result.clone(), at },
+        Kind::Unfrozen(()) => Write::Freeze(FreezeWrite::Unfrozen { key: key()? }),
+        Kind::NotRejected(()) => Write::Approval(ApprovalWrite::NotRejected { tenant, request }),
+        Kind::StillActive(digest) => Write::Bundle(BundleWrite::StillActive { digest: Digest::from_slice(digest)? }),
+        Kind::UseKek(UseKek { number, wrapped }) => {
+            Write::Kek(KekWrite::Use { kek: key()?, number: KekNumber(*number), wrapped: *wrapped })
+        }
+        Kind::UseToken(token) => {
+            Write::Vault(VaultWrite::Use { domain: domain(tenant)?, token: Token::parse(token).ok()?, at })
+        }
+        Kind::PutToken(token) => {
+            Write::Vault(VaultWrite::PutTokens { domain: domain(tenant)?, tokens: vec![token_in(token)?], at })
+        }
+    })
+}
+
+fn token_out(new: &NewToken) -> PutToken {
+    let sealed =
+        |sealed: &Sealed| Numbered { number: sealed.key.0, bytes: [&sealed.iv[..], &sealed.ciphertext].concat() };
+    let (bucket, tokens_max) = new.bucket.clone().unzip();
+    PutToken {
+        token: new.token.as_str().into(),
+        sealed: new.sealed.as_ref().map(sealed),
+        fingerprints: new
+            .fingerprints
+            .iter()
+            .map(|(key, print)| Numbered { number: key.0, bytes: print.0.to_vec() })
+            .collect(),
+        brand: new.about.brand.as_str().into(),
+        bin: new.about.bin.as_str().into(),
+        last4: new.about.last4.as_str().into(),
+        digits: new.about.digits.into(),
+        subject: new.subject.as_ref().map(|subject| subject.as_str().into()),
+        expires_at: new.expires_at.map(|at| at.0),
+        uses_left: new.uses_left,
+        bucket,
+        bucket_tokens_max: tokens_max.unwrap_or_default(),
+    }
+}
+
+fn token_in(put: &PutToken) -> Option<NewToken> {
+    let sealed = match &put.sealed {
+        None => None,
+        Some(Numbered { number, bytes }) => {
+            let (iv, ciphertext) = bytes.split_first_chunk()?;
+            Some(Sealed { key: DataKeyNumber(*number), iv: *iv, ciphertext: ciphertext.to_vec() })
+        }
+    };
+    let print = |print: &Numbered| Some((IndexKeyNumber(print.number), Fingerprint(print.bytes[..].try_into().ok()?)));
+    Some(NewToken {
+        token: Token::parse(&put.token).ok()?,
+        sealed,
+        fingerprints: put.fingerprints.iter().map(print).collect::<Option<_>>()?,
+        about: CardFacts {
+            brand: Brand::parse(&put.brand)?,
+            bin: Bin::parse(&put.bin)?,
+            last4: Last4::parse(&put.last4)?,
+            digits: put.digits.try_into().ok()?,
+        },
+        subject: put.subject.as_deref().map(Subject::parse).transpose().ok()?,
+        expires_at: put.expires_at.map(UnixMillis),
+        uses_left: put.uses_left,
+        bucket: put.bucket.clone().map(|name| (name, put.bucket_tokens_max)),
+    })
+}

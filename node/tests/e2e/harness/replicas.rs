@@ -1,0 +1,151 @@
+//! The first node of a cluster as replicas on PostgreSQL, behind one address.
+
+use super::certs::write_secret;
+use super::cluster::{Cluster, tallyd};
+use super::ports;
+use super::sinks::eventually;
+use rustix::process::{Pid, Signal, kill_process};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Stdio};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use tally_client::{Client, Profile, ReplicasInfo};
+use tokio::net::{TcpListener, TcpStream};
+
+/// One `tallyd` of the node.
+pub struct Replica {
+    pub port: u16,
+    pub direct: u16,
+    pub config: PathBuf,
+    child: Option<Child>,
+}
+
+/// `[store]`, with the URL in a file beside the configuration.
+pub fn section(dir: &Path, name: &str, url: &str, advertise: &str) -> String {
+    write_secret(&dir.join(format!("{name}.url")), url.as_bytes());
+    format!(
+        "[store]\nengine = \"postgres\"\nurl_file = \"{name}.url\"\nadvertise = \"{advertise}\"\nsynchronous_standby = false\n"
+    )
+}
+
+/// Runs `tallyd --store-to`; gives its proof.
+pub fn move_store(config: &Path, to: &str) -> serde_json::Value {
+    let done = tallyd(config).args(["--store-to", to, "--json"]).output().unwrap();
+    assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
+    serde_json::from_slice(&done.stdout).unwrap()
+}
+
+/// Makes a replica for each URL, and moves the store in. The roster's address leads to each of them by turns, as a name with
+/// several addresses would. Nothing runs yet.
+pub async fn prepare(cluster: &Cluster, urls: &[String]) -> Vec<Replica> {
+    let node = &cluster.nodes[0];
+    let usual = std::fs::read_to_string(node.dir.join("node.toml")).unwrap();
+    let make = |(i, url): (usize, &String)| {
+        let (name, port, direct) = (format!("replica-{i}"), ports::free(), ports::free());
+        let text = usual
+            .replace(&format!(":{}\"", node.port), &format!(":{port}\""))
+            .replace("\"data\"", &format!("\"{name}\""));
+        let store = section(&node.dir, &name, url, &format!("127.0.0.1:{port}"));
+        let config = node.dir.join(format!("{name}.toml"));
+        std::fs::write(&config, format!("{text}{store}direct_listen = \"127.0.0.1:{direct}\"\n")).unwrap();
+        Replica { port, direct, config, child: None }
+    };
+    let replicas: Vec<_> = urls.iter().enumerate().map(make).collect();
+    move_store(&replicas[0].config, "postgres");
+    std::os::unix::fs::symlink("replica-0.log", node.dir.join("tallyd.log")).unwrap();
+    let listener = TcpListener::bind(("127.0.0.1", node.port)).await.unwrap();
+    tokio::spawn(spread(listener, replicas.iter().map(|replica| replica.port).collect()));
+    replicas
+}
+
+async fn spread(listener: TcpListener, ports: Arc<[u16]>) {
+    let next = AtomicUsize::new(0);
+    while let Ok((mut caller, _)) = listener.accept().await {
+        let (first, ports) = (next.fetch_add(1, Ordering::Relaxed), ports.clone());
+        tokio::spawn(async move {
+            for port in ports.iter().cycle().skip(first % ports.len()).take(ports.len()) {
+                if let Ok(mut replica) = TcpStream::connect(("127.0.0.1", *port)).await {
+                    let _closed = (caller.set_nodelay(true), replica.set_nodelay(true));
+                    return drop(tokio::io::copy_bidirectional(&mut caller, &mut replica).await);
+                }
+            }
+        });
+    }
+}
+
+/// A client of `id` that knows only this port, and asks once.
+pub fn client_at(cluster: &Cluster, id: &str, port: u16) -> Client {
+    let mut profile = Profile::load(&cluster.dir.path().join(id).join("profile.toml")).unwrap();
+    profile.endpoints = vec![format!("https://127.0.0.1:{port}")];
+    Client::new(profile).unwrap().once()
+}
+
+/// Waits for an owner other than `not`, of which so many followers say that they are level. Gives its index and status.
+pub async fn owner(
+    cluster: &Cluster,
+    replicas: &[Replica],
+    not: Option<usize>,
+    followers: usize,
+) -> (usize, ReplicasInfo) {
+    let asked = || replicas.iter().enumerate().filter(|(i, replica)| Some(*i) != not && replica.child.is_some());
+    eventually("an owner", async || {
+        for (i, replica) in asked() {
+            let Ok(node) = client_at(cluster, "payouts-1", replica.port).node().await else { continue };
+            let status = node.replicas.unwrap();
+            let level = status.followers.iter().filter(|f| f.silent.as_secs() < 3 && f.behind < 100).count();
+            if status.owner == format!("127.0.0.1:{}", replica.port) && level >= followers {
+                return Some((i, status));
+            }
+        }
+        None
+    })
+    .await
+}
+
+impl Replica {
+    pub fn launch(&mut self) {
+        let log = std::fs::File::options().create(true).append(true).open(self.config.with_extension("log")).unwrap();
+        self.child = Some(tallyd(&self.config).stdout(Stdio::null()).stderr(log).spawn().unwrap());
+    }
+
+    pub fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(self.child.as_ref().unwrap()), signal).unwrap();
+    }
+
+    /// SIGKILL.
+    pub fn kill(&mut self) {
+        self.child.take().map(|mut child| (child.kill(), child.wait()));
+    }
+
+    /// SIGTERM, and waits for a clean end.
+    pub fn stop(&mut self) {
+        self.signal(Signal::TERM);
+        assert!(self.child.take().unwrap().wait().unwrap().success(), "{}", self.log());
+    }
+
+    pub fn log(&self) -> String {
+        std::fs::read_to_string(self.config.with_extension("log")).unwrap_or_default()
+    }
+
+    /// Waits until its log has these words.
+    pub async fn says(&self, words: &str) {
+        eventually(words, async || self.log().contains(words).then_some(())).await;
+    }
+
+    /// Its disk is lost.
+    pub fn wipe(&mut self) {
+        self.kill();
+        std::fs::remove_dir_all(self.config.with_extension("")).unwrap();
+    }
+}
+
+impl Drop for Replica {
+    fn drop(&mut self) {
+        self.kill();
+        if std::thread::panicking() {
+            let log = self.log();
+            let lines: Vec<_> = log.lines().filter(|line| !line.contains("refused")).collect();
+            println!("{}:\n{}", self.config.display(), lines[lines.len().saturating_sub(40)..].join("\n"));
+        }
+    }
+}

@@ -1,0 +1,208 @@
+//! A node of several processes on PostgreSQL: what followers do by themselves, updates, and a database that loses commits.
+
+mod faults;
+
+use crate::freezes::{freeze, of_key};
+use crate::harness::cards::{self, nth_card};
+use crate::harness::cluster::{Cluster, refuses, tallyd};
+use crate::harness::orders::*;
+use crate::harness::replicas::{self, client_at, owner};
+use crate::harness::sinks::eventually;
+use crate::harness::{ports, raw, vault};
+use tally_client::{Client, Order, RequestState};
+use tally_domain::token::Reuse;
+use tally_domain::{HsmScheme, Purpose, Reason};
+use tally_proto::v1;
+use tally_replica::testing::{Postgres, url};
+use tally_tokenization::DomainSpec;
+
+const DB: &str = "postgres";
+
+async fn make_cards(client: &Client) {
+    cards::make_domain(client, &DomainSpec { reuse: Reuse::Random, ..cards::spec("cards", cards::hybrid()) })
+        .await
+        .unwrap();
+}
+
+fn jwt(text: &str) -> Order {
+    Order::sign_message(key("jwt"), text.as_bytes().to_vec())
+}
+
+async fn steps_of_followers(cluster: &Cluster) -> u64 {
+    cluster.at(0).node().await.unwrap().replicas.unwrap().steps_of_followers
+}
+
+/// Does `call` until the follower has done it by itself, in so many steps: for a second after a change it leaves all to the owner.
+async fn at_follower<T>(cluster: &Cluster, steps: u64, call: impl AsyncFn() -> T) -> T {
+    eventually("the follower does the work", async || {
+        let (before, answer) = (steps_of_followers(cluster).await, call().await);
+        (steps_of_followers(cluster).await == before + steps).then_some(answer)
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn followers_work_and_read_by_the_owners_state_and_are_updated_one_by_one() {
+    let (mut cluster, server) = (Cluster::prepare(3), Postgres::start(ports::free()));
+    let mut all = replicas::prepare(&cluster, &[url(&[server.port], DB), url(&[server.port], DB)]).await;
+    (1..3).for_each(|i| cluster.launch(i, &[]));
+    all[0].launch();
+    owner(&cluster, &all, None, 0).await;
+    all[1].launch();
+    owner(&cluster, &all, None, 1).await;
+    cluster.serving(1).await;
+    cluster.serving(2).await;
+    let (client, direct) = (cluster.client("payouts-1"), client_at(&cluster, "payouts-1", all[1].direct));
+    eventually("the direct address", async || direct.node().await.ok()).await;
+    let fast = create_fast(&client).await;
+    make_cards(&direct).await;
+    vault::create_kek(&direct, "vault", 0).await.unwrap();
+    create_hsm(&direct, "jwt", &in_hsm_of(0, HsmScheme::Ed25519, Purpose::Message)).await.unwrap();
+
+    let token =
+        at_follower(&cluster, 1, async || cards::tokenize(&direct, "cards", cards::CANARY).await.unwrap().token).await;
+    assert_eq!(
+        at_follower(&cluster, 1, async || cards::reveal(&direct, "cards", &token).await.unwrap()).await,
+        cards::CANARY
+    );
+    let blob = at_follower(&cluster, 1, async || {
+        vault::wrap(&direct, "vault", b"a data key of 24 bytes..").await.unwrap().blob
+    })
+    .await;
+    assert_eq!(
+        at_follower(&cluster, 1, async || vault::opened(&direct, "vault", &blob).await).await,
+        b"a data key of 24 bytes.."
+    );
+    let signed = at_follower(&cluster, 2, async || sign(&direct, jwt("by a follower")).await.unwrap()).await;
+    verified_ed25519(&signed.public_key[signed.public_key.len() - 32..], b"by a follower", &signed.signature);
+    // The owner's work, through a follower's two addresses.
+    for through in [&direct, &client_at(&cluster, "payouts-1", all[1].port)] {
+        verified_ed25519(&fast, b"passed on", &sign(through, say("passed on")).await.unwrap().signature);
+    }
+    assert_eq!(cards::many(&direct, "cards", &[nth_card(1), nth_card(2)]).await.len(), 2);
+    one_result_and_no_old_answers(&cluster, &direct, &token).await;
+    callers_stay_who_they_are(&cluster, all[1].direct).await;
+
+    server.set("fsync", "off");
+    let weak = async || cluster.at(0).node().await.ok()?.replicas?.refused_setting;
+    assert!(eventually("the setting is shown", weak).await.contains("`fsync` is off"));
+    let shown = cluster.printed(5, "tally node status");
+    assert!(shown.contains("would refuse to start") && shown.contains("entries behind"), "{shown}");
+    all[1].stop();
+    assert!(refuses(tallyd(&all[1].config)).contains("`fsync` is off"));
+    server.set("fsync", "on");
+
+    // An update: the follower first, then the owner.
+    all[1].launch();
+    all[1].says("follows 127.0.0.1").await;
+    all[0].stop();
+    assert_eq!(
+        server.sql(DB, &format!("SELECT term IS NULL OR holder LIKE '%:{}' FROM tally_owner", all[1].port)),
+        "t"
+    );
+    owner(&cluster, &all, Some(0), 0).await;
+    assert_eq!(vault::opened(&cluster.client("payouts-1"), "vault", &blob).await, b"a data key of 24 bytes..");
+    sign(&cluster.client("payouts-1"), say("updated")).await.unwrap();
+    assert_eq!(vault::found_in_files(&cluster, cards::CANARY.as_bytes()), [""; 0]);
+    vault::verified(&cluster).await;
+}
+
+async fn one_result_and_no_old_answers(cluster: &Cluster, direct: &Client, token: &tally_domain::token::Token) {
+    let at_owner = cluster.at(0);
+    for n in 0..10 {
+        let (id, card) = cards::bound(direct, &nth_card(100 + n), None);
+        let order = Order::tokens(key("cards"), "", tally_tokenization::Call::Tokenize { card: card.commitment() })
+            .request_id(id);
+        let intent = direct.seal(order).unwrap();
+        let (here, there) = tokio::join!(direct.tokenize(&intent, &card), at_owner.tokenize(&intent, &card));
+        assert_eq!(here.unwrap().token, there.unwrap().token, "one request at two replicas at once");
+
+        let intent = at_owner.seal(jwt("read at once")).unwrap();
+        let signed = at_owner.sign(&intent).await.unwrap();
+        let read = direct.request(intent.request_id()).await.unwrap().state;
+        assert!(matches!(read, RequestState::Completed(Some(read)) if *read == signed));
+
+        cards::set_suspended(&at_owner, "cards", token, true).await.unwrap();
+        assert_eq!(reason(cards::reveal(direct, "cards", token).await), Reason::TokenSuspended);
+        cards::set_suspended(&at_owner, "cards", token, false).await.unwrap();
+        assert_eq!(cards::reveal(direct, "cards", token).await.unwrap(), cards::CANARY);
+    }
+    // No step's condition covers this: only the revision does.
+    at_follower(cluster, 1, async || vault::wrap(direct, "vault", &[1; 32]).await.unwrap()).await;
+    vault::change(&at_owner, "vault", tally_domain::KekChange::Rotate).await.unwrap();
+    assert_eq!(vault::wrap(direct, "vault", &[1; 32]).await.unwrap().by.version.0, 2);
+    at_follower(cluster, 2, async || sign(direct, jwt("before the freeze")).await.unwrap()).await;
+    freeze(&at_owner, &of_key("jwt")).await.unwrap();
+    assert_eq!(reason(sign(direct, jwt("frozen")).await), Reason::Frozen);
+}
+
+async fn callers_stay_who_they_are(cluster: &Cluster, direct: u16) {
+    let reader = client_at(cluster, "reader", direct);
+    assert_eq!(reason(cards::tokenize(&reader, "cards", &nth_card(7)).await), Reason::PolicyDenied);
+    assert_eq!(reason(reader.checkpoint().await), Reason::Acl);
+    // The node's TLS key without its token is no replica.
+    let thief = raw::as_node(cluster, 0, 0).await;
+    let steps = v1::CommitStepsRequest { sealed: vec![0; 100] };
+    let written = v1::replica_service_client::ReplicaServiceClient::new(thief.clone()).commit_steps(steps).await;
+    assert_eq!(raw::typed(written).1, Reason::UnknownNode);
+    let mut call = tonic::Request::new(v1::GetStatusRequest::default());
+    let claimed = format!("{} {} spiffe://test/client/payouts-1", u64::MAX, cluster.clients["payouts-1"].tls.spki);
+    call.metadata_mut()
+        .insert("tally-caller", base64::Engine::encode(&base64::prelude::BASE64_STANDARD, claimed).parse().unwrap());
+    assert_eq!(
+        raw::typed(v1::node_service_client::NodeServiceClient::new(thief).get_status(call).await).1,
+        Reason::UnknownClient
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_standby_without_the_last_commits_is_healed_by_a_replica_or_else_found_out_by_peers() {
+    let (mut cluster, mut first) = (Cluster::prepare(3), Postgres::start(ports::free()));
+    let (second_port, third_port) = (ports::free(), ports::free());
+    let any = url(&[first.port, second_port, third_port], DB);
+    let mut all = replicas::prepare(&cluster, &[any.clone(), any]).await;
+    (1..3).for_each(|i| cluster.launch(i, &[]));
+    all.iter_mut().for_each(|replica| replica.launch());
+    let (old, _) = owner(&cluster, &all, None, 1).await;
+    cluster.serving(1).await;
+    cluster.serving(2).await;
+    let client = cluster.client("payouts-1").only(0).unwrap();
+    create_fast(&client).await;
+    make_cards(&client).await;
+
+    let mut second = first.standby(second_port);
+    second.kill();
+    let intent = client.seal(say("only the primary has this")).unwrap();
+    let signed = client.sign(&intent).await.unwrap();
+    let token = cards::tokenize(&client, "cards", &nth_card(1)).await.unwrap().token;
+    // The follower has it by now; the owner's disk goes with the primary.
+    let head = first.sql(DB, "SELECT head FROM tally_owner");
+    first.until(DB, &format!("SELECT min(seq) >= {head} FROM tally_replica"));
+    all[old].wipe();
+    first.kill();
+    second.run();
+    second.promote();
+    owner(&cluster, &all, Some(old), 0).await;
+    assert!(all[1 - old].log().contains("the database has lost entries; this replica gives them back"));
+    let client = cluster.client("payouts-1").only(0).unwrap();
+    assert!(
+        matches!(client.request(intent.request_id()).await.unwrap().state, RequestState::Completed(Some(s)) if *s == signed)
+    );
+    assert_eq!(cards::reveal(&client, "cards", &token).await.unwrap(), nth_card(1));
+
+    let mut third = second.standby(third_port);
+    third.kill();
+    sign(&client, say("nobody will have this")).await.unwrap();
+    assert!(cluster.at(1).node().await.unwrap().peers.iter().all(|peer| !peer.fenced));
+    vault::verified(&cluster).await;
+    all[1 - old].wipe();
+    second.kill();
+    third.run();
+    third.promote();
+    all[old].launch();
+    owner(&cluster, &all, None, 0).await;
+    assert_eq!(reason(sign(&cluster.at(0), say("with a vote forgotten")).await), Reason::Recovering);
+    // An owner that is told to stop while its database is away ends, and does not start again.
+    third.kill();
+    all[old].stop();
+}

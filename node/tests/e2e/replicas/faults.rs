@@ -1,0 +1,170 @@
+//! Owners and their database are killed, paused and cut off while payments under a limit, cards and events are under way.
+
+use super::{DB, make_cards};
+use crate::harness::cards::{self, nth_card};
+use crate::harness::cluster::{Cluster, Makeup};
+use crate::harness::orders::*;
+use crate::harness::replicas::{self, Replica, client_at, owner};
+use crate::harness::sinks::{self, Receiver, eventually, from_the_beginning};
+use crate::harness::{ports, vault};
+use rustix::process::Signal;
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
+use std::time::{Duration, Instant};
+use tally_client::{Client, Order, SealedIntent, Signed};
+use tally_domain::Reason;
+use tally_domain::token::Token;
+use tally_replica::testing::{Postgres, Relay, url};
+use tally_tokenization::Call;
+
+/// Whole USDC; each payment is of one.
+const LIMIT: usize = 30;
+
+/// So many payments may be signed before each fault, so that the limit is reached only after the last.
+const BETWEEN_FAULTS: u64 = 4;
+
+const PAUSE: Duration = Duration::from_millis(250);
+
+#[derive(Default)]
+struct Progress {
+    payments_allowed: AtomicU64,
+    payments: AtomicU64,
+    cards: AtomicU64,
+    ends: AtomicBool,
+}
+
+/// Pays until the limit refuses. Each request is sent again until it has an answer.
+async fn pay_on(client: Client, progress: &Progress) -> Vec<(SealedIntent, Signed)> {
+    let mut paid = Vec::new();
+    for nonce in 0..=LIMIT as u64 {
+        eventually("the next fault", async || (nonce < progress.payments_allowed.load(SeqCst)).then_some(())).await;
+        let intent = client.seal(pay(nonce, 1)).unwrap();
+        let outcome = eventually("an answer", async || match client.sign(&intent).await {
+            Ok(signed) => Some(Some(signed)),
+            Err(error) if error.refused().is_some_and(|r| r.reason == Reason::VelocityLimit) => Some(None),
+            Err(_) => None,
+        });
+        let Some(signed) = outcome.await else { return paid };
+        paid.push((intent, signed));
+        progress.payments.fetch_add(1, SeqCst);
+    }
+    panic!("the limit is overrun");
+}
+
+async fn keep_cards(clients: Vec<Client>, progress: &Progress) -> Vec<Token> {
+    let (mut tokens, mut turns) = (Vec::new(), clients.iter().cycle());
+    while !progress.ends.load(SeqCst) {
+        let (id, card) = cards::bound(&clients[0], &nth_card(tokens.len() as u64), None);
+        let order = Order::tokens(key("cards"), "", Call::Tokenize { card: card.commitment() }).request_id(id);
+        let intent = clients[0].seal(order).unwrap();
+        let end = Instant::now() + Duration::from_secs(120);
+        tokens.push(loop {
+            tokio::time::sleep(PAUSE).await;
+            match turns.next().unwrap().tokenize(&intent, &card).await {
+                Ok(kept) => break kept.token,
+                Err(error) => assert!(Instant::now() < end, "{error}"),
+            }
+        });
+        progress.cards.fetch_add(1, SeqCst);
+    }
+    tokens
+}
+
+/// Returns while more payments are under way, when some and a card have gone through.
+async fn under_way(progress: &Progress) {
+    let (cards, payments) = (progress.cards.load(SeqCst), progress.payments.load(SeqCst));
+    eventually("a card is kept", async || (progress.cards.load(SeqCst) > cards).then_some(())).await;
+    progress.payments_allowed.store(payments + BETWEEN_FAULTS, SeqCst);
+    eventually("a payment is signed", async || (progress.payments.load(SeqCst) > payments).then_some(())).await;
+}
+
+async fn taken_over(cluster: &Cluster, all: &[Replica], from: usize, how: &str) -> usize {
+    let began = Instant::now();
+    let (next, _) = owner(cluster, all, Some(from), 0).await;
+    println!("the owner was {how}: taken over after {:.1?}", began.elapsed());
+    next
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nothing_is_signed_twice_overspent_or_lost_whatever_dies_hangs_or_is_cut_off() {
+    let limits = format!("[[limit]]\nid = \"day\"\nasset = \"USDC\"\nmax = \"{LIMIT}\"\nper = \"24h\"\n");
+    // Three voters of three: no payment is signed without the node that has the replicas.
+    let mut cluster = Cluster::prepare_as(Makeup { signers: 3, witnesses: 0, limits: Some(&limits) });
+    let (mut server, receiver) = (Postgres::start(ports::free()), Receiver::start(None).await);
+    sinks::configure(&cluster, 0, &receiver.webhook("all", "events = [\"request\"]"));
+    let relays = [(); 3].map(|()| Relay::to(server.port));
+    let mut all = replicas::prepare(&cluster, &relays.each_ref().map(|relay| url(&[relay.port], DB))).await;
+    (1..3).for_each(|i| cluster.launch(i, &[]));
+    all.iter_mut().for_each(Replica::launch);
+    let (first, _) = owner(&cluster, &all, None, 2).await;
+    cluster.serving(1).await;
+    cluster.serving(2).await;
+    let (client, progress) = (cluster.client("payouts-1"), Progress::default());
+    let hot = create_hot(&client).await;
+    make_cards(&client).await;
+    let paying = pay_on(client.clone(), &progress);
+    let doors = all.iter().map(|replica| client_at(&cluster, "payouts-1", replica.direct)).chain([cluster.at(0)]);
+    let keeping = keep_cards(doors.collect(), &progress);
+    let faults = async {
+        under_way(&progress).await;
+        all[first].wipe();
+        let second = taken_over(&cluster, &all, first, "killed").await;
+        all[first].launch();
+
+        under_way(&progress).await;
+        all[second].signal(Signal::STOP);
+        let third = taken_over(&cluster, &all, second, "paused").await;
+        under_way(&progress).await;
+        all[second].signal(Signal::CONT);
+        all[second].says("starts again, as a follower").await;
+
+        relays[third].cut_off(true);
+        taken_over(&cluster, &all, third, "cut off").await;
+        all[third].says("starts again, as a follower").await;
+        relays[third].cut_off(false);
+
+        under_way(&progress).await;
+        server.signal(Signal::STOP);
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        server.signal(Signal::CONT);
+        under_way(&progress).await;
+        server.kill();
+        server.run();
+
+        under_way(&progress).await;
+        progress.payments_allowed.store(u64::MAX, SeqCst);
+        progress.ends.store(true, SeqCst);
+    };
+    let (paid, tokens, ()) = tokio::join!(paying, keeping, faults);
+    owner(&cluster, &all, None, 2).await;
+    nothing_is_lost(&cluster, &receiver, &hot, &paid, &tokens).await;
+}
+
+async fn nothing_is_lost(
+    cluster: &Cluster,
+    receiver: &Receiver,
+    hot: &[u8],
+    paid: &[(SealedIntent, Signed)],
+    tokens: &[Token],
+) {
+    let client = cluster.client("payouts-1");
+    // An attempt that a fault has cut off may keep its room.
+    assert!((LIMIT / 2..=LIMIT).contains(&paid.len()), "{} payments", paid.len());
+    for (intent, signed) in paid {
+        assert_eq!(recovered(signed), hot);
+        for i in 0..3 {
+            assert_eq!(client.rotated(i).sign(intent).await.unwrap(), *signed, "a second signature");
+        }
+    }
+    for (n, token) in (0..).zip(tokens) {
+        assert_eq!(cards::reveal(&client, "cards", token).await.unwrap(), nth_card(n));
+    }
+    let logged = sinks::read(cluster, 0, from_the_beginning(&["request"])).await;
+    let got: BTreeSet<_> = receiver.up_to("all", logged.last().unwrap()).await.into_iter().collect();
+    assert!(logged.iter().all(|event| got.contains(event)), "an event is lost");
+    for i in 0..3 {
+        let node = client.only(i).unwrap().node().await.unwrap();
+        assert!(!node.recovering && node.peers.iter().all(|peer| !peer.fenced), "node {i}");
+    }
+    vault::verified(cluster).await;
+}

@@ -1,0 +1,77 @@
+//! Seals what goes to the database. Its administrators and its backups see no requests, and cannot make a replica run
+//! statements of theirs or forget a vote.
+
+use crate::ReplicaError;
+use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use aws_lc_rs::hmac;
+use tally_domain::SecretBytes;
+
+/// Each message has a key of its own, drawn by so many random bytes: with one key and random nonces, a busy journal would
+/// reach GCM's limit of 2^32 messages in weeks (NIST SP 800-38D, 8.3).
+const SALT_BYTES: usize = 32;
+
+const KEY_BYTES: usize = 32;
+
+/// The key that a node's replicas share. The database holds it sealed by the node's token.
+pub struct JournalKey {
+    key: hmac::Key,
+    pub(crate) sealed: Vec<u8>,
+}
+
+impl JournalKey {
+    /// The bytes of a new key, for the token to seal.
+    ///
+    /// # Errors
+    /// When there is no randomness.
+    pub fn draw() -> Result<SecretBytes, ReplicaError> {
+        let mut bytes = vec![0; KEY_BYTES];
+        fill(&mut bytes).map(|()| SecretBytes::new(bytes))
+    }
+
+    /// The key with these bytes, which the token has sealed as `sealed`.
+    pub fn new(bytes: &SecretBytes, sealed: Vec<u8>) -> Self {
+        Self { key: hmac::Key::new(hmac::HMAC_SHA256, bytes.expose()), sealed }
+    }
+
+    /// Encrypts, and binds to `context`: what it is and where it belongs.
+    ///
+    /// # Errors
+    /// When there is no randomness.
+    pub fn seal(&self, context: &[u8], mut plain: Vec<u8>) -> Result<Vec<u8>, ReplicaError> {
+        let mut salt = [0; SALT_BYTES];
+        fill(&mut salt)?;
+        let sealed = self
+            .cipher(&salt)
+            .and_then(|key| key.seal_in_place_append_tag(nonce(), Aad::from(context), &mut plain).ok());
+        sealed.ok_or(ReplicaError::System { what: "cipher" })?;
+        plain.extend(salt);
+        Ok(plain)
+    }
+
+    /// What [`Self::seal`] was given with the same context; none if any byte differs.
+    pub fn open(&self, context: &[u8], mut sealed: Vec<u8>) -> Option<Vec<u8>> {
+        let salt = sealed.split_off(sealed.len().checked_sub(SALT_BYTES)?);
+        let length = self.cipher(&salt)?.open_in_place(nonce(), Aad::from(context), &mut sealed).ok()?.len();
+        sealed.truncate(length);
+        Some(sealed)
+    }
+
+    fn cipher(&self, salt: &[u8]) -> Option<LessSafeKey> {
+        UnboundKey::new(&AES_256_GCM, hmac::sign(&self.key, salt).as_ref()).ok().map(LessSafeKey::new)
+    }
+}
+
+/// Each key is used once.
+fn nonce() -> Nonce {
+    Nonce::assume_unique_for_key([0; NONCE_LEN])
+}
+
+fn fill(bytes: &mut [u8]) -> Result<(), ReplicaError> {
+    aws_lc_rs::rand::fill(bytes).map_err(|_| ReplicaError::System { what: "randomness" })
+}
+
+/// A name that nothing else has.
+pub(crate) fn fresh_id() -> Result<[u8; 16], ReplicaError> {
+    let mut id = [0; 16];
+    fill(&mut id).map(|()| id)
+}

@@ -1,0 +1,275 @@
+//! Sessions with PostgreSQL: each belongs to one thread, connects when it is needed, and gives up on a server that hangs.
+//!
+//! Every statement is a transaction of its own. So no replica that is paused holds a lock, and no `COMMIT` can report
+//! success for a transaction that has failed (rust-postgres issue 1334).
+
+use crate::ReplicaError;
+use crate::durability::{self, Durability, Server};
+use futures_util::future::poll_fn;
+use std::collections::HashMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use tokio::runtime::Runtime;
+use tokio_postgres::config::{Host, LoadBalanceHosts, SslMode, TargetSessionAttrs};
+use tokio_postgres::error::{Severity, SqlState};
+use tokio_postgres::tls::MakeTlsConnect;
+use tokio_postgres::types::ToSql;
+use tokio_postgres::{AsyncMessage, Client, Config, NoTls, Row, Socket, Statement};
+use tokio_postgres_rustls::MakeRustlsConnect;
+
+/// Longest wait for a connection, or for a small statement. Both fit into a lease, so one server that hangs does not end it.
+const ANSWER_MAX: Duration = Duration::from_secs(4);
+
+/// Longest wait for one of several hosts to accept.
+const ACCEPT_MAX: Duration = Duration::from_secs(2);
+
+/// A large statement gets a second more for so many bytes.
+const SLOWEST_BYTES_A_SECOND: usize = 1 << 20;
+
+/// `lock_timeout` is below [`ANSWER_MAX`]: behind a commit that waits for a standby, each try would otherwise leave a
+/// connection that waits too. The keepalives end the session of a machine that is gone.
+const SESSION: &str = "SET lock_timeout = '2s'; SET default_transaction_isolation = 'read committed';
+    SET client_min_messages = warning; SET tcp_keepalives_idle = 5; SET tcp_keepalives_interval = 1; SET tcp_keepalives_count = 3";
+
+/// The values of a statement.
+pub(crate) type Values<'a> = &'a [&'a (dyn ToSql + Sync)];
+
+/// How to reach a node's database, and what is demanded of it. It holds the password.
+pub struct Database {
+    config: Config,
+    tls: Option<MakeRustlsConnect>,
+    pub(crate) durability: Durability,
+}
+
+impl Database {
+    /// Reads a URL or a connection string, as libpq has them. `tls` says whom to trust.
+    ///
+    /// # Errors
+    /// [`ReplicaError::Url`]; [`ReplicaError::NeedsTls`] without `tls` for a server on another machine.
+    pub fn new(url: &str, tls: Option<rustls::ClientConfig>, durability: Durability) -> Result<Self, ReplicaError> {
+        let mut config: Config = url.parse().map_err(|_| ReplicaError::Url)?;
+        if config.get_hosts().is_empty() {
+            return Err(ReplicaError::Url);
+        }
+        let is_local =
+            config.get_hosts().iter().all(is_local) && config.get_hostaddrs().iter().all(IpAddr::is_loopback);
+        if tls.is_none() && (!is_local || config.get_ssl_mode() == SslMode::Require) {
+            return Err(ReplicaError::NeedsTls);
+        }
+        config
+            .ssl_mode(if tls.is_some() { SslMode::Require } else { SslMode::Disable })
+            .application_name("tallyd")
+            .target_session_attrs(TargetSessionAttrs::ReadWrite)
+            // In their order, a first host that accepts and then hangs would take the time of every try.
+            .load_balance_hosts(LoadBalanceHosts::Random)
+            .connect_timeout(ACCEPT_MAX);
+        Ok(Self { config, tls: tls.map(MakeRustlsConnect::new), durability })
+    }
+
+    /// Connects once.
+    ///
+    /// # Errors
+    /// When the server does not answer, refuses the login, or is weaker than demanded.
+    pub fn check(&self) -> Result<(), ReplicaError> {
+        self.session().rows("SELECT 1", &[]).map(drop)
+    }
+
+    /// A session, not connected yet.
+    pub(crate) fn session(&self) -> Session {
+        let database = Self { config: self.config.clone(), tls: self.tls.clone(), durability: self.durability };
+        Session { database, pins_commit: true, link: None }
+    }
+}
+
+fn is_local(host: &Host) -> bool {
+    match host {
+        Host::Unix(_) => true,
+        Host::Tcp(name) => name == "localhost" || name.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback()),
+    }
+}
+
+/// One connection at a time. Its thread must not be one of an asynchronous runtime.
+pub(crate) struct Session {
+    database: Database,
+    pins_commit: bool,
+    link: Option<Link>,
+}
+
+struct Link {
+    client: Client,
+    prepared: HashMap<&'static str, Statement>,
+    /// The server has sent a warning since the last statement began.
+    warned: Arc<AtomicBool>,
+    runtime: Driver,
+}
+
+/// Drives a connection while its thread waits for an answer.
+struct Driver(Option<Runtime>);
+
+impl Driver {
+    fn wait<T>(
+        &self,
+        most: Duration,
+        answer: impl Future<Output = Result<T, tokio_postgres::Error>>,
+    ) -> Result<T, Fault> {
+        let runtime = self.0.as_ref().ok_or(Fault::Late)?;
+        runtime
+            .block_on(async { tokio::time::timeout(most, answer).await })
+            .map_err(|_| Fault::Late)?
+            .map_err(Fault::Said)
+    }
+}
+
+impl Drop for Driver {
+    /// Does not wait for a name that is still being resolved, and may happen on any thread.
+    fn drop(&mut self) {
+        self.0.take().into_iter().for_each(Runtime::shutdown_background);
+    }
+}
+
+enum Fault {
+    Late,
+    Said(tokio_postgres::Error),
+}
+
+impl From<Fault> for ReplicaError {
+    fn from(fault: Fault) -> Self {
+        match fault {
+            Fault::Late => Self::Unreachable { cause: "it hangs, or waits for a synchronous standby".into() },
+            Fault::Said(error) => error.into(),
+        }
+    }
+}
+
+impl From<tokio_postgres::Error> for ReplicaError {
+    fn from(error: tokio_postgres::Error) -> Self {
+        let Some(said) = error.as_db_error() else {
+            let causes = std::iter::successors(Some(&error as &dyn std::error::Error), |cause| cause.source());
+            let cause = causes.map(ToString::to_string).collect::<Vec<_>>().join(": ");
+            // The crate tells its kinds of errors by their words only.
+            let lasts = ["error performing TLS handshake", "invalid configuration", "authentication error"];
+            return if lasts.iter().any(|kind| cause.starts_with(kind)) {
+                Self::Refused { cause }
+            } else {
+                Self::Unreachable { cause }
+            };
+        };
+        let cause = said.message().to_owned();
+        // Classes of "PostgreSQL Error Codes": connection, resources, a lock, a shutdown or start.
+        match said.code() {
+            &SqlState::UNDEFINED_TABLE => Self::NoJournal,
+            code if ["08", "53", "55", "57"].iter().any(|class| code.code().starts_with(class)) => {
+                Self::Unreachable { cause }
+            }
+            _ => Self::Refused { cause },
+        }
+    }
+}
+
+impl Session {
+    /// A session that sees the server's `synchronous_commit` change. Others keep the one that they were checked with.
+    pub fn observing(self) -> Self {
+        Self { pins_commit: false, ..self }
+    }
+
+    /// The rows of a statement, when it is committed.
+    pub fn rows(&mut self, sql: &'static str, values: Values<'_>) -> Result<Vec<Row>, ReplicaError> {
+        self.carry(0, sql, values)
+    }
+
+    /// Whether a statement that ends with `RETURNING` has changed a row.
+    pub fn changes(&mut self, sql: &'static str, values: Values<'_>) -> Result<bool, ReplicaError> {
+        self.rows(sql, values).map(|rows| !rows.is_empty())
+    }
+
+    /// As [`Self::rows`], for a statement that sends or fetches about so many bytes.
+    pub fn carry(&mut self, bytes: usize, sql: &'static str, values: Values<'_>) -> Result<Vec<Row>, ReplicaError> {
+        let most = ANSWER_MAX + Duration::from_secs((bytes / SLOWEST_BYTES_A_SECOND) as u64);
+        self.with_link(|Link { client, prepared, runtime, .. }| {
+            runtime.wait(most, async {
+                let statement = match prepared.get(sql) {
+                    Some(statement) => statement.clone(),
+                    None => client.prepare(sql).await?,
+                };
+                prepared.insert(sql, statement.clone());
+                client.query(&statement, values).await
+            })
+        })
+    }
+
+    /// Runs statements without values, as one transaction.
+    pub fn script(&mut self, sql: &str) -> Result<(), ReplicaError> {
+        self.with_link(|link| link.runtime.wait(ANSWER_MAX, link.client.batch_execute(sql)))
+    }
+
+    /// The server's settings.
+    pub fn server(&mut self) -> Result<Server, ReplicaError> {
+        self.with_link(|link| link.server())
+    }
+
+    fn with_link<T>(&mut self, work: impl FnOnce(&mut Link) -> Result<T, Fault>) -> Result<T, ReplicaError> {
+        let mut link = match self.link.take() {
+            Some(link) => link,
+            None => self.connect()?,
+        };
+        let outcome = work(&mut link);
+        // When a wait for the standby is cancelled, the statement succeeds with a warning, and its commit may be on the
+        // primary alone (`SyncRepWaitForLSN` in PostgreSQL's syncrep.c).
+        let warned = link.warned.swap(false, Ordering::Relaxed);
+        let waited = |fault: &Fault| matches!(fault, Fault::Said(e) if e.code() == Some(&SqlState::LOCK_NOT_AVAILABLE));
+        if outcome.as_ref().err().is_none_or(waited) {
+            self.link = Some(link);
+        }
+        match outcome? {
+            _ if warned => Err(ReplicaError::Unreachable { cause: "a commit may not have reached the standby".into() }),
+            done => Ok(done),
+        }
+    }
+
+    fn connect(&self) -> Result<Link, ReplicaError> {
+        let Database { config, tls, durability } = &self.database;
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        let runtime = Driver(Some(runtime.map_err(|_| ReplicaError::System { what: "descriptors" })?));
+        let warned = Arc::new(AtomicBool::new(false));
+        let client = match tls {
+            Some(tls) => runtime.wait(ANSWER_MAX, connect(config, tls.clone(), warned.clone()))?,
+            None => runtime.wait(ANSWER_MAX, connect(config, NoTls, warned.clone()))?,
+        };
+        let link = Link { client, prepared: HashMap::new(), warned, runtime };
+        let server = link.server()?;
+        if let Some(weakness) = server.weakness(*durability) {
+            return Err(ReplicaError::Weak(weakness));
+        }
+        let pinned = self.pins_commit.then(|| format!("; SET synchronous_commit = '{}'", server.commit.as_str()));
+        link.runtime
+            .wait(ANSWER_MAX, link.client.batch_execute(&(SESSION.to_owned() + &pinned.unwrap_or_default())))?;
+        // Of the login, such as a collation's version.
+        link.warned.store(false, Ordering::Relaxed);
+        Ok(link)
+    }
+}
+
+impl Link {
+    fn server(&self) -> Result<Server, Fault> {
+        self.runtime.wait(ANSWER_MAX, async { Server::of(&self.client.query_typed_one(durability::ASK, &[]).await?) })
+    }
+}
+
+async fn connect<T>(config: &Config, tls: T, warned: Arc<AtomicBool>) -> Result<Client, tokio_postgres::Error>
+where
+    T: MakeTlsConnect<Socket>,
+    T::Stream: Send + 'static,
+{
+    let (client, mut connection) = config.connect(tls).await?;
+    // On the caller's thread, and in the order of the messages: a warning is noted before its statement ends.
+    tokio::spawn(async move {
+        while let Some(Ok(message)) = poll_fn(|cx| connection.poll_message(cx)).await {
+            if matches!(message, AsyncMessage::Notice(said) if said.parsed_severity() == Some(Severity::Warning)) {
+                warned.store(true, Ordering::Relaxed);
+            }
+        }
+    });
+    Ok(client)
+}

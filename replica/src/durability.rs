@@ -1,0 +1,116 @@
+//! What a server must be set to, so that a commit which it confirms is not lost ("Write Ahead Log" and "Synchronous
+//! Replication" in PostgreSQL's manual).
+
+use std::fmt;
+
+/// The values of `synchronous_commit`, weakest first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum SynchronousCommit {
+    /// Confirmed before it is on any disk.
+    Off,
+    /// On the primary's disk.
+    Local,
+    /// Also in the memory of the synchronous standbys.
+    RemoteWrite,
+    /// Also on their disks.
+    On,
+    /// Also visible there.
+    RemoteApply,
+}
+
+impl SynchronousCommit {
+    const ALL: [Self; 5] = [Self::Off, Self::Local, Self::RemoteWrite, Self::On, Self::RemoteApply];
+
+    /// As PostgreSQL writes it.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Off => "off",
+            Self::Local => "local",
+            Self::RemoteWrite => "remote_write",
+            Self::On => "on",
+            Self::RemoteApply => "remote_apply",
+        }
+    }
+
+    /// Reads PostgreSQL's word.
+    pub fn parse(word: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|value| value.as_str() == word)
+    }
+}
+
+/// What the configuration demands of the server, beyond `fsync` and `full_page_writes`.
+#[derive(Debug, Clone, Copy)]
+pub struct Durability {
+    /// The weakest `synchronous_commit`.
+    pub commit: SynchronousCommit,
+    /// Whether `synchronous_standby_names` must name any.
+    pub standby: bool,
+}
+
+/// A setting by which the server may lose a commit.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Weakness {
+    /// `fsync` or `full_page_writes` is off.
+    Off(&'static str),
+    /// `synchronous_commit` is weaker than configured.
+    Commit {
+        /// The server's.
+        is: SynchronousCommit,
+        /// The configuration's.
+        wanted: SynchronousCommit,
+    },
+    /// No standby is synchronous.
+    NoStandby,
+}
+
+impl fmt::Display for Weakness {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Off(setting) => write!(f, "`{setting}` is off; set it to on"),
+            Self::Commit { is, wanted } => {
+                write!(f, "`synchronous_commit` is {}; set it to {}, as [store] asks", is.as_str(), wanted.as_str())
+            }
+            Self::NoStandby => f.write_str(
+                "`synchronous_standby_names` is empty; name a standby there. If the database has none that could take over, \
+                 or mirrors its disk by other means, set `synchronous_standby = false` under [store]",
+            ),
+        }
+    }
+}
+
+/// Asks for what [`Server`] has.
+pub(crate) const ASK: &str = "SELECT current_setting('fsync') = 'on', current_setting('full_page_writes') = 'on',
+    current_setting('synchronous_commit'), current_setting('synchronous_standby_names'), current_setting('server_version')";
+
+/// A server's settings.
+pub(crate) struct Server {
+    pub fsync: bool,
+    pub full_page_writes: bool,
+    pub commit: SynchronousCommit,
+    pub standbys: String,
+    pub version: String,
+}
+
+impl Server {
+    pub fn of(row: &tokio_postgres::Row) -> Result<Self, tokio_postgres::Error> {
+        Ok(Self {
+            fsync: row.try_get(0)?,
+            full_page_writes: row.try_get(1)?,
+            commit: SynchronousCommit::parse(row.try_get(2)?).unwrap_or(SynchronousCommit::Off),
+            standbys: row.try_get(3)?,
+            version: row.try_get(4)?,
+        })
+    }
+
+    pub fn weakness(&self, wanted: Durability) -> Option<Weakness> {
+        if !self.fsync {
+            Some(Weakness::Off("fsync"))
+        } else if !self.full_page_writes {
+            Some(Weakness::Off("full_page_writes"))
+        } else if self.commit < wanted.commit.max(SynchronousCommit::Local) {
+            Some(Weakness::Commit { is: self.commit, wanted: wanted.commit })
+        } else {
+            (wanted.standby && self.standbys.trim().is_empty()).then_some(Weakness::NoStandby)
+        }
+    }
+}

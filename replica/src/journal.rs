@@ -1,0 +1,69 @@
+//! The table `tally_journal`: sealed entries by number.
+
+use crate::database::Session;
+use crate::lease::{self, lease_end};
+use crate::{JournalKey, ReplicaError};
+use tally_store::replica::{Entry, Position, Term};
+
+/// Most entries, and about the most bytes, that a follower applies in one transaction.
+const READ_ENTRIES_MAX: u64 = 1_000;
+const READ_BYTES_MAX: usize = 4 << 20;
+
+/// Entries that one statement deletes: few enough for its time limit.
+const DELETE_ENTRIES_MAX: i64 = 500;
+
+fn context(Position { seq, term }: Position) -> Vec<u8> {
+    [b"tally/v1/entry", &seq.to_be_bytes()[..], &term.0].concat()
+}
+
+/// An entry as the database holds it. The term before it is inside, so that a follower can tell another history from damage.
+pub fn seal(key: &JournalKey, entry: &Entry) -> Result<Vec<u8>, ReplicaError> {
+    key.seal(&context(entry.position()), [&entry.changes[..], &entry.after.term.0].concat())
+}
+
+/// One statement is fence, order, durability and renewal. It adds nothing if the term is over or the journal ends
+/// elsewhere, so sending it twice does no harm. Writers wait for each other at the one row, and READ COMMITTED then looks
+/// at its new version ("Transaction Isolation" in PostgreSQL's manual).
+pub fn append(session: &mut Session, at: Position, sealed: &[u8]) -> Result<bool, ReplicaError> {
+    let sql = concat!(
+        "WITH owner AS (UPDATE tally_owner SET head = $2, head_term = $1, written = written + octet_length($3::bytea), until = ",
+        lease_end!(),
+        " WHERE term = $1 AND head = $2::bigint - 1 RETURNING head)
+         INSERT INTO tally_journal (seq, term, sealed) SELECT head, $1, $3 FROM owner RETURNING seq"
+    );
+    let added = session.carry(sealed.len(), sql, &[&&at.term.0[..], &at.seq.cast_signed(), &sealed])?;
+    Ok(!added.is_empty())
+}
+
+/// The next entries after `after`, up to `head` at most, and up to a gap.
+pub fn read(session: &mut Session, key: &JournalKey, after: u64, head: u64) -> Result<Vec<Entry>, ReplicaError> {
+    let sql = "SELECT seq, term, sealed FROM (
+                   SELECT *, sum(octet_length(sealed)) OVER (ORDER BY seq) - octet_length(sealed) AS before
+                   FROM tally_journal WHERE seq > $1 AND seq <= $2
+               ) AS entries WHERE before < $3 ORDER BY seq";
+    let last = head.min(after + READ_ENTRIES_MAX).cast_signed();
+    let rows = session.carry(2 * READ_BYTES_MAX, sql, &[&after.cast_signed(), &last, &(READ_BYTES_MAX as i64)])?;
+    let mut entries = Vec::with_capacity(rows.len());
+    for (before, row) in (after..).zip(rows) {
+        let at = Position { seq: lease::number(&row, 0)?, term: lease::term(row.try_get(1)?)? };
+        if at.seq != before + 1 {
+            break;
+        }
+        let damaged = || ReplicaError::Damaged { what: format!("entry {}", at.seq) };
+        let plain = key.open(&context(at), row.try_get(2)?).ok_or_else(damaged)?;
+        let (changes, term) = plain.split_last_chunk().ok_or_else(damaged)?;
+        entries.push(Entry {
+            after: Position { seq: before, term: Term(*term) },
+            term: at.term,
+            changes: changes.to_vec(),
+        });
+    }
+    Ok(entries)
+}
+
+/// Deletes some of the entries up to `last`, unless the term is over; whether there were any.
+pub fn delete(session: &mut Session, term: Term, last: u64) -> Result<bool, ReplicaError> {
+    let sql = "DELETE FROM tally_journal WHERE seq <= least($2, (SELECT min(seq) FROM tally_journal) + $3)
+               AND EXISTS (SELECT FROM tally_owner WHERE term = $1) RETURNING seq";
+    session.changes(sql, &[&&term.0[..], &last.cast_signed(), &DELETE_ENTRIES_MAX])
+}

@@ -1,0 +1,173 @@
+//! The row `tally_owner`: who may write, until when, and where the journal ends.
+
+use crate::database::Session;
+use crate::{Replica, ReplicaError};
+use std::time::Duration;
+use tally_store::replica::{Position, Standing, Term};
+use tokio_postgres::Row;
+
+/// How long an owner stays one after its last write. With a node's start, a takeover fits into 15 s.
+pub const LEASE: Duration = Duration::from_secs(10);
+
+/// The version of `tables.sql`.
+pub const LAYOUT: i32 = 1;
+
+/// The end of a lease that begins now, by the database's clock: no other clock is compared with it.
+macro_rules! lease_end {
+    () => {
+        "clock_timestamp() + interval '10 s'"
+    };
+}
+pub(crate) use lease_end;
+
+/// Differs after a restart, a failover or a restore. The first eight digits of a log file's name are the timeline.
+macro_rules! server {
+    () => {
+        "(extract(epoch FROM pg_postmaster_start_time()) || ' ' || left(pg_walfile_name(pg_current_wal_lsn()), 8))"
+    };
+}
+pub(crate) use server;
+
+/// Whether the store is in this database.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum State {
+    /// It is on its way in.
+    Moving,
+    Ready,
+    /// It has left.
+    Moved,
+}
+
+/// The row.
+pub struct Lease {
+    pub node: String,
+    pub sealed_key: Vec<u8>,
+    pub state: State,
+    pub term: Option<Term>,
+    pub holder: String,
+    pub listeners: Vec<u8>,
+    pub is_over: bool,
+    /// The server is another, or has started again, since [`note_server`].
+    pub is_new_server: bool,
+    pub head: Position,
+}
+
+impl Lease {
+    pub fn check_node(&self, node: &str) -> Result<(), ReplicaError> {
+        if self.node == node { Ok(()) } else { Err(ReplicaError::OtherNode { node: self.node.clone() }) }
+    }
+
+    /// Checks that this is the journal of `replica`, and in use.
+    pub fn check(&self, replica: &Replica) -> Result<(), ReplicaError> {
+        self.check_node(&replica.settings.node)?;
+        match self.state {
+            State::Moving => Err(ReplicaError::Moving { by: self.holder.clone() }),
+            State::Moved if self.holder == replica.settings.address || replica.store.standing()? == Standing::Alone => {
+                Err(ReplicaError::MovedHere)
+            }
+            State::Moved => Err(ReplicaError::MovedOut { to: self.holder.clone() }),
+            State::Ready if self.sealed_key != replica.key.sealed => Err(ReplicaError::OtherKey),
+            State::Ready => Ok(()),
+        }
+    }
+}
+
+pub fn read(session: &mut Session) -> Result<Lease, ReplicaError> {
+    let sql = concat!(
+        "SELECT layout, node, sealed_key, state, term, holder, listeners, until <= clock_timestamp(), server <> ",
+        server!(),
+        ", head, head_term FROM tally_owner"
+    );
+    let row = session.rows(sql, &[])?.pop().ok_or(ReplicaError::NoJournal)?;
+    let layout = row.try_get(0)?;
+    if layout != LAYOUT {
+        return Err(ReplicaError::Layout { layout });
+    }
+    Ok(Lease {
+        node: row.try_get(1)?,
+        sealed_key: row.try_get(2)?,
+        state: match row.try_get(3)? {
+            "ready" => State::Ready,
+            "moved" => State::Moved,
+            _ => State::Moving,
+        },
+        term: row.try_get::<_, Option<&[u8]>>(4)?.map(term).transpose()?,
+        holder: row.try_get(5)?,
+        listeners: row.try_get(6)?,
+        is_over: row.try_get(7)?,
+        is_new_server: row.try_get(8)?,
+        head: Position { seq: number(&row, 9)?, term: term(row.try_get(10)?)? },
+    })
+}
+
+pub fn term(bytes: &[u8]) -> Result<Term, ReplicaError> {
+    bytes.try_into().map(Term).map_err(|_| ReplicaError::Damaged { what: "a term".into() })
+}
+
+/// A column that counts.
+pub fn number(row: &Row, at: usize) -> Result<u64, ReplicaError> {
+    u64::try_from(row.try_get::<_, i64>(at)?).map_err(|_| ReplicaError::Damaged { what: "a number".into() })
+}
+
+/// A server that has started may have lost commits. Nobody takes the lease for as long as one lasts, so that every replica
+/// that lives can say how far its copy is.
+pub fn note_server(session: &mut Session) -> Result<(), ReplicaError> {
+    let sql = concat!(
+        "UPDATE tally_owner SET server = ",
+        server!(),
+        ", until = greatest(until, ",
+        lease_end!(),
+        ") WHERE server <> ",
+        server!()
+    );
+    session.rows(sql, &[]).map(drop)
+}
+
+/// Takes a lease that is over, if the journal still ends at `head`, and no replica has more than `own`.
+pub fn take(
+    session: &mut Session,
+    (term, holder, listeners): (Term, &str, &[u8]),
+    head: Position,
+    own: Position,
+) -> Result<bool, ReplicaError> {
+    let sql = concat!(
+        "UPDATE tally_owner SET term = $1, holder = $2, listeners = $3, until = ",
+        lease_end!(),
+        " WHERE state = 'ready' AND until <= clock_timestamp() AND server = ",
+        server!(),
+        " AND head = $4 AND head_term = $5 AND NOT EXISTS (SELECT FROM tally_replica WHERE seq > $6) RETURNING one"
+    );
+    let (head_seq, own) = (head.seq.cast_signed(), own.seq.cast_signed());
+    session.changes(sql, &[&&term.0[..], &holder, &listeners, &head_seq, &&head.term.0[..], &own])
+}
+
+/// Renews the lease, if the journal ends at `head`, or wherever it does. A commit is confirmed only when all before it
+/// are, so this also proves that the standby has `head`.
+pub fn renew(session: &mut Session, term: Term, head: Option<u64>) -> Result<bool, ReplicaError> {
+    let sql = concat!(
+        "UPDATE tally_owner SET until = ",
+        lease_end!(),
+        " WHERE term = $1 AND head = coalesce($2, head) RETURNING one"
+    );
+    session.changes(sql, &[&&term.0[..], &head.map(u64::cast_signed)])
+}
+
+/// Lets another replica take over at once.
+pub fn release(session: &mut Session, term: Term) -> Result<(), ReplicaError> {
+    session
+        .rows("UPDATE tally_owner SET term = NULL, until = clock_timestamp() WHERE term = $1", &[&&term.0[..]])
+        .map(drop)
+}
+
+/// What the sealed listeners of a term are bound to.
+pub fn listeners_context(term: Term) -> Vec<u8> {
+    [b"tally/v1/listeners", &term.0[..]].concat()
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_statements_and_the_owner_count_the_same_lease() {
+        assert!(lease_end!().ends_with(&format!("'{} s'", super::LEASE.as_secs())));
+    }
+}

@@ -1,0 +1,161 @@
+//! Moves a stopped node's store into the database, and out of it. Either way the store is built a second time from what
+//! the database holds, and the move is made only if both have the same rows. Either can be run again after a crash.
+
+use crate::cipher::fresh_id;
+use crate::database::Session;
+use crate::follower::catch_up;
+use crate::lease::{self, LAYOUT, State, server};
+use crate::snapshot::{self, Scratch};
+use crate::{Follower, Replica, ReplicaError, Settings};
+use std::sync::Arc;
+use tally_store::SqliteStore;
+use tally_store::replica::{Position, Standing, TableDigest, Term};
+
+/// What is the same in the replica's file and in the database.
+pub struct Proof<T> {
+    /// Rows and digest of each table.
+    pub tables: Vec<TableDigest>,
+    /// What the caller's check has found in the copy that came from the database.
+    pub checked: T,
+}
+
+/// Checks that the database can take a store: it has none, or one that has left it or never arrived.
+///
+/// # Errors
+/// [`ReplicaError::MovedIn`], `OtherNode`, and what keeps the database from being used.
+pub fn check_move_in(settings: &Settings) -> Result<(), ReplicaError> {
+    match lease::read(&mut settings.database.session()) {
+        Err(ReplicaError::NoJournal) => Ok(()),
+        Err(error) => Err(error),
+        Ok(lease) => {
+            lease.check_node(&settings.node)?;
+            if lease.state == State::Ready { Err(ReplicaError::MovedIn) } else { Ok(()) }
+        }
+    }
+}
+
+/// Makes the replica's file the beginning of a journal. The file may be a store of its own, or a copy whose database is
+/// lost. `check` sees the store as the database gives it back.
+///
+/// # Errors
+/// As [`check_move_in`]; [`ReplicaError::Differs`]; those of `check`.
+pub fn move_in<T, E: From<ReplicaError>>(
+    replica: &Replica,
+    check: impl FnOnce(&SqliteStore) -> Result<T, E>,
+) -> Result<Proof<T>, E> {
+    let Replica { settings, store, .. } = replica;
+    check_move_in(settings)?;
+    check_not_outdated(replica)?;
+    let (mut session, term) = (settings.database.session(), Term(fresh_id()?));
+    session.script(include_str!("tables.sql"))?;
+    let was_alone = !matches!(store.standing().map_err(ReplicaError::from)?, Standing::Replica(_));
+    // First, so that the file never starts by itself while a replica may start from the database.
+    let head = store.join(term).map_err(ReplicaError::from)?;
+    let proof =
+        upload(&mut session, replica, head).map_err(E::from).and_then(|()| prove(&mut session, replica, head, check));
+    if proof.is_err() && was_alone {
+        store.leave().map_err(ReplicaError::from)?;
+    }
+    let proof = proof?;
+    let sql = "UPDATE tally_owner SET state = 'ready', term = NULL WHERE term = $1 RETURNING one";
+    match session.changes(sql, &[&&term.0[..]])? {
+        true => Ok(proof),
+        false => Err(ReplicaError::MovedIn.into()),
+    }
+}
+
+/// After a move out, the store has gone on in one file. The copies that followers were left with must not come back.
+fn check_not_outdated(replica: &Replica) -> Result<(), ReplicaError> {
+    let lease = match lease::read(&mut replica.settings.database.session()) {
+        Err(ReplicaError::NoJournal) => return Ok(()),
+        lease => lease?,
+    };
+    match replica.store.standing()? {
+        Standing::Alone => Ok(()),
+        // A move in that was cut off.
+        Standing::Replica(own) if own.seq > lease.head.seq => Ok(()),
+        _ if lease.state == State::Moved && lease.holder != replica.settings.address => {
+            Err(ReplicaError::MovedOut { to: lease.holder })
+        }
+        _ => Ok(()),
+    }
+}
+
+fn upload(session: &mut Session, replica: &Replica, head: Position) -> Result<(), ReplicaError> {
+    let sql = concat!(
+        "WITH owner AS (
+             INSERT INTO tally_owner VALUES (1, $1, $2, $3, 'moving', $4, $5, '', clock_timestamp(), ",
+        server!(),
+        ", $6, $4, 0)
+             ON CONFLICT (one) DO UPDATE SET (sealed_key, state, term, holder, until, server, head, head_term)
+                 = ($3, 'moving', $4, $5, excluded.until, excluded.server, $6, $4)
+             WHERE tally_owner.state <> 'ready' AND tally_owner.node = $2 RETURNING one
+         ), replicas AS (DELETE FROM tally_replica WHERE EXISTS (SELECT FROM owner)) SELECT one FROM owner"
+    );
+    let (Settings { node, address, .. }, term) = (&replica.settings, &head.term.0[..]);
+    if !session.changes(sql, &[&LAYOUT, node, &replica.key.sealed, &term, address, &head.seq.cast_signed()])? {
+        return Err(ReplicaError::MovedIn);
+    }
+    session.script(EMPTY)?;
+    snapshot::make(session, replica, head.term, &|| Ok(()))
+}
+
+const EMPTY: &str = "TRUNCATE tally_journal, tally_snapshot, tally_piece";
+
+/// Makes the replica's file, brought up to date, a store of its own, and empties the database. No other replica starts
+/// from it afterwards. `check` sees the store as the database gives it. Gives no proof if it only ends a move that was
+/// cut off; with `dry_run` it gives the proof and moves nothing.
+///
+/// # Errors
+/// As [`Follower::take_over`]; [`ReplicaError::Differs`]; those of `check`.
+pub fn move_out<T, E: From<ReplicaError>>(
+    replica: &Arc<Replica>,
+    dry_run: bool,
+    check: impl FnOnce(&SqliteStore) -> Result<T, E>,
+) -> Result<Option<Proof<T>>, E> {
+    let mut session = replica.settings.database.session();
+    let (lease, standing) = (lease::read(&mut session)?, replica.store.standing().map_err(ReplicaError::from)?);
+    if standing == Standing::Alone {
+        return Err(ReplicaError::NotMoved.into());
+    }
+    let is_cut_off = lease.state != State::Ready
+        && lease.holder == replica.settings.address
+        && standing == Standing::Replica(lease.head);
+    let mut proof = None;
+    if !is_cut_off {
+        let ownership = Follower::new(replica.clone(), Vec::new()).take_over()?;
+        proof = Some(prove(&mut session, replica, snapshot::position(&replica.store)?, check)?);
+        let sql = "UPDATE tally_owner SET state = 'moved' WHERE term = $1 RETURNING one";
+        if !dry_run && !session.changes(sql, &[&&ownership.term().0[..]])? {
+            return Err(ReplicaError::Lost(crate::Loss::Replaced).into());
+        }
+    }
+    if !dry_run {
+        replica.store.leave().map_err(ReplicaError::from)?;
+        // Only now: until the file is a store of its own, on its disk, the database is what is durable.
+        session.script(EMPTY)?;
+    }
+    Ok(proof)
+}
+
+/// Builds the store anew from the database, as a replica with an empty disk would, and compares.
+fn prove<T, E: From<ReplicaError>>(
+    session: &mut Session,
+    replica: &Replica,
+    head: Position,
+    check: impl FnOnce(&SqliteStore) -> Result<T, E>,
+) -> Result<Proof<T>, E> {
+    let scratch = Scratch::new(replica, "proof")?;
+    let rebuilt = scratch.open()?;
+    while !catch_up(session, replica, &rebuilt, head)? {}
+    let tables = same_tables(&replica.store, &rebuilt)?;
+    Ok(Proof { tables, checked: check(&rebuilt)? })
+}
+
+fn same_tables(one: &SqliteStore, other: &SqliteStore) -> Result<Vec<TableDigest>, ReplicaError> {
+    let (one, other) = (one.table_digests()?, other.table_digests()?);
+    match one.iter().chain(&other).find(|table| !one.contains(table) || !other.contains(table)) {
+        Some(differs) => Err(ReplicaError::Differs { table: differs.table.clone() }),
+        None => Ok(one),
+    }
+}

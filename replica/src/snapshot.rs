@@ -1,0 +1,165 @@
+//! Whole copies of the store in the database: what a replica with an empty disk begins with, what lets old entries go,
+//! and how a database gets back what it has lost.
+
+use crate::cipher::fresh_id;
+use crate::database::Session;
+use crate::{Replica, ReplicaError, journal, lease};
+use std::fs::{DirBuilder, File};
+use std::io::{Read as _, Write as _};
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+use tally_store::replica::{Position, Standing, Term};
+use tally_store::{Options, SqliteStore};
+
+/// Fewest bytes of journal between two snapshots. A larger store waits for as many bytes as it has itself, so that
+/// snapshots cost the same for each call, however large it is.
+pub const SNAPSHOT_AFTER_BYTES: u64 = 256 << 20;
+
+/// Bytes in one row: a statement that carries them delays no append for long.
+const PIECE_BYTES: u64 = 1 << 20;
+
+/// Says whether long work may go on.
+pub type GoOn<'a> = &'a dyn Fn() -> Result<(), ReplicaError>;
+
+/// A row of `tally_snapshot`.
+pub struct Snapshot {
+    id: Vec<u8>,
+    pub seq: u64,
+    bytes: u64,
+}
+
+impl Snapshot {
+    fn pieces(&self) -> u64 {
+        self.bytes.div_ceil(PIECE_BYTES)
+    }
+
+    fn context(&self, piece: u64) -> Vec<u8> {
+        [b"tally/v1/snapshot", &self.id[..], &self.seq.to_be_bytes(), &self.bytes.to_be_bytes(), &piece.to_be_bytes()]
+            .concat()
+    }
+}
+
+/// A private folder for one copy of the store. It is deleted when it is dropped, and what a crash has left, before.
+pub struct Scratch(PathBuf);
+
+impl Scratch {
+    pub fn new(replica: &Replica, name: &str) -> Result<Self, ReplicaError> {
+        let dir = replica.settings.dir.join(name);
+        let _nothing_there = std::fs::remove_dir_all(&dir);
+        DirBuilder::new().mode(0o700).create(&dir).map_err(at(&dir))?;
+        Ok(Self(dir))
+    }
+
+    pub fn file(&self) -> PathBuf {
+        self.0.join("copy.db")
+    }
+
+    pub fn open(&self) -> Result<SqliteStore, ReplicaError> {
+        Ok(SqliteStore::open_with(&self.file(), &Options { replica: true, ..Options::default() })?)
+    }
+}
+
+impl Drop for Scratch {
+    fn drop(&mut self) {
+        if let Err(error) = std::fs::remove_dir_all(&self.0) {
+            tracing::warn!(%error, dir = %self.0.display(), "a copy of the store is left; delete it");
+        }
+    }
+}
+
+fn at(path: &Path) -> impl Fn(std::io::Error) -> ReplicaError {
+    |source| ReplicaError::File { path: path.to_owned(), source }
+}
+
+/// Where a replica's copy is.
+pub fn position(store: &SqliteStore) -> Result<Position, ReplicaError> {
+    match store.standing()? {
+        Standing::Replica(position) => Ok(position),
+        Standing::Empty | Standing::Alone => Err(ReplicaError::OwnStore),
+    }
+}
+
+pub fn newest(session: &mut Session) -> Result<Option<Snapshot>, ReplicaError> {
+    let row =
+        session.rows("SELECT id, seq, bytes FROM tally_snapshot ORDER BY seq DESC, made DESC LIMIT 1", &[])?.pop();
+    row.map(|row| Ok(Snapshot { id: row.try_get(0)?, seq: lease::number(&row, 1)?, bytes: lease::number(&row, 2)? }))
+        .transpose()
+}
+
+/// Whether the journal has grown enough, or a day has passed: what was shredded leaves the database with the second
+/// snapshot after that.
+pub fn is_due(session: &mut Session, replica: &Replica) -> Result<bool, ReplicaError> {
+    let sql = "SELECT FROM tally_snapshot s, tally_owner o
+               WHERE o.written - s.written < greatest(s.bytes, $1) AND s.made > clock_timestamp() - interval '1 day'";
+    Ok(session.rows(sql, &[&replica.settings.snapshot_after.cast_signed()])?.is_empty())
+}
+
+/// Stores the replica's copy as the newest snapshot, and deletes what that makes needless. If the copy is beyond the
+/// journal's end, the journal ends there from now on.
+pub fn make(session: &mut Session, replica: &Replica, term: Term, go_on: GoOn<'_>) -> Result<(), ReplicaError> {
+    let scratch = Scratch::new(replica, "snapshot-out")?;
+    let path = scratch.file();
+    replica.store.save_copy(&path)?;
+    let position = position(&scratch.open()?)?;
+    let mut file = File::open(&path).map_err(at(&path))?;
+    let bytes = file.metadata().map_err(at(&path))?.len();
+    let (new, before) = (Snapshot { id: fresh_id()?.to_vec(), seq: position.seq, bytes }, newest(session)?);
+    delete_unlisted(session, term)?;
+    for number in 0..new.pieces() {
+        go_on()?;
+        let mut piece = Vec::new();
+        (&mut file).take(PIECE_BYTES).read_to_end(&mut piece).map_err(at(&path))?;
+        let sealed = replica.key.seal(&new.context(number), piece)?;
+        let sql = "INSERT INTO tally_piece (snapshot, number, sealed) VALUES ($1, $2, $3)";
+        session.carry(sealed.len(), sql, &[&new.id, &number.cast_signed(), &sealed])?;
+    }
+    // Nothing is deleted for a snapshot that has not been read back.
+    (0..new.pieces()).try_for_each(|number| go_on().and_then(|()| piece(session, replica, &new, number).map(drop)))?;
+    publish(session, &new, position, term)?;
+    tracing::info!(entry = new.seq, bytes, "a snapshot of the store is in the database");
+    // Entries since the snapshot before stay, for followers that are a little behind.
+    while journal::delete(session, term, before.as_ref().map_or(0, |before| before.seq))? {
+        go_on()?;
+    }
+    delete_unlisted(session, term)
+}
+
+fn publish(session: &mut Session, new: &Snapshot, at: Position, term: Term) -> Result<(), ReplicaError> {
+    let sql = "WITH owner AS (
+                   UPDATE tally_owner SET head = greatest(head, $3), head_term = CASE WHEN head < $3 THEN $4 ELSE head_term END
+                   WHERE term = $1 AND (SELECT count(*) FROM tally_piece WHERE snapshot = $2) = $6 RETURNING written
+               ), older AS (DELETE FROM tally_snapshot WHERE EXISTS (SELECT FROM owner))
+               INSERT INTO tally_snapshot SELECT $2, $3, $5, written, clock_timestamp() FROM owner RETURNING seq";
+    let (seq, bytes, pieces) = (new.seq.cast_signed(), new.bytes.cast_signed(), new.pieces().cast_signed());
+    match session.changes(sql, &[&&term.0[..], &new.id, &seq, &&at.term.0[..], &bytes, &pieces])? {
+        true => Ok(()),
+        false => {
+            Err(ReplicaError::Unreachable { cause: "the lease or a part of the snapshot was lost meanwhile".into() })
+        }
+    }
+}
+
+/// Deletes the pieces of snapshots that were replaced or never finished, some at a time, unless the term is over.
+fn delete_unlisted(session: &mut Session, term: Term) -> Result<(), ReplicaError> {
+    let sql = "DELETE FROM tally_piece WHERE (snapshot, number) IN (
+                   SELECT snapshot, number FROM tally_piece WHERE snapshot NOT IN (SELECT id FROM tally_snapshot) LIMIT 16
+               ) AND EXISTS (SELECT FROM tally_owner WHERE term = $1) RETURNING number";
+    while session.changes(sql, &[&&term.0[..]])? {}
+    Ok(())
+}
+
+/// Writes a snapshot to the scratch folder's file.
+pub fn fetch(session: &mut Session, replica: &Replica, snapshot: &Snapshot, to: &Scratch) -> Result<(), ReplicaError> {
+    let path = to.file();
+    let mut file = File::create(&path).map_err(at(&path))?;
+    (0..snapshot.pieces()).try_for_each(|n| file.write_all(&piece(session, replica, snapshot, n)?).map_err(at(&path)))
+}
+
+fn piece(session: &mut Session, replica: &Replica, snapshot: &Snapshot, number: u64) -> Result<Vec<u8>, ReplicaError> {
+    let sql = "SELECT sealed FROM tally_piece WHERE snapshot = $1 AND number = $2";
+    let row = session.carry(PIECE_BYTES as usize, sql, &[&snapshot.id, &number.cast_signed()])?.pop();
+    let row =
+        row.ok_or_else(|| ReplicaError::Unreachable { cause: "a snapshot was replaced while it was read".into() })?;
+    let plain = replica.key.open(&snapshot.context(number), row.try_get(0)?);
+    plain.ok_or_else(|| ReplicaError::Damaged { what: format!("piece {number} of the snapshot") })
+}

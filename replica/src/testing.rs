@@ -1,0 +1,202 @@
+//! Real PostgreSQL servers for tests, each on a private port and in a private folder, and a relay that breaks connections.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::missing_panics_doc, reason = "tests fail loudly")]
+
+mod relay;
+
+pub use relay::Relay;
+
+use rustix::process::{Pid, Signal, geteuid, kill_process};
+use std::io::Write as _;
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Output};
+use std::time::{Duration, Instant};
+use tempfile::TempDir;
+
+/// PostgreSQL refuses to run as root.
+const NOBODY: u32 = 65_534;
+
+/// Longest wait for a server on a busy machine.
+const WAIT_MAX: Duration = Duration::from_secs(90);
+
+/// A server, killed when it is dropped. `fsync` and `synchronous_commit` are on.
+pub struct Postgres {
+    dir: TempDir,
+    /// Its port on 127.0.0.1.
+    pub port: u16,
+    process: Option<Child>,
+}
+
+fn program(name: &str) -> Command {
+    let versions = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
+    let newest = versions.map(|version| version.path().join("bin")).filter(|bin| bin.join("initdb").exists()).max();
+    let mut command = Command::new(newest.map_or_else(|| PathBuf::from(name), |bin| bin.join(name)));
+    if geteuid().is_root() {
+        command.uid(NOBODY).gid(NOBODY);
+    }
+    command.current_dir("/").env_clear().env("PATH", std::env::var_os("PATH").unwrap_or_default());
+    command
+}
+
+fn output(command: &mut Command) -> Output {
+    command.output().expect("PostgreSQL is missing: run `make setup`, or `apt-get install postgresql`")
+}
+
+fn run(command: &mut Command) -> String {
+    let done = output(command);
+    assert!(done.status.success(), "{command:?}: {}", String::from_utf8_lossy(&done.stderr));
+    String::from_utf8_lossy(&done.stdout).trim().to_owned()
+}
+
+fn give(path: &Path) {
+    if geteuid().is_root() {
+        std::os::unix::fs::chown(path, Some(NOBODY), Some(NOBODY)).unwrap();
+    }
+}
+
+impl Postgres {
+    /// A new server that runs.
+    pub fn start(port: u16) -> Self {
+        let mut server = Self::folder(port);
+        run(program("initdb").arg(server.data()).args([
+            "-U",
+            "tally",
+            "--auth=trust",
+            "--no-sync",
+            "-E",
+            "UTF8",
+            "--locale=C",
+        ]));
+        // A server that is killed leaves its shared memory behind; this kind goes with the folder.
+        server.configure(
+            "listen_addresses = '127.0.0.1'\nunix_socket_directories = ''\ndynamic_shared_memory_type = mmap",
+        );
+        server.configure("shared_buffers = 32MB\nwal_keep_size = 128MB");
+        server.run();
+        server
+    }
+
+    /// A standby of this server, which runs.
+    pub fn standby(&self, port: u16) -> Self {
+        let mut standby = Self::folder(port);
+        run(self
+            .client("pg_basebackup")
+            .args(["-R", "-X", "stream", "-c", "fast", "--no-sync", "-D"])
+            .arg(standby.data()));
+        standby.run();
+        standby
+    }
+
+    fn folder(port: u16) -> Self {
+        let dir = TempDir::new().unwrap();
+        give(dir.path());
+        Self { dir, port, process: None }
+    }
+
+    fn data(&self) -> PathBuf {
+        self.dir.path().join("data")
+    }
+
+    fn client(&self, name: &str) -> Command {
+        let mut command = program(name);
+        command.args(["-h", "127.0.0.1", "-U", "tally", "-p", &self.port.to_string()]);
+        command
+    }
+
+    /// Adds lines to its configuration, for the next start.
+    pub fn configure(&self, lines: &str) {
+        writeln!(std::fs::File::options().append(true).open(self.data().join("postgresql.conf")).unwrap(), "{lines}")
+            .unwrap();
+    }
+
+    /// Puts a file into its data directory, for the server alone.
+    pub fn put(&self, name: &str, content: &str) {
+        let path = self.data().join(name);
+        std::fs::write(&path, content).unwrap();
+        std::fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(0o600)).unwrap();
+        give(&path);
+    }
+
+    /// Starts it, and waits until it takes connections.
+    pub fn run(&mut self) {
+        let (log, end) = (self.dir.path().join("log"), Instant::now() + WAIT_MAX);
+        while !output(&mut self.client("pg_isready")).status.success() {
+            // It does not start while a process of its last run is still ending.
+            if self.process.as_mut().is_none_or(|process| process.try_wait().unwrap().is_some()) {
+                let log = std::fs::File::options().create(true).append(true).open(&log).unwrap();
+                let mut server = program("postgres");
+                self.process = Some(
+                    server.arg("-D").arg(self.data()).args(["-p", &self.port.to_string()]).stderr(log).spawn().unwrap(),
+                );
+            }
+            assert!(Instant::now() < end, "PostgreSQL does not start: {}", std::fs::read_to_string(&log).unwrap());
+            std::thread::sleep(Duration::from_millis(50));
+        }
+    }
+
+    /// Sends a signal to the server and to each of its processes, which have process groups of their own.
+    pub fn signal(&self, signal: Signal) {
+        let Some(server) = self.process.as_ref().map(Child::id) else { return };
+        let send = |pid: u32, signal| Pid::from_raw(pid.cast_signed()).map(|pid| kill_process(pid, signal));
+        // So that it starts no more of them.
+        send(server, Signal::STOP);
+        let is_child = |pid: &u32| {
+            let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
+            status.contains(&format!("\nPPid:\t{server}\n"))
+        };
+        let all =
+            std::fs::read_dir("/proc").unwrap().flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+        for pid in all.filter(is_child).chain([server]) {
+            send(pid, signal);
+        }
+    }
+
+    /// `kill -9` of all its processes.
+    pub fn kill(&mut self) {
+        self.signal(Signal::KILL);
+        self.process.take().map(|mut process| process.wait());
+    }
+
+    /// Makes a standby the primary.
+    pub fn promote(&self) {
+        assert_eq!(self.sql("postgres", "SELECT pg_promote()"), "t");
+    }
+
+    /// Runs a statement; gives its rows.
+    pub fn sql(&self, database: &str, sql: &str) -> String {
+        run(self.client("psql").args(["-XqAt", "-v", "ON_ERROR_STOP=1", "-d", database, "-c", sql]))
+    }
+
+    /// Waits until a query gives true.
+    pub fn until(&self, database: &str, sql: &str) {
+        let end = Instant::now() + WAIT_MAX;
+        while self.sql(database, sql) != "t" {
+            assert!(Instant::now() < end, "never: {sql}");
+            std::thread::sleep(Duration::from_millis(50));
+        }
+    }
+
+    /// Changes a setting while it runs.
+    pub fn set(&self, setting: &str, value: &str) {
+        self.sql("postgres", &format!("ALTER SYSTEM SET {setting} = '{value}'"));
+        self.sql("postgres", "SELECT pg_reload_conf()");
+        self.until("postgres", &format!("SELECT current_setting('{setting}') = '{value}'"));
+    }
+}
+
+impl Drop for Postgres {
+    /// An immediate shutdown: it gives its shared memory back, which a kill does not.
+    fn drop(&mut self) {
+        self.signal(Signal::CONT);
+        if let Some(mut process) = self.process.take() {
+            let _ended = kill_process(Pid::from_child(&process), Signal::QUIT);
+            let _ended = process.wait();
+        }
+    }
+}
+
+/// The URL of a database on any of these ports.
+pub fn url(ports: &[u16], database: &str) -> String {
+    let hosts: Vec<_> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
+    format!("postgresql://tally@{}/{database}", hosts.join(","))
+}

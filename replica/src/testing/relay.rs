@@ -1,0 +1,83 @@
+//! Stands between a replica and its database, and does what networks do.
+
+use std::io::{Read as _, Write as _};
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
+
+/// A relay on 127.0.0.1. It ends with the test's process.
+pub struct Relay {
+    /// Its port.
+    pub port: u16,
+    state: Arc<State>,
+}
+
+#[derive(Default)]
+struct State {
+    cut_off: AtomicBool,
+    /// Where the next large message breaks its connection, if not 0.
+    armed: AtomicU64,
+    broken: AtomicU64,
+}
+
+impl Relay {
+    /// Smallest message that is taken for an append: no other statement of an owner is as long.
+    pub const APPEND_BYTES: usize = 2_000;
+
+    /// Passes connections on to this port.
+    pub fn to(target: u16) -> Self {
+        let (listener, state) = (TcpListener::bind("127.0.0.1:0").unwrap(), Arc::<State>::default());
+        let (port, shared) = (listener.local_addr().unwrap().port(), state.clone());
+        std::thread::spawn(move || {
+            for client in listener.incoming().flatten() {
+                let Ok(server) = TcpStream::connect(("127.0.0.1", target)) else { continue };
+                let deaf = Arc::new(AtomicBool::new(false));
+                for (from, to, asks) in [(&client, &server, true), (&server, &client, false)] {
+                    let (from, to, state, deaf) =
+                        (from.try_clone().unwrap(), to.try_clone().unwrap(), shared.clone(), deaf.clone());
+                    std::thread::spawn(move || pass(from, to, asks, &state, &deaf));
+                }
+            }
+        });
+        Self { port, state }
+    }
+
+    /// Drops all bytes from now on, or passes them again. Connections stay open.
+    pub fn cut_off(&self, cut_off: bool) {
+        self.state.cut_off.store(cut_off, SeqCst);
+    }
+
+    /// Breaks the connection of the next append. By `dice`: within its bytes, right after them, or when its answer comes.
+    pub fn break_next_append(&self, dice: u32) {
+        self.state.armed.store(u64::from(dice) + 1, SeqCst);
+    }
+
+    /// How many appends it has broken.
+    pub fn broken(&self) -> u64 {
+        self.state.broken.load(SeqCst)
+    }
+}
+
+fn pass(mut from: TcpStream, mut to: TcpStream, asks: bool, state: &State, deaf: &AtomicBool) {
+    let mut buffer = vec![0; 64 * 1024];
+    let _closed = to.set_nodelay(true);
+    while let Ok(read @ 1..) = from.read(&mut buffer) {
+        if state.cut_off.load(SeqCst) {
+            continue;
+        }
+        let dice = if asks && read >= Relay::APPEND_BYTES { state.armed.swap(0, SeqCst) as usize } else { 0 };
+        state.broken.fetch_add((dice != 0).into(), SeqCst);
+        let (sent, ends) = match (dice, dice % 3) {
+            (0, _) if !asks && deaf.load(SeqCst) => (0, true),
+            (0, _) => (read, false),
+            (_, way) => {
+                deaf.store(true, SeqCst);
+                (if way == 0 { dice / 3 % read } else { read }, way != 2)
+            }
+        };
+        if to.write_all(buffer.split_at(sent).0).is_err() || ends {
+            break;
+        }
+    }
+    let _closed = (from.shutdown(Shutdown::Both), to.shutdown(Shutdown::Write));
+}

@@ -1,0 +1,170 @@
+//! One database that keeps its commits.
+
+use crate::*;
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
+use tally_replica::testing::Relay;
+use tally_replica::{Loss, move_out};
+use tally_store::replica::{Entry, Journal, Position, SCHEMA, Standing, Term};
+
+#[test]
+fn a_connection_that_breaks_in_an_append_a_thousand_times_loses_and_repeats_nothing() {
+    let server = Postgres::start(free_port());
+    let relay = Relay::to(server.port);
+    let (a, b) = (Machine::first(&[relay.port]), Machine::new("b", &[server.port]));
+    let (owner, mut dice) = (a.own(), StdRng::seed_from_u64(21));
+    for n in 0..1_000 {
+        relay.break_next_append(dice.random());
+        append(&owner, n..n + 1);
+    }
+    assert_eq!((relay.broken(), owner.appends()), (1_000, 1_000));
+    assert_eq!(server.sql(DB, "SELECT count(*), max(seq) FROM tally_journal"), "1000|1000");
+    let follower = b.open();
+    assert!(matches!(following(&follower), Following::Level(holder) if holder.address == "a"));
+    assert_has(&follower, 1_000);
+}
+
+#[test]
+fn an_owner_that_was_replaced_writes_nothing_and_confirms_nothing() {
+    let server = Postgres::start(free_port());
+    let (a, b) = (Machine::first(&[server.port]), Machine::new("b", &[server.port]));
+    let (old, follower) = (a.own(), b.open());
+    old.serves();
+    append(&old, 0..3);
+    assert!(commit(&follower.store, vec![leaf(3)]).is_err(), "a follower takes no step");
+    let new = take(&server, &follower);
+    new.serves();
+    assert!(commit(&old.replica().store, vec![leaf(99)]).is_err());
+    assert!(matches!(fault(old.check()), ReplicaError::Lost(Loss::Replaced)));
+    assert_has(old.replica(), 3);
+    append(&new, 3..5);
+    drop(old);
+    new.check().unwrap();
+
+    // A step that changes nothing, as the check for a freeze before a secret is shown again.
+    let third = take(&server, &a.open());
+    assert!(commit(&new.replica().store, Vec::new()).is_err());
+    assert_has(third.replica(), 5);
+    drop((third, new, follower));
+    assert!(matches!(follow(&b.open()), Ok(Turn::Owns(_))), "a lease that is given back is free at once");
+}
+
+#[test]
+fn snapshots_let_old_entries_go_and_bring_any_copy_up_to_date() {
+    let server = Postgres::start(free_port());
+    let a = Machine { snapshot_after: 1, ..Machine::first(&[server.port]) };
+    let (owner, late) = (a.own(), Machine::new("b", &[server.port]));
+    owner.serves();
+    append(&owner, 0..2);
+    let behind = late.open();
+    following(&behind);
+    let mut count = 2;
+    eventually("old entries go", || {
+        append(&owner, count..count + 20);
+        count += 20;
+        (server.sql(DB, "SELECT min(seq) > 3 FROM tally_journal") == "t").then_some(())
+    });
+    let empty = Machine::new("c", &[server.port]);
+    for replica in [behind, empty.open()] {
+        // A snapshot may be replaced while it is read.
+        eventually("it follows", || follow(&replica).ok());
+        assert_has(&replica, count);
+    }
+    assert_eq!(server.sql(DB, "SELECT count(*) FROM tally_snapshot"), "1");
+    let plain =
+        "SELECT count(*) FROM (SELECT sealed FROM tally_journal UNION ALL SELECT sealed FROM tally_piece) AS all_rows
+                 WHERE position('plain leaf'::bytea IN sealed) > 0";
+    assert_eq!(server.sql(DB, plain), "0");
+}
+
+#[test]
+fn what_the_databases_administrator_changes_is_not_taken() {
+    let server = Postgres::start(free_port());
+    let a = Machine::first(&[server.port]);
+    let owner = a.own();
+    append(&owner, 0..3);
+    server.sql(DB, "CREATE TABLE journal AS TABLE tally_journal; CREATE TABLE piece AS TABLE tally_piece");
+    for (change, what) in [
+        ("UPDATE tally_journal SET sealed = set_byte(sealed, 9, get_byte(sealed, 9) # 1) WHERE seq = 2", "entry 2"),
+        ("UPDATE tally_journal SET sealed = (SELECT sealed FROM journal WHERE seq = 1) WHERE seq = 2", "entry 2"),
+        ("UPDATE tally_journal SET sealed = '' WHERE seq = 3", "entry 3"),
+        ("DELETE FROM tally_journal WHERE seq = 2", "entry 2"),
+        ("UPDATE tally_piece SET sealed = substr(sealed, 2)", "piece 0 of the snapshot"),
+    ] {
+        server.sql(DB, change);
+        let b = Machine::new("b", &[server.port]);
+        assert!(matches!(fault(follow(&b.open())), ReplicaError::Damaged { what: lacks } if lacks == what), "{change}");
+        let undo = "TRUNCATE tally_journal, tally_piece; INSERT INTO tally_journal TABLE journal; INSERT INTO tally_piece TABLE piece";
+        server.sql(DB, undo);
+    }
+    let b = Machine::new("b", &[server.port]);
+    server.sql(DB, "UPDATE tally_owner SET listeners = 'elsewhere'");
+    assert_eq!(following(&b.open()), Following::Vacant);
+}
+
+/// Takes the entries of a later release's owner, for the test to hand on.
+struct Kept(std::sync::mpsc::SyncSender<Entry>);
+
+impl Journal for Kept {
+    fn append(&mut self, entry: &Entry) -> Result<(), StoreError> {
+        self.0.send(entry.clone()).map_err(|_| StoreError::Unavailable { what: String::new() })
+    }
+
+    fn confirm(&mut self, _: Position) -> Result<(), StoreError> {
+        Ok(())
+    }
+}
+
+#[test]
+fn an_older_program_follows_a_migration_and_does_not_take_over() {
+    let server = Postgres::start(free_port());
+    let (a, b) = (Machine::first(&[server.port]), Machine::new("b", &[server.port]));
+    let (owner, older) = (a.own(), b.open());
+    append(&owner, 0..2);
+    following(&older);
+    drop(owner);
+    let (newer, (kept, entries)) = (a.open(), std::sync::mpsc::sync_channel(9));
+    let script = "ALTER TABLE log ADD COLUMN later INTEGER NOT NULL DEFAULT 7";
+    newer.store.own_as_later_release(Term([9; 16]), Box::new(Kept(kept)), script).unwrap();
+    commit(&newer.store, vec![leaf(2)]).unwrap();
+    let entries: Vec<_> = entries.try_iter().collect();
+    assert!(older.store.follow(&entries[1..]).is_err(), "entries come in order");
+    older.store.follow(&entries).unwrap();
+    assert_eq!((older.store.schema(), older.store.table_digests()), (Ok(SCHEMA + 1), newer.store.table_digests()));
+    drop(older);
+    assert_eq!(following(&b.open()), Following::TooOld);
+}
+
+#[test]
+fn a_store_moves_out_and_in_again_and_never_runs_in_two_places() {
+    let server = Postgres::start(free_port());
+    let (a, b) = (Machine::first(&[server.port]), Machine::new("b", &[server.port]));
+    let size = |copy: &SqliteStore| Ok::<_, ReplicaError>(copy.log_size()?);
+    let alone = |machine: &Machine| SqliteStore::open(&machine.dir.path().join("tally.db"));
+    append(&a.own(), 0..4);
+    assert!(alone(&a).err().unwrap().to_string().contains("--store-to sqlite"));
+    assert!(matches!(fault(move_in(&a.open(), size)), ReplicaError::MovedIn));
+    assert_eq!(move_out(&b.open(), true, size).unwrap().unwrap().checked, 4);
+    assert!(alone(&b).is_err(), "a dry run moves nothing");
+
+    let proof = move_out(&b.open(), false, size).unwrap().unwrap();
+    assert_eq!((proof.checked, proof.tables), (4, alone(&b).unwrap().table_digests().unwrap()));
+    assert!(matches!(fault(follow(&a.open())), ReplicaError::MovedOut { to } if to == "b"));
+    assert!(matches!(fault(follow(&b.open())), ReplicaError::MovedHere));
+    assert!(
+        matches!(fault(move_in(&a.open(), size)), ReplicaError::MovedOut { .. }),
+        "a copy that was left behind stays out"
+    );
+    assert!(matches!(fault(move_out(&a.open(), false, size)), ReplicaError::MovedOut { .. }));
+    assert_eq!(server.sql(DB, "SELECT (SELECT count(*) FROM tally_journal) + (SELECT count(*) FROM tally_piece)"), "0");
+
+    commit(&alone(&b).unwrap(), vec![leaf(4)]).unwrap();
+    assert!(move_in(&b.open(), |_| Err::<(), _>(ReplicaError::OtherKey)).is_err());
+    assert_eq!(alone(&b).unwrap().standing(), Ok(Standing::Alone), "a move whose proof fails is none");
+    assert!(matches!(fault(follow(&a.open())), ReplicaError::Moving { .. }));
+    assert_eq!(move_in(&b.open(), size).unwrap().checked, 5);
+    assert_has(a.own().replica(), 5);
+
+    let c = Machine::new("c", &[server.port]);
+    commit(&alone(&c).unwrap(), vec![leaf(0)]).unwrap();
+    assert!(matches!(fault(follow(&c.open())), ReplicaError::OwnStore), "another store is not overwritten");
+}

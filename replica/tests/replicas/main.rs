@@ -1,0 +1,128 @@
+//! Replicas of a store on real PostgreSQL servers.
+#![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing, missing_docs, reason = "tests fail loudly")]
+
+mod failover;
+mod journal;
+mod server;
+
+use std::net::TcpListener;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tally_domain::SecretBytes;
+use tally_domain::ports::store::{Step, Store as _, StoreError};
+use tally_replica::testing::{Postgres, url};
+use tally_replica::{Database, Durability, Follower, Following, JournalKey, Ownership, Replica, ReplicaError};
+use tally_replica::{SNAPSHOT_AFTER_BYTES, Settings, SynchronousCommit, Turn, move_in};
+use tally_store::{Options, SqliteStore};
+use tempfile::TempDir;
+
+const DB: &str = "postgres";
+const ALONE: Durability = Durability { commit: SynchronousCommit::On, standby: false };
+
+/// Below the ports of outgoing connections, and above those of the end-to-end tests.
+fn free_port() -> u16 {
+    std::iter::repeat_with(|| rand::random_range(30_000..32_000))
+        .find(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok())
+        .unwrap()
+}
+
+/// A replica's machine.
+struct Machine {
+    name: &'static str,
+    dir: TempDir,
+    url: String,
+    snapshot_after: u64,
+}
+
+impl Machine {
+    fn new(name: &'static str, ports: &[u16]) -> Self {
+        Self { name, dir: TempDir::new().unwrap(), url: url(ports, DB), snapshot_after: SNAPSHOT_AFTER_BYTES }
+    }
+
+    /// The machine from which a new store has moved in.
+    fn first(ports: &[u16]) -> Self {
+        let machine = Self::new("a", ports);
+        move_in(&machine.open(), |_| Ok::<_, ReplicaError>(())).unwrap();
+        machine
+    }
+
+    fn open(&self) -> Arc<Replica> {
+        let store =
+            SqliteStore::open_with(&self.dir.path().join("tally.db"), &Options { replica: true, ..Options::default() });
+        let settings = Settings {
+            database: Database::new(&self.url, None, ALONE).unwrap(),
+            node: "test/node-1".into(),
+            address: self.name.into(),
+            dir: self.dir.path().into(),
+            snapshot_after: self.snapshot_after,
+        };
+        let key = JournalKey::new(&SecretBytes::new(vec![7; 32]), b"sealed".to_vec());
+        Arc::new(Replica { settings, store: Arc::new(store.unwrap()), key: Arc::new(key) })
+    }
+
+    fn own(&self) -> Ownership {
+        Follower::new(self.open(), Vec::new()).take_over().unwrap()
+    }
+}
+
+/// Goes on until the replica has nothing more to read.
+fn follow(replica: &Arc<Replica>) -> Result<Turn, ReplicaError> {
+    let mut follower = Follower::new(replica.clone(), Vec::new());
+    loop {
+        match follower.round()? {
+            Turn::Follows(Following::Behind(_)) => {}
+            turn => return Ok(turn),
+        }
+    }
+}
+
+fn following(replica: &Arc<Replica>) -> Following {
+    let Turn::Follows(following) = follow(replica).unwrap() else { panic!("it is the owner") };
+    following
+}
+
+/// Has the lease run out now, instead of waiting for that. The owner renews it by steps only.
+fn expire(server: &Postgres) {
+    server.sql(DB, "UPDATE tally_owner SET until = clock_timestamp()");
+}
+
+fn take(server: &Postgres, replica: &Arc<Replica>) -> Ownership {
+    eventually("a takeover", || {
+        expire(server);
+        if let Turn::Owns(ownership) = follow(replica).unwrap() { Some(ownership) } else { None }
+    })
+}
+
+fn eventually<T>(what: &str, mut found: impl FnMut() -> Option<T>) -> T {
+    let end = Instant::now() + Duration::from_secs(90);
+    loop {
+        if let Some(found) = found() {
+            return found;
+        }
+        assert!(Instant::now() < end, "never: {what}");
+        std::thread::sleep(Duration::from_millis(20));
+    }
+}
+
+/// Large enough for the relay to know its append.
+fn leaf(n: u64) -> Vec<u8> {
+    format!("<plain leaf {n:08}>").repeat(150).into_bytes()
+}
+
+fn commit(store: &SqliteStore, leaves: Vec<Vec<u8>>) -> Result<u64, StoreError> {
+    let waiting = tokio::runtime::Builder::new_current_thread().build().unwrap();
+    waiting.block_on(store.commit(Step { writes: Vec::new(), leaves })).map(|done| done.first_leaf)
+}
+
+fn append(owner: &Ownership, leaves: std::ops::Range<u64>) {
+    leaves.for_each(|n| assert_eq!(commit(&owner.replica().store, vec![leaf(n)]), Ok(n)));
+}
+
+fn assert_has(replica: &Replica, count: u64) {
+    assert_eq!(replica.store.log_size(), Ok(count));
+    assert!(replica.store.leaves(0, u32::MAX).unwrap() == (0..count).map(leaf).collect::<Vec<_>>());
+}
+
+fn fault<T>(outcome: Result<T, ReplicaError>) -> ReplicaError {
+    outcome.err().unwrap_or_else(|| panic!("this must fail"))
+}

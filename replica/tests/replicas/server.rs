@@ -1,0 +1,66 @@
+//! Which servers are used at all.
+
+use crate::*;
+use tally_replica::Weakness;
+
+#[test]
+fn a_server_that_could_lose_commits_is_refused_and_one_that_becomes_so_is_shown() {
+    let server = Postgres::start(free_port());
+    let check = |durability| Database::new(&url(&[server.port], DB), None, durability).unwrap().check();
+    let weakness =
+        |durability| if let ReplicaError::Weak(weakness) = fault(check(durability)) { weakness } else { panic!() };
+    assert_eq!(weakness(Durability { standby: true, ..ALONE }), Weakness::NoStandby);
+    let a = Machine::first(&[server.port]);
+    let owner = a.own();
+    append(&owner, 0..1);
+    eventually("a status", || Some(owner.status()).filter(|status| status.head == 1 && status.weakness.is_none()));
+    let local = Weakness::Commit { is: SynchronousCommit::Local, wanted: SynchronousCommit::On };
+    for (setting, value, expected) in [
+        ("fsync", "off", Weakness::Off("fsync")),
+        ("full_page_writes", "off", Weakness::Off("full_page_writes")),
+        ("synchronous_commit", "local", local),
+    ] {
+        server.set(setting, value);
+        assert_eq!(weakness(ALONE), expected);
+        eventually("it is shown", || (owner.status().weakness == Some(expected.clone())).then_some(()));
+        if setting == "synchronous_commit" {
+            check(Durability { commit: SynchronousCommit::Local, ..ALONE }).unwrap();
+        }
+        server.set(setting, "on");
+    }
+}
+
+#[test]
+fn another_machine_is_reached_by_tls_under_the_named_authority_only() {
+    let mut server = Postgres::start(free_port());
+    let certificate = || rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+    let (own, other) = (certificate(), certificate());
+    let connect = |password: &str, trusted: &rcgen::Certificate, port: u16| {
+        let mut roots = rustls::RootCertStore::empty();
+        roots.add(trusted.der().clone()).unwrap();
+        let tls = rustls::ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+        let url = format!("postgresql://tally:{password}@127.0.0.1:{port}/{DB}?channel_binding=require");
+        Database::new(&url, Some(tls), ALONE).unwrap().check()
+    };
+    assert!(fault(connect("s%40cret", &own.cert, server.port)).to_string().contains("TLS"), "never without");
+    server.sql(DB, "ALTER ROLE tally PASSWORD 's@cret'");
+    server.kill();
+    server.put("server.crt", &own.cert.pem());
+    server.put("server.key", &own.signing_key.serialize_pem());
+    server.put("pg_hba.conf", "hostssl all all 127.0.0.1/32 scram-sha-256\n");
+    server.configure("ssl = on");
+    server.run();
+    connect("s%40cret", &own.cert, server.port).unwrap();
+    let untrusted = fault(connect("s%40cret", &other.cert, server.port));
+    assert!(matches!(untrusted, ReplicaError::Refused { cause } if cause.contains("certificate")));
+    assert!(matches!(fault(connect("wrong", &own.cert, server.port)), ReplicaError::Refused { .. }));
+
+    // None of these connects.
+    for url in ["postgresql://u:p@db.example/d", "host=localhost hostaddr=192.0.2.1", "host=localhost sslmode=require"]
+    {
+        assert!(matches!(fault(Database::new(url, None, ALONE)), ReplicaError::NeedsTls), "{url}");
+    }
+    for url in ["", "mysql://u:secret@localhost/d", "postgresql://u:secret@localhost/d?sslmode=verify-full"] {
+        assert!(matches!(fault(Database::new(url, None, ALONE)), ReplicaError::Url), "{url}");
+    }
+}

@@ -1,0 +1,159 @@
+//! The body of an entry: statements with their values, or a migration. A follower needs to know neither, so one of an
+//! older release keeps its copy up to date too.
+
+use crate::migrate;
+use crate::sql::{damaged, engine};
+use prost::Message;
+use rusqlite::types::{ToSqlOutput, ValueRef};
+use rusqlite::{Connection, ToSql, params_from_iter};
+use std::cell::RefCell;
+use tally_domain::ports::store::StoreError;
+
+#[derive(Clone, PartialEq, Message)]
+pub struct Changes {
+    /// Each text once.
+    #[prost(string, repeated, tag = "1")]
+    statements: Vec<String>,
+    #[prost(message, repeated, tag = "2")]
+    runs: Vec<Run>,
+    #[prost(message, optional, tag = "3")]
+    migration: Option<Migration>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Run {
+    #[prost(uint64, tag = "1")]
+    statement: u64,
+    #[prost(message, repeated, tag = "2")]
+    values: Vec<Value>,
+    /// Rows that it changed at the owner.
+    #[prost(uint64, tag = "3")]
+    changed: u64,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Migration {
+    /// The schema that it leads to.
+    #[prost(uint32, tag = "1")]
+    schema: u32,
+    #[prost(string, tag = "2")]
+    script: String,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Value {
+    /// None is NULL.
+    #[prost(oneof = "Kind", tags = "1, 2, 3, 4")]
+    kind: Option<Kind>,
+}
+
+#[derive(Clone, PartialEq, prost::Oneof)]
+enum Kind {
+    #[prost(sint64, tag = "1")]
+    Integer(i64),
+    #[prost(double, tag = "2")]
+    Real(f64),
+    #[prost(bytes, tag = "3")]
+    Text(Vec<u8>),
+    #[prost(bytes, tag = "4")]
+    Blob(Vec<u8>),
+}
+
+impl Value {
+    fn of(value: &dyn ToSql) -> Result<Self, StoreError> {
+        let value = value.to_sql().map_err(engine)?;
+        let value = match &value {
+            ToSqlOutput::Borrowed(value) => *value,
+            ToSqlOutput::Owned(value) => value.into(),
+            _ => return Err(StoreError::Unavailable { what: "a value is of no kind that a journal holds".into() }),
+        };
+        let kind = match value {
+            ValueRef::Null => None,
+            ValueRef::Integer(number) => Some(Kind::Integer(number)),
+            ValueRef::Real(number) => Some(Kind::Real(number)),
+            ValueRef::Text(bytes) => Some(Kind::Text(bytes.to_vec())),
+            ValueRef::Blob(bytes) => Some(Kind::Blob(bytes.to_vec())),
+        };
+        Ok(Self { kind })
+    }
+}
+
+impl ToSql for Value {
+    fn to_sql(&self) -> rusqlite::Result<ToSqlOutput<'_>> {
+        Ok(ToSqlOutput::Borrowed(match &self.kind {
+            None => ValueRef::Null,
+            Some(Kind::Integer(number)) => ValueRef::Integer(*number),
+            Some(Kind::Real(number)) => ValueRef::Real(*number),
+            Some(Kind::Text(bytes)) => ValueRef::Text(bytes),
+            Some(Kind::Blob(bytes)) => ValueRef::Blob(bytes),
+        }))
+    }
+}
+
+thread_local! {
+    /// What the statements of this thread have changed, while [`Changes::record`] runs. Only the writer's thread has one;
+    /// the functions that write take a plain connection, and so need not know about replicas.
+    static RECORDING: RefCell<Option<Changes>> = const { RefCell::new(None) };
+}
+
+/// Adds a statement that has just changed rows, if this thread records.
+pub fn note(sql: &str, values: &[&dyn ToSql], changed: usize) -> Result<(), StoreError> {
+    RECORDING.with_borrow_mut(|recording| {
+        let Some(Changes { statements, runs, .. }) = recording else { return Ok(()) };
+        let statement = statements.iter().position(|known| known == sql).unwrap_or(statements.len());
+        if statement == statements.len() {
+            statements.push(sql.to_owned());
+        }
+        let values = values.iter().map(|value| Value::of(*value)).collect::<Result<_, _>>()?;
+        runs.push(Run { statement: statement as u64, values, changed: changed as u64 });
+        Ok(())
+    })
+}
+
+impl Changes {
+    /// Does `step`, and adds what it changes. If it fails, its caller undoes it, and nothing is added.
+    pub fn record<T>(&mut self, step: impl FnOnce() -> Result<T, StoreError>) -> Result<T, StoreError> {
+        let before = self.runs.len();
+        RECORDING.set(Some(std::mem::take(self)));
+        let outcome = step();
+        *self = RECORDING.take().unwrap_or_default();
+        if outcome.is_err() {
+            self.runs.truncate(before);
+        }
+        outcome
+    }
+
+    pub fn migration(schema: u32, script: &str) -> Self {
+        Self { migration: Some(Migration { schema, script: script.into() }), ..Self::default() }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.runs.is_empty() && self.migration.is_none()
+    }
+
+    pub fn to_bytes(&self) -> Vec<u8> {
+        self.encode_to_vec()
+    }
+
+    /// Refuses fields of a later release, which it would otherwise leave out of the copy.
+    pub fn read(bytes: &[u8]) -> Result<Self, StoreError> {
+        let read = Self::decode(bytes).ok().filter(|read| read.encoded_len() == bytes.len());
+        read.ok_or_else(|| damaged("an entry of the journal does not read; run a newer program"))
+    }
+
+    /// Makes the changes, inside the caller's transaction.
+    pub fn run(&self, c: &Connection) -> Result<(), StoreError> {
+        if let Some(Migration { schema, script }) = &self.migration {
+            migrate::step(c, *schema, script)?;
+        }
+        for run in &self.runs {
+            let sql = usize::try_from(run.statement).ok().and_then(|at| self.statements.get(at));
+            let sql = sql.ok_or_else(|| damaged("an entry of the journal lacks a statement"))?;
+            let changed = c.prepare_cached(sql).and_then(|mut ready| ready.execute(params_from_iter(&run.values)));
+            if changed.map_err(engine)? as u64 != run.changed {
+                return Err(damaged(format!("this copy differs from the owner's: other rows are changed by `{sql}`")));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,107 @@
+//! The tables `replica` and `term`: which entries of a journal a file has.
+
+use super::{Position, Standing, Term};
+use crate::read::{log_size, number};
+use crate::sql::{column, damaged, engine, first, run};
+use rusqlite::{Connection, params};
+use tally_domain::ports::store::home_backup::BackupWrite;
+use tally_domain::ports::store::tokens::VaultWrite;
+use tally_domain::ports::store::{BundleWrite, FreezeWrite, KekWrite, Step, StoreError, Write};
+
+/// The two tables. They differ between a store and its copies while it moves.
+pub const TABLES: [&str; 2] = ["replica", "term"];
+
+/// Whether the file is a replica's copy. It may be of a schema that has no such table.
+pub fn is_active(c: &Connection) -> Result<bool, StoreError> {
+    let has = |sql| first(c, sql, [], |_| Ok(())).map(|row| row.is_some());
+    Ok(has("SELECT 1 FROM sqlite_schema WHERE name = 'replica'")? && has("SELECT 1 FROM replica WHERE active")?)
+}
+
+pub fn standing(c: &Connection) -> Result<Standing, StoreError> {
+    let sql = "SELECT last, id FROM term WHERE (SELECT active FROM replica) ORDER BY first DESC LIMIT 1";
+    match first(c, sql, [], |row| Ok(Position { seq: number(row, 0)?, term: Term(column(row, 1)?) }))? {
+        Some(position) => Ok(Standing::Replica(position)),
+        None if log_size(c)? == 0 => Ok(Standing::Empty),
+        None => Ok(Standing::Alone),
+    }
+}
+
+pub fn has(c: &Connection, Position { seq, term }: Position) -> Result<bool, StoreError> {
+    let sql = "SELECT last >= ?1 AND id = ?2 FROM term WHERE first <= ?1 ORDER BY first DESC LIMIT 1";
+    Ok(first(c, sql, params![seq.cast_signed(), term.0], |row| column(row, 0))?.unwrap_or(false))
+}
+
+/// Notes that the file has the next entry. Each replica does this by itself, so it is no part of the entry.
+pub fn advance(c: &Connection, Position { seq, term }: Position) -> Result<(), StoreError> {
+    let row = params![seq.cast_signed(), term.0];
+    let write = |sql| c.prepare_cached(sql).and_then(|mut statement| statement.execute(row)).map_err(engine);
+    if write("UPDATE term SET last = ?1 WHERE first = (SELECT MAX(first) FROM term) AND id = ?2")? == 0 {
+        write("INSERT INTO term (first, last, id) VALUES (?1, ?1, ?2)")?;
+    }
+    Ok(())
+}
+
+/// Earlier terms stay: by them, the copies of an earlier journal are known to be older states of this store.
+pub fn join(c: &Connection, term: Term) -> Result<Position, StoreError> {
+    let next = first(c, "SELECT COALESCE(MAX(last) + 1, 0) FROM term", [], |row| number(row, 0))?;
+    let position = Position { seq: next.ok_or_else(|| damaged("table term"))?, term };
+    run(
+        c,
+        "INSERT INTO replica (one, active, revision) VALUES (1, 1, 0) ON CONFLICT DO UPDATE SET active = 1",
+        params![],
+    )?;
+    advance(c, position).map(|()| position)
+}
+
+pub fn leave(c: &Connection) -> Result<(), StoreError> {
+    run(c, "UPDATE replica SET active = 0", params![]).map(drop)
+}
+
+pub fn revision(c: &Connection) -> Result<u64, StoreError> {
+    Ok(first(c, "SELECT revision FROM replica", [], |row| number(row, 0))?.unwrap_or(0))
+}
+
+/// Counts a step that may have changed what a node keeps in memory.
+pub fn revise(c: &Connection, step: &Step) -> Result<(), StoreError> {
+    if step.writes.iter().all(is_routine) {
+        return Ok(());
+    }
+    run(c, "UPDATE replica SET revision = revision + 1", params![]).map(drop)
+}
+
+/// Whether a write changes only rows that followers read anew for each call. A new kind of write does not, until it is
+/// listed here.
+fn is_routine(write: &Write) -> bool {
+    matches!(
+        write,
+        Write::ReserveId(_)
+            | Write::Unclaim { .. }
+            | Write::Refuse { .. }
+            | Write::Vote { .. }
+            | Write::Claim { .. }
+            | Write::Spend(_)
+            | Write::NameLine(_)
+            | Write::IndexContent(_)
+            | Write::Release { .. }
+            | Write::Abandon { .. }
+            | Write::Complete { .. }
+            | Write::Approval(_)
+            | Write::CheckPending { .. }
+            | Write::CheckDone { .. }
+            | Write::PeerIncarnation { .. }
+            | Write::PeerHead { .. }
+            | Write::PeerKept { .. }
+            | Write::Sink(_)
+            | Write::Checkpoint { .. }
+            | Write::Kek(KekWrite::Use { .. })
+            | Write::Freeze(FreezeWrite::Unfrozen { .. })
+            | Write::Bundle(BundleWrite::StillActive { .. })
+            | Write::Vault(
+                VaultWrite::PutTokens { .. }
+                    | VaultWrite::Use { .. }
+                    | VaultWrite::Suspend { .. }
+                    | VaultWrite::Shred { .. }
+                    | VaultWrite::Backup(BackupWrite::Saved { .. } | BackupWrite::Generation(_) | BackupWrite::Tend(_))
+            )
+    )
+}
