@@ -16,8 +16,8 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parent.parent
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
 VERSION: str = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
-PROGRAMS = {"tallyd": "tally-node", "hsmd": "tally-hsm-adapter", "tally": "tally-cli", "tally-recover": "tally-recover"}
-CRATES = [word for crate in PROGRAMS.values() for word in ("-p", crate)]
+PROGRAMS = ("tallyd", "hsmd", "tally", "tally-recover")
+CRATES = [word for crate in PROGRAMS for word in ("-p", crate)]
 DOC = "usr/share/doc/tigertally"
 FILES = {
     "ops/systemd/tallyd.service": "usr/lib/systemd/system/tallyd.service",
@@ -40,6 +40,22 @@ COMPLETIONS = {
 
 def run(*command: str | Path, cwd: Path = ROOT) -> bytes:
     return subprocess.run(command, cwd=cwd, check=True, stdout=subprocess.PIPE).stdout
+
+
+def check_tags() -> None:
+    """A tagged commit is a release: its tag, its version and its dated notes must agree."""
+    if not (ROOT / ".git").exists():
+        return
+    is_dated = re.search(
+        rf"^## {re.escape(VERSION)} - \d{{4}}-\d\d-\d\d$", (ROOT / "CHANGELOG.md").read_text(), re.MULTILINE
+    )
+    for tag in run("git", "tag", "--points-at", "HEAD", "--list", "v[0-9]*").decode().split():
+        if tag != f"v{VERSION}":
+            sys.exit(f"the commit has the tag {tag}, and Cargo.toml the version {VERSION}")
+        if not is_dated:
+            sys.exit(
+                f"the commit has the tag {tag}: give its heading in CHANGELOG.md a date, as `## {VERSION} - 2026-12-31`"
+            )
 
 
 def build() -> Path:
@@ -100,8 +116,9 @@ def debian(programs: Path, bill: bytes, scratch: Path, out: Path) -> None:
         put(place.format("tallyd"), run(programs / "tallyd", "--completion", shell))
     run(programs / "tally", "man", scratch / "man")
     (scratch / "man/tallyd.1").write_bytes(run(programs / "tallyd", "--man"))
-    for page in (scratch / "man").iterdir():
-        put(f"usr/share/man/man1/{page.name}.gz", gzip.compress(page.read_bytes(), mtime=0))
+    run(programs / "tally-recover", "man", scratch / "man")
+    for page in [*(scratch / "man").iterdir(), *(ROOT / "ops/man").iterdir()]:
+        put(f"usr/share/man/man{page.suffix[1:]}/{page.name}.gz", gzip.compress(page.read_bytes(), mtime=0))
     needed = run("objdump", "--private-headers", *(scratch / name for name in PROGRAMS))
     glibc = max(map(int, re.findall(rb"GLIBC_2\.(\d+)", needed)))
     size = sum(file.stat().st_size for file in (scratch / "deb").rglob("*") if file.is_file())
@@ -145,6 +162,7 @@ def main() -> None:
     if "SOURCE_DATE_EPOCH" not in os.environ:
         os.environ["SOURCE_DATE_EPOCH"] = run("git", "log", "-1", "--format=%ct").decode().strip()
     os.umask(0o022)
+    check_tags()
     programs, bill = (arguments.programs or build()).resolve(), bill_of_materials()
     with tempfile.TemporaryDirectory() as folder:
         scratch, made = Path(folder), Path(folder, "out")

@@ -58,9 +58,10 @@ def the_debian_package_installs_and_its_unit_verifies() -> None:
     )
     run("sha256sum", "--check", "SHA256SUMS", cwd=OUT)
     names = {one["name"] for one in json.loads(next(OUT.glob("*.cdx.json")).read_text())["components"]}
-    assert {"dkls23-core", "rustls", "tally-node"} <= names and "proptest" not in names
+    assert {"dkls23-core", "rustls", "tallyd"} <= names and "proptest" not in names
     run("dpkg-deb", "--extract", next(OUT.glob("*.deb")), SYSTEM)
-    for name in ("man/man1/tally-sign.1.gz", "man/man1/tallyd.1.gz", "bash-completion/completions/tally"):
+    pages = ("1/tally-sign.1", "1/tallyd.1", "1/hsmd.1", "1/tally-recover-drill.1", "8/tallyd-admin.8")
+    for name in (*(f"man/man{page}.gz" for page in pages), "bash-completion/completions/tally"):
         assert (SYSTEM / "usr/share" / name).stat().st_size > 0
     for target in Path("/lib/systemd/system").glob("*.target"):
         shutil.copy(target, SYSTEM / "usr/lib/systemd/system")

@@ -18,7 +18,7 @@ mod verify;
 mod wallet;
 
 use anyhow::Context as _;
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory as _, Parser, Subcommand};
 use output::Answer;
 use rustix::process::{DumpableBehavior, Resource, Rlimit, set_dumpable_behavior, setrlimit};
 use std::process::ExitCode;
@@ -52,6 +52,8 @@ enum Command {
     Export(export::Export),
     /// Sign with an exported Ed25519 key, which has no seed that a wallet could import.
     Sign(ed25519::Sign),
+    /// Write manual pages into a directory.
+    Man { dir: std::path::PathBuf },
 }
 
 fn main() -> ExitCode {
@@ -71,6 +73,15 @@ fn run(command: Command) -> anyhow::Result<Answer> {
         Command::Grant(grant) => grant.run(),
         Command::Export(export) => export.run(),
         Command::Sign(sign) => sign.run(),
+        Command::Man { dir } => {
+            let written = std::fs::create_dir_all(&dir).and_then(|()| clap_mangen::generate_to(Args::command(), &dir));
+            written.with_context(|| format!("cannot write pages into {}", dir.display()))?;
+            Ok(Answer {
+                good: true,
+                text: format!("the pages are in {}", dir.display()),
+                json: serde_json::json!({ "dir": dir }),
+            })
+        }
     }
 }
 

@@ -127,3 +127,45 @@ async fn twice(cluster: &Cluster, authority: &Authority, who: &Issued) -> [Hands
     };
     [shake().await, shake().await]
 }
+
+/// cert-manager writes RSA as PKCS#1 unless told otherwise, and P-256 as SEC1; certbot writes PKCS#8. Kubernetes and certbot both give
+/// links into a folder, and renew by pointing a link at another one.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn keys_are_taken_as_cert_manager_and_certbot_write_and_renew_them() {
+    let mut cluster = Cluster::prepare(1);
+    let (dir, uri) = (cluster.nodes[0].dir.clone(), format!("spiffe://{CLUSTER}/node/node-1"));
+    let roster = std::fs::read_to_string(cluster.file("policy/roster.toml")).unwrap();
+    let link = |name: &str, to: &str| {
+        std::os::unix::fs::symlink(to, dir.join("..new")).unwrap();
+        std::fs::rename(dir.join("..new"), dir.join(name)).unwrap();
+    };
+    link("node.key", "..data/tls.key");
+    link("node.pem", "..data/tls.pem");
+    for (form, words) in [
+        ("RSA PRIVATE KEY", "genrsa -traditional 2048"),
+        ("EC PRIVATE KEY", "ecparam -genkey -noout -name prime256v1"),
+        ("PRIVATE KEY", "genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256"),
+    ] {
+        let made = std::process::Command::new("openssl").args(words.split(' ')).output().unwrap();
+        let key = String::from_utf8(made.stdout).unwrap();
+        assert!(key.starts_with(&format!("-----BEGIN {form}-----")), "{words}");
+        let issue = |folder: String| {
+            let issued =
+                cluster.authority.renew(&uri, &Issued { cert: String::new(), key: key.clone(), spki: String::new() });
+            std::fs::create_dir(dir.join(&folder)).unwrap();
+            Issued { cert: issued.cert + &cluster.authority.pem(), key: key.clone(), spki: String::new() }
+                .write(&dir.join(&folder), "tls");
+            (folder, issued.spki)
+        };
+        let ((first, spki), (renewed, _)) = (issue(format!("..{form} 1")), issue(format!("..{form} 2")));
+        std::fs::write(cluster.file("policy/roster.toml"), roster.replace(&cluster.nodes[0].tls.spki, &spki)).unwrap();
+        link("..data", &first);
+        cluster.launch(0, &[]);
+        cluster.serving(0).await;
+        link("..data", &renewed);
+        std::fs::remove_dir_all(dir.join(first)).unwrap();
+        assert_eq!(reloaded(&cluster, &raw::as_client(&cluster, 0).await).await, "", "{form}");
+        status(&raw::as_client(&cluster, 0).await).await.unwrap();
+        cluster.stop(0);
+    }
+}
