@@ -24,6 +24,9 @@ const COUNTED: &str = "method=\"Tokenize\"";
 /// Longest wait for a page of metrics, which is made at once.
 const PAGE_MAX: Duration = Duration::from_secs(10);
 
+/// Longest wait for spans, which nodes send every five seconds.
+const SPANS_MAX: Duration = Duration::from_secs(30);
+
 /// Has every node of a directory, before it starts, show metrics and send its spans to a collector.
 pub fn watch(dir: &Path, collector: &Collector) -> anyhow::Result<()> {
     for node in nodes(dir)? {
@@ -35,6 +38,17 @@ pub fn watch(dir: &Path, collector: &Collector) -> anyhow::Result<()> {
             .with_context(|| format!("cannot write {}", path.display()))?;
     }
     Ok(())
+}
+
+/// Waits until the traces have the calls with the card. A node that is killed does not send its last spans.
+pub async fn traced(collector: &Collector) -> anyhow::Result<()> {
+    let waiting = async {
+        while !holds(&collector.bytes()?, TRACED) {
+            tokio::time::sleep(SPANS_MAX / 300).await;
+        }
+        Ok(())
+    };
+    tokio::time::timeout(SPANS_MAX, waiting).await.context("the traces do not have the calls with the card")?
 }
 
 /// The last step: everything that the tour has left behind, after the nodes have sent their last spans and started anew.

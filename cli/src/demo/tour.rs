@@ -235,6 +235,7 @@ impl Tour {
         let (Some(replicas), Some((cluster, client))) = (&mut self.replicas, &mut self.running) else {
             return Ok(Vec::new());
         };
+        search::traced(self.collector.as_ref().context("nobody takes traces")?).await?;
         let lines = replicas.kill_owner(client).await?;
         cluster.ready(client).await.map(|()| lines)
     }

@@ -39,6 +39,11 @@ impl Disks {
         rusqlite::Connection::open(file).unwrap().query_row(sql, [], |row| row.get(0)).unwrap()
     }
 
+    /// A node whose disk has refused a step; the others' may not have been asked any more.
+    fn that_refused(&self, place: &str) -> usize {
+        (0..3).find(|i| self.cluster.log_of(*i).contains(&format!("says so of {place}"))).unwrap()
+    }
+
     fn says_why(&self, i: usize, place: &str) {
         let log = self.cluster.log_of(i);
         assert!(
@@ -79,7 +84,7 @@ async fn s_5_1_a_full_disk_keeps_shares_votes_partials_promises_and_tokens_in_an
     assert!([Reason::Storage, Reason::SessionAborted].contains(&refused), "{refused:?}");
     assert!(matches!(client.request(id).await.unwrap().state, RequestState::Received));
     (0..3).for_each(|i| assert_eq!(disks.rows(i, VOTES), 0, "node {i}"));
-    disks.says_why(0, "vote");
+    disks.says_why(disks.that_refused("vote"), "vote");
     // One that has no room is left out.
     disks.fill(&[1], "vote");
     std::fs::remove_file(&disks.files[0]).unwrap();
@@ -92,9 +97,10 @@ async fn s_5_1_a_full_disk_keeps_shares_votes_partials_promises_and_tokens_in_an
     let before: Vec<_> = (0..3).map(|i| disks.rows(i, PARTIALS)).collect();
     disks.fill(&[0, 1, 2], "release");
     let intent = client.seal(say("partials")).unwrap();
-    assert_eq!(reason(client.sign(&intent).await), Reason::Storage);
+    let refused = reason(client.sign(&intent).await);
+    assert!([Reason::Storage, Reason::SessionAborted].contains(&refused), "{refused:?}");
     assert_eq!((0..3).map(|i| disks.rows(i, PARTIALS)).collect::<Vec<_>>(), before);
-    disks.says_why(0, "release");
+    disks.says_why(disks.that_refused("release"), "release");
 
     // A promise: what all have voted for is not begun anew before somebody has promised in writing to let it be.
     disks.fill(&[0, 1, 2], "release promise");

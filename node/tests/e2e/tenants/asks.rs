@@ -118,7 +118,7 @@ impl Caller {
             ("LimitService", "GetLimits")
             | ("AuditService", "ReadEntries" | "GetCheckpoint")
             | ("NodeService", "GetStatus" | "ListPeers" | "GetBackups")
-            | ("PeerService", _) => vec![Vec::new()],
+            | ("PeerService" | "ReplicaService", _) => vec![Vec::new()],
             _ => panic!("{method}: {NOT_PLACED}"),
         }
     }

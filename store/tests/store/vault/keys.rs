@@ -80,7 +80,7 @@ fn a_data_key_is_rotated_page_by_page_and_the_tokens_stay() {
 
     // The node stops here, and goes on from what was written down.
     drop(s);
-    let s = SqliteStore::open(&dir.path().join("node.db")).unwrap();
+    let s = dir.open();
     assert_eq!(s.rotation(&random(), Rotated::DataKey).unwrap().unwrap().done, 20);
     while reseal_page(&s, 2, 20) {}
     assert_eq!(keys(&s), [(1, VersionState::Previous, 0, 50), (2, VersionState::Current, 51, 51)]);
