@@ -86,7 +86,8 @@ pub async fn write(node: &Node, mut step: Step) -> Result<(), CommitError> {
     Ok(())
 }
 
-/// Makes a step durable without a running node: during its start, to renew its lease, or when an operator changes a stopped one.
+/// Makes a step durable past a node's metrics and caches: during its start, to renew its lease, or when an operator
+/// changes a stopped one.
 ///
 /// # Errors
 /// [`StoreError`].

@@ -99,7 +99,7 @@ pub async fn run<W: Work>(
         deadline::check()?;
         let _turn = W::prepare(node, intent).await;
         let before = request.or_log(request::stored_result(node, &request.opened)).await?;
-        // An answer that is given again writes no step, by which the owner would check a follower.
+        // The owner checks a follower's work when it writes the step, and an answer that is given again has none.
         before.iter().try_for_each(|_| node.check_owner())?;
         if let Some(result) = &before
             && let Some(answer) = W::repeat(node, intent, result)?

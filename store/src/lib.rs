@@ -1,7 +1,7 @@
 //! Durable state of one node in one SQLite file, behind [`tally_domain::ports::store::Store`].
 //!
 //! Does: applies a step all or not at all, as the port's rules allow; groups the steps of many callers into one
-//! transaction and one fsync; keeps the log append-only and dense; refuses a file that another node has open, that a
+//! transaction and one fsync, or one entry of the [replicas'](replica) journal; keeps the log append-only and dense; refuses a file that another node has open, that a
 //! newer program made, or that is not ours.
 //! Does not: seal or check what it is given (callers seal shares and verify signatures), know the time, or need an
 //! asynchronous runtime: one thread of its own writes, another makes checkpoints, readers read on theirs.

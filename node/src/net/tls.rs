@@ -120,8 +120,8 @@ impl Tls {
         crate::net::caller::spki_sha256(own).context("the node's certificate does not read")
     }
 
-    /// Connects to a peer at `address`, which is the roster's or a replica's, and refuses any other node and any other key than the roster has for it. The connection ends
-    /// when the first of both certificates expires.
+    /// Connects to a peer at `address`, which is the roster's or a replica's, and refuses any other node and any other key
+    /// than the roster has for it. The connection ends when the first of both certificates expires.
     ///
     /// # Errors
     /// When the peer cannot be reached, or somebody else answers.

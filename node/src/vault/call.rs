@@ -123,7 +123,7 @@ impl Work for CardCall {
     type Ask = TokenCall;
     type Answer = Reply;
 
-    /// The HSM's own deadline is shorter; a disk that is behind may take the rest.
+    /// The HSM's own deadline is shorter by default; a disk that is behind may take the rest.
     const TIME_MAX: Duration = Duration::from_secs(10);
     const LOG_PERMIT: LogPermit = LogPermit::WithOutcome;
 
