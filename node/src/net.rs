@@ -8,6 +8,7 @@ pub mod deadline;
 mod dial;
 pub mod expiry;
 pub mod gate;
+mod gather;
 pub mod links;
 pub mod load;
 pub mod owner;

@@ -56,7 +56,11 @@ fn keep_result(
     let from = leader(node, &request)?;
     let (node, mut request) = (node.clone(), request.into_inner());
     node.fences.keep_leaf(&from, request.leaf.take().map(wire::statement_in));
-    let work = async move { request::store_result(&node, from, request).await.map(|()| v1::CompleteResponse {}) };
+    let work = async move {
+        // The answer to `HandResult` leaves first: the leader's client waits for it.
+        tokio::task::yield_now().await;
+        request::store_result(&node, from, request).await.map(|()| v1::CompleteResponse {})
+    };
     Ok(tokio::spawn(deadline::keep_slot(work)))
 }
 

@@ -2,6 +2,7 @@
 
 use crate::clock::now;
 use crate::net::connections::ConnectionSlot;
+use crate::net::gather::Gathering;
 use sha2::{Digest as _, Sha256};
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -232,7 +233,7 @@ fn only_uri<'a>(cert: &'a X509Certificate<'a>) -> Option<&'a str> {
 
 /// A connection whose caller was read once, at the handshake.
 pub struct CallerStream {
-    inner: TlsStream<TcpStream>,
+    inner: Gathering<TlsStream<TcpStream>>,
     caller: Caller,
     _slot: ConnectionSlot,
 }
@@ -240,7 +241,7 @@ pub struct CallerStream {
 impl CallerStream {
     /// A connection after its handshake, its caller, and its slot among all connections.
     pub fn new(inner: TlsStream<TcpStream>, caller: Caller, slot: ConnectionSlot) -> Self {
-        Self { inner, caller, _slot: slot }
+        Self { inner: Gathering::new(inner), caller, _slot: slot }
     }
 }
 

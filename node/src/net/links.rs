@@ -4,6 +4,7 @@ mod pulse;
 
 use crate::clock::now;
 use crate::net::deadline;
+use crate::net::gather::Gathering;
 use crate::net::tls::Tls;
 use crate::watch::traces;
 use crate::wire::reply;
@@ -338,7 +339,7 @@ pub fn channel(node: &RosterNode, address: &str, roster: &Arc<Roster>, tls: &Tls
     let (name, address, roster, tls) = (node.name.clone(), address.to_owned(), roster.clone(), tls.clone());
     let connector = tower::service_fn(move |_: http::Uri| {
         let (name, address, roster, tls) = (name.clone(), address.clone(), roster.clone(), tls.clone());
-        async move { tls.connect(&name, &address, &roster).await.map(TokioIo::new) }
+        async move { tls.connect(&name, &address, &roster).await.map(Gathering::new).map(TokioIo::new) }
     });
     Ok(endpoint.connect_with_connector_lazy(connector))
 }

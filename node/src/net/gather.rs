@@ -1,0 +1,101 @@
+//! Sends a gRPC message in one write.
+//!
+//! `h2` flushes after a call's headers, after each piece of data of a KiB or more, and after the call's end (its
+//! `FramedWrite`). A message between nodes would take four TLS records, system calls and packets.
+
+use std::io::Result;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use tokio::io::{AsyncRead, AsyncWrite, BufWriter, ReadBuf};
+
+/// How often a flush lets other tasks go first: for a message's data, and for its end. More would let a busy connection
+/// hold its bytes back.
+const YIELDS_MAX: u8 = 2;
+
+/// A stream whose flush lets tasks that are ready run first, and takes along what they add. It waits for no timer.
+pub struct Gathering<S> {
+    inner: BufWriter<S>,
+    /// Whether something was written since a flush was last asked for.
+    has_more: bool,
+    yields: u8,
+}
+
+impl<S: AsyncWrite> Gathering<S> {
+    /// Wraps a stream.
+    pub fn new(inner: S) -> Self {
+        Self { inner: BufWriter::new(inner), has_more: false, yields: 0 }
+    }
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Gathering<S> {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<Result<()>> {
+        Pin::new(&mut self.inner).poll_read(cx, buf)
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for Gathering<S> {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<Result<usize>> {
+        self.has_more = true;
+        Pin::new(&mut self.inner).poll_write(cx, buf)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<()>> {
+        if std::mem::take(&mut self.has_more) && self.yields < YIELDS_MAX {
+            self.yields += 1;
+            cx.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        self.yields = 0;
+        Pin::new(&mut self.inner).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<()>> {
+        Pin::new(&mut self.inner).poll_shutdown(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::FutureExt as _;
+    use tokio::io::AsyncWriteExt as _;
+
+    /// Keeps each write by itself.
+    #[derive(Default)]
+    struct Writes(Vec<Vec<u8>>);
+
+    impl AsyncWrite for Writes {
+        fn poll_write(mut self: Pin<&mut Self>, _: &mut Context<'_>, buf: &[u8]) -> Poll<Result<usize>> {
+            self.0.push(buf.to_vec());
+            Poll::Ready(Ok(buf.len()))
+        }
+
+        fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Result<()>> {
+            Poll::Ready(Ok(()))
+        }
+
+        fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Result<()>> {
+            Poll::Ready(Ok(()))
+        }
+    }
+
+    /// Writes each piece, and tries a flush once after it, as `h2` does.
+    async fn say(stream: &mut Gathering<Writes>, pieces: &str) {
+        for piece in pieces.bytes() {
+            stream.write_u8(piece).await.unwrap();
+            stream.flush().now_or_never().transpose().unwrap();
+        }
+    }
+
+    #[tokio::test]
+    async fn pieces_leave_together_and_none_is_left_behind() {
+        let mut stream = Gathering::new(Writes::default());
+        say(&mut stream, "abcdefg").await;
+        assert_eq!(stream.inner.get_ref().0, [b"abc", b"def"], "a writer that never pauses holds nothing back");
+        stream.write_u8(b'h').await.unwrap();
+        stream.flush().await.unwrap();
+        say(&mut stream, "ij").await;
+        stream.shutdown().await.unwrap();
+        assert_eq!(stream.inner.get_ref().0[2..], [b"gh", b"ij"]);
+    }
+}
