@@ -4,12 +4,20 @@
 //! each rule. Here each scope is a policy of its own, and a rule is asked about only when its scope matches, by its
 //! conditions alone. The answers are the same: a rule is its scope `&&` its conditions, and Cedar looks at nothing behind a
 //! part that does not hold. For the same reason it is not asked about scopes that are for other actions.
+//!
+//! A scope reads nothing but client, action, key and the bundle's entities. So the scopes that match these are looked up
+//! once; the conditions of their rules are evaluated for every request.
 
 use super::conditions::absent_attribute;
 use crate::error::Problem;
 use cedar_policy::pst::{self, ActionConstraint, Effect, PrincipalConstraint, ResourceConstraint, Template};
 use cedar_policy::{AuthorizationError, Authorizer, Entities, EntityUid, Policy, PolicyId, PolicySet, Request};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::{Mutex, PoisonError};
+
+/// Most combinations of client, action and key whose scopes are remembered, some 500 bytes each. When there are more,
+/// the memory is cleared.
+const MATCHING_MAX: usize = 4_096;
 
 /// All scopes of a bundle and the rules of each.
 #[derive(Default)]
@@ -17,6 +25,8 @@ pub(super) struct Scopes {
     list: Vec<Scope>,
     /// Each as a permit without conditions, named by its number in `list`; by the actions that it names, if it does.
     by_actions: BTreeMap<Option<Vec<EntityUid>>, PolicySet>,
+    /// The numbers of the scopes that match a principal, an action and a resource.
+    matching: Mutex<HashMap<[Option<EntityUid>; 3], BTreeSet<usize>>>,
 }
 
 struct Scope {
@@ -83,21 +93,40 @@ impl Scopes {
         Some(number)
     }
 
-    /// Asks about all rules.
+    /// Asks about all rules. `entities` are those of the bundle, and so the same each time.
     pub(super) fn ask(&self, request: &Request, entities: &Entities) -> Matched {
         let mut matched = Matched::default();
+        let matching = || self.matching.lock().unwrap_or_else(PoisonError::into_inner);
+        let about = [request.principal(), request.action(), request.resource()].map(Option::<&_>::cloned);
+        let known = matching().get(&about).cloned();
+        let scopes = known.unwrap_or_else(|| {
+            let scopes = self.find(&mut matched, request, entities);
+            let mut matching = matching();
+            if matching.len() >= MATCHING_MAX {
+                matching.clear();
+            }
+            // An error must deny the next request too.
+            if matched.failed.is_empty() {
+                matching.insert(about, scopes.clone());
+            }
+            scopes
+        });
+        for scope in scopes.iter().filter_map(|number| self.list.get(*number)) {
+            let rules = matched.ask(request, &scope.rules, entities);
+            matched.rules.extend(rules.iter().map(ToString::to_string));
+        }
+        Matched { scopes, ..matched }
+    }
+
+    /// The numbers of the scopes that match.
+    fn find(&self, matched: &mut Matched, request: &Request, entities: &Entities) -> BTreeSet<usize> {
         let covers = |named: &EntityUid| {
             request.action().is_none_or(|asked| named == asked || entities.is_ancestor_of(named, asked))
         };
         let may_match =
             self.by_actions.iter().filter(|(named, _)| named.as_ref().is_none_or(|named| named.iter().any(covers)));
-        let scopes = BTreeSet::from_iter(may_match.flat_map(|(_, policies)| matched.ask(request, policies, entities)));
-        for (number, scope) in self.list.iter().enumerate().filter(|(_, scope)| scopes.contains(&scope.id)) {
-            matched.scopes.insert(number);
-            let rules = matched.ask(request, &scope.rules, entities);
-            matched.rules.extend(rules.iter().map(ToString::to_string));
-        }
-        matched
+        let ids = BTreeSet::from_iter(may_match.flat_map(|(_, policies)| matched.ask(request, policies, entities)));
+        self.list.iter().enumerate().filter(|(_, scope)| ids.contains(&scope.id)).map(|(number, _)| number).collect()
     }
 }
 

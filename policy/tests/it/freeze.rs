@@ -28,6 +28,19 @@ fn freeze(client: &str, scope: &Scope) -> Decision {
 }
 
 #[test]
+fn a_bundle_that_has_decided_before_decides_as_a_new_one() {
+    let used = bundle(&with("policy.cedar", POLICY));
+    let scopes = [Scope::All, Scope::Key(KeyName::parse("hot").unwrap()), Scope::Key(KeyName::parse("cold").unwrap())];
+    for client in ["payout-service", "operator", "payout-service"] {
+        for action in scopes.iter().flat_map(|scope| [PolicyAction::Freeze(scope), PolicyAction::Unfreeze(scope)]) {
+            for key in ["hot", "cold"] {
+                assert_eq!(ask(&used, client, key, action, EVENING), ask_with(POLICY, client, action, key));
+            }
+        }
+    }
+}
+
+#[test]
 fn a_rule_for_one_key_never_freezes_everything() {
     let key = |name| Scope::Key(KeyName::parse(name).unwrap());
     assert_eq!(freeze("payout-service", &key("hot")), permit("stop-hot"));
