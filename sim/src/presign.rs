@@ -52,7 +52,7 @@ impl SimHost {
     /// One order for each key that lacks presignatures.
     pub(crate) async fn refill(&self) {
         presign::sweep(self);
-        for (key, count) in self.pool().lacking() {
+        for (key, count) in self.pool().lacking(self.now()) {
             let Ok(record) = presign::signing_key(self, &key) else { continue };
             let mut peers = self.peers();
             peers.retain(|peer| record.party(peer).is_some() && presign::is_ready(self, &key, peer));

@@ -2,22 +2,18 @@
 
 use super::drive::drive_presigning;
 use super::host::NodeHost;
-use crate::node::Node;
 use crate::node::backoff::Backoff;
+use crate::node::{Node, now};
 use crate::wire;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tally_domain::{Edition, Epoch, KeyName, NodeName, Reason, Refusal, Scheme};
+use tally_domain::{Edition, Epoch, KeyName, NodeName, Reason, Refusal};
 use tally_proto::v1;
-use tally_signer::presign::{self, Order, Stock};
+use tally_signer::presign::{self, Order};
 
 /// Pause when no key lacks a whole order: demand adds up meanwhile, so that one session makes several presignatures.
 const PAUSE: Duration = Duration::from_millis(100);
-
-/// While requests draw on a pool of ECDSA, it is refilled only below this part of what is wanted. Even at low priority
-/// the refill takes processor time from the burst that the pool is there for.
-const LOW_WATER_PART: usize = 4;
 
 /// How often the pool is looked through for what must go. Using it is refused at once; this is about its memory.
 const SWEEP_EVERY: Duration = Duration::from_millis(500);
@@ -39,31 +35,19 @@ pub async fn maintain(node: Arc<Node>) {
 
 /// Orders what the pool lacks, one session at a time and the keys by turns.
 async fn fill(node: &Node, host: &NodeHost) {
-    let (mut failing, mut before) = (HashMap::new(), BTreeMap::new());
+    let mut failing = HashMap::new();
     loop {
-        let mut stocks = node.pool.stocks();
-        let lacking = if node.check_takes_part().is_ok() { node.pool.lacking() } else { Vec::new() };
+        let lacking = if node.check_takes_part().is_ok() { node.pool.lacking(now()) } else { Vec::new() };
         failing.retain(|(key, _), _| lacking.iter().any(|(lacks, _)| lacks == key));
         let mut is_behind = false;
         for (key, count) in lacking {
-            let is_ecdsa = node.keys.get(&key).is_some_and(|held| held.record.scheme == Scheme::EcdsaSecp256k1);
-            if is_ecdsa && before.get(&key).zip(stocks.get(&key)).is_some_and(|(before, now)| can_wait(before, now)) {
-                continue;
-            }
             let made = order(node, host, &key, count, &mut failing).await;
             is_behind |= made.is_some_and(|made| made < count);
-            stocks.entry(key).or_default().ready += made.unwrap_or(0);
         }
-        before = stocks;
         if !is_behind {
             tokio::time::sleep(PAUSE).await;
         }
     }
-}
-
-/// Whether a pool was drawn on since the last look, and still has enough. `before` includes what was made since.
-fn can_wait(before: &Stock, now: &Stock) -> bool {
-    now.ready < before.ready && now.ready > now.wanted / LOW_WATER_PART
 }
 
 /// Makes up to `count` presignatures with the best peers; gives how many, if it does. Peers of an order that fails are
@@ -120,16 +104,4 @@ pub async fn on_order(
     // The driver logs a failure and tells the other members.
     tokio::spawn(async move { drive_presigning(&node, seat, start).await });
     Ok(v1::PresignResponse {})
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_refill_waits_only_while_a_pool_shrinks_and_has_enough() {
-        let stock = |ready| Stock { ready, wanted: 400, for_peers: 0 };
-        let waits = |before, now| can_wait(&stock(before), &stock(now));
-        assert_eq!([waits(400, 390), waits(390, 390), waits(390, 398), waits(110, 100)], [true, false, false, false]);
-    }
 }

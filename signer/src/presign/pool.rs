@@ -19,6 +19,15 @@ const SIGNERS_MAX: usize = 8;
 /// How much longer members keep a presignature than its leader uses it, which learns last that it is made.
 const GRACE_MS: u64 = 10_000;
 
+/// So many requests for a key within [`BURST_MS`] are a burst. The span is longer than a busy node takes to answer, since
+/// callers that wait for their answers come in waves.
+const BURST_REQUESTS: usize = 10;
+const BURST_MS: u64 = 1_000;
+
+/// During a burst a pool of ECDSA is refilled only below this part of what is wanted. Even at low priority the refill
+/// takes processor time from the burst that the pool is there for.
+const LOW_WATER_PART: usize = 4;
+
 /// How long a leader uses a presignature, and how far back it counts demand. One-time material in memory is what a
 /// snapshot would repeat, so it is kept only as long as making it anew would cost too much (S-3.2).
 fn lifetime_ms(scheme: Scheme) -> u64 {
@@ -102,8 +111,16 @@ impl Rack {
 
 /// When this node has led the last signatures of a key.
 struct Demand {
-    span_ms: u64,
+    scheme: Scheme,
     times: VecDeque<UnixMillis>,
+}
+
+impl Demand {
+    /// Whether the refill of a pool with so many presignatures `ready` gives way to a burst.
+    fn holds_refill_back(&self, ready: usize, now: UnixMillis) -> bool {
+        let is_burst = self.times.iter().nth_back(BURST_REQUESTS - 1).is_some_and(|at| is_within(*at, now, BURST_MS));
+        is_burst && self.scheme == Scheme::EcdsaSecp256k1 && ready > self.times.len() / LOW_WATER_PART
+    }
 }
 
 impl State {
@@ -135,18 +152,22 @@ impl Pool {
         if self.of_a_key_max == 0 || usize::from(record.threshold.t()) > SIGNERS_MAX {
             return;
         }
-        let (mut state, span_ms) = (self.state(), lifetime_ms(record.scheme));
-        let demand = state.demand.entry(record.name.clone()).or_insert(Demand { span_ms, times: VecDeque::new() });
+        let (mut state, scheme) = (self.state(), record.scheme);
+        let demand = state.demand.entry(record.name.clone()).or_insert(Demand { scheme, times: VecDeque::new() });
         if demand.times.len() >= self.of_a_key_max {
             demand.times.pop_front();
         }
         demand.times.push_back(now);
     }
 
-    /// The keys of which this node has fewer than it aims at, each with how many more there is room for.
-    pub fn lacking(&self) -> Vec<(KeyName, usize)> {
-        let stocks = self.stocks();
+    /// The keys whose pool is to be refilled now, each with how many more are wanted and have room.
+    pub fn lacking(&self, now: UnixMillis) -> Vec<(KeyName, usize)> {
+        let mut stocks = self.stocks();
         let mut room = OWN_MAX.saturating_sub(stocks.values().map(|stock| stock.ready).sum());
+        let state = self.state();
+        stocks.retain(|key, stock| {
+            state.demand.get(key).is_some_and(|demand| !demand.holds_refill_back(stock.ready, now))
+        });
         let lack = |(key, stock): (KeyName, Stock)| {
             let count = stock.wanted.saturating_sub(stock.ready).min(room);
             room -= count;
@@ -210,8 +231,8 @@ impl Pool {
             racks.retain(|rack| !rack.items.is_empty() && keep(&rack.shelf));
             !racks.is_empty()
         });
-        state.demand.retain(|_, Demand { span_ms, times }| {
-            times.retain(|at| is_within(*at, now, *span_ms));
+        state.demand.retain(|_, Demand { scheme, times }| {
+            times.retain(|at| is_within(*at, now, lifetime_ms(*scheme)));
             !times.is_empty()
         });
     }
@@ -262,5 +283,24 @@ impl Filling {
 impl Drop for Filling {
     fn drop(&mut self) {
         self.pool.state().filling.remove(&self.shelf.leader);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refill_of_ecdsa_gives_way_to_a_burst_while_the_pool_has_enough() {
+        let holds = |scheme, every_ms: u64, ready, pause_ms| {
+            let demand = Demand { scheme, times: (1..=400).map(|nth| UnixMillis(nth * every_ms)).collect() };
+            demand.holds_refill_back(ready, UnixMillis(400 * every_ms + pause_ms))
+        };
+        assert!(holds(Scheme::EcdsaSecp256k1, 5, 101, 0));
+        assert!(holds(Scheme::EcdsaSecp256k1, 5, 101, 300), "between two waves of callers");
+        assert!(!holds(Scheme::EcdsaSecp256k1, 5, 101, BURST_MS), "the burst is over");
+        assert!(!holds(Scheme::EcdsaSecp256k1, 5, 100, 0), "the pool runs low");
+        assert!(!holds(Scheme::EcdsaSecp256k1, 200, 399, 0), "a steady trickle");
+        assert!(!holds(Scheme::Ed25519, 5, 399, 0));
     }
 }
