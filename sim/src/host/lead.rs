@@ -152,9 +152,16 @@ impl LeaderHost for SimHost {
         self.announce(Audience::Signers, subject, result);
     }
 
-    fn announce(&self, _: Audience, subject: &Subject, result: &[u8]) {
-        let envelope = Arc::new(subject.opened().envelope().clone());
-        self.with(|cluster, at| cluster.gossip(at, &Body::Complete { envelope, result: result.to_vec() }));
+    fn announce(&self, to: Audience, subject: &Subject, result: &[u8]) {
+        let body = Body::Complete { envelope: Arc::new(subject.opened().envelope().clone()), result: result.to_vec() };
+        let bundle = self.bundle();
+        self.with(|cluster, at| match to {
+            Audience::All => cluster.gossip(at, &body),
+            Audience::Signers => {
+                let signers = bundle.roster().signers().filter(|signer| signer.name != *at);
+                signers.for_each(|signer| cluster.send(at, &signer.name, body.clone()));
+            }
+        });
     }
 
     fn begin_stage(&self, _: &'static str) {}
