@@ -58,7 +58,7 @@ pub trait Host {
     /// The presignatures that were made ahead of time.
     fn pool(&self) -> Arc<Pool>;
     /// Does the arithmetic of one partial signature, after other work that waits; `BUG` if it panics.
-    async fn compute<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, Refusal>;
+    async fn compute<T>(&self, work: impl FnOnce() -> T) -> Result<T, Refusal>;
     /// An attempt without a session has failed: puts its ban in force, if it has one, and tells operators.
     fn note_failure(&self, failure: &Failure);
     /// The ban of such an attempt could not be written: tries again in the background, for as long as it takes.

@@ -191,7 +191,7 @@ fn signed_transaction(content: &[u8], signature: &WireSignature) -> Option<Vec<u
     tally_chains::signed_transaction(content, r, s, recovery_id).ok()
 }
 
-/// Builds the result from the signatures that have been combined, one for each job.
+/// Builds the result from signatures, one for each job.
 ///
 /// # Errors
 /// `INTERNAL` when one is missing, does not verify under its derived key, or does not fit the transaction: then nothing
@@ -201,6 +201,27 @@ pub fn build(
     rule: &str,
     signatures: &[Signature],
     certificate: Certificate,
+) -> Result<SignResult, Refusal> {
+    build_if(subject, rule, signatures, certificate, verify)
+}
+
+/// As [`build`], for what this node has just combined from the [`sign_inputs`] of `subject`: combining gives only
+/// signatures that verify for these.
+pub(crate) fn of_combined(
+    subject: &Subject,
+    rule: &str,
+    signatures: &[Signature],
+    certificate: Certificate,
+) -> Result<SignResult, Refusal> {
+    build_if(subject, rule, signatures, certificate, |_, _, _, _| true)
+}
+
+fn build_if(
+    subject: &Subject,
+    rule: &str,
+    signatures: &[Signature],
+    certificate: Certificate,
+    verify: fn(Scheme, &[u8], &[u8], &Signature) -> bool,
 ) -> Result<SignResult, Refusal> {
     let (record, jobs) = (subject.record(), subject.jobs());
     if signatures.len() != jobs.count() {

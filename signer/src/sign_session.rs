@@ -278,7 +278,7 @@ impl SignSession {
         }
         let Some(signatures) = combiner.add(party, bytes).map_err(SessionError::Fault)? else { return Ok(Vec::new()) };
         let subject = self.start.claimed.permit().subject();
-        let result = result::build(subject, self.start.claimed.permit().rule(), &signatures, certificate.clone())
+        let result = result::of_combined(subject, self.start.claimed.permit().rule(), &signatures, certificate.clone())
             .map_err(SessionError::Own)?;
         let step = unless_frozen(result::complete_step(subject, &result, &self.start.boot, now), self.key());
         let id = self.persist_id();

@@ -73,7 +73,7 @@ impl Host for SimHost {
         self.with(|cluster, at| cluster.live(at).pool.clone())
     }
 
-    async fn compute<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, Refusal> {
+    async fn compute<T>(&self, work: impl FnOnce() -> T) -> Result<T, Refusal> {
         if self.with(|cluster, _| cluster.rng.random_bool(cluster.faults.slow_write)) {
             self.sleep().await;
         }

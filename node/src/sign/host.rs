@@ -88,7 +88,7 @@ impl Host for NodeHost {
         self.node.pool.clone()
     }
 
-    async fn compute<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, Refusal> {
+    async fn compute<T>(&self, work: impl FnOnce() -> T) -> Result<T, Refusal> {
         // This is less work than admission, and than a way to another thread and back. Other tasks go first, so that the
         // turn's wait still tells how busy the node is.
         let turn = Turn::begin();

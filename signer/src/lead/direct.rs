@@ -12,13 +12,12 @@ use crate::result::{self, SignResult};
 use crate::session::{Failed, SessionError};
 use crate::sign_session::{Start, failure};
 use prost::Message as _;
-use std::sync::Arc;
 use tally_domain::ports::store::Step;
 use tally_domain::{Attempt, NodeName, Reason, Refusal, UnixMillis};
 
 /// A first attempt for which the leader has voted before asking its peer.
 pub(super) struct Begun {
-    start: Arc<Start>,
+    start: Start,
     peer: NodeName,
     voted: Voted,
 }
@@ -34,7 +33,7 @@ pub(super) async fn begin(host: &impl LeaderHost, permit: &Permit) -> Option<(Be
     let (members, signers) = signer_set(record, host.name(), &peers).ok()?;
     let claimed = claim(permit.clone(), None, host.now()).ok()?;
     let (boot, bundle, leader) = (host.boot().clone(), host.bundle(), host.name().clone());
-    let start = Arc::new(Start { claimed, share, boot, bundle, members, signers, attempt: Attempt(1), leader });
+    let start = Start { claimed, share, boot, bundle, members, signers, attempt: Attempt(1), leader };
     let (voted, step) = Voted::new(&start, presigned, host.now());
     Some((Begun { start, peer: peers.into_iter().next()?, voted }, step))
 }
@@ -70,8 +69,7 @@ pub(super) async fn finish(host: &impl LeaderHost, begun: Begun) -> Result<Vec<u
         Err(refusal) => return Err(refused(host, &start, refusal).await),
     };
     let stage = host.begin_stage("combine");
-    let (shared, now) = (start.clone(), host.now());
-    let combined = host.compute(move || combine(&shared, voted, reply, now)).await;
+    let combined = host.compute(|| combine(&start, voted, reply, host.now())).await;
     drop(stage);
     match combined.unwrap_or(Err(SessionError::Crashed { stage: STAGE })) {
         Ok((result, step)) => {
@@ -96,7 +94,7 @@ fn combine(start: &Start, voted: Voted, reply: Reply, now: UnixMillis) -> Result
     let release = unreleased.step(boot, now);
     let (signatures, certificate) = unreleased.combine(party, &reply.partial).map_err(SessionError::Fault)?;
     let subject = permit.subject();
-    let result = result::build(subject, permit.rule(), &signatures, certificate).map_err(SessionError::Own)?;
+    let result = result::of_combined(subject, permit.rule(), &signatures, certificate).map_err(SessionError::Own)?;
     let step = together(release, result::complete_step(subject, &result, boot, now));
     Ok((result, unless_frozen(step, &subject.intent().key)))
 }

@@ -5,7 +5,6 @@ use crate::direct::{Offer, Reply, Voted, fits, record_failure, together};
 use crate::host::Host;
 use crate::session::SessionError;
 use crate::sign_session::{Start, failure};
-use std::sync::Arc;
 use tally_audit::event::Origin;
 use tally_domain::{Reason, Refusal};
 use tally_mpc::Presigned;
@@ -21,13 +20,12 @@ pub(super) async fn reply(
     if !fits(start.claimed.permit()) {
         return Err(Refusal::new(Reason::ProtocolViolation).with("detail", "this request takes a session"));
     }
-    let (start, now) = (Arc::new(start), host.now());
-    let shared = start.clone();
-    let computed = host.compute(move || {
-        let (voted, vote) = Voted::new(&shared, presigned, now);
+    let now = host.now();
+    let computed = host.compute(|| {
+        let (voted, vote) = Voted::new(&start, presigned, now);
         let own = voted.offer();
-        let unreleased = voted.partial(&shared, offer, now)?;
-        Ok::<_, SessionError>((own, together(vote, unreleased.step(&shared.boot, now)), unreleased))
+        let unreleased = voted.partial(&start, offer, now)?;
+        Ok::<_, SessionError>((own, together(vote, unreleased.step(&start.boot, now)), unreleased))
     });
     let (offer, step, unreleased) = match computed.await? {
         Ok(computed) => computed,
