@@ -46,9 +46,9 @@ async fn followers_work_and_read_by_the_owners_state_and_are_updated_one_by_one(
     let (mut cluster, server) = (Cluster::prepare(3), Postgres::start(ports::free()));
     let mut all = replicas::prepare(&cluster, &[url(&[server.port], DB), url(&[server.port], DB)]).await;
     (1..3).for_each(|i| cluster.launch(i, &[]));
-    all[0].launch();
+    all[0].launch().await;
     owner(&cluster, &all, None, 0).await;
-    all[1].launch();
+    all[1].launch().await;
     owner(&cluster, &all, None, 1).await;
     cluster.serving(1).await;
     cluster.serving(2).await;
@@ -93,7 +93,7 @@ async fn followers_work_and_read_by_the_owners_state_and_are_updated_one_by_one(
     server.set("fsync", "on");
 
     // An update: the follower first, then the owner.
-    all[1].launch();
+    all[1].launch().await;
     all[1].says("follows 127.0.0.1").await;
     all[0].stop();
     assert_eq!(
@@ -162,7 +162,9 @@ async fn a_standby_without_the_last_commits_is_healed_by_a_replica_or_else_found
     let any = url(&[first.port, second_port, third_port], DB);
     let mut all = replicas::prepare(&cluster, &[any.clone(), any]).await;
     (1..3).for_each(|i| cluster.launch(i, &[]));
-    all.iter_mut().for_each(|replica| replica.launch());
+    for replica in &mut all {
+        replica.launch().await;
+    }
     let (old, _) = owner(&cluster, &all, None, 1).await;
     cluster.serving(1).await;
     cluster.serving(2).await;
@@ -199,7 +201,7 @@ async fn a_standby_without_the_last_commits_is_healed_by_a_replica_or_else_found
     second.kill();
     third.run();
     third.promote();
-    all[old].launch();
+    all[old].launch().await;
     owner(&cluster, &all, None, 0).await;
     assert_eq!(reason(sign(&cluster.at(0), say("with a vote forgotten")).await), Reason::Recovering);
     // An owner that is told to stop while its database is away ends, and does not start again.

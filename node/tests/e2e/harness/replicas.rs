@@ -103,9 +103,14 @@ pub async fn owner(
 }
 
 impl Replica {
-    pub fn launch(&mut self) {
+    /// Starts it, and waits until it has logged in. SoftHSM rewrites the token's file at each login, and another process
+    /// that starts meanwhile finds no token or has its PIN refused (SoftHSMv2 issue 757).
+    pub async fn launch(&mut self) {
+        let logins = |log: String| log.matches("connected to the token").count();
+        let before = logins(self.log());
         let log = std::fs::File::options().create(true).append(true).open(self.config.with_extension("log")).unwrap();
         self.child = Some(tallyd(&self.config).stdout(Stdio::null()).stderr(log).spawn().unwrap());
+        eventually("a login", async || (logins(self.log()) > before).then_some(())).await;
     }
 
     pub fn signal(&self, signal: Signal) {
@@ -144,7 +149,8 @@ impl Drop for Replica {
         self.kill();
         if std::thread::panicking() {
             let log = self.log();
-            let lines: Vec<_> = log.lines().filter(|line| !line.contains("refused")).collect();
+            let is_news = |line: &&str| line.starts_with("tallyd:") || !line.contains("refused");
+            let lines: Vec<_> = log.lines().filter(is_news).collect();
             println!("{}:\n{}", self.config.display(), lines[lines.len().saturating_sub(40)..].join("\n"));
         }
     }

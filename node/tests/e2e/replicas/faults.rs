@@ -95,7 +95,9 @@ async fn nothing_is_signed_twice_overspent_or_lost_whatever_dies_hangs_or_is_cut
     let relays = [(); 3].map(|()| Relay::to(server.port));
     let mut all = replicas::prepare(&cluster, &relays.each_ref().map(|relay| url(&[relay.port], DB))).await;
     (1..3).for_each(|i| cluster.launch(i, &[]));
-    all.iter_mut().for_each(Replica::launch);
+    for replica in &mut all {
+        replica.launch().await;
+    }
     let (first, _) = owner(&cluster, &all, None, 2).await;
     cluster.serving(1).await;
     cluster.serving(2).await;
@@ -109,7 +111,7 @@ async fn nothing_is_signed_twice_overspent_or_lost_whatever_dies_hangs_or_is_cut
         under_way(&progress).await;
         all[first].wipe();
         let second = taken_over(&cluster, &all, first, "killed").await;
-        all[first].launch();
+        all[first].launch().await;
 
         under_way(&progress).await;
         all[second].signal(Signal::STOP);
