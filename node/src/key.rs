@@ -13,7 +13,7 @@ use crate::backup;
 use crate::disk::commit;
 use crate::life::{self, Admitted, Call, Running, Turn, Work};
 use crate::log::history;
-use crate::sign::drive::{Failed, drive};
+use crate::sign::drive::{Failed, deliver, drive};
 use crate::wire;
 use tally_signer::request::Started;
 
@@ -30,7 +30,7 @@ use tally_domain::{Action, Intent, KeyName, KeySpec, NodeName, PartyIndex, Reaso
 use tally_proto::v1;
 use tally_signer::admit::{Opened, admit_create};
 use tally_signer::keygen_session::{Created, KeygenSession, Start, activate_step};
-use tally_signer::session::Members;
+use tally_signer::session::{Members, SessionError};
 
 /// Longest time for one key generation; DKLs23 among 16 nodes computes for many seconds.
 const CREATE_DEADLINE: Duration = Duration::from_secs(120);
@@ -106,6 +106,14 @@ async fn lead(node: &Arc<Node>, permit: Started<KeySpec>) -> Result<Held, Refusa
         node.peers.call(peer, |mut p| async move { p.propose_key(request).await })
     }))
     .await;
+    let has_joined =
+        |answer: &Result<v1::ProposeKeyResponse, _>| answer.as_ref().is_ok_and(|a| a.certificate.is_empty());
+    if !answers.iter().all(has_joined) {
+        // Who has joined would hold the request until its time-out, and refuse the next try.
+        let joined = others.iter().zip(&answers).filter(|(_, answer)| has_joined(answer));
+        let dismiss = |(peer, _)| deliver(node, &name, peer, key, members.me().get(), SessionError::dismissal());
+        join_all(joined.map(dismiss).collect::<Vec<_>>()).await;
+    }
     for answer in answers {
         let response = answer.map_err(|refusal| match refusal.reason {
             Reason::Signers => Refusal { reason: Reason::Participants, ..refusal },

@@ -5,6 +5,7 @@ use crate::harness::cards::*;
 use crate::harness::cluster::Cluster;
 use crate::harness::orders::*;
 use crate::harness::vault::found_in_files;
+use crate::peers::create_when_free;
 use std::path::PathBuf;
 use tally_client::{Order, RequestState};
 use tally_domain::{KeySpec, Purpose, Reason, RequestId, Scheme, Threshold};
@@ -73,15 +74,17 @@ async fn s_5_1_a_full_disk_keeps_shares_votes_partials_promises_and_tokens_in_an
         assert_eq!(disks.rows(i, "SELECT count(*) FROM key WHERE certificate IS NOT NULL"), 0, "node {i}");
     }
     disks.make_room();
-    client.create_key(&intent).await.unwrap();
+    create_when_free(&client, &intent).await;
 
     // Votes: nobody can give one, so nothing is promised to anyone.
     disks.fill(&[0, 1, 2], "vote");
     let id = RequestId([1; 16]);
     let intent = client.seal(say("votes").request_id(id)).unwrap();
-    // Whose disk refuses first says why, be it the leader's or a member's.
-    let refused = reason(client.sign(&intent).await);
-    assert!([Reason::Storage, Reason::SessionAborted].contains(&refused), "{refused:?}");
+    // Whose disk refuses first says why, be it the leader's or a member's. If both members were first, none is left.
+    let error = client.sign(&intent).await.unwrap_err();
+    let refused = error.refused().unwrap();
+    let none_is_left = refused.reason == Reason::Signers && refused.metadata.contains_key("earlier");
+    assert!(none_is_left || [Reason::Storage, Reason::SessionAborted].contains(&refused.reason), "{refused:?}");
     assert!(matches!(client.request(id).await.unwrap().state, RequestState::Received));
     (0..3).for_each(|i| assert_eq!(disks.rows(i, VOTES), 0, "node {i}"));
     disks.says_why(disks.that_refused("vote"), "vote");
@@ -94,19 +97,20 @@ async fn s_5_1_a_full_disk_keeps_shares_votes_partials_promises_and_tokens_in_an
     client.sign(&intent).await.unwrap();
 
     // Partials: all have voted, and not one of the two signatures' halves exists.
-    let before: Vec<_> = (0..3).map(|i| disks.rows(i, PARTIALS)).collect();
-    disks.fill(&[0, 1, 2], "release");
+    let at_all = |sql| [0, 1, 2].map(|i| disks.rows(i, sql));
+    let (released, promised) = (at_all(PARTIALS), at_all(PROMISES));
+    // Promises too, from here on: else whoever hears of the failure first would write one.
+    disks.fill(&[0, 1, 2], "release promise");
     let intent = client.seal(say("partials")).unwrap();
     let refused = reason(client.sign(&intent).await);
     assert!([Reason::Storage, Reason::SessionAborted].contains(&refused), "{refused:?}");
-    assert_eq!((0..3).map(|i| disks.rows(i, PARTIALS)).collect::<Vec<_>>(), before);
+    assert_eq!(at_all(PARTIALS), released);
     disks.says_why(disks.that_refused("release"), "release");
 
     // A promise: what all have voted for is not begun anew before somebody has promised in writing to let it be.
-    disks.fill(&[0, 1, 2], "release promise");
-    let promised: Vec<_> = (0..3).map(|i| disks.rows(i, PROMISES)).collect();
+    let voted = at_all(VOTES);
     assert!([Reason::Storage, Reason::InDoubt].contains(&reason(client.sign(&intent).await)));
-    assert_eq!((0..3).map(|i| disks.rows(i, PROMISES)).collect::<Vec<_>>(), promised);
+    assert_eq!((at_all(PROMISES), at_all(VOTES)), (promised, voted));
     disks.make_room();
     client.sign(&intent).await.unwrap();
 

@@ -3,14 +3,16 @@
 use crate::harness::cluster::Cluster;
 use crate::harness::orders::*;
 use crate::harness::raw::{self, typed};
+use crate::harness::sinks::eventually;
 use crate::harness::watch;
 use crate::tokens::Faults;
 use std::time::Duration;
-use tally_client::SealedIntent;
-use tally_domain::{Reason, RequestId};
+use tally_client::{Client, Order, SealedIntent};
+use tally_domain::{KeySpec, Purpose, Reason, RequestId, Scheme, Threshold};
 use tally_proto::v1;
 use tally_proto::v1::audit_service_client::AuditServiceClient;
 use tally_proto::v1::peer_service_client::PeerServiceClient;
+use tally_signer::session::SessionError;
 use tonic::Code;
 use tonic::transport::Channel;
 
@@ -127,6 +129,40 @@ async fn proposals_are_admitted_by_the_peer_itself() {
     let made_up =
         v1::CompleteRequest { intent: Some(raw::signed(&cluster, intent.intent())), result: vec![1, 2, 3], leaf: None };
     assert_eq!(typed(node2.complete(made_up).await).1, Reason::ProtocolViolation);
+}
+
+/// Repeats a request for a key whose generation has failed. A client has its refusal before every member has left.
+pub async fn create_when_free(client: &Client, intent: &SealedIntent) {
+    let made = eventually("the failed session ends", async || match client.create_key(intent).await {
+        Err(error) if error.refused().is_some_and(|r| r.reason == Reason::Contention) => None,
+        outcome => Some(outcome),
+    });
+    made.await.unwrap();
+}
+
+/// If it stayed, it would refuse the next try, which the first one would join: a client that keeps asking would get no key.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_signer_is_dismissed_from_a_key_generation_that_another_has_refused() {
+    let cluster = Cluster::start().await;
+    let client = cluster.at(0);
+    let spec = KeySpec { scheme: Scheme::Ed25519, threshold: Threshold::new(2, 3).unwrap(), purpose: Purpose::Message };
+    let intent = client.seal(Order::create_key(key("fast"), spec)).unwrap();
+    // Node 2 is at work on the same request for another leader.
+    let mut rival = PeerServiceClient::new(raw::as_node(&cluster, 2, 1).await);
+    let proposal = v1::ProposeKeyRequest {
+        session: vec![1; 16],
+        intent: Some(raw::envelope_of(&intent)),
+        participants: cluster.nodes.iter().map(|node| node.name.clone()).collect(),
+        bundle_digest: tally_node::load_bundle(&cluster.dir.path().join("policy")).unwrap().digest().0.to_vec(),
+    };
+    rival.propose_key(proposal).await.unwrap();
+
+    assert_eq!(reason(client.create_key(&intent).await), Reason::Contention);
+    let log =
+        eventually("node 3 leaves", async || Some(cluster.log_of(2)).filter(|log| log.contains("session failed")));
+    assert!(log.await.contains("DISMISSED"), "{}", cluster.log_of(2));
+    rival.deliver(frame([1; 16], 3, SessionError::dismissal())).await.unwrap();
+    create_when_free(&client, &intent).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
