@@ -140,7 +140,8 @@ pub async fn create_when_free(client: &Client, intent: &SealedIntent) {
     made.await.unwrap();
 }
 
-/// If it stayed, it would refuse the next try, which the first one would join: a client that keeps asking would get no key.
+/// Otherwise node 3 would hold the request and refuse the next try, while node 2 joins that try and refuses the one after
+/// it: a client that keeps asking would get no key.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_signer_is_dismissed_from_a_key_generation_that_another_has_refused() {
     let cluster = Cluster::start().await;

@@ -103,8 +103,8 @@ pub async fn owner(
 }
 
 impl Replica {
-    /// Starts it, and waits until it has logged in. SoftHSM rewrites the token's file at each login, and another process
-    /// that starts meanwhile finds no token or has its PIN refused (SoftHSMv2 issue 757).
+    /// Starts it, and waits until it has logged in. Of two processes that log in to one SoftHSM token at once, one may
+    /// find no token or have its PIN refused (compare SoftHSMv2 issue 757).
     pub async fn launch(&mut self) {
         let logins = |log: String| log.matches("connected to the token").count();
         let before = logins(self.log());
