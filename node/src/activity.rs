@@ -7,6 +7,7 @@ use crate::events::reader;
 use crate::life::Call;
 use crate::log::checkpoint;
 use crate::node::{Node, now};
+use crate::timings::timings;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
@@ -22,9 +23,6 @@ use tokio::sync::Semaphore;
 
 /// The index, in the data directory.
 const FILE: &str = "activity.db";
-
-/// Longest that a question waits for the index to reach the log's end; then it is told how far that is.
-const CATCH_UP_MAX: Duration = Duration::from_secs(2);
 
 /// How long the index follows the log after a question: over a weekend, for those who look every working day.
 const FOLLOW_MS: u64 = 4 * 24 * 60 * 60 * 1_000;
@@ -57,7 +55,7 @@ pub async fn ask<T: Send + 'static>(
     let (place, node) = (QUESTIONS.try_acquire().map_err(|_| Reason::Overloaded)?, node.clone());
     let work = move || {
         let _place = place;
-        follow(&node, CATCH_UP_MAX, |index, behind| Ok(Indexed { found: question(index, behind)?, behind }))
+        follow(&node, timings().index_catch_up, |index, behind| Ok(Indexed { found: question(index, behind)?, behind }))
     };
     Ok(tokio::task::spawn_blocking(work).await.map_err(|_| Reason::Bug)??)
 }

@@ -9,6 +9,7 @@ use crate::disk::commit;
 use crate::disk::failpoint::{Failpoint, Moment};
 use crate::node::backups::{Stored, Target};
 use crate::node::{Node, fresh_rng, now};
+use crate::timings::{Task, timings};
 use anyhow::Context as _;
 use prost::Message as _;
 use std::sync::Arc;
@@ -20,12 +21,6 @@ use tally_domain::{Reason, Refusal};
 use tally_mpc::BareShare;
 use tally_recovery::{Backup, Draft, Kind, share};
 use tokio::time::Instant;
-
-/// How often the node lists its medium and writes what is missing; so long a new key's certificate may be on no medium.
-const TICK: Duration = Duration::from_secs(2);
-
-/// How often a share is tried again that could not be backed up: each try asks the token.
-const RETRY: Duration = Duration::from_secs(30);
 
 /// Longest wait for the medium. A file takes milliseconds, and a network file system can hang for ever.
 const MEDIUM_MAX: Duration = Duration::from_secs(30);
@@ -102,7 +97,7 @@ pub async fn maintain(node: Arc<Node>) {
     let (mut scanner, mut retried) = (scan::Scanner::default(), Instant::now());
     loop {
         if scanner.run(&node, target).await {
-            let retry = retried.elapsed() >= RETRY;
+            let retry = retried.elapsed() >= timings().backup_retry;
             if retry {
                 retried = Instant::now();
             }
@@ -116,7 +111,8 @@ pub async fn maintain(node: Arc<Node>) {
                 }
             }
         }
-        tokio::time::sleep(TICK).await;
+        node.metrics.round_done(Task::Backup);
+        tokio::time::sleep(timings().backup).await;
     }
 }
 

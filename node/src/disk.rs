@@ -61,6 +61,7 @@ pub async fn write(node: &Node, mut step: Step) -> Result<(), CommitError> {
         return if owner.commit(&step, *revision).await { Ok(()) } else { Err(CommitError::NotTaken) };
     }
     let failpoint = Failpoint::of(&step);
+    failpoint.pause(Moment::Before).await;
     failpoint.pass(Moment::Before);
     failpoint.check_disk_space().map_err(CommitError::Store)?;
     // Stops sessions that were already open when this node found that it was restored from an older copy.
@@ -82,6 +83,7 @@ pub async fn write(node: &Node, mut step: Step) -> Result<(), CommitError> {
     }
     node.metrics.took(&names::COMMIT_SECONDS, &[], begin.elapsed());
     node.lines.note(taking);
+    failpoint.pause(Moment::After).await;
     failpoint.pass(Moment::After);
     Ok(())
 }

@@ -14,6 +14,7 @@ use crate::disk::commit;
 use crate::life::{self, Admitted, Call, Running, Turn, Work};
 use crate::log::history;
 use crate::sign::drive::{Failed, deliver, drive};
+use crate::timings::timings;
 use crate::wire;
 use tally_signer::request::Started;
 
@@ -34,9 +35,6 @@ use tally_signer::session::{Members, SessionError};
 
 /// Longest time for one key generation; DKLs23 among 16 nodes computes for many seconds.
 const CREATE_DEADLINE: Duration = Duration::from_secs(120);
-
-/// Longest wait for the peers to activate a new key: they are a message and a durable write behind the leader.
-const ACTIVE_MAX: Duration = Duration::from_secs(2);
 
 /// Pause between two questions to a peer.
 const ACTIVE_POLL: Duration = Duration::from_millis(10);
@@ -133,7 +131,7 @@ async fn lead(node: &Arc<Node>, permit: Started<KeySpec>) -> Result<Held, Refusa
 /// Waits until a peer has activated the key too, so that a client that was told of the key finds it at every node. A
 /// peer that is slower fetches the certificate when it is next asked for the key.
 async fn active_at(node: &Arc<Node>, peer: &NodeName, name: &KeyName) {
-    let until = Instant::now() + ACTIVE_MAX;
+    let until = Instant::now() + timings().key_activation;
     while Instant::now() < until {
         let request = v1::FetchKeyRequest { name: name.to_string() };
         match node.peers.call(peer, |mut p| async move { p.fetch_key(request).await }).await {

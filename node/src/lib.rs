@@ -34,6 +34,7 @@ mod request;
 mod sign;
 #[cfg(feature = "testing")]
 pub mod testing;
+pub mod timings;
 mod vault;
 mod watch;
 mod wire;

@@ -15,10 +15,10 @@ pub use payload::whole_result;
 pub use results::store_result;
 
 use crate::node::Node;
+use crate::timings::timings;
 use crate::wire;
 use futures_util::future::join_all;
 use std::sync::Arc;
-use std::time::Duration;
 use tally_audit::event::Origin;
 use tally_domain::dsse::Envelope;
 use tally_domain::key::{KeyRecord, KeyState};
@@ -26,9 +26,6 @@ use tally_domain::{KeyName, NodeName, Refusal};
 use tally_proto::v1;
 use tally_signer::admit::Opened;
 use tally_signer::recovery;
-
-/// How long a node asks its peers about a name: they answer in milliseconds, and its own caller waits meanwhile.
-const LOOKUP_MAX: Duration = Duration::from_millis(500);
 
 /// Opens a client's intent that a peer has sent. If it cannot be opened, logs it with the refusal.
 ///
@@ -67,7 +64,8 @@ pub async fn look_up_key(node: &Arc<Node>, name: &KeyName) {
     if node.hsm_keys.get(name).is_none() && matches!(node.store.key(name), Ok(None)) {
         let mut peers = node.peers.by_reachability();
         peers.retain(|peer| node.peers.status(peer).reachable);
-        join_all(peers.iter().map(|peer| tokio::time::timeout(LOOKUP_MAX, known_key(node, peer, name)))).await;
+        join_all(peers.iter().map(|peer| tokio::time::timeout(timings().key_lookup, known_key(node, peer, name))))
+            .await;
     }
 }
 

@@ -7,12 +7,12 @@ use crate::disk::{CommitError, write};
 use crate::node::approvals::RequestName;
 use crate::node::{Node, now};
 use crate::request;
+use crate::timings::timings;
 use crate::wire;
 use futures_util::future::join_all;
 use prost::Message as _;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 use tally_audit::event::What;
 use tally_domain::cancel::{BadCancellation, Cancellation};
 use tally_domain::dsse::Envelope;
@@ -23,9 +23,6 @@ use tally_domain::ports::store::{
 };
 use tally_domain::{Action, ClientId, NodeName, Quorum, Reason, Refusal, RequestId, Tenant};
 use tally_proto::v1;
-
-/// How long the caller waits for the other nodes; a reachable one answers in milliseconds.
-const HEARING_MAX: Duration = Duration::from_secs(2);
 
 /// A node's answer to a cancellation.
 enum CancelAnswer {
@@ -253,7 +250,7 @@ async fn collect_answers(
         let (node, request) = (node.clone(), tells(envelope));
         async move {
             let call = node.peers.ask(&peer, |mut p| async move { p.announce_approval(request).await });
-            let answer = tokio::time::timeout(HEARING_MAX, call).await.ok()?;
+            let answer = tokio::time::timeout(timings().approval_gossip, call).await.ok()?;
             let answer = answer.inspect_err(|refusal| {
                 tracing::warn!(peer = %peer, reason = refusal.reason.as_str(), "the peer does not take a cancellation");
             });

@@ -6,11 +6,11 @@ use crate::approval::cancel;
 use crate::node::approvals::RequestName;
 use crate::node::{Node, now};
 use crate::request;
+use crate::timings::timings;
 use crate::wire;
 use futures_util::future::join_all;
 use prost::Message as _;
 use std::sync::Arc;
-use std::time::Duration;
 use tally_audit::event::Origin;
 use tally_domain::dsse::Envelope;
 use tally_domain::key::change::ShareChange;
@@ -20,10 +20,6 @@ use tally_domain::{NodeName, Reason, Refusal};
 use tally_proto::v1;
 use tally_signer::admit::{self, Opened};
 use tally_signer::lead::Audience;
-
-/// How long a caller waits for the other nodes' answers. A reachable node answers in milliseconds; the others are told
-/// in the background.
-const HEARING_MAX: Duration = Duration::from_secs(2);
 
 /// Most statements in one message: one approval and one rejection of each of as many persons as count.
 const SAID_MAX: usize = 2 * tally_policy::APPROVALS_MAX;
@@ -35,7 +31,7 @@ pub async fn tell_all(node: &Arc<Node>, name: &RequestName) {
         tokio::spawn(async move { tell(&node, &peer).await })
     });
     // Unfinished tasks go on in the background.
-    if tokio::time::timeout(HEARING_MAX, join_all(tellings)).await.is_err() {
+    if tokio::time::timeout(timings().approval_gossip, join_all(tellings)).await.is_err() {
         tracing::info!(request = %name.1, "not every node has heard of it yet");
     }
 }

@@ -6,6 +6,7 @@ use crate::bundle::propose;
 use crate::bundle::vote::{self, Answer, Question, Stage};
 use crate::bundle::{BUNDLE_MAX_BYTES, BundleState, KnownBundle};
 use crate::node::Node;
+use crate::timings::timings;
 use crate::wire;
 use futures_util::future::join_all;
 use prost::Message as _;
@@ -16,9 +17,6 @@ use tally_domain::activation::{BundleCertificate, BundleName};
 use tally_domain::boot::Statement;
 use tally_domain::{Digest, NodeName, Reason, Refusal};
 use tally_proto::v1;
-
-/// How long a caller waits for the other nodes' acknowledgements and votes: a reachable node checks a bundle in less.
-const HEARING_MAX: Duration = Duration::from_secs(4);
 
 /// Bytes of a bundle in one message between nodes: half of the message's limit.
 const PIECE_BYTES: usize = 128 * 1024;
@@ -62,7 +60,7 @@ pub(super) async fn ask_all(
         let (node, known, question) = (node.clone(), known.clone(), question.clone());
         // A task of its own goes on after the time-out.
         let work = tokio::spawn(async move { (peer.clone(), tell(&node, &known, &peer, &question).await) });
-        tokio::time::timeout(HEARING_MAX, work)
+        tokio::time::timeout(timings().bundle_gossip, work)
     });
     let answers = join_all(tellings).await.into_iter().filter_map(|answer| answer.ok()?.ok());
     Ok(answers.filter_map(|(peer, answer)| Some((peer, answer.ok()?))).collect())

@@ -1,5 +1,6 @@
 //! Faults that tests inject into a debug build: kill this process (SIGKILL) just before or just after a step is
-//! durable, report a full disk, fall silent in a session, or send a false message. A release build has none of them.
+//! durable, pause there, report a full disk, fall silent in a session, or send a false message. A release build has
+//! none of them.
 
 use tally_domain::KekState;
 use tally_domain::ports::store::home_backup::BackupWrite;
@@ -79,11 +80,7 @@ impl Failpoint {
     /// the file that `TALLY_FAILPOINT_FILE` names does.
     #[cfg(debug_assertions)]
     pub fn pass(self, moment: Moment) {
-        let moment = match moment {
-            Moment::Before => "before",
-            Moment::After => "after",
-        };
-        let here = format!("{}.{moment}", self.0);
+        let here = self.at(moment);
         if std::env::var("TALLY_FAILPOINT").is_ok_and(|wanted| wanted == here)
             || words("TALLY_FAILPOINT_FILE").contains(&here)
         {
@@ -97,6 +94,34 @@ impl Failpoint {
     /// Does nothing in release builds.
     #[cfg(not(debug_assertions))]
     pub fn pass(self, _: Moment) {}
+
+    /// Pauses the write while the file that `TALLY_HOLD` names contains this step and moment. The node tells the test
+    /// that it is paused by creating the file `<step>.<moment>.reached` beside that one.
+    #[cfg(debug_assertions)]
+    pub async fn pause(self, moment: Moment) {
+        /// Short enough not to slow down a test that pauses many writes.
+        const POLL: std::time::Duration = std::time::Duration::from_millis(5);
+        let Some(file) = std::env::var_os("TALLY_HOLD").map(std::path::PathBuf::from) else { return };
+        let here = self.at(moment);
+        while words("TALLY_HOLD").contains(&here) {
+            if let Err(error) = std::fs::write(file.with_file_name(format!("{here}.reached")), "") {
+                tracing::warn!(%error, "cannot report a paused failpoint");
+            }
+            tokio::time::sleep(POLL).await;
+        }
+    }
+
+    /// Never pauses in release builds.
+    #[cfg(not(debug_assertions))]
+    pub async fn pause(self, _: Moment) {}
+
+    #[cfg(debug_assertions)]
+    fn at(self, moment: Moment) -> String {
+        match moment {
+            Moment::Before => format!("{}.before", self.0),
+            Moment::After => format!("{}.after", self.0),
+        }
+    }
 
     /// Reports a full disk while the file that `TALLY_DISK_FULL` names contains this step's name.
     ///

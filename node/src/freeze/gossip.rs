@@ -4,19 +4,15 @@
 use crate::disk::commit;
 use crate::node::freezes::{FreezeItem, PeerAnswer};
 use crate::node::{Node, now};
+use crate::timings::timings;
 use crate::wire;
 use futures_util::future::join_all;
 use std::sync::Arc;
-use std::time::Duration;
 use tally_domain::boot::Statement;
 use tally_domain::freeze::UnfreezeCertificate;
 use tally_domain::{Freeze, NodeName, Reason, Refusal};
 use tally_proto::v1;
 use tally_signer::freeze::{Frozen, lift_step};
-
-/// How long a caller waits for the other nodes' answers: a person who stops something must know within a second that it
-/// is stopped. A reachable node answers in milliseconds; the others are told in the background.
-const HEARING_MAX: Duration = Duration::from_millis(500);
 
 /// Freezes in one answer to a node that was away: some 50 KiB of a peer message.
 const PAGE: usize = 64;
@@ -37,7 +33,7 @@ pub async fn tell_all(node: &Arc<Node>, item: &FreezeItem) -> v1::Told {
     // Do not wait for peers that did not answer last time.
     away.into_iter().map(told).for_each(drop);
     // Unfinished tasks go on in the background.
-    let _ = tokio::time::timeout(HEARING_MAX, join_all(here.into_iter().map(told))).await;
+    let _ = tokio::time::timeout(timings().freeze_gossip, join_all(here.into_iter().map(told))).await;
     let bundle = node.bundle();
     let others = bundle.roster().nodes.iter().map(|n| &n.name).filter(|name| *name != node.name());
     let (has, waiting) =

@@ -6,6 +6,7 @@ use crate::backup;
 use crate::node::backups::Stored;
 use crate::node::home_backups::Waiter;
 use crate::node::{Node, fresh_rng, now};
+use crate::timings::{Task, timings};
 use crate::watch::metrics::names;
 use anyhow::{Context as _, ensure};
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -15,9 +16,6 @@ use tally_domain::ports::store::home_backup::{BackupWrite, KeyImage, PageRef, Sa
 use tally_domain::{Digest, HsmKeyRecord, KeyName, UnixMillis};
 use tally_recovery::home::{self, Machine, Manifest};
 use tally_recovery::{Kind, RecoveryError};
-
-/// The pause between rounds, and so about the longest that a new card is on one machine only.
-const EVERY: Duration = Duration::from_secs(1);
 
 /// The pause while files have outdated rows: a round frees one page of them, and must leave the disk to requests.
 const WHILE_TENDING: Duration = Duration::from_millis(250);
@@ -84,7 +82,8 @@ pub async fn maintain(node: Arc<Node>) {
         }
         keeper.fault = fault;
         status::report(&keeper);
-        let pause = outcome.inspect_err(|_| waiting.clear()).unwrap_or(EVERY);
+        node.metrics.round_done(Task::HomeBackup);
+        let pause = outcome.inspect_err(|_| waiting.clear()).unwrap_or(timings().home_backup);
         let _late = tokio::time::timeout(pause, node.home_backups.work.notified()).await;
     }
 }
@@ -94,7 +93,7 @@ impl Keeper {
     async fn round(&mut self, waiting: &mut Vec<Waiter>) -> anyhow::Result<Duration> {
         let (node, begun) = (self.node.clone(), now());
         if node.backups.target().is_none() {
-            return Ok(EVERY);
+            return Ok(timings().home_backup);
         }
         ensure!(node.backups.known().fault.is_none(), "the medium does not work");
         if !node.backups.known().listed {
@@ -127,7 +126,7 @@ impl Keeper {
         Ok(match (more || !self.behind.is_empty(), outdated) {
             (true, _) => Duration::ZERO,
             (false, true) => WHILE_TENDING,
-            (false, false) => EVERY,
+            (false, false) => timings().home_backup,
         })
     }
 

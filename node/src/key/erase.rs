@@ -5,9 +5,9 @@ use crate::disk::commit;
 use crate::node::Node;
 use crate::node::key_ends::Ended;
 use crate::peers::key_ends::own_record;
+use crate::timings::{Task, timings};
 use crate::wire::{self, reply};
 use std::sync::Arc;
-use std::time::Duration;
 use tally_audit::event::What;
 use tally_domain::key::KeyRecord;
 use tally_domain::key::end::{EndState, KeyEndVote, key_digest};
@@ -16,24 +16,19 @@ use tally_domain::ports::store::{KeyEndWrite, Step, Write};
 use tally_domain::{HsmKeyRecord, KeyName, Reason, Refusal};
 use tally_proto::v1;
 
-/// How often the node looks for destructions that it has learned of, or that a freeze has held up.
-const TICK: Duration = Duration::from_secs(2);
-
-/// The pause after the token or the disk has failed: repairs take people minutes, and each try is a line in the log.
-const AFTER_FAILURE: Duration = Duration::from_secs(30);
-
 /// Finishes certified destructions, until the runtime ends.
 pub async fn maintain(node: Arc<Node>) {
     loop {
-        let mut pause = TICK;
+        let mut pause = timings().erase;
         for ended in node.key_ends.all() {
             if let Err(refusal) = erase(&node, &ended.vote.key).await
                 && refusal.reason != Reason::Frozen
             {
                 tracing::warn!(key = %ended.vote.key, %refusal, "a key that is to be destroyed is not erased yet");
-                pause = AFTER_FAILURE;
+                pause = timings().erase_retry;
             }
         }
+        node.metrics.round_done(Task::Erase);
         tokio::time::sleep(pause).await;
     }
 }

@@ -1,6 +1,7 @@
 //! Which key shares can still be opened: this node's own as it has found them, and its peers' as they have reported
 //! them.
 
+use crate::timings::timings;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError, RwLock};
@@ -12,9 +13,6 @@ use tokio::time::Instant;
 /// When to try a share again that has opened: a token opens it in milliseconds, and shares are lost by people, in
 /// hours.
 const AGAIN: Duration = Duration::from_secs(60 * 60);
-
-/// When to try a share again that did not open, or whose token did not answer: somebody may be repairing it.
-const SOON: Duration = Duration::from_secs(30);
 
 /// The last known state of one of this node's shares, and when to try it again.
 struct Tried {
@@ -106,7 +104,7 @@ impl Shares {
 
     /// Notes the result of a trial. Without an answer of the token the known state stays.
     pub fn note(&self, key: &KeyName, found: Option<ShareState>) {
-        let next = Instant::now() + if found == Some(ShareState::Opens) { AGAIN } else { SOON };
+        let next = Instant::now() + if found == Some(ShareState::Opens) { AGAIN } else { timings().share_retry };
         let mut own = self.own.write().unwrap_or_else(PoisonError::into_inner);
         let before = own.get(key).and_then(|tried| tried.state);
         let state = found.or(before);

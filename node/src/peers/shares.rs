@@ -5,6 +5,7 @@
 mod signers;
 
 use crate::node::shares::PeerShares;
+use crate::timings::{Task, timings};
 pub use signers::{KeyHealth, count_by_health, key_signers};
 
 use crate::backup;
@@ -18,9 +19,6 @@ use tally_domain::ports::hsm::HsmError;
 use tally_domain::share::ShareState;
 use tally_domain::{Epoch, KeyName, NodeName, Refusal};
 use tally_proto::v1;
-
-/// How often the node looks for shares that are due for a trial: a new key's share is tried soon after it was made.
-const TICK: Duration = Duration::from_secs(5);
 
 /// Shares on one page: with names of 64 bytes they take a third of the largest message between nodes.
 const PAGE: usize = 1_000;
@@ -42,7 +40,8 @@ pub async fn maintain(node: Arc<Node>) {
                 }
             }
         }
-        tokio::time::sleep(TICK).await;
+        node.metrics.round_done(Task::Shares);
+        tokio::time::sleep(timings().share_trial).await;
     }
 }
 

@@ -5,6 +5,7 @@ use crate::disk::commit;
 use crate::node::approvals::{RequestName, WhyNot};
 use crate::node::{Node, now};
 use crate::request::{aside_for_row, decisions};
+use crate::timings::timings;
 use std::sync::Arc;
 use std::time::Duration;
 use tally_audit::event::Origin;
@@ -13,10 +14,6 @@ use tally_domain::time::CLOCK_TOLERANCE_MS;
 use tally_domain::{NodeName, Refusal};
 use tally_signer::approval::ApprovalState;
 use tracing::Instrument as _;
-
-/// How long the owner (the node that the client asked) has to lead an approved request before the next share-holder
-/// does, and then the next: several times what a signature takes. Two leaders at once do no harm.
-const TAKEOVER: Duration = Duration::from_secs(10);
 
 /// Maintains requests that wait for approvals: ends expired ones, asks again under a new bundle, signs approved ones.
 pub async fn maintain_waiting(node: &Arc<Node>) {
@@ -115,7 +112,7 @@ fn turn(node: &Node, read: &DecodedRequest, owner: &NodeName) -> Option<Duration
             let owned = holders.contains(owner);
             let after = holders.iter().filter(|holder| *holder != owner).position(|holder| holder == me);
             let place = after.map_or(0, |at| at + usize::from(owned));
-            Some(TAKEOVER.saturating_mul(u32::try_from(place).unwrap_or(u32::MAX)))
+            Some(timings().takeover.saturating_mul(u32::try_from(place).unwrap_or(u32::MAX)))
         }
     }
 }

@@ -6,9 +6,10 @@ use crate::disk::commit;
 use crate::node::backoff::Backoff;
 use crate::node::vaults::Loaded;
 use crate::node::{Node, now};
+use crate::timings::{Task, timings};
 use crate::wire::reply;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 use tally_domain::ports::hsm::{Seal, StrictKey, VaultKey};
 use tally_domain::ports::store::tokens::{
     CursorWrite, DoomedKey, KekKind, KeyWrite, Resealed, Rotated, RotationRow, TokenRow, VaultWrite, WrappedKey,
@@ -22,9 +23,6 @@ use tally_tokenization::Pan;
 use tally_tokenization::bind::data_key_aad;
 use tally_tokenization::rotation::{PAGE_TOKENS, Rotation, Running};
 
-/// How often this work is done when nothing wakes it.
-const EVERY: Duration = Duration::from_secs(2);
-
 /// Pages of one rotation in one round, so that other rotations get their turn.
 const PAGES_MAX: u32 = 16;
 
@@ -36,7 +34,7 @@ pub async fn run_maintenance(node: Arc<Node>) {
     let mut backoff = Backoff::default();
     loop {
         let woken = node.vaults.work.notified();
-        let _late = tokio::time::timeout(EVERY, woken).await;
+        let _late = tokio::time::timeout(timings().vault, woken).await;
         node.vaults.expire();
         if !backoff.is_due(Instant::now()) {
             continue;
@@ -53,6 +51,7 @@ pub async fn run_maintenance(node: Arc<Node>) {
                 }
             }
         }
+        node.metrics.round_done(Task::Vault);
     }
 }
 

@@ -3,6 +3,7 @@
 pub mod names;
 pub mod token;
 
+use crate::timings::Task;
 use names::{Kind, Metric, TABLE};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -102,6 +103,11 @@ impl Metrics {
     /// Adds one to a counter.
     pub fn count(&self, metric: &Metric, labels: &[&str]) {
         self.add(metric, labels, 1);
+    }
+
+    /// Counts a completed round of a background task.
+    pub fn round_done(&self, task: Task) {
+        self.count(&names::BACKGROUND_ROUNDS, &[task.label()]);
     }
 
     /// Adds `n` to a counter. Adding 0 makes the series appear, so that a rate over it is right from the first event.

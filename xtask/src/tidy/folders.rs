@@ -7,7 +7,7 @@ use super::purity::without_tests;
 use super::tree::SourceFile;
 
 /// The folders of `node/src`, each with what it is for in ARCHITECTURE.md. A folder may use those after it.
-const ORDER: [&str; 29] = [
+const ORDER: [&str; 30] = [
     "boot",
     "testing",
     "json_rpc",
@@ -37,6 +37,7 @@ const ORDER: [&str; 29] = [
     "config",
     "clock",
     "randomness",
+    "timings",
 ];
 
 /// Files that are no folder's.

@@ -5,6 +5,7 @@ use super::{ids, repair};
 use crate::disk::commit;
 use crate::node::{Node, now};
 use crate::peers::epochs;
+use crate::timings::{Task, timings};
 use crate::wire::reply;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,9 +19,6 @@ use tokio::task::JoinHandle;
 /// How often the node looks for keys that are due: until ids are copied, each signature takes one more round trip.
 const TICK: Duration = Duration::from_millis(250);
 
-/// The pause while something is open: a peer is away, the token fails, or prepared shares wait for their client.
-const AGAIN: Duration = Duration::from_secs(3);
-
 /// Runs until the runtime ends.
 pub async fn maintain(node: Arc<Node>) {
     node.keys.all().iter().for_each(|held| node.epochs.look_at(&held.record.name, Duration::ZERO, None));
@@ -32,9 +30,10 @@ pub async fn maintain(node: Arc<Node>) {
                 .inspect_err(|refusal| tracing::warn!(%key, %refusal, "an old share is not erased yet"))
                 .unwrap_or(false)
             {
-                node.epochs.look_at(&key, AGAIN, claimed);
+                node.epochs.look_at(&key, timings().epochs_retry, claimed);
             }
         }
+        node.metrics.round_done(Task::Epochs);
         tokio::time::sleep(TICK).await;
     }
 }

@@ -11,6 +11,7 @@ use crate::node::sessions::{Inbound, Seat, SessionKey};
 use crate::node::{Node, fresh_rng, now};
 use crate::peers::epochs;
 use crate::sign::drive::{Failed, drive};
+use crate::timings::timings;
 use crate::wire;
 use prost::Message as _;
 use std::sync::Arc;
@@ -26,9 +27,6 @@ use tally_signer::shares::session::{Prepared, SharesSession, Start};
 use tally_signer::shares::switch::{Assent, Certified};
 use tokio::sync::OwnedMutexGuard;
 use tracing::Instrument as _;
-
-/// Longest wait for a key's lock: a session that has just ended gives it up within a write to the disk.
-const LOCK_MAX: Duration = Duration::from_millis(300);
 
 /// How often a session looks whether its members still answer greetings, which come every second.
 const WATCH: Duration = Duration::from_millis(250);
@@ -94,7 +92,9 @@ impl Joined {
 }
 
 pub(super) async fn lock(node: &Node, key: &KeyName) -> Result<OwnedMutexGuard<()>, Refusal> {
-    Ok(tokio::time::timeout(LOCK_MAX, node.epochs.lock_of(key).lock_owned()).await.map_err(|_| Reason::KeyChanging)?)
+    Ok(tokio::time::timeout(timings().key_lock, node.epochs.lock_of(key).lock_owned())
+        .await
+        .map_err(|_| Reason::KeyChanging)?)
 }
 
 /// Helps no change while the leader of another, which has this node's vote, may be about to switch: both would be certified,

@@ -2,6 +2,7 @@
 //! (`grpc.health.v1`, which older releases answer too). A process that is stopped keeps its connections open, and says
 //! nothing on them.
 
+use crate::timings::timings;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -10,12 +11,6 @@ use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 
 /// How long to wait for an answer before the peer is asked for a sign of life: most answers come within this.
 const WONDER_AFTER: Duration = Duration::from_millis(100);
-
-/// Shortest wait for the sign of life: many times what a peer takes, and hardly noticed by a client that waits.
-const PATIENCE_MIN: Duration = Duration::from_millis(800);
-
-/// Longest wait for the sign of life; the wait for the answer itself is hardly longer.
-const PATIENCE_MAX: Duration = Duration::from_secs(4);
 
 /// How many times its slowest recent answer a peer is waited for, so that an overloaded peer is not given up.
 const PATIENCE_TIMES: u32 = 3;
@@ -98,7 +93,7 @@ impl Heard {
     }
 
     fn patience(&self, now: Instant) -> Duration {
-        (self.slowest(now) * PATIENCE_TIMES).clamp(PATIENCE_MIN, PATIENCE_MAX)
+        (self.slowest(now) * PATIENCE_TIMES).clamp(timings().liveness_min, timings().liveness_max)
     }
 }
 
@@ -110,9 +105,9 @@ mod tests {
     fn who_answers_slowly_is_waited_for_longer_and_that_is_forgotten() {
         let now = Instant::now();
         let patience = |slowest, age| Heard { last: Some(now), slowest, asked: None }.patience(now + age);
-        assert_eq!(patience(Duration::from_millis(20), Duration::ZERO), PATIENCE_MIN);
+        assert_eq!(patience(Duration::from_millis(20), Duration::ZERO), timings().liveness_min);
         assert_eq!(patience(Duration::from_secs(1), Duration::ZERO), Duration::from_secs(3));
-        assert_eq!(patience(Duration::from_secs(60), Duration::ZERO), PATIENCE_MAX);
-        assert_eq!(patience(Duration::from_secs(1), 10 * HALF_LIFE), PATIENCE_MIN);
+        assert_eq!(patience(Duration::from_secs(60), Duration::ZERO), timings().liveness_max);
+        assert_eq!(patience(Duration::from_secs(1), 10 * HALF_LIFE), timings().liveness_min);
     }
 }

@@ -11,6 +11,7 @@ use crate::request::decisions;
 use crate::sign::drive::{Machine as _, deliver, drive_presigning, drive_signature};
 use crate::sign::messages;
 use crate::sign::pending_checks::Marked;
+use crate::timings::timings;
 use crate::watch::stages::Stages;
 use crate::wire;
 use futures_util::future::join_all;
@@ -30,9 +31,6 @@ use tally_signer::presign::{self, Order, PresignHost};
 use tally_signer::result::SignResult;
 use tally_signer::session::Failed;
 use tally_signer::sign_session::{SignSession, Start};
-
-/// Longest wait for an answer from a voter that did not answer last time: many times what a running one needs.
-const PROBE_MAX: Duration = Duration::from_secs(2);
 
 impl LeaderHost for NodeHost {
     type Stage = Stages;
@@ -95,7 +93,7 @@ impl LeaderHost for NodeHost {
     }
 
     async fn probe(&self, peers: &[NodeName]) {
-        join_all(peers.iter().map(|peer| tokio::time::timeout(PROBE_MAX, greet(&self.node, peer)))).await;
+        join_all(peers.iter().map(|peer| tokio::time::timeout(timings().voter_probe, greet(&self.node, peer)))).await;
     }
 
     async fn ask_for_reports(&self, peers: &[NodeName], opened: &Opened) -> Vec<Result<Reports, Refusal>> {
