@@ -1,6 +1,7 @@
 //! Calls of clients that search, export and report, and say what became of a signature.
 
 use super::serve::{Effort, serve, span};
+use super::service::service;
 use super::{client, refused, requests, same_tenant};
 use crate::activity::{self, Indexed};
 use crate::node::{Node, now};
@@ -25,8 +26,14 @@ pub fn service(node: Arc<Node>, limit: usize) -> ActivityServiceServer<Activitie
     ActivityServiceServer::new(Activities(node)).max_decoding_message_size(limit)
 }
 
-#[tonic::async_trait]
-impl ActivityService for Activities {
+service!(ActivityService for Activities {
+    search_requests(v1::SearchRequestsRequest) -> v1::SearchRequestsResponse;
+    export_requests(v1::ExportRequestsRequest) -> v1::ExportRequestsResponse;
+    get_report(v1::GetReportRequest) -> v1::GetReportResponse;
+    report_outcome(v1::ReportOutcomeRequest) -> v1::ReportOutcomeResponse;
+});
+
+impl Activities {
     async fn search_requests(
         &self,
         request: Request<v1::SearchRequestsRequest>,

@@ -2,6 +2,7 @@
 //! is the person's signature, not who brings it.
 
 use super::serve::{Effort, serve, span};
+use super::service::service;
 use super::{client, same_tenant};
 use crate::approval;
 use crate::life::Call;
@@ -23,8 +24,13 @@ pub fn service(node: Arc<Node>, limit: usize) -> ApprovalServiceServer<Approving
     ApprovalServiceServer::new(Approving(node)).max_decoding_message_size(limit)
 }
 
-#[tonic::async_trait]
-impl ApprovalService for Approving {
+service!(ApprovalService for Approving {
+    list_pending(v1::ListPendingRequest) -> v1::ListPendingResponse;
+    get_summary(v1::GetSummaryRequest) -> v1::GetSummaryResponse;
+    submit_approval(v1::SubmitApprovalRequest) -> v1::SubmitApprovalResponse;
+});
+
+impl Approving {
     async fn list_pending(
         &self,
         request: Request<v1::ListPendingRequest>,

@@ -1,5 +1,6 @@
 //! Reading the log, for clients of the group `auditors`.
 
+use super::service::service;
 use super::{client, events, refused};
 use crate::log::checkpoint;
 use crate::net::caller::Caller;
@@ -34,14 +35,20 @@ fn auditor<T>(node: &Node, request: &Request<T>) -> Result<(), Status> {
     if is_auditor(&client) { Ok(()) } else { Err(refused(Reason::Acl)) }
 }
 
-#[tonic::async_trait]
-impl AuditService for Audit {
+service!(AuditService for Audit {
+    read_entries(v1::ReadEntriesRequest) -> ReceiverStream<Result<v1::ReadEntriesResponse, Status>>;
+    read_events(v1::ReadEventsRequest) -> events::EventStream;
+    get_checkpoint(v1::GetCheckpointRequest) -> v1::GetCheckpointResponse;
+} with {
     type ReadEntriesStream = ReceiverStream<Result<v1::ReadEntriesResponse, Status>>;
+    type ReadEventsStream = events::EventStream;
+});
 
+impl Audit {
     async fn read_entries(
         &self,
         request: Request<v1::ReadEntriesRequest>,
-    ) -> Result<Response<Self::ReadEntriesStream>, Status> {
+    ) -> Result<Response<ReceiverStream<Result<v1::ReadEntriesResponse, Status>>>, Status> {
         auditor(&self.0, &request)?;
         let caller = request.extensions().get::<Caller>().cloned().unwrap_or_else(Caller::unknown);
         let wanted = *request.get_ref();
@@ -71,12 +78,10 @@ impl AuditService for Audit {
         Ok(Response::new(ReceiverStream::new(stream)))
     }
 
-    type ReadEventsStream = events::EventStream;
-
     async fn read_events(
         &self,
         request: Request<v1::ReadEventsRequest>,
-    ) -> Result<Response<Self::ReadEventsStream>, Status> {
+    ) -> Result<Response<events::EventStream>, Status> {
         auditor(&self.0, &request)?;
         let caller = request.extensions().get::<Caller>().cloned().unwrap_or_else(Caller::unknown);
         events::read(self.0.clone(), caller, request.get_ref()).map(Response::new).map_err(|r| status(&r))

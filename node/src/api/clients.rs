@@ -1,6 +1,7 @@
 //! Calls of clients about signatures, keys and the node's state.
 
 use super::serve::{Effort, retrying, serve, span};
+use super::service::service;
 use super::visibility::{Visibility, visibility};
 use super::{
     FROZEN, certificates, client, is_stopped, load, refused, requests, same_tenant, signatures, suspicion, watch,
@@ -46,11 +47,19 @@ pub fn node(node: Arc<Node>, limit: usize) -> NodeServiceServer<Clients> {
     NodeServiceServer::new(Clients(node)).max_decoding_message_size(limit)
 }
 
-#[tonic::async_trait]
-impl SigningService for Clients {
+service!(SigningService for Clients {
+    sign(v1::SignRequest) -> v1::SignResponse;
+    batch_sign(tonic::Streaming<v1::BatchSignRequest>) -> signatures::Answers;
+    watch_requests(v1::WatchRequestsRequest) -> watch::RequestStream;
+    get_request(v1::GetRequestRequest) -> v1::GetRequestResponse;
+    cancel_request(v1::CancelRequestRequest) -> v1::CancelRequestResponse;
+    list_requests(v1::ListRequestsRequest) -> v1::ListRequestsResponse;
+} with {
     type BatchSignStream = signatures::Answers;
     type WatchRequestsStream = watch::RequestStream;
+});
 
+impl Clients {
     async fn sign(&self, request: Request<v1::SignRequest>) -> Result<Response<v1::SignResponse>, Status> {
         let caller = client(&self.0, &request)?.id;
         signatures::sign_one(&self.0, caller, request.into_inner().intent).await.map(Response::new)
@@ -59,7 +68,7 @@ impl SigningService for Clients {
     async fn batch_sign(
         &self,
         request: Request<tonic::Streaming<v1::BatchSignRequest>>,
-    ) -> Result<Response<Self::BatchSignStream>, Status> {
+    ) -> Result<Response<signatures::Answers>, Status> {
         let caller = caller_of(&self.0, &request)?;
         Ok(Response::new(signatures::sign_stream(self.0.clone(), caller, request.into_inner())))
     }
@@ -67,7 +76,7 @@ impl SigningService for Clients {
     async fn watch_requests(
         &self,
         request: Request<v1::WatchRequestsRequest>,
-    ) -> Result<Response<Self::WatchRequestsStream>, Status> {
+    ) -> Result<Response<watch::RequestStream>, Status> {
         let caller = caller_of(&self.0, &request)?;
         let wanted = request.get_ref();
         let tenant = Tenant::parse(&wanted.tenant);
@@ -116,8 +125,17 @@ impl SigningService for Clients {
     }
 }
 
-#[tonic::async_trait]
-impl KeyService for Clients {
+service!(KeyService for Clients {
+    create_key(v1::CreateKeyRequest) -> v1::CreateKeyResponse;
+    change_shares(v1::ChangeSharesRequest) -> v1::ChangeSharesResponse;
+    retire_key(v1::RetireKeyRequest) -> v1::RetireKeyResponse;
+    destroy_key(v1::DestroyKeyRequest) -> v1::DestroyKeyResponse;
+    get_key(v1::GetKeyRequest) -> v1::GetKeyResponse;
+    list_keys(v1::ListKeysRequest) -> v1::ListKeysResponse;
+    derive_key(v1::DeriveKeyRequest) -> v1::DeriveKeyResponse;
+});
+
+impl Clients {
     async fn create_key(
         &self,
         request: Request<v1::CreateKeyRequest>,
@@ -225,8 +243,13 @@ impl KeyService for Clients {
     }
 }
 
-#[tonic::async_trait]
-impl NodeService for Clients {
+service!(NodeService for Clients {
+    get_status(v1::GetStatusRequest) -> v1::GetStatusResponse;
+    get_backups(v1::GetBackupsRequest) -> v1::GetBackupsResponse;
+    list_peers(v1::ListPeersRequest) -> v1::ListPeersResponse;
+});
+
+impl Clients {
     async fn get_status(
         &self,
         request: Request<v1::GetStatusRequest>,
@@ -293,7 +316,7 @@ async fn node_status(node: &Arc<Node>, visibility: &Visibility) -> Result<v1::Ge
         reload: node.reload.get().map(|last| load::reload(last, visibility)),
         stages: load::stages(node),
         heard_bans: suspicion::heard_bans(node, visibility),
-        interrupted_checks: suspicion::interrupted_checks(node, visibility)?,
+        interrupted_checks: suspicion::interrupted_checks(node, visibility),
         bundle_not_after_ms: node.bundle().header().validity.map_or(0, |v| v.not_after.0),
         key_signers: key_signers(node, |tenant| visibility.owned_by(Some(tenant))),
         certificates: certificates::ends(node, visibility),

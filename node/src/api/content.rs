@@ -1,6 +1,7 @@
 //! The handler of `ContentService`: takes the pieces of a client's detached content.
 
 use super::client;
+use super::service::service;
 use crate::node::Node;
 use crate::node::contents::Piece;
 use crate::request::content::check_edition;
@@ -25,8 +26,11 @@ pub fn service(node: Arc<Node>) -> ContentServiceServer<Uploading> {
     ContentServiceServer::new(Uploading(node)).max_decoding_message_size(MESSAGE_MAX_BYTES)
 }
 
-#[tonic::async_trait]
-impl ContentService for Uploading {
+service!(ContentService for Uploading {
+    put_content(v1::PutContentRequest) -> v1::PutContentResponse;
+});
+
+impl Uploading {
     async fn put_content(
         &self,
         request: Request<v1::PutContentRequest>,

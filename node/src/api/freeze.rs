@@ -1,6 +1,7 @@
 //! Calls of clients to freeze, to have freezes lifted, and to list those in force.
 
 use super::serve::{Effort, retrying, serve, span};
+use super::service::service;
 use super::visibility::visibility;
 use crate::freeze;
 use crate::node::Node;
@@ -17,8 +18,13 @@ pub fn service(node: Arc<Node>, limit: usize) -> FreezeServiceServer<Freezing> {
     FreezeServiceServer::new(Freezing(node)).max_decoding_message_size(limit)
 }
 
-#[tonic::async_trait]
-impl FreezeService for Freezing {
+service!(FreezeService for Freezing {
+    freeze(v1::FreezeRequest) -> v1::FreezeResponse;
+    unfreeze(v1::UnfreezeRequest) -> v1::UnfreezeResponse;
+    list_freezes(v1::ListFreezesRequest) -> v1::ListFreezesResponse;
+});
+
+impl Freezing {
     async fn freeze(&self, request: Request<v1::FreezeRequest>) -> Result<Response<v1::FreezeResponse>, Status> {
         let work = |call, _| retrying(call, freeze::freeze);
         serve(&self.0, request, span!("freeze"), Effort::EvenIfFenced, work).await

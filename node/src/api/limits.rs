@@ -1,5 +1,6 @@
 //! Reports how much of each limit is taken, as this node remembers it. For information only: votes enforce limits.
 
+use super::service::service;
 use super::visibility::{owner_of, visibility};
 use crate::node::{Node, now};
 use crate::wire::reply::status;
@@ -26,8 +27,11 @@ pub fn service(node: Arc<Node>, limit: usize) -> LimitServiceServer<Limits> {
     LimitServiceServer::new(Limits(node)).max_decoding_message_size(limit)
 }
 
-#[tonic::async_trait]
-impl LimitService for Limits {
+service!(LimitService for Limits {
+    get_limits(v1::GetLimitsRequest) -> v1::GetLimitsResponse;
+});
+
+impl Limits {
     async fn get_limits(
         &self,
         request: Request<v1::GetLimitsRequest>,

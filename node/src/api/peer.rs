@@ -1,6 +1,7 @@
 //! Calls of other nodes. The sender is the node that its TLS certificate names.
 
 use super::serve::answer;
+use super::service::service;
 use crate::approval;
 use crate::bundle;
 use crate::freeze;
@@ -64,8 +65,39 @@ fn keep_result(
     Ok(tokio::spawn(deadline::keep_slot(work)))
 }
 
-#[tonic::async_trait]
-impl PeerService for Peer {
+service!(PeerService for Peer {
+    greet(v1::GreetRequest) -> v1::GreetResponse;
+    propose_sign(v1::ProposeSignRequest) -> v1::ProposeSignResponse;
+    presign(v1::PresignRequest) -> v1::PresignResponse;
+    propose_key(v1::ProposeKeyRequest) -> v1::ProposeKeyResponse;
+    vote(v1::VoteRequest) -> v1::VoteResponse;
+    deliver(v1::DeliverRequest) -> v1::DeliverResponse;
+    recover(v1::RecoverRequest) -> v1::RecoverResponse;
+    complete(v1::CompleteRequest) -> v1::CompleteResponse;
+    hand_result(v1::CompleteRequest) -> v1::CompleteResponse;
+    announce_key(v1::AnnounceKeyRequest) -> v1::AnnounceKeyResponse;
+    announce_freeze(v1::AnnounceFreezeRequest) -> v1::AnnounceFreezeResponse;
+    fetch_freezes(v1::FetchFreezesRequest) -> v1::FetchFreezesResponse;
+    hand_over(v1::HandOverRequest) -> v1::HandOverResponse;
+    propose_unfreeze(v1::ProposeUnfreezeRequest) -> v1::ProposeUnfreezeResponse;
+    fetch_epoch(v1::FetchEpochRequest) -> v1::FetchEpochResponse;
+    propose_shares(v1::ProposeSharesRequest) -> v1::ProposeSharesResponse;
+    propose_epoch(v1::ProposeEpochRequest) -> v1::ProposeEpochResponse;
+    announce_epoch(v1::AnnounceEpochRequest) -> v1::AnnounceEpochResponse;
+    fetch_key_ids(v1::FetchKeyIdsRequest) -> v1::FetchKeyIdsResponse;
+    propose_key_end(v1::ProposeKeyEndRequest) -> v1::ProposeKeyEndResponse;
+    announce_key_end(v1::AnnounceKeyEndRequest) -> v1::AnnounceKeyEndResponse;
+    fetch_key_ends(v1::FetchKeyEndsRequest) -> v1::FetchKeyEndsResponse;
+    announce_approval(v1::AnnounceApprovalRequest) -> v1::AnnounceApprovalResponse;
+    tell_bundle(v1::TellBundleRequest) -> v1::TellBundleResponse;
+    fetch_bundle(v1::FetchBundleRequest) -> v1::FetchBundleResponse;
+    fetch_content(v1::FetchContentRequest) -> v1::FetchContentResponse;
+    fetch_activations(v1::FetchActivationsRequest) -> v1::FetchActivationsResponse;
+    fetch_shares(v1::FetchSharesRequest) -> v1::FetchSharesResponse;
+    fetch_key(v1::FetchKeyRequest) -> v1::FetchKeyResponse;
+});
+
+impl Peer {
     async fn greet(&self, request: Request<v1::GreetRequest>) -> Result<Response<v1::GreetResponse>, Status> {
         let from = peer(&self.0, &request)?;
         peers::answer(&self.0, &from, request.into_inner()).await.map(Response::new).map_err(|r| status(&r))

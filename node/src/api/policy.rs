@@ -2,6 +2,7 @@
 
 use super::requests::is_reported_here;
 use super::serve::{Effort, answer, retrying, serve, span};
+use super::service::service;
 use super::visibility::Visibility;
 use super::{client, refused, same_tenant};
 use crate::approval;
@@ -56,8 +57,20 @@ pub fn service(node: Arc<Node>) -> PolicyServiceServer<Policies> {
     PolicyServiceServer::new(Policies { node, replays, explanations }).max_decoding_message_size(MESSAGE_MAX_BYTES)
 }
 
-#[tonic::async_trait]
-impl PolicyService for Policies {
+service!(PolicyService for Policies {
+    get_active(v1::GetActiveRequest) -> v1::GetActiveResponse;
+    propose(v1::ProposeRequest) -> v1::ProposeResponse;
+    activate(v1::ActivateRequest) -> v1::ActivateResponse;
+    veto(v1::VetoRequest) -> v1::VetoResponse;
+    history(v1::HistoryRequest) -> v1::HistoryResponse;
+    simulate(v1::SimulateRequest) -> v1::SimulateResponse;
+    explain(v1::ExplainRequest) -> v1::ExplainResponse;
+    replay(v1::ReplayRequest) -> ReceiverStream<Result<v1::ReplayResponse, Status>>;
+} with {
+    type ReplayStream = ReceiverStream<Result<v1::ReplayResponse, Status>>;
+});
+
+impl Policies {
     async fn get_active(
         &self,
         request: Request<v1::GetActiveRequest>,
@@ -160,9 +173,10 @@ impl PolicyService for Policies {
         answer(work).await
     }
 
-    type ReplayStream = ReceiverStream<Result<v1::ReplayResponse, Status>>;
-
-    async fn replay(&self, request: Request<v1::ReplayRequest>) -> Result<Response<Self::ReplayStream>, Status> {
+    async fn replay(
+        &self,
+        request: Request<v1::ReplayRequest>,
+    ) -> Result<Response<ReceiverStream<Result<v1::ReplayResponse, Status>>>, Status> {
         if !is_auditor(&client(&self.node, &request)?) {
             return Err(refused(Reason::Acl));
         }

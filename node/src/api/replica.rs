@@ -1,6 +1,7 @@
 //! What an owner does for its followers, and tells of them.
 
 use super::refused;
+use super::service::service;
 use crate::approval::cancel;
 use crate::disk::write;
 use crate::net::caller;
@@ -32,8 +33,11 @@ pub fn service(node: Arc<Node>) -> ReplicaServiceServer<Replicas> {
     ReplicaServiceServer::new(Replicas(node)).max_decoding_message_size((BATCH_STEPS_MAX + 1) * STEP_BYTES_MAX)
 }
 
-#[tonic::async_trait]
-impl ReplicaService for Replicas {
+service!(ReplicaService for Replicas {
+    commit_steps(v1::CommitStepsRequest) -> v1::CommitStepsResponse;
+});
+
+impl Replicas {
     async fn commit_steps(
         &self,
         request: Request<v1::CommitStepsRequest>,

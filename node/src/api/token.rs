@@ -1,6 +1,7 @@
 //! `TokenService`. A card number is moved out of the message that brought it at once, and into the answer last.
 
 use super::serve::{Effort, Signed, decoded, serve, span, with_secret};
+use super::service::service;
 use super::visibility::{Visibility, visibility};
 use super::{FROZEN, client, is_stopped, refused};
 use crate::key;
@@ -169,11 +170,26 @@ fn nothing_beside<M>(_: M) -> Beside {
     Beside::new(Vec::new(), Vec::new(), String::new())
 }
 
-#[tonic::async_trait]
-impl TokenService for Tokens {
+service!(TokenService for Tokens {
+    create_domain(v1::CreateDomainRequest) -> v1::CreateDomainResponse;
+    change_domain(v1::ChangeDomainRequest) -> v1::ChangeDomainResponse;
+    get_domain(v1::GetDomainRequest) -> v1::GetDomainResponse;
+    list_domains(v1::ListDomainsRequest) -> v1::ListDomainsResponse;
+    tokenize(v1::TokenizeRequest) -> v1::TokenizeResponse;
+    reveal(v1::RevealRequest) -> v1::RevealResponse;
+    search(v1::SearchRequest) -> v1::SearchResponse;
+    get_token(v1::GetTokenRequest) -> v1::GetTokenResponse;
+    suspend_token(v1::SuspendTokenRequest) -> v1::SuspendTokenResponse;
+    resume_token(v1::ResumeTokenRequest) -> v1::ResumeTokenResponse;
+    delete_token(v1::DeleteTokenRequest) -> v1::DeleteTokenResponse;
+    batch_tokenize(Streaming<v1::BatchTokenizeRequest>) -> Answers<v1::BatchTokenizeResponse>;
+    batch_reveal(Streaming<v1::BatchRevealRequest>) -> Answers<v1::BatchRevealResponse>;
+} with {
     type BatchTokenizeStream = Answers<v1::BatchTokenizeResponse>;
     type BatchRevealStream = Answers<v1::BatchRevealResponse>;
+});
 
+impl Tokens {
     async fn create_domain(
         &self,
         request: Request<v1::CreateDomainRequest>,
@@ -254,7 +270,7 @@ impl TokenService for Tokens {
     async fn batch_tokenize(
         &self,
         request: Request<Streaming<v1::BatchTokenizeRequest>>,
-    ) -> Result<Response<Self::BatchTokenizeStream>, Status> {
+    ) -> Result<Response<Answers<v1::BatchTokenizeResponse>>, Status> {
         let (batch, inbound) = self.open(request, Action::TokenizeMany, |first| first.intent).await?;
         let node = self.0.clone();
         let (answers, outbound) = mpsc::channel(ANSWERS_MAX);
@@ -270,7 +286,7 @@ impl TokenService for Tokens {
     async fn batch_reveal(
         &self,
         request: Request<Streaming<v1::BatchRevealRequest>>,
-    ) -> Result<Response<Self::BatchRevealStream>, Status> {
+    ) -> Result<Response<Answers<v1::BatchRevealResponse>>, Status> {
         let (batch, inbound) = self.open(request, Action::RevealMany, |first| first.intent).await?;
         let node = self.0.clone();
         let (answers, outbound) = mpsc::channel(ANSWERS_MAX);

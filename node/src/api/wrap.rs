@@ -1,6 +1,7 @@
 //! `KeyWrapService`. A plaintext is moved out of the message that brought it at once, and into the answer last.
 
 use super::serve::{Effort, Signed, decoded, serve, span, with_secret};
+use super::service::service;
 use super::visibility::visibility;
 use super::{FROZEN, is_stopped, refused};
 use crate::kek;
@@ -43,8 +44,18 @@ impl Wrapping {
     }
 }
 
-#[tonic::async_trait]
-impl KeyWrapService for Wrapping {
+service!(KeyWrapService for Wrapping {
+    generate_data_key(v1::GenerateDataKeyRequest) -> v1::GenerateDataKeyResponse;
+    wrap(v1::WrapRequest) -> v1::WrapResponse;
+    unwrap(v1::UnwrapRequest) -> v1::UnwrapResponse;
+    rewrap(v1::RewrapRequest) -> v1::RewrapResponse;
+    create_kek(v1::CreateKekRequest) -> v1::CreateKekResponse;
+    change_kek(v1::ChangeKekRequest) -> v1::ChangeKekResponse;
+    get_kek(v1::GetKekRequest) -> v1::GetKekResponse;
+    list_keks(v1::ListKeksRequest) -> v1::ListKeksResponse;
+});
+
+impl Wrapping {
     async fn generate_data_key(
         &self,
         request: Request<v1::GenerateDataKeyRequest>,
