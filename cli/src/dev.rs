@@ -5,6 +5,7 @@ pub mod console;
 pub mod files;
 pub mod init;
 mod pids;
+pub mod ports;
 mod recovery;
 pub mod replace;
 pub mod samples;

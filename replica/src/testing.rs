@@ -1,10 +1,12 @@
 //! Real PostgreSQL servers for tests, each on a private port and in a private folder, and a relay that breaks connections.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::missing_panics_doc, reason = "tests fail loudly")]
 
+mod ports;
 mod relay;
 
 pub use relay::Relay;
 
+pub use ports::free_port;
 use rustix::process::{Pid, Signal, geteuid, kill_process};
 use std::io::Write as _;
 use std::os::unix::process::CommandExt as _;

@@ -3,7 +3,6 @@
 use crate::output::Usage;
 use anyhow::{Context as _, ensure};
 use rustix::process::{Pid, Signal, geteuid, kill_process};
-use std::net::TcpListener;
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
@@ -63,7 +62,7 @@ impl Postgres {
         }
         let settings = ["-U", "tally", "--auth=scram-sha-256", "--no-sync", "-E", "UTF8", "--locale=C", "--pwfile"];
         run(program("initdb").arg(&data).args(settings).arg(&file))?;
-        let port = TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr())?.port().to_string();
+        let port = crate::dev::ports::one()?.to_string();
         let mut server = program("postgres");
         server.arg("-D").arg(&data).args(["-h", "127.0.0.1", "-p", &port, "-k", ""]).stderr(Stdio::null());
         let this = Self { process: server.spawn().context("cannot run postgres")?, port, password, _dir: dir };

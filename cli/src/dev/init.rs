@@ -14,7 +14,6 @@ use crate::words::quoted;
 use anyhow::Context as _;
 use serde_json::json;
 use std::io::Write as _;
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use tally_domain::dsse::SigningKey;
 use tally_domain::roster::NodeRole;
@@ -106,10 +105,7 @@ impl Init {
     fn addresses(&self) -> anyhow::Result<(Vec<String>, Vec<String>)> {
         let count = u16::from(self.all());
         let mut all: Vec<String> = if self.base_port == 0 {
-            // All are held at once, so that no port is picked twice; the nodes take them when they start.
-            let held = (0..2 * count).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<Result<Vec<_>, _>>();
-            let held = held.context("cannot find free ports")?;
-            held.iter().map(|l| anyhow::Ok(l.local_addr()?.to_string())).collect::<Result<_, _>>()?
+            super::ports::free(2 * usize::from(count))?.iter().map(|port| format!("127.0.0.1:{port}")).collect()
         } else {
             let above = (0..count).chain(console::PORTS_ABOVE..console::PORTS_ABOVE + count);
             let ports = above.map(|i| Some(format!("127.0.0.1:{}", self.base_port.checked_add(i)?)));

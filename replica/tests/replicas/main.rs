@@ -5,11 +5,11 @@ mod failover;
 mod journal;
 mod server;
 
-use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tally_domain::SecretBytes;
 use tally_domain::ports::store::{Step, Store as _, StoreError};
+use tally_replica::testing::free_port;
 use tally_replica::testing::{Postgres, url};
 use tally_replica::{Database, Durability, Follower, Following, JournalKey, Ownership, Replica, ReplicaError};
 use tally_replica::{SNAPSHOT_AFTER_BYTES, Settings, SynchronousCommit, Turn, move_in};
@@ -18,13 +18,6 @@ use tempfile::TempDir;
 
 const DB: &str = "postgres";
 const ALONE: Durability = Durability { commit: SynchronousCommit::On, standby: false };
-
-/// Below the ports of outgoing connections, and above those of the end-to-end tests.
-fn free_port() -> u16 {
-    std::iter::repeat_with(|| rand::random_range(30_000..32_000))
-        .find(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok())
-        .unwrap()
-}
 
 /// A replica's machine.
 struct Machine {
