@@ -94,9 +94,16 @@ impl Client {
         Self { attempts_max: 1, ..self.clone() }
     }
 
+    /// A client that sends each call once to the endpoint at `index`, and waits for the answer until the call's deadline.
+    /// With [`Client::only`] and [`Client::once`], a node that is slower than the others counts as hung within a second.
+    pub fn pinned(&self, index: usize) -> Option<Self> {
+        let one = self.only(index)?.once();
+        Some(Self { all: one.links.clone().into(), ..one })
+    }
+
     /// A client that leaves out the endpoints known as witnesses, which sign nothing. If all are, it asks them all, for
     /// the error that they give.
-    fn signers(&self) -> Self {
+    pub(crate) fn signers(&self) -> Self {
         let mut links = self.links.clone();
         links.retain(|link| !self.witnesses.has(&link.endpoint));
         if links.is_empty() { self.clone() } else { Self { links, ..self.clone() } }

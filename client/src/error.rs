@@ -4,7 +4,7 @@ use crate::profile::ProfileError;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tally_domain::UnixMillis;
-use tally_domain::reason::{Class, ERROR_DOMAIN, Reason};
+use tally_domain::reason::{Class, ERROR_DOMAIN, ExactReason, Reason};
 use tonic::Code;
 use tonic_types::StatusExt as _;
 
@@ -99,7 +99,7 @@ fn passes(reason: Reason) -> bool {
 pub struct Refused {
     /// The node that answered.
     pub endpoint: String,
-    /// The reason.
+    /// The reason, or its category if [`Refused::exact_reason`] is more exact.
     pub reason: Reason,
     /// The gRPC code that came with it.
     pub code: Code,
@@ -112,7 +112,12 @@ pub struct Refused {
 impl Refused {
     /// What is wrong and what to do.
     pub fn sentence(&self) -> &'static str {
-        self.reason.sentence()
+        ExactReason::of(self.reason, &self.metadata).map_or(self.reason.sentence(), ExactReason::sentence)
+    }
+
+    /// The reason's word, even if [`Reason`] has no variant for it or this version does not know it.
+    pub fn exact_reason(&self) -> &str {
+        ExactReason::word_in(&self.metadata).unwrap_or(self.reason.as_str())
     }
 
     /// For `HOME_NODE`, the address of the node that has the key.
@@ -144,7 +149,7 @@ pub enum ClientError {
         want: &'static str,
     },
     /// A node refused or failed with one of our reasons.
-    #[error("{}: {}", .0.reason.as_str(), .0.sentence())]
+    #[error("{}: {}", .0.exact_reason(), .0.sentence())]
     Refused(Box<Refused>),
     /// A node answered with a reason that this version does not know.
     #[error("{endpoint} answered {code:?} for a reason that this version does not know (`{word}`); update the client")]

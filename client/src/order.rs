@@ -19,8 +19,9 @@ use tally_domain::signatures::RawDigest;
 use tally_domain::solana::SolanaTransaction;
 use tally_domain::time::{APPROVED_INTENT_VALIDITY_MAX_MS, CLOCK_TOLERANCE_MS, INTENT_VALIDITY_MAX_MS};
 use tally_domain::{
-    Action, ContentKind, DerivationPath, Digest, EncryptionContext, FreezeName, HsmKeySpec, Intent, KekChange,
-    KekNumber, KekSpec, KeyName, KeySpec, Network, NodeName, Purpose, RequestId, Scope, UnixMillis, WrapCall, WrapSpec,
+    Action, ContentKind, DerivationPath, Digest, EncryptionContext, ExactAction, FreezeName, HsmKeySpec, Intent,
+    KekChange, KekNumber, KekSpec, KeyName, KeySpec, Network, NodeName, Purpose, RequestId, Scope, UnixMillis,
+    WrapCall, WrapSpec,
 };
 use tally_proto::v1;
 use tally_tokenization::plain::card_field;
@@ -233,6 +234,12 @@ impl Order {
         let key = VetoSpec::intent_key().ok_or(ClientError::Order { field: "bundle", want: "a bundle" })?;
         let content = VetoSpec { bundle }.to_bytes();
         Ok(Self::new(Action::VetoPolicy, key, ContentKind::VetoSpec, Purpose::Message, content))
+    }
+
+    /// To have an action done that [`Action`] has no variant for; `content` is in that action's own encoding. A node that
+    /// does not know the action answers `MALFORMED`.
+    pub fn exact(action: ExactAction, key: KeyName, purpose: Purpose, content: Vec<u8>) -> Self {
+        Self::new(action.category(), key, ExactAction::KIND, purpose, action.encode(content))
     }
 
     fn about(scope: &Scope, action: Action, kind: ContentKind, content: Vec<u8>) -> Result<Self, ClientError> {

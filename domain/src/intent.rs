@@ -5,9 +5,11 @@
 //! The body has no map and no float, so it has one encoding.
 
 mod content;
+mod exact;
 mod words;
 
 pub use content::{PayloadKind, WalletKind};
+pub use exact::ExactAction;
 pub use words::{Action, ContentKind};
 
 use crate::detached::{ContentId, ContentRef};

@@ -61,13 +61,13 @@ pub use ids::{
     Attempt, ClientId, ClusterId, DomainName, Epoch, Incarnation, KeyName, LimitId, ModelName, NodeName, PartyIndex,
     PersonName, RequestId, SinkName, SourceName, Subject, Tenant, VerdictName,
 };
-pub use intent::{Action, ContentKind, Intent, KeySpec, PayloadKind, WalletKind};
+pub use intent::{Action, ContentKind, ExactAction, Intent, KeySpec, PayloadKind, WalletKind};
 pub use kek::{KekChange, KekEvent, KekNumber, KekSpec, KekState, KekVersion};
 pub use limit::{Charge, LineId};
 pub use network::Network;
 pub use path::DerivationPath;
 pub use quorum::Quorum;
-pub use reason::{Reason, Refusal};
+pub use reason::{ExactReason, Reason, Refusal};
 pub use scheme::{Backing, HsmScheme, Purpose, Scheme};
 pub use secret::SecretBytes;
 pub use spki::PublicKey;

@@ -1,8 +1,10 @@
 //! Reasons why a call is refused or fails: each has a stable word, and a sentence that tells people what to do.
 
+mod exact;
 mod refusal;
 mod store;
 
+pub use exact::ExactReason;
 pub use refusal::{Cause, Refusal};
 
 /// `ErrorInfo.domain` of every error.
@@ -40,6 +42,8 @@ pub enum Class {
 macro_rules! reasons {
     ($($(#[$doc:meta])* $v:ident = $word:literal, $class:ident, $text:literal;)+) => {
         /// The reason of a refusal or failure. Its word is stable, and its sentence constant.
+        ///
+        /// This list is closed, because programs match it exhaustively. A new reason is an [`ExactReason`].
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
         pub enum Reason { $($(#[$doc])* $v),+ }
 

@@ -1,12 +1,13 @@
 //! Servers that speak the contract over mutual TLS and answer from a script.
 
 use crate::files::Files;
-use std::collections::VecDeque;
+use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tally_domain::reason::Reason;
 use tally_proto::v1;
 use tally_proto::v1::audit_service_server::{AuditService, AuditServiceServer};
+use tally_proto::v1::key_service_server::KeyServiceServer;
 use tally_proto::v1::signing_service_server::{SigningService, SigningServiceServer};
 use tokio::net::TcpListener;
 use tokio_stream::wrappers::TcpListenerStream;
@@ -29,6 +30,10 @@ type Answers = Vec<Result<v1::BatchSignResponse, Status>>;
 pub struct Script {
     /// What the next calls are refused with; after the last the server signs.
     pub refusals: Arc<Mutex<VecDeque<(Code, Reason)>>>,
+    /// More metadata for each refusal.
+    pub metadata: Arc<Mutex<HashMap<String, String>>>,
+    /// The only key.
+    pub key: Arc<Mutex<Option<v1::Key>>>,
     /// When who is refused may come again.
     pub retry_after: Arc<Mutex<Option<Duration>>>,
     /// Where keys live: with an address, every call is sent there; with a name, this is that node.
@@ -46,7 +51,8 @@ pub struct Script {
 impl Script {
     fn refusal(&self) -> Option<Status> {
         let (code, reason) = self.refusals.lock().unwrap().pop_front()?;
-        let facts = [("rule".to_owned(), "payouts-small".to_owned())];
+        let mut facts = self.metadata.lock().unwrap().clone();
+        facts.insert("rule".to_owned(), "payouts-small".to_owned());
         let mut details = ErrorDetails::with_error_info(reason.as_str(), "tally", facts);
         if let Some(after) = *self.retry_after.lock().unwrap() {
             details.set_retry_info(Some(after));
@@ -67,6 +73,7 @@ pub async fn start(files: &Files, script: &Script) -> String {
         .unwrap()
         .add_service(SigningServiceServer::new(script.clone()))
         .add_service(AuditServiceServer::new(script.clone()))
+        .add_service(KeyServiceServer::new(script.clone()))
         .serve_with_incoming(TcpListenerStream::new(listener));
     tokio::spawn(serving);
     endpoint

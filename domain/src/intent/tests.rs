@@ -117,3 +117,53 @@ fn detached_content_is_signed_by_its_hash_and_has_one_form() {
         assert_eq!(Intent::from_body(wrong), Err(BadIntent::Field { field }));
     }
 }
+
+fn with_exact_action(action: ExactAction, content: &[u8]) -> Intent {
+    let (kind, content) = (ExactAction::KIND, action.encode(content.to_vec()));
+    let (path, chain) = Default::default();
+    Intent { action: action.category(), kind, content, path, chain, ..sample() }
+}
+
+#[test]
+fn an_exact_action_is_signed_with_the_intent_and_read_only_as_itself() {
+    let action = ExactAction::new("later", Action::Reveal);
+    let key = SigningKey::ed25519(&[1; 32]);
+    let envelope = key.seal(PAYLOAD_TYPE, with_exact_action(action, b"abc").to_bytes());
+    let intent = Intent::open(&envelope, &key.verifying_key()).unwrap();
+    assert_eq!(intent.content, b"\x0a\x05later\x12\x03abc");
+    assert_eq!((intent.action, intent.exact_action().as_str()), (Action::Reveal, "later"));
+    assert_eq!(intent.exact_content(action).unwrap(), b"abc");
+    for other in [ExactAction::new("other", Action::Reveal), ExactAction::new("later", Action::Tokenize)] {
+        assert!(intent.exact_content(other).is_err(), "{other:?}");
+    }
+    for changed in [
+        Intent { kind: ContentKind::TokenCall, ..intent.clone() },
+        Intent { chain: "eip155:1".into(), ..intent.clone() },
+        Intent { path: sample().path, ..intent.clone() },
+        Intent { content: [intent.content.as_slice(), b"\x18\x01"].concat(), ..intent.clone() },
+    ] {
+        assert!(changed.exact_content(action).is_err(), "{changed:?}");
+    }
+}
+
+#[test]
+fn an_intent_without_a_well_formed_exact_action_has_the_name_of_its_category() {
+    let later = with_exact_action(ExactAction::new("later", Action::Sign), b"");
+    assert_eq!(Intent { kind: ContentKind::Message, ..later }.exact_action(), "sign");
+    for word in ["", "Upper", "line\n", "a".repeat(65).leak()] {
+        assert_eq!(with_exact_action(ExactAction::new(word, Action::Sign), b"abc").exact_action(), "sign", "{word:?}");
+    }
+}
+
+#[test]
+fn no_category_reads_an_exact_action_as_its_own_content() {
+    for category in (0..256).filter_map(Action::from_number) {
+        let intent = with_exact_action(ExactAction::new("later", category), b"");
+        assert!(intent.payload_kind().is_err(), "{category:?}");
+        match category {
+            // These two have the same kind, and accept only empty content.
+            Action::RetireKey | Action::DestroyKey => assert!(!intent.order(category).unwrap().is_empty()),
+            _ => assert!(intent.order(category).is_err(), "{category:?}"),
+        }
+    }
+}

@@ -3,6 +3,8 @@
 use crate::scheme::{HsmScheme, Purpose, Scheme};
 
 /// The operation that a client asks for.
+///
+/// This list is closed, because programs match it exhaustively. A new action is an [`super::ExactAction`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Action {
     /// Sign the content with the key.
@@ -112,6 +114,8 @@ impl Action {
 }
 
 /// Type of an intent's content. It decides how every node decodes the content.
+///
+/// This list is closed, because programs match it exhaustively. A new kind is an [`super::ExactAction`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ContentKind {
     /// A raw unsigned EVM transaction (EIP-2718 type byte and RLP).
@@ -136,7 +140,8 @@ pub enum ContentKind {
     FreezeSpec,
     /// A [`crate::freeze::UnfreezeSpec`].
     UnfreezeSpec,
-    /// The order to retire or to destroy a key. It is empty: action and key say all.
+    /// The order to retire or to destroy a key. It is empty: action and key say all. With content, this is the kind of an
+    /// [`super::ExactAction`].
     KeyEnd,
     /// A [`crate::key::change::ShareOrder`].
     ShareOrder,

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 /// A refusal or failure on its way to the caller: the reason, with facts about it. It never has secrets or the text of
 /// a source error.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{}: {}", .reason.as_str(), .reason.sentence())]
+#[error("{}: {}", .reason.as_str(), self.sentence())]
 pub struct Refusal {
     /// The reason.
     pub reason: Reason,

@@ -1,7 +1,7 @@
 //! The operators' manual says of every reason what happened and what to do.
 
 use std::collections::BTreeSet;
-use tally_domain::Reason;
+use tally_domain::{ExactReason, Reason};
 
 const MANUAL: &str = include_str!("../../../docs/errors.md");
 
@@ -17,7 +17,8 @@ fn rows() -> Vec<[&'static str; 3]> {
 fn every_reason_has_a_row_and_every_row_a_reason() {
     let named = rows().into_iter().flat_map(|row| row[0].split(", ").collect::<Vec<_>>());
     let named: Vec<_> = named.map(|word| word.trim_matches('`')).collect();
-    let all: BTreeSet<_> = Reason::ALL.iter().map(|reason| reason.as_str()).collect();
+    let exact = ExactReason::ALL.iter().map(|reason| reason.as_str());
+    let all: BTreeSet<_> = Reason::ALL.iter().map(|reason| reason.as_str()).chain(exact).collect();
     let rows: BTreeSet<_> = named.iter().copied().collect();
     assert_eq!(rows, all, "docs/errors.md, \"Reasons\"");
     assert_eq!(named.len(), all.len(), "no reason has two rows");

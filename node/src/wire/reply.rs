@@ -24,7 +24,7 @@ pub fn status(refusal: &Refusal) -> Status {
     if refusal.reason == Reason::Overloaded {
         details.set_retry_info(Some(RETRY_AFTER));
     }
-    Status::with_error_details(code(refusal.reason.class()), refusal.reason.sentence(), details)
+    Status::with_error_details(code(refusal.reason.class()), refusal.sentence(), details)
 }
 
 /// The retry delay that a status names, in milliseconds.
@@ -68,5 +68,20 @@ pub fn of_hsm(error: &HsmError) -> Refusal {
         HsmError::Integrity => Reason::Tampered.into(),
         HsmError::NotOffered { .. } => Reason::HsmNotOffered.into(),
         _ => Reason::Hsm.into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tally_domain::ExactReason;
+
+    #[test]
+    fn an_unknown_exact_reason_of_a_peer_reaches_the_client_beside_its_category() {
+        let of_peer = status(&Refusal::new(Reason::PolicyDenied).with(ExactReason::METADATA_KEY, "LATER"));
+        let to_client = status(&refusal_of(&of_peer));
+        let info = to_client.get_details_error_info().unwrap();
+        assert_eq!((to_client.code(), info.reason.as_str()), (Code::PermissionDenied, "POLICY_DENIED"));
+        assert_eq!(info.metadata["exact_reason"], "LATER");
     }
 }

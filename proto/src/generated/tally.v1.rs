@@ -3660,7 +3660,7 @@ pub struct FreezeName {
     /// The node that froze.
     #[prost(string, tag = "1")]
     pub node: ::prost::alloc::string::String,
-    /// 16 random bytes of that node.
+    /// 16 bytes. Freezes with the same id and scope are of one request; lift them together.
     #[prost(bytes = "vec", tag = "2")]
     pub id: ::prost::alloc::vec::Vec<u8>,
 }
@@ -4348,6 +4348,10 @@ pub struct Key {
     /// The CAIP-2 chain that the active bundle binds the key to; empty if its networks.toml does not name the key.
     #[prost(string, tag = "61")]
     pub network: ::prost::alloc::string::String,
+    /// Set only if the key has a purpose that "purpose" has no word for; "purpose" is then its category. Clients fail on an unknown
+    /// word in "purpose", and must accept any word here.
+    #[prost(string, tag = "62")]
+    pub exact_purpose: ::prost::alloc::string::String,
 }
 /// Generated client implementations.
 pub mod key_service_client {

@@ -1,0 +1,83 @@
+//! Actions that are more exact than [`Action`] and [`ContentKind`], which cannot get variants because programs match
+//! them exhaustively.
+//!
+//! Each exact action belongs to one `Action`, its category. The intent has the category as its action, and its content
+//! names the exact action. The client signs that name with the rest, so digests, approvals and votes cover it.
+//! `docs/sdk-compatibility.md` has the steps for adding one.
+
+use super::{Action, ContentKind, Intent, decode_canonical};
+use crate::reason::Refusal;
+use prost::Message as _;
+
+/// Longest name of an exact action: it comes from a client and is printed on one line.
+const WORD_MAX_BYTES: usize = 64;
+
+/// An action, or a kind of content to sign, within a category.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ExactAction {
+    word: &'static str,
+    category: Action,
+}
+
+/// The content of an intent with an exact action.
+#[derive(Clone, PartialEq, prost::Message)]
+struct ExactContent {
+    #[prost(string, tag = "1")]
+    action: String,
+    #[prost(bytes = "vec", tag = "2")]
+    content: Vec<u8>,
+}
+
+impl ExactAction {
+    /// The kind of every intent with an exact action. No category accepts this kind with content, so a node that does
+    /// not know the exact action answers `MALFORMED`, and cannot mistake the intent for one of the category.
+    pub const KIND: ContentKind = ContentKind::KeyEnd;
+
+    /// An action named `word`: 1 to 64 characters out of `a-z`, `0-9` and `_`. Nodes refuse any other name.
+    pub const fn new(word: &'static str, category: Action) -> Self {
+        Self { word, category }
+    }
+
+    /// The stable name.
+    pub fn as_str(self) -> &'static str {
+        self.word
+    }
+
+    /// The value of [`Intent::action`].
+    pub fn category(self) -> Action {
+        self.category
+    }
+
+    /// The value of [`Intent::content`] for this action's own `content`.
+    pub fn encode(self, content: Vec<u8>) -> Vec<u8> {
+        ExactContent { action: self.word.into(), content }.encode_to_vec()
+    }
+}
+
+impl Intent {
+    /// The name of the exact action that the client asks for, whether or not this version knows it; or else the name of
+    /// [`Intent::action`]. Use it for display only. [`Intent::exact_content`] is the check for decisions.
+    pub fn exact_action(&self) -> String {
+        self.exact().map_or_else(|| self.action.as_str().into(), |exact| exact.action)
+    }
+
+    /// The content that was given to [`ExactAction::encode`].
+    ///
+    /// # Errors
+    /// `MALFORMED` when the intent asks for anything but `action`, or has a path or chain although it signs nothing.
+    pub fn exact_content(&self, action: ExactAction) -> Result<Vec<u8>, Refusal> {
+        let exact = self.exact().filter(|exact| self.action == action.category && exact.action == action.word);
+        let exact = exact.ok_or_else(|| Refusal::malformed("action"))?;
+        let fits = self.action == Action::Sign || (self.path.is_root() && self.chain.is_empty());
+        if fits { Ok(exact.content) } else { Err(Refusal::malformed("kind")) }
+    }
+
+    fn exact(&self) -> Option<ExactContent> {
+        if self.kind != ExactAction::KIND {
+            return None;
+        }
+        let exact: ExactContent = decode_canonical(&self.content).ok()?;
+        let is_plain = exact.action.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'_');
+        (is_plain && (1..=WORD_MAX_BYTES).contains(&exact.action.len())).then_some(exact)
+    }
+}

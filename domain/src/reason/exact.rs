@@ -1,0 +1,113 @@
+//! Reasons that are more exact than [`Reason`], which cannot get variants because programs match it exhaustively.
+//!
+//! Each exact reason belongs to one `Reason`, its category. A refusal carries the category as its reason and the exact
+//! word in its metadata, so a client or peer that does not know the word still retries and exits correctly.
+//! `docs/sdk-compatibility.md` has the steps for adding one.
+
+use super::{Reason, Refusal};
+use std::collections::BTreeMap;
+
+/// Longest word of an exact reason: it comes from the network and is printed on one line.
+const WORD_MAX_BYTES: usize = 64;
+
+/// A reason within a category. Each is a constant of this type, and is listed in [`ExactReason::ALL`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ExactReason {
+    word: &'static str,
+    category: Reason,
+    sentence: &'static str,
+}
+
+impl ExactReason {
+    /// The name of the metadata entry that holds the word.
+    pub const METADATA_KEY: &'static str = "exact_reason";
+
+    /// Every exact reason that this version knows.
+    pub const ALL: &'static [Self] = &[
+        #[cfg(test)]
+        tests::EXAMPLE,
+    ];
+
+    /// The stable word.
+    pub fn as_str(self) -> &'static str {
+        self.word
+    }
+
+    /// The reason that decides the gRPC code, retries and the exit code.
+    pub fn category(self) -> Reason {
+        self.category
+    }
+
+    /// What is wrong and what to do.
+    pub fn sentence(self) -> &'static str {
+        self.sentence
+    }
+
+    /// The exact reason of a refusal, if it has one that this version knows.
+    pub fn of(category: Reason, metadata: &BTreeMap<String, String>) -> Option<Self> {
+        let word = Self::word_in(metadata)?;
+        Self::ALL.iter().copied().find(|exact| exact.word == word && exact.category == category)
+    }
+
+    /// The exact word in a refusal's metadata, whether or not this version knows it. Malformed text is ignored.
+    pub fn word_in(metadata: &BTreeMap<String, String>) -> Option<&str> {
+        let word = metadata.get(Self::METADATA_KEY)?.as_str();
+        let is_plain = word.bytes().all(|b| b.is_ascii_uppercase() || b.is_ascii_digit() || b == b'_');
+        (is_plain && (1..=WORD_MAX_BYTES).contains(&word.len())).then_some(word)
+    }
+}
+
+impl From<ExactReason> for Refusal {
+    fn from(exact: ExactReason) -> Self {
+        Self::new(exact.category).with(ExactReason::METADATA_KEY, exact.word)
+    }
+}
+
+impl Refusal {
+    /// The exact reason, if the refusal has one that this version knows.
+    pub fn exact(&self) -> Option<ExactReason> {
+        ExactReason::of(self.reason, &self.metadata)
+    }
+
+    /// The sentence of the exact reason, or else that of the category. It is a constant, never a peer's text.
+    pub fn sentence(&self) -> &'static str {
+        self.exact().map_or(self.reason.sentence(), ExactReason::sentence)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    pub(super) const EXAMPLE: ExactReason =
+        ExactReason { word: "EXAMPLE", category: Reason::TokenExpired, sentence: "This is an example." };
+
+    #[test]
+    fn every_exact_reason_has_its_own_word_and_survives_the_wire() {
+        for &exact in ExactReason::ALL {
+            assert_eq!(Reason::parse(exact.as_str()), None, "{exact:?}");
+            assert_eq!(ExactReason::ALL.iter().filter(|other| other.word == exact.word).count(), 1, "{exact:?}");
+            assert!(exact.sentence().ends_with('.'), "{exact:?}");
+            let sent = Refusal::from(exact);
+            let read = Refusal::from_metadata(sent.reason, sent.to_metadata());
+            assert_eq!((read.reason, read.exact(), read.sentence()), (exact.category(), Some(exact), exact.sentence()));
+        }
+    }
+
+    #[test]
+    fn an_unknown_word_or_a_word_of_another_category_leaves_the_category_in_charge() {
+        for (category, word) in [(Reason::TokenExpired, "LATER"), (Reason::PolicyDenied, EXAMPLE.word)] {
+            let refusal = Refusal::new(category).with(ExactReason::METADATA_KEY, word);
+            assert_eq!((refusal.exact(), refusal.sentence()), (None, category.sentence()));
+            assert_eq!(ExactReason::word_in(&refusal.metadata), Some(word));
+        }
+    }
+
+    #[test]
+    fn malformed_words_are_ignored() {
+        for word in ["", "lower", "TWO WORDS", "LINE\n", &"A".repeat(WORD_MAX_BYTES + 1)] {
+            let refusal = Refusal::new(Reason::TokenExpired).with(ExactReason::METADATA_KEY, word);
+            assert_eq!(ExactReason::word_in(&refusal.metadata), None, "{word:?}");
+        }
+    }
+}
