@@ -6,6 +6,7 @@ mod habits;
 mod layers;
 mod lexer;
 mod purity;
+mod sdk;
 mod size;
 mod statements;
 mod tree;
@@ -52,6 +53,7 @@ pub fn inspect(root: &Path) -> anyhow::Result<Report> {
     let mut findings = layers::check(&tree.members);
     findings.extend(documents::check_paths(root)?);
     let requirements = documents::requirements(root);
+    let released = sdk::released(root);
     let mut sizes = Sizes::default();
     for file in &tree.files {
         findings.extend(purity::check(file));
@@ -59,6 +61,7 @@ pub fn inspect(root: &Path) -> anyhow::Result<Report> {
         findings.extend(statements::check(file));
         findings.extend(habits::check(file));
         findings.extend(documents::check_ids(&requirements, file));
+        findings.extend(sdk::check(&released, file));
         findings.extend(sizes.check(file));
     }
     Ok(Report { findings, summary: sizes.summary() })

@@ -346,3 +346,28 @@ fn code_cites_only_requirements_that_have_a_row() {
     fixture.file("store/src/a.rs", "/* a\n * S-3.40: b */\nfn s_9_1_nothing() {}\n");
     assert_eq!(fixture.places(), ["store/src/a.rs:2: [documents]", "store/src/a.rs:3: [documents]"]);
 }
+
+#[test]
+fn a_new_public_type_of_the_sdk_must_be_able_to_grow() {
+    let closed = [
+        "pub struct A { pub a: Map<u8, u8>, #[doc(hidden)] pub b: fn(u8) -> u8, }",
+        "pub struct B<T>(pub T, pub (u8, u8));",
+        "pub struct C;",
+        "pub enum D { One }",
+        "pub struct OfDomain { pub a: u8 }",
+        "pub use v1::{Old, Message};",
+    ];
+    let allowed = [
+        "#[non_exhaustive] #[derive(Debug)] pub enum E { One }",
+        "pub struct F { pub a: fn() -> u8, b: u8 }",
+        "pub struct G { pub(crate) a: u8 }",
+        "pub struct H(u8);",
+        "pub(crate) enum I { One }",
+        "pub struct Old { pub a: u8 }",
+    ];
+    let fixture = Fixture::new(&[("client", "")]);
+    fixture.file("released/sdk/types.rs", "use tally_client::{Old};\nuse tally_domain::OfDomain;\n");
+    fixture.file("client/src/answer.rs", &[allowed, closed].concat().join("\n"));
+    let lines = (1..=closed.len()).map(|line| format!("client/src/answer.rs:{}: [sdk]", allowed.len() + line));
+    assert_eq!(fixture.places(), lines.collect::<Vec<_>>());
+}
