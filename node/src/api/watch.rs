@@ -110,7 +110,13 @@ struct Watcher {
 impl Watcher {
     async fn run(mut self) {
         let mut stop = std::pin::pin!(stop_signal());
-        drop(self.out.send(Ok(v1::WatchRequestsResponse { request: None, cursor: self.cursor() })).await);
+        let first = v1::WatchRequestsResponse { request: None, cursor: self.cursor() };
+        tokio::select! {
+            // `stop` listens for the signal from its first poll on, which must come before the client sees the stream.
+            biased;
+            () = &mut stop => return,
+            sent = self.out.send(Ok(first)) => drop(sent),
+        }
         loop {
             let batch = tokio::select! {
                 () = &mut stop => return,

@@ -5,7 +5,12 @@ use crate::harness::certs::Issued;
 use crate::harness::cluster::Cluster;
 use crate::harness::orders::*;
 use crate::harness::raw::{self, typed};
+use crate::harness::wait::wait_until;
 use crate::harness::watch;
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use h2::client::{ResponseFuture, SendRequest};
+use prost::bytes::Bytes;
 use std::net::TcpStream;
 use std::sync::Arc;
 use tally_client::{Client, RequestState};
@@ -31,12 +36,18 @@ const DESCRIPTORS_MAX: usize = 700;
 /// Far more calls than a caller ever takes back before they are looked at.
 const RESETS: usize = 20_000;
 
-/// Streams of one client, each with as many messages as are worked on at once: more than it has places.
-const STREAMS: usize = 14;
-const IN_A_STREAM: usize = 16;
+/// Calls that one client may have at a node at once, and how many more the flood has.
+const CALLS_OF_ONE: usize = 144;
+const TOO_MANY: u32 = 16;
 
-/// More than a client has places for connections.
-const SLOW: usize = 150;
+/// Different requests in the flood. The other calls repeat these, which takes a slot but no further signature.
+const REQUESTS: usize = 8;
+
+/// Connections that one client may have, and how many more the slow caller opens.
+const CONNECTIONS_OF_ONE: u32 = 128;
+const TOO_MANY_CONNECTIONS: u32 = 22;
+
+const SIGN: &str = "tally.v1.SigningService/Sign";
 
 async fn healthy(client: &Client, what: &str) {
     sign(client, say(what)).await.unwrap_or_else(|e| panic!("{what}: {e}"));
@@ -77,7 +88,7 @@ async fn hostile_connections_and_messages_do_no_harm() {
     // Slowloris: a known caller opens more than its share, begins a head and never ends it.
     let who = &cluster.clients["payouts-2"].tls;
     let mut slow = Vec::new();
-    for _ in 0..SLOW {
+    for _ in 0..CONNECTIONS_OF_ONE + TOO_MANY_CONNECTIONS {
         let mut stream = tls(&cluster, who).await.unwrap();
         // The preface, empty settings, and a frame of HEADERS that announces 16 KiB and brings one byte.
         let begun = [b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0\0\x40\0\x01\x04\0\0\0\x01\x82".as_slice()];
@@ -85,8 +96,13 @@ async fn hostile_connections_and_messages_do_no_harm() {
         let _ = stream.flush().await;
         slow.push(stream);
     }
+    let closed = |why| watch::number(&cluster, 0, &format!("tally_connections_shed_total{{why=\"{why}\"}}"));
+    let surplus = f64::from(TOO_MANY_CONNECTIONS);
+    wait_until("the slow caller has all its connections", async || closed("caller") == surplus).await;
     healthy(&cluster.at(0), "beside slow heads").await;
     drop((idle, slow));
+    let connections = || watch::number(&cluster, 0, "tally_connections");
+    wait_until("the slow caller may connect again", async || connections() < f64::from(CONNECTIONS_OF_ONE) / 2.0).await;
 
     // Rapid reset: the connection is ended, not the node.
     let (mut send, connection) =
@@ -126,8 +142,8 @@ async fn hostile_connections_and_messages_do_no_harm() {
         assert_eq!(code, Code::InvalidArgument);
     }
     healthy(&cluster.at(0), "after a million fields").await;
-    let closed = |why| watch::number(&cluster, 0, &format!("tally_connections_shed_total{{why=\"{why}\"}}"));
-    assert!(closed("handshakes") > 0.0 && closed("caller") > 0.0);
+    assert!(closed("handshakes") > 0.0);
+    assert_eq!(closed("caller"), surplus);
     let after = resident_kib(&cluster);
     assert!(after < before * 3 / 2 + ALLOWANCE_KIB, "{before} KiB became {after} KiB");
 }
@@ -156,119 +172,123 @@ async fn who_asks_for_too_much_is_shed_with_a_time_to_come_again_and_others_are_
     let cluster = Cluster::start().await;
     let client = cluster.at(0);
     create_fast(&client).await;
-    let hog = cluster.client("payouts-2");
-    let mut connections = Vec::new();
-    for _ in 0..4 {
-        connections.push(raw::connect(&cluster, 0, &cluster.clients["payouts-2"].tls).await.unwrap());
-    }
-    let mut flood = tokio::task::JoinSet::new();
-    for i in 0..320_usize {
-        let intent = hog.seal(say(&format!("flood {i}"))).unwrap();
-        let envelope = raw::envelope_of(&intent);
-        let channel = connections[i % connections.len()].clone();
-        flood.spawn(async move { raw::sign(channel, envelope).await });
-    }
-    tokio::task::yield_now().await;
-    healthy(&client, "during a flood").await;
-    let (mut signed, mut shed) = (0, 0);
-    while let Some(outcome) = flood.join_next().await {
-        match outcome.unwrap() {
-            Ok(_) => signed += 1,
-            Err(status) => {
-                let hint = status.get_details_retry_info().and_then(|info| info.retry_delay);
-                assert!(hint.is_some_and(|delay| !delay.is_zero()), "{status:?}");
-                assert_eq!(typed::<()>(Err(status)), (Code::ResourceExhausted, Reason::Overloaded));
-                shed += 1;
-            }
-        }
-    }
-    assert!(signed > 0 && shed > 0, "{signed} signed, {shed} shed");
-
-    let numbers = watch::shown(&cluster, 0);
-    let counted =
-        ["tally_calls_shed_total{caller=\"client\"}", "tally_calls_total{method=\"Sign\",outcome=\"OVERLOADED\"}"];
-    assert_eq!(counted.map(|series| watch::value(&numbers, series)), [f64::from(shed); 2]);
-
-    streams_are_no_way_around(&cluster).await;
+    flood(&cluster).await;
 
     // Who does not wait is not worked for: with the only other signers silent, nothing goes on after the caller's time.
     cluster.freeze(1, true);
     cluster.freeze(2, true);
-    let hurried = RequestId([8; 16]);
-    let mut request = tonic::Request::new(v1::SignRequest {
-        intent: Some(raw::envelope_of(&client.seal(say("in a hurry").request_id(hurried)).unwrap())),
-    });
-    request.set_timeout(std::time::Duration::from_millis(300));
-    let channel = raw::as_client(&cluster, 0).await;
-    let gone = SigningServiceClient::new(channel).sign(request).await.unwrap_err();
+    let (hurried, who) = (RequestId([8; 16]), &cluster.clients["payouts-1"].tls);
+    let intent = Some(raw::envelope_of(&client.seal(say("in a hurry").request_id(hurried)).unwrap()));
+    let gone = refusal_within("300m", &cluster, who, SIGN, &v1::SignRequest { intent }).await;
     assert!(matches!(gone.code(), Code::DeadlineExceeded | Code::Cancelled), "{gone:?}");
+    wait_until("the work has ended", async || watch::number(&cluster, 0, "tally_requests_inflight") == 0.0).await;
     cluster.freeze(1, false);
     cluster.freeze(2, false);
-    // Who is shed now waits as long as the node asks.
-    healthy(&cluster.client("payouts-1").only(0).unwrap(), "after all that").await;
+    healthy(&client, "after all that").await;
     let went_on = client.request(hurried).await.is_ok_and(|r| matches!(r.state, RequestState::Completed(_)));
     assert!(!went_on, "the others were back, and nobody waited");
     // And who does not wait at all is not even looked at.
     let late = RequestId([9; 16]);
     let intent = Some(raw::envelope_of(&client.seal(say("too late").request_id(late)).unwrap()));
-    let who = &cluster.clients["payouts-1"].tls;
-    let refused = too_late(&cluster, who, "tally.v1.SigningService/Sign", &v1::SignRequest { intent }).await;
+    let refused = too_late(&cluster, who, SIGN, &v1::SignRequest { intent }).await;
     assert_eq!(typed::<()>(Err(refused)), (Code::DeadlineExceeded, Reason::Deadline));
     assert_eq!(reason(client.request(late).await), Reason::RequestNotFound);
 }
 
+/// One client begins more calls than it may have. A call takes its slot before its message is read, and the messages are
+/// held back, so no call can end and make room: exactly the surplus is shed, however fast the node is.
+async fn flood(cluster: &Cluster) {
+    let (hog, who) = (cluster.client("payouts-2"), &cluster.clients["payouts-2"].tls);
+    let seal = |i| Some(raw::envelope_of(&hog.seal(say(&format!("flood {i}"))).unwrap()));
+    let intents: Vec<_> = (0..REQUESTS).map(seal).collect();
+    let (to_stream, messages) = tokio::sync::mpsc::channel(1);
+    let mut service = SigningServiceClient::new(raw::connect(cluster, 0, who).await.unwrap());
+    let stream = service.batch_sign(tokio_stream::wrappers::ReceiverStream::new(messages)).await;
+    let mut stream = stream.unwrap().into_inner();
+    let mut over_the_stream = async || {
+        to_stream.send(v1::BatchSignRequest { intent: intents[0].clone() }).await.unwrap();
+        stream.message().await.unwrap().unwrap().outcome.unwrap()
+    };
+
+    // A connection has at most 100 calls.
+    let connections = [http2(cluster, who).await, http2(cluster, who).await];
+    let (mut answers, mut bodies) = (FuturesUnordered::new(), Vec::new());
+    for connection in connections.iter().cycle().take(CALLS_OF_ONE + TOO_MANY as usize) {
+        let (answer, body) = begin_call(connection, SIGN, "120S").await;
+        answers.push(answer);
+        bodies.push(body);
+    }
+    let mut next_refusal = async || tonic::Status::from_header_map(answers.next().await.unwrap().unwrap().headers());
+    for _ in 0..TOO_MANY {
+        let status = next_refusal().await.unwrap();
+        let hint = status.get_details_retry_info().and_then(|info| info.retry_delay);
+        assert_eq!(hint, Some(std::time::Duration::from_secs(1)));
+        assert_eq!(typed::<()>(Err(status)), (Code::ResourceExhausted, Reason::Overloaded));
+    }
+    healthy(&cluster.at(0), "during a flood").await;
+    // A stream is no way around the limit: each of its messages needs a slot.
+    let Outcome::Failure(failure) = over_the_stream().await else { panic!("the stream has signed") };
+    assert_eq!((failure.reason.as_str(), failure.retry_after_ms), ("OVERLOADED", 1_000));
+
+    for (mut body, intent) in bodies.into_iter().zip(intents.iter().cycle()) {
+        // This fails for the calls that were shed.
+        let _ = body.send_data(frame(&v1::SignRequest { intent: intent.clone() }), true);
+    }
+    for _ in 0..CALLS_OF_ONE {
+        let refusal = next_refusal().await;
+        assert!(refusal.is_none(), "a call that had a slot or waited for one: {refusal:?}");
+    }
+    assert!(matches!(over_the_stream().await, Outcome::Signed(_)));
+    let numbers = watch::shown(cluster, 0);
+    let counted =
+        ["tally_calls_shed_total{caller=\"client\"}", "tally_calls_total{method=\"Sign\",outcome=\"OVERLOADED\"}"];
+    assert_eq!(counted.map(|series| watch::value(&numbers, series)), [TOO_MANY + 1, TOO_MANY].map(f64::from));
+}
+
 /// What node 1 says to a call whose time is over as it comes, to a caller that listens all the same.
 pub async fn too_late(cluster: &Cluster, who: &Issued, method: &str, message: &impl prost::Message) -> tonic::Status {
+    refusal_within("0n", cluster, who, method, message).await
+}
+
+/// The refusal of a call with this `grpc-timeout`. Only the node enforces the timeout.
+async fn refusal_within(
+    timeout: &str,
+    cluster: &Cluster,
+    who: &Issued,
+    method: &str,
+    message: &impl prost::Message,
+) -> tonic::Status {
+    let (answer, mut body) = begin_call(&http2(cluster, who).await, method, timeout).await;
+    // The node may have answered already.
+    let _ = body.send_data(frame(message), true);
+    tonic::Status::from_header_map(answer.await.unwrap().headers()).expect("no status")
+}
+
+/// An HTTP/2 connection to node 1.
+async fn http2(cluster: &Cluster, who: &Issued) -> SendRequest<Bytes> {
     let (send, connection) = h2::client::handshake(tls(cluster, who).await.unwrap()).await.unwrap();
-    let driven = tokio::spawn(connection);
+    tokio::spawn(connection);
+    send
+}
+
+/// Sends the head of a gRPC call, without its message.
+async fn begin_call(
+    connection: &SendRequest<Bytes>,
+    method: &str,
+    timeout: &str,
+) -> (ResponseFuture, h2::SendStream<Bytes>) {
     let request = http::Request::post(format!("https://127.0.0.1/{method}"))
         .header("content-type", "application/grpc")
         .header("te", "trailers")
-        .header("grpc-timeout", "0n")
+        .header("grpc-timeout", timeout)
         .body(())
         .unwrap();
-    let (answer, mut body) = send.ready().await.unwrap().send_request(request, false).unwrap();
-    let bytes = message.encode_to_vec();
-    let length = u32::try_from(bytes.len()).unwrap().to_be_bytes();
-    body.send_data([&[0], length.as_slice(), &bytes].concat().into(), true).unwrap();
-    let answer = answer.await.unwrap();
-    driven.abort();
-    tonic::Status::from_header_map(answer.headers()).expect("no status")
+    connection.clone().ready().await.unwrap().send_request(request, false).unwrap()
 }
 
-/// What one client has in its streams takes places as its other calls do.
-async fn streams_are_no_way_around(cluster: &Cluster) {
-    let (client, channel) = (cluster.at(0), raw::as_client(cluster, 0).await);
-    let mut streams = tokio::task::JoinSet::new();
-    for stream in 0..STREAMS {
-        let message = |i| client.seal(say(&format!("stream {stream}, {i}"))).unwrap();
-        let intents = (0..IN_A_STREAM).map(|i| v1::BatchSignRequest { intent: Some(raw::envelope_of(&message(i))) });
-        let intents: Vec<_> = intents.collect();
-        let mut service = SigningServiceClient::new(channel.clone());
-        streams.spawn(async move {
-            let mut answers = match service.batch_sign(tokio_stream::iter(intents)).await {
-                Ok(answers) => answers.into_inner(),
-                // What the other streams have is all that this client may have, and not even the call is taken.
-                Err(status) => {
-                    assert_eq!(typed::<()>(Err(status)), (Code::ResourceExhausted, Reason::Overloaded));
-                    return (0, IN_A_STREAM);
-                }
-            };
-            let (mut signed, mut shed) = (0, 0);
-            while let Some(answer) = answers.message().await.unwrap() {
-                match answer.outcome.unwrap() {
-                    Outcome::Signed(_) => signed += 1,
-                    Outcome::Failure(failure) => {
-                        assert_eq!((failure.reason.as_str(), failure.retry_after_ms), ("OVERLOADED", 1_000));
-                        shed += 1;
-                    }
-                }
-            }
-            (signed, shed)
-        });
-    }
-    let ended = streams.join_all().await.into_iter();
-    let (signed, shed) = ended.fold((0, 0), |(signed, shed), (s, r)| (signed + s, shed + r));
-    assert_eq!(signed + shed, STREAMS * IN_A_STREAM);
-    assert!(signed > 0 && shed > 0, "{signed} signed, {shed} shed");
+/// A message as gRPC frames it.
+fn frame(message: &impl prost::Message) -> Bytes {
+    let bytes = message.encode_to_vec();
+    let length = u32::try_from(bytes.len()).unwrap().to_be_bytes();
+    [&[0], length.as_slice(), &bytes].concat().into()
 }

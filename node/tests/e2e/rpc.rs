@@ -3,9 +3,11 @@
 
 use crate::evm::{MAIL, MAIL_DIGEST};
 use crate::harness::cluster::{Cluster, USDC, VENDOR};
-use crate::harness::json_rpc::{Caller, call, post_to, provide, whole};
+use crate::harness::json_rpc::{Caller, call, finish, post_to, provide, whole};
 use crate::harness::orders::*;
+use crate::harness::wait::wait_until;
 use crate::harness::watch;
+use futures_util::future::join_all;
 use secp256k1::ecdsa::{RecoverableSignature, RecoveryId};
 use serde_json::{Value, json};
 use tally_chains::{TransactionRequest, evm_address, evm_unsigned};
@@ -21,12 +23,8 @@ const BODIES_MAX: usize = 64;
 /// Connections that say nothing: more than there can be handshakes at once.
 const IDLE: usize = 700;
 
-/// Places that are left for a flood, and its calls: many more, on fewer connections than one client may have.
-const LEFT: usize = 4;
-const FLOOD: usize = 30;
-
-/// Connections of nodes and of other clients beside them, at most; one certificate may have 128.
-const CONNECTIONS_REST: f64 = 32.0;
+/// Calls that arrive while all slots are taken. With the slots' own, fewer connections than one client may have.
+const FLOOD: u32 = 30;
 
 struct Endpoint {
     cluster: Cluster,
@@ -148,7 +146,7 @@ async fn libraries_sign_as_the_client_whose_key_the_endpoint_has() {
     strangers(&endpoint).await;
     http(&endpoint, &caller).await;
     json_rpc(&endpoint, &caller).await;
-    overload(&endpoint, &caller).await;
+    idle_connections_and_strangers_take_no_slot(&endpoint, &caller).await;
     flood(&endpoint, &caller).await;
 }
 
@@ -260,92 +258,58 @@ async fn chain(caller: &Caller) -> (u16, Value) {
     (status, serde_json::from_str(&answer).unwrap())
 }
 
-/// Connections that say nothing, strangers, and bodies that never end keep nobody out for long; the node itself serves on.
-async fn overload(endpoint: &Endpoint, caller: &Caller) {
+async fn idle_connections_and_strangers_take_no_slot(endpoint: &Endpoint, caller: &Caller) {
     let room = crate::overload::idle_max();
     assert!(room >= IDLE, "the limit of descriptors is too low to show anything: raise `ulimit -Hn`");
     let idle: Vec<_> = (0..IDLE).map(|_| std::net::TcpStream::connect(("127.0.0.1", endpoint.port)).unwrap()).collect();
     assert_eq!(chain(caller).await.0, 200, "beside idle connections");
     drop(idle);
 
-    let head = format!("{}\r\ncontent-length: 9", post_to("/"));
     let stranger = endpoint.caller("payouts-2");
-    let mut slow = Vec::new();
-    for _ in 0..BODIES_MAX {
-        slow.push(stranger.open(&head).await);
-    }
-    assert_eq!(chain(caller).await.0, 200, "who may not call takes no place");
-    slow.clear();
-    for _ in 0..BODIES_MAX {
-        slow.push(caller.open(&head).await);
-    }
-    let end = tokio::time::Instant::now() + std::time::Duration::from_secs(5);
-    // The last ones may still be on their way.
-    while chain(caller).await.0 != 429 {
-        assert!(tokio::time::Instant::now() < end, "64 open bodies must be all that it takes");
-    }
-    sign(&endpoint.client, pay(9, 5)).await.unwrap();
-    drop(slow);
-    while chain(caller).await.0 != 200 {
-        assert!(tokio::time::Instant::now() < end, "places must be given back");
-        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-    }
+    let _unfinished = join_all((0..BODIES_MAX).map(|_| stranger.begin(9))).await;
+    assert_eq!(chain(caller).await.0, 200, "a caller without access takes no slot");
 }
 
-/// More calls at once than there are places: those beyond are told when to come again, and get what they want when they do;
-/// other clients are served meanwhile.
+/// While unfinished bodies hold all slots, every further call is told when to come again, and gRPC is served as usual.
 async fn flood(endpoint: &Endpoint, caller: &Caller) {
     let [.., house] = &endpoint.addresses;
     create_fast(&endpoint.client).await;
-    let other = endpoint.cluster.client("payouts-2").only(0).unwrap().once();
     let counted = || watch::number(&endpoint.cluster, 0, "tally_calls_shed_total{caller=\"client\"}");
-    let end = tokio::time::Instant::now() + std::time::Duration::from_secs(5);
-    while watch::number(&endpoint.cluster, 0, "tally_connections") > CONNECTIONS_REST {
-        assert!(tokio::time::Instant::now() < end, "connections that were closed must be forgotten");
-        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-    }
-    let (head, before) = (post_to("/"), counted());
-    let mut streams = Vec::new();
-    for _ in 0..FLOOD {
-        streams.push(caller.connect().await.unwrap());
-    }
-    let mut slow = Vec::new();
-    for _ in 0..BODIES_MAX - LEFT {
-        slow.push(caller.open(&format!("{head}\r\ncontent-length: 9")).await);
-    }
     let body = call(7, "personal_sign", json!(["0x68656c6c6f", house])).to_string();
-    let calls = futures_util::future::join_all(streams.into_iter().map(|stream| whole(stream, &head, body.as_bytes())));
-    let healthy = async {
-        for i in 0..3 {
-            sign(&other, say(&format!("during a flood, {i}"))).await.unwrap_or_else(|e| panic!("{i}: {e}"));
-        }
-    };
-    let (answers, ()) = tokio::join!(calls, healthy);
-    let (mut signed, mut shed) = (0_u32, 0_u32);
-    for answer in answers {
-        let answer = answer.unwrap();
-        let (head, body) = answer.split_once("\r\n\r\n").unwrap();
-        let body: Value = serde_json::from_str(body).unwrap_or_else(|e| panic!("{e}: {answer}"));
-        if head.starts_with("HTTP/1.1 200 ") {
-            said_hello(house, &body["result"]);
-            signed += 1;
-            continue;
-        }
+    let (head, before) = (post_to("/"), counted());
+    // The handshakes come first: a body keeps its slot for ten seconds only.
+    let flood = join_all((0..FLOOD).map(async |_| caller.connect().await.unwrap())).await;
+    // No other call may be under way here. It would take a slot, and one of these would be shed in its place.
+    let mut holders = join_all((0..BODIES_MAX).map(|_| caller.begin(body.len()))).await;
+    assert_eq!(counted(), before, "each of the bodies has a slot");
+
+    for answer in join_all(flood.into_iter().map(|stream| whole(stream, &head, body.as_bytes()))).await {
+        let (head, body) = parts(&answer.unwrap());
         assert!(head.starts_with("HTTP/1.1 429 ") && !head.contains("retry-after"), "{head}");
         let (error, data) = (&body["error"], &body["error"]["data"]);
         let told = (&body["id"], &error["code"], &data["reason"]);
         assert_eq!(told, (&Value::Null, &json!(-32005), &json!("OVERLOADED")));
         assert_eq!((&data["code"], &data["retryAfterMs"]), (&json!("RESOURCE_EXHAUSTED"), &json!(1_000)));
-        shed += 1;
     }
-    assert!(signed > 0 && shed > 0, "{signed} signed, {shed} shed");
-    // A body that never ends may have come after the calls, and was shed as they were.
-    let all = counted() - before;
-    assert!(all >= f64::from(shed) && all <= (FLOOD + BODIES_MAX - LEFT) as f64, "{all} counted, {shed} shed");
-    drop(slow);
-    // Who comes again when it was told to is served.
-    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    assert_eq!(counted() - before, f64::from(FLOOD));
+    sign(&endpoint.cluster.at(0), say("during a flood")).await.unwrap();
+
+    // A call that has a slot is answered, and the next call gets its slot at once.
+    let (head, answer) = parts(&finish(holders.pop().unwrap(), body.as_bytes()).await.unwrap());
+    assert!(head.starts_with("HTTP/1.1 200 "), "{head}");
+    said_hello(house, &answer["result"]);
     said_hello(house, &caller.call("personal_sign", json!(["0x68656c6c6f", house])).await.unwrap());
+
+    // Callers that hang up give their slots back, too.
+    holders.push(caller.begin(body.len()).await);
+    drop(holders);
+    wait_until("a slot is free", async || chain(caller).await.0 == 200).await;
+}
+
+/// The head and the JSON body of an answer.
+fn parts(answer: &str) -> (String, Value) {
+    let (head, body) = answer.split_once("\r\n\r\n").unwrap();
+    (head.to_owned(), serde_json::from_str(body).unwrap_or_else(|e| panic!("{e}: {answer}")))
 }
 
 /// The published EIP-191 hash of "hello" is what was signed, with this address's key.

@@ -4,14 +4,12 @@ use crate::harness::admins::{self, *};
 use crate::harness::certs::write_secret;
 use crate::harness::cluster::Cluster;
 use crate::harness::orders::*;
-use crate::harness::released::{self, todays};
+use crate::harness::people::until;
+use crate::streams::Watcher;
 use serde_json::Value;
-use std::ops::ControlFlow;
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
 use tally_domain::Reason;
-use tokio::time::timeout;
 
 /// The desk of an admin: `policy/` is the directory of the active bundle, `active.bundle` its signed file.
 struct Desk<'a>(&'a Cluster);
@@ -54,7 +52,7 @@ impl Desk<'_> {
 }
 
 /// A client's entry in `roster.toml`.
-fn entry_of(roster: &str, client: &str) -> String {
+pub fn entry_of(roster: &str, client: &str) -> String {
     let entry = roster.split("[[client]]").find(|entry| entry.contains(&format!("id = \"{client}\""))).unwrap();
     format!("[[client]]{}", entry.split("[[admin]]").next().unwrap())
 }
@@ -68,11 +66,8 @@ fn words(diff: &Value) -> Vec<String> {
 
 async fn active(cluster: &Cluster, version: u64) {
     for i in 0..3 {
-        let end = std::time::Instant::now() + Duration::from_secs(30);
-        while cluster.at(i).policy().await.unwrap().version != version {
-            assert!(std::time::Instant::now() < end, "node {i}: {}", cluster.log_of(i));
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+        let has_it = async |c: tally_client::Client| (c.policy().await.unwrap().version == version).then_some(());
+        until(cluster, i, &format!("activates version {version}"), has_it).await;
     }
 }
 
@@ -85,12 +80,10 @@ async fn whoever_has_stolen_a_client_or_an_auditor_is_out_at_once() {
     let (_, proposed) = desk.change(2, "roster.toml", "groups = []", "groups = [\"auditors\"]");
     assert_eq!(proposed["state"], "waiting", "{proposed}");
     active(&cluster, 2).await;
-    let thief = cluster.client("reader").only(1).unwrap().once();
+    let thief = cluster.as_at("reader", 1);
     let size = thief.checkpoint().await.unwrap().size;
     thief.read_log(size, |_| ()).await.unwrap();
-    let watcher = thief.clone();
-    let mut watching = tokio::spawn(async move { watcher.watch_requests("", |_| ControlFlow::Continue(())).await });
-    tokio::time::sleep(Duration::from_millis(500)).await;
+    let watcher = Watcher::start(&thief, "").await;
 
     // The logs are closed to it, on the connection that is open; what every client of the tenant sees is not.
     let (diff, proposed) = desk.change(3, "roster.toml", "groups = [\"auditors\"]", "groups = []");
@@ -99,7 +92,9 @@ async fn whoever_has_stolen_a_client_or_an_auditor_is_out_at_once() {
     active(&cluster, 3).await;
     assert_eq!(reason(thief.checkpoint().await), Reason::Acl);
     assert_eq!(reason(thief.read_log(size, |_| ()).await), Reason::Acl);
-    assert!(timeout(Duration::from_secs(1), &mut watching).await.is_err(), "it may still watch its tenant's requests");
+    let seen = cluster.at(1).seal(say("still watched")).unwrap();
+    cluster.at(1).sign(&seen).await.unwrap();
+    watcher.until(|told| told.iter().any(|request| request.request_id == seen.request_id())).await;
 
     // The client is gone: its watch ends, and nobody answers it.
     let roster = std::fs::read_to_string(cluster.dir.path().join("policy/roster.toml")).unwrap();
@@ -107,8 +102,7 @@ async fn whoever_has_stolen_a_client_or_an_auditor_is_out_at_once() {
     let (diff, proposed) = desk.change(4, "roster.toml", &entry, "");
     assert_eq!(words(&diff), ["reader: the client is gone (tenant acme, groups none)"]);
     assert_eq!((&diff["at_once"], &proposed["state"]), (&true.into(), &"active".into()), "{proposed}");
-    let ended = timeout(Duration::from_secs(10), watching).await.expect("the watch must end").unwrap();
-    assert_eq!(reason(ended), Reason::UnknownClient);
+    assert_eq!(reason(watcher.ended().await), Reason::UnknownClient);
     active(&cluster, 4).await;
     assert_eq!(reason(thief.policy().await), Reason::UnknownClient);
 
@@ -135,35 +129,4 @@ async fn whoever_has_stolen_a_client_or_an_auditor_is_out_at_once() {
     // The logs tell it all, and check.
     desk.tally("audit export --out logs");
     desk.tally("audit verify logs --bundle first.bundle");
-}
-
-/// Nodes of the release take the loss of a right for a loosening. Today's do not vote before them, or nothing else could follow
-/// the active bundle until the wait is over.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn beside_a_node_of_the_release_a_loss_waits_and_is_in_the_way_of_no_other_bundle() {
-    let (mut cluster, first) = released::prepare();
-    (0..2).for_each(|i| cluster.nodes[i].program = todays("tallyd"));
-    (0..3).for_each(|i| cluster.launch(i, &[]));
-    cluster.all_serving().await;
-    for i in 0..2 {
-        let end = std::time::Instant::now() + Duration::from_secs(20);
-        while cluster.at(i).node().await.unwrap().peers.iter().all(|peer| peer.edition != Some(1)) {
-            assert!(std::time::Instant::now() < end, "node {i} has not heard of the third");
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
-    }
-    let without_reader = |before: &Signed, version| {
-        let roster = String::from_utf8(before.files["roster.toml"].clone()).unwrap();
-        before.next(version, ("roster.toml", &entry_of(&roster, "reader"), ""), &[ALICE, BOB])
-    };
-    let proposed = admins::propose(&cluster.at(0), &without_reader(&first, 2)).await.unwrap().proposal;
-    assert_eq!((proposed.state.as_str(), proposed.tightens), ("waiting", false));
-    let urgent = first.next(3, TIGHTER, &[ALICE, BOB]);
-    assert_eq!(admins::propose(&cluster.at(0), &urgent).await.unwrap().proposal.state, "active");
-    let gone = without_reader(&urgent, 4);
-    assert_eq!(admins::propose(&cluster.at(1), &gone).await.unwrap().proposal.state, "waiting");
-    for i in 0..3 {
-        decides_by(&cluster, i, &gone).await;
-    }
-    assert_eq!(reason(cluster.client("reader").policy().await), Reason::UnknownClient);
 }

@@ -4,13 +4,52 @@ use crate::harness::cluster::Cluster;
 use crate::harness::orders::*;
 use crate::harness::people::*;
 use crate::harness::raw;
+use crate::harness::wait::{wait_for, wait_until};
 use std::ops::ControlFlow;
-use std::time::Duration;
-use tally_client::{Client, RequestInfo, RequestState, Watched};
+use std::sync::{Arc, Mutex};
+use tally_client::{Client, ClientError, RequestInfo, RequestState, Watched};
 use tally_domain::{Reason, RequestId};
 use tally_proto::v1;
 use tally_proto::v1::signing_service_client::SigningServiceClient;
-use tokio::time::timeout;
+use tokio::task::JoinHandle;
+
+/// An open `WatchRequests` stream that collects what the node reports.
+pub struct Watcher {
+    reports: Arc<Mutex<Vec<Watched>>>,
+    task: JoinHandle<Result<(), ClientError>>,
+}
+
+impl Watcher {
+    /// Returns after the first report, which shows that the node has opened the stream.
+    pub async fn start(client: &Client, cursor: &str) -> Self {
+        let reports = Arc::new(Mutex::new(Vec::new()));
+        let (client, cursor, collected) = (client.clone(), cursor.to_owned(), reports.clone());
+        let collect = move |report| {
+            collected.lock().unwrap().push(report);
+            ControlFlow::Continue(())
+        };
+        let watcher =
+            Self { reports, task: tokio::spawn(async move { client.watch_requests(&cursor, collect).await }) };
+        wait_until("the stream is open", async || !watcher.reports.lock().unwrap().is_empty()).await;
+        watcher
+    }
+
+    /// Waits until the reported requests are `enough`; returns them, and the cursors of all reports.
+    pub async fn until(&self, enough: impl Fn(&[RequestInfo]) -> bool) -> (Vec<RequestInfo>, Vec<String>) {
+        wait_for("the stream has reported enough", async || {
+            let reports = self.reports.lock().unwrap();
+            let told: Vec<_> = reports.iter().filter_map(|report| report.request.clone()).collect();
+            enough(&told).then(|| (told, reports.iter().map(|report| report.cursor.clone()).collect()))
+        })
+        .await
+    }
+
+    /// Waits until the node ends the stream.
+    pub async fn ended(self) -> Result<(), ClientError> {
+        wait_until("the stream ends", async || self.task.is_finished()).await;
+        self.task.await.unwrap()
+    }
+}
 
 /// What a node tells from a cursor on, until `enough`; with the cursor of each.
 async fn watched(
@@ -18,14 +57,10 @@ async fn watched(
     from: &str,
     enough: impl Fn(&[RequestInfo]) -> bool,
 ) -> (Vec<RequestInfo>, Vec<String>) {
-    let (mut told, mut cursors) = (Vec::new(), Vec::new());
-    let watching = client.watch_requests(from, |watched: Watched| {
-        told.extend(watched.request);
-        cursors.push(watched.cursor);
-        if enough(&told) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-    });
-    timeout(Duration::from_secs(30), watching).await.expect("the node must tell").unwrap();
-    (told, cursors)
+    let watcher = Watcher::start(client, from).await;
+    let told = watcher.until(enough).await;
+    watcher.task.abort();
+    told
 }
 
 fn state_of(told: &[RequestInfo], id: RequestId) -> Option<&RequestState> {
@@ -75,11 +110,9 @@ async fn many_are_signed_over_one_stream_and_each_change_is_told_from_a_cursor_o
     assert!(told.iter().all(|r| !ids[10..].contains(&r.request_id)), "what was told is not told again");
     // Another node's cursor is none of this one's, and what a stopped node has told holds when it is back.
     assert_eq!(reason(cluster.at(1).watch_requests(cursor, |_| ControlFlow::Break(())).await), Reason::ParameterRange);
-    let watcher = node.clone();
-    let watching = tokio::spawn(async move { watcher.watch_requests("", |_| ControlFlow::Continue(())).await });
-    tokio::time::sleep(Duration::from_millis(300)).await;
+    let watcher = Watcher::start(&node, "").await;
     cluster.stop(0);
-    assert!(timeout(Duration::from_secs(20), watching).await.unwrap().is_ok(), "a watcher does not hold a node up");
+    watcher.ended().await.expect("a node that stops ends the stream in good order");
     let more = client.seal(say("while node 1 is away")).unwrap();
     cluster.at(1).sign(&more).await.unwrap();
     cluster.launch(0, &[]);

@@ -59,10 +59,17 @@ impl Caller {
         exchange(self.connect().await?, head, body).await
     }
 
-    /// A request of which nothing follows the head.
-    pub async fn open(&self, head: &str) -> TlsStream<TcpStream> {
+    /// Sends the head of a POST whose body has `length` bytes, and waits for `100 Continue`. The endpoint sends that when
+    /// it begins to read the body, so it has decided by then whether the request gets a slot.
+    pub async fn begin(&self, length: usize) -> TlsStream<TcpStream> {
+        const CONTINUE: &[u8] = b"HTTP/1.1 100 Continue\r\n\r\n";
         let mut stream = self.connect().await.unwrap();
-        stream.write_all(format!("{head}\r\nhost: 127.0.0.1\r\n\r\n").as_bytes()).await.unwrap();
+        let head = full_head(&format!("{}\r\nexpect: 100-continue", post_to("/")), length);
+        stream.write_all(head.as_bytes()).await.unwrap();
+        stream.flush().await.unwrap();
+        let mut answer = [0; CONTINUE.len()];
+        stream.read_exact(&mut answer).await.unwrap();
+        assert_eq!(answer, CONTINUE, "{}", String::from_utf8_lossy(&answer));
         stream
     }
 
@@ -115,9 +122,16 @@ pub async fn whole(
     head: &str,
     body: &[u8],
 ) -> std::io::Result<String> {
-    let length = body.len();
-    let head = format!("{head}\r\nhost: 127.0.0.1\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n");
-    stream.write_all(head.as_bytes()).await?;
+    stream.write_all(full_head(head, body.len()).as_bytes()).await?;
+    finish(stream, body).await
+}
+
+fn full_head(head: &str, length: usize) -> String {
+    format!("{head}\r\nhost: 127.0.0.1\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n")
+}
+
+/// Sends the body of a request whose head has been sent, and returns the answer with its head.
+pub async fn finish(mut stream: impl AsyncRead + AsyncWrite + Unpin, body: &[u8]) -> std::io::Result<String> {
     // A server that has refused reads no further.
     let _ = stream.write_all(body).await;
     // What TLS has in its buffer is sent by nothing else: reading does not.
