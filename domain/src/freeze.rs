@@ -1,8 +1,8 @@
 //! Freezes. One node alone can stop the use of a key, or of every key; a majority of nodes lifts exactly the freezes
 //! that it names.
 //!
-//! A freeze is named by its node and by random bytes. Once lifted it is never in force again, however often its
-//! statement is shown; a later freeze has a name of its own.
+//! A freeze is named by its node and by an id. Once lifted it is never in force again, however often its statement is
+//! shown; the freeze of a later request has a name of its own.
 
 mod spec;
 
@@ -89,11 +89,16 @@ impl fmt::Display for Scope {
     }
 }
 
-/// Sixteen random bytes that a node drew for one freeze.
+/// The id of a freeze. Nodes that carry out the same request choose the same id; nodes up to 0.2.0 draw a random one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FreezeId(pub [u8; 16]);
 
 impl FreezeId {
+    /// The id for the intent with this digest: its first 16 bytes.
+    pub fn of_intent(intent: &Digest) -> Self {
+        Self(intent.0.first_chunk().copied().unwrap_or_default())
+    }
+
     /// The id in `bytes`, if there are exactly 16 of them.
     pub fn from_slice(bytes: &[u8]) -> Option<Self> {
         bytes.try_into().ok().map(Self)
@@ -111,7 +116,7 @@ impl fmt::Display for FreezeId {
 pub struct FreezeName {
     /// The node that made it.
     pub by: NodeName,
-    /// The id that the node drew for it.
+    /// The id that the node chose for it.
     pub id: FreezeId,
 }
 
@@ -128,7 +133,7 @@ pub struct Freeze {
     pub cluster: ClusterId,
     /// What it stops.
     pub scope: Scope,
-    /// The id that the node drew for it.
+    /// The id that the node chose for it.
     pub id: FreezeId,
     /// Digest of the client's intent that asked for it.
     pub intent: Digest,

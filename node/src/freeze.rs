@@ -7,13 +7,12 @@ use crate::disk::commit;
 use crate::freeze::gossip::{tell, tell_all};
 use crate::life::{self, Admitted, Call, Request, Running, Turn, Work, majority};
 use crate::node::freezes::{FreezeItem, stored};
-use crate::node::{Node, fresh_rng, now};
+use crate::node::{Node, now};
 use crate::request;
 use crate::request::tenants;
 use crate::request::tenants::{may_take, owner};
 use crate::wire;
 use prost::Message as _;
-use rand::Rng as _;
 use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::boot::Statement;
@@ -21,19 +20,29 @@ use tally_domain::freeze::{FreezeSpec, IN_FORCE_MAX, Unfreeze, UnfreezeCertifica
 use tally_domain::{Action, FreezeId, Intent, NodeName, Reason, Refusal, Scope, Tenant};
 use tally_proto::v1;
 use tally_signer::admit::Opened;
-use tally_signer::freeze::{Frozen, admit_freeze, admit_unfreeze, lift_step};
+use tally_signer::freeze::{Frozen, admit_freeze, admit_unfreeze, already_lifted, lift_step};
 use tally_signer::request::Started;
 
-/// Freezes a key, or everything, for a client. If this intent was already carried out here, gives the same freeze
-/// again.
+/// Freezes a key, or everything, for a client. If this node knows a freeze that any node has made for this intent, it
+/// returns that one: a client that fails over sends the same intent to several nodes.
 ///
 /// # Errors
 /// A [`Refusal`].
 pub async fn freeze(call: Call) -> Result<v1::FreezeResponse, Refusal> {
     let node = call.node.clone();
-    let (frozen, rule) = life::run(call.open(Action::Freeze).await?, admit).await?;
+    let request = call.open(Action::Freeze).await?;
+    let (frozen, rule) = match made_before(&node, &request.opened)? {
+        Some(frozen) => (frozen, String::new()),
+        None => life::run(request, admit).await?,
+    };
     let told = tell_all(&node, &FreezeItem::Freeze(frozen.name())).await;
     Ok(v1::FreezeResponse { freeze: Some(wire::freeze_out(&frozen)), rule, told: Some(told) })
+}
+
+fn made_before(node: &Node, opened: &Opened) -> Result<Option<Frozen>, Refusal> {
+    // Admission refuses malformed content, and logs that.
+    let Ok(spec) = FreezeSpec::from_bytes(&opened.intent().content) else { return Ok(None) };
+    Ok(node.freezes.known().made_for(&opened.digest(), &spec.scope, node.name())?.cloned())
 }
 
 fn admit(node: &Node, opened: Opened, _: Option<&[u8]>) -> Admitted<Freeze> {
@@ -54,8 +63,7 @@ impl Work for Freeze {
     fn repeat(node: &Node, _: &Intent, result: &[u8]) -> Result<Option<Self::Answer>, Refusal> {
         let frozen = stored(node.name(), result)?;
         if node.freezes.known().is_lifted(&frozen.name()) {
-            let detail = "this request's freeze has been lifted; draw a new request id to freeze again";
-            return Err(Refusal::new(Reason::FreezeNotFound).with("detail", detail));
+            return Err(already_lifted());
         }
         Ok(Some((frozen, String::new())))
     }
@@ -66,8 +74,8 @@ impl Work for Freeze {
         started: Started<Self::Ask>,
         running: &Running,
     ) -> Result<Self::Answer, Refusal> {
-        let (rule, mut id) = (started.rule().to_owned(), FreezeId([0; 16]));
-        fresh_rng().fill_bytes(&mut id.0);
+        // A freeze never waits for another node, so two nodes may carry out one request. The common id shows that.
+        let (rule, id) = (started.rule().to_owned(), FreezeId::of_intent(&started.opened().digest()));
         let frozen = started.freeze(id, &node.boot, now());
         running.complete(frozen.step(&node.boot, now()), frozen.statement.encode_to_vec()).await?;
         tracing::warn!(scope = %frozen.freeze.scope, freeze = %frozen.name(), "frozen for a client");

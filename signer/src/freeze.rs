@@ -6,7 +6,7 @@
 
 mod ledger;
 
-pub use ledger::Freezes;
+pub use ledger::{Freezes, already_lifted};
 
 use crate::admit::{Opened, check_bundle_version, check_times};
 use crate::boot::BootIdentity;
@@ -41,7 +41,7 @@ impl Ask for FreezeSpec {
 }
 
 impl Started<FreezeSpec> {
-    /// Makes the freeze, with 16 fresh random bytes for its id.
+    /// Makes the freeze. A node passes [`FreezeId::of_intent`] as its id.
     pub fn freeze(self, id: FreezeId, boot: &BootIdentity, now: UnixMillis) -> Frozen {
         let (scope, intent) = (self.ask().scope.clone(), self.opened().digest());
         let freeze = Freeze { cluster: boot.cluster.clone(), scope, id, intent, time: now };

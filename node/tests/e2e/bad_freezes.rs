@@ -13,7 +13,7 @@ use tally_proto::v1::peer_service_client::PeerServiceClient;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_no_freeze_and_no_lift_is_refused_with_its_reason() {
     let cluster = Cluster::start().await;
-    let client = cluster.client("payouts-1");
+    let client = cluster.at(0);
     create_fast(&client).await;
     assert_eq!(reason(freeze(&client, &of_key("nobody")).await), Reason::KeyNotFound);
     // Intents for something else, at either door.

@@ -2,13 +2,13 @@
 
 use crate::harness::cluster::{Cluster, Makeup};
 use crate::harness::orders::*;
+use crate::harness::people::until;
 use crate::harness::raw;
 use crate::harness::watch;
 use crate::main_job::logs_of;
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
 use tally_audit::verify::verify_together;
-use tally_client::{Client, ClientError, Frozen, Order, SealedIntent, Told, Unfrozen};
+use tally_client::{Client, ClientError, Frozen, Order, SealedIntent, Unfrozen};
 use tally_domain::{
     FreezeId, FreezeName, HsmScheme, KeySpec, NodeName, Purpose, Reason, RequestId, Scheme, Scope, Threshold,
 };
@@ -32,22 +32,10 @@ pub async fn unfreeze(client: &Client, scope: &Scope, freezes: &[&Frozen]) -> Re
     client.unfreeze(&lift_of(client, scope, freezes)).await
 }
 
-/// Asks again until every node has it: on a busy machine that takes longer than a caller waits.
-async fn heard_by_all(ask: impl AsyncFn() -> Told) {
-    let end = Instant::now() + Duration::from_secs(20);
-    while !ask().await.waiting.is_empty() {
-        assert!(Instant::now() < end, "every node must hear of it");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-}
-
 /// Waits until a node knows of so many freezes in force.
 pub async fn knows(cluster: &Cluster, i: usize, count: usize) {
-    let end = Instant::now() + Duration::from_secs(20);
-    while cluster.at(i).freezes().await.unwrap().len() != count {
-        assert!(Instant::now() < end, "node {i} must know {count} freezes");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    let has_all = async |c: Client| (c.freezes().await.unwrap().len() == count).then_some(());
+    until(cluster, i, &format!("knows {count} freezes"), has_all).await;
     assert_eq!(watch::number(cluster, i, "tally_freezes"), f64::from(u32::try_from(count).unwrap()));
 }
 
@@ -84,7 +72,7 @@ pub async fn announce(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_key_frozen_at_one_node_signs_through_none_until_a_majority_lifts_just_that() {
     let cluster = Cluster::start().await;
-    let client = cluster.client("payouts-1");
+    let client = cluster.at(0);
     let fast = create_fast(&client).await;
     create_jwt(&client).await;
     let before = client.seal(say("before")).unwrap();
@@ -94,7 +82,7 @@ async fn a_key_frozen_at_one_node_signs_through_none_until_a_majority_lifts_just
     let intent = client.seal(Order::freeze(&scope).unwrap()).unwrap();
     let frozen = cluster.at(1).freeze(&intent).await.unwrap();
     assert_eq!((frozen.freeze.name.by.as_str(), frozen.rule.as_deref()), ("node-2", Some("stop")));
-    heard_by_all(async || cluster.at(1).freeze(&intent).await.unwrap().told).await;
+    assert_eq!(frozen.told.waiting, []);
     for i in 0..3 {
         let refusal = sign(&cluster.at(i), say("frozen")).await.unwrap_err();
         let refused = refusal.refused().unwrap();
@@ -118,8 +106,8 @@ async fn a_key_frozen_at_one_node_signs_through_none_until_a_majority_lifts_just
     let lift = lift_of(&client, &scope, &[&frozen]);
     let lifted = cluster.at(2).unfreeze(&lift).await.unwrap();
     assert_eq!(lifted.lifted, std::slice::from_ref(&frozen.freeze.name));
-    assert!(lifted.signers >= 2, "{lifted:?}");
-    heard_by_all(async || cluster.at(2).unfreeze(&lift).await.unwrap().told).await;
+    assert_eq!(lifted.signers, 3);
+    assert_eq!(lifted.told.waiting, []);
     for i in 0..3 {
         let text = format!("thawed {i}");
         verified_ed25519(&fast, text.as_bytes(), &sign(&cluster.at(i), say(&text)).await.unwrap().signature);
@@ -137,13 +125,43 @@ async fn a_key_frozen_at_one_node_signs_through_none_until_a_majority_lifts_just
     assert_eq!(reason(sign(&cluster.at(2), say("frozen again")).await), Reason::Frozen);
     unfreeze(&client, &scope, &[&later]).await.unwrap();
     sign(&client, say("and again not")).await.unwrap();
+    a_request_that_two_nodes_carry_out_is_lifted_as_one(&cluster).await;
     logs_verify(&cluster).await;
+}
+
+/// A client fails over while the first node is writing its freeze, so neither node knows of the other's.
+async fn a_request_that_two_nodes_carry_out_is_lifted_as_one(cluster: &Cluster) {
+    let ([slow, next, third], scope) = ([0, 1, 2].map(|i| cluster.at(i)), of_key("fast"));
+    let intent = slow.seal(Order::freeze(&scope).unwrap()).unwrap();
+    let writes = [0, 1].map(|i| cluster.hold(i, "freeze.before"));
+    let release = async move {
+        for write in &writes {
+            write.reached().await;
+        }
+    };
+    let (abandoned, returned, ()) = tokio::join!(slow.freeze(&intent), next.freeze(&intent), release);
+    let (abandoned, returned) = (abandoned.unwrap().freeze, returned.unwrap());
+    assert_eq!([&abandoned, &returned.freeze].map(|freeze| freeze.name.by.as_str()), ["node-1", "node-2"]);
+    // A node that knows of the request's freeze makes no further one.
+    let repeated = third.freeze(&intent).await.unwrap();
+    assert_eq!((&repeated.freeze, repeated.rule), (&abandoned, None));
+
+    // The freeze of another request stays.
+    let other = freeze(&third, &scope).await.unwrap();
+    let lifted = unfreeze(&next, &scope, &[&returned]).await.unwrap();
+    assert_eq!(lifted.lifted, [returned.freeze.name, abandoned.name]);
+    for node in [&slow, &next, &third] {
+        assert_eq!(reason(node.freeze(&intent).await), Reason::FreezeNotFound, "a late copy of the request");
+        assert_eq!(node.freezes().await.unwrap(), std::slice::from_ref(&other.freeze));
+    }
+    unfreeze(&next, &scope, &[&other]).await.unwrap();
+    sign(&slow, say("after a failover")).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn everything_frozen_signs_and_makes_nothing_and_only_who_may_freezes_and_lifts() {
     let cluster = Cluster::start().await;
-    let (client, reader) = (cluster.client("payouts-1"), cluster.client("reader"));
+    let (client, reader) = (cluster.at(0), cluster.as_at("reader", 0));
     create_fast(&client).await;
     create_jwt(&client).await;
     assert_eq!(reason(freeze(&reader, &Scope::All).await), Reason::PolicyDenied);
@@ -179,7 +197,7 @@ async fn everything_frozen_signs_and_makes_nothing_and_only_who_may_freezes_and_
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_was_away_learns_a_freeze_before_it_serves_and_its_lift_soon_after() {
     let mut cluster = Cluster::start().await;
-    create_fast(&cluster.client("payouts-1")).await;
+    create_fast(&cluster.at(0)).await;
     cluster.kill(2);
     let scope = of_key("fast");
     let frozen = freeze(&cluster.at(0), &scope).await.unwrap();
@@ -218,7 +236,7 @@ async fn who_was_away_learns_a_freeze_before_it_serves_and_its_lift_soon_after()
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn fewer_than_a_majority_lift_nothing() {
     let mut cluster = Cluster::start().await;
-    create_fast(&cluster.client("payouts-1")).await;
+    create_fast(&cluster.at(0)).await;
     let scope = of_key("fast");
     let frozen = freeze(&cluster.at(0), &scope).await.unwrap();
     cluster.kill(1);
@@ -245,25 +263,20 @@ async fn fewer_than_a_majority_lift_nothing() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_request_that_is_running_gives_nothing_once_its_key_is_frozen() {
     let mut cluster = Cluster::start().await;
-    let fast = create_fast(&cluster.client("payouts-1")).await;
-    // Node 1 leads and waits for node 2, the only other one, which says nothing.
+    let fast = create_fast(&cluster.at(0)).await;
+    // Node 1 has permitted the request and is about to vote; node 2 is the only other signer.
     cluster.kill(2);
-    cluster.freeze(1, true);
+    let vote = cluster.hold(0, "vote.before");
     let leader = cluster.at(0);
     let intent = leader.seal(say("too late").request_id(RequestId([7; 16]))).unwrap();
     let running = tokio::spawn({
         let (leader, intent) = (leader.clone(), intent.clone());
         async move { leader.sign(&intent).await }
     });
-    let end = Instant::now() + Duration::from_secs(10);
-    while leader.request(intent.request_id()).await.is_err() {
-        assert!(Instant::now() < end, "the leader must have taken the request");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    vote.reached().await;
     let scope = of_key("fast");
     let frozen = freeze(&leader, &scope).await.unwrap();
-    assert_eq!(frozen.told.acknowledged, []);
-    cluster.freeze(1, false);
+    drop(vote);
     assert_eq!(reason(running.await.unwrap()), Reason::Frozen);
     knows(&cluster, 1, 1).await;
     assert_eq!(reason(cluster.at(1).sign(&intent).await), Reason::Frozen);
@@ -280,7 +293,7 @@ async fn a_request_that_is_running_gives_nothing_once_its_key_is_frozen() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_was_released_and_never_arrived_does_not_leave_a_frozen_node() {
     let mut cluster = Cluster::start().await;
-    let fast = create_fast(&cluster.client("payouts-1")).await;
+    let fast = create_fast(&cluster.at(0)).await;
     cluster.kill(2);
     cluster.kill(1);
     cluster.launch(1, &[("TALLY_FAILPOINT", "release.after")]);
@@ -314,7 +327,7 @@ async fn what_was_released_and_never_arrived_does_not_leave_a_frozen_node() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn s_3_3_a_node_killed_as_it_freezes_or_lifts_has_done_it_or_not() {
     let mut cluster = Cluster::start().await;
-    let client = cluster.client("payouts-1");
+    let client = cluster.at(0);
     create_fast(&client).await;
     let scope = of_key("fast");
     let armed = async |cluster: &mut Cluster, i: usize, place: &str| {

@@ -5,21 +5,15 @@ use crate::freezes::{freeze, of_key, unfreeze};
 use crate::harness::cluster::Cluster;
 use crate::harness::orders::*;
 use crate::harness::vault::*;
+use crate::harness::wait::wait_until;
 use crate::tokens::Faults;
-use std::time::{Duration, Instant};
 use tally_client::{Client, ClientError, Order};
 use tally_domain::{KekChange, KekNumber, Reason, Scope};
 
-/// Longest that anything waited for takes, on a loaded machine.
-const LONG: Duration = Duration::from_secs(30);
-
 /// Waits until a version is destroyed.
 async fn destroyed(client: &Client, name: &str, number: u32) {
-    let end = Instant::now() + LONG;
-    while state(client, name, number).await != "destroyed" {
-        assert!(Instant::now() < end, "version {number} of {name} is not destroyed");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    let what = format!("version {number} of {name} is destroyed");
+    wait_until(&what, async || state(client, name, number).await == "destroyed").await;
 }
 
 /// How many keys of KEKs a node's token has destroyed since the node's start.
@@ -128,11 +122,8 @@ async fn what_the_token_is_at_work_on_when_its_kek_is_frozen_does_not_leave() {
             }
         };
         let freezing = async {
-            let end = Instant::now() + LONG;
-            while !std::fs::read_to_string(&log).unwrap_or_default().lines().any(|line| line == function) {
-                assert!(Instant::now() < end, "the token must be at work");
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
+            let is_called = || std::fs::read_to_string(&log).unwrap_or_default().lines().any(|line| line == function);
+            wait_until("the token is at work", async || is_called()).await;
             let frozen = freeze(&cluster.at(0), &scope).await.unwrap();
             faults.order("");
             frozen
