@@ -192,8 +192,9 @@ impl SessionError {
                 Refusal::new(reason).with("node", names.join(",")).with("round", *stage)
             }
             Self::PeerAborted { from, reason } => {
-                // A member may notice before the leader that voters are away.
-                let known = Reason::parse(reason).filter(|r| *r == Reason::Voters);
+                // The caller's answer must not depend on whether a member or the leader is the first to notice that
+                // voters are away, or that a disk is full.
+                let known = Reason::parse(reason).filter(|r| matches!(r, Reason::Voters | Reason::Storage));
                 let reason_here = known.unwrap_or(Reason::SessionAborted);
                 Refusal::new(reason_here).with("node", from.as_str()).with("detail", reason)
             }

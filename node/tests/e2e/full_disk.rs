@@ -5,9 +5,10 @@ use crate::harness::cards::*;
 use crate::harness::cluster::Cluster;
 use crate::harness::orders::*;
 use crate::harness::vault::found_in_files;
-use crate::peers::create_when_free;
+use crate::harness::wait::wait_until;
+use crate::harness::watch;
 use std::path::PathBuf;
-use tally_client::{Order, RequestState};
+use tally_client::{ClientError, Order, RequestState};
 use tally_domain::{KeySpec, Purpose, Reason, RequestId, Scheme, Threshold};
 
 /// A cluster whose nodes' disks a test fills.
@@ -27,8 +28,26 @@ impl Disks {
         Self { cluster, files }
     }
 
-    fn fill(&self, nodes: &[usize], with: &str) {
+    /// Exactly these nodes refuse the steps named in `with` from now on. Earlier sessions end first.
+    async fn fill(&self, nodes: &[usize], with: &str) {
+        self.idle().await;
+        self.make_room();
         nodes.iter().for_each(|i| std::fs::write(&self.files[*i], with).unwrap());
+    }
+
+    /// Checks that a call was refused with `STORAGE`, and waits until the other nodes have left its session too. Returns
+    /// the peer that the refusal names.
+    async fn refused<T: std::fmt::Debug>(&self, outcome: Result<T, ClientError>) -> Option<String> {
+        let error = outcome.unwrap_err();
+        let refused = error.refused().unwrap();
+        assert_eq!(refused.reason, Reason::Storage, "{refused:?}");
+        self.idle().await;
+        refused.metadata.get("node").cloned()
+    }
+
+    async fn idle(&self) {
+        let is_idle = |i| watch::number(&self.cluster, i, "tally_requests_inflight") == 0.0;
+        wait_until("no node works on a request", async || (0..3).all(is_idle)).await;
     }
 
     fn make_room(&self) {
@@ -66,57 +85,64 @@ async fn s_5_1_a_full_disk_keeps_shares_votes_partials_promises_and_tokens_in_an
     // A share: the key is made when all can keep theirs, by the same request.
     let fast = KeySpec { scheme: Scheme::Ed25519, threshold: Threshold::new(2, 3).unwrap(), purpose: Purpose::Message };
     let intent = client.seal(Order::create_key(key("fast"), fast)).unwrap();
-    disks.fill(&[1], "share");
-    let refused = reason(client.create_key(&intent).await);
-    assert!([Reason::Storage, Reason::SessionAborted, Reason::Participants].contains(&refused), "{refused:?}");
-    disks.says_why(1, "share");
-    for i in 0..3 {
-        assert_eq!(disks.rows(i, "SELECT count(*) FROM key WHERE certificate IS NOT NULL"), 0, "node {i}");
+    for full in [1, 0] {
+        disks.fill(&[full], "share").await;
+        disks.refused(client.create_key(&intent).await).await;
+        disks.says_why(full, "share");
     }
+    let at_all = |sql| [0, 1, 2].map(|i| disks.rows(i, sql));
+    assert_eq!(at_all("SELECT count(*) FROM key WHERE certificate IS NOT NULL"), [0; 3]);
     disks.make_room();
-    create_when_free(&client, &intent).await;
+    client.create_key(&intent).await.unwrap();
 
     // Votes: nobody can give one, so nothing is promised to anyone.
-    disks.fill(&[0, 1, 2], "vote");
+    disks.fill(&[0, 1, 2], "vote").await;
     let id = RequestId([1; 16]);
     let intent = client.seal(say("votes").request_id(id)).unwrap();
-    // Whose disk refuses first says why, be it the leader's or a member's. If both members were first, none is left.
-    let error = client.sign(&intent).await.unwrap_err();
-    let refused = error.refused().unwrap();
-    let none_is_left = refused.reason == Reason::Signers && refused.metadata.contains_key("earlier");
-    assert!(none_is_left || [Reason::Storage, Reason::SessionAborted].contains(&refused.reason), "{refused:?}");
+    disks.refused(client.sign(&intent).await).await;
     assert!(matches!(client.request(id).await.unwrap().state, RequestState::Received));
-    (0..3).for_each(|i| assert_eq!(disks.rows(i, VOTES), 0, "node {i}"));
+    assert_eq!(at_all(VOTES), [0; 3]);
     disks.says_why(disks.that_refused("vote"), "vote");
+    // The two orders of that race: the leader's disk refuses first, or both members' disks do.
+    disks.fill(&[0], "vote").await;
+    assert_eq!(disks.refused(client.sign(&intent).await).await, None);
+    assert!(at_all(VOTES).iter().sum::<i64>() <= 1, "a leader that cannot vote tries no other signers");
+    disks.fill(&[1, 2], "vote").await;
+    let named = disks.refused(client.sign(&intent).await).await;
+    assert!(matches!(named.as_deref(), Some("node-2" | "node-3")), "{named:?}");
     // One that has no room is left out.
-    disks.fill(&[1], "vote");
-    std::fs::remove_file(&disks.files[0]).unwrap();
-    std::fs::remove_file(&disks.files[2]).unwrap();
+    disks.fill(&[1], "vote").await;
     sign(&client, say("without node 2")).await.unwrap();
     disks.make_room();
     client.sign(&intent).await.unwrap();
 
     // Partials: all have voted, and not one of the two signatures' halves exists.
-    let at_all = |sql| [0, 1, 2].map(|i| disks.rows(i, sql));
-    let (released, promised) = (at_all(PARTIALS), at_all(PROMISES));
     // Promises too, from here on: else whoever hears of the failure first would write one.
-    disks.fill(&[0, 1, 2], "release promise");
+    disks.fill(&[0, 1, 2], "release promise").await;
+    let (released, promised) = (at_all(PARTIALS), at_all(PROMISES));
     let intent = client.seal(say("partials")).unwrap();
-    let refused = reason(client.sign(&intent).await);
-    assert!([Reason::Storage, Reason::SessionAborted].contains(&refused), "{refused:?}");
+    assert_eq!(disks.refused(client.sign(&intent).await).await, None);
     assert_eq!(at_all(PARTIALS), released);
-    disks.says_why(disks.that_refused("release"), "release");
+    disks.says_why(0, "release");
 
     // A promise: what all have voted for is not begun anew before somebody has promised in writing to let it be.
     let voted = at_all(VOTES);
-    assert!([Reason::Storage, Reason::InDoubt].contains(&reason(client.sign(&intent).await)));
+    assert_eq!(disks.refused(client.sign(&intent).await).await, None);
     assert_eq!((at_all(PROMISES), at_all(VOTES)), (promised, voted));
+    disks.make_room();
+    client.sign(&intent).await.unwrap();
+
+    // The leader has released its partial, and the member can neither release nor promise.
+    disks.fill(&[1, 2], "release promise").await;
+    let intent = client.seal(say("in doubt")).unwrap();
+    let named = disks.refused(client.sign(&intent).await).await;
+    assert!(matches!(named.as_deref(), Some("node-2" | "node-3")), "{named:?}");
     disks.make_room();
     client.sign(&intent).await.unwrap();
 
     // A token: no row, no answer that says one.
     make_domain(&client, &spec("cards", hybrid())).await.unwrap();
-    disks.fill(&[0], "keep");
+    disks.fill(&[0], "keep").await;
     assert_eq!(reason(tokenize(&client, "cards", CANARY).await), Reason::Storage);
     assert_eq!(disks.rows(0, "SELECT count(*) FROM token"), 0);
     disks.says_why(0, "keep");

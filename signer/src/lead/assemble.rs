@@ -3,6 +3,7 @@
 use super::LeaderHost;
 use super::attempt::AttemptError;
 use crate::admit::Permit;
+use crate::checks;
 use crate::claims::RoomSearch;
 use crate::host::SessionKey;
 use crate::member::{Ahead, Proposal, ProposalAnswer};
@@ -23,21 +24,37 @@ pub(super) struct Shunned {
     pub(super) excluded: BTreeSet<NodeName>,
     /// They took part in a failed attempt that named nobody; they are asked last.
     suspects: BTreeSet<NodeName>,
+    /// The refusal of the first peer whose store did not write.
+    full_disk: Option<Refusal>,
 }
 
 impl Shunned {
+    /// Remembers a peer's refusal if it says that the peer's store does not write.
+    pub(super) fn note_refusal(&mut self, refusal: &Refusal) {
+        if refusal.reason == Reason::Storage {
+            self.full_disk.get_or_insert_with(|| refusal.clone());
+        }
+    }
+
+    /// The refusal for the client. If signers or attempts have run out and a peer's store has failed, that failure is
+    /// the answer, whichever peer was tried last: it tells the operator what to repair.
+    pub(super) fn explain(&mut self, refusal: Refusal) -> Refusal {
+        let has_run_out = matches!(refusal.reason, Reason::Signers | Reason::SessionAborted);
+        self.full_disk.take().filter(|_| has_run_out).unwrap_or(refusal)
+    }
+
     /// Asks the members of an attempt that failed without naming anyone last from now on.
     pub(super) fn suspect(&mut self, members: &[NodeName]) {
         self.suspects.extend(members.iter().cloned());
     }
 }
 
-/// The peers to ask, best first. Culprits, banned and fenced peers are left out; suspects and new machines come last.
+/// The peers to ask, best first. Culprits and banned, blocked or fenced peers are left out; suspects and new machines come last.
 fn candidates(host: &impl LeaderHost, record: &KeyRecord, shunned: &Shunned, needed: usize) -> Vec<NodeName> {
     let mut peers = host.peers();
     peers.retain(|p| {
         let barred = shunned.excluded.contains(p) || host.is_banned(&record.name, p) || host.is_fenced(p);
-        record.party(p).is_some() && !barred
+        record.party(p).is_some() && !barred && checks::allowed(host, record, p).is_ok()
     });
     peers.sort_by_key(|p| (host.is_learning(p), shunned.suspects.contains(p)));
     peers.truncate(needed);
@@ -82,12 +99,18 @@ pub(super) async fn assemble<H: LeaderHost>(
     let record = permit.subject().record();
     let needed = usize::from(record.threshold.t()) - 1;
     let mut away: Option<Refusal> = None;
+    // If too few signers are left because one is blocked, the client must be told that a refresh helps.
+    let detail_of = |refusal: &Refusal| refusal.metadata.get("detail").cloned();
+    let mut detail = None;
     loop {
         let (presigned, peers) = from_pool(host, permit, shunned).unzip();
         let peers = peers.unwrap_or_else(|| candidates(host, record, shunned, needed));
         if peers.len() < needed {
             let refusal = away.filter(|r| r.reason != Reason::Signers).unwrap_or_else(|| {
-                Refusal::new(Reason::Signers).because(Cause::TooFew { needed: needed + 1, available: peers.len() + 1 })
+                let too_few = Cause::TooFew { needed: needed + 1, available: peers.len() + 1 };
+                let own = record.participants.iter().find_map(|p| detail_of(&checks::allowed(host, record, p).err()?));
+                let refusal = Refusal::new(Reason::Signers).because(too_few);
+                own.or(detail).into_iter().fold(refusal, |refusal, text| refusal.with("detail", text))
             });
             return Err(AttemptError::Refused(refusal));
         }
@@ -135,6 +158,7 @@ pub(super) async fn assemble<H: LeaderHost>(
         if in_the_way {
             return Err(AttemptError::InTheWay);
         }
+        detail = detail.or_else(|| refused.iter().find_map(|(_, refusal)| detail_of(refusal)));
         leave_out(refused, shunned, &mut away)?;
     }
 }
@@ -150,6 +174,7 @@ fn leave_out(
             Reason::InDoubt => return Err(AttemptError::Prior),
             reason if reason.is_of_the_node() => {
                 shunned.excluded.insert(peer);
+                shunned.note_refusal(&refusal);
                 // Prefer any other reason to "the node is away": it explains better why there are too few signers.
                 if away.as_ref().is_none_or(|r| r.reason == Reason::Signers) {
                     *away = Some(refusal);

@@ -92,7 +92,8 @@ impl<H: LeaderHost> Attempts<'_, H> {
     /// and the key has the same shares and is not frozen.
     fn check_may_go_on(&mut self) -> Result<(), Refusal> {
         if self.tried >= ATTEMPTS_MAX {
-            return Err(self.last_failure.take().unwrap_or_else(|| Reason::SessionAborted.into()));
+            let last = self.last_failure.take().unwrap_or_else(|| Reason::SessionAborted.into());
+            return Err(self.shunned.explain(last));
         }
         self.host.check_deadline()?;
         if self.host.bundle().digest() != self.permit.bundle() {
@@ -182,12 +183,17 @@ impl<H: LeaderHost> Attempts<'_, H> {
                 self.last_failure = Some(Reason::Contention.into());
                 Ok(State::Recover)
             }
-            AttemptError::Refused(refusal) => Err(with_earlier(refusal, self.last_failure.take())),
+            AttemptError::Refused(refusal) => {
+                Err(self.shunned.explain(with_earlier(refusal, self.last_failure.take())))
+            }
             AttemptError::Failed(failed) => {
                 self.room_search.note_conflicts(&failed.in_the_way);
-                if voters::are_away(&failed.refusal) {
+                // Other signers cannot help a leader whose own store does not write.
+                let is_own_disk = failed.refusal.reason == Reason::Storage && failed.left_out.is_empty();
+                if is_own_disk || voters::are_away(&failed.refusal) {
                     return Err(failed.refusal);
                 }
+                self.shunned.note_refusal(&failed.refusal);
                 self.shunned.excluded.extend(failed.left_out);
                 self.shunned.suspect(&failed.suspects);
                 self.last_failure = Some(failed.refusal);
@@ -225,6 +231,23 @@ fn with_earlier(refusal: Refusal, earlier: Option<Refusal>) -> Refusal {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_full_disk_explains_a_lack_of_signers_in_any_order_and_hides_no_other_refusal() {
+        let full = Refusal::new(Reason::Storage).with("node", "node-2");
+        let away = Refusal::new(Reason::Signers).with("node", "node-3");
+        let answer = |failures: &[&Refusal], last: Reason| {
+            let mut shunned = Shunned::default();
+            failures.iter().for_each(|failure| shunned.note_refusal(failure));
+            shunned.explain(last.into())
+        };
+        for failures in [[&full, &away], [&away, &full]] {
+            assert_eq!(answer(&failures, Reason::Signers), full);
+            assert_eq!(answer(&failures, Reason::SessionAborted), full);
+            assert_eq!(answer(&failures, Reason::Frozen).reason, Reason::Frozen);
+        }
+        assert_eq!(answer(&[&away], Reason::Signers).reason, Reason::Signers);
+    }
 
     #[test]
     fn an_earlier_failure_is_told_with_its_node_if_it_names_one() {

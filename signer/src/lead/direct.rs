@@ -106,6 +106,11 @@ async fn refused(host: &impl LeaderHost, start: &Start, refusal: Refusal) -> Att
         || matches!(reason, Reason::InDoubt | Reason::SessionAborted | Reason::ProtocolViolation);
     match give_up(host, start, &SessionError::Own(refusal)).await {
         AttemptError::Failed(failed) if !may_pass => AttemptError::Refused(failed.refusal),
+        // The disk is the peer's, not this node's: the next attempt goes without the peer.
+        AttemptError::Failed(mut failed) if reason == Reason::Storage => {
+            failed.left_out.append(&mut failed.suspects);
+            AttemptError::Failed(failed)
+        }
         error => error,
     }
 }

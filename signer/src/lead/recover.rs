@@ -41,8 +41,15 @@ pub(super) async fn choose_next_step(
     let others: Vec<_> = others.cloned().collect();
     let answers = host.ask_for_reports(&others, subject.opened()).await;
     let heard = check_heard(host, &former, &others, &answers);
+    let mut full_disks = Vec::new();
     for (peer, answer) in others.iter().zip(answers) {
-        let Ok(answer) = answer else { continue };
+        let answer = match answer {
+            Ok(answer) => answer,
+            Err(refusal) => {
+                full_disks.extend((refusal.reason == Reason::Storage).then_some((peer, refusal)));
+                continue;
+            }
+        };
         if let Some(result) = answer.result.filter(|result| checked(host, subject, result).is_ok()) {
             return Ok(Recovered::Completed(result));
         }
@@ -55,6 +62,13 @@ pub(super) async fn choose_next_step(
         // Hopeless attempts have used up their numbers all the same.
         (Next::Start { attempt, abandonments }, Some(last)) if attempt <= last => {
             Next::Start { attempt: Attempt(last.0.saturating_add(1)), abandonments }
+        }
+        // The attempt is in doubt because a member cannot write its promise. `IN_DOUBT` would say that it is away.
+        (Next::InDoubt { attempt, missing }, _) => {
+            match full_disks.into_iter().find(|(peer, _)| missing.contains(peer)) {
+                Some((_, refusal)) => return Err(refusal),
+                None => Next::InDoubt { attempt, missing },
+            }
         }
         (decided, _) => decided,
     }))
