@@ -32,6 +32,7 @@
 //!   while the identity key is found.
 //! - It applies the attributes of a key that it unwraps one by one. So `CKA_MODIFIABLE = false` comes last.
 //! - It finds no token that was made after it was initialized.
+//! - Its token file is empty for a moment during each login. So processes that share it take turns (`softhsm_lock`).
 //! - Kryoptic answers a curve that it does not have with `CKR_GENERAL_ERROR`. So connecting tries which keys a token
 //!   makes (`schemes`).
 //! - Both go on with the parent's sessions in a forked child. So a forked child is refused (`owner_process`).
@@ -65,6 +66,7 @@ mod schemes;
 mod seal;
 mod selftest;
 mod serve;
+mod softhsm_lock;
 mod spy;
 mod templates;
 mod token;

@@ -4,6 +4,7 @@ use crate::config::{Config, Mode, configuration};
 use crate::fault::{Fault, code_name};
 use crate::gate::{Gate, Inside};
 use crate::owner_process::OwnerProcess;
+use crate::softhsm_lock::TokenDirectory;
 use crate::spy;
 use crate::token::Token;
 use crate::turn::Turn;
@@ -26,6 +27,8 @@ pub struct Module {
     pub context: Pkcs11,
     pub path: PathBuf,
     pub gate: Gate,
+    /// Locked around the calls in which SoftHSM reads or writes a token's own file.
+    pub directory: TokenDirectory,
     pub owner: OwnerProcess,
     /// The version of PKCS#11 that it claims.
     pub cryptoki: String,
@@ -55,7 +58,8 @@ impl Module {
         let _starting = Starting::begin(path);
         let context = Pkcs11::new(&real)
             .map_err(|e| configuration(format!("`{shown}` cannot be loaded as a PKCS#11 module: {e}")))?;
-        initialize(&context).map_err(|e| not_ready(path, &e))?;
+        let directory = TokenDirectory::of(&real);
+        initialize(&context, &directory).map_err(|e| not_ready(path, &e))?;
         let info = context.get_library_info().map_err(|e| not_ready(path, &e))?;
         if mode == Mode::Production && spy::says_so(info.manufacturer_id(), info.library_description()) {
             return Err(spy::refused(path));
@@ -65,6 +69,7 @@ impl Module {
             cryptoki: info.cryptoki_version().to_string(),
             path: real.clone(),
             gate: Gate::default(),
+            directory,
             owner: OwnerProcess::current(),
             starts: AtomicU64::new(1),
             users: AtomicU32::new(0),
@@ -103,7 +108,8 @@ impl Module {
             Ok(()) | Err(Error::Pkcs11(RvError::CryptokiNotInitialized, _)) => {}
             Err(e) => return Err(e.into()),
         }
-        initialize(&self.context)?;
+        initialize(&self.context, &self.directory)?;
+        let _locked = self.directory.read();
         let mut slots = self.context.get_slots_with_token()?.into_iter();
         let slot = slots.find(|slot| self.context.get_token_info(*slot).is_ok_and(|info| token.is(&info)));
         token.moved_to(slot.ok_or_else(|| Fault::broken("C_GetSlotList", "no such token"))?);
@@ -112,6 +118,7 @@ impl Module {
 
     /// The one token with the configured label and serial.
     pub fn token(&'static self, config: &Config, _inside: &Inside) -> Result<&'static Token, Fault> {
+        let _locked = self.directory.read();
         let slots = self.context.get_slots_with_token()?;
         // One slot that does not answer must not hide the others.
         let seen = slots.into_iter().filter_map(|slot| Some((slot, self.context.get_token_info(slot).ok()?)));
@@ -182,7 +189,9 @@ fn not_one<'a>(config: &Config, several: bool, seen: impl Iterator<Item = &'a To
 }
 
 /// Without OS locking SoftHSM turns all its mutexes off and crashes under threads.
-fn initialize(context: &Pkcs11) -> Result<(), Error> {
+fn initialize(context: &Pkcs11, directory: &TokenDirectory) -> Result<(), Error> {
+    // SoftHSM also rewrites each token's file `generation` here.
+    let _locked = directory.write();
     context.initialize(CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK))
 }
 

@@ -162,7 +162,7 @@ impl Token {
             Keeper::In { users, .. } => *users += 1,
             Keeper::Out | Keeper::Away => {
                 let session = self.open_session()?;
-                if let Err(fault) = try_pin(&session.session, pin) {
+                if let Err(fault) = try_pin(self.module, &session.session, pin) {
                     session.close(self.module);
                     latch(&mut taken.keeper, 0, &fault);
                     return Err(fault);
@@ -187,10 +187,10 @@ impl Token {
         let state = session.get(self.module).map(|s| s.get_session_info().map(|i| i.session_state()));
         let outcome = match state {
             Some(Ok(SessionState::RwUser)) => Ok(()),
-            Some(Ok(_)) => try_pin(&session.session, pin),
+            Some(Ok(_)) => try_pin(self.module, &session.session, pin),
             Some(Err(_)) | None => {
                 let fresh = self.open_session()?;
-                let outcome = try_pin(&fresh.session, pin);
+                let outcome = try_pin(self.module, &fresh.session, pin);
                 std::mem::replace(session, fresh).close(self.module);
                 outcome
             }
@@ -206,6 +206,7 @@ impl Token {
 
     /// The token's description of itself, such as the state of its PIN and how many sessions it allows.
     pub fn info(&self) -> Result<TokenInfo, Fault> {
+        let _locked = self.module.directory.read();
         Ok(self.module.context.get_token_info(self.slot())?)
     }
 
@@ -273,7 +274,8 @@ fn latch(keeper: &mut Keeper, users: u32, fault: &Fault) {
     }
 }
 
-fn try_pin(session: &Session, pin: &SecretBytes) -> Result<(), Fault> {
+fn try_pin(module: &Module, session: &Session, pin: &SecretBytes) -> Result<(), Fault> {
+    let _locked = module.directory.write();
     let pin = RawAuthPin::new(Box::new(pin.expose().to_vec()));
     match session.login_with_raw(UserType::User, &pin) {
         Ok(()) | Err(Error::Pkcs11(RvError::UserAlreadyLoggedIn, _)) => Ok(()),

@@ -11,4 +11,5 @@
 mod doctor;
 mod pair;
 mod remote;
+mod shared_token;
 mod world;

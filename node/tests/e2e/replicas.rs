@@ -6,8 +6,8 @@ use crate::freezes::{freeze, of_key};
 use crate::harness::cards::{self, nth_card};
 use crate::harness::cluster::{Cluster, refuses, tallyd};
 use crate::harness::orders::*;
-use crate::harness::replicas::{self, client_at, owner};
-use crate::harness::sinks::eventually;
+use crate::harness::replicas::{self, Replica, client_at, owner};
+use crate::harness::wait::wait_for;
 use crate::harness::{ports, raw, vault};
 use tally_client::{Client, Order, RequestState};
 use tally_domain::token::Reuse;
@@ -34,7 +34,7 @@ async fn steps_of_followers(cluster: &Cluster) -> u64 {
 
 /// Does `call` until the follower has done it by itself, in so many steps: for a second after a change it leaves all to the owner.
 async fn at_follower<T>(cluster: &Cluster, steps: u64, call: impl AsyncFn() -> T) -> T {
-    eventually("the follower does the work", async || {
+    wait_for("the follower does the work", async || {
         let (before, answer) = (steps_of_followers(cluster).await, call().await);
         (steps_of_followers(cluster).await == before + steps).then_some(answer)
     })
@@ -46,14 +46,14 @@ async fn followers_work_and_read_by_the_owners_state_and_are_updated_one_by_one(
     let (mut cluster, server) = (Cluster::prepare(3), Postgres::start(ports::free()));
     let mut all = replicas::prepare(&cluster, &[url(&[server.port], DB), url(&[server.port], DB)]).await;
     (1..3).for_each(|i| cluster.launch(i, &[]));
-    all[0].launch().await;
+    all[0].launch();
     owner(&cluster, &all, None, 0).await;
-    all[1].launch().await;
+    all[1].launch();
     owner(&cluster, &all, None, 1).await;
     cluster.serving(1).await;
     cluster.serving(2).await;
     let (client, direct) = (cluster.client("payouts-1"), client_at(&cluster, "payouts-1", all[1].direct));
-    eventually("the direct address", async || direct.node().await.ok()).await;
+    wait_for("the direct address", async || direct.node().await.ok()).await;
     let fast = create_fast(&client).await;
     make_cards(&direct).await;
     vault::create_kek(&direct, "vault", 0).await.unwrap();
@@ -85,7 +85,7 @@ async fn followers_work_and_read_by_the_owners_state_and_are_updated_one_by_one(
 
     server.set("fsync", "off");
     let weak = async || cluster.at(0).node().await.ok()?.replicas?.refused_setting;
-    assert!(eventually("the setting is shown", weak).await.contains("`fsync` is off"));
+    assert!(wait_for("the setting is shown", weak).await.contains("`fsync` is off"));
     let shown = cluster.printed(5, "tally node status");
     assert!(shown.contains("would refuse to start") && shown.contains("entries behind"), "{shown}");
     all[1].stop();
@@ -93,7 +93,7 @@ async fn followers_work_and_read_by_the_owners_state_and_are_updated_one_by_one(
     server.set("fsync", "on");
 
     // An update: the follower first, then the owner.
-    all[1].launch().await;
+    all[1].launch();
     all[1].says("follows 127.0.0.1").await;
     all[0].stop();
     assert_eq!(
@@ -162,13 +162,11 @@ async fn a_standby_without_the_last_commits_is_healed_by_a_replica_or_else_found
     let any = url(&[first.port, second_port, third_port], DB);
     let mut all = replicas::prepare(&cluster, &[any.clone(), any]).await;
     (1..3).for_each(|i| cluster.launch(i, &[]));
-    for replica in &mut all {
-        replica.launch().await;
-    }
+    all.iter_mut().for_each(Replica::launch);
     let (old, _) = owner(&cluster, &all, None, 1).await;
     cluster.serving(1).await;
     cluster.serving(2).await;
-    let client = cluster.client("payouts-1").only(0).unwrap();
+    let client = cluster.at(0);
     create_fast(&client).await;
     make_cards(&client).await;
 
@@ -186,7 +184,7 @@ async fn a_standby_without_the_last_commits_is_healed_by_a_replica_or_else_found
     second.promote();
     owner(&cluster, &all, Some(old), 0).await;
     assert!(all[1 - old].log().contains("the database has lost entries; this replica gives them back"));
-    let client = cluster.client("payouts-1").only(0).unwrap();
+    let client = cluster.at(0);
     assert!(
         matches!(client.request(intent.request_id()).await.unwrap().state, RequestState::Completed(Some(s)) if *s == signed)
     );
@@ -201,7 +199,7 @@ async fn a_standby_without_the_last_commits_is_healed_by_a_replica_or_else_found
     second.kill();
     third.run();
     third.promote();
-    all[old].launch().await;
+    all[old].launch();
     owner(&cluster, &all, None, 0).await;
     assert_eq!(reason(sign(&cluster.at(0), say("with a vote forgotten")).await), Reason::Recovering);
     // An owner that is told to stop while its database is away ends, and does not start again.

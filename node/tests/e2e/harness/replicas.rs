@@ -1,9 +1,9 @@
 //! The first node of a cluster as replicas on PostgreSQL, behind one address.
 
 use super::certs::write_secret;
-use super::cluster::{Cluster, tallyd};
+use super::cluster::{Cluster, HOLD_FILE, tallyd};
 use super::ports;
-use super::sinks::eventually;
+use super::wait::{wait_for, wait_until};
 use rustix::process::{Pid, Signal, kill_process};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
@@ -88,7 +88,7 @@ pub async fn owner(
     followers: usize,
 ) -> (usize, ReplicasInfo) {
     let asked = || replicas.iter().enumerate().filter(|(i, replica)| Some(*i) != not && replica.child.is_some());
-    eventually("an owner", async || {
+    wait_for("a replica is the owner", async || {
         for (i, replica) in asked() {
             let Ok(node) = client_at(cluster, "payouts-1", replica.port).node().await else { continue };
             let status = node.replicas.unwrap();
@@ -103,14 +103,11 @@ pub async fn owner(
 }
 
 impl Replica {
-    /// Starts it, and waits until it has logged in. Of two processes that log in to one SoftHSM token at once, one may
-    /// find no token or have its PIN refused (compare SoftHSMv2 issue 757).
-    pub async fn launch(&mut self) {
-        let logins = |log: String| log.matches("connected to the token").count();
-        let before = logins(self.log());
+    pub fn launch(&mut self) {
         let log = std::fs::File::options().create(true).append(true).open(self.config.with_extension("log")).unwrap();
-        self.child = Some(tallyd(&self.config).stdout(Stdio::null()).stderr(log).spawn().unwrap());
-        eventually("a login", async || (logins(self.log()) > before).then_some(())).await;
+        let hold = self.config.with_file_name(HOLD_FILE);
+        self.child =
+            Some(tallyd(&self.config).env("TALLY_HOLD", hold).stdout(Stdio::null()).stderr(log).spawn().unwrap());
     }
 
     pub fn signal(&self, signal: Signal) {
@@ -134,7 +131,7 @@ impl Replica {
 
     /// Waits until its log has these words.
     pub async fn says(&self, words: &str) {
-        eventually(words, async || self.log().contains(words).then_some(())).await;
+        wait_until(&format!("a replica logs `{words}`"), async || self.log().contains(words)).await;
     }
 
     /// Its disk is lost.

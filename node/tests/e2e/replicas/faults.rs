@@ -5,12 +5,13 @@ use crate::harness::cards::{self, nth_card};
 use crate::harness::cluster::{Cluster, Makeup};
 use crate::harness::orders::*;
 use crate::harness::replicas::{self, Replica, client_at, owner};
-use crate::harness::sinks::{self, Receiver, eventually, from_the_beginning};
+use crate::harness::sinks::{self, Receiver, from_the_beginning};
+use crate::harness::wait::{wait_for, wait_until};
 use crate::harness::{ports, vault};
 use rustix::process::Signal;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tally_client::{Client, Order, SealedIntent, Signed};
 use tally_domain::Reason;
 use tally_domain::token::Token;
@@ -23,7 +24,8 @@ const LIMIT: usize = 30;
 /// So many payments may be signed before each fault, so that the limit is reached only after the last.
 const BETWEEN_FAULTS: u64 = 4;
 
-const PAUSE: Duration = Duration::from_millis(250);
+/// The rate of the load: one card in this time.
+const CARD_EVERY: Duration = Duration::from_millis(250);
 
 #[derive(Default)]
 struct Progress {
@@ -37,9 +39,9 @@ struct Progress {
 async fn pay_on(client: Client, progress: &Progress) -> Vec<(SealedIntent, Signed)> {
     let mut paid = Vec::new();
     for nonce in 0..=LIMIT as u64 {
-        eventually("the next fault", async || (nonce < progress.payments_allowed.load(SeqCst)).then_some(())).await;
+        wait_until("the next fault", async || nonce < progress.payments_allowed.load(SeqCst)).await;
         let intent = client.seal(pay(nonce, 1)).unwrap();
-        let outcome = eventually("an answer", async || match client.sign(&intent).await {
+        let outcome = wait_for("an answer", async || match client.sign(&intent).await {
             Ok(signed) => Some(Some(signed)),
             Err(error) if error.refused().is_some_and(|r| r.reason == Reason::VelocityLimit) => Some(None),
             Err(_) => None,
@@ -53,18 +55,16 @@ async fn pay_on(client: Client, progress: &Progress) -> Vec<(SealedIntent, Signe
 
 async fn keep_cards(clients: Vec<Client>, progress: &Progress) -> Vec<Token> {
     let (mut tokens, mut turns) = (Vec::new(), clients.iter().cycle());
+    let mut pace = tokio::time::interval(CARD_EVERY);
+    pace.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     while !progress.ends.load(SeqCst) {
+        pace.tick().await;
         let (id, card) = cards::bound(&clients[0], &nth_card(tokens.len() as u64), None);
         let order = Order::tokens(key("cards"), "", Call::Tokenize { card: card.commitment() }).request_id(id);
         let intent = clients[0].seal(order).unwrap();
-        let end = Instant::now() + Duration::from_secs(120);
-        tokens.push(loop {
-            tokio::time::sleep(PAUSE).await;
-            match turns.next().unwrap().tokenize(&intent, &card).await {
-                Ok(kept) => break kept.token,
-                Err(error) => assert!(Instant::now() < end, "{error}"),
-            }
-        });
+        let kept =
+            wait_for("a replica keeps the card", async || turns.next().unwrap().tokenize(&intent, &card).await.ok());
+        tokens.push(kept.await.token);
         progress.cards.fetch_add(1, SeqCst);
     }
     tokens
@@ -73,16 +73,13 @@ async fn keep_cards(clients: Vec<Client>, progress: &Progress) -> Vec<Token> {
 /// Returns while more payments are under way, when some and a card have gone through.
 async fn under_way(progress: &Progress) {
     let (cards, payments) = (progress.cards.load(SeqCst), progress.payments.load(SeqCst));
-    eventually("a card is kept", async || (progress.cards.load(SeqCst) > cards).then_some(())).await;
+    wait_until("a card is kept", async || progress.cards.load(SeqCst) > cards).await;
     progress.payments_allowed.store(payments + BETWEEN_FAULTS, SeqCst);
-    eventually("a payment is signed", async || (progress.payments.load(SeqCst) > payments).then_some(())).await;
+    wait_until("a payment is signed", async || progress.payments.load(SeqCst) > payments).await;
 }
 
-async fn taken_over(cluster: &Cluster, all: &[Replica], from: usize, how: &str) -> usize {
-    let began = Instant::now();
-    let (next, _) = owner(cluster, all, Some(from), 0).await;
-    println!("the owner was {how}: taken over after {:.1?}", began.elapsed());
-    next
+async fn taken_over(cluster: &Cluster, all: &[Replica], from: usize) -> usize {
+    owner(cluster, all, Some(from), 0).await.0
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -95,9 +92,7 @@ async fn nothing_is_signed_twice_overspent_or_lost_whatever_dies_hangs_or_is_cut
     let relays = [(); 3].map(|()| Relay::to(server.port));
     let mut all = replicas::prepare(&cluster, &relays.each_ref().map(|relay| url(&[relay.port], DB))).await;
     (1..3).for_each(|i| cluster.launch(i, &[]));
-    for replica in &mut all {
-        replica.launch().await;
-    }
+    all.iter_mut().for_each(Replica::launch);
     let (first, _) = owner(&cluster, &all, None, 2).await;
     cluster.serving(1).await;
     cluster.serving(2).await;
@@ -110,24 +105,26 @@ async fn nothing_is_signed_twice_overspent_or_lost_whatever_dies_hangs_or_is_cut
     let faults = async {
         under_way(&progress).await;
         all[first].wipe();
-        let second = taken_over(&cluster, &all, first, "killed").await;
-        all[first].launch().await;
+        let second = taken_over(&cluster, &all, first).await;
+        all[first].launch();
 
         under_way(&progress).await;
         all[second].signal(Signal::STOP);
-        let third = taken_over(&cluster, &all, second, "paused").await;
+        let third = taken_over(&cluster, &all, second).await;
         under_way(&progress).await;
         all[second].signal(Signal::CONT);
         all[second].says("starts again, as a follower").await;
 
         relays[third].cut_off(true);
-        taken_over(&cluster, &all, third, "cut off").await;
+        taken_over(&cluster, &all, third).await;
         all[third].says("starts again, as a follower").await;
         relays[third].cut_off(false);
 
         under_way(&progress).await;
+        let timeouts = || all.iter().map(|r| r.log().matches("an append is tried again").count()).sum::<usize>();
+        let before = timeouts();
         server.signal(Signal::STOP);
-        tokio::time::sleep(Duration::from_secs(5)).await;
+        wait_until("an append times out", async || timeouts() > before).await;
         server.signal(Signal::CONT);
         under_way(&progress).await;
         server.kill();
