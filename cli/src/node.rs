@@ -43,9 +43,9 @@ impl Node {
             Self::Setup(setup) => return setup.run(),
             Self::Status { verbose } => (profile.client()?, verbose),
         };
-        let asked = client.endpoints().enumerate().filter_map(|(i, endpoint)| Some((endpoint, client.only(i)?)));
+        let asked = client.endpoints().enumerate().filter_map(|(i, endpoint)| Some((endpoint, client.pinned(i)?)));
         let asked = asked.map(async |(endpoint, one)| {
-            let answer = one.once().node().await;
+            let answer = one.node().await;
             let apart = answer.as_ref().ok().map(|node| apart(node.time, now()));
             ((endpoint, answer), apart)
         });

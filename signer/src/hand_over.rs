@@ -75,13 +75,21 @@ impl Progress {
         if store.hand_over()?.is_none_or(|row| row.finished) {
             return Ok(None);
         }
+        Self::of_new_machine(store, roster, me).map(Some)
+    }
+
+    /// Reads it for a machine that is no founder, even if the hand-over is finished.
+    ///
+    /// # Errors
+    /// As [`Progress::read`].
+    pub fn of_new_machine(store: &dyn Store, roster: &Roster, me: &NodeName) -> Result<Self, Refusal> {
         let (quorum, rows) = (quorum::tellers(roster, me).ok_or(Reason::Tampered)?, store.tellers()?);
         let row = |name: &NodeName| {
             rows.iter().find(|row| row.teller == *name).cloned().unwrap_or_else(|| TellerRow::new(name.clone()))
         };
         let tellers = quorum.voters().iter().map(row).collect();
         let signers = roster.signers().map(|n| n.name.clone()).filter(|n| quorum.voters().contains(n)).collect();
-        Ok(Some(Self { tellers, quorum, signers }))
+        Ok(Self { tellers, quorum, signers })
     }
 
     /// The nodes that have told all.

@@ -35,7 +35,7 @@ pub async fn export(client: &Client, out: &Path) -> anyhow::Result<Vec<Exported>
         // Existing files may be evidence: do not overwrite them or mix others in.
         return Err(Usage(format!("{} is not empty; export to a new directory", out.display())).into());
     }
-    let endpoints = client.endpoints().enumerate().filter_map(|(i, endpoint)| Some((endpoint, client.only(i)?.once())));
+    let endpoints = client.endpoints().enumerate().filter_map(|(i, endpoint)| Some((endpoint, client.pinned(i)?)));
     // All checkpoints before any log: the logs are checked against each other, and then end at about the same moment.
     let answers = join_all(endpoints.map(async |(endpoint, one)| (endpoint, ask(one).await))).await;
     let nodes: Vec<(NodeName, String)> = answers.iter().flat_map(|(_, answer)| answer).flat_map(known).collect();

@@ -34,7 +34,8 @@ use crate::net::vouched;
 use crate::node::Node;
 use crate::peers;
 use crate::peers::shares;
-use crate::sign::{approved, presign};
+use crate::sign::{approved, pending_checks, presign};
+use crate::timings::{Task, timings};
 use crate::vault;
 use crate::watch::traces::Traced;
 use anyhow::Context as _;
@@ -65,10 +66,6 @@ const HEADERS_MAX_BYTES: u32 = 16 * 1024;
 /// Most streams that a caller may open and reset before the node handles them (CVE-2023-44487); then its connection
 /// ends.
 const RESETS_MAX: usize = 20;
-
-/// How often the node does its regular work: greets peers, asks for pending keys, announces HSM keys, freezes, bundles
-/// and waiting requests, signs approved requests, maintains KEKs and signs checkpoints of the log.
-const HOUSEKEEPING: Duration = Duration::from_secs(2);
 
 /// How often an owner looks whether it still is one.
 const LOOK_AT_LEASE: Duration = Duration::from_millis(50);
@@ -111,7 +108,7 @@ async fn keep_lease(node: Arc<Node>) {
     loop {
         // The writer logs why it fails.
         let _failed = disk::commit_at_rest(&*node.store, Step::default()).await;
-        tokio::time::sleep(HOUSEKEEPING).await;
+        tokio::time::sleep(timings().housekeeping).await;
     }
 }
 
@@ -168,18 +165,17 @@ async fn serve(config: Config, owned: Option<Writable>, stop: BoxFuture<'static,
         .add_service(api::node(node.clone(), limit))
         .add_service(api::peer(node.clone(), limit))
         .add_service(api::replica(node.clone()))
-        .serve_with_incoming_shutdown(connections, stop);
+        .serve_with_incoming_shutdown(connections, pending_checks::settle_after(stop, node.clone()));
     let server = tokio::spawn(server);
     hear_first(&node).await;
     console::serve(&node).await?;
+    // Health checks wait at the gate too, and must find their answers when it opens.
+    api::health::report(&node, &health).await;
     open.send_replace(true);
-    for service in std::iter::once("").chain(api::NAMES) {
-        health.set_service_status(service, tonic_health::ServingStatus::Serving).await;
-    }
     tracing::info!(node = %node.name(), address = %node.config.listen, incarnation = node.boot.incarnation.0,
         bundle = %node.bundle().digest(), "serving");
     let background = [
-        tokio::spawn(peers::hand_over::learn(node.clone())).abort_handle(),
+        tokio::spawn(learn(node.clone(), health)).abort_handle(),
         tokio::spawn(keep_house(node.clone())).abort_handle(),
         tokio::spawn(vault::run_maintenance(node.clone())).abort_handle(),
         tokio::spawn(key::shares::after::maintain(node.clone())).abort_handle(),
@@ -203,6 +199,12 @@ async fn serve(config: Config, owned: Option<Writable>, stop: BoxFuture<'static,
     }
     tracing::info!("stopped");
     if log.is_finished() { log.await.context("the check of the log crashed")? } else { Ok(()) }
+}
+
+/// Runs the hand-over of a new machine, and then reports the services that waited for it as serving.
+async fn learn(node: Arc<Node>, health: tonic_health::server::HealthReporter) {
+    peers::hand_over::learn(node.clone()).await;
+    api::health::report(&node, &health).await;
 }
 
 /// Checks the older part of the log. If it was changed, stops the node with the signal that an operator would use.
@@ -254,7 +256,7 @@ async fn show_metrics(node: &Arc<Node>) -> anyhow::Result<()> {
 }
 
 async fn keep_house(node: Arc<Node>) {
-    let mut tick = tokio::time::interval(HOUSEKEEPING);
+    let mut tick = tokio::time::interval(timings().housekeeping);
     let mut kek_maintenance = KekMaintenance::default();
     loop {
         tick.tick().await;
@@ -275,5 +277,6 @@ async fn keep_house(node: Arc<Node>) {
         if let Err(refusal) = checkpoint::note(&node).await {
             tracing::warn!(%refusal, "no checkpoint");
         }
+        node.metrics.round_done(Task::Housekeeping);
     }
 }

@@ -94,7 +94,11 @@ async fn hear(host: &Learner<'_>, teller: &NodeName) {
 /// # Errors
 /// As [`Progress::read`].
 pub fn status(node: &Node) -> Result<Option<v1::Learning>, Refusal> {
-    let Some(progress) = Progress::read(&*node.store, node.bundle().roster(), node.name())? else { return Ok(None) };
+    // The flag that refuses calls decides. The store says a moment earlier that the hand-over is finished.
+    if !node.learning.goes_on() {
+        return Ok(None);
+    }
+    let progress = Progress::of_new_machine(&*node.store, node.bundle().roster(), node.name())?;
     let tellers = progress.tellers.iter().map(|row| v1::Teller {
         node: row.teller.to_string(),
         done: row.is_done(),

@@ -8,7 +8,7 @@ use crate::harness::orders::*;
 use crate::harness::people::{asked, create_board, holds, minute, says, until};
 use crate::harness::raw::{self, typed};
 use crate::harness::vault::create_kek;
-use crate::key_ends::{permit_ends, retire};
+use crate::key_ends::{permit_ends, retire, tally};
 use crate::limits_votes::Asker;
 use tally_client::Client;
 use tally_domain::approval::Verdict;
@@ -60,24 +60,22 @@ async fn make_keys(cluster: &Cluster) {
         until(cluster, i, "has all keys", has_all).await;
     }
     // With the second node's vote in it, the first node's word is enough for the new machine to believe the certificate.
-    retire(&cluster.patiently_at(1), "tap").await.unwrap();
+    retire(&cluster.at(1), "tap").await.unwrap();
     let is_retired = async |c: Client| c.key(&key("tap")).await.ok().filter(|tap| tap.state == "retired");
     until(cluster, 0, "knows of the retirement", is_retired).await;
-    // A client that goes on from a slow node to the next would make two freezes.
-    freeze(&cluster.patiently_at(0), &of_key("vault")).await.unwrap();
+    freeze(&cluster.at(0), &of_key("vault")).await.unwrap();
 }
 
 /// With the second node away, the new machine hears the first and takes part in nothing.
 async fn waits_for_the_second_teller(cluster: &Cluster) {
     until(cluster, NEW, "hears node-1", async |c| c.node().await.ok()?.learning.filter(|l| l.tellers[0].done)).await;
     until(cluster, 0, "sees it learn", async |c| c.node().await.ok().filter(|node| node.peers[1].learning)).await;
-    let (exit, status) = cluster.status_with(NEW).await;
+    let (exit, status) = tally(cluster, "node status");
     let tellers = &status["nodes"][NEW]["learning"]["tellers"];
     assert_eq!((exit, &tellers[0]["claims"], &tellers[1]["done"]), (5, &2.into(), &false.into()), "{status}");
     assert!(status["not_well"].to_string().contains("does not vote yet: it waits for node-2"), "{status}");
-    let early = cluster.first_answer(NEW, async |c| sign(&c, say("too early")).await).await;
-    assert_eq!(reason(early), Reason::Learning);
-    let refused = cluster.first_answer(0, async |c| sign(&c, say("no quorum")).await).await.unwrap_err();
+    assert_eq!(reason(sign(&cluster.at(NEW), say("too early")).await), Reason::Learning);
+    let refused = sign(&cluster.at(0), say("no quorum")).await.unwrap_err();
     assert_eq!(refused.refused().unwrap().metadata["node"], "node-2,node-3");
     // Its TLS key alone gets nothing told.
     let mut teller = PeerServiceClient::new(raw::as_node(cluster, NEW, 0).await);
@@ -113,10 +111,10 @@ async fn s_2_5_a_limit_and_request_ids_stay_exact_across_a_replacement() {
     let first = admins::sign_first(&cluster, VALIDITY_MAX_MS);
     (0..3).for_each(|i| cluster.launch(i, &[]));
     cluster.all_serving().await;
-    let client = cluster.patiently_at(0);
+    let client = cluster.at(0);
     make_keys(&cluster).await;
     let intent = client.seal(say("one").request_id(RequestId([1; 16]))).unwrap();
-    let signed = cluster.patiently_at(NEW).sign(&intent).await.unwrap();
+    let signed = cluster.at(NEW).sign(&intent).await.unwrap();
     sign(&client, say("two")).await.unwrap();
     let [rejected, cancelled, waiting] =
         [asked(&client, minute("a")).await, asked(&client, minute("b")).await, asked(&client, minute("c")).await];
@@ -128,13 +126,13 @@ async fn s_2_5_a_limit_and_request_ids_stay_exact_across_a_replacement() {
     let second = cluster.seat_machine(NEW, "signer", &first).await;
     cluster.kill(1);
     // A vote that gets no majority leaves an attempt that is not one of a signature.
-    assert_eq!(reason(retire(&cluster.at(0).once(), "board").await), Reason::Participants);
+    assert_eq!(reason(retire(&cluster.at(0), "board").await), Reason::Participants);
     killed_at(&mut cluster, &["start.before", "start.after", "freeze.after", "key-end.after"]).await;
     start(&mut cluster, NEW).await;
     waits_for_the_second_teller(&cluster).await;
     learns_between_kills(&mut cluster).await;
 
-    let new = cluster.at(NEW).once();
+    let new = cluster.at(NEW);
     let learnt = new.keys().await.unwrap();
     keys.retain(|key| {
         !learnt.iter().any(|k| (&k.name, &k.public_key, &k.state) == (&key.name, &key.public_key, &key.state))
@@ -155,8 +153,8 @@ async fn s_2_5_a_limit_and_request_ids_stay_exact_across_a_replacement() {
     for (piece, _) in &limits[0].lines[0].taken {
         assert_eq!(liar.ask_unit(&liar.intent(&client, 9), piece.from()).await.unwrap().vote, None);
     }
-    assert_eq!(cluster.patiently_at(NEW).sign(&intent).await.unwrap(), signed);
-    sign(&cluster.patiently_at(1), say("three")).await.unwrap();
+    assert_eq!(cluster.at(NEW).sign(&intent).await.unwrap(), signed);
+    sign(&cluster.at(1), say("three")).await.unwrap();
     assert_eq!(reason(sign(&client, say("four")).await), Reason::VelocityLimit);
     holds(&cluster, NEW, waiting.request_id(), 0).await;
     admins::logs_verify(&cluster, &[&first, &second]).await;

@@ -10,12 +10,14 @@ use crate::harness::orders::*;
 use crate::harness::people::until;
 use crate::harness::raw;
 use crate::harness::sinks;
+use crate::harness::wait::wait_until;
 use crate::main_job::logs_of;
-use std::time::Duration;
 use tally_audit::verify::{Basis, BundleProblem, Oddity, Problem, verify_together};
 use tally_client::{Client, Order};
 use tally_domain::{HsmScheme, Purpose, Reason};
 use tally_proto::v1::{self, peer_service_client::PeerServiceClient};
+use tonic_health::pb::health_check_response::ServingStatus;
+use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 
 /// Proposes a bundle at node 0 until the nodes that it waits for are described with these words.
 async fn waits_for(cluster: &Cluster, bundle: &Signed, words: &str) {
@@ -32,13 +34,32 @@ fn asks_for_a_vote(bundle: &Signed) -> v1::TellBundleRequest {
 }
 
 async fn signs(cluster: &Cluster, i: usize) {
-    until(cluster, i, "signs", async |c: Client| sign(&c, say("still")).await.ok()).await;
+    sign(&cluster.at(i), say("still")).await.unwrap();
+}
+
+/// Starts a new machine, and pauses it where its hand-over is finished on the disk but calls are still refused.
+async fn is_reported_ready_only_when_it_serves(cluster: &mut Cluster, i: usize) {
+    let finished_on_disk = cluster.hold(i, "learnt.after");
+    cluster.launch(i, &[]);
+    finished_on_disk.reached().await;
+    let (node, health) = (cluster.at(i), HealthClient::new(raw::as_client(cluster, i).await));
+    let status_of = async |service: &str| {
+        health.clone().check(HealthCheckRequest { service: service.into() }).await.unwrap().into_inner().status()
+    };
+    assert_eq!(reason(node.keys().await), Reason::Learning);
+    assert!(node.node().await.unwrap().learning.is_some(), "the status must not be ahead of the calls");
+    assert_eq!(status_of("tally.v1.KeyService").await, ServingStatus::NotServing);
+    assert_eq!([status_of("").await, status_of("tally.v1.FreezeService").await], [ServingStatus::Serving; 2]);
+    drop(finished_on_disk);
+    cluster.has_learnt(i).await;
+    node.keys().await.unwrap();
+    wait_until("the keys are served", async || status_of("tally.v1.KeyService").await == ServingStatus::Serving).await;
 }
 
 #[tokio::test]
 async fn one_of_three_signers_is_replaced_without_a_restart_and_all_that_it_signed_still_counts() {
     let (mut cluster, first) = admins::start().await;
-    let doomed = cluster.patiently_at(2);
+    let doomed = cluster.at(2);
     create_fast(&doomed).await;
     create_hsm(&doomed, "bank", &in_hsm_of(2, HsmScheme::Ed25519, Purpose::Message)).await.unwrap();
     // The home spreads the certificate in the background, and only an active key counts as lost with it.
@@ -60,7 +81,7 @@ async fn one_of_three_signers_is_replaced_without_a_restart_and_all_that_it_sign
     knows(&cluster, 0, 1).await;
     let old_log = logs_of(&cluster).await.remove(2);
     let removal = first.with_nodes(2, &first.nodes_without("node-3"), &[]);
-    assert_eq!(reason(propose(&cluster.patiently_at(0), &removal).await), Reason::NodeHoldsKeys);
+    assert_eq!(reason(propose(&cluster.at(0), &removal).await), Reason::NodeHoldsKeys);
 
     // A renewal gets both survivors' only votes. It must not block the chain.
     let machine = cluster.new_machine(2, "signer");
@@ -80,7 +101,7 @@ async fn one_of_three_signers_is_replaced_without_a_restart_and_all_that_it_sign
     waits_for(&cluster, &wrong, "node-2: NODE_NOT_ACCEPTED, its operator has accepted something else").await;
     // One operator's consent alone spends no vote.
     cluster.accept(0, &renewal, &wrong, &[]);
-    assert_eq!(propose(&cluster.patiently_at(0), &wrong).await.unwrap().not_active.unwrap().votes, 1);
+    assert_eq!(propose(&cluster.at(0), &wrong).await.unwrap().not_active.unwrap().votes, 1);
     let told = asks_for_a_vote(&wrong);
     let answer = PeerServiceClient::new(raw::as_node(&cluster, 1, 0).await).tell_bundle(told).await;
     assert_eq!(answer.unwrap().into_inner().reason, "PARTICIPANTS", "nor does a peer's false word");
@@ -94,14 +115,13 @@ async fn one_of_three_signers_is_replaced_without_a_restart_and_all_that_it_sign
     assert_eq!(admins::state(&cluster, 1, 4).await, "overtaken");
 
     cluster.pin(2, &right);
-    cluster.launch(2, &[]);
-    cluster.has_learnt(2).await;
+    is_reported_ready_only_when_it_serves(&mut cluster, 2).await;
     knows(&cluster, 2, 1).await;
-    unfreeze(&cluster.patiently_at(2), &of_key("bank"), &[&frozen]).await.unwrap();
-    assert_eq!(cluster.patiently_at(1).sign(&intent).await.unwrap().signature, before.signature);
-    create(&cluster.patiently_at(2), "fresh", tally_domain::Scheme::Ed25519, Purpose::Message).await;
+    unfreeze(&cluster.at(2), &of_key("bank"), &[&frozen]).await.unwrap();
+    assert_eq!(cluster.at(1).sign(&intent).await.unwrap().signature, before.signature);
+    create(&cluster.at(2), "fresh", tally_domain::Scheme::Ed25519, Purpose::Message).await;
     let after = right.next(6, SAME, &[ALICE, BOB]);
-    propose(&cluster.patiently_at(2), &after).await.unwrap();
+    propose(&cluster.at(2), &after).await.unwrap();
     decides_by(&cluster, 0, &after).await;
     audit(&cluster, &[&first, &renewal, &early, &wrong, &right, &after], old_log).await;
     the_tolerance_changes_and_a_key_is_given_up(&cluster, &after).await;
@@ -113,12 +133,12 @@ async fn the_tolerance_changes_and_a_key_is_given_up(cluster: &Cluster, active: 
     cluster.change_nodes(active, &weaker).await;
 
     let removal = weaker.by_command(cluster, "--remove node-3");
-    let refused = propose(&cluster.patiently_at(0), &removal).await.unwrap_err();
+    let refused = propose(&cluster.at(0), &removal).await.unwrap_err();
     let refused = refused.refused().unwrap();
     assert_eq!((refused.reason, &*refused.metadata["detail"]), (Reason::NodeHoldsKeys, "1 key(s) would be lost: bank"));
     let removal = weaker.by_command(cluster, "--remove node-3 --key-lost bank");
     (0..2).for_each(|i| cluster.accept(i, &weaker, &removal, &["--even-if-alive"]));
-    propose(&cluster.patiently_at(0), &removal).await.unwrap();
+    propose(&cluster.at(0), &removal).await.unwrap();
     decides_by(cluster, 1, &removal).await;
     signs(cluster, 1).await;
 }
@@ -146,7 +166,7 @@ async fn audit(cluster: &Cluster, chain: &[&Signed], old_log: tally_audit::verif
 #[tokio::test]
 async fn a_change_outlives_a_loss_among_its_votes_an_expired_bundle_and_a_kill_at_each_write() {
     let (mut cluster, first) = admins::start().await;
-    create_fast(&cluster.patiently_at(0)).await;
+    create_fast(&cluster.at(0)).await;
     let (both, rival) = (first.with_tls_key(2, 2, &"ab".repeat(32)), first.with_tls_key(3, 2, &"cd".repeat(32)));
     only_the_first_node_votes(&mut cluster, &first, &both, &rival).await;
     let machine = cluster.new_machine(2, "signer");
@@ -166,13 +186,11 @@ async fn a_change_outlives_a_loss_among_its_votes_an_expired_bundle_and_a_kill_a
     decides_by(&cluster, 1, &both).await;
 
     let short = both.next_within(4, SAME, &[ALICE, BOB], 12_000);
-    propose(&cluster.patiently_at(0), &short).await.unwrap();
+    propose(&cluster.at(0), &short).await.unwrap();
     decides_by(&cluster, 0, &short).await;
     decides_by(&cluster, 1, &short).await;
-    while short.bundle.check_time(admins::now()).is_ok() {
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
-    assert_eq!(reason(sign(&cluster.patiently_at(0), say("late")).await), Reason::BundleExpired);
+    wait_until("the bundle has expired", async || short.bundle.check_time(admins::now()).is_err()).await;
+    assert_eq!(reason(sign(&cluster.at(0), say("late")).await), Reason::BundleExpired);
     let next = short.with_nodes(5, &short.nodes_with(&machine), &[]);
     replaces_between_kills(&mut cluster, 1, &short, &next).await;
     let again = next.with_nodes(6, &next.nodes_with(&cluster.new_machine(2, "signer")), &[]);
@@ -208,8 +226,7 @@ async fn replaces_between_kills(cluster: &mut Cluster, victim: usize, active: &S
             cluster.launch(victim, &[("TALLY_FAILPOINT", &format!("{write}.{moment}"))]);
             if (victim, write) == (0, "bundle-seen") {
                 cluster.serving(0).await;
-                // A call that the client gives up may never reach the failpoint.
-                assert!(cluster.first_answer(0, async |c| propose(&c, next).await).await.is_err());
+                propose(&cluster.at(0), next).await.unwrap_err();
             }
             cluster.died(victim).await;
         }
@@ -226,7 +243,7 @@ async fn replaces_between_kills(cluster: &mut Cluster, victim: usize, active: &S
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_tls_key_is_renewed_a_node_moves_a_signer_is_thrown_out_and_others_join() {
     let (mut cluster, first) = joining::start().await;
-    let fast = create_fast(&cluster.patiently_at(0)).await;
+    let fast = create_fast(&cluster.at(0)).await;
     let renewed = cluster.authority.issue(&format!("spiffe://{CLUSTER}/node/node-1"));
     let mut nodes = first.bundle.roster().nodes.clone();
     nodes[0].next_tls_spki_sha256 = Some(renewed.spki.clone());
@@ -244,7 +261,7 @@ async fn a_tls_key_is_renewed_a_node_moves_a_signer_is_thrown_out_and_others_joi
     cluster.serving(1).await;
 
     let only_new = both.by_command(&cluster, "--drop-old-tls-key node-1");
-    assert_eq!(reason(propose(&cluster.patiently_at(0), &only_new).await), Reason::BundleRoster);
+    assert_eq!(reason(propose(&cluster.at(0), &only_new).await), Reason::BundleRoster);
     std::fs::remove_file(cluster.nodes[0].dir.join("node.key")).unwrap();
     renewed.write(&cluster.nodes[0].dir, "node");
     cluster.hang_up(0);
@@ -258,7 +275,7 @@ async fn a_tls_key_is_renewed_a_node_moves_a_signer_is_thrown_out_and_others_joi
     let two = only_new.with_nodes(4, &only_new.nodes_without("node-3"), &[]);
     cluster.accept(0, &only_new, &two, &[]);
     waits_for(&cluster, &two, "node-1: NODE_ALIVE").await;
-    let unwanted = cluster.patiently_at(2);
+    let unwanted = cluster.at(2);
     let name = propose(&unwanted, &two).await.unwrap().proposal.name;
     unwanted.veto(&unwanted.seal(Order::veto_policy(name).unwrap()).unwrap()).await.unwrap();
     (0..2).for_each(|i| cluster.accept(i, &only_new, &two, &["--even-if-alive"]));

@@ -3,9 +3,6 @@
 use super::admins::{self, ALICE, BOB, Signed};
 use super::cluster::{self, Cluster};
 use super::people::until;
-use serde_json::Value;
-use std::path::Path;
-use tally_client::{Client, ClientError};
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::quorum::consents;
 use tally_domain::roster::{NodeRole, RosterNode};
@@ -64,33 +61,6 @@ impl Signed {
 }
 
 impl Cluster {
-    /// A client of node `i` alone that waits for it, and repeats a call after a transient refusal. [`Self::at`] gives up a
-    /// node that stalls for a second.
-    pub fn patiently_at(&self, i: usize) -> Client {
-        self.client("payouts-1").only(i).unwrap()
-    }
-
-    /// The first outcome of a call to node `i` that is not the client's giving up. A refusal is not asked about again.
-    pub async fn first_answer<T>(
-        &self,
-        i: usize,
-        ask: impl AsyncFn(Client) -> Result<T, ClientError>,
-    ) -> Result<T, ClientError> {
-        let answered = async |c: Client| match ask(c).await {
-            Err(ClientError::Deadline { .. }) => None,
-            outcome => Some(outcome),
-        };
-        until(self, i, "answers", answered).await
-    }
-
-    /// The exit code and JSON of a `tally node status` that has heard node `i`: the command asks each node once.
-    pub async fn status_with(&self, i: usize) -> (i32, Value) {
-        let heard = async |_: Client| {
-            Some(crate::key_ends::tally(self, "node status")).filter(|(_, status)| status["nodes"][i]["up"] == true)
-        };
-        until(self, i, "is in the status", heard).await
-    }
-
     /// Kills node `i`, deletes its folder and token, and gives its seat to a new machine, which then serves. Gives the
     /// bundle that is active then.
     pub async fn replace_node(&mut self, i: usize, active: &Signed) -> Signed {
@@ -127,7 +97,7 @@ impl Cluster {
             std::fs::remove_dir_all(dir).unwrap();
             port
         });
-        let program = Path::new(env!("CARGO_BIN_EXE_tallyd"));
+        let program = &self.nodes[0].program;
         let mut new = cluster::node(self.dir.path(), &self.authority, i + 1, role, program);
         match port {
             Some(port) => new.port = port,
@@ -154,8 +124,6 @@ impl Cluster {
     pub async fn has_learnt(&mut self, i: usize) {
         self.serving(i).await;
         until(self, i, "learns", async |c| c.node().await.ok().filter(|n| n.learning.is_none())).await;
-        // The status tells of the disk; calls are refused with `LEARNING` for a moment longer.
-        until(self, i, "takes calls", async |c| c.keys().await.ok()).await;
     }
 
     /// Has a new machine begin with this bundle.
@@ -181,7 +149,7 @@ impl Cluster {
         let running = |i: &usize| self.nodes[*i].child.is_some() && stays(&self.nodes[*i].name);
         let running: Vec<_> = (0..self.nodes.len()).filter(running).collect();
         running.iter().for_each(|i| self.accept(*i, active, next, &[]));
-        admins::propose(&self.patiently_at(running[0]), next).await.unwrap();
+        admins::propose(&self.at(running[0]), next).await.unwrap();
         for i in running {
             admins::decides_by(self, i, next).await;
         }

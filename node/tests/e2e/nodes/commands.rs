@@ -2,9 +2,9 @@
 
 use crate::harness::admins;
 use crate::harness::released::todays;
+use crate::harness::wait::wait_blocking;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
 
 fn tally(dir: &Path, words: &str) -> Command {
     let mut command = Command::new(todays("tally"));
@@ -23,15 +23,6 @@ impl Drop for Up {
     }
 }
 
-/// For commands that ask a node once, and so fail while it starts or stalls.
-fn until(what: &str, holds: impl Fn() -> bool) {
-    let end = Instant::now() + Duration::from_secs(60);
-    while !holds() {
-        assert!(Instant::now() < end, "{what}");
-        std::thread::sleep(Duration::from_millis(500));
-    }
-}
-
 #[test]
 fn the_commands_replace_a_node_of_a_development_cluster() {
     let dir = tempfile::tempdir().unwrap();
@@ -42,20 +33,16 @@ fn the_commands_replace_a_node_of_a_development_cluster() {
         done.status.code() == Some(code) && text.contains(says)
     };
     let run = |words: &str, code: i32, says: &str| assert!(gives(words, code, says), "{words}");
-    let export = |out: &str| {
-        until("all logs are exported", || {
-            let _ = std::fs::remove_dir_all(dir.path().join(out));
-            gives(&format!("audit export --out {out}"), 0, "")
-        });
-    };
+    let until = |words: &str, code: i32, says: &str| wait_blocking(words, || gives(words, code, says).then_some(()));
     run("dev init --dir d --base-port 0 --witnesses 0", 0, "");
     run("dev replace node-3 --dir d", 5, "all other nodes must run");
     let up = Up(tally(dir.path(), "dev up --dir d").stdout(Stdio::null()).spawn().unwrap());
-    until("the cluster starts", || gives("key create fast --scheme ed25519 --threshold 2", 0, ""));
-    export("before");
+    until("node status", 0, "");
+    run("key create fast --scheme ed25519 --threshold 2", 0, "");
+    run("audit export --out before", 0, "");
     run("dev replace node-9 --dir d", 2, "only node-1 to node-3");
     run("dev replace node-3 --dir d", 0, "the new node-3 has learnt");
-    export("logs");
+    run("audit export --out logs", 0, "");
     std::fs::rename(dir.path().join("before/node-3"), dir.path().join("logs/node-3@old")).unwrap();
     run("audit verify logs --bundle d/policy.bundle", 0, "node-3 (former machine): verified");
 
@@ -77,7 +64,7 @@ fn the_commands_replace_a_node_of_a_development_cluster() {
         "policy sign d/policy --key d/client/admins/alice.key --key d/client/admins/bob.key --out 3.bundle --previous";
     run(&format!("{sign} d/policy.bundle"), 1, "no node would take");
     run(&format!("{sign} d/node-3/first.bundle"), 0, "2 of node-1, node-3");
-    until("node-1 says why", || gives("policy propose 3.bundle", 5, "node-1: NODE_NOT_ACCEPTED"));
+    until("policy propose 3.bundle", 5, "node-1: NODE_NOT_ACCEPTED");
     let end = admins::Signed::read(&dir.path().join("3.bundle")).bundle.header().validity.unwrap().not_after;
     run("policy propose 3.bundle", 5, ", when this bundle expires");
     run("--json policy propose 3.bundle", 5, &end.0.to_string());

@@ -42,16 +42,16 @@ pub async fn a_signer_joins_and_gets_a_share(cluster: &mut Cluster, active: &Sig
     }
     let nodes = [0, 1, JOINER].map(|i| NodeName::parse(&cluster.nodes[i].name).unwrap());
     let order = ShareOrder { from: Epoch(1), change: ShareChange::Reshare { t: 2, nodes: nodes.into() } };
-    let client = cluster.patiently_at(0);
+    let client = cluster.at(0);
     client.change_shares(&client.seal(Order::change_shares(key("fast"), &order)).unwrap()).await.unwrap();
-    signs(cluster, JOINER).await;
     // As the manual asks before a former holder goes: of the other two, one has left the roster.
     for i in [0, 1, JOINER] {
         let has_copied = async |_| cluster.log_of(i).find("has the request ids of the key's former holders");
         until(cluster, i, "copies the ids", has_copied).await;
     }
+    signs(cluster, JOINER).await;
     cluster.kill(1);
-    let signed = until(cluster, JOINER, "signs", async |c: Client| sign(&c, say("joined")).await.ok()).await;
+    let signed = sign(&cluster.at(JOINER), say("joined")).await.unwrap();
     verified_ed25519(fast, b"joined", &signed.signature);
     next
 }
@@ -60,7 +60,7 @@ pub async fn a_signer_joins_and_gets_a_share(cluster: &mut Cluster, active: &Sig
 pub async fn signing_goes_on_beside_a_replacement(cluster: &mut Cluster, active: &Signed, fast: &[u8]) -> Signed {
     let is_done = Arc::new(AtomicBool::new(false));
     let signing = tokio::spawn({
-        let leaders = [0, JOINER].map(|i| cluster.patiently_at(i));
+        let leaders = [0, JOINER].map(|i| cluster.client("payouts-1").only(i).unwrap());
         let (is_done, fast) = (is_done.clone(), fast.to_vec());
         async move {
             loop {
@@ -91,7 +91,7 @@ pub async fn disks_that_cannot_come_back_say_so(cluster: &mut Cluster) {
     cluster.launch(WITNESS, &[]);
     cluster.serving(WITNESS).await;
     until(cluster, WITNESS, "logs it", async |_| cluster.log_of(WITNESS).find("can never learn")).await;
-    let (exit, status) = cluster.status_with(WITNESS).await;
+    let (exit, status) = crate::key_ends::tally(cluster, "node status");
     assert!(exit == 5 && status["not_well"].to_string().contains("never learn and must be replaced"), "{status}");
 
     lose_disk(cluster, 0);
