@@ -77,7 +77,19 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} went down {{ $value }} times while it checked messages of {{ $labels.peer }}"
-          description: "Power cuts under load do that to all peers alike. If it is one peer, or nothing else explains it, somebody may be crashing the node for its secrets: read `docs/bans.md`."
+          description: "Power cuts under load do that to all peers alike. If it is one peer, or nothing else explains it, somebody may be crashing the node for its secrets: read `docs/bans.md`. `tally key refresh` resets the count."
+      - alert: TallyChecksNearBound
+        expr: tally_interrupted_checks >= 12 < 16
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.instance }} will soon stop signing with {{ $labels.peer }} for a key"
+          description: "It blocks the peer after 16 interrupted checks. `tally node status` names the key; read `docs/bans.md`, then run `tally key refresh`."
+      - alert: TallyPeerBlocked
+        expr: tally_interrupted_checks >= 16
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.instance }} no longer signs with {{ $labels.peer }} for a key"
+          description: "Too many checks were interrupted. `tally node status` names the key; read `docs/bans.md`, then run `tally key refresh`."
       - alert: TallyShareLost
         expr: max by (node) (tally_shares_lost) > 0
         labels: { severity: page }

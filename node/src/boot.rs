@@ -34,6 +34,7 @@ use crate::node::backups::Backups;
 use crate::node::bans::Bans;
 use crate::node::bundles::Bundles;
 use crate::node::checkpoints::Checkpoints;
+use crate::node::checks::Checks;
 use crate::node::contents::Contents;
 use crate::node::fences::Fences;
 use crate::node::freezes::Freezes;
@@ -171,6 +172,7 @@ fn load(config: Config, parts: Parts) -> anyhow::Result<Node> {
     let Parts { store, replication, hsm, tls, bundle, boot, earlier_starts, peers, backups, metrics } = parts;
     let (vaults, sinks) = (Vaults::new(store.clone()), Sinks::new(store.clone()));
     let (keys, bans) = (Keys::load(&*store)?, Bans::load(&*store)?);
+    let checks = Checks::load(&*store, &keys)?;
     let hsm_keys = HsmKeys::load(&*store)?;
     let keks = Keks::load(&*store)?;
     let (freezes, key_ends) = (Freezes::load(&*store)?, KeyEnds::load(&*store)?);
@@ -188,6 +190,7 @@ fn load(config: Config, parts: Parts) -> anyhow::Result<Node> {
         hsm,
         keys,
         bans,
+        checks,
         epochs: Default::default(),
         shares: Shares::default(),
         backups,

@@ -8,6 +8,7 @@ pub mod backups;
 pub mod bans;
 pub mod bundles;
 pub mod checkpoints;
+pub mod checks;
 pub mod consent;
 pub mod contents;
 pub mod data_keys;
@@ -104,6 +105,8 @@ pub struct Node {
     pub pool: Arc<Pool>,
     /// Peers that this node has banned, each for a key.
     pub bans: Bans,
+    /// Checks of peers' messages: interrupted ones and open ones.
+    pub checks: checks::Checks,
     /// Whether this node's and its peers' key shares can still be opened.
     pub shares: Shares,
     /// This node's medium and recovery key, and what is backed up.

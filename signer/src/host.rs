@@ -79,8 +79,10 @@ pub trait Host {
     fn try_take(&self, intent: &Intent) -> Option<Self::Guard>;
     /// Opens a session's inbox.
     fn open_seat(&self, session: SessionKey, members: &Members) -> Result<Self::Seat, Refusal>;
-    /// Has the session remove its mark from the disk, however it ends; gives the mark's id.
-    fn mark(&self, seat: &mut Self::Seat) -> Digest;
+    /// Refuses with `SIGNERS` if the peer is [blocked](crate::checks) for these shares, or this node is shutting down.
+    fn may_check(&self, record: &KeyRecord, peer: &NodeName) -> Result<(), Refusal>;
+    /// Makes the session remove its mark from the disk once its checks have their verdict; returns the mark's id.
+    fn mark(&self, seat: &mut Self::Seat, record: &KeyRecord, peers: &[NodeName]) -> Result<Digest, Refusal>;
 
     /// The request's result, if it is on the disk; `REQUEST_ID_CONFLICT` if the id names another intent.
     fn stored_result(&self, opened: &Opened) -> Result<Option<Vec<u8>>, Refusal>;

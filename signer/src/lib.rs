@@ -16,6 +16,7 @@
 pub mod admit;
 pub mod approval;
 pub mod boot;
+pub mod checks;
 pub mod claims;
 pub mod direct;
 pub mod fence;

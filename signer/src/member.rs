@@ -18,12 +18,10 @@ use crate::boot::BootIdentity;
 use crate::host::{Host, KnownKey};
 use crate::recovery::proves_dead;
 use crate::result;
-use crate::session::Members;
 use tally_domain::boot::Statement;
-use tally_domain::key::KeyRecord;
-use tally_domain::ports::store::{Step, Write};
+use tally_domain::ports::store::Step;
 use tally_domain::roster::{NodeRole, Roster};
-use tally_domain::{Attempt, Digest, NodeName, Reason, Refusal, Scheme, UnixMillis};
+use tally_domain::{Attempt, Digest, NodeName, Reason, Refusal, UnixMillis};
 use tally_policy::Bundle;
 
 /// Refuses what needs a key share if this node holds none. The refusal names the nodes that do.
@@ -121,20 +119,4 @@ pub(crate) fn check_told_attempts(
         return Err(Refusal::new(Reason::InDoubt).with("detail", "other nodes worked on it before this machine came"));
     }
     Ok(())
-}
-
-/// The write that marks a session on the disk, if a crash in its checks could tell the sender something (S-3.16).
-pub(crate) fn mark_pending_check<H: Host>(
-    host: &H,
-    seat: &mut H::Seat,
-    record: &KeyRecord,
-    members: &Members,
-) -> Option<Write> {
-    match record.scheme {
-        Scheme::EcdsaSecp256k1 => {
-            let peers = members.others().map(|(_, peer)| peer.clone()).collect();
-            Some(Write::CheckPending { session: host.mark(seat), key: record.name.clone(), epoch: record.epoch, peers })
-        }
-        Scheme::Ed25519 | Scheme::Taproot => None,
-    }
 }

@@ -11,9 +11,10 @@ mod session;
 pub use pool::{Filling, Pool, Shelf, Stock};
 pub use session::{PresignSession, Start};
 
+use crate::checks;
 use crate::host::{Host, SessionKey};
 use crate::lead::{LeaderHost, signer_set};
-use crate::member::{check_signer, mark_pending_check, read_signer_set};
+use crate::member::{check_signer, read_signer_set};
 use crate::session::{Failed, Members, SessionError};
 use crate::shares::check_epoch;
 use rand_core::Rng as _;
@@ -70,6 +71,11 @@ pub fn signing_key(host: &impl Host, name: &KeyName) -> Result<Arc<KeyRecord>, R
 /// Whether a leader would sign with this peer now.
 pub fn is_ready(host: &impl LeaderHost, key: &KeyName, peer: &NodeName) -> bool {
     host.is_reachable(peer) && !host.is_learning(peer) && !host.is_banned(key, peer) && !host.is_fenced(peer)
+}
+
+/// Whether a leader would order presignatures from this peer now.
+pub fn can_order(host: &impl LeaderHost, record: &KeyRecord, peer: &NodeName) -> bool {
+    record.party(peer).is_some() && is_ready(host, &record.name, peer) && checks::allowed(host, record, peer).is_ok()
 }
 
 /// Drops what is too old, of a key that is frozen or has other shares, or made with a peer that is banned or fenced.
@@ -137,7 +143,7 @@ async fn prepare<H: Host>(
     let filling = host.pool().begin(Shelf::of(&record, &leader, &members), record.scheme)?;
     let share = host.share(&record).await?;
     let mut seat = host.open_seat(order.session, &members)?;
-    if let Some(mark) = mark_pending_check(host, &mut seat, &record, &members) {
+    if let Some(mark) = checks::mark(host, &mut seat, &record, &members)? {
         host.commit(Step { writes: vec![mark], leaves: Vec::new() }).await?;
     }
     let (boot, count) = (host.boot().clone(), order.count);

@@ -71,6 +71,12 @@ impl Cluster {
         }
     }
 
+    /// Counts an interruption of a node's checks of a peer's messages.
+    pub fn count_interruption(&mut self, at: &NodeName, key: &KeyName, peer: &NodeName) {
+        let count = Write::CheckInterrupted { key: key.clone(), peer: peer.clone(), at: self.now() };
+        self.write(at, Step { writes: vec![count], leaves: Vec::new() }).expect("a count never conflicts");
+    }
+
     /// Sends a message of a session about `key`, unless the peer is banned for that key.
     pub(crate) fn send_in_session(
         &mut self,
@@ -181,7 +187,7 @@ impl<M: Machine> Drive<'_, M> {
                     host.with(|cluster, at| cluster.send_in_session(at, &to, &self.key, session, bytes));
                 }
                 Some(Action::Persist { id, mut step }) => {
-                    if step.writes.iter().any(|write| matches!(write, Write::Complete { .. })) {
+                    if step.writes.iter().any(|write| matches!(write, Write::Vote { .. })) {
                         step.writes.push(Write::CheckDone { session: check_id(session) });
                     }
                     host.commit(step).await.map_err(SessionError::Own)?;

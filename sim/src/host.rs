@@ -19,6 +19,7 @@ use tally_mpc::KeyShare;
 use tally_policy::Bundle;
 use tally_signer::admit::{Opened, Permit, Subject};
 use tally_signer::boot::BootIdentity;
+use tally_signer::checks;
 use tally_signer::claims::Room;
 use tally_signer::claims::holds::Holds;
 use tally_signer::claims::lines::Lines;
@@ -119,8 +120,14 @@ impl Host for SimHost {
         self.with(|cluster, at| cluster.open_seat(at, session, members))
     }
 
-    fn mark(&self, seat: &mut Seat) -> Digest {
-        check_id(seat.session)
+    /// A simulated start does not count marks: a schedule crashes nodes far more often than the bound allows.
+    fn may_check(&self, record: &KeyRecord, peer: &NodeName) -> Result<(), Refusal> {
+        let times = self.with(|cluster, at| cluster.journal(at).interruptions(&record.name, peer));
+        checks::below_bound(times, &record.name, self.name(), peer)
+    }
+
+    fn mark(&self, seat: &mut Seat, _: &KeyRecord, _: &[NodeName]) -> Result<Digest, Refusal> {
+        Ok(check_id(seat.session))
     }
 
     fn stored_result(&self, opened: &Opened) -> Result<Option<Vec<u8>>, Refusal> {

@@ -190,6 +190,11 @@ impl Journal {
         self.rows.rejected_by(key)
     }
 
+    /// How often checks of a peer's messages for a key were interrupted.
+    pub fn interruptions(&self, key: &KeyName, peer: &NodeName) -> u32 {
+        self.rows.interrupted.get(&(key.clone(), peer.clone())).map_or(0, |row| row.times)
+    }
+
     /// Checks of peers' messages that have begun and not ended.
     pub fn pending_checks(&self) -> usize {
         self.rows.checks.len()

@@ -55,7 +55,7 @@ impl SimHost {
         for (key, count) in self.pool().lacking(self.now()) {
             let Ok(record) = presign::signing_key(self, &key) else { continue };
             let mut peers = self.peers();
-            peers.retain(|peer| record.party(peer).is_some() && presign::is_ready(self, &key, peer));
+            peers.retain(|peer| presign::can_order(self, &record, peer));
             let Some(peers) = peers.get(..usize::from(record.threshold.t()) - 1) else { continue };
             if presign::make(self, record, peers, count).await.is_ok() {
                 self.with(|cluster, _| cluster.history.count("order of presignatures"));

@@ -48,6 +48,7 @@ fn make(c: &Connection, write: &Write, edit: Edit<'_>) -> Result<(), StoreError>
         Edit::StopWaiting((tenant, request)) => approvals::forget(c, tenant, request),
         Edit::Bind(bound) => hand_over::bind(c, &bound),
         Edit::CountInterrupted(row) => checks::interrupted(c, &row),
+        Edit::ResetInterrupted(key) => checks::reset_interrupted(c, key),
         Edit::PutKey(name, row) => epoch::put_key(c, name, &row),
         Edit::PutEpoch(row) => epoch::put(c, &row),
         Edit::DeleteEpoch(name, number) => epoch::delete(c, name, number),

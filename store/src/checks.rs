@@ -41,6 +41,10 @@ pub fn interrupted(c: &Connection, row: &InterruptedCheck) -> Result<(), StoreEr
     run(c, sql, params![row.key.as_str(), row.peer.as_str(), row.times, row.last_at.0.cast_signed()]).map(|_| ())
 }
 
+pub fn reset_interrupted(c: &Connection, key: &KeyName) -> Result<(), StoreError> {
+    run(c, "DELETE FROM interrupted_check WHERE key = ?1", params![key.as_str()]).map(|_| ())
+}
+
 /// All bans.
 pub fn bans(c: &Connection) -> Result<Vec<BanRow>, StoreError> {
     all(c, "SELECT key, epoch, peer, what FROM ban ORDER BY key, epoch, peer", [], |row| {

@@ -74,6 +74,7 @@ pub fn troubles(answers: &[Answer<'_>]) -> Vec<String> {
         found.extend(super::learning::trouble(node));
         found.extend(super::sinks::troubles(node));
         found.extend(super::replicas::troubles(node));
+        found.extend(super::suspicion::troubles(node));
         if node.recovering {
             found.push(format!("{} was restored from an older copy, and takes part in nothing", node.node));
         }

@@ -2,7 +2,8 @@
 
 use crate::output::field;
 use serde_json::{Map, Value, json};
-use tally_client::NodeInfo;
+use tally_client::{InterruptedCheckInfo, NodeInfo};
+use tally_domain::ports::store::INTERRUPTIONS_MAX;
 
 /// For people.
 pub fn lines(node: &NodeInfo) -> Vec<String> {
@@ -11,11 +12,27 @@ pub fn lines(node: &NodeInfo) -> Vec<String> {
     let heard = heard.map(|b| field("heard", format!("{} says that it has banned {} for key {}", b.by, b.node, b.key)));
     let cut = node.suspicions.interrupted_checks.iter().map(|c| {
         let ago = node.time.0.saturating_sub(c.last_at.0) / 3_600_000;
-        let again = if c.times > 1 { "; an attack looks like this too: see the manual" } else { "" };
+        let again = match c.times {
+            0 | 1 => String::new(),
+            _ => format!("; an attack looks like this too, and {INTERRUPTIONS_MAX} block the peer until a refresh"),
+        };
         let what = format!("{} x with {} for key {}, last noticed {ago} h ago{again}", c.times, c.node, c.key);
         field("checks cut off", what)
     });
     bans.chain(heard).chain(cut).collect()
+}
+
+/// The peers that the node has blocked for a key.
+pub fn troubles(node: &NodeInfo) -> Vec<String> {
+    let blocked = node.suspicions.interrupted_checks.iter().filter(|c| c.times >= INTERRUPTIONS_MAX);
+    let line = |c: &InterruptedCheckInfo| {
+        let InterruptedCheckInfo { key, node: peer, times, .. } = c;
+        let name = &node.node;
+        format!(
+            "{name} no longer signs with {peer} for key {key} after {times} interrupted checks: run `tally key refresh {key}`"
+        )
+    };
+    blocked.map(line).collect()
 }
 
 /// For scripts.
@@ -38,7 +55,7 @@ pub fn to_json(node: &NodeInfo) -> Map<String, Value> {
 mod tests {
     use super::*;
     use crate::node::tests::node;
-    use tally_client::{HeardBan, InterruptedCheckInfo, Suspicions};
+    use tally_client::{HeardBan, Suspicions};
     use tally_domain::{KeyName, NodeName, UnixMillis};
 
     #[test]

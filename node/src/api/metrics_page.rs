@@ -162,7 +162,7 @@ impl Page {
             set(&names::WAITING, number(waiting.len()));
         }
         // Of several keys the worst counts: one power cut interrupts checks with all of them.
-        let interrupted = sign::pending_checks::interrupted(&*node.store).unwrap_or_default();
+        let interrupted = sign::pending_checks::interrupted(node);
         for peer in node.peers.by_reachability() {
             let times = interrupted.iter().filter(|check| check.peer == peer).map(|check| check.times).max();
             node.metrics.set(&names::INTERRUPTED, &[peer.as_str()], f64::from(times.unwrap_or(0)));

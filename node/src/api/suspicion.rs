@@ -3,7 +3,6 @@
 use super::visibility::Visibility;
 use crate::node::Node;
 use crate::sign;
-use tally_domain::ports::store::StoreError;
 use tally_proto::v1;
 
 /// The peers that this node has banned.
@@ -33,15 +32,14 @@ pub fn heard_bans(node: &Node, visibility: &Visibility) -> Vec<v1::HeardBan> {
     heard
 }
 
-/// The checks of peers' messages that were interrupted recently.
-pub fn interrupted_checks(node: &Node, visibility: &Visibility) -> Result<Vec<v1::InterruptedCheck>, StoreError> {
-    let checks =
-        sign::pending_checks::interrupted(&*node.store)?.into_iter().filter(|check| visibility.key(node, &check.key));
+/// The checks of peers' messages that were interrupted since each key last got new shares.
+pub fn interrupted_checks(node: &Node, visibility: &Visibility) -> Vec<v1::InterruptedCheck> {
+    let checks = sign::pending_checks::interrupted(node).into_iter().filter(|check| visibility.key(node, &check.key));
     let out = checks.map(|check| v1::InterruptedCheck {
         key: check.key.to_string(),
         node: check.peer.to_string(),
         times: check.times,
         last_at_ms: check.last_at.0,
     });
-    Ok(out.collect())
+    out.collect()
 }

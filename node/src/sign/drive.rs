@@ -169,13 +169,14 @@ impl<M: Machine> Drive<M> {
             }
             match action {
                 Action::Send { to, bytes } => self.send(to, bytes),
-                Action::Persist { id, mut step } => {
-                    let last = step.writes.iter().any(|w| matches!(w, Write::Complete { .. }));
-                    if last {
-                        step.writes.push(Write::CheckDone { session: pending_checks::id(self.seat.key) });
-                    }
-                    commit(&self.node, step).await.map_err(SessionError::Own)?;
-                    self.mark.iter_mut().filter(|_| last).for_each(Mark::is_gone);
+                Action::Persist { id, step } => {
+                    // A session votes only after all of its checks have passed.
+                    let committed = if step.writes.iter().any(|w| matches!(w, Write::Vote { .. })) {
+                        pending_checks::commit_and_remove(&self.node, step, &mut self.mark).await
+                    } else {
+                        commit(&self.node, step).await
+                    };
+                    committed.map_err(SessionError::Own)?;
                     return Ok(Next::Event(Owned::Persisted(id)));
                 }
                 Action::Canvass { voters, envelope, approvals, body } => {
@@ -219,6 +220,7 @@ impl<M: Machine> Drive<M> {
             let inbound = tokio::select! {
                 biased;
                 peer = self.node.bans.will_have(&self.key, &self.members) => return Err(SessionError::Banned { peer }),
+                why = self.node.checks.will_stop(), if self.mark.is_some() => return Err(SessionError::Own(why)),
                 inbound = tokio::time::timeout_at(patience, self.seat.inbox.recv()) => inbound,
             };
             match inbound {
@@ -240,9 +242,18 @@ impl<M: Machine> Drive<M> {
     /// Gives the machine an event on a thread for computing unless the turn is light, and contains a panic. If the machine
     /// fails, the session is ended within the turn: the driver may have been dropped meanwhile, and the ban must not be lost with it.
     async fn step(self, event: Owned) -> Result<Result<(Self, Vec<Action<M::Output>>), Ending>, Failed> {
+        let locks = match &self.mark {
+            Some(mark) => mark.begin_check().await,
+            None => Ok(Vec::new()),
+        };
+        let locks = match locks {
+            Ok(locks) => locks,
+            Err(trouble) => return Ok(Err(self.end(&trouble))),
+        };
         let (span, turn, is_light) = (tracing::Span::current(), Turn::begin(), self.machine.is_light());
         let turn = move || {
-            let _entered = span.entered();
+            // The locks are released after `end` has put a ban in force.
+            let (_locks, _entered) = (locks, span.entered());
             let (mut this, turn) = (self, turn.runs());
             let gives_way = this.machine.gives_way() && this.began.elapsed() < GIVES_WAY_MAX;
             let machine = &mut this.machine;
@@ -297,7 +308,8 @@ impl<M: Machine> Drive<M> {
     /// Ends the session. A ban is in force when this returns. A task of its own then writes what must be durable, and
     /// tells the other members.
     fn end(self, trouble: &SessionError) -> Ending {
-        let Self { node, seat, mark, key, members, my_index, machine, in_the_way, silent, .. } = self;
+        let Self { node, seat, mut mark, key, members, my_index, machine, in_the_way, silent, .. } = self;
+        mark.iter_mut().for_each(|mark| mark.ends_with(trouble));
         let failure = machine.fail(trouble, now());
         report(&node, M::NAME, &failure);
         let abort = (!silent).then(|| M::abort_message(&failure));

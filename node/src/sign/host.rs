@@ -3,7 +3,7 @@
 mod lead;
 
 use super::drive::{Machine as _, report};
-use super::pending_checks::{self, Mark, Marked};
+use super::pending_checks::{Mark, Marked};
 use crate::approval::{self, cancel};
 use crate::disk::commit;
 use crate::limits;
@@ -135,10 +135,12 @@ impl Host for NodeHost {
         self.node.sessions.open(session, members).map(Marked::from)
     }
 
-    fn mark(&self, marked: &mut Marked) -> Digest {
-        let id = pending_checks::id(marked.seat.key);
-        marked.mark = Some(Mark::new(&self.node, id));
-        id
+    fn may_check(&self, record: &KeyRecord, peer: &NodeName) -> Result<(), Refusal> {
+        self.node.checks.allow(&record.name, record.epoch, self.name(), peer)
+    }
+
+    fn mark(&self, marked: &mut Marked, record: &KeyRecord, peers: &[NodeName]) -> Result<Digest, Refusal> {
+        Ok(marked.mark.insert(Mark::new(&self.node, record, peers)?).id())
     }
 
     fn stored_result(&self, opened: &Opened) -> Result<Option<Vec<u8>>, Refusal> {

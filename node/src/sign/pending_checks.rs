@@ -1,37 +1,54 @@
-//! Marks on the disk while a session checks peers' messages (S-3.16), and how a start counts marks that a crash left.
+//! The marks that sessions keep on the disk while they run OT checks (`tally_signer::checks`, S-3.16): how a session
+//! removes its mark, how a start counts those that are left, and how a shutdown leaves none.
 //!
-//! An interrupted check bans nobody: a session's mark names all of its members, and a power cut leaves as many marks as
-//! there were sessions. But a peer that can crash a node during a check learns what a failed check would tell it. So
-//! each start that finds marks counts them for each key and peer, and operators are shown repetitions.
+//! INVARIANT: at most one check fails for each key and peer between two starts, and its mark leaves the disk only in the
+//! step that records the failure. So one interruption for each start covers every failure that was not recorded, however
+//! many sessions were open.
 
 use crate::disk::{self, commit};
-use crate::node::sessions::{Seat, SessionKey};
-use crate::node::{Node, now};
+use crate::node::sessions::Seat;
+use crate::node::{Node, fresh_rng, now};
+use rand::Rng as _;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 use tally_audit::event::What;
-use tally_domain::ports::store::{INTERRUPTED_REMEMBERED_MS, InterruptedCheck, Step, Store, StoreError, Write};
-use tally_domain::{Digest, NodeName};
+use tally_domain::key::KeyRecord;
+use tally_domain::ports::store::{INTERRUPTIONS_MAX, InterruptedCheck, Step, Store, StoreError, Write};
+use tally_domain::{Digest, Epoch, KeyName, NodeName, Refusal};
+use tally_mpc::Fault;
 use tally_signer::boot::BootIdentity;
+use tally_signer::session::SessionError;
 use tokio::runtime::Handle;
+use tokio::sync::OwnedMutexGuard;
 
-/// The id under which a session's mark is stored.
-pub fn id(session: SessionKey) -> Digest {
-    Digest::of(&session)
-}
+/// Longest time that a shutdown waits for a store that does not write: half of what the systemd unit allows.
+const SETTLE_MAX: Duration = Duration::from_secs(30);
 
-/// A session's mark on the disk. Dropping it, at whatever moment the session is given up, removes the mark.
+/// A session's mark on the disk. Dropping it removes the mark, unless one of the session's checks has failed.
 pub struct Mark {
     node: Arc<Node>,
     id: Digest,
-    gone: bool,
+    key: KeyName,
+    epoch: Epoch,
+    peers: Vec<NodeName>,
+    state: State,
 }
 
-/// A session's seat, and its mark if the session checks messages whose failure could tell the sender something.
+enum State {
+    /// No check has failed.
+    Open,
+    /// A check has failed, and that is not on the disk yet.
+    Failed,
+    /// A step has removed the mark.
+    Removed,
+}
+
+/// A session's seat, and its mark if the session runs OT checks.
 pub struct Marked {
     /// The session's seat.
     pub seat: Seat,
-    /// The mark, for as long as such a session lasts.
+    /// The mark, until the checks are over.
     pub mark: Option<Mark>,
 }
 
@@ -43,31 +60,108 @@ impl From<Seat> for Marked {
 
 impl Mark {
     /// Takes charge of a mark that is about to be written.
-    pub fn new(node: &Arc<Node>, id: Digest) -> Self {
-        Self { node: node.clone(), id, gone: false }
+    ///
+    /// # Errors
+    /// `SIGNERS` during a shutdown.
+    pub fn new(node: &Arc<Node>, record: &KeyRecord, peers: &[NodeName]) -> Result<Self, Refusal> {
+        // The leader chooses the session's id, and could use it again to remove the mark of a failed check.
+        let mut id = Digest([0; 32]);
+        fresh_rng().fill_bytes(&mut id.0);
+        node.checks.open()?;
+        let (key, epoch, peers) = (record.name.clone(), record.epoch, peers.to_vec());
+        Ok(Self { node: node.clone(), id, key, epoch, peers, state: State::Open })
     }
 
-    /// Notes that another step has removed the mark.
-    pub fn is_gone(&mut self) {
-        self.gone = true;
+    /// The id under which the mark is stored.
+    pub fn id(&self) -> Digest {
+        self.id
+    }
+
+    /// Waits for the right to run a check. The caller holds it until a failure is in force in memory.
+    ///
+    /// # Errors
+    /// When a peer was banned or blocked meanwhile, or the node is shutting down.
+    pub async fn begin_check(&self) -> Result<Vec<OwnedMutexGuard<()>>, SessionError> {
+        let Self { node, key, epoch, peers, .. } = self;
+        let guards = node.checks.lock(key, peers).await;
+        if let Some(peer) = node.bans.one_of(key, peers) {
+            return Err(SessionError::Banned { peer });
+        }
+        let allowed = peers.iter().try_for_each(|peer| node.checks.allow(key, *epoch, node.name(), peer));
+        allowed.map(|()| guards).map_err(SessionError::Own)
+    }
+
+    /// Notes why the session ends. If a check has failed, dropping the mark no longer removes it.
+    pub fn ends_with(&mut self, trouble: &SessionError) {
+        let SessionError::Fault(fault) = trouble else { return };
+        if matches!(fault, Fault::Crashed { culprit: None, .. }) {
+            // Nobody can be banned, but the peer that caused the crash must not get a second guess.
+            self.peers.iter().for_each(|peer| self.node.checks.block(&self.key, self.epoch, peer, now()));
+            self.state = State::Failed;
+        } else if fault.bans().is_some() {
+            self.state = State::Failed;
+        }
+    }
+
+    /// Notes that a durable step has removed the mark.
+    pub fn removed(mut self) {
+        self.state = State::Removed;
     }
 }
 
 impl Drop for Mark {
     fn drop(&mut self) {
-        // Without a runtime the node is going down in the middle of the session: the check counts as interrupted.
-        let Some(runtime) = Handle::try_current().ok().filter(|_| !self.gone) else { return };
-        let (node, session) = (self.node.clone(), self.id);
-        let step = Step { writes: vec![Write::CheckDone { session }], leaves: Vec::new() };
-        // If the mark stays all the same, the next start merely counts one interruption more.
-        runtime.spawn(async move { drop(commit(&node, step).await) });
+        match self.state {
+            State::Removed => self.node.checks.close(),
+            // The session stays open, so that a shutdown leaves the mark for the next start to count.
+            State::Failed => {}
+            State::Open => {
+                let Ok(runtime) = Handle::try_current() else { return };
+                let (node, session) = (self.node.clone(), self.id);
+                runtime.spawn(async move {
+                    // If this write fails, the shutdown removes the mark.
+                    drop(commit(&node, Step { writes: vec![Write::CheckDone { session }], leaves: Vec::new() }).await);
+                    node.checks.close();
+                });
+            }
+        }
     }
 }
 
-/// Counts the checks that were interrupted when the node went down, and logs them.
+/// Makes a step durable that also removes the session's mark, if it has one.
 ///
 /// # Errors
-/// [`StoreError`].
+/// As [`commit`]. The session then keeps its mark.
+pub async fn commit_and_remove(node: &Node, mut step: Step, mark: &mut Option<Mark>) -> Result<(), Refusal> {
+    step.writes.extend(mark.as_ref().map(|mark| Write::CheckDone { session: mark.id }));
+    commit(node, step).await?;
+    mark.take().into_iter().for_each(Mark::removed);
+    Ok(())
+}
+
+/// Waits for `stop`, then ends all sessions that run checks, and waits until their verdicts are on the disk.
+pub async fn settle_after(stop: impl Future<Output = ()>, node: Arc<Node>) {
+    stop.await;
+    let open = node.checks.stop();
+    if open > 0 {
+        tracing::info!(open, "the shutdown waits for open checks");
+    }
+    let settled = async {
+        node.checks.all_closed().await;
+        // No check has an unwritten failure now, so any mark that is left is one whose removal has failed.
+        let left = node.store.pending_checks()?.into_iter();
+        let writes: Vec<_> = left.map(|mark| Write::CheckDone { session: mark.session }).collect();
+        if writes.is_empty() { Ok(()) } else { commit(&node, Step { writes, leaves: Vec::new() }).await }
+    };
+    if !matches!(tokio::time::timeout(SETTLE_MAX, settled).await, Ok(Ok(()))) {
+        tracing::error!("the verdicts of some checks are not on the disk; the next start counts an interruption");
+    }
+}
+
+/// Counts one interruption for each key and peer that has a mark, and logs it. A replica that takes over does the same.
+///
+/// # Errors
+/// [`StoreError`]. The node must not serve then.
 pub async fn count_interrupted(store: &dyn Store, boot: &BootIdentity) -> Result<(), StoreError> {
     let marks = store.pending_checks()?;
     let groups: BTreeSet<_> = marks.iter().map(|mark| (&mark.key, &mark.peers)).collect();
@@ -88,18 +182,21 @@ pub async fn count_interrupted(store: &dyn Store, boot: &BootIdentity) -> Result
     };
     let leaves = groups.iter().map(|(_, peers)| leaf(peers)).collect();
     disk::commit_at_rest(store, Step { writes, leaves }).await?;
-    for (key, peer) in each {
-        tracing::warn!(%key, %peer, "the node went down while it checked messages of this peer; `tally node status` counts how often");
+    for InterruptedCheck { key, peer, times, .. } in store.interrupted_checks()? {
+        if times >= INTERRUPTIONS_MAX {
+            tracing::error!(%key, %peer, times, "too many checks were interrupted; this node does not sign with this peer until `tally key refresh`");
+        } else if each.contains(&(&key, &peer)) {
+            tracing::warn!(%key, %peer, times, most = INTERRUPTIONS_MAX, "the node went down while it checked messages of this peer; `tally key refresh` resets the count");
+        }
     }
     Ok(())
 }
 
-/// The checks that were interrupted recently.
-///
-/// # Errors
-/// [`StoreError`].
-pub fn interrupted(store: &dyn Store) -> Result<Vec<InterruptedCheck>, StoreError> {
-    let mut checks = store.interrupted_checks()?;
-    checks.retain(|check| now().0.saturating_sub(check.last_at.0) <= INTERRUPTED_REMEMBERED_MS);
-    Ok(checks)
+/// The interrupted checks of the shares that are in use.
+pub fn interrupted(node: &Node) -> Vec<InterruptedCheck> {
+    let in_use = |(epoch, check): &(Epoch, InterruptedCheck)| {
+        node.keys.get(&check.key).is_some_and(|held| held.record.epoch == *epoch)
+            && node.key_ends.get(&check.key).is_none()
+    };
+    node.checks.counts().into_iter().filter(in_use).map(|(_, check)| check).collect()
 }

@@ -4,6 +4,7 @@ use super::drive::drive_presigning;
 use super::host::NodeHost;
 use crate::node::backoff::Backoff;
 use crate::node::{Node, now};
+use crate::timings::Task;
 use crate::wire;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -27,6 +28,7 @@ pub async fn maintain(node: Arc<Node>) {
     let sweeping = async {
         loop {
             presign::sweep(&host);
+            node.metrics.round_done(Task::Presign);
             tokio::time::sleep(SWEEP_EVERY).await;
         }
     };
@@ -65,7 +67,7 @@ async fn order(
         // Nodes of the first release lack the call.
         let knows_how = node.peers.status(peer).edition.is_some_and(|reads| reads >= Edition::Two.number());
         let is_due = failing.get(&(key.clone(), peer.clone())).is_none_or(|backoff| backoff.is_due(Instant::now()));
-        record.party(peer).is_some() && knows_how && is_due && presign::is_ready(host, key, peer)
+        knows_how && is_due && presign::can_order(host, &record, peer)
     });
     let peers = peers.get(..usize::from(record.threshold.t()) - 1)?;
     let count = count.min(presign::session_max(record.scheme));

@@ -3,9 +3,9 @@
 use super::assemble::{Assembled, Shunned, Try, assemble};
 use super::{LeaderHost, voters};
 use crate::admit::Permit;
+use crate::checks;
 use crate::claims::lines::{self, Reservation};
 use crate::claims::{NoRoom, RoomSearch, claim};
-use crate::member::mark_pending_check;
 use crate::result::SignResult;
 use crate::session::Failed;
 use crate::sign_session::Start;
@@ -63,7 +63,7 @@ pub(super) async fn attempt_once(
         assemble(host, permit, claims.as_ref(), this, shunned, room_search).await?;
     let claimed = claim(permit.clone(), claims, host.now()).map_err(Refusal::from)?;
     if presigned.is_none()
-        && let Some(mark) = mark_pending_check(host, &mut seat, record, &members)
+        && let Some(mark) = checks::mark(host, &mut seat, record, &members)?
     {
         host.commit(Step { writes: vec![mark], leaves: Vec::new() }).await?;
     }

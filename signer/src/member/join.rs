@@ -1,7 +1,8 @@
 //! Answers a proposal to sign: joins, returns the result if there is one already, or refuses.
 
-use super::{admit_here, check_still_active, check_told_attempts, direct, mark_pending_check};
+use super::{admit_here, check_still_active, check_told_attempts, direct};
 use crate::admit::{Opened, Subject};
+use crate::checks;
 use crate::claims::holds::Hold;
 use crate::claims::{ClaimConflict, claim, lines};
 use crate::direct::{Offer, Reply};
@@ -142,8 +143,8 @@ async fn take_seat<H: Host>(
 ) -> Result<H::Seat, Refusal> {
     let permit = start.claimed.permit();
     let mut seat = host.open_seat(session, &start.members)?;
-    let mark = presigns.then(|| mark_pending_check(host, &mut seat, permit.subject().record(), &start.members));
-    host.commit_permit(permit, origin, host.permit_step(permit, origin, Vec::from_iter(mark.flatten()))).await?;
+    let mark = if presigns { checks::mark(host, &mut seat, permit.subject().record(), &start.members)? } else { None };
+    host.commit_permit(permit, origin, host.permit_step(permit, origin, Vec::from_iter(mark))).await?;
     host.store_approvals(permit).await?;
     check_still_active(host, permit).map(|()| seat)
 }

@@ -47,6 +47,7 @@ impl Rows {
                 Edit::PutKey(name, row) => _ = self.keys.insert(name.clone(), row),
                 Edit::PutEpoch(row) => _ = self.epochs.insert((row.record.name.clone(), row.record.epoch), *row),
                 Edit::DeleteEpoch(name, epoch) => _ = self.epochs.remove(&(name.clone(), epoch)),
+                Edit::ResetInterrupted(key) => self.interrupted.retain(|(of, _), _| of != key),
                 Edit::StopWaiting(request) => _ = self.waiting.remove(&request_key(request)),
                 Edit::Bind(bound) => _ = self.bound.insert((bound.tenant.clone(), bound.request), bound),
                 Edit::CountInterrupted(row) => _ = self.interrupted.insert((row.key.clone(), row.peer.clone()), row),

@@ -14,6 +14,7 @@ mod evil;
 mod forgotten_votes;
 mod freezes;
 mod guards;
+mod interrupted_checks;
 mod limits;
 mod presignatures;
 mod restored;

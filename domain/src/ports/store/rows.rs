@@ -172,9 +172,10 @@ pub struct PendingCheck {
     pub peers: Vec<NodeName>,
 }
 
-/// How long cut-off checks of a peer's messages are remembered after the last one. Power cuts that are further apart
-/// say nothing of the peer.
-pub const INTERRUPTED_REMEMBERED_MS: u64 = 30 * 24 * 60 * 60 * 1_000;
+/// After this many interruptions in one epoch of a key, a node checks no more messages of that peer for that key. Each
+/// interruption may hide one failed check, which gives the peer two of 256 secret bits on average. An honest crash counts
+/// too, so the bound leaves room for many of them between two refreshes.
+pub const INTERRUPTIONS_MAX: u32 = 16;
 
 /// Checks of one peer's messages that were cut off, by a crash of the node or of the check itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -183,7 +184,7 @@ pub struct InterruptedCheck {
     pub key: KeyName,
     /// The peer whose messages were checked.
     pub peer: NodeName,
-    /// How often, without a pause of [`INTERRUPTED_REMEMBERED_MS`] between.
+    /// How often since the key last got new shares.
     pub times: u32,
     /// When it was last noticed.
     pub last_at: UnixMillis,

@@ -50,6 +50,8 @@ pub enum Edit<'a> {
     Bind(BoundRequest),
     /// Store the new count of a peer's interrupted checks.
     CountInterrupted(InterruptedCheck),
+    /// Delete all counts of a key's interrupted checks.
+    ResetInterrupted(&'a KeyName),
     /// Store this row of a threshold key.
     PutKey(&'a KeyName, KeyRow),
     /// Store this row of an epoch.

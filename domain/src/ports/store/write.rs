@@ -210,7 +210,7 @@ pub enum Write {
     /// This node is about to check a peer's messages in a session (S-3.16). If this record is still there at the next
     /// start, the check has crashed the node.
     CheckPending {
-        /// Session id.
+        /// Names the record. This node chooses it, so that no peer can make another session remove the record.
         session: Digest,
         /// Key.
         key: KeyName,

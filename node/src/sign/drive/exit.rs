@@ -1,13 +1,12 @@
 //! Carries out the end of a failed session; `tally_signer::session::end` gives the order.
 
 use super::deliver;
-use crate::disk::commit;
 use crate::node::Node;
 use crate::node::sessions::Seat;
 use crate::peers::bans;
 use crate::sign::pending_checks::{self, Mark};
 use std::sync::Arc;
-use tally_domain::ports::store::{BanRow, Step, Write};
+use tally_domain::ports::store::{BanRow, Step};
 use tally_domain::{KeyName, NodeName, Refusal};
 use tally_signer::session::Exit;
 
@@ -27,16 +26,16 @@ impl Exit for Leaving {
         self.node.bans.put(ban);
     }
 
-    async fn commit_last(&mut self, mut step: Step) -> Result<(), Refusal> {
-        step.writes.push(Write::CheckDone { session: pending_checks::id(self.seat.key) });
-        commit(&self.node, step).await?;
-        self.mark.iter_mut().for_each(Mark::is_gone);
-        Ok(())
+    async fn commit_last(&mut self, step: Step) -> Result<(), Refusal> {
+        pending_checks::commit_and_remove(&self.node, step, &mut self.mark).await
     }
 
     fn keep_writing(&mut self, ban: BanRow) {
-        tokio::spawn(bans::write(self.node.clone(), ban, Some(pending_checks::id(self.seat.key))));
-        self.mark.iter_mut().for_each(Mark::is_gone);
+        let (node, mark) = (self.node.clone(), self.mark.take());
+        tokio::spawn(async move {
+            bans::write(node, ban, mark.as_ref().map(Mark::id)).await;
+            mark.into_iter().for_each(Mark::removed);
+        });
     }
 
     fn send_abort(&self, to: &NodeName) {

@@ -2,7 +2,7 @@
 
 use super::engines;
 use crate::helpers::*;
-use tally_domain::ports::store::{BanRow, INTERRUPTED_REMEMBERED_MS, InterruptedCheck, PendingCheck, Write};
+use tally_domain::ports::store::{BanRow, InterruptedCheck, PendingCheck, Write};
 use tally_domain::{Digest, Epoch, UnixMillis};
 
 #[test]
@@ -33,11 +33,11 @@ fn a_lifted_ban_is_gone_for_that_key_and_peer_whatever_its_epoch() {
 }
 
 #[test]
-fn cut_off_checks_are_counted_by_key_and_peer_until_there_is_a_long_pause() {
+fn interrupted_checks_are_counted_by_key_and_peer_and_never_expire() {
     for engine in engines() {
         let s = engine.store();
         let cut = |peer: &str, at| Write::CheckInterrupted { key: key("hot"), peer: node(peer), at: UnixMillis(at) };
-        let later = 5 + INTERRUPTED_REMEMBERED_MS;
+        let later = 10 * 365 * 24 * 60 * 60 * 1_000;
         for (peer, at) in [("n2", 5), ("n3", 5), ("n2", later)] {
             fits(s, cut(peer, at));
         }
@@ -48,9 +48,10 @@ fn cut_off_checks_are_counted_by_key_and_peer_until_there_is_a_long_pause() {
             last_at: UnixMillis(at),
         };
         assert_eq!(s.interrupted_checks().unwrap(), [row("n2", 2, later), row("n3", 1, 5)]);
-        let much_later = later + INTERRUPTED_REMEMBERED_MS + 1;
-        fits(s, cut("n2", much_later));
-        assert_eq!(s.interrupted_checks().unwrap(), [row("n2", 1, much_later), row("n3", 1, 5)]);
+        // Neither a lifted ban nor a clock that was set back lowers a count.
+        fits(s, Write::LiftBan { key: key("hot"), peer: node("n2") });
+        fits(s, cut("n2", 1));
+        assert_eq!(s.interrupted_checks().unwrap(), [row("n2", 3, 1), row("n3", 1, 5)]);
     }
 }
 

@@ -99,3 +99,23 @@ fn a_key_that_is_learnt_takes_no_share_away_and_a_backup_must_be_of_its_epoch() 
         clashes(s, put(&record(1, "b"), b"older"), Conflict::StaleEpoch);
     }
 }
+
+#[test]
+fn only_the_switch_to_new_shares_resets_a_keys_interrupted_checks() {
+    let (first, second) = (record(1, "b"), record(2, "b"));
+    let cut = |of: &str| Write::CheckInterrupted { key: key(of), peer: node("b"), at: AT };
+    let counted = |s: &dyn Store| s.interrupted_checks().unwrap().into_iter().map(|row| row.key).collect::<Vec<_>>();
+    for mut engine in engines() {
+        let s = engine.store();
+        commit(s, vec![put(&first, b"one"), cut("hot"), cut("cold")]).unwrap();
+        commit(s, vec![prepare(&second, b"two"), assent(&second, true)]).unwrap();
+        let s = engine.restart();
+        assert_eq!(counted(s), [key("cold"), key("hot")]);
+        fits(s, switch(&second));
+        assert_eq!(counted(s), [key("cold")]);
+        // A certificate that is shown again resets nothing.
+        fits(s, cut("hot"));
+        clashes(s, switch(&second), Conflict::StaleEpoch);
+        assert_eq!(counted(s), [key("cold"), key("hot")]);
+    }
+}

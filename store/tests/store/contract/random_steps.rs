@@ -241,7 +241,7 @@ impl Draw {
             1 => Write::LiftBan { key, peer: node },
             2 => Write::CheckPending { session: self.digest(), key, epoch, peers: vec![node] },
             3 => Write::CheckDone { session: self.digest() },
-            4 => Write::CheckInterrupted { key, peer: node, at: UnixMillis(n * INTERRUPTED_REMEMBERED_MS) },
+            4 => Write::CheckInterrupted { key, peer: node, at: UnixMillis(n) },
             5 => Write::Incarnation(Incarnation(n)),
             6 => Write::PeerIncarnation { node, incarnation: Incarnation(n) },
             7 => Write::PeerHead { node, size: n, root: self.digest() },

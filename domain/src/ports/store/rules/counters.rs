@@ -1,7 +1,7 @@
 //! Starts, peers' logs and checkpoints never go back; interrupted checks are counted.
 
 use super::{Edit, Edits, Tables, require, store};
-use crate::ports::store::{Conflict, INTERRUPTED_REMEMBERED_MS, InterruptedCheck};
+use crate::ports::store::{Conflict, InterruptedCheck};
 use crate::{Digest, Incarnation, KeyName, NodeName, UnixMillis};
 
 pub fn own_start(tables: &dyn Tables, next: Incarnation) -> Edits<'static> {
@@ -21,10 +21,9 @@ pub fn checkpoint(tables: &dyn Tables, size: u64) -> Edits<'static> {
     advance(tables.checkpoint_size()?.is_none_or(|last| last <= size))
 }
 
-/// After a long pause the count begins anew.
+/// The count never expires, because a peer keeps what it has learned. Only the switch to new shares resets it.
 pub fn interrupted(tables: &dyn Tables, key: &KeyName, peer: &NodeName, at: UnixMillis) -> Edits<'static> {
-    let recent = tables.interrupted_check(key, peer)?.filter(|last| at <= last.last_at.plus(INTERRUPTED_REMEMBERED_MS));
-    let times = recent.map_or(1, |last| last.times.saturating_add(1));
+    let times = tables.interrupted_check(key, peer)?.map_or(1, |last| last.times.saturating_add(1));
     Ok(vec![Edit::CountInterrupted(InterruptedCheck { key: key.clone(), peer: peer.clone(), times, last_at: at })])
 }
 

@@ -25,6 +25,8 @@ pub fn edits<'a>(tables: &dyn Tables, record: &'a KeyRecord, write: &EpochWrite)
             let mut edits = replace(tables, &rows, record)?;
             let key = KeyRow::active(record.to_bytes(), record.request_id, &holders, share, at);
             edits.extend([Edit::PutKey(&record.name, key), put(record, EpochState::Active { certificate })]);
+            // New shares come with new secrets for the checks, so what a peer has learned of the old ones is worthless.
+            edits.push(Edit::ResetInterrupted(&record.name));
             return Ok(edits);
         }
         (EpochWrite::Discard, Some(EpochState::Prepared { .. })) => EpochState::Discarded,

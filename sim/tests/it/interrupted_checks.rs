@@ -1,0 +1,56 @@
+//! A node makes no presignature with a peer whose checks were interrupted too often, in any role.
+
+use crate::{ECDSA, fail_if_broken};
+use tally_domain::ports::store::INTERRUPTIONS_MAX;
+use tally_domain::{NodeName, Reason, Refusal};
+use tally_sim::{Cluster, Faults};
+
+/// A cluster whose first node has counted so many interruptions for the second.
+fn interrupted(times: u32, seed: u64) -> Cluster {
+    let (names, key) = (&ECDSA.world.names, &ECDSA.created.record.name);
+    let mut cluster = Cluster::new(&ECDSA, seed, Faults::NONE);
+    (0..times).for_each(|_| cluster.count_interruption(&names[0], key, &names[1]));
+    cluster
+}
+
+fn sign(cluster: &mut Cluster, leader: &NodeName, id: u8) -> Result<Vec<u8>, Refusal> {
+    let call = cluster.call(leader, &ECDSA.world.payout(id, id.into()));
+    cluster.run();
+    cluster.answer(call).unwrap().clone()
+}
+
+#[test]
+fn s_3_16_two_nodes_sign_together_below_the_bound_and_not_at_it() {
+    let names = &ECDSA.world.names;
+    for times in [INTERRUPTIONS_MAX - 1, INTERRUPTIONS_MAX] {
+        let mut cluster = interrupted(times, 1);
+        cluster.mend(Some(&names[2]));
+        for (id, leader) in [(1, &names[0]), (2, &names[1])] {
+            let outcome = sign(&mut cluster, leader, id);
+            assert_eq!(outcome.is_ok(), times < INTERRUPTIONS_MAX, "{times} times, led by {leader}: {outcome:?}");
+            if let Err(refusal) = outcome {
+                assert_eq!(refusal.reason, Reason::Signers);
+                assert!(refusal.metadata["detail"].contains("tally key refresh"), "{refusal:?}");
+            }
+        }
+        cluster.presign();
+        for name in &names[..2] {
+            assert_eq!(cluster.presignatures(name) == (0, 0), times == INTERRUPTIONS_MAX, "{times} times, {name}");
+        }
+        assert_eq!(cluster.journal(&names[0]).bans().count(), 0);
+        fail_if_broken(&cluster, 1);
+    }
+}
+
+#[test]
+fn s_3_16_the_key_signs_with_the_third_node_whoever_leads() {
+    let names = &ECDSA.world.names;
+    for seed in 0..4 {
+        let mut cluster = interrupted(INTERRUPTIONS_MAX, seed);
+        sign(&mut cluster, &names[0], 1).unwrap();
+        sign(&mut cluster, &names[1], 2).unwrap();
+        let votes: Vec<_> = names.iter().map(|name| cluster.journal(name).all_attempts().count()).collect();
+        assert_eq!(votes, [1, 1, 2], "seed {seed}");
+        fail_if_broken(&cluster, seed);
+    }
+}
