@@ -1,105 +1,139 @@
-//! Plays every target for some seconds, from one seed, so that a commit gets the same verdict each time. It is a program of
-//! its own, so that it can be told which target, for how long, from which seed:
+//! Runs every fuzz target on a fixed number of inputs from a fixed seed, so that every machine tests the same.
 //!
-//! `cargo test -p tally-fuzz --test decoders -- [--target NAME] [--seconds N] [--seed N] [--input FILE] [--list]`
-#![allow(
-    clippy::print_stdout,
-    clippy::print_stderr,
-    clippy::unwrap_used,
-    reason = "a test that is also a tool for the terminal"
-)]
+//! Environment variables change that for a manual run (add `-- --nocapture` to see the counts):
+//!
+//! | variable | effect |
+//! |---|---|
+//! | `TALLY_FUZZ_TARGET` | runs only this target |
+//! | `TALLY_FUZZ_SEED` | uses this seed |
+//! | `TALLY_FUZZ_SECONDS` | runs each target for this long instead of for its number of inputs |
+//! | `TALLY_FUZZ_INPUT` | gives the target this file and prints the verdict |
+#![allow(clippy::print_stdout, clippy::unwrap_used, clippy::panic, reason = "tests fail loudly")]
 
 use std::path::PathBuf;
-use std::process::ExitCode;
 use std::time::Duration;
 use tally_fuzz::{Budget, TARGETS, Target, named, play, smallest};
 
-/// For all targets together.
-const SECONDS: u64 = 60;
-
-/// Other seeds are for `--seed`, and for `cargo xtask long fuzz`, which draws its own.
+/// Other seeds are for manual runs and for `cargo xtask long fuzz`, which draws its own.
 const SEED: u64 = 1;
 
-/// As a node's threads have.
+/// The stack of a node's threads, so that an input that overflows it there does so here.
 const STACK_BYTES: usize = 4 * 1024 * 1024;
 
-struct Asked {
-    targets: Vec<Target>,
-    seconds: Option<u64>,
-    seed: u64,
-    input: Option<PathBuf>,
-    /// Names the targets and plays none.
-    lists: bool,
+/// Targets with their numbers of inputs. Each number takes a little less than a second in a debug build.
+type Group = &'static [(&'static str, u64)];
+
+const MESSAGES: Group = &[
+    ("intent", 1_000),
+    ("spec", 50_000),
+    ("envelope", 10_000),
+    ("statement", 5_000),
+    ("body", 30_000),
+    ("round", 500),
+    ("late-round", 300),
+    ("session", 500),
+    ("result", 4_000),
+    ("certificate", 20_000),
+    ("answer", 80_000),
+    ("refusal", 50_000),
+    ("caller", 10_000),
+    ("frame", 20_000),
+    ("frame-body", 400_000),
+    ("json-rpc", 5_000),
+];
+
+const STORED_DATA: Group = &[
+    ("wrapped-key", 50_000),
+    ("share", 3_000),
+    ("backup", 4_000),
+    ("recovery", 900),
+    ("row", 200),
+    ("vault-row", 90_000),
+    ("audit", 1_000),
+    ("leaf", 40_000),
+    ("export", 80_000),
+    ("checkpoint", 20_000),
+    ("bundle", 7_000),
+    ("bundle-file", 50),
+    ("config", 4_000),
+];
+
+const PAYLOADS: Group = &[
+    ("word", 40_000),
+    ("contract-call", 2_000),
+    ("evm", 10_000),
+    ("tx-request", 6_000),
+    ("typed-data", 5_000),
+    ("payment", 3_000),
+    ("psbt", 10_000),
+    ("solana", 20_000),
+    ("card", 1_000),
+];
+
+#[test]
+fn decoders_of_messages_survive_mutated_inputs() {
+    fuzz(MESSAGES);
 }
 
-impl Asked {
-    fn read() -> Result<Self, String> {
-        let mut asked = Self { targets: TARGETS.to_vec(), seconds: None, seed: SEED, input: None, lists: false };
-        let mut arguments = std::env::args().skip(1);
-        while let Some(argument) = arguments.next() {
-            let mut value = || arguments.next().ok_or_else(|| format!("{argument} needs a value"));
-            let number = |text: String| text.parse().map_err(|_| format!("{text} is no number"));
-            match argument.as_str() {
-                "--target" => {
-                    let name = value()?;
-                    let names = || TARGETS.map(|target| target.name).join(", ");
-                    asked.targets =
-                        vec![named(&name).ok_or_else(|| format!("there is no {name}; there are {}", names()))?];
-                }
-                "--seconds" => asked.seconds = Some(number(value()?)?),
-                "--seed" => asked.seed = number(value()?)?,
-                "--input" => asked.input = Some(value()?.into()),
-                "--list" => asked.lists = true,
-                // What the harness of other tests understands.
-                other if other.starts_with('-') => {}
-                other => asked.targets.retain(|target| target.name.contains(other)),
-            }
-        }
-        Ok(asked)
-    }
+#[test]
+fn decoders_of_stored_data_survive_mutated_inputs() {
+    fuzz(STORED_DATA);
 }
 
-fn main() -> ExitCode {
-    let asked = match Asked::read() {
-        Ok(asked) => asked,
-        Err(why) => {
-            eprintln!("{why}");
-            return ExitCode::FAILURE;
-        }
-    };
-    let deep = std::thread::Builder::new().stack_size(STACK_BYTES);
-    let outcome = deep.spawn(move || run(&asked)).map(std::thread::JoinHandle::join);
-    if matches!(outcome, Ok(Ok(true))) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+#[test]
+fn decoders_of_payloads_survive_mutated_inputs() {
+    fuzz(PAYLOADS);
 }
 
-fn run(asked: &Asked) -> bool {
-    if asked.lists {
-        asked.targets.iter().for_each(|target| println!("{}: test", target.name));
-        return true;
+/// `cargo xtask long fuzz` reads the names from this test's output.
+#[test]
+fn every_target_is_in_one_group() {
+    let mut grouped: Vec<_> = [MESSAGES, STORED_DATA, PAYLOADS].concat().into_iter().map(|(name, _)| name).collect();
+    let mut all = TARGETS.map(|target| target.name);
+    all.iter().for_each(|name| println!("{name}: target"));
+    grouped.sort_unstable();
+    all.sort_unstable();
+    assert_eq!(grouped, all);
+}
+
+fn setting(name: &str) -> Option<String> {
+    std::env::var(format!("TALLY_FUZZ_{name}")).ok()
+}
+
+fn number(name: &str) -> Option<u64> {
+    setting(name).map(|text| text.parse().unwrap_or_else(|_| panic!("TALLY_FUZZ_{name} is not a number: {text}")))
+}
+
+fn target(name: &str) -> Target {
+    let names = || TARGETS.map(|target| target.name).join(", ");
+    named(name).unwrap_or_else(|| panic!("there is no target {name}; the targets are {}", names()))
+}
+
+/// Runs all targets of a group, also after one has failed.
+fn fuzz(group: Group) {
+    let only = setting("TARGET").map(|name| target(&name).name);
+    let chosen = group.iter().filter(move |(name, _)| only.is_none_or(|only| only == *name));
+    let run_all = move || chosen.filter_map(|(name, inputs)| run(&target(name), *inputs).err()).collect::<Vec<_>>();
+    let failures = std::thread::Builder::new().stack_size(STACK_BYTES).spawn(run_all).unwrap().join().unwrap();
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+fn run(target: &Target, inputs: u64) -> Result<(), String> {
+    let (name, seed) = (target.name, number("SEED").unwrap_or(SEED));
+    if let Some(file) = setting("INPUT") {
+        println!("{name}: {:?}", (target.run)(&std::fs::read(file).unwrap()));
+        return Ok(());
     }
-    if let (Some(file), [target]) = (&asked.input, asked.targets.as_slice()) {
-        println!("{}: {:?}", target.name, (target.run)(&std::fs::read(file).unwrap()));
-        return true;
-    }
-    println!("seed {}", asked.seed);
-    let count = u32::try_from(asked.targets.len()).unwrap_or(u32::MAX).max(1);
-    let each = Duration::from_secs(asked.seconds.unwrap_or(SECONDS)) / count;
-    let mut all_held = true;
-    for target in &asked.targets {
-        // Said before: an overflowing stack says nothing afterwards.
-        print!("{:<12} ", target.name);
-        let _ = std::io::Write::flush(&mut std::io::stdout());
-        match play(target, asked.seed, Budget::Time(each)) {
-            Ok(played) => println!("{:>8} inputs, {:>8} read, {:>4} words", played.cases, played.read, played.words),
-            Err(failure) => {
-                all_held = false;
-                let small = smallest(target, &failure.input);
-                let file = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("{}-failed", target.name));
-                let kept = std::fs::write(&file, &small);
-                println!("FAILED at case {:?} of seed {}: {}", failure.case, asked.seed, hex::encode(&small));
-                println!("{}: {kept:?}; --target {} --input FILE shows it again", file.display(), target.name);
-            }
-        }
-    }
-    all_held
+    // Printed first, because a stack overflow ends the process without naming the target.
+    println!("{name}, seed {seed}");
+    let budget = number("SECONDS").map_or(Budget::Cases(inputs), |seconds| Budget::Time(Duration::from_secs(seconds)));
+    let played = play(target, seed, budget).map_err(|failure| {
+        let small = smallest(target, &failure.input);
+        let file = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("{name}-failed"));
+        std::fs::write(&file, &small).unwrap();
+        let again = format!("TALLY_FUZZ_TARGET={name} TALLY_FUZZ_INPUT={}", file.display());
+        format!("{name} fails at case {:?} of seed {seed}: {}\n{again} repeats it", failure.case, hex::encode(&small))
+    })?;
+    println!("{name}: {} inputs, {} accepted, {} distinct verdicts", played.cases, played.read, played.words);
+    Ok(())
 }

@@ -70,9 +70,10 @@ fn host() -> anyhow::Result<String> {
 
 /// All targets: the list that the tests play.
 fn names(root: &Path) -> anyhow::Result<Vec<String>> {
-    let list = ["test", "--quiet", "--locked", "--workspace", "--test", "decoders", "--", "--list"];
+    let list =
+        ["test", "--quiet", "--locked", "--workspace", "--test", "decoders", "every_target", "--", "--nocapture"];
     let output = Command::new("cargo").args(list).current_dir(root).output().context("cannot start cargo")?;
     ensure!(output.status.success(), "the targets do not build: {}", String::from_utf8_lossy(&output.stderr));
     let names = String::from_utf8_lossy(&output.stdout);
-    Ok(names.lines().filter_map(|line| line.strip_suffix(": test")).map(str::to_owned).collect())
+    Ok(names.lines().filter_map(|line| line.strip_suffix(": target")).map(str::to_owned).collect())
 }

@@ -82,8 +82,8 @@ fn any_file_is_read_as_it_was_surveyed_or_refused() {
         "=\"",
     ];
     let target = Target { name: "import-line", run: file, examples: files, words };
-    let now = || std::time::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_secs());
-    let seed = std::env::var("TALLY_SEED").map_or_else(|_| now(), |seed| seed.parse().unwrap());
+    // A fixed seed gives a commit the same verdict on every run.
+    let seed = std::env::var("TALLY_SEED").map_or(1, |seed| seed.parse().unwrap());
     let played = play(&target, seed, Budget::Cases(3_000));
     let played =
         played.unwrap_or_else(|failure| panic!("TALLY_SEED={seed}: {:?}", String::from_utf8_lossy(&failure.input)));
