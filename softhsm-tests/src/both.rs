@@ -8,7 +8,6 @@ use cryptoki::mechanism::aead::GcmParams;
 use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass, ObjectHandle};
 use cryptoki::session::Session;
 use std::path::Path;
-use std::time::{Duration, Instant};
 use tally_domain::SecretBytes;
 use tally_domain::ports::hsm::{Hsm, HsmError, KekId, Seal, SealingKeyId};
 use tally_hsm_adapter::{Pkcs11Hsm, TokenPair, provision_pair};
@@ -109,11 +108,12 @@ pub fn both_serve_one_process_and_one_goes_without_the_other<A: Kind, B: Kind>(d
     let (first, first_token) = ready::<A>(dir);
     let (second, _) = ready::<B>(dir);
     assert_ne!(first.identity(), second.identity());
-    let until = Instant::now() + Duration::from_secs(1);
+    /// Enough for the calls of the four threads to overlap, on any machine.
+    const ROUNDS: usize = 50;
     std::thread::scope(|scope| {
         for hsm in [&first, &first, &second, &second] {
             scope.spawn(move || {
-                while Instant::now() < until {
+                for _ in 0..ROUNDS {
                     serves(hsm);
                 }
             });

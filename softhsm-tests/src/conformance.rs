@@ -8,7 +8,7 @@ use cryptoki::object::{Attribute, AttributeType, ObjectClass, ObjectHandle};
 use cryptoki::session::Session;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU8, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tally_domain::SecretBytes;
 use tally_domain::digest::TaggedHash;
 use tally_domain::ports::hsm::{BreakerState, Hsm, HsmError, PinState, SealingKeyId};
@@ -351,13 +351,14 @@ pub fn a_deadline_too_short_for_the_token_is_said_to_have_passed<K: Kind>(dir: &
 pub fn sixteen_threads_seal_and_open_while_keys_come_and_go<K: Kind>(dir: &Path) {
     let (_token, hsm) = Token::ready::<K>(dir);
     wait(hsm.create_sealing_key(id(0xff))).unwrap();
-    let until = Instant::now() + Duration::from_secs(2);
+    /// Enough for the threads to overlap in every combination of calls, on any machine.
+    const ROUNDS: usize = 50;
     let next = AtomicU8::new(0);
     std::thread::scope(|scope| {
         for thread in 0..16_u8 {
             let (hsm, next) = (&hsm, &next);
             scope.spawn(move || {
-                while Instant::now() < until {
+                for _ in 0..ROUNDS {
                     let key = if thread < 3 { thread } else { 0xff };
                     if thread < 3 {
                         wait(hsm.create_sealing_key(id(key))).unwrap();
