@@ -21,7 +21,7 @@ async fn logs_verify(cluster: &Cluster) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_two_persons_approve_is_signed_without_the_client_and_given_to_it_later() {
     let cluster = Cluster::start().await;
-    let client = cluster.client("payouts-1");
+    let client = cluster.at(0);
     let board = create_board(&client).await;
     let order = minute("the minutes");
     let intent = client.seal(order).unwrap();
@@ -137,7 +137,7 @@ async fn approvals_outlive_restarts_but_not_the_bundle_under_which_they_were_giv
         assert_ne!(shown.bundle, before.bundle);
         assert_eq!(shown.needs[0][0].missing, [("treasury".to_owned(), 2)]);
         let said = cluster.at(i).explain(anew.request_id()).await.unwrap().said;
-        assert!(said.iter().all(|s| s.void.as_deref().is_some_and(|why| why.contains("another bundle"))), "{said:?}");
+        assert!(said.len() == 1 && said[0].void.as_ref().unwrap().contains("another bundle"), "{said:?}");
         let old = signed_by(&before, "bob", Verdict::Approve);
         assert_eq!(reason(cluster.at(i).submit_approval(&old).await), Reason::ApprovalMismatch);
     }
@@ -203,7 +203,7 @@ async fn a_large_transfer_and_a_key_in_an_hsm_wait_alike() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_owner_that_dies_after_the_last_approval_signs_when_it_is_back_and_others_sign_without_it() {
     let mut cluster = Cluster::start().await;
-    let client = cluster.client("payouts-1");
+    let client = cluster.at(0);
     let board = create_board(&client).await;
     // The last approval is on the owner's disk, and nobody else has heard of it.
     let id = asked(&client, minute("owner alone")).await.request_id();
@@ -247,7 +247,7 @@ async fn s_3_3_a_node_killed_around_a_durable_step_of_an_approval_loses_nothing(
         cluster.kill(victim);
         cluster.launch(victim, &[("TALLY_FAILPOINT", place)]);
         cluster.serving(victim).await;
-        let _ = cluster.at(0).sign(&intent).await;
+        cluster.at(0).sign(&intent).await.unwrap_err();
         if place.starts_with("said") {
             // Told of it, or asked, the victim dies when it writes down what alice says.
             let _ = approves(&cluster.at(0), id, "alice").await;
@@ -258,7 +258,7 @@ async fn s_3_3_a_node_killed_around_a_durable_step_of_an_approval_loses_nothing(
         // Whoever asked asks again, as they would.
         assert_eq!(reason(cluster.at(0).sign(&intent).await), Reason::ApprovalsRequired, "{place} {victim}");
         let shown = holds_any(&cluster, 1, id).await;
-        let _ = cluster.at(0).submit_approval(&signed_by(&shown, "alice", Verdict::Approve)).await;
+        cluster.at(0).submit_approval(&signed_by(&shown, "alice", Verdict::Approve)).await.unwrap();
         holds(&cluster, 1, id, 1).await;
         approves(&cluster.at(1), id, "bob").await.unwrap();
         let signed = done(&cluster, 0, id).await;

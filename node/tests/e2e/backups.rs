@@ -10,10 +10,10 @@ use crate::harness::custody::medium;
 use crate::harness::orders::*;
 use crate::harness::people::until;
 use crate::harness::sinks;
+use crate::harness::states::{all_meet, sessions_end};
 use crate::harness::watch::number;
 use crate::main_job::logs_of;
 use serde_json::json;
-use std::time::{Duration, Instant};
 use tally_client::{BackupsInfo, Client, ClientError, Order};
 use tally_domain::{KeySpec, Purpose, Reason, Scheme, Threshold};
 use tally_hsm_adapter::testing::SoftHsmToken;
@@ -78,26 +78,22 @@ async fn no_key_is_active_without_all_backups(cluster: &mut Cluster) {
     assert_eq!(reason(client.create_key(&intent).await), Reason::BackupFailed);
     assert!(cluster.printed(1, "tally recovery status").contains("mount the medium"));
     assert_eq!((number(cluster, 2, "tally_backups_missing"), number(cluster, 2, "tally_backup_faults")), (2.0, 1.0));
-    sign(&cluster.patiently_at(2), say("signing goes on")).await.unwrap();
+    sign(&cluster.at(2), say("signing goes on")).await.unwrap();
     std::fs::rename(cluster.file("unplugged"), cluster.file("medium-3")).unwrap();
 
     cluster.stop(2);
     start(cluster, 2, &[("TALLY_FAILPOINT", "backup.after")]).await;
     lacks(cluster, "hot", &[]).await;
-    // A peer that is still in the first try refuses, and then the node does not come to its backup.
-    let is_gone = async |c: Client| {
-        let error = c.create_key(&intent).await.unwrap_err();
-        matches!(error, ClientError::Unreachable { .. }).then_some(())
-    };
-    until(cluster, 2, "it must die at its backup", is_gone).await;
+    all_meet(cluster).await;
+    sessions_end(cluster, 0..2).await;
+    let error = cluster.at(2).create_key(&intent).await.unwrap_err();
+    assert!(matches!(error, ClientError::Unreachable { .. }), "the node must die at its backup: {error:?}");
     cluster.died(2).await;
     assert!(!cluster.at(0).key(&key("tap")).await.is_ok_and(|key| key.state == "active"));
     start(cluster, 2, &[]).await;
-    let end = Instant::now() + Duration::from_secs(90);
-    while let Err(error) = cluster.at(0).create_key(&intent).await {
-        assert!(Instant::now() < end, "{error:?}");
-        tokio::time::sleep(Duration::from_millis(500)).await;
-    }
+    all_meet(cluster).await;
+    sessions_end(cluster, 0..2).await;
+    cluster.at(0).create_key(&intent).await.unwrap();
     for i in 0..3 {
         let stopped = cluster.backup_files(i, "share.tap").len() - 1;
         cluster.backups_are(i, |backups| whole(3)(backups) && may_go(stopped)(backups)).await;

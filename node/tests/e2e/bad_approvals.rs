@@ -4,6 +4,7 @@ use crate::harness::cluster::{Cluster, TENANT};
 use crate::harness::orders::*;
 use crate::harness::people::*;
 use crate::harness::raw;
+use crate::harness::states::{AHEAD_MS, LONG_S, restart_ahead};
 use tally_client::{Client, RequestState};
 use tally_domain::approval::Verdict;
 use tally_domain::dsse::{Envelope, content_digest};
@@ -201,8 +202,8 @@ async fn s_2_2_13_no_leader_makes_more_of_approvals_than_they_are() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_needs_nobody_or_is_denied_does_not_wait_and_nothing_waits_for_longer_than_a_day() {
-    let cluster = Cluster::start().await;
-    let client = cluster.client("payouts-1");
+    let mut cluster = Cluster::start().await;
+    let client = cluster.at(0);
     create_board(&client).await;
     create_fast(&client).await;
     // Policy asks nobody: a long life is refused as ever.
@@ -237,9 +238,13 @@ async fn what_needs_nobody_or_is_denied_does_not_wait_and_nothing_waits_for_long
         .await;
     assert_eq!(raw::typed(elsewhere), (Code::PermissionDenied, Reason::Acl));
     // What waits expires.
-    let brief = asked(&client, minute("brief").valid_for(3_000)).await;
-    let taken_back = asked(&client, minute("taken back").valid_for(3_000)).await;
+    let brief = asked(&client, minute("brief").valid_for(LONG_S * 1_000)).await;
+    let taken_back = asked(&client, minute("taken back").valid_for(LONG_S * 1_000)).await;
     client.cancel_request(taken_back.request_id()).await.unwrap();
+    for i in 0..3 {
+        holds(&cluster, i, brief.request_id(), 0).await;
+    }
+    restart_ahead(&mut cluster, AHEAD_MS).await;
     let expired = async |c: Client| match c.request(brief.request_id()).await.ok()?.state {
         RequestState::Refused(word) if word == "EXPIRED" => Some(()),
         _ => None,

@@ -11,6 +11,7 @@ use tally_domain::{
 };
 use tally_proto::v1;
 use tonic::Code;
+use tonic_types::StatusExt as _;
 
 fn now() -> UnixMillis {
     let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap();
@@ -152,7 +153,11 @@ async fn a_stolen_certificate_or_a_tampered_intent_signs_nothing() {
     let foreign = Authority::new().issue(&format!("spiffe://{CLUSTER}/client/payouts-1"));
     let refused = match raw::connect(&cluster, 0, &foreign).await {
         Err(_) => true,
-        Ok(channel) => raw::sign(channel, raw::signed(&cluster, &message(4))).await.is_err(),
+        // With TLS 1.3 a client learns of the refusal at its first call. An error with a reason would be the node's answer.
+        Ok(channel) => {
+            let status = raw::sign(channel, raw::signed(&cluster, &message(4))).await.unwrap_err();
+            status.get_details_error_info().is_none()
+        }
     };
     assert!(refused, "TLS must refuse another authority's certificate");
 

@@ -104,6 +104,7 @@ async fn plant_keys(cluster: &Cluster, signed: &Signed, secrets: &mut Secrets) {
 async fn s_3_1_no_secret_is_in_a_log_metric_trace_error_or_database() {
     let (collector, endpoint) = Collector::start().await;
     let mut cluster = Cluster::prepare(3);
+    cluster.production_timings();
     (0..3).for_each(|i| watch(&cluster, i, &endpoint));
     // A node with the intent key of a client in it.
     json_rpc::provide(&cluster, 0, 1, "{ key = \"hot\" }");

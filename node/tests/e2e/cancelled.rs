@@ -3,7 +3,9 @@
 use crate::harness::cluster::Cluster;
 use crate::harness::orders::*;
 use crate::harness::people::*;
+use crate::harness::states::sessions_end;
 use crate::main_job::logs_of;
+use futures_util::future::select_all;
 use serde_json::Value;
 use std::path::Path;
 use std::process::Command;
@@ -11,10 +13,6 @@ use tally_audit::verify::{Basis, verify_together};
 use tally_client::{Client, RequestState};
 use tally_domain::approval::Verdict;
 use tally_domain::{Reason, RequestId};
-use tokio::join;
-
-/// Enough that both sides win now and then, and few enough to be quick.
-const RACES: usize = 6;
 
 async fn logs_verify(cluster: &Cluster) {
     let bundle = tally_node::load_bundle(&cluster.dir.path().join("policy")).unwrap();
@@ -141,39 +139,40 @@ async fn a_cancelled_request_is_signed_nowhere_and_a_signed_one_is_not_cancelled
     logs_verify(&cluster).await;
 }
 
-/// Whichever comes first wins, at all nodes.
+/// The last approval starts the signing, which is paused at each of its writes in turn. A cancellation wins until the
+/// signers have released their partial signatures, and loses afterwards.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cancellation_beside_the_last_approval_has_one_outcome() {
     let cluster = Cluster::start().await;
-    let client = cluster.client("payouts-1");
-    create_board(&client).await;
-    for race in 0..RACES {
-        let intent = asked(&client, minute(&format!("race {race}"))).await;
+    let client = cluster.at(0);
+    let board = create_board(&client).await;
+    let places = [("vote.before", true), ("release.before", true), ("complete.before", false)];
+    // The leader takes the cancellation, and then another node.
+    for ((place, cancellation_wins), canceller) in places.into_iter().flat_map(|place| [(place, 0), (place, 2)]) {
+        let case = format!("{place}, cancelled at node {canceller}");
+        let intent = asked(&client, minute(&case)).await;
         let id = intent.request_id();
-        approves(&cluster.at(0), id, "alice").await.unwrap();
-        let shown = holds(&cluster, 1, id, 1).await;
-        let last = signed_by(&shown, "bob", Verdict::Approve);
-        let (approver, canceller) = (cluster.at(1), cluster.at(race % 3));
-        let cancel = async {
-            // From neck to neck to a length behind.
-            tokio::time::sleep(std::time::Duration::from_millis(2 * race as u64)).await;
-            canceller.cancel_request(id).await
-        };
-        let (_, outcome) = join!(approver.submit_approval(&last), cancel);
-        match outcome.map_err(|e| e.refused().unwrap().reason) {
-            Ok(_) => {
-                for i in 0..3 {
-                    cancelled(&cluster, i, id).await;
-                    assert_eq!(reason(cluster.at(i).sign(&intent).await), Reason::Cancelled, "race {race}");
-                }
+        approves(&client, id, "alice").await.unwrap();
+        // The leader draws its partner, and another node may take the request over, so all nodes pause.
+        let paused = [0, 1, 2].map(|i| cluster.hold(i, place));
+        approves(&client, id, "bob").await.unwrap();
+        select_all(paused.iter().map(|hold| Box::pin(hold.reached()))).await;
+        let outcome = cluster.at(canceller).cancel_request(id).await;
+        drop(paused);
+        sessions_end(&cluster, 0..3).await;
+        if cancellation_wins {
+            assert_eq!(outcome.unwrap().state, RequestState::Refused("CANCELLED".into()), "{case}");
+            for i in 0..3 {
+                cancelled(&cluster, i, id).await;
+                assert_eq!(reason(cluster.at(i).sign(&intent).await), Reason::Cancelled, "{case}");
             }
-            Err(Reason::AlreadySigned) => {
-                let signed = done(&cluster, 0, id).await;
-                for i in 1..3 {
-                    assert_eq!(done(&cluster, i, id).await, signed, "race {race}");
-                }
+        } else {
+            assert_eq!(reason(outcome), Reason::AlreadySigned, "{case}");
+            let signed = done(&cluster, 0, id).await;
+            verified_ed25519(&board, case.as_bytes(), &signed.signature);
+            for i in 1..3 {
+                assert_eq!(done(&cluster, i, id).await, signed, "{case}");
             }
-            Err(other) => panic!("race {race}: {other:?}"),
         }
     }
     logs_verify(&cluster).await;

@@ -180,6 +180,7 @@ async fn many_cards_go_in_and_come_out_in_streams_and_a_bad_row_is_named() {
         assert_eq!((unknown.index, unknown.outcome.err().unwrap().reason), (600, Reason::TokenNotFound));
         stream.end();
         assert!(stream.next().await.unwrap().is_none());
+        assert_eq!(shown.len(), cards.len());
         for (row, card) in shown.iter().zip(&cards) {
             match &row.outcome {
                 Ok(value) => assert_eq!(value.expose(), card.as_bytes()),

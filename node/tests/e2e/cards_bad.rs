@@ -5,6 +5,7 @@ use crate::harness::cluster::Cluster;
 use crate::harness::orders::*;
 use crate::harness::raw;
 use crate::harness::vault::{found_in_files, home, verified};
+use crate::harness::wait::wait_until;
 use std::num::NonZeroU32;
 use tally_client::{ClientError, Order};
 use tally_domain::token::{Brand, Reuse, Token};
@@ -265,9 +266,11 @@ fn put_row(c: &rusqlite::Connection, token: &Token, row: &RawRow) {
 }
 
 async fn rotated(client: &tally_client::Client, name: &str) {
-    while client.domain(&key(name)).await.unwrap().rotations.iter().any(|r| r.state != "finished") {
-        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-    }
+    wait_until("the rotation finishes", async || {
+        let rotations = client.domain(&key(name)).await.unwrap().rotations;
+        matches!(rotations.as_slice(), [rotation] if rotation.state == "finished")
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -3,11 +3,11 @@
 
 use crate::harness::cards::*;
 use crate::harness::cluster::Cluster;
+use crate::harness::control::Hold;
 use crate::harness::vault::verified;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
-use std::time::{Duration, Instant};
 use tally_domain::token::{Reuse, Token};
 use tally_tokenization::DomainSpec;
 
@@ -82,13 +82,25 @@ fn told(cluster: &Cluster, file: &str) -> Vec<(u64, String)> {
     text.lines().skip(1).filter_map(line).collect()
 }
 
-/// Waits until the output has so many lines.
-async fn reached(cluster: &Cluster, wanted: u64) {
-    let end = Instant::now() + Duration::from_secs(60 + lines() / 500);
-    let lines_of = |bytes: &[u8]| bytes.iter().filter(|byte| **byte == b'\n').count() as u64;
-    while std::fs::read(cluster.dir.path().join("out.csv")).map_or(0, |bytes| lines_of(&bytes)) <= wanted {
-        assert!(Instant::now() < end, "{}", cluster.log_of(0));
-        tokio::time::sleep(Duration::from_millis(2 + lines() / 2_000)).await;
+/// Starts the import and lets the node store one batch after the other, until the output has more than `wanted` lines.
+/// The node stays paused before its next batch, so the import cannot finish before the test interrupts it.
+#[expect(clippy::zombie_processes, reason = "the caller waits for the process")]
+async fn import_until(cluster: &Cluster, wanted: u64) -> (Child, Hold) {
+    let mut before = cluster.hold(0, "keep.before");
+    let running = import(cluster);
+    before.reached().await;
+    let (mut out, mut written) = (std::fs::File::open(cluster.file("out.csv")).unwrap(), 0);
+    loop {
+        written += std::io::read_to_string(&mut out).unwrap().matches('\n').count() as u64;
+        if written > wanted {
+            return (running, before);
+        }
+        let after = cluster.hold(0, "keep.after");
+        drop(before);
+        after.reached().await;
+        before = cluster.hold(0, "keep.before");
+        drop(after);
+        before.reached().await;
     }
 }
 
@@ -99,9 +111,9 @@ async fn an_import_goes_on_after_the_node_and_the_program_were_killed_and_each_l
     make_domain(&client, &DomainSpec { reuse: Reuse::PerSubject, ..spec("cards", hybrid()) }).await.unwrap();
     let cards = written(&cluster.dir.path().join("cards.csv"));
 
-    let running = import(&cluster);
-    reached(&cluster, lines() / 2).await;
+    let (running, paused) = import_until(&cluster, lines() / 2).await;
     cluster.kill(0);
+    drop(paused);
     let stopped = ended(running).await;
     let said = String::from_utf8_lossy(&stopped.stderr).into_owned() + &String::from_utf8_lossy(&stopped.stdout);
     assert!(!stopped.status.success() && said.contains("the same command goes on where it was"), "{said}");
@@ -112,10 +124,10 @@ async fn an_import_goes_on_after_the_node_and_the_program_were_killed_and_each_l
     for (line, token) in before.iter().step_by(239) {
         assert_eq!(reveal(&client, "cards", &Token::parse(token).unwrap()).await.unwrap(), cards[line]);
     }
-    let mut running = import(&cluster);
-    reached(&cluster, before.len() as u64 + lines() / 6).await;
+    let (mut running, paused) = import_until(&cluster, before.len() as u64 + lines() / 6).await;
     running.kill().unwrap();
-    ended(running).await;
+    assert_eq!(ended(running).await.status.code(), None, "the program must end by the signal");
+    drop(paused);
     let done = ended(import(&cluster)).await;
     assert_eq!(done.status.code(), Some(1), "{}", String::from_utf8_lossy(&done.stderr));
 

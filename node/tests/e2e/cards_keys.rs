@@ -5,8 +5,9 @@ use crate::harness::cards::*;
 use crate::harness::cluster::Cluster;
 use crate::harness::orders::*;
 use crate::harness::vault::verified;
+use crate::harness::wait::wait_for;
 use crate::harness::watch;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tally_client::{Client, DomainInfo};
 use tally_domain::ports::hsm::{Hsm as _, HsmError, Seal, SealedRow, StrictKey, VaultHsm as _};
 use tally_domain::ports::store::tokens::{KekKind, Vault as _};
@@ -14,23 +15,20 @@ use tally_domain::token::Token;
 use tally_domain::{Reason, SecretBytes};
 use tally_hsm_adapter::testing::SoftHsmToken;
 use tally_hsm_adapter::{Mode, PinSource, RemoteConfig, RemoteHsm, Role};
+use tally_node::timings::Task;
 use tally_store::SqliteStore;
 use tally_tokenization::bind::{data_key_aad, row_aad};
 use tally_tokenization::{DomainChange, RotatedKey};
 
 /// Waits until nothing of the domain is on its way, and nothing is left that was to go.
 async fn settled(client: &Client, domain: &str, shred: bool) -> DomainInfo {
-    let end = Instant::now() + Duration::from_secs(60);
-    loop {
+    wait_for(&format!("the rotations of {domain} finish"), async || {
         let told = client.domain(&key(domain)).await.unwrap();
         let moving = told.rotations.iter().any(|rotation| rotation.state != "finished");
         let left = shred && (told.doomed_keys > 0 || told.keys.iter().any(|key| key.state == "previous"));
-        if !moving && !left {
-            return told;
-        }
-        assert!(Instant::now() < end, "{told:?}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+        (!moving && !left).then_some(told)
+    })
+    .await
 }
 
 fn keys(domain: &DomainInfo) -> Vec<(&str, u32, &str)> {
@@ -101,8 +99,8 @@ async fn after_a_shred_the_token_is_not_asked_for_the_data_key_again_and_again()
     let asked = || watch::number(&cluster, 0, "tally_hsm_calls_total{operation=\"unwrap\",outcome=\"ok\"}");
     assert_eq!(reveal(&client, "cards", &token).await.unwrap(), CANARY);
     let before = asked();
-    // The node looks after its domains every two seconds.
-    tokio::time::sleep(Duration::from_secs(5)).await;
+    assert!(before > 0.0, "the metric must count the unwrapping of the data key");
+    cluster.rounds(0, Task::Vault, 2).await;
     assert_eq!(reveal(&client, "cards", &token).await.unwrap(), CANARY);
     assert_eq!(asked(), before);
 }
@@ -153,33 +151,29 @@ async fn a_rotation_is_paused_and_goes_on_also_after_a_restart() {
     let cards: Vec<String> = (0..600).map(nth_card).collect();
     let tokens = many(&client, "cards", &cards).await;
     assert_eq!(reason(change(&client, "cards", DomainChange::Pause(RotatedKey::Data)).await), Reason::RotationState);
-    // Frozen, it waits where it is; so it can be paused before its first page.
-    change(&client, "cards", DomainChange::Rotate(RotatedKey::Index)).await.unwrap();
-    settled(&client, "cards", false).await;
+    // The pause arrives while the first page is about to be written, and the store must then refuse that page.
+    let first_page = cluster.hold(0, "page.before");
+    change(&client, "cards", DomainChange::Rotate(RotatedKey::Data)).await.unwrap();
+    first_page.reached().await;
+    change(&client, "cards", DomainChange::Pause(RotatedKey::Data)).await.unwrap();
+    drop(first_page);
+    let rotation = |told: DomainInfo| {
+        let rotation = told.rotations.into_iter().find(|r| r.key == "data").unwrap();
+        (rotation.state, rotation.done)
+    };
+    let stays_paused = async |cluster: &Cluster| {
+        cluster.rounds(0, Task::Vault, 1).await;
+        assert_eq!(rotation(client.domain(&key("cards")).await.unwrap()), ("paused".into(), 0));
+    };
+    stays_paused(&cluster).await;
     cluster.kill(0);
-    cluster.launch(0, &[("TALLY_FAILPOINT", "page.before")]);
-    cluster.serving(0).await;
-    let _killed = change(&cluster.at(0), "cards", DomainChange::Rotate(RotatedKey::Data)).await;
-    cluster.died(0).await;
-    // It would go on at once: each page dies, and so it is paused in between.
     cluster.launch(0, &[]);
     cluster.serving(0).await;
-    let paused = change(&client, "cards", DomainChange::Pause(RotatedKey::Data)).await;
-    let rotation = |told: &DomainInfo| told.rotations.iter().find(|r| r.key == "data").unwrap().state.clone();
-    if paused.is_ok() {
-        cluster.kill(0);
-        cluster.launch(0, &[]);
-        cluster.serving(0).await;
-        tokio::time::sleep(Duration::from_millis(300)).await;
-        assert_eq!(rotation(&client.domain(&key("cards")).await.unwrap()), "paused");
-        assert_eq!(
-            reason(change(&client, "cards", DomainChange::Rotate(RotatedKey::Data)).await),
-            Reason::RotationState
-        );
-        all_there(&client, "cards", &tokens, &cards).await;
-        change(&client, "cards", DomainChange::Continue(RotatedKey::Data)).await.unwrap();
-    }
-    assert_eq!(rotation(&settled(&client, "cards", false).await), "finished");
+    stays_paused(&cluster).await;
+    assert_eq!(reason(change(&client, "cards", DomainChange::Rotate(RotatedKey::Data)).await), Reason::RotationState);
+    all_there(&client, "cards", &tokens, &cards).await;
+    change(&client, "cards", DomainChange::Continue(RotatedKey::Data)).await.unwrap();
+    assert_eq!(rotation(settled(&client, "cards", false).await), ("finished".into(), 600));
     assert_eq!(reason(change(&client, "cards", DomainChange::Continue(RotatedKey::Data)).await), Reason::RotationState);
     all_there(&client, "cards", &tokens, &cards).await;
     verified(&cluster).await;

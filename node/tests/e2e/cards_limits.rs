@@ -121,7 +121,7 @@ async fn i4_cards_are_shown_within_a_limit_whichever_way_and_a_stream_takes_what
     cluster.kill(2);
     let alone = cluster.at(0);
     assert_eq!(reason(reveal(&alone, "cards", &tokens[2]).await), Reason::VelocityLimit);
-    let second = cluster.client("payouts-2").only(0).unwrap().once();
+    let second = cluster.as_at("payouts-2", 0);
     assert_eq!(reason(reveal(&second, "cards", &tokens[2]).await), Reason::Voters);
     assert_eq!(delete(&alone, "cards", &tokens[2]).await.unwrap().deleted, 1);
     cluster.launch(1, &[]);

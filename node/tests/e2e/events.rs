@@ -9,7 +9,8 @@ use crate::harness::certs::write_secret;
 use crate::harness::cluster::{Cluster, Makeup, VENDOR};
 use crate::harness::orders::*;
 use crate::harness::people::{approves, asked, done, holds, says};
-use crate::harness::sinks::{self, Nats, Receiver, SECRET, eventually, from_the_beginning};
+use crate::harness::sinks::{self, Nats, Receiver, SECRET, from_the_beginning};
+use crate::harness::wait::{wait_for, wait_until};
 use crate::harness::{ports, released, stock, vault};
 use serde_json::{Value, json};
 use std::io::{BufRead as _, BufReader};
@@ -110,7 +111,7 @@ async fn requests_take_each_way(cluster: &Cluster, receiver: &Receiver) -> (Requ
 
     let large = asked(&client, pay("cold", 0, 2_500)).await;
     let id = large.request_id();
-    chats_call_persons_and_link_nowhere(receiver, id).await;
+    chats_call_persons_and_link_nowhere(cluster, receiver, id).await;
     approves(&client, id, "alice").await.unwrap();
     assert_eq!(reason(client.sign(&large).await), Reason::ApprovalsRequired);
     approves(&client, id, "dora").await.unwrap();
@@ -123,7 +124,7 @@ async fn requests_take_each_way(cluster: &Cluster, receiver: &Receiver) -> (Requ
     client.cancel_request(asked(&client, pay("cold", 2, 2_700)).await.request_id()).await.unwrap();
     let has_expired =
         async || story(cluster, 0, expires).await.into_iter().find(|event| event["type"] == "tally.request.expired.v1");
-    assert_eq!(eventually("a request expires", has_expired).await["data"]["movements"][0]["amount"], "2000");
+    assert_eq!(wait_for("a request expires", has_expired).await["data"]["movements"][0]["amount"], "2000");
     (id, hash)
 }
 
@@ -158,6 +159,7 @@ async fn a_payment_tells_its_story_at_every_node(cluster: &Cluster, id: RequestI
     assert_eq!(types, ["asked", "waiting", "approved", "approved", "permitted", "signed"]);
     assert_eq!(own[1]["data"]["needs"], json!([[{ "rule": "payouts-large", "groups": { "treasury": 1, "risk": 1 } }]]));
     for i in 0..3 {
+        done(cluster, i, id).await;
         let signed = story(cluster, i, id).await.pop().unwrap();
         let data = &signed["data"];
         assert_eq!((&signed["occurrence"], &data["transaction_id"]), (&own[5]["occurrence"], &json!(hash)));
@@ -182,12 +184,20 @@ async fn a_payment_tells_its_story_at_every_node(cluster: &Cluster, id: RequestI
     );
 }
 
-async fn chats_call_persons_and_link_nowhere(receiver: &Receiver, id: RequestId) {
+async fn chats_call_persons_and_link_nowhere(cluster: &Cluster, receiver: &Receiver, id: RequestId) {
     let command = format!("tally approve {id} --key");
     let of = async |chat| {
-        eventually(chat, async || receiver.got(chat).into_iter().find(|one| one.body.contains(&command))).await
+        wait_for(&format!("{chat} has the message"), async || {
+            receiver.got(chat).into_iter().find(|one| one.body.contains(&command))
+        })
+        .await
     };
     let (slack, teams) = (of("slack").await.json(), of("teams").await.json());
+    // Node 2 has sent the request to Teams, so it is in the log that its Slack sink reads.
+    wait_until("the Slack sink of node 2 has read the whole log", async || {
+        cluster.at(1).node().await.unwrap().sinks.iter().any(|sink| sink.name == "slack" && sink.behind_leaves == 0)
+    })
+    .await;
     assert_eq!(
         receiver.got("slack").iter().filter(|one| one.body.contains(&command)).count(),
         1,
@@ -206,6 +216,8 @@ async fn chats_call_persons_and_link_nowhere(receiver: &Receiver, id: RequestId)
     let all = teams.to_string();
     assert!(!all.contains("2500 USDC") && !all.contains("http") && !all.contains("Action"), "{all}");
     let times: Vec<_> = receiver.got("slack").iter().map(|one| one.at).collect();
+    // The rate limit is a lower bound on the gaps, which a slow machine cannot break.
+    assert!(times.len() >= 2);
     assert!(times.windows(2).all(|pair| (pair[1] - pair[0]).as_millis() >= 1_000), "Slack takes one a second");
 }
 
@@ -270,6 +282,7 @@ async fn the_example_receiver_takes_a_replay(cluster: &Cluster, told: &[String])
     example.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/events/receiver.py"));
     example.args(["--port", &port.to_string(), "--secret-file"]).arg(cluster.nodes[0].dir.join("secret"));
     let _example = example.stdout(std::fs::File::create(&printed).unwrap()).kill_on_drop(true).spawn().unwrap();
+    wait_until("the example listens", async || tokio::net::TcpStream::connect(("127.0.0.1", port)).await.is_ok()).await;
     let sink = format!(
         "[[sink]]\nname = \"example\"\nkind = \"webhook\"\nurl = \"http://localhost:{port}\"\nallow = [\"127.0.0.1\", \"::1\"]\n\
          secret_file = \"secret\"\ntenants = [\"acme\"]\nevents = [\"bundle\"]\nsince = \"2026-01-01\"\n"
@@ -281,5 +294,6 @@ async fn the_example_receiver_takes_a_replay(cluster: &Cluster, told: &[String])
     let received = || {
         std::fs::read_to_string(&printed).unwrap().lines().filter_map(|line| line.parse().ok()).collect::<Vec<Value>>()
     };
-    eventually("the example prints", async || (received() == bundles).then_some(())).await;
+    assert!(!bundles.is_empty());
+    wait_until("the example prints the events", async || received() == bundles).await;
 }

@@ -24,7 +24,10 @@ const LIMITS: &str = "[[limit]]\nid = \"three\"\nkey = \"fast\"\ncount = 3\nper 
 
 /// Three signers and a witness that hold a limit, with the key `fast`.
 async fn limited() -> Cluster {
-    let mut cluster = Cluster::prepare(4);
+    start_limited(Cluster::prepare(4)).await
+}
+
+async fn start_limited(mut cluster: Cluster) -> Cluster {
     let policy = cluster.dir.path().join("policy");
     std::fs::write(policy.join("limits.toml"), LIMITS).unwrap();
     let roster = std::fs::read_to_string(policy.join("roster.toml")).unwrap();
@@ -254,7 +257,9 @@ async fn s_2_1_a_signer_says_no_to_each_lie_of_a_leader_and_signs_the_request_af
 /// plays the schedule to its end.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_voter_is_not_made_to_forget_which_intent_a_request_id_stands_for() {
-    let mut cluster = limited().await;
+    let mut cluster = Cluster::prepare(4);
+    cluster.production_timings();
+    let mut cluster = start_limited(cluster).await;
     let client = cluster.client("payouts-1");
     let of_one_id = |text| client.seal(say(text).request_id(RequestId([7; 16]))).unwrap();
     let (first, second) = (of_one_id("one"), of_one_id("another"));
@@ -267,12 +272,12 @@ async fn a_voter_is_not_made_to_forget_which_intent_a_request_id_stands_for() {
     for i in [2, 3] {
         cluster.freeze(i, true);
     }
-    cluster.at(0).once().sign(&second).await.unwrap_err();
+    cluster.at(0).sign(&second).await.unwrap_err();
     for i in [2, 3] {
         cluster.freeze(i, false);
     }
     // Node 3 leads the first and hears from node 1 that the id is another's.
-    assert_eq!(reason(cluster.at(2).once().sign(&first).await), Reason::RequestIdConflict);
+    assert_eq!(reason(cluster.at(2).sign(&first).await), Reason::RequestIdConflict);
     // It has voted, and has not forgotten it.
-    assert_eq!(reason(cluster.at(0).once().sign(&second).await), Reason::RequestIdConflict);
+    assert_eq!(reason(cluster.at(0).sign(&second).await), Reason::RequestIdConflict);
 }

@@ -9,14 +9,15 @@ use crate::harness::custody::{medium, parts};
 use crate::harness::orders::{create_hsm, in_hsm_of, key, reason, sign};
 use crate::harness::sinks;
 use crate::harness::vault::{self, bytes, create_kek, ledger, open_with, opened, wrap};
+use crate::harness::wait::{wait_for, wait_until};
 use crate::harness::watch::number;
 use crate::standby::{give_standby, index_keys, standby_alone};
 use crate::wrap_life::{destroyed, dies_at};
-use std::time::{Duration, Instant};
 use tally_client::{BackupItem, BackupsInfo, Client, Order};
 use tally_domain::ports::hsm::VaultHsm as _;
 use tally_domain::token::{Reuse, Token};
 use tally_domain::{Digest, HsmScheme, KekChange, KekNumber, PublicKey, Purpose, Reason, SecretBytes};
+use tally_node::timings::Task;
 use tally_tokenization::spec::{Keeping, Mode};
 use tally_tokenization::{DomainChange, DomainSpec};
 
@@ -100,7 +101,7 @@ async fn older_keys_say_what_mends_them(cluster: &mut Cluster) -> Kept {
     start(cluster).await;
     says(cluster, "vault", "missing", "tally wrap rotate vault").await;
     says(cluster, "cards", "missing", "tally domain rotate cards --shred").await;
-    cards::change(&cluster.patiently_at(0), "cards", DomainChange::Shred).await.unwrap();
+    cards::change(&cluster.at(0), "cards", DomainChange::Shred).await.unwrap();
     says(cluster, "cards", "backed-up", "").await;
     Kept { tokens, canaries: Vec::new(), blobs, signing: Vec::new() }
 }
@@ -152,14 +153,12 @@ async fn nothing_is_answered_or_wrapped_without_its_backup(cluster: &mut Cluster
 
     let lag = || number(cluster, 0, "tally_home_backup_lag_seconds");
     let before = lag();
-    tokio::time::sleep(Duration::from_millis(1_200)).await;
-    assert!(lag() > before + 1.0);
+    let grown = wait_for("the lag grows by a second", async || Some(lag()).filter(|lag| *lag > before + 1.0)).await;
 
     // An empty medium takes its place, and gets everything again.
-    let since = Instant::now();
     std::fs::create_dir(&there).unwrap();
     says(cluster, "cards", "backed-up", "").await;
-    cluster.backups_are(0, |_| lag() < since.elapsed().as_secs_f64()).await;
+    wait_until("a complete backup resets the lag", async || lag() < grown).await;
     kept.blobs.push(wrap(&client, "vault", b"three").await.unwrap().blob);
     vault::change(&client, "vault", KekChange::Destroy(KekNumber(2), 1)).await.unwrap();
     destroyed(&client, "vault", 2).await;
@@ -196,7 +195,7 @@ async fn all_is_back(client: &Client, kept: &Kept) {
 async fn the_new_machine_takes_over(cluster: &mut Cluster, kept: &Kept) {
     let all_may_go = |backups: &BackupsInfo| backups.old_count > 0 && backups.old.iter().all(|old| old.keep.is_none());
     cluster.backups_are(0, all_may_go).await;
-    delete(&cluster.patiently_at(0), "cards", &kept.tokens[3]).await.unwrap();
+    delete(&cluster.at(0), "cards", &kept.tokens[3]).await.unwrap();
     cluster.stop(0);
     let verify = |file| cluster.printed(1, &format!("tally backup verify {file} {}", parts(0)));
     let said: Vec<_> = cluster.backup_files(0, "home.").iter().map(verify).collect();
@@ -225,6 +224,7 @@ async fn the_new_machine_takes_over(cluster: &mut Cluster, kept: &Kept) {
     let files = cluster.backup_files(0, "");
     cluster.launch(0, &[]);
     says(cluster, "cards", "missing", "newer than this node's database").await;
+    cluster.rounds(0, Task::HomeBackup, 1).await;
     assert_eq!(cluster.backup_files(0, ""), files);
     std::fs::rename(cluster.file("aside"), manifest).unwrap();
     let drilled = cluster.printed(0, &format!("tally recovery drill {} {}", medium(0), parts(0)));

@@ -5,10 +5,10 @@ use crate::freezes::{freeze, unfreeze};
 use crate::harness::cluster::Cluster;
 use crate::harness::orders::*;
 use crate::harness::raw;
+use crate::harness::states::active_key;
 use crate::harness::vault::*;
 use crate::main_job::logs_of;
 use futures_util::future::join_all;
-use std::time::{Duration, Instant};
 use tally_audit::event::{Event, What};
 use tally_client::{Client, ClientError, Order, RequestState};
 use tally_domain::facts::{Facts, MessageFacts};
@@ -73,12 +73,8 @@ async fn vault_of(cluster: &Cluster, name: &str, node: usize) {
 }
 
 async fn known(cluster: &Cluster, name: &str) {
-    let end = Instant::now() + Duration::from_secs(20);
     for i in 0..3 {
-        while cluster.at(i).key(&key(name)).await.map(|k| k.state).ok().as_deref() != Some("active") {
-            assert!(Instant::now() < end, "node {i} does not know {name}");
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+        active_key(cluster, i, name).await;
     }
 }
 
@@ -167,17 +163,8 @@ async fn i4_a_key_in_an_hsm_signs_within_its_limits_whichever_node_is_asked() {
     verified(&cluster).await;
 }
 
-/// Opens as often as it takes until it is opened or there is no room: the same request, which keeps what it has of a line.
-/// Where a machine has more to do than it can, voters do not answer in time.
-async fn opens_at_last(caller: &Client, vault: &str, blob: &[u8]) -> Result<Vec<u8>, ClientError> {
-    let intent = caller.seal(Order::unwrap(key(vault), ledger(), blob)).unwrap();
-    let end = Instant::now() + Duration::from_secs(60);
-    loop {
-        match bytes(caller.unwrap(&intent, blob).await) {
-            Err(error) if error.is_transient() && Instant::now() < end => {}
-            outcome => return outcome,
-        }
-    }
+async fn opens(caller: &Client, vault: &str, blob: &[u8]) -> Result<Vec<u8>, ClientError> {
+    bytes(open_with(caller, vault, ledger(), blob).await)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -192,22 +179,22 @@ async fn i4_sixteen_callers_at_once_open_as_much_as_the_limit_of_each_client_and
     let blob = wrap(&client, "vault", b"secret").await.unwrap().blob;
     let beside = wrap(&client, "other", b"secret").await.unwrap().blob;
     let callers: Vec<_> = (0..16).map(|n| client.rotated(n)).collect();
-    let outcomes = join_all(callers.iter().map(|caller| opens_at_last(caller, "vault", &blob))).await;
+    let outcomes = join_all(callers.iter().map(|caller| opens(caller, "vault", &blob))).await;
     let opened = outcomes.iter().filter(|o| o.as_deref().is_ok_and(|plain| plain == b"secret")).count();
     assert_eq!(opened, 10, "{outcomes:?}");
     for refused in outcomes.into_iter().filter(Result::is_err) {
         assert_eq!(no_room(refused), "unwraps");
     }
     // The line is the client's, whichever KEK opens; wrapping is not limited, and another client has a line of its own.
-    assert_eq!(no_room(opens_at_last(&client, "other", &beside).await), "unwraps");
+    assert_eq!(no_room(opens(&client, "other", &beside).await), "unwraps");
     wrap(&client, "vault", b"more").await.unwrap();
 
     // Two homes and one line at the same time: sometimes less, never more.
     let second = cluster.client("payouts-2");
     let callers: Vec<_> = (0..16).map(|n| (second.rotated(n), n % 2 == 0)).collect();
     let open = async |(caller, first): &(Client, bool)| match first {
-        true => opens_at_last(caller, "vault", &blob).await,
-        false => opens_at_last(caller, "other", &beside).await,
+        true => opens(caller, "vault", &blob).await,
+        false => opens(caller, "other", &beside).await,
     };
     let outcomes = join_all(callers.iter().map(open)).await;
     let opened = outcomes.iter().filter(|o| o.is_ok()).count();

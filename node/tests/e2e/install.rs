@@ -2,13 +2,14 @@
 //! docs/certificates.md.
 
 use crate::harness::cluster::tallyd;
+use crate::harness::wait::wait_blocking;
 use crate::harness::{ports, released};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
 use tally_hsm_adapter::testing::SoftHsmToken;
+use tally_node::timings::TEST_TIMINGS;
 
 const NODES: [&str; 3] = ["n1", "n2", "n3"];
 
@@ -19,6 +20,8 @@ struct Site {
 
 impl Drop for Site {
     fn drop(&mut self) {
+        // A failed test keeps the nodes' logs.
+        self.dir.disable_cleanup(std::thread::panicking());
         for node in &mut self.nodes {
             let _ = node.kill();
             let _ = node.wait();
@@ -51,19 +54,8 @@ impl Site {
     }
 
     fn until(&self, line: &str, holds: impl Fn(&Value) -> bool) {
-        let end = Instant::now() + Duration::from_secs(120);
-        loop {
-            let answer = self.run(line);
-            if answer.as_ref().is_ok_and(&holds) {
-                return;
-            }
-            assert!(
-                Instant::now() < end,
-                "tally {line}: {answer:?}\n{:?}",
-                std::fs::read_to_string(self.path("n1/log"))
-            );
-            std::thread::sleep(Duration::from_millis(300));
-        }
+        let what = format!("`tally {line}` gives the expected answer in {}", self.dir.path().display());
+        wait_blocking(&what, || self.run(line).ok().filter(&holds));
     }
 
     fn all_joined(&self, version: u64) {
@@ -74,9 +66,8 @@ impl Site {
         self.until("node status", |status| status["nodes"].as_array().unwrap().iter().all(joined));
     }
 
-    /// The command asks each node once, and writes nothing unless most of them answer in time.
     fn fetch(&self, dir: &str) {
-        self.until(&format!("policy fetch {dir}"), |_| true);
+        self.tally(&format!("policy fetch {dir}"));
         assert!(self.path(dir).exists());
     }
 
@@ -87,8 +78,7 @@ impl Site {
         self.tally(&format!(
             "policy sign {dir} --previous {dir}.bundle --key alice.key --key bob.key --out {version}.bundle"
         ));
-        // It fails if one node is late with its vote, and the nodes go on by themselves.
-        self.until(&format!("policy propose {version}.bundle"), |_| true);
+        self.tally(&format!("policy propose {version}.bundle"));
         self.all_joined(version);
     }
 
@@ -98,7 +88,12 @@ impl Site {
 
     fn start(&self, name: &str) -> Child {
         let log = std::fs::File::create(self.path(name).join("log")).unwrap();
-        tallyd(&self.path(name).join("node.toml")).stdout(Stdio::null()).stderr(log).spawn().unwrap()
+        tallyd(&self.path(name).join("node.toml"))
+            .env(TEST_TIMINGS, "1")
+            .stdout(Stdio::null())
+            .stderr(log)
+            .spawn()
+            .unwrap()
     }
 
     /// Gives the node's address.

@@ -44,7 +44,7 @@ pub async fn retire(client: &Client, name: &str) -> Result<EndedKey, ClientError
     client.retire_key(&client.seal(Order::retire_key(key(name))).unwrap()).await
 }
 
-async fn destroy(client: &Client, name: &str) -> Result<EndedKey, ClientError> {
+pub async fn destroy(client: &Client, name: &str) -> Result<EndedKey, ClientError> {
     client.destroy_key(&client.seal(Order::destroy_key(key(name))).unwrap()).await
 }
 
@@ -78,7 +78,7 @@ async fn start(cluster: &mut Cluster, i: usize, env: &[(&str, &str)]) {
     until(cluster, 0, "it must reach the node", all_there).await;
 }
 
-async fn comes_to(cluster: &Cluster, i: usize, name: &str, state: &str) {
+pub async fn comes_to(cluster: &Cluster, i: usize, name: &str, state: &str) {
     until(cluster, i, state, async |c: Client| c.key(&key(name)).await.ok().filter(|key| key.state == state)).await;
 }
 
@@ -159,8 +159,9 @@ async fn a_certificate_ends_no_other_key_of_its_name(cluster: &mut Cluster) {
 async fn a_home_without_the_record_destroys_its_key(cluster: &mut Cluster) {
     let object = HsmKeyRecord::from_bytes(&stored(cluster, 0, "record FROM hsm_key", "later")).unwrap().object();
     forget(cluster, 0, "hsm_key WHERE name = 'later'").await;
-    let everywhere =
-        async |c: Client| destroy(&c, "later").await.ok().filter(|e| e.missing(EndState::Destroyed).is_empty());
+    let everywhere = async |c: Client| {
+        Some(destroy(&c, "later").await.unwrap()).filter(|e| e.missing(EndState::Destroyed).is_empty())
+    };
     until(cluster, 1, "all must destroy it", everywhere).await;
     let token = tokio::task::block_in_place(|| at_token(&cluster.nodes[0].token));
     assert!(matches!(token.sign(object, HsmScheme::Ed25519, vec![1; 32]).await, Err(HsmError::KeyNotFound { .. })));
@@ -344,35 +345,4 @@ async fn a_home_that_was_away_destroys_its_key_once_no_freeze_holds_it(cluster: 
     unfreeze(&client, &of_key("jwt"), &[&frozen]).await.unwrap();
     comes_to(cluster, 1, "jwt", "destroyed").await;
     assert!(matches!(token_signs(cluster).await, Err(HsmError::KeyNotFound { .. })));
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_of_the_release_is_named_and_follows_after_its_update() {
-    let mut cluster = released::prepare_unsigned();
-    (0..3).for_each(|i| cluster.launch(i, &[]));
-    cluster.all_serving().await;
-    create_fast(&cluster.client("payouts-1")).await;
-    let unknown = retire(&cluster.at(2), "fast").await.unwrap_err().to_string();
-    assert!(unknown.contains(&cluster.nodes[2].port.to_string()) && unknown.contains("update"), "{unknown}");
-
-    // A directory of rules can leave a node behind; a signed bundle of edition 2 waits for it.
-    permit_ends(&cluster);
-    let update = async |cluster: &mut Cluster, i: usize| {
-        cluster.stop(i);
-        cluster.nodes[i].program = released::todays("tallyd");
-        start(cluster, i, &[]).await;
-    };
-    update(&mut cluster, 0).await;
-    let all_greeted = async |c: Client| c.node().await.ok().filter(|n| n.peers.iter().all(|p| p.edition.is_some()));
-    until(&cluster, 0, "it must know its peers", all_greeted).await;
-    let error = retire(&cluster.at(0), "fast").await.unwrap_err();
-    let refused = error.refused().unwrap();
-    assert_eq!((refused.reason, &*refused.metadata["refused"]), (Reason::Participants, "BUNDLE_EDITION"));
-
-    update(&mut cluster, 1).await;
-    retire(&cluster.client("payouts-1").only(0).unwrap(), "fast").await.unwrap();
-    let third = destroy(&cluster.at(0), "fast").await.unwrap().nodes.remove(2);
-    assert_eq!((third.state, third.reason), (None, Some(Reason::BundleEdition)));
-    update(&mut cluster, 2).await;
-    comes_to(&cluster, 2, "fast", "destroyed").await;
 }

@@ -3,7 +3,7 @@
 use crate::harness::cluster::Cluster;
 use crate::harness::orders::*;
 use std::collections::BTreeSet;
-use tally_client::{Order, RequestState};
+use tally_client::{ClientError, Order, RequestState, SealedIntent, Signed};
 use tally_domain::RequestId;
 
 const PLACES: [&str; 6] =
@@ -13,19 +13,19 @@ const PLACES: [&str; 6] =
 pub async fn killed_at(cluster: &mut Cluster, id: RequestId, order: Order, place: &str, victim: usize, third: bool) {
     let client = cluster.client("payouts-1");
     let intent = client.seal(order.request_id(id)).unwrap();
-    cluster.kill(victim);
-    cluster.launch(victim, &[("TALLY_FAILPOINT", place)]);
-    cluster.serving(victim).await;
-    if !third {
-        cluster.kill(2);
-    }
-    // The victim may or may not be among the signers when a third node is there; when it is not, ask until it is.
-    let early = cluster.at(0).sign(&intent).await;
-    if third && victim != 0 {
-        cluster.kill(victim);
+    let early = if third && victim != 0 {
+        kill_member_beside_a_spare(cluster, &intent, place, victim).await
     } else {
+        cluster.kill(victim);
+        cluster.launch(victim, &[("TALLY_FAILPOINT", place)]);
+        cluster.serving(victim).await;
+        if !third {
+            cluster.kill(2);
+        }
+        let early = cluster.at(0).sign(&intent).await;
         cluster.died(victim).await;
-    }
+        early
+    };
     cluster.launch(victim, &[]);
     cluster.serving(victim).await;
     if !third {
@@ -42,6 +42,25 @@ pub async fn killed_at(cluster: &mut Cluster, id: RequestId, order: Order, place
         let stored = cluster.at(i).request(id).await.unwrap();
         assert!(matches!(stored.state, RequestState::Completed(Some(s)) if *s == results[0]), "{place}, node {i}");
     }
+}
+
+/// The leader draws its partner among the reachable nodes. So the third node starts only when the victim has been chosen
+/// and is paused at `place`.
+async fn kill_member_beside_a_spare(
+    cluster: &mut Cluster,
+    intent: &SealedIntent,
+    place: &str,
+    victim: usize,
+) -> Result<Signed, ClientError> {
+    cluster.kill(2);
+    let (paused, leader) = (cluster.hold(victim, place), cluster.at(0));
+    let kill = async {
+        paused.reached().await;
+        cluster.launch(2, &[]);
+        cluster.serving(2).await;
+        cluster.kill(victim);
+    };
+    tokio::join!(leader.sign(intent), kill).0
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

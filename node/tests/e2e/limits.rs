@@ -1,6 +1,6 @@
 //! Limits in real processes: three signers and two witnesses, of whom four must agree.
 
-use crate::harness::cluster::Cluster;
+use crate::harness::cluster::{Cluster, Makeup};
 use crate::harness::orders::*;
 use crate::harness::people::until;
 use crate::harness::raw::{self, typed};
@@ -209,7 +209,10 @@ async fn a_clock_that_is_a_day_off_is_named_and_the_others_go_on() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn voters_that_hang_are_named_and_what_waited_for_them_goes_on_when_they_answer() {
-    let cluster = Cluster::limited(LIMITS).await;
+    let mut cluster = Cluster::prepare_as(Makeup { signers: 3, witnesses: 2, limits: Some(LIMITS) });
+    cluster.production_timings();
+    (0..5).for_each(|i| cluster.launch(i, &[]));
+    cluster.all_serving().await;
     let client = cluster.client("payouts-1");
     create_fast(&client).await;
     let away = |facts: &BTreeMap<String, String>| facts.get("node").cloned().unwrap_or_default();

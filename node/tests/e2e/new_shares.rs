@@ -4,16 +4,17 @@ mod faults;
 mod kills;
 
 use crate::cards_keys::at_token;
+use crate::harness::admins::now;
 use crate::harness::cluster::{Cluster, Makeup, tallyd};
 use crate::harness::orders::*;
 use crate::harness::people::*;
 use crate::harness::sinks;
+use crate::harness::states::{LONG_S, all_meet, sessions_end};
 use crate::key_ends::{stored, tally};
 use crate::main_job::logs_of;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Instant;
 use tally_audit::verify::{Basis, verify_together};
-use tally_client::{Client, ClientError, NewShares, Order, Refused, SealedIntent, Signed};
+use tally_client::{Client, ClientError, NewShares, Order, SealedIntent, Signed};
 use tally_domain::key::KeyRecord;
 use tally_domain::key::change::{ShareChange, ShareOrder};
 use tally_domain::ports::hsm::{Hsm as _, HsmError, SealingKeyId};
@@ -52,61 +53,24 @@ fn order(cluster: &Cluster, name: &str, change: ShareChange) -> SealedIntent {
     cluster.at(0).seal(Order::change_shares(key(name), &ShareOrder { from, change })).unwrap()
 }
 
-/// Whether a client asks again: a node that stalls for a second counts as away, and an ended session may still hold its key.
-fn may_pass(error: &ClientError) -> bool {
-    error.is_transient() || error.refused().is_some_and(|refused| refused.reason == Reason::Overloaded)
-}
-
-/// The first answer of node `i` that is final.
-async fn settled<T>(
-    cluster: &Cluster,
-    i: usize,
-    ask: impl AsyncFn(Client) -> Result<T, ClientError>,
-) -> Result<T, ClientError> {
-    // This client waits for a node that stalls, so no answer is lost.
-    let patient = cluster.patiently_at(i);
-    let is_final = async |_| match ask(patient.clone()).await {
-        Err(error) if may_pass(&error) => {
-            println!("node {i}: {error:?}");
-            None
-        }
-        outcome => Some(outcome),
-    };
-    until(cluster, i, "it must give a final answer", is_final).await
-}
-
-/// Waits for a refusal that is not final; only others of that kind may come before it.
-async fn refused_for_now<T: std::fmt::Debug>(
-    cluster: &Cluster,
-    i: usize,
-    expected: Reason,
-    ask: impl AsyncFn(Client) -> Result<T, ClientError>,
-) -> Refused {
-    let is_expected = async |c: Client| {
-        let error = ask(c).await.unwrap_err();
-        assert!(may_pass(&error), "{error:?}");
-        error.refused().filter(|refused| refused.reason == expected).cloned()
-    };
-    until(cluster, i, expected.as_str(), is_expected).await
-}
-
 async fn ordered(cluster: &Cluster, i: usize, intent: &SealedIntent) -> Result<NewShares, ClientError> {
-    settled(cluster, i, async |c: Client| c.change_shares(intent).await).await
+    cluster.at(i).change_shares(intent).await
 }
 
 async fn prepared(cluster: &Cluster, intent: &SealedIntent) {
-    settled(cluster, 0, async |c: Client| c.prepare_shares(intent).await).await.unwrap();
+    cluster.at(0).prepare_shares(intent).await.unwrap();
 }
 
 async fn signature(cluster: &Cluster, i: usize, intent: &SealedIntent) -> Result<Signed, ClientError> {
-    settled(cluster, i, async |c: Client| c.sign(intent).await).await
+    cluster.at(i).sign(intent).await
 }
 
 async fn change(cluster: &Cluster, name: &str, change: ShareChange) -> Result<NewShares, ClientError> {
     ordered(cluster, 0, &order(cluster, name, change)).await
 }
 
-/// Repeats an order until all nodes but those that are `away` have switched and erased: a slow one is `behind` too.
+/// Waits until all nodes but those that are `away` have switched and erased. The order is idempotent and its answer names
+/// the nodes that are behind, so it serves as the probe. Every call must succeed.
 async fn confirmed(cluster: &Cluster, i: usize, intent: &SealedIntent, away: &[NodeName]) -> NewShares {
     let by_all = async |_| Some(ordered(cluster, i, intent).await.unwrap()).filter(|done| done.behind == away);
     until(cluster, i, "all that run must confirm the switch", by_all).await
@@ -155,13 +119,6 @@ async fn start(cluster: &mut Cluster, i: usize, env: &[(&str, &str)]) {
     cluster.serving(i).await;
 }
 
-async fn all_meet(cluster: &Cluster) {
-    for i in 0..cluster.nodes.len() {
-        let all_there = async |c: Client| c.node().await.ok().filter(|n| n.peers.iter().all(|peer| peer.reachable));
-        until(cluster, i, "it must reach its peers", all_there).await;
-    }
-}
-
 async fn create_3_of(cluster: &Cluster, name: &str, scheme: Scheme, purpose: Purpose) -> Vec<u8> {
     let threshold = Threshold::new(3, cluster.nodes.len() as u32).unwrap();
     let client = cluster.client("payouts-1");
@@ -183,7 +140,7 @@ async fn keys_get_new_shares_and_keep_their_addresses() {
     let fast = create_3_of(&cluster, "fast", Scheme::Ed25519, Purpose::Message).await;
     every_scheme_signs_while_its_shares_change(&cluster, &fast).await;
     orders_that_cannot_be_are_refused_by_name(&mut cluster).await;
-    prepared_shares_are_taken_or_discarded(&cluster, &fast).await;
+    prepared_shares_are_taken_or_discarded(&mut cluster, &fast).await;
     a_repair_takes_every_operator(&mut cluster, &fast).await;
     faults::a_wrong_term_names_its_dealer(&mut cluster, &fast).await;
     faults::a_rival_waits_for_the_leader_that_has_the_votes(&mut cluster).await;
@@ -233,7 +190,7 @@ async fn every_scheme_signs_while_its_shares_change(cluster: &Cluster, fast: &[u
         }
     };
     tokio::join!(changing, signing);
-    refused_for_now(cluster, 4, Reason::NoShare, async |c: Client| sign(&c, pay(0, 1)).await).await;
+    assert_eq!(reason(sign(&cluster.at(4), pay(0, 1)).await), Reason::NoShare);
     assert!(stored(cluster, 4, "sealed_share FROM key", "hot").is_empty());
     let token = tokio::task::block_in_place(|| at_token(&cluster.nodes[4].token));
     let opened =
@@ -257,8 +214,12 @@ async fn orders_that_cannot_be_are_refused_by_name(cluster: &mut Cluster) {
     assert_eq!(refusal(stale, "epoch"), (Reason::StaleEpoch, "3".into()));
 
     let [one, other] = [(); 2].map(|()| order(cluster, "fast", ShareChange::Refresh));
-    // Each may keep the other out through all tries of one call.
-    let (one, other) = tokio::join!(ordered(cluster, 0, &one), ordered(cluster, 1, &other));
+    // Concurrent orders may keep each other out. The later call for each order then shows which one has won.
+    let raced = tokio::join!(ordered(cluster, 0, &one), ordered(cluster, 1, &other));
+    assert!(raced.0.is_err() || raced.1.is_err(), "{raced:?}");
+    sessions_end(cluster, 0..5).await;
+    let (one, other) = (ordered(cluster, 0, &one).await, ordered(cluster, 1, &other).await);
+    assert!((raced.0.is_err() || one.is_ok()) && (raced.1.is_err() || other.is_ok()), "{raced:?} {one:?} {other:?}");
     assert_ne!(one.is_ok(), other.is_ok(), "{one:?} {other:?}");
     assert_eq!(reason(one.and(other)), Reason::StaleEpoch);
     all_follow(cluster, "fast").await;
@@ -284,29 +245,37 @@ async fn orders_that_cannot_be_are_refused_by_name(cluster: &mut Cluster) {
     all_meet(cluster).await;
 }
 
-async fn prepared_shares_are_taken_or_discarded(cluster: &Cluster, fast: &[u8]) {
+async fn prepared_shares_are_taken_or_discarded(cluster: &mut Cluster, fast: &[u8]) {
     let before = record(cluster, 1, "fast");
     let (exit, said) = tally(cluster, "key reshare fast --threshold 3 --nodes node-1,node-2,node-4 --dry-run");
     assert_eq!((exit, &said["plan"]["after"]["nodes"][2]), (0, &"node-4".into()), "{said}");
-    let prepare = || tally(cluster, "key refresh fast --prepare").1["request_id"].as_str().unwrap().to_owned();
-    let stopped = prepare();
+    let prepare =
+        |cluster: &Cluster| tally(cluster, "key refresh fast --prepare").1["request_id"].as_str().unwrap().to_owned();
+    let stopped = prepare(cluster);
     assert!(!stored(cluster, 1, "max(sealed_share) FROM key_epoch", "fast").is_empty());
     assert_eq!(tally(cluster, &format!("request cancel {stopped}")).0, 0);
     assert_eq!(tally(cluster, &format!("key refresh fast --request-id {stopped}")).1["reason"], "CANCELLED");
     none_left(cluster, 1, "state IN ('prepared', 'discarded')").await;
 
-    // On a busy machine the order may expire, and its share be discarded, before the share is seen.
-    for seconds in [5, 15, 45] {
-        let begin = Instant::now();
-        let (exit, said) = tally(cluster, &format!("key refresh fast --prepare --valid-for {seconds}s"));
-        if exit == 0 && !stored(cluster, 1, "coalesce(max(sealed_share), x'') FROM key_epoch", "fast").is_empty() {
-            break;
-        }
-        assert!(seconds < 45 && begin.elapsed().as_secs() >= seconds, "no share is prepared: {said}");
+    // A prepared share expires with its order. The test moves that time into the past instead of waiting for it.
+    let asked_at = now();
+    let (exit, said) = tally(cluster, &format!("key refresh fast --prepare --valid-for {LONG_S}s"));
+    assert_eq!(exit, 0, "{said}");
+    let expiry = asked_at.plus(LONG_S * 1_000).0..=now().plus(LONG_S * 1_000).0;
+    sessions_end(cluster, 0..3).await;
+    for i in 0..3 {
+        cluster.kill(i);
+        let sql = "UPDATE key_epoch SET until = 1 WHERE state = 'prepared' AND until BETWEEN ?1 AND ?2";
+        let between = [expiry.start(), expiry.end()].map(|ms| i64::try_from(*ms).unwrap());
+        assert_eq!(database(cluster, i).execute(sql, between).unwrap(), 1, "node {i}");
+        start(cluster, i, &[]).await;
     }
-    none_left(cluster, 1, "state IN ('prepared', 'discarded')").await;
+    all_meet(cluster).await;
+    for i in 0..3 {
+        none_left(cluster, i, "state IN ('prepared', 'discarded')").await;
+    }
 
-    let (taken, share) = (prepare(), stored(cluster, 1, "max(sealed_share) FROM key_epoch", "fast"));
+    let (taken, share) = (prepare(cluster), stored(cluster, 1, "max(sealed_share) FROM key_epoch", "fast"));
     fast_signs(cluster, 1, fast).await;
     assert_eq!(record(cluster, 1, "fast"), before);
     for _ in 0..2 {

@@ -3,11 +3,11 @@
 use crate::harness::cluster::Cluster;
 use crate::harness::orders::*;
 use crate::harness::raw::{self, typed};
-use crate::harness::sinks::eventually;
+use crate::harness::states::sessions_end;
+use crate::harness::wait::{wait_for, wait_until};
 use crate::harness::watch;
 use crate::tokens::Faults;
-use std::time::Duration;
-use tally_client::{Client, Order, SealedIntent};
+use tally_client::{Order, SealedIntent};
 use tally_domain::{KeySpec, Purpose, Reason, RequestId, Scheme, Threshold};
 use tally_proto::v1;
 use tally_proto::v1::audit_service_client::AuditServiceClient;
@@ -66,7 +66,8 @@ async fn s_3_20_a_peer_that_lies_about_its_index_or_breaks_the_protocol_is_refus
 
     // Garbage ends the session with node 2's name in the log of node 1, and the request can then be signed properly.
     node2.deliver(frame([1; 16], 2, b"garbage".to_vec())).await.unwrap();
-    let said = client.sign(&intent).await.unwrap();
+    sessions_end(&cluster, [0]).await;
+    let said = cluster.at(0).sign(&intent).await.unwrap();
     assert!(!said.signature.is_empty());
     assert!(cluster.log_of(0).contains("PROTOCOL_VIOLATION"), "{}", cluster.log_of(0));
     let numbers = watch::shown(&cluster, 0);
@@ -131,15 +132,6 @@ async fn proposals_are_admitted_by_the_peer_itself() {
     assert_eq!(typed(node2.complete(made_up).await).1, Reason::ProtocolViolation);
 }
 
-/// Repeats a request for a key whose generation has failed. A client has its refusal before every member has left.
-pub async fn create_when_free(client: &Client, intent: &SealedIntent) {
-    let made = eventually("the failed session ends", async || match client.create_key(intent).await {
-        Err(error) if error.refused().is_some_and(|r| r.reason == Reason::Contention) => None,
-        outcome => Some(outcome),
-    });
-    made.await.unwrap();
-}
-
 /// Otherwise node 3 would hold the request and refuse the next try, while node 2 joins that try and refuses the one after
 /// it: a client that keeps asking would get no key.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -159,11 +151,12 @@ async fn a_signer_is_dismissed_from_a_key_generation_that_another_has_refused() 
     rival.propose_key(proposal).await.unwrap();
 
     assert_eq!(reason(client.create_key(&intent).await), Reason::Contention);
-    let log =
-        eventually("node 3 leaves", async || Some(cluster.log_of(2)).filter(|log| log.contains("session failed")));
+    let log = wait_for("node 3 leaves", async || Some(cluster.log_of(2)).filter(|log| log.contains("session failed")));
     assert!(log.await.contains("DISMISSED"), "{}", cluster.log_of(2));
     rival.deliver(frame([1; 16], 3, SessionError::dismissal())).await.unwrap();
-    create_when_free(&client, &intent).await;
+    wait_until("node 2 leaves", async || cluster.log_of(1).contains("session failed")).await;
+    sessions_end(&cluster, 0..3).await;
+    client.create_key(&intent).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -198,10 +191,17 @@ async fn number_of_greeting(node2: &mut PeerServiceClient<Channel>, greeting: &v
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn greetings_are_numbered_on_when_callers_hang_up_while_the_token_signs_a_checkpoint() {
     let mut cluster = Cluster::prepare(3);
+    // With frequent housekeeping, the node would often ask for the checkpoint before the caller does.
+    cluster.production_timings();
     let faults = Faults::between(&cluster, 0);
+    let log = faults.log();
     let module = cluster.nodes[0].token.module.display().to_string();
     for i in 0..3 {
-        let env = [("P11FAULT_MODULE", module.as_str()), ("P11FAULT_FILE", faults.env())];
+        let env = [
+            ("P11FAULT_MODULE", module.as_str()),
+            ("P11FAULT_FILE", faults.env()),
+            ("P11FAULT_LOG", log.to_str().unwrap()),
+        ];
         cluster.launch(i, if i == 0 { &env } else { &[] });
     }
     cluster.all_serving().await;
@@ -223,14 +223,19 @@ async fn greetings_are_numbered_on_when_callers_hang_up_while_the_token_signs_a_
     }
     let before = number_of_greeting(&mut node2, &greeting).await;
     assert!(before > 100, "{before}");
-    faults.order("C_Sign delay_ms=500");
+    let hung_calls = || std::fs::read_to_string(&log).unwrap_or_default().lines().count();
     // Now and then the node itself is first to have the checkpoint signed, and the caller only waits for it.
     for n in 0..5 {
+        let hung_before = hung_calls();
+        faults.order("C_Sign hang");
         sign(&client, say(&format!("makes the log longer, {n}"))).await.unwrap();
-        let asked = audit.get_checkpoint(v1::GetCheckpointRequest {});
-        tokio::time::timeout(Duration::from_millis(100), asked).await.unwrap_err();
+        tokio::select! {
+            answer = audit.get_checkpoint(v1::GetCheckpointRequest {}) => panic!("the token hangs: {answer:?}"),
+            () = wait_until("the token is asked to sign", async || hung_calls() > hung_before) => {}
+        }
+        faults.order("");
+        audit.get_checkpoint(v1::GetCheckpointRequest {}).await.unwrap();
     }
-    faults.order("");
     let after = number_of_greeting(&mut node2, &greeting).await;
     assert!(after > before, "{after} after {before}");
 }

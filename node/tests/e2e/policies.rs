@@ -5,13 +5,15 @@ use crate::harness::cluster::{CLUSTER, Cluster};
 use crate::harness::orders::*;
 use crate::harness::raw::{self, typed};
 use crate::harness::sinks;
+use crate::harness::states::{AHEAD_MS, LONG_S, restart_ahead};
+use crate::harness::wait::wait_until;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
 use tally_audit::verify::{Basis, Oddity, Report, verify_together};
 use tally_client::{Client, Order};
 use tally_domain::Reason;
 use tally_domain::activation::BundleName;
+use tally_node::timings::Task;
 use tally_proto::v1;
 use tally_proto::v1::node_service_client::NodeServiceClient;
 use tonic::Code;
@@ -61,9 +63,8 @@ async fn s_2_3_what_tightens_decides_at_once_at_all_nodes_under_load() {
         assert_eq!((state(&cluster, i, 1).await, state(&cluster, i, 2).await), ("replaced".into(), "active".into()));
     }
     let before = signed.load(Ordering::Relaxed);
-    while signed.load(Ordering::Relaxed) < before + 6 {
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    let goes_on = async || signed.load(Ordering::Relaxed) >= before + 6 || load.iter().any(|task| task.is_finished());
+    wait_until("the load goes on under the new bundle", goes_on).await;
     done.store(true, Ordering::Relaxed);
     for task in load {
         task.await.unwrap();
@@ -80,10 +81,9 @@ async fn s_2_3_what_tightens_decides_at_once_at_all_nodes_under_load() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn s_2_3_what_loosens_waits_at_every_node_and_then_decides_by_itself() {
-    let (cluster, first) = admins::start().await;
+    let (mut cluster, first) = admins::start_with_delay(LONG_S).await;
     let client = cluster.client("payouts-1");
     create_hot(&client).await;
-    let began = Instant::now();
     let looser = first.next(2, LOOSER, &[BOB, CAROL]);
     let proposed = admins::propose(&cluster.at(0), &looser).await.unwrap();
     assert_eq!((proposed.proposal.state.as_str(), proposed.told.waiting.len()), ("waiting", 0));
@@ -95,15 +95,30 @@ async fn s_2_3_what_loosens_waits_at_every_node_and_then_decides_by_itself() {
     assert!(early.metadata["due_ms"].parse::<u64>().unwrap() > now().0);
     assert_eq!(reason(sign(&client, pay(1, 2_000)).await), Reason::PolicyDenied);
     for i in 0..3 {
-        decides_by(&cluster, i, &looser).await;
+        cluster.rounds(i, Task::Housekeeping, 1).await;
+        assert_eq!(state(&cluster, i, 2).await, "waiting", "node {i}");
     }
-    assert!(began.elapsed() >= DELAY, "it must wait");
+    // The bundle keeps the time lock that it got when it arrived; the shorter one is for the next bundle.
+    set_delay(&cluster, 1);
+    restart_ahead(&mut cluster, AHEAD_MS).await;
+    activates_after_its_time_lock(&cluster, &looser, LONG_S).await;
     sign(&client, pay(2, 2_000)).await.unwrap();
     // These nodes shorten the wait, which only development may: an auditor is told.
     let reports = logs_verify(&cluster, &[&first, &looser]).await;
     let early = |r: &Report| r.warnings.iter().any(|w| w.what == Oddity::VotedEarly { version: 2 });
     assert!(reports.iter().all(early), "{reports:?}");
     the_roster_changes_while_nodes_run(&cluster, &looser).await;
+}
+
+/// Waits until every node has activated a bundle, and checks by the node's own record that it kept the time lock.
+async fn activates_after_its_time_lock(cluster: &Cluster, bundle: &Signed, seconds: u64) {
+    for i in 0..3 {
+        decides_by(cluster, i, bundle).await;
+        let history = cluster.at(i).policy_history().await.unwrap();
+        let known = history.iter().find(|known| known.name.digest == bundle.digest()).unwrap();
+        assert_eq!(known.due, Some(known.first_seen.plus(seconds * 1_000)), "node {i}");
+        assert!(known.activated >= known.due, "node {i}: {known:?}");
+    }
 }
 
 /// A client gets another certificate by a bundle: from then on the new one is let in and the old one is not, on connections that
@@ -122,16 +137,14 @@ async fn the_roster_changes_while_nodes_run(cluster: &Cluster, before: &Signed) 
     assert_eq!(typed(start(&with_new).await), nobody);
     let next = before.next(3, ("roster.toml", &old.spki, &new.spki), &[ALICE, BOB]);
     admins::propose(&cluster.at(1), &next).await.unwrap();
-    for i in 0..3 {
-        decides_by(cluster, i, &next).await;
-    }
+    activates_after_its_time_lock(cluster, &next, 1).await;
     assert_eq!(start(&with_new).await.unwrap(), started);
     assert_eq!(typed(start(&with_old).await), nobody);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn s_2_3_a_veto_of_one_node_keeps_all_from_it_and_the_next_number_goes_on() {
-    let (mut cluster, first) = admins::start().await;
+    let (mut cluster, first) = admins::start_with_delay(LONG_S).await;
     let client = cluster.client("payouts-1");
     create_fast(&client).await;
     let looser = first.next(2, LOOSER, &[ALICE, BOB]);
@@ -144,17 +157,13 @@ async fn s_2_3_a_veto_of_one_node_keeps_all_from_it_and_the_next_number_goes_on(
     let vetoed = cluster.at(2).veto(&veto_of(&client, &looser)).await.unwrap();
     assert_eq!((vetoed.proposal.state.as_str(), vetoed.rule.as_deref()), ("vetoed", Some("veto")));
     assert_eq!((vetoed.proposal.vetoed_by.len(), vetoed.told.waiting.len()), (1, 0));
-    // What was asked for is asked for again: the same veto.
-    tokio::time::sleep(DELAY + Duration::from_secs(3)).await;
+    // The veto outlasts a restart and the end of the time lock.
+    restart_ahead(&mut cluster, AHEAD_MS).await;
     for i in 0..3 {
+        cluster.rounds(i, Task::Housekeeping, 1).await;
         assert_eq!(state(&cluster, i, 2).await, "vetoed", "node {i}");
         assert_eq!(reason(cluster.at(i).activate(2).await), Reason::BundleVetoed, "node {i}");
     }
-    // A restart forgets no veto.
-    cluster.stop(0);
-    cluster.launch(0, &[]);
-    cluster.serving(0).await;
-    assert_eq!(reason(cluster.at(0).activate(2).await), Reason::BundleVetoed);
     // The number is used up; its successor follows the same bundle.
     let again = admins::propose(&client, &other).await.unwrap_err();
     assert_eq!(again.refused().unwrap().reason, Reason::BundleForked);
@@ -175,7 +184,7 @@ async fn s_2_3_a_veto_of_one_node_keeps_all_from_it_and_the_next_number_goes_on(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_tightening_overtakes_a_loosening_that_waits() {
-    let (cluster, first) = admins::start().await;
+    let (cluster, first) = admins::start_with_delay(LONG_S).await;
     let client = cluster.client("payouts-1");
     let looser = first.next(2, LOOSER, &[ALICE, BOB]);
     admins::propose(&client, &looser).await.unwrap();

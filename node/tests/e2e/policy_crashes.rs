@@ -3,7 +3,8 @@
 use crate::harness::admins::{self, *};
 use crate::harness::cluster::{Cluster, refuses, tallyd};
 use crate::harness::orders::*;
-use std::time::{Duration, Instant};
+use crate::harness::states::LONG_S;
+use crate::harness::wait::wait_until;
 use tally_audit::verify::{Basis, verify_together};
 use tally_client::Order;
 use tally_domain::Reason;
@@ -56,24 +57,13 @@ async fn s_3_3_a_node_killed_in_its_first_start_starts_again() {
 
 /// Waits until a node has heard of a veto.
 async fn vetoed_at(cluster: &Cluster, i: usize, version: u64) {
-    let end = Instant::now() + Duration::from_secs(30);
-    while state(cluster, i, version).await != "vetoed" {
-        assert!(Instant::now() < end, "node {i} has not heard of the veto of {version}: {}", cluster.log_of(i));
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    let is_vetoed = async || state(cluster, i, version).await == "vetoed";
+    wait_until(&format!("node {i} has the veto of version {version}"), is_vetoed).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn s_2_3_a_veto_holds_once_it_is_durable_and_can_be_given_again_until_then() {
-    let (mut cluster, first) = admins::prepare();
-    for i in 0..3 {
-        // What loosens waits here for longer than nodes take to be killed and to come back.
-        let config = cluster.nodes[i].dir.join("node.toml");
-        let text = std::fs::read_to_string(&config).unwrap();
-        std::fs::write(&config, text.replace("delay_max = \"3s\"", "delay_max = \"600s\"")).unwrap();
-        cluster.launch(i, &[]);
-    }
-    cluster.all_serving().await;
+    let (mut cluster, first) = admins::start_with_delay(LONG_S).await;
     let client = cluster.client("payouts-1");
     let mut vetoed = Vec::new();
     // The node that is asked, and one that is told.
@@ -118,22 +108,23 @@ async fn s_2_3_a_veto_holds_once_it_is_durable_and_can_be_given_again_until_then
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_was_away_catches_up_before_it_serves_and_a_veto_reaches_it() {
-    let (mut cluster, first) = admins::start().await;
-    let client = cluster.client("payouts-1");
+    let (mut cluster, first) = admins::prepare();
+    set_delay(&cluster, 1);
+    // The third node votes for the bundle but cannot store its activation, so it goes away with the old bundle.
+    let full = cluster.file("disk-full");
+    std::fs::write(&full, "bundle-active").unwrap();
+    (0..2).for_each(|i| cluster.launch(i, &[]));
+    cluster.launch(2, &[("TALLY_DISK_FULL", full.to_str().unwrap())]);
+    cluster.all_serving().await;
+    let client = cluster.at(0);
     create_fast(&client).await;
-    // All three have seen it; two decide by it while the third is away.
     let looser = first.next(2, LOOSER, &[ALICE, BOB]);
     admins::propose(&client, &looser).await.unwrap();
-    cluster.kill(2);
-    // Should it be the first that has all votes, the others still need its own: it comes back, and falls again.
-    let soon = Duration::from_secs(5);
-    loop {
-        cluster.launch(2, &[("TALLY_FAILPOINT", "bundle-active.before")]);
-        cluster.died(2).await;
-        if decides_within(&cluster, 0, &looser, soon).await && decides_within(&cluster, 1, &looser, soon).await {
-            break;
-        }
+    for i in 0..2 {
+        decides_by(&cluster, i, &looser).await;
     }
+    assert_eq!(cluster.at(2).policy().await.unwrap().digest, first.digest());
+    cluster.kill(2);
     // What was opened meanwhile is decided under the new bundle by those that have it.
     sign(&client, say("two of three")).await.unwrap();
     // Two nodes are no quorum of three: it waits for the third, which has also missed a veto.

@@ -10,7 +10,7 @@ use tally_domain::{Reason, UnixMillis};
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_a_draft_would_say_is_told_without_a_trace() {
     let (cluster, first) = admins::start().await;
-    let (client, reader) = (cluster.client("payouts-1"), cluster.client("reader"));
+    let (client, reader) = (cluster.at(0), cluster.as_at("reader", 0));
     create_hot(&client).await;
     let leaves = client.node().await.unwrap().log_size;
     // Nobody has signed it, and it is not proposed.
@@ -46,7 +46,7 @@ async fn what_a_draft_would_say_is_told_without_a_trace() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_was_decided_is_explained_under_the_bundle_of_that_time() {
     let (cluster, first) = admins::start().await;
-    let (client, reader) = (cluster.client("payouts-1"), cluster.client("reader"));
+    let client = cluster.client("payouts-1");
     create_fast(&client).await;
     let text = "x".repeat(100);
     let permitted = client.seal(say(&text)).unwrap();
@@ -69,7 +69,7 @@ async fn what_was_decided_is_explained_under_the_bundle_of_that_time() {
     assert_eq!((now[0].verdict.as_str(), now[0].reason.as_deref()), ("deny", Some("POLICY_DENIED")));
     assert_eq!(now[0].again.as_ref().unwrap().rules, ["no-large"]);
 
-    let reader = reader.only(0).unwrap();
+    let reader = cluster.as_at("reader", 0);
     let codes = reader.explain(denied.request_id()).await.unwrap().decisions;
     assert_eq!((codes[0].reason.as_deref(), codes[0].rule.as_deref()), (Some("POLICY_DENIED"), None));
     assert!(codes[0].condition.is_none() && codes[0].again.is_none());

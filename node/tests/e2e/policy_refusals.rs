@@ -4,9 +4,10 @@ use crate::harness::admins::{self, *};
 use crate::harness::orders::*;
 use crate::harness::raw;
 use crate::harness::sinks;
+use crate::harness::states::{LONG_S, clock_passes, restart_ahead};
 use std::collections::BTreeMap;
-use std::time::Duration;
 use tally_domain::Reason;
+use tally_domain::time::CLOCK_TOLERANCE_MS;
 use tally_proto::v1;
 use tally_proto::v1::policy_service_client::PolicyServiceClient;
 use tonic::{Code, Status};
@@ -166,28 +167,25 @@ async fn s_2_3_a_fork_is_refused_and_kept_as_evidence_once() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn s_2_4_nothing_is_signed_under_a_bundle_that_has_expired_and_a_new_one_ends_that() {
-    // The keys are made in time; the clock's tolerance is on top.
-    let (mut cluster, first) = admins::prepare_within(12_000);
+    let (mut cluster, first) = admins::prepare_within(LONG_S * 1_000);
     for i in 0..3 {
         cluster.launch(i, &[]);
     }
     cluster.all_serving().await;
     let client = cluster.client("payouts-1");
     create_fast(&client).await;
-    let end = std::time::Instant::now() + Duration::from_secs(60);
-    let refused = loop {
-        match sign(&client, say("still?")).await {
-            Ok(_) => tokio::time::sleep(Duration::from_millis(500)).await,
-            Err(error) => break error,
-        }
-        assert!(std::time::Instant::now() < end, "it must expire");
-    };
-    assert_eq!(refused.refused().unwrap().reason, Reason::BundleExpired);
+    sign(&client, say("in time")).await.unwrap();
+    // The clocks are set to shortly before the end, so that the bundle expires while the nodes run.
+    let (end, soon) = (first.bundle.header().validity.unwrap().not_after, now().plus(2_000));
+    let ahead_ms = end.0 - soon.0;
+    restart_ahead(&mut cluster, ahead_ms).await;
+    clock_passes(soon.plus(CLOCK_TOLERANCE_MS)).await;
+    assert_eq!(reason(sign(&cluster.at(0), say("too late")).await), Reason::BundleExpired);
     assert!(Reason::BundleExpired.sentence().contains("must sign a new one"));
     // Reads go on, also after a restart; and so does the way out.
     assert_eq!(client.keys().await.unwrap().len(), 1);
     cluster.stop(1);
-    cluster.launch(1, &[]);
+    cluster.launch(1, &[("TALLY_TEST_CLOCK_OFFSET_MS", &ahead_ms.to_string())]);
     cluster.serving(1).await;
     let renewed = first.next(2, SAME, &[ALICE, BOB]);
     assert_eq!(admins::propose(&cluster.at(1), &renewed).await.unwrap().proposal.state, "active");

@@ -3,16 +3,14 @@
 
 use crate::harness::cluster::{Cluster, refuses, tallyd};
 use crate::harness::orders::*;
+use crate::harness::wait::{wait_for, wait_until};
 use crate::tokens::Faults;
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
+use std::cell::Cell;
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
 use tally_client::{Client, HsmInfo, Order};
 use tally_domain::{Digest, HsmScheme, Purpose, Reason};
-
-/// Longest that a process takes to be replaced, on a loaded machine.
-const LONG: Duration = Duration::from_secs(30);
 
 async fn hsm(node: &Client) -> HsmInfo {
     node.node().await.unwrap().hsm
@@ -24,15 +22,8 @@ fn process(hsm: &HsmInfo) -> Pid {
 
 /// Waits until the node's token works in a process that has been replaced so often.
 async fn replaced(node: &Client, restarts: u32) -> HsmInfo {
-    let end = Instant::now() + LONG;
-    loop {
-        let hsm = hsm(node).await;
-        if hsm.error.is_none() && hsm.restarts >= restarts {
-            return hsm;
-        }
-        assert!(Instant::now() < end, "{hsm:?}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    let works = async || Some(hsm(node).await).filter(|hsm| hsm.error.is_none() && hsm.restarts >= restarts);
+    wait_for(&format!("the token works after {restarts} restarts of its process"), works).await
 }
 
 fn jwt(text: &str) -> Order {
@@ -50,33 +41,33 @@ async fn a_node_goes_on_while_its_tokens_process_is_killed_and_stopped() {
     let first = hsm(&node).await;
     assert_eq!((first.isolation.as_str(), first.restarts), ("process", 0));
 
-    let load = tokio::spawn({
-        let node = node.clone();
-        async move {
-            let mut signed = 0;
-            for n in 0.. {
-                match sign(&node, jwt(&format!("token {n}"))).await {
-                    Ok(_) => signed += 1,
-                    refused => assert_eq!(reason(refused), Reason::Hsm),
-                }
-                if signed > 50 && n > 200 {
-                    return n - signed;
+    let (signatures, is_done) = (Cell::new(0), Cell::new(false));
+    let load = async {
+        while !is_done.get() {
+            match sign(&node, jwt("under load")).await {
+                Ok(_) => signatures.set(signatures.get() + 1),
+                refused => {
+                    assert_eq!(reason(refused), Reason::Hsm);
+                    replaced(&node, 0).await;
                 }
             }
-            0
         }
-    });
-    for (round, signal) in (1..).zip([Signal::KILL, Signal::STOP, Signal::KILL]) {
-        tokio::time::sleep(Duration::from_millis(300)).await;
-        kill_process(process(&hsm(&node).await), signal).unwrap();
-        // Nobody waits for the token, and nobody's share is gone.
-        let text = format!("without a token, {round}");
-        verified_ed25519(&fast, text.as_bytes(), &sign(&node, say(&text)).await.unwrap().signature);
-        replaced(&node, round).await;
-        let signed = sign(&node, jwt(&format!("after {round}"))).await.unwrap();
-        public.verify(&Digest::of(format!("after {round}").as_bytes()).0, &signed.signature).unwrap();
-    }
-    load.await.unwrap();
+    };
+    let faults = async {
+        for (round, signal) in (1..).zip([Signal::KILL, Signal::STOP, Signal::KILL]) {
+            let before = signatures.get();
+            wait_until("the token signs under load", async || signatures.get() >= before + 10).await;
+            kill_process(process(&hsm(&node).await), signal).unwrap();
+            // Nobody waits for the token, and nobody's share is gone.
+            let text = format!("without a token, {round}");
+            verified_ed25519(&fast, text.as_bytes(), &sign(&node, say(&text)).await.unwrap().signature);
+            replaced(&node, round).await;
+            let signed = sign(&node, jwt(&format!("after {round}"))).await.unwrap();
+            public.verify(&Digest::of(format!("after {round}").as_bytes()).0, &signed.signature).unwrap();
+        }
+        is_done.set(true);
+    };
+    tokio::join!(load, faults);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -122,11 +113,8 @@ async fn no_process_outlives_its_node() {
     cluster.kill(0);
     cluster.kill(1);
     cluster.stop(2);
-    let end = Instant::now() + LONG;
-    while processes.iter().any(|process| test_kill_process(*process).is_ok()) {
-        assert!(Instant::now() < end, "{processes:?}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    let have_ended = async || processes.iter().all(|process| test_kill_process(*process).is_err());
+    wait_until(&format!("{processes:?} have ended"), have_ended).await;
 }
 
 #[test]

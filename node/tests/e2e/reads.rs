@@ -17,7 +17,7 @@ use tonic_reflection::pb::v1::server_reflection_response::MessageResponse;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn requests_keys_policy_and_nodes_can_be_read() {
     let cluster = Cluster::start().await;
-    let client = cluster.client("payouts-1");
+    let client = cluster.at(0);
     create_fast(&client).await;
     for n in 1..=5u8 {
         sign(&client, say("page").request_id(RequestId([n; 16]))).await.unwrap();

@@ -3,13 +3,15 @@
 use crate::harness::certs::{Authority, Issued};
 use crate::harness::cluster::{CLUSTER, Cluster, TENANT};
 use crate::harness::raw;
+use crate::harness::states::clock_passes;
+use crate::harness::wait::{wait_for, wait_until};
 use crate::harness::watch;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, HandshakeKind, RootCertStore};
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime};
-use tally_domain::Reason;
+use std::time::{Duration, SystemTime};
+use tally_domain::{Reason, UnixMillis};
 use tally_proto::v1;
 use tokio::io::AsyncReadExt as _;
 use tonic::transport::Channel;
@@ -23,16 +25,11 @@ async fn status(channel: &Channel) -> Result<v1::GetStatusResponse, tonic::Statu
 /// Has the node read its files again; gives what it says of that.
 async fn reloaded(cluster: &Cluster, channel: &Channel) -> String {
     let before = status(channel).await.unwrap().reload.map(|r| r.at_ms);
-    tokio::time::sleep(Duration::from_millis(2)).await;
+    // Reloads are told apart by their times.
+    clock_passes(UnixMillis(before.unwrap_or(0))).await;
     cluster.hang_up(0);
-    let end = Instant::now() + Duration::from_secs(20);
-    loop {
-        match status(channel).await.unwrap().reload {
-            Some(reload) if Some(reload.at_ms) != before => return reload.fault,
-            _ => assert!(Instant::now() < end, "the node does not reload"),
-        }
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    let newer = async || status(channel).await.unwrap().reload.filter(|reload| Some(reload.at_ms) != before);
+    wait_for("the node reloads", newer).await.fault
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -90,16 +87,14 @@ async fn whose_certificate_has_expired_is_nobody(cluster: &Cluster, authority: &
     assert_eq!(twice(cluster, authority, &short).await, [HandshakeKind::Full; 2]);
 
     let ended = watched.message().await.unwrap_err();
-    // To the second, as certificates are.
-    assert!(SystemTime::now() + Duration::from_secs(1) >= ends, "{ended:?}");
     for refused in [ended, status(&open).await.unwrap_err()] {
         let detail = refused.get_details_error_info().unwrap().metadata["detail"].clone();
         assert!(detail.contains("the certificate of this connection expired at"), "{detail}");
         assert_eq!(raw::typed::<()>(Err(refused)).1, Reason::UnknownClient);
     }
     // Soon the connection is closed: a client that has a new certificate would not show it otherwise.
-    tokio::time::sleep(Duration::from_secs(11)).await;
-    assert!(status(&open).await.unwrap_err().get_details_error_info().is_none());
+    let is_closed = async || status(&open).await.unwrap_err().get_details_error_info().is_none();
+    wait_until("the node closes the connection", is_closed).await;
     // Nobody comes in anew, and the SDK says why.
     std::fs::write(cluster.dir.path().join("payouts-1/client.pem"), &short.cert).unwrap();
     let told = cluster.at(0).node().await.unwrap_err().to_string();

@@ -3,13 +3,13 @@
 use crate::harness::cluster::Cluster;
 use crate::harness::orders::*;
 use crate::harness::raw;
+use crate::harness::states::active_key;
 use crate::main_job::logs_of;
 use aws_lc_rs::signature::{
     ECDSA_P256_SHA256_FIXED, ED25519, RSA_PSS_2048_8192_SHA256, RsaPublicKeyComponents, UnparsedPublicKey,
 };
-use std::time::{Duration, Instant};
 use tally_audit::verify::verify_together;
-use tally_client::{Client, ClientError, KeyInfo, Order, RequestState};
+use tally_client::{Client, ClientError, Order, RequestState};
 use tally_domain::spki::Parts;
 use tally_domain::{
     DerivationPath, Digest, HsmScheme, KeySpec, PublicKey, Purpose, Reason, RequestId, Scheme, Threshold,
@@ -39,18 +39,6 @@ fn verified(public: &PublicKey, message: &[u8], signature: &[u8]) {
         (_, Parts::Rsa { n, e }) => {
             RsaPublicKeyComponents { n, e }.verify(&RSA_PSS_2048_8192_SHA256, message, signature).unwrap();
         }
-    }
-}
-
-/// Waits until a node knows a key as active.
-async fn known_at(node: &Client, name: &str) -> KeyInfo {
-    let end = Instant::now() + Duration::from_secs(20);
-    loop {
-        match node.key(&key(name)).await {
-            Ok(info) if info.state == "active" => return info,
-            other => assert!(Instant::now() < end, "{other:?}"),
-        }
-        tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }
 
@@ -84,6 +72,7 @@ async fn keys_of_every_scheme_sign_at_their_home_whichever_node_is_asked_and_sur
         for i in 0..3 {
             assert_eq!(client.rotated(i).sign(&intent).await.unwrap(), first);
         }
+        active_key(&cluster, (home + 1) % 3, &name).await;
         let elsewhere = cluster.at((home + 1) % 3).sign(&intent).await.unwrap_err();
         let refused = elsewhere.refused().unwrap();
         assert_eq!((refused.reason, refused.metadata["node"].as_str()), (Reason::HomeNode, spec.home.as_str()));
@@ -92,7 +81,7 @@ async fn keys_of_every_scheme_sign_at_their_home_whichever_node_is_asked_and_sur
         assert_eq!(reason(client.sign(&other).await), Reason::RequestIdConflict);
         // Every node shows the key, and the home the request; the client finds it there.
         for i in 0..3 {
-            let shown = known_at(&cluster.at(i), &name).await;
+            let shown = active_key(&cluster, i, &name).await;
             assert_eq!(shown.to_public_key(), Some(public.clone()), "node {i}");
             let kept = client.rotated(i).find_request(intent.request_id()).await.unwrap();
             assert!(matches!(kept.state, RequestState::Completed(Some(s)) if *s == first));
@@ -256,7 +245,7 @@ async fn a_key_is_made_by_a_majority_signs_alone_and_is_told_to_who_was_away() {
     cluster.launch(2, &[]);
     for i in [1, 2] {
         cluster.serving(i).await;
-        assert_eq!(known_at(&cluster.at(i), "jwt").await.to_public_key(), Some(public.clone()));
+        assert_eq!(active_key(&cluster, i, "jwt").await.to_public_key(), Some(public.clone()));
     }
     // Without its home a key does nothing, and the client says who is missing.
     cluster.kill(0);
@@ -288,7 +277,7 @@ async fn s_3_3_a_home_killed_at_any_durable_step_makes_one_key_and_one_signature
         assert_eq!((&made.public_key, made.state.as_str()), (&again.public_key, "active"), "{place}");
         let public = made.to_public_key().unwrap();
         verified(&public, b"x", &sign(&client, message(&name, "x")).await.unwrap().signature);
-        assert_eq!(known_at(&cluster.at(1), &name).await.public_key, made.public_key, "{place}");
+        assert_eq!(active_key(&cluster, 1, &name).await.public_key, made.public_key, "{place}");
     }
     for (n, place) in (1u8..).zip(["complete.before", "complete.after"]) {
         let id = RequestId([n; 16]);

@@ -3,9 +3,9 @@
 use crate::harness::cluster::{Cluster, tallyd};
 use crate::harness::orders::*;
 use crate::harness::sinks;
+use crate::harness::wait::wait_until;
 use crate::main_job::logs_of;
 use std::path::Path;
-use std::time::Duration;
 use tally_audit::verify::{Finding, Oddity, Report, verify_together};
 use tally_domain::{NodeName, Reason};
 
@@ -23,19 +23,35 @@ async fn check_logs(cluster: &Cluster) -> Result<Vec<Report>, Vec<Finding>> {
     verify_together(bundle.roster(), &logs_of(cluster).await)
 }
 
-async fn settled<F: Future<Output = bool>>(what: &str, mut check: impl FnMut() -> F) {
-    for _ in 0..200 {
-        if check().await {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
+/// Waits until node `restored` takes part again, and these nodes reach it and no longer fence it.
+async fn accepted(cluster: &Cluster, restored: usize, by: &[usize]) {
+    wait_until("the restored node resumes", async || !cluster.at(restored).node().await.unwrap().recovering).await;
+    for &i in by {
+        wait_until(&format!("node {i} accepts the restored node"), async || {
+            let peers = cluster.at(i).node().await.unwrap().peers;
+            let peer = peers.iter().find(|peer| peer.node.as_str() == cluster.nodes[restored].name).unwrap();
+            peer.reachable && !peer.fenced && !peer.learning
+        })
+        .await;
     }
-    panic!("{what}");
+}
+
+/// Waits until every other node has stored a checkpoint of the whole log of node `of`.
+async fn peers_know_the_log(cluster: &Cluster, of: usize) {
+    let size = i64::try_from(cluster.at(of).node().await.unwrap().log_size).unwrap();
+    let name = &cluster.nodes[of].name;
+    for peer in cluster.nodes.iter().filter(|peer| peer.name != *name) {
+        let store = rusqlite::Connection::open(peer.dir.join("data/tally.db")).unwrap();
+        let sql = "SELECT count(*) > 0 FROM peer_head WHERE node = ?1 AND size >= ?2";
+        let knows = async || store.query_row(sql, rusqlite::params![name, size], |row| row.get(0)).unwrap();
+        wait_until(&format!("{} knows the log of {name}", peer.name), knows).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn s_3_6_a_node_restored_from_an_older_copy_takes_part_in_nothing_until_the_others_accept_it() {
-    let mut cluster = Cluster::start().await;
+    // With frequent heartbeats, the peers would not need the signatures to find the rollback.
+    let mut cluster = Cluster::start_with_production_timings().await;
     let client = cluster.client("payouts-1");
     let fast = create_fast(&client).await;
     let (data, backup) = (cluster.nodes[2].dir.join("data"), cluster.dir.path().join("backup"));
@@ -81,12 +97,11 @@ async fn s_3_6_a_node_restored_from_an_older_copy_takes_part_in_nothing_until_th
         cluster.launch(i, &[]);
     }
     cluster.all_serving().await;
-    settled("the restored node must be accepted", || async { sign(&cluster.at(2), say("accepted")).await.is_ok() })
-        .await;
+    accepted(&cluster, 2, &[0, 1]).await;
     let said = sign(&cluster.at(2), say("back")).await.unwrap();
     verified_ed25519(&fast, b"back", &said.signature);
     // The log says what it was, and by whose word the node is back: it is no finding any more.
-    settled("both operators' words must be in the log", || async {
+    wait_until("the log has both operators' acceptances", async || {
         let reports = check_logs(&cluster).await.unwrap();
         let told = reports[2].warnings.iter().filter_map(|warning| match &warning.what {
             Oddity::Restored { by, .. } => Some(by.as_str()),
@@ -127,10 +142,10 @@ async fn a_restored_node_is_found_though_its_log_has_grown_past_what_others_reme
     }
     cluster.launch(0, &[]);
     cluster.serving(0).await;
-    settled("it must find that it was restored", || async { cluster.at(1).node().await.unwrap().recovering }).await;
+    wait_until("node 2 finds that it was restored", async || cluster.at(1).node().await.unwrap().recovering).await;
     assert_eq!(reason(sign(&cluster.at(1), say("from the restored node")).await), Reason::Recovering);
     let restored = NodeName::parse("node-2").unwrap();
-    settled("it must be fenced", || async {
+    wait_until("node 1 fences node 2", async || {
         cluster.at(0).node().await.unwrap().peers.iter().any(|peer| peer.node == restored && peer.fenced)
     })
     .await;
@@ -160,7 +175,7 @@ async fn a_node_with_an_empty_store_is_fenced_by_those_who_knew_it() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     create_fast(&client).await;
-    tokio::time::sleep(Duration::from_secs(5)).await;
+    peers_know_the_log(&cluster, 2).await;
     cluster.stop(2);
     std::fs::remove_dir_all(cluster.nodes[2].dir.join("data")).unwrap();
     cluster.launch(2, &[]);
@@ -181,13 +196,13 @@ async fn a_witness_with_an_empty_store_votes_again_once_all_others_have_accepted
         let peers = c.node().await.map(|n| n.peers).unwrap_or_default();
         peers.iter().any(|p| p.node.as_str() == "node-5" && p.fenced)
     };
-    tokio::time::sleep(Duration::from_secs(5)).await;
+    peers_know_the_log(&cluster, 4).await;
     cluster.stop(4);
     std::fs::remove_dir_all(cluster.nodes[4].dir.join("data")).unwrap();
     cluster.launch(4, &[]);
     cluster.serving(4).await;
     for i in 0..4 {
-        settled("it must be fenced", || fences(cluster.at(i))).await;
+        wait_until(&format!("node {i} fences the witness"), async || fences(cluster.at(i)).await).await;
     }
     // Without the other witness there are only three whose votes count.
     cluster.kill(3);
@@ -204,5 +219,6 @@ async fn a_witness_with_an_empty_store_votes_again_once_all_others_have_accepted
         cluster.launch(i, &[]);
         cluster.serving(i).await;
     }
-    settled("its vote must count", || async { sign(&cluster.at(0), say("four of five")).await.is_ok() }).await;
+    accepted(&cluster, 4, &[0, 1, 2]).await;
+    sign(&cluster.at(0), say("four of five")).await.unwrap();
 }

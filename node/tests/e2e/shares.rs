@@ -3,8 +3,8 @@
 use crate::cards_keys::at_token;
 use crate::harness::cluster::Cluster;
 use crate::harness::orders::*;
+use crate::harness::wait::wait_for;
 use crate::harness::watch::number;
-use std::time::{Duration, Instant};
 use tally_client::KeySigners;
 use tally_domain::key::KeyRecord;
 use tally_domain::ports::hsm::{Hsm as _, SealingKeyId};
@@ -27,16 +27,12 @@ async fn lose_share(cluster: &mut Cluster, i: usize) {
 
 /// What a node says of a key once it knows of each share.
 async fn known(cluster: &Cluster, at: usize, name: &str, wanted: [ShareState; 3]) -> KeySigners {
-    let end = Instant::now() + Duration::from_secs(60);
-    loop {
+    wait_for(&format!("node {at} reports the shares of {name} as {wanted:?}"), async || {
         let told = cluster.at(at).node().await.unwrap().key_signers;
         let of = told.into_iter().find(|group| group.keys.contains(&key(name))).unwrap();
-        if of.signers.iter().map(|signer| signer.share).eq(wanted.map(Some)) {
-            return of;
-        }
-        assert!(Instant::now() < end, "{of:?}");
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    }
+        of.signers.iter().map(|signer| signer.share).eq(wanted.map(Some)).then_some(of)
+    })
+    .await
 }
 
 /// Of a cluster with the keys `fast` and `hot`, whose third node loses its share of the first.

@@ -5,6 +5,7 @@ use crate::harness::certs::write_secret;
 use crate::harness::cluster::{Cluster, VENDOR};
 use crate::harness::orders::*;
 use crate::harness::people::{approves, done, holds};
+use crate::harness::states::clock_passes;
 use crate::harness::{admins, raw, released, stock};
 use prost::Message as _;
 use serde_json::Value;
@@ -168,7 +169,7 @@ async fn persons_see_it_and_it_must_last(cluster: &Cluster) {
         approves(&client, id, person).await.unwrap();
     }
     done(cluster, 0, id).await;
-    tokio::time::sleep(std::time::Duration::from_millis(soon.0.saturating_sub(admins::now().0))).await;
+    clock_passes(soon).await;
     assert_eq!(reason(approves(&client, brief.request_id(), "alice").await), Reason::StatementMissing);
     let refused = client.sign(&brief).await.unwrap_err();
     assert!(refused.refused().unwrap().metadata["condition"].ends_with(&format!("it expired at {soon}")));

@@ -5,19 +5,17 @@ use crate::harness::cards::{self, delete, hybrid, make_domain, nth_card, reveal,
 use crate::harness::cluster::{Cluster, tallyd};
 use crate::harness::orders::*;
 use crate::harness::vault::*;
+use crate::harness::wait::wait_until;
 use crate::harness::watch;
 use crate::tokens::Faults;
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tally_client::DomainInfo;
 use tally_domain::ports::hsm::{HsmError, IndexKeyId, VaultHsm as _};
 use tally_domain::{KekChange, KekNumber, Reason, SecretBytes};
 use tally_hsm_adapter::testing::SoftHsmToken;
 use tally_hsm_adapter::{PinSource, RemoteConfig, RemoteHsm, Role};
 use tally_tokenization::{DomainChange, RotatedKey};
-
-/// How long a token may take to be tried again, on a loaded machine.
-const LONG: Duration = Duration::from_secs(60);
 
 /// Gives the first node, which is stopped, a standby token.
 pub fn give_standby(cluster: &Cluster) {
@@ -55,7 +53,7 @@ async fn with_standby() -> (Cluster, Faults) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_standby_wraps_while_the_primary_does_not_and_makes_no_keys() {
     let (cluster, faults) = with_standby().await;
-    let client = cluster.client("payouts-1");
+    let client = cluster.at(0);
     create_kek(&client, "vault", 0).await.unwrap();
     let before = wrap(&client, "vault", b"before the primary is lost").await.unwrap();
     change(&client, "vault", KekChange::Rotate).await.unwrap();
@@ -80,11 +78,7 @@ async fn the_standby_wraps_while_the_primary_does_not_and_makes_no_keys() {
     assert_eq!(up, [0.0, 1.0]);
 
     faults.order("");
-    let end = Instant::now() + LONG;
-    while client.node().await.unwrap().hsm.error.is_some() {
-        assert!(Instant::now() < end, "the primary does not come back");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    wait_until("the primary token is back", async || client.node().await.unwrap().hsm.error.is_none()).await;
     assert_eq!(opened(&client, "vault", &during.blob).await, b"while the primary is lost");
     change(&client, "vault", KekChange::Rotate).await.unwrap_or_else(|e| panic!("{e}\n{}", cluster.log_of(0)));
     verified(&cluster).await;
@@ -122,7 +116,7 @@ pub fn index_keys(cluster: &Cluster) -> Vec<IndexKeyId> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cards_are_kept_found_and_shown_by_the_standby_and_what_is_shredded_is_gone_from_both() {
     let (mut cluster, faults) = with_standby().await;
-    let client = cluster.client("payouts-1");
+    let client = cluster.at(0);
     let domains = [("fast-cards", hybrid()), ("safe-cards", strict())];
     let mut tokens = Vec::new();
     for (name, keeping) in domains {
@@ -141,23 +135,18 @@ async fn cards_are_kept_found_and_shown_by_the_standby_and_what_is_shredded_is_g
     }
     assert_eq!(reason(make_domain(&client, &spec("third", hybrid())).await), Reason::Hsm);
     faults.order("");
-    let end = Instant::now() + LONG;
-    while client.node().await.unwrap().hsm.error.is_some() {
-        assert!(Instant::now() < end, "the primary does not come back");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    wait_until("the primary token is back", async || client.node().await.unwrap().hsm.error.is_none()).await;
     for (name, _) in domains {
         delete(&client, name, &tokens.remove(0)).await.unwrap();
         cards::change(&client, name, DomainChange::Shred).await.unwrap();
         let done = |d: &DomainInfo| d.doomed_keys == 0 && d.keys.iter().all(|key| key.state != "previous");
-        while !done(&client.domain(&key(name)).await.unwrap()) {
-            assert!(Instant::now() < end, "{}", cluster.log_of(0));
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+        wait_until("the old keys are destroyed", async || done(&client.domain(&key(name)).await.unwrap())).await;
         assert_eq!(search(&client, name, &nth_card(1)).await.unwrap().tokens, []);
     }
     let standby = standby_alone(&cluster);
-    for id in index_keys(&cluster) {
+    let all = index_keys(&cluster);
+    assert_eq!((before.len(), all.len()), (2, 4), "each domain has a shredded key and a new one");
+    for id in all {
         let print = standby.fingerprints(id, vec![SecretBytes::new(b"x".to_vec())]).await;
         let is_gone = matches!(print, Err(HsmError::KeyNotFound { .. }));
         assert!(is_gone == before.contains(&id) && (is_gone || print.is_ok()), "{print:?}");

@@ -12,7 +12,6 @@ use Gets::{Answer, NotThere, Nothing, Refusal, Theirs};
 use asks::{Of, things};
 use prost::Message as _;
 use std::collections::BTreeMap;
-use std::time::Duration;
 use tally_client::{Client, Order, RequestState};
 use tally_domain::dsse::SigningKey;
 use tally_domain::{HsmScheme, Purpose, Reason, RequestId};
@@ -25,6 +24,10 @@ use tonic_types::StatusExt as _;
 
 /// Of the nodes of the cluster, the one that holds no shares.
 const WITNESS: usize = 2;
+
+/// A request of the other tenant that is made after all of acme's things. A watch never ends, but it is in order: one that
+/// has come to this request has passed all of acme's.
+const MARKER: RequestId = RequestId([0xee; 16]);
 
 /// What a caller gets when it asks about what is acme's. All of that has `acme` in its name or beside it.
 #[derive(Debug, Clone, Copy)]
@@ -180,11 +183,11 @@ impl Caller {
 
     /// What is answered, or the whole refusal, as text; with what the answer holds as it is.
     async fn hears(&self, node: usize, method: &str, message: Vec<u8>, gets: Gets) -> (String, Vec<u8>) {
-        // A watch does not end: what comes at once is all that it has, or all that is wanted of it.
-        let wants = matches!(gets, Theirs);
-        let patience = Duration::from_secs(if method.ends_with("WatchRequests") && !wants { 1 } else { 20 });
-        let is_enough = |answer: &[u8]| wants && names_acme(answer);
-        match raw::ask(&self.channels[node], &format!("/tally.v1.{method}"), message, patience, is_enough).await {
+        let is_enough = |answer: &[u8]| match gets {
+            Theirs => names_acme(answer),
+            _ => method.ends_with("WatchRequests") && answer.windows(MARKER.0.len()).any(|part| part == MARKER.0),
+        };
+        match raw::ask(&self.channels[node], &format!("/tally.v1.{method}"), message, is_enough).await {
             Ok(answer) if method.ends_with("BatchSign") => {
                 let mut signed = v1::BatchSignResponse::decode(answer.as_slice()).unwrap();
                 if let Some(Outcome::Failure(failure)) = &mut signed.outcome {
@@ -267,6 +270,8 @@ async fn every_method_gives_each_caller_what_is_its_own() {
     let owner = cluster.client("payouts-1");
     let of = things(&owner).await;
     let none = of.nothing();
+    let marker = sign(&cluster.as_at("payouts-2", 0), say("marker").request_id(MARKER)).await;
+    assert_eq!(reason(marker), Reason::KeyNotFound);
     let callers = [
         Caller::of(&cluster, "payouts-2").await,
         Caller::of(&cluster, "reader").await,

@@ -2,8 +2,9 @@
 
 use crate::harness::cluster::Cluster;
 use crate::harness::orders::*;
+use crate::harness::states::sessions_end;
+use crate::harness::wait::wait_until;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
 use tally_client::Order;
 use tally_domain::{KeySpec, Purpose, Reason, Scheme, Threshold};
 
@@ -45,6 +46,7 @@ impl Faults {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_whose_token_hangs_still_signs_with_the_shares_that_it_has_opened() {
     let mut cluster = Cluster::prepare(3);
+    cluster.production_timings();
     let faults = Faults::between(&cluster, 1);
     let module = cluster.nodes[1].token.module.display().to_string();
     for i in 0..3 {
@@ -74,14 +76,11 @@ async fn a_node_whose_token_hangs_still_signs_with_the_shares_that_it_has_opened
     verified_ed25519(&fast, b"the others", &said.signature);
 
     faults.order("");
-    let end = Instant::now() + Duration::from_secs(30);
-    loop {
+    wait_until("the token answers again", async || {
         let hsm = node.node().await.unwrap().hsm;
-        if hsm.error.is_none() && hsm.hung == 0 {
-            break;
-        }
-        assert!(Instant::now() < end, "{hsm:?}");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+        hsm.error.is_none() && hsm.hung == 0
+    })
+    .await;
+    sessions_end(&cluster, 0..3).await;
     node.create_key(&create).await.unwrap();
 }

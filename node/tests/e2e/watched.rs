@@ -1,17 +1,19 @@
 //! What those who watch a cluster see: numbers of each node, and one trace for a request across all nodes that take part.
 
+use crate::harness::admins::now;
 use crate::harness::cluster::Cluster;
 use crate::harness::orders::*;
 use crate::harness::sinks::{self, Receiver};
+use crate::harness::wait::wait_until;
 use crate::harness::watch::*;
 use crate::shares::a_lost_share_is_seen_by_all;
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
-use tally_domain::Reason;
+use tally_domain::{Reason, UnixMillis};
 use tally_node::metrics::names::{Kind, TABLE};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn numbers_are_shown_by_each_node_and_a_request_is_one_trace_across_nodes() {
+    let began = now();
     let (collector, endpoint) = Collector::start().await;
     let mut cluster = Cluster::prepare(3);
     (0..3).for_each(|i| watch(&cluster, i, &endpoint));
@@ -45,8 +47,9 @@ async fn numbers_are_shown_by_each_node_and_a_request_is_one_trace_across_nodes(
     assert!(value(&first, "tally_hsm_calls_total{operation=\"sign_identity\",outcome=\"ok\"}") > 0.0);
     assert_eq!(value(&first, "tally_blame_total{peer=\"node-2\"}"), 0.0);
     assert!(value(&first, "tally_peer_clock_offset_seconds{peer=\"node-3\"}").abs() < 60.0);
-    what_numbers_are_true(&cluster, &first).await;
+    what_numbers_are_true(&cluster, &first, began).await;
     let took = |port| value(&metrics(port), "tally_signatures_total{part=\"took\"}");
+    wait_until("the partners have both results", async || took(ports[1]) + took(ports[2]) >= 2.0).await;
     assert_eq!(took(ports[1]) + took(ports[2]), 2.0);
     for metric in TABLE {
         let name = metric.name;
@@ -65,13 +68,14 @@ async fn numbers_are_shown_by_each_node_and_a_request_is_one_trace_across_nodes(
     // A node that starts again knows from its log when its keys last signed.
     let before = last_signatures(&cluster).await;
     cluster.stop(0);
+    let first_run = began.0..=now().0;
     cluster.launch(0, &[]);
     cluster.serving(0).await;
     let after = last_signatures(&cluster).await;
     assert_eq!(after.iter().map(|(key, _)| key).collect::<Vec<_>>(), ["fast", "hot"]);
     // The log has the time of writing, memory that of the answer.
-    let close = |one: u64, other: u64| one.abs_diff(other) < 30_000;
-    assert!(after.iter().zip(&before).all(|((_, a), (_, b))| close(a.unwrap(), b.unwrap())), "{before:?} {after:?}");
+    assert_eq!(before.len(), after.len());
+    assert!(after.iter().chain(&before).all(|(_, at)| first_run.contains(&at.unwrap())), "{before:?} {after:?}");
     let latest = after.iter().map(|(_, at)| at.unwrap()).max().unwrap();
     let shown = number(&cluster, 0, "tally_last_signature_timestamp_seconds");
     assert!((shown - latest as f64 / 1_000.0).abs() < 0.01, "{shown} {latest}");
@@ -81,8 +85,7 @@ async fn numbers_are_shown_by_each_node_and_a_request_is_one_trace_across_nodes(
 
 /// Waits for two requests, each with its own trace, in which two nodes go through the stages and deliver to each other.
 async fn whole_traces(collector: &Collector) {
-    let end = Instant::now() + Duration::from_secs(30);
-    loop {
+    wait_until("the collector has both traces", async || {
         let seen = collector.seen();
         let led: Vec<_> = seen.iter().filter(|s| s.span.name == "sign" && s.node == "node-1").collect();
         let nodes_of = |led: &&&Seen| {
@@ -95,19 +98,15 @@ async fn whole_traces(collector: &Collector) {
             let same = seen.iter().filter(|s| s.span.trace_id == led.span.trace_id && s.span.name == "stage");
             same.filter_map(|s| Some((s.node.clone(), s.text("stage")?.to_owned()))).collect::<BTreeSet<_>>()
         };
-        let complete = whole.len() == 2
+        whole.len() == 2
             && whole[0].span.trace_id != whole[1].span.trace_id
             && whole.iter().all(|led| {
                 let stages = stages(led);
                 let nodes: BTreeSet<_> = stages.iter().map(|(node, _)| node).collect();
                 nodes.len() == 2 && stages.contains(&("node-1".into(), "combine".into()))
-            });
-        if complete {
-            break;
-        }
-        assert!(Instant::now() < end, "no whole traces: {seen:#?}");
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    }
+            })
+    })
+    .await;
 }
 
 /// When each key last signed, as node 1 tells it, in milliseconds.
@@ -118,12 +117,12 @@ async fn last_signatures(cluster: &Cluster) -> Vec<(String, Option<u64>)> {
 }
 
 /// Numbers that something else says too.
-async fn what_numbers_are_true(cluster: &Cluster, numbers: &str) {
+async fn what_numbers_are_true(cluster: &Cluster, numbers: &str, began: UnixMillis) {
     let told = cluster.at(0).node().await.unwrap();
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_secs_f64();
     let last = value(numbers, "tally_last_signature_timestamp_seconds");
     let started = value(numbers, "tally_started_timestamp_seconds");
-    assert!(started < last && last <= now && now - started < 600.0, "{started} {last} {now}");
+    assert!(began.0 as f64 / 1_000.0 <= started && started < last && last <= now, "{started} {last} {now}");
     let one = ["tally_bundle_version", &format!("tally_build_info{{version=\"{}\"}}", told.version)];
     assert_eq!(one.map(|series| value(numbers, series)), [1.0; 2]);
     for nothing in [

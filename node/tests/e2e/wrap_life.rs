@@ -3,17 +3,14 @@
 use crate::harness::cluster::Cluster;
 use crate::harness::orders::*;
 use crate::harness::vault::*;
-use std::time::{Duration, Instant};
-use tally_client::{Client, Order, RequestState};
+use crate::harness::wait::wait_until;
+use tally_client::{Client, ClientError, Order, RequestState};
 use tally_domain::{KekChange, KekNumber, Reason, RequestId};
 
 /// Waits until a version is destroyed.
 pub async fn destroyed(client: &Client, name: &str, number: u32) {
-    let end = Instant::now() + Duration::from_secs(30);
-    while state(client, name, number).await != "destroyed" {
-        assert!(Instant::now() < end, "version {number} is not destroyed");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    let is_destroyed = async || state(client, name, number).await == "destroyed";
+    wait_until(&format!("version {number} of {name} is destroyed"), is_destroyed).await;
 }
 
 /// Starts a node that dies at a place, and gives it something to do.
@@ -153,7 +150,9 @@ async fn a_destruction_that_has_begun_is_finished_by_the_next_start() {
         let blob = wrap(&client, "vault", place.as_bytes()).await.unwrap().blob;
         change(&client, "vault", KekChange::Rotate).await.unwrap();
         dies_at(&mut cluster, 0, place, async |node| {
-            change(&node, "vault", KekChange::Destroy(KekNumber(number), 1)).await.unwrap();
+            // A slow node reaches the failpoint before its answer has left. Its death shows that it took the order.
+            let outcome = change(&node, "vault", KekChange::Destroy(KekNumber(number), 1)).await;
+            assert!(matches!(outcome, Ok(_) | Err(ClientError::Unreachable { .. })), "{outcome:?}");
         })
         .await;
         destroyed(&client, "vault", number).await;

@@ -28,7 +28,7 @@ impl Kept {
 }
 
 pub async fn rotate(cluster: &Cluster) {
-    vault::change(&cluster.patiently_at(0), "vault", KekChange::Rotate).await.unwrap();
+    vault::change(&cluster.at(0), "vault", KekChange::Rotate).await.unwrap();
 }
 
 fn all_may_go(backups: &BackupsInfo) -> bool {
@@ -41,7 +41,7 @@ fn prune(cluster: &Cluster, code: i32, folder: &str) -> String {
 
 /// Wherever the node dies in a round, the medium has a whole backup: the one before, until the manifest is written.
 pub async fn fill_through_crashes(cluster: &mut Cluster) -> Kept {
-    let client = cluster.patiently_at(0);
+    let client = cluster.at(0);
     make_domain(&client, &spec("cards", hybrid())).await.unwrap();
     let token = tokenize(&client, "cards", CANARY).await.unwrap().token;
     create_kek(&client, "vault", 0).await.unwrap();
@@ -89,8 +89,8 @@ pub async fn a_copy_keeps_what_nothing_there_replaces(cluster: &Cluster) {
 
 /// Follows docs/recovery.md, with a key of each kind.
 pub async fn the_recovery_key_is_lost(cluster: &mut Cluster, kept: &mut Kept) {
-    make_domain(&cluster.patiently_at(0), &spec("one-way", Keeping::OneWay)).await.unwrap();
-    create_hsm(&cluster.patiently_at(0), "seal", &in_hsm_of(0, HsmScheme::EcdsaP256, Purpose::Message)).await.unwrap();
+    make_domain(&cluster.at(0), &spec("one-way", Keeping::OneWay)).await.unwrap();
+    create_hsm(&cluster.at(0), "seal", &in_hsm_of(0, HsmScheme::EcdsaP256, Purpose::Message)).await.unwrap();
     cluster.stop(0);
     ["pem", "part-1", "part-2", "part-3"]
         .iter()
@@ -123,7 +123,7 @@ pub async fn the_recovery_key_is_lost(cluster: &mut Cluster, kept: &mut Kept) {
     assert_eq!(cluster.backup_files(0, "share.").len(), 2);
     cluster.copy_backups(0, "unmended", "share.");
 
-    let client = cluster.patiently_at(0);
+    let client = cluster.at(0);
     rotate(cluster).await;
     kept.blob = rewrap(&client, "vault", &kept.blob, None).await.unwrap().blob;
     vault::change(&client, "vault", KekChange::Destroy(KekNumber(1), 1)).await.unwrap();

@@ -6,8 +6,9 @@ use crate::harness::cluster::Cluster;
 use crate::harness::custody::{medium, parts};
 use crate::harness::orders::*;
 use crate::harness::people::until;
+use crate::harness::states::all_meet;
 use crate::harness::vault::home;
-use tally_client::{Client, Order};
+use tally_client::Order;
 use tally_domain::key::change::{ShareChange, ShareOrder};
 use tally_domain::{Epoch, Purpose, Reason, Scheme};
 use tally_policy::{VALIDITY_MAX_MS, with_nodes};
@@ -38,7 +39,7 @@ async fn keys_outlive_all_machines() {
     assert_eq!(reason(sign(&cluster.at(0), say("too early")).await), Reason::HollowShare);
     let repair = ShareOrder { from: Epoch(2), change: ShareChange::Repair([home(2)].into()) };
     let intent = client.seal(Order::change_shares(key("fast"), &repair)).unwrap();
-    assert_eq!(reason(cluster.patiently_at(0).change_shares(&intent).await), Reason::RepairNeeded);
+    assert_eq!(reason(cluster.at(0).change_shares(&intent).await), Reason::RepairNeeded);
     // What a node has not restored is all that is left of it.
     cluster.backups_are(1, |backups| backups.old_count > 0).await;
     cluster.answer(0, "tally recovery prune medium-2 --node node-2 --yes");
@@ -56,8 +57,8 @@ async fn keys_outlive_all_machines() {
     }
     cluster.shares_are_backed_up().await;
     for i in 0..3 {
-        assert_eq!(recovered(&sign(&cluster.patiently_at(i), pay(i as u64, 1)).await.unwrap()), hot);
-        verified_ed25519(&fast, b"back", &sign(&cluster.patiently_at(i), say("back")).await.unwrap().signature);
+        assert_eq!(recovered(&sign(&cluster.at(i), pay(i as u64, 1)).await.unwrap()), hot);
+        verified_ed25519(&fast, b"back", &sign(&cluster.at(i), say("back")).await.unwrap().signature);
         cluster.backups_are(i, whole(2)).await;
     }
     assert_eq!(reason(cluster.at(1).key(&key("gone")).await), Reason::KeyNotFound);
@@ -69,8 +70,8 @@ async fn keys_outlive_all_machines() {
         }
         // The certificates follow in the background, and a restore without one takes the epoch before.
         cluster.shares_are_backed_up().await;
-        assert_eq!(recovered(&sign(&cluster.patiently_at(i), pay(7, 1)).await.unwrap()), hot);
-        verified_ed25519(&fast, b"again", &sign(&cluster.patiently_at(i), say("again")).await.unwrap().signature);
+        assert_eq!(recovered(&sign(&cluster.at(i), pay(7, 1)).await.unwrap()), hot);
+        verified_ed25519(&fast, b"again", &sign(&cluster.at(i), say("again")).await.unwrap().signature);
     };
     restore_and_refresh(cluster, refreshed_keys_sign).await;
 }
@@ -128,10 +129,7 @@ pub async fn serve(cluster: &mut Cluster, stopped: &[usize]) {
     for i in stopped {
         start(cluster, *i, &[]).await;
     }
-    for i in 0..3 {
-        let all_there = async |c: Client| c.node().await.ok().filter(|n| n.peers.iter().all(|peer| peer.reachable));
-        until(cluster, i, "it must reach its peers", all_there).await;
-    }
+    all_meet(cluster).await;
 }
 
 /// Leaves in `stale` the first node's files without its latest share of `fast`.

@@ -3,7 +3,8 @@
 use crate::harness::certs::write_secret;
 use crate::harness::cluster::Cluster;
 use crate::harness::orders::*;
-use crate::harness::sinks::{self, Answer, Nats, Receiver, SECRET, eventually, from_the_beginning};
+use crate::harness::sinks::{self, Answer, Nats, Receiver, SECRET, from_the_beginning};
+use crate::harness::wait::wait_for;
 use crate::harness::watch;
 use crate::key_ends::tally;
 use std::collections::BTreeSet;
@@ -33,7 +34,7 @@ async fn refusals(cluster: &Cluster, count: usize) -> Vec<String> {
 async fn once(cluster: &Cluster, name: &str, holds: impl Fn(&SinkInfo) -> bool) -> SinkInfo {
     let found =
         async || cluster.at(0).node().await.ok()?.sinks.into_iter().find(|sink| sink.name == name && holds(sink));
-    eventually(&format!("the state of sink {name}"), found).await
+    wait_for(&format!("sink {name} has the expected state"), found).await
 }
 
 async fn fault(cluster: &Cluster, name: &str) -> String {
@@ -132,7 +133,7 @@ async fn a_reload_moves_a_sink_and_changes_its_secret(cluster: &mut Cluster, rec
         sinks::configure(cluster, 0, &wrong);
         cluster.hang_up(0);
         let refused = async || cluster.at(0).node().await.ok()?.work.reload?.1.filter(|fault| fault.contains(said));
-        assert!(!eventually(said, refused).await.contains(sinks::PASSWORD));
+        assert!(!wait_for(&format!("the reload is refused with {said}"), refused).await.contains(sinks::PASSWORD));
         assert_eq!(cluster.at(0).node().await.unwrap().sinks.len(), 1, "what ran goes on");
     }
     sinks::configure(cluster, 0, &(usual.clone() + "since = \"node-1/999999\""));

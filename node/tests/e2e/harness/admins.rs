@@ -1,9 +1,9 @@
 //! Clusters whose policy is signed: two of three admins, and a first bundle that every node pins.
 
 use super::cluster::Cluster;
+use super::people::until;
 use crate::main_job::logs_of;
 use std::path::Path;
-use std::time::{Duration, Instant};
 use tally_audit::verify::{Basis, BundleFacts, Bundles, Report, verify_together};
 use tally_client::{Client, ClientError, Proposed};
 use tally_domain::activation::BundleName;
@@ -13,8 +13,9 @@ use tally_policy::{Bundle, Files, SignedBundle, Trust, Validity, changes, tighte
 
 const DAY_MS: u64 = 24 * 3_600_000;
 
-/// Longest that a bundle that loosens waits at these nodes.
-pub const DELAY: Duration = Duration::from_secs(3);
+/// The time lock of a permissive bundle, unless a test sets another. A test that acts during the time lock needs
+/// [`super::states::LONG_S`].
+const DELAY_S: u64 = 3;
 
 pub const ALICE: u8 = 101;
 pub const BOB: u8 = 102;
@@ -132,16 +133,30 @@ pub fn sign_first(cluster: &Cluster, valid_ms: u64) -> Signed {
 pub(super) fn pin(config: &Path, first: &Signed) {
     let text = std::fs::read_to_string(config).unwrap().replace("bundle_dir = \"../policy\"\n", "");
     let policy = format!(
-        "[policy]\npinned = \"sha256:{}\"\nbundle = \"../first.bundle\"\ndelay_max = \"{}s\"\n",
-        first.digest(),
-        DELAY.as_secs()
+        "[policy]\npinned = \"sha256:{}\"\nbundle = \"../first.bundle\"\ndelay_max = \"{DELAY_S}s\"\n",
+        first.digest()
     );
     std::fs::write(config, text + &policy).unwrap();
 }
 
-/// The same, serving.
+/// Sets the time lock of the permissive bundles that the nodes first see after their next start.
+pub fn set_delay(cluster: &Cluster, seconds: u64) {
+    for config in cluster.nodes.iter().map(|node| node.dir.join("node.toml")) {
+        let text = std::fs::read_to_string(&config).unwrap();
+        let line = text.lines().find(|line| line.starts_with("delay_max")).unwrap();
+        std::fs::write(&config, text.replace(line, &format!("delay_max = \"{seconds}s\""))).unwrap();
+    }
+}
+
+/// Three nodes that serve under a signed first bundle.
 pub async fn start() -> (Cluster, Signed) {
+    start_with_delay(DELAY_S).await
+}
+
+/// The same, with another time lock.
+pub async fn start_with_delay(seconds: u64) -> (Cluster, Signed) {
     let (mut cluster, first) = prepare();
+    set_delay(&cluster, seconds);
     for i in 0..3 {
         cluster.launch(i, &[]);
     }
@@ -171,20 +186,8 @@ pub fn bundles(chain: &[&Signed]) -> Bundles {
 
 /// Waits until a node decides by a bundle.
 pub async fn decides_by(cluster: &Cluster, i: usize, bundle: &Signed) {
-    let in_time = decides_within(cluster, i, bundle, Duration::from_secs(30)).await;
-    assert!(in_time, "node {i} does not decide by the bundle: {}", cluster.log_of(i));
-}
-
-/// Whether a node decides by a bundle before this time is over.
-pub async fn decides_within(cluster: &Cluster, i: usize, bundle: &Signed, time: Duration) -> bool {
-    let end = Instant::now() + time;
-    while cluster.at(i).policy().await.map(|p| p.digest).ok() != Some(bundle.digest()) {
-        if Instant::now() > end {
-            return false;
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    true
+    let is_active = async |c: Client| c.policy().await.ok().filter(|active| active.digest == bundle.digest());
+    until(cluster, i, &format!("bundle {} must be active", bundle.bundle.version()), is_active).await;
 }
 
 /// Where a version stands at a node.

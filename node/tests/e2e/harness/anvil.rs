@@ -1,19 +1,16 @@
 //! A chain of its own for a test: anvil, and the token of `token/Token.sol` on it.
 
 use super::json_rpc::{call, exchange, result};
+use super::wait::{wait_for, wait_until};
 use super::{ports, stock};
 use serde_json::{Value, json};
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
 use tokio::net::TcpStream;
 
 pub const CHAIN: u64 = 31_337;
 
 /// What the first transaction of anvil's first account creates, on every anvil.
 pub const TOKEN: &str = "0x5fbdb2315678afecb367f032d93f642f64180aa3";
-
-/// Longest wait for anvil to answer.
-const START_MAX: Duration = Duration::from_secs(30);
 
 pub struct Anvil {
     port: u16,
@@ -31,11 +28,7 @@ impl Anvil {
             .spawn()
             .unwrap();
         let mut anvil = Self { port, child, rich: String::new() };
-        let end = Instant::now() + START_MAX;
-        while TcpStream::connect(("127.0.0.1", port)).await.is_err() {
-            assert!(Instant::now() < end, "anvil does not answer");
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+        wait_until("anvil listens", async || TcpStream::connect(("127.0.0.1", port)).await.is_ok()).await;
         anvil.rich = anvil.ask("eth_accounts", json!([])).await[0].as_str().unwrap().to_owned();
         let code: String = include_str!("../token/Token.hex").split_whitespace().collect();
         let created = anvil.send_rich(json!({ "data": format!("0x{code}") })).await;
@@ -84,15 +77,9 @@ impl Anvil {
     }
 
     async fn receipt(&self, hash: Value) -> Value {
-        let end = Instant::now() + START_MAX;
-        loop {
-            let receipt = self.ask("eth_getTransactionReceipt", json!([hash])).await;
-            if !receipt.is_null() {
-                return receipt;
-            }
-            assert!(Instant::now() < end, "{hash} is in no block");
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+        let receipt =
+            async || Some(self.ask("eth_getTransactionReceipt", json!([hash])).await).filter(|r| !r.is_null());
+        wait_for(&format!("{hash} is in a block"), receipt).await
     }
 }
 

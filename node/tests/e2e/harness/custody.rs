@@ -3,11 +3,11 @@
 use super::cluster::Cluster;
 use super::people::until;
 use super::released::todays;
+use super::wait::wait_for;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::Command;
-use std::time::{Duration, Instant};
 use tally_client::BackupsInfo;
 
 /// The arguments with which two custodians open the key of node `i`.
@@ -108,13 +108,17 @@ impl Cluster {
 
     /// Waits until node `i` says so of its backups.
     pub async fn backups_are(&self, i: usize, wanted: impl Fn(&BackupsInfo) -> bool) -> BackupsInfo {
-        let (client, end) = (self.at(i), Instant::now() + Duration::from_secs(90));
-        loop {
-            match client.backups().await {
-                Ok(backups) if wanted(&backups) => return backups,
-                other => assert!(Instant::now() < end, "{other:#?}\n{}", self.log_of(i)),
+        let (client, mut last) = (self.at(i), String::new());
+        wait_for(&format!("node {i} reports the expected backups"), async || {
+            let report = client.backups().await;
+            // The output of a failed test then ends with the report that did not fit.
+            let text = format!("{report:?}");
+            if text != last {
+                println!("backups of node {i}: {text}");
+                last = text;
             }
-            tokio::time::sleep(Duration::from_millis(200)).await;
-        }
+            report.ok().filter(&wanted)
+        })
+        .await
     }
 }

@@ -53,20 +53,10 @@ pub async fn create_hot(client: &Client) -> Vec<u8> {
     create(client, "hot", Scheme::EcdsaSecp256k1, Purpose::Transaction).await
 }
 
-/// What a busy machine makes of three nodes that start: one does not answer in time. A client asks again, with the same intent.
-const AWAY: [Reason; 2] = [Reason::Participants, Reason::Deadline];
-const CREATE_AGAIN_MAX: usize = 3;
-
 /// A key in shares, 2 of 3.
 pub async fn create(client: &Client, name: &str, scheme: Scheme, purpose: Purpose) -> Vec<u8> {
     let spec = KeySpec { scheme, threshold: Threshold::new(2, 3).unwrap(), purpose };
     let intent = client.seal(Order::create_key(key(name), spec)).unwrap();
-    for _ in 0..CREATE_AGAIN_MAX {
-        match client.create_key(&intent).await {
-            Err(error) if error.refused().is_some_and(|r| AWAY.contains(&r.reason)) => {}
-            done => return done.unwrap().key.public_key,
-        }
-    }
     client.create_key(&intent).await.unwrap().key.public_key
 }
 

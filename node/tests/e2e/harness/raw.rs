@@ -122,13 +122,11 @@ impl Decoder for Bytes {
     }
 }
 
-/// Calls any method with one message; gives all that is answered until the end, until `is_enough` of it or until nothing more
-/// comes for so long.
+/// Calls any method with one message. Returns all answers, until the stream ends or `is_enough` accepts them.
 pub async fn ask(
     channel: &Channel,
     path: &str,
     message: Vec<u8>,
-    patience: Duration,
     is_enough: impl Fn(&[u8]) -> bool,
 ) -> Result<Vec<u8>, Status> {
     let mut grpc = tonic::client::Grpc::new(channel.clone()).max_decoding_message_size(usize::MAX);
@@ -136,11 +134,8 @@ pub async fn ask(
     let request = tonic::Request::new(tokio_stream::once(message));
     let mut answers = grpc.streaming(request, path.parse().unwrap(), Bytes).await?.into_inner();
     let mut all = Vec::new();
-    while let Ok(answer) = tokio::time::timeout(patience, answers.message()).await {
-        match answer? {
-            Some(answer) => all.extend(answer),
-            None => break,
-        }
+    while let Some(answer) = answers.message().await? {
+        all.extend(answer);
         if is_enough(&all) {
             break;
         }

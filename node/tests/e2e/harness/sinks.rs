@@ -2,6 +2,7 @@
 
 use super::certs::{Issued, write_secret};
 use super::cluster::Cluster;
+use super::wait::wait_for;
 use super::{ports, stock};
 use async_nats::jetstream::{self, consumer::pull::OrderedConfig};
 use futures_util::StreamExt as _;
@@ -27,19 +28,8 @@ pub const SECRET: &str = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
 
 pub const PASSWORD: &str = "a-password-of-nats";
 
-/// Longest wait for what comes by itself, on a busy machine and at a sink's low priority.
-const PATIENCE: Duration = Duration::from_secs(120);
-
-pub async fn eventually<T>(what: &str, mut found: impl AsyncFnMut() -> Option<T>) -> T {
-    let end = Instant::now() + PATIENCE;
-    loop {
-        if let Some(found) = found().await {
-            return found;
-        }
-        assert!(Instant::now() < end, "never: {what}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-}
+/// Only turns a stream that lacks an event into a message. No test relies on the value.
+const MESSAGE_WAIT_MAX: Duration = Duration::from_secs(120);
 
 /// Gives a node these sinks in place of those that it has, from its next start or reload on.
 pub fn configure(cluster: &Cluster, i: usize, sinks: &str) {
@@ -203,13 +193,16 @@ impl Receiver {
     }
 
     pub async fn at_least(&self, path: &str, count: usize) -> Vec<Delivery> {
-        eventually(&format!("{count} at /{path}"), async || Some(self.got(path)).filter(|got| got.len() >= count)).await
+        wait_for(&format!("{count} deliveries reach /{path}"), async || {
+            Some(self.got(path)).filter(|got| got.len() >= count)
+        })
+        .await
     }
 
     /// The bodies that a path has got, once the last is among them.
     pub async fn up_to(&self, path: &str, last: &str) -> Vec<String> {
         let bodies = || self.got(path).into_iter().map(|one| one.body).collect::<Vec<_>>();
-        eventually(&format!("{last} at /{path}"), async || {
+        wait_for(&format!("{last} reaches /{path}"), async || {
             Some(bodies()).filter(|all| all.iter().any(|one| one == last))
         })
         .await
@@ -243,7 +236,7 @@ impl Nats {
         let mut server = Command::new("nats-server");
         server.args(["--config", "conf"]).env("PATH", path).current_dir(&self.dir).stderr(Stdio::null());
         self.server = Some(server.spawn().expect("nats-server is missing: apt-get install nats-server"));
-        eventually("nats-server serves", async || self.connect().await).await;
+        wait_for("nats-server serves", async || self.connect().await).await;
     }
 
     pub fn kill(&mut self) {
@@ -287,7 +280,8 @@ impl Nats {
         let mut messages = stream.create_consumer(OrderedConfig::default()).await.unwrap().messages().await.unwrap();
         let mut all: Vec<(String, String)> = Vec::new();
         while all.last().is_none_or(|(_, body)| body != last) {
-            let message = tokio::time::timeout(PATIENCE, messages.next()).await.expect("the stream lacks events");
+            let message =
+                tokio::time::timeout(MESSAGE_WAIT_MAX, messages.next()).await.expect("the stream lacks events");
             let message = message.unwrap().unwrap();
             all.push((message.subject.to_string(), String::from_utf8(message.payload.to_vec()).unwrap()));
         }

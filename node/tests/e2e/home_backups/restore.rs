@@ -8,6 +8,7 @@ use crate::harness::orders::reason;
 use crate::harness::vault::change;
 use std::os::unix::process::ExitStatusExt as _;
 use tally_domain::{KekChange, Reason, SecretBytes};
+use tally_node::timings::Task;
 use tally_recovery::{Backup, Draft};
 
 /// Runs `check` while the file that begins so is missing, or is what anybody could have made in its place.
@@ -74,6 +75,7 @@ pub async fn goes_through_bad_files_and_crashes(cluster: &mut Cluster) {
     start(cluster).await;
     says(cluster, "cards", "missing", "tallyd --restore").await;
     assert_eq!(reason(change(&cluster.at(0), "vault", KekChange::Rotate).await), Reason::KekVersionUnknown);
+    cluster.rounds(0, Task::HomeBackup, 1).await;
     cluster.stop(0);
     assert_eq!(cluster.backup_files(0, ""), files);
 

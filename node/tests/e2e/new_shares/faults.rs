@@ -1,7 +1,7 @@
 //! Changes of the key `fast`, 2 of nodes 1 to 3, with nodes that lie, compete, or have missed a signature.
 
 use super::*;
-use crate::harness::raw;
+use crate::harness::{raw, watch};
 use prost::Message as _;
 use tally_domain::RequestId;
 use tally_domain::boot::Statement;
@@ -40,9 +40,16 @@ pub async fn a_wrong_term_names_its_dealer(cluster: &mut Cluster, fast: &[u8]) {
     cluster.kill(1);
     start(cluster, 1, &[("TALLY_CHEAT", lie.to_str().unwrap())]).await;
     all_meet(cluster).await;
-    // The third node may find it first, and end the session: the order is then given again.
-    let found = refusal(change(cluster, "fast", ShareChange::Refresh).await, "node");
-    assert_eq!(found, (Reason::ProtocolViolation, "node-2".into()));
+    let refused = change(cluster, "fast", ShareChange::Refresh).await.unwrap_err().refused().unwrap().clone();
+    sessions_end(cluster, 0..3).await;
+    // The honest node that checks the wrong term first names its dealer, and ends the session for the other one.
+    let finder = if refused.reason == Reason::SessionAborted {
+        2
+    } else {
+        assert_eq!((refused.reason, refused.metadata["node"].as_str()), (Reason::ProtocolViolation, "node-2"));
+        0
+    };
+    assert!(watch::number(cluster, finder, "tally_blame_total{peer=\"node-2\"}") >= 1.0, "{refused:?}");
     std::fs::remove_file(lie).unwrap();
     assert_eq!(record(cluster, 0, "fast"), before);
     fast_signs(cluster, 0, fast).await;
@@ -56,16 +63,9 @@ async fn certified(cluster: &Cluster, intent: &SealedIntent) -> v1::AnnounceEpoc
     let read = |said: v1::Statement| Statement::decode(said.encode_to_vec().as_slice()).unwrap();
     let (mut statements, mut votes) = (Vec::new(), Vec::new());
     for i in 0..4 {
-        let peer = PeerServiceClient::new(raw::as_node(cluster, 4, i).await);
-        // The session may still hold the key's lock, and a rival's leader that is slow to answer counts as at work.
-        let votes_for_it = async |_| match peer.clone().propose_epoch(request.clone()).await {
-            Ok(said) => Some(said.into_inner()),
-            refused => {
-                assert_eq!(raw::typed(refused).1, Reason::KeyChanging);
-                None
-            }
-        };
-        let said = until(cluster, i, "it must vote", votes_for_it).await;
+        let mut peer = PeerServiceClient::new(raw::as_node(cluster, 4, i).await);
+        sessions_end(cluster, [i]).await;
+        let said = peer.propose_epoch(request.clone()).await.unwrap().into_inner();
         votes.extend(said.vote.map(read));
         statements.extend(said.holder.map(read));
     }
@@ -78,8 +78,7 @@ pub async fn a_rival_waits_for_the_leader_that_has_the_votes(cluster: &mut Clust
     prepared(cluster, &first).await;
     cluster.kill(4);
     let of_first = certified(cluster, &first).await;
-    let waits = refused_for_now(cluster, 0, Reason::KeyChanging, async |c: Client| c.change_shares(&rival).await).await;
-    assert_eq!(waits.metadata.get("leader").map(String::as_str), Some("node-5"), "{waits:?}");
+    assert_eq!(refusal(ordered(cluster, 0, &rival).await, "leader"), (Reason::KeyChanging, "node-5".into()));
 
     // The leader denies that it is at it, and shows both certificates after all.
     start(cluster, 4, &[]).await;
@@ -167,7 +166,7 @@ pub async fn an_id_has_one_signature_across_a_reshare(cluster: &mut Cluster, fas
     for intent in &intents {
         assert_eq!(reason(signature(cluster, newcomer, &another(intent)).await), Reason::RequestIdConflict);
     }
-    refused_for_now(cluster, newcomer, Reason::InDoubt, async |c: Client| c.sign(intent).await).await;
+    assert_eq!(reason(signature(cluster, newcomer, intent).await), Reason::InDoubt);
     for i in 0..2 {
         start(cluster, i, &[]).await;
     }

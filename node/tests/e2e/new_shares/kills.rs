@@ -1,6 +1,7 @@
 //! `kill -9` at each write of a change. Before and after each, the key is 2 of nodes 1 to 3.
 
 use super::*;
+use crate::harness::wait::wait_until;
 
 /// One key of each scheme.
 const KEYS: [&str; 3] = ["fast", "tap", "hot"];
@@ -58,47 +59,47 @@ async fn is_backed_up(cluster: &Cluster, i: usize) {
     cluster.backups_are(i, |backups| backups.item_count > 0 && backups.missing_count == 0).await;
 }
 
-/// Whether the key signs, under the public key that it has always had.
-async fn signs(client: &Client, record: &KeyRecord) -> Option<()> {
-    let (name, public_key) = (record.name.clone(), client.key(&record.name).await.ok()?.public_key);
+/// Checks that the key signs, under the public key that it has always had.
+async fn signs(client: &Client, record: &KeyRecord) {
+    let (name, public_key) = (record.name.clone(), client.key(&record.name).await.unwrap().public_key);
     let order =
         if record.scheme == Scheme::EcdsaSecp256k1 { pay(0, 1) } else { Order::sign_message(name, b"hi".to_vec()) };
-    let signed = sign(client, order).await.ok()?;
+    let signed = sign(client, order).await.unwrap();
     match record.scheme {
         Scheme::EcdsaSecp256k1 => assert_eq!(recovered(&signed), record.public_key),
         Scheme::Ed25519 => verified_ed25519(&record.public_key, b"hi", &signed.signature),
         Scheme::Taproot => assert_eq!(signed.public_key, public_key),
     }
-    Some(())
 }
 
 async fn arm(cluster: &mut Cluster, victim: usize, point: &str) {
     none_left(cluster, victim, "state IN ('prepared', 'replaced', 'discarded') OR until = -1").await;
     cluster.kill(victim);
     start(cluster, victim, &[("TALLY_FAILPOINT", point)]).await;
+    all_meet(cluster).await;
 }
 
 async fn dies_at(cluster: &mut Cluster, name: &str, point: &str, victim: usize, operation: &ShareChange) {
     arm(cluster, victim, point).await;
     let (intent, before) = (order(cluster, name, operation.clone()), record(cluster, 0, name));
-    let (leader, first) = (cluster.at(0), intent.clone());
     let (what, client) = (format!("{name}: {operation:?}, node {victim} at {point}"), cluster.client("payouts-1"));
     println!("{what}");
-    // On a busy machine a try may be refused before it comes to that write, for a node that is slow or has just started.
-    let asking = tokio::spawn(async move {
-        while let Err(refused) = leader.change_shares(&first).await {
-            println!("  {refused:?}");
-            tokio::time::sleep(std::time::Duration::from_millis(500)).await;
-        }
-    });
+    // The answer depends on whether the change needed the victim. Its death shows that the change came to that write.
+    println!("  {:?}", ordered(cluster, 0, &intent).await);
     cluster.died(victim).await;
-    asking.abort();
-    until(cluster, 1, &format!("{what}: the others sign"), async |_| signs(&client, &before).await).await;
+    let others = || (0..cluster.nodes.len()).filter(|i| *i != victim);
+    sessions_end(cluster, others()).await;
+    wait_until(&format!("the others are at one epoch ({what})"), async || {
+        let epochs = || others().map(|i| record(cluster, i, name).epoch);
+        epochs().min() == epochs().max()
+    })
+    .await;
+    signs(&client, &before).await;
     start(cluster, victim, &[]).await;
-    let ends = async |c: Client| c.change_shares(&intent).await.ok().filter(|done| done.behind.is_empty());
-    until(cluster, 0, &format!("{what}: the same order ends it"), ends).await;
+    all_meet(cluster).await;
+    confirmed(cluster, 0, &intent, &[]).await;
     if record(cluster, victim, name).party(&node(victim)).is_some() {
-        until(cluster, victim, &format!("{what}: it signs"), async |c: Client| signs(&c, &before).await).await;
+        signs(&cluster.at(victim), &before).await;
     } else {
         assert!(stored(cluster, victim, "sealed_share FROM key", name).is_empty(), "{what}: it has no share");
     }
@@ -114,10 +115,11 @@ async fn dies_as_it_discards(cluster: &mut Cluster, point: &str, victim: usize) 
     prepared(cluster, &intent).await;
     // The victim may die before it answers; the others' promises are enough. Without them the share stays for minutes.
     let (id, leader) = (intent.request_id(), if victim == 0 { 1 } else { 0 });
-    until(cluster, leader, "it must cancel the order", async |c: Client| c.cancel_request(id).await.ok()).await;
+    cluster.at(leader).cancel_request(id).await.unwrap();
     cluster.died(victim).await;
     start(cluster, victim, &[]).await;
     none_left(cluster, victim, "state IN ('prepared', 'discarded')").await;
     assert_eq!(record(cluster, victim, "fast"), before);
-    until(cluster, victim, "the old share signs", async |c: Client| signs(&c, &before).await).await;
+    all_meet(cluster).await;
+    signs(&cluster.at(victim), &before).await;
 }

@@ -1,0 +1,56 @@
+//! States that a test waits for before it makes its one attempt, and a way to let time pass without waiting.
+
+use super::admins::now;
+use super::cluster::Cluster;
+use super::orders::key;
+use super::people::until;
+use super::wait::wait_until;
+use super::watch;
+use tally_client::{Client, KeyInfo};
+use tally_domain::UnixMillis;
+
+/// A span in seconds that no test outlasts on any machine. A test ends it with [`restart_ahead`] and [`AHEAD_MS`].
+pub const LONG_S: u64 = 150;
+
+/// More than [`LONG_S`], and less than the five minutes for which a client's intent is valid.
+pub const AHEAD_MS: u64 = 160_000;
+
+/// Waits until every node reaches all of its peers.
+pub async fn all_meet(cluster: &Cluster) {
+    for i in 0..cluster.nodes.len() {
+        let reaches_all = async |c: Client| c.node().await.ok().filter(|n| n.peers.iter().all(|peer| peer.reachable));
+        until(cluster, i, "it must reach its peers", reaches_all).await;
+    }
+}
+
+/// Waits until these nodes work on no session and no request. A client has its refusal before every member has left the
+/// failed session, and a member that has not left refuses the next attempt.
+pub async fn sessions_end(cluster: &Cluster, nodes: impl IntoIterator<Item = usize>) {
+    for i in nodes {
+        wait_until(&format!("the sessions of node {i} end"), async || {
+            let metrics = watch::shown(cluster, i);
+            ["tally_sessions", "tally_requests_inflight"].iter().all(|series| watch::value(&metrics, series) == 0.0)
+        })
+        .await;
+    }
+}
+
+/// Waits until node `i` knows a key as active.
+pub async fn active_key(cluster: &Cluster, i: usize, name: &str) -> KeyInfo {
+    let active = async |c: Client| c.key(&key(name)).await.ok().filter(|key| key.state == "active");
+    until(cluster, i, &format!("key {name} must be active"), active).await
+}
+
+/// Waits until this machine's clock has passed an instant that the product has set, such as an expiry.
+pub async fn clock_passes(instant: UnixMillis) {
+    wait_until(&format!("the clock passes {instant}"), async || now() > instant).await;
+}
+
+/// Restarts all nodes with their clocks `ms` ahead of this machine's.
+pub async fn restart_ahead(cluster: &mut Cluster, ms: u64) {
+    let nodes = 0..cluster.nodes.len();
+    nodes.clone().for_each(|i| cluster.stop(i));
+    nodes.for_each(|i| cluster.launch(i, &[("TALLY_TEST_CLOCK_OFFSET_MS", &ms.to_string())]));
+    cluster.all_serving().await;
+    all_meet(cluster).await;
+}
