@@ -34,6 +34,13 @@ use tally_signer::fence::{GreetingContent, GreetingVerdict};
 /// log continues from there.
 const ROUNDS_MAX: usize = 2;
 
+/// The newest edition that this node tells its peers it reads. In a debug build `TALLY_TEST_EDITION` lowers it, so that
+/// tests can show how the peers treat a node of an older release.
+fn announced_edition() -> Edition {
+    let lowered = || Edition::of(std::env::var("TALLY_TEST_EDITION").ok()?.parse().ok()?);
+    if cfg!(debug_assertions) { lowered().unwrap_or(Edition::NEWEST) } else { Edition::NEWEST }
+}
+
 /// This node's greeting for a peer that has seen `seen` leaves of its log, as far as this node knows.
 ///
 /// # Errors
@@ -49,7 +56,7 @@ async fn own(node: &Arc<Node>, seen: u64) -> Result<v1::Greeting, Refusal> {
         checkpoint,
         sequence,
         bundle_version: node.bundle().version(),
-        edition: Edition::NEWEST.number(),
+        edition: announced_edition().number(),
         proof,
         learning: node.learning.goes_on(),
         earlier: wire::starts_out(&node.earlier_starts),

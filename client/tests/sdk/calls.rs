@@ -232,6 +232,15 @@ async fn a_server_of_another_authority_gets_no_call() {
     assert!(script.seen.lock().unwrap().is_empty());
 }
 
+/// The server has no `NodeService`, and so answers as a node of an older release answers a newer call.
+#[tokio::test]
+async fn a_node_that_lacks_a_call_is_named_with_the_advice_to_update_it() {
+    let files = Files::new(&[]);
+    let endpoint = start(&files, &Script::default()).await;
+    let said = client(&files, std::slice::from_ref(&endpoint)).backups().await.unwrap_err().to_string();
+    assert!(said.contains(&endpoint) && said.contains("update the node"), "{said}");
+}
+
 #[tokio::test]
 async fn answers_that_are_not_the_contracts_are_told_from_refusals() {
     let files = Files::new(&[]);

@@ -1,13 +1,15 @@
 //! A bundle of a newer edition: taken once every node is known to read it; and what the second one changes.
 
+mod older_peers;
+
 use crate::harness::admins::{self, *};
 use crate::harness::cluster::{Cluster, Makeup};
 use crate::harness::orders::*;
+use crate::harness::people::until;
 use crate::main_job::logs_of;
-use std::time::{Duration, Instant};
 use tally_audit::verify::verify_together;
 use tally_chains::{Eip1559, eip1559_unsigned, erc20_transfer_input, parse_evm_address};
-use tally_client::Order;
+use tally_client::{Client, Order};
 use tally_domain::Reason;
 
 /// What the first bundle lacks.
@@ -29,11 +31,8 @@ async fn a_newer_edition_waits_until_every_node_has_said_that_it_reads_it() {
 
     cluster.launch(2, &[]);
     cluster.serving(2).await;
-    let until = Instant::now() + Duration::from_secs(20);
-    while cluster.at(0).node().await.unwrap().peers.iter().any(|peer| peer.edition != Some(2)) {
-        assert!(Instant::now() < until, "the nodes greet each other");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    let all_read_it = async |c: Client| c.node().await.ok().filter(|n| n.peers.iter().all(|p| p.edition == Some(2)));
+    until(&cluster, 0, "it knows the editions of its peers", all_read_it).await;
     let proposed = admins::propose(&cluster.at(0), &newer).await.unwrap();
     assert_eq!(proposed.proposal.state, "waiting", "a change of edition loosens");
     for i in 0..3 {
