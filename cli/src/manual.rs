@@ -66,29 +66,26 @@ mod tests {
     use tally_domain::Reason;
 
     #[test]
-    fn every_call_of_the_last_release_is_still_one() {
+    fn command_lines_of_every_release_are_still_valid() {
         arguments::hold(crate::Args::command(), "tally.arguments");
     }
 
-    /// gRPC's codes that were wrong in the release (`google/rpc/code.proto`): a client does not repeat a call after
+    /// gRPC's codes that were wrong in 0.1.0 (`google/rpc/code.proto`): a client does not repeat a call after
     /// `FAILED_PRECONDITION`, and looks for damage after `DATA_LOSS`.
     const CORRECTED: [&str; 3] =
         ["BUNDLE_MISMATCH FailedPrecondition 5", "STALE_INCARNATION FailedPrecondition 5", "BLOB_TAMPERED DataLoss 1"];
 
     /// Scripts read the exit code, programs the reason.
     #[test]
-    fn reasons_and_their_exit_codes_are_those_of_the_last_release() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../released/reasons");
+    fn reasons_and_their_exit_codes_are_those_of_every_release() {
         let mut today = String::new();
         for reason in Reason::ALL {
             writeln!(today, "{} {:?} {}", reason.as_str(), reason.class(), Exit::of(*reason).code()).unwrap();
         }
-        if std::env::var_os("TALLY_RECORD").is_some() {
-            std::fs::write(path, &today).unwrap();
+        for (version, then) in arguments::recorded("reasons", &today) {
+            let is_gone = |line: &&str| !today.lines().any(|now| now == *line) && !CORRECTED.contains(line);
+            let gone: Vec<_> = then.lines().filter(is_gone).collect();
+            assert!(then.lines().count() > 50 && gone.is_empty(), "{version}, see docs/compatibility.md: {gone:#?}");
         }
-        let then = std::fs::read_to_string(path).unwrap();
-        let gone: Vec<_> =
-            then.lines().filter(|line| !today.lines().any(|now| now == *line) && !CORRECTED.contains(line)).collect();
-        assert!(then.lines().count() > 50 && gone.is_empty(), "see docs/compatibility.md: {gone:#?}");
     }
 }

@@ -1,6 +1,6 @@
-//! What the last release wrote is read, and what is signed is still written as the same bytes.
+//! What each release wrote is read, and what is signed is still written as the same bytes.
 //!
-//! `released/examples` has a line for each example of the release: target and bytes. `TALLY_RECORD=1` writes it.
+//! `released/<version>/examples` has a line for each example: target and bytes. `TALLY_RECORD=1` writes the newest one.
 #![allow(clippy::unwrap_used, clippy::panic, missing_docs, reason = "tests fail loudly")]
 
 use std::path::{Path, PathBuf};
@@ -34,8 +34,11 @@ const READ: [&str; 21] = [
 /// What is signed has one encoding: with a field more, nodes of the release refuse it.
 const WRITTEN: [&str; 3] = ["intent", "spec", "body"];
 
-fn file() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../released/examples")
+/// The recorded releases, oldest first.
+const VERSIONS: &str = include_str!("../../released/versions");
+
+fn file(version: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../released/{version}/examples"))
 }
 
 fn record() {
@@ -45,7 +48,7 @@ fn record() {
             text += &format!("{target} {}\n", hex::encode(bytes));
         }
     }
-    std::fs::write(file(), text).unwrap();
+    std::fs::write(file(VERSIONS.lines().next_back().unwrap()), text).unwrap();
 }
 
 #[test]
@@ -53,7 +56,11 @@ fn what_the_release_wrote_is_read_and_what_is_signed_is_written_as_then() {
     if std::env::var_os("TALLY_RECORD").is_some() {
         record();
     }
-    let text = std::fs::read_to_string(file()).unwrap();
+    VERSIONS.lines().for_each(check);
+}
+
+fn check(version: &str) {
+    let text = std::fs::read_to_string(file(version)).unwrap();
     let mut wrong = Vec::new();
     for line in text.lines() {
         let (target, digits) = line.split_once(' ').unwrap();
@@ -66,6 +73,6 @@ fn what_the_release_wrote_is_read_and_what_is_signed_is_written_as_then() {
             wrong.push(format!("{target} {short}: the same value is written otherwise"));
         }
     }
-    assert!(wrong.is_empty(), "see docs/compatibility.md: {wrong:#?}");
+    assert!(wrong.is_empty(), "examples of {version}, see docs/compatibility.md: {wrong:#?}");
     assert!(text.lines().count() > 100, "{}", text.lines().count());
 }

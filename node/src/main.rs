@@ -312,7 +312,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_call_of_the_last_release_is_still_one() {
+    fn command_lines_of_every_release_are_still_valid() {
         arguments::hold(Args::command(), "tallyd.arguments");
     }
 }

@@ -1,4 +1,4 @@
-//! What programs that were written against the last release rely on is still in the contract: `released/tally.bin`.
+//! What programs that were written against a release rely on is still in the contract: `released/<version>/tally.bin`.
 #![allow(clippy::unwrap_used, missing_docs, reason = "tests fail loudly")]
 
 use prost::Message as _;
@@ -67,32 +67,32 @@ fn method(service: &str, m: &MethodDescriptorProto) -> String {
     format!("{service}/{} {} -> {}, streams {streams:?}, {idempotency:?}", m.name(), m.input_type(), m.output_type())
 }
 
-fn released() -> FileDescriptorSet {
-    FileDescriptorSet::decode(&include_bytes!("../../released/tally.bin")[..]).unwrap()
+/// The recorded releases, oldest first.
+const VERSIONS: &str = include_str!("../../released/versions");
+
+fn contract(version: &str) -> FileDescriptorSet {
+    let bytes = std::fs::read(format!("{}/../released/{version}/tally.bin", env!("CARGO_MANIFEST_DIR"))).unwrap();
+    FileDescriptorSet::decode(&bytes[..]).unwrap()
+}
+
+fn newest() -> FileDescriptorSet {
+    contract(VERSIONS.lines().next_back().unwrap())
 }
 
 #[test]
 fn nothing_of_the_released_contract_is_gone_or_changed() {
     let today = facts(&FileDescriptorSet::decode(FILE_DESCRIPTOR_SET).unwrap());
-    let released = facts(&released());
-    assert!(released.len() > 900, "{}", released.len());
-    let broken: Vec<_> = released.difference(&today).collect();
-    assert!(broken.is_empty(), "programs of the last release need these (docs/compatibility.md): {broken:#?}");
+    for version in VERSIONS.lines() {
+        let released = facts(&contract(version));
+        assert!(released.len() > 900, "{version}: {}", released.len());
+        let broken: Vec<_> = released.difference(&today).collect();
+        assert!(broken.is_empty(), "programs of {version} need these (docs/compatibility.md): {broken:#?}");
+    }
 }
 
-/// Who reads a signed body refuses a field that it does not know. A new one needs a line here, and may be written only where
-/// every node reads it. An order of new shares is a body of its own, which only a bundle of edition 2 permits. So is a
-/// source's statement, which counts only under a bundle that names the source. Nodes take a
-/// rejection's reason and an outcome only under edition 2.
-const NEW_IN_SIGNED_BODIES: [&str; 7] = [
-    "tally.v1.ApprovalBody field 10",
-    "tally.v1.OutcomeBody field",
-    "tally.v1.IntentBody field 16",
-    "tally.v1.IntentBody field 17",
-    "tally.v1.IntentBody field 18",
-    "tally.v1.ShareOrderBody field",
-    "tally.v1.SourceStatementBody field",
-];
+/// Fields of signed bodies that the newest release does not know, such as `"tally.v1.IntentBody field 19"`. A node refuses
+/// a signed body with an unknown field, so a new field may be written only under an edition that every node reads.
+const NEW_IN_SIGNED_BODIES: &[&str] = &[];
 
 #[test]
 fn signed_bodies_have_the_fields_that_nodes_of_the_release_know() {
@@ -101,7 +101,7 @@ fn signed_bodies_have_the_fields_that_nodes_of_the_release_know() {
         facts.into_iter().filter(|fact| is_body(fact) && fact.contains(" field ")).collect()
     };
     let today = in_bodies(facts(&FileDescriptorSet::decode(FILE_DESCRIPTOR_SET).unwrap()));
-    let released = in_bodies(facts(&released()));
+    let released = in_bodies(facts(&newest()));
     assert!(released.len() > 50, "{}", released.len());
     let new: Vec<_> = today.difference(&released).collect();
     let named = |fact: &&&String| !NEW_IN_SIGNED_BODIES.iter().any(|known| fact.starts_with(known));
@@ -133,7 +133,7 @@ fn a_change_of_each_kind_is_seen() {
         |set| set.file.iter_mut().for_each(|file| file.package = Some("tally.v2".into())),
         |set| set.file.iter_mut().for_each(|file| drop(file.message_type.pop())),
     ];
-    let released = released();
+    let released = newest();
     let before = facts(&released);
     for (n, change) in changes.into_iter().enumerate() {
         let mut changed = released.clone();

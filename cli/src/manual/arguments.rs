@@ -1,12 +1,15 @@
-//! What scripts rely on of a program's command line, as lines, held against those of the last release in `released/`.
+//! What scripts rely on of a program's command line, as lines, compared with those of each release in `released/`.
 //!
 //! A line has a command, an argument (none for the command itself) and a fact, with tabs between. `tallyd` has the same test, of its
-//! own arguments. `TALLY_RECORD=1` writes the lines.
+//! own arguments. `TALLY_RECORD=1` writes the lines of the newest release.
 
 use clap::{Arg, ArgAction, Command};
 use std::collections::BTreeSet;
 
 type Lines = BTreeSet<String>;
+
+/// The recorded releases, oldest first.
+const VERSIONS: &str = include_str!("../../../released/versions");
 
 /// Facts that a call must obey: more of them break calls that were right, fewer do not.
 const NEEDED: &str = "is needed";
@@ -65,25 +68,33 @@ fn breaks(line: &str, then: &Lines) -> bool {
     }
 }
 
-/// What of the last release's command line is gone or demands more.
+/// What of a release's command line is gone or demands more.
 fn broken(then: &Lines, today: &Lines) -> Vec<String> {
     let gone = then.difference(today).filter(|line| !is_demand(line));
     let new = today.difference(then).filter(|line| is_demand(line) && breaks(line, then));
     gone.chain(new).map(|line| line.replace('\t', " ")).collect()
 }
 
-/// Fails if a call that was right at the last release is not right today.
-pub fn hold(mut command: Command, released: &str) {
+/// The version and the text of the file `name` of each release. With `TALLY_RECORD`, `today` becomes the newest one's first.
+pub fn recorded(name: &str, today: &str) -> Vec<(&'static str, String)> {
+    let path = |version: &str| format!("{}/../released/{version}/{name}", env!("CARGO_MANIFEST_DIR"));
+    if std::env::var_os("TALLY_RECORD").is_some() {
+        std::fs::write(path(VERSIONS.lines().next_back().unwrap()), today).unwrap();
+    }
+    VERSIONS.lines().map(|version| (version, std::fs::read_to_string(path(version)).unwrap())).collect()
+}
+
+/// Fails if a call that was valid in any release is not valid today.
+pub fn hold(mut command: Command, name: &str) {
     command.build();
     let mut today = Lines::new();
     lines(&command, command.get_name(), &mut today);
-    let path = format!("{}/../released/{released}", env!("CARGO_MANIFEST_DIR"));
-    if std::env::var_os("TALLY_RECORD").is_some() {
-        std::fs::write(&path, today.iter().map(|line| format!("{line}\n")).collect::<String>()).unwrap();
+    for (version, text) in recorded(name, &today.iter().map(|line| format!("{line}\n")).collect::<String>()) {
+        let then: Lines = text.lines().map(str::to_owned).collect();
+        assert!(!then.is_empty(), "{version}/{name} is empty");
+        let broken = broken(&then, &today);
+        assert!(broken.is_empty(), "scripts for {version} rely on these (docs/compatibility.md): {broken:#?}");
     }
-    let then: Lines = std::fs::read_to_string(path).unwrap().lines().map(str::to_owned).collect();
-    let broken = broken(&then, &today);
-    assert!(broken.is_empty(), "scripts rely on what these were (docs/compatibility.md): {broken:#?}");
 }
 
 #[test]

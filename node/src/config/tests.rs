@@ -117,11 +117,18 @@ fn a_version_waits_a_day_for_its_end_unless_the_configuration_says_otherwise() {
 }
 
 #[test]
-fn every_key_of_the_last_release_is_read_and_has_the_default_that_it_had() {
-    let all = Config::load(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../released/node.toml")).unwrap();
-    let rpc = all.rpc.unwrap();
-    assert_eq!((all.hsm.workers, all.wrap.destroy_delay_min.ms, rpc.accounts.len()), (4, 7 * 24 * 3_600_000, 2));
-    assert!(all.hsm.standby.is_some() && all.metrics.is_some() && all.traces.unwrap().share.0 < 1.0);
+fn every_key_of_every_release_is_read_and_has_the_default_that_it_had() {
+    for version in include_str!("../../../released/versions").lines() {
+        let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../released/{version}/node.toml"));
+        let all = Config::load(&file).unwrap();
+        let rpc = all.rpc.unwrap();
+        assert_eq!((all.hsm.workers, all.wrap.destroy_delay_min.ms, rpc.accounts.len()), (4, 7 * 24 * 3_600_000, 2));
+        assert!(all.hsm.standby.is_some() && all.metrics.is_some() && all.traces.unwrap().share.0 < 1.0);
+        if version != "0.1.0" {
+            assert_eq!((all.hsm.timeout.0.as_secs(), all.signing.presignatures), (20, 64));
+            assert!(all.store.is_some() && all.recovery.is_some() && all.console.is_some() && all.sinks.len() >= 5);
+        }
+    }
 
     let least = load("", "pin_fd = 7").unwrap();
     assert_eq!((least.mode, least.log.format, least.log.level.as_str()), (Mode::Production, LogFormat::Text, "info"));
@@ -129,6 +136,15 @@ fn every_key_of_the_last_release_is_read_and_has_the_default_that_it_had() {
     assert_eq!(least.wrap.destroy_delay_min.ms, 24 * 3_600_000);
     let shown = (least.metrics.is_none(), least.traces.is_none(), least.rpc.is_none(), least.policy.is_none());
     assert_eq!(shown, (true, true, true, true));
+    assert_eq!((least.hsm.timeout.0.as_secs(), least.signing.presignatures), (2, 512));
+    assert!(least.store.is_none() && least.recovery.is_none() && least.console.is_none() && least.sinks.is_empty());
+
+    let sections = "pin_fd = 7\n[store]\nengine = \"postgres\"\nurl_file = \"u\"\nadvertise = \"a:1\"\n\
+                    [[sink]]\nname = \"s\"\nkind = \"slack\"\nurl_file = \"u\"\ntenants = [\"*\"]";
+    let least = load("", sections).unwrap();
+    let (store, sink) = (least.store.unwrap(), &least.sinks[0]);
+    assert!(store.synchronous_standby && store.synchronous_commit == tally_replica::SynchronousCommit::On);
+    assert!(!sink.details && !sink.only_asked_here && sink.allow.is_empty() && sink.since.is_none());
 }
 
 #[test]

@@ -7,7 +7,11 @@ use crate::harness::people::{approves, asked, done, minute, until};
 use crate::harness::released::{self, LIMIT, Made, program, todays};
 use crate::releases_output::same;
 use std::path::PathBuf;
+use tally_client::Client;
 use tally_domain::Reason;
+
+/// Whole USDC that are paid before the last node is updated: 400 at first, and 200 by each of two leaders.
+const PAID: u128 = 800;
 
 /// The schema of the store of a node that is stopped.
 fn schema(cluster: &Cluster, i: usize) -> u32 {
@@ -50,9 +54,9 @@ async fn a_cluster_of_the_release_is_updated_node_by_node_and_goes_on_with_every
     let released_schema = exchange(&mut cluster, 2, todays("tallyd")).await;
     everything(&cluster, &made, 0, "one of three").await;
     everything(&cluster, &made, 2, "one of three").await;
-    released::pays(&cluster.at(2), &made, 1, 300).await;
-    a_newer_edition_waits_for_the_others(&cluster, &first, 2).await;
-    nobody_signs_passkeys_in_yet(&cluster, &first).await;
+    pays_with_a_presignature(&cluster, &made, 2, 10).await;
+    // The next rounds sign with the new shares.
+    cluster.printed(0, "tally key refresh fast");
     let second = takes_a_bundle(&cluster, &first, 0).await;
 
     // Two of three; signing goes on while a node is exchanged.
@@ -68,14 +72,14 @@ async fn a_cluster_of_the_release_is_updated_node_by_node_and_goes_on_with_every
     exchange(&mut cluster, 0, todays("tallyd")).await;
     signing.await.unwrap();
     everything(&cluster, &made, 1, "two of three").await;
-    released::pays(&cluster.at(1), &made, 2, 299).await;
+    pays_with_a_presignature(&cluster, &made, 1, 20).await;
     goes_back_if_its_store_allows(&mut cluster, &made, released_schema).await;
 
     // All: the limit is remembered to the last unit.
     exchange(&mut cluster, 1, todays("tallyd")).await;
     everything(&cluster, &made, 1, "all").await;
-    assert_eq!(reason(sign(&cluster.at(0), pay(3, 2)).await), Reason::VelocityLimit);
-    released::pays(&cluster.at(0), &made, 4, LIMIT - 999).await;
+    assert_eq!(reason(sign(&cluster.at(0), pay(3, LIMIT - PAID + 1)).await), Reason::VelocityLimit);
+    released::pays(&cluster.at(0), &made, 4, LIMIT - PAID).await;
     assert_eq!(reason(sign(&cluster.at(1), pay(5, 1)).await), Reason::VelocityLimit);
     for (i, person) in ["alice", "bob"].into_iter().enumerate() {
         approves(&cluster.at(i), waiting, person).await.unwrap();
@@ -92,33 +96,21 @@ const TIGHTER: (&str, &str, &str) = (
     "@id(\"no-large\") forbid (principal, action == Action::\"sign_message\", resource) when { context.message.bytes > 4096 };\n@id(\"raw\")",
 );
 
-/// Nodes of the release would refuse it, or a change of nodes, and take part in nothing any more.
-async fn a_newer_edition_waits_for_the_others(cluster: &Cluster, first: &Signed, at: usize) {
-    let newer = first.next(2, ("bundle.toml", "version = 2", "version = 2\nedition = 2"), &[ALICE, BOB]);
-    for bundle in [newer, first.with_tls_key(2, at, &"ab".repeat(32))] {
-        let refused = admins::propose(&cluster.at(at), &bundle).await.unwrap_err();
-        let refused = refused.refused().unwrap();
-        assert_eq!(refused.reason, Reason::BundleEdition);
-        let named: String = refused.metadata.values().cloned().collect();
-        assert!(named.contains("node-1") && named.contains("node-2"), "{refused:?}");
-    }
-}
-
-/// The nodes of the release are named before an admin has signed what they could not read.
-async fn nobody_signs_passkeys_in_yet(cluster: &Cluster, first: &Signed) {
-    let (dir, previous) = (cluster.dir.path().join("next"), cluster.dir.path().join("previous.bundle"));
-    let mut files = first.next(2, ("bundle.toml", "version = 2", "version = 2\nedition = 2"), &[]).files;
-    files.insert("console.toml".into(), b"rp_id = \"localhost\"\n[pages]\nnode-3 = \"http://localhost:1\"\n".into());
-    for (name, content) in files {
-        std::fs::create_dir_all(dir.join(&name).parent().unwrap()).unwrap();
-        std::fs::write(dir.join(name), content).unwrap();
-    }
-    std::fs::write(&previous, first.bytes()).unwrap();
-    let command = format!("policy sign {} --previous {} --dry-run", dir.display(), previous.display());
-    // A node that is slow to answer is only warned of.
-    let refuses = async |_| Some(crate::key_ends::tally(cluster, &command)).filter(|(code, _)| *code != 0);
-    let (_, said) = until(cluster, 2, "says who is too old", refuses).await;
-    assert!(said.to_string().contains("nothing is signed: node-1, node-2 cannot read console.toml"), "{said}");
+/// Pays twice. Both peers of `leader` run the other version, so the second payment uses a presignature that the two
+/// versions have made together.
+async fn pays_with_a_presignature(cluster: &Cluster, made: &Made, leader: usize, nonce: u64) {
+    let client = cluster.at(leader);
+    let offline_rounds = async || {
+        let stages = client.node().await.unwrap().work.stages;
+        stages.iter().filter(|s| s.session == "sign" && s.stage == "offline").map(|s| s.count).sum::<u64>()
+    };
+    released::pays(&client, made, nonce, 100).await;
+    let ready = async |c: Client| c.node().await.ok()?.presignatures.remove(&key("hot")).filter(|pool| pool.ready > 0);
+    until(cluster, leader, "it has a presignature", ready).await;
+    let before = offline_rounds().await;
+    assert!(before > 0, "the first payment has found no presignature, and must be counted");
+    released::pays(&client, made, nonce + 1, 100).await;
+    assert_eq!(offline_rounds().await, before, "node {leader} has not used its presignature");
 }
 
 /// A bundle that tightens, given to one node, decides at all.

@@ -14,7 +14,7 @@ use std::process::{Command, Stdio};
 type Call = (i32, &'static str, &'static str);
 
 /// What is made has the name of the run in it.
-const CALLS: [Call; 50] = [
+const CALLS: &[Call] = &[
     (0, "key create k-{run} --scheme ed25519 --threshold 2 --of 3", ""),
     (0, "key list", ""),
     (0, "key show hot", ""),
@@ -25,6 +25,10 @@ const CALLS: [Call; 50] = [
     (0, "key csr jwt --subject CN=payments", ""),
     (0, "freeze --key k-{run}", ""),
     (0, "unfreeze --key k-{run}", ""),
+    (0, "key refresh k-{run}", ""),
+    (0, "key reshare k-{run} --threshold 3 --nodes node-1,node-2,node-3 --dry-run", ""),
+    (0, "key retire k-{run} --yes", ""),
+    (0, "key destroy k-{run} --yes", ""),
     (0, "sign fast --message text", ""),
     (3, "batch hot too-much", ""),
     (1, "sign hot --message text", ""),
@@ -55,6 +59,8 @@ const CALLS: [Call; 50] = [
     (0, "approvals", ""),
     (0, "request list --limit 500", ""),
     (0, "request show {request}", ""),
+    (0, "report --since 1d", ""),
+    (0, "events --since beginning", ""),
     (0, "policy explain {request}", ""),
     (0, "policy show --active", ""),
     (0, "policy history", ""),
@@ -65,6 +71,7 @@ const CALLS: [Call; 50] = [
     (0, "audit verify --bundle first.bundle logs-{run}", ""),
     (0, "node status", ""),
     (0, "hsm status", ""),
+    (1, "recovery status", ""),
 ];
 
 /// The same of what asks no node: once is enough. `{drafted}` is a bundle that the release's program has written.
@@ -101,8 +108,9 @@ fn output(calls: &[Call], program: &Path, (who, phase): (&str, &str), cluster: &
             wrong.push(format!("{run}: {words}: {:?}, not {exit}: {text}{said}", done.status.code()));
         }
         let mut members = BTreeSet::new();
-        if !text.is_empty() {
-            read(&serde_json::from_str(&text).unwrap(), "", &mut members);
+        // `tally events` prints one document on each line.
+        for document in serde_json::Deserializer::from_str(&text).into_iter::<Value>() {
+            read(&document.unwrap(), "", &mut members);
         }
         output.insert(call, members);
     }
@@ -132,7 +140,7 @@ fn read(value: &Value, path: &str, members: &mut BTreeSet<String>) {
 
 /// Asks with both programs. Without `released` it is what the release's program prints, at whatever nodes there are.
 pub fn same(cluster: &Cluster, made: &Made, phase: &str, released: Option<&Output>) -> Output {
-    let calls = if released.is_some() { CALLS.to_vec() } else { [&CALLS[..], &ALONE].concat() };
+    let calls = if released.is_some() { CALLS.to_vec() } else { [CALLS, &ALONE].concat() };
     let old = output(&calls, &program("tally"), ("old", phase), cluster, made);
     let new = output(&calls, &todays("tally"), ("new", phase), cluster, made);
     let released = released.unwrap_or(&old);

@@ -75,7 +75,7 @@ table! {
     RECOVERING = gauge("tally_recovering", &[], "1 if peers have fenced this node.");
     LEARNING = gauge("tally_learning", &[], "1 while this node is a new machine that does not vote yet.");
     BANS = gauge("tally_bans", &[], "Bans of peers for keys that are in force here.");
-    INTERRUPTED = gauge("tally_interrupted_checks", &["peer"], "How often checks of the peer's messages with one key were cut off, without 30 days between.");
+    INTERRUPTED = gauge("tally_interrupted_checks", &["peer"], "How often checks of the peer's messages were interrupted since a key last got new shares; the highest count of all keys. At 16 the peer is blocked for that key.");
     FREEZES = gauge("tally_freezes", &[], "Freezes in force here.");
     KEYS = gauge("tally_keys", &[], "Keys that this node knows.");
     KEYS_BY_SIGNERS = gauge("tally_keys_by_signers", &["signers"], "Threshold keys by who can sign with them now: `all` that were given shares, enough with some to `spare`, the `last` that suffice, or `none`.");
@@ -106,6 +106,7 @@ table! {
     SINK_BEHIND = gauge("tally_sink_behind_leaves", &["sink"], "Leaves of the log that a sink has yet to pass.");
     SINK_LAG = gauge("tally_sink_lag_seconds", &["sink"], "Age of the first event that a sink has not acknowledged.");
     SINK_PAUSED = gauge("tally_sink_paused", &["sink"], "1 if a sink is not tried again until a reload.");
+    BACKGROUND_ROUNDS = counter("tally_background_rounds_total", &["task"], "Rounds that a background task has completed.");
     RELOAD_FAILED = gauge("tally_reload_failed", &[], "1 if the last reload was refused and what was there before stays in use.");
 }
 
@@ -115,20 +116,24 @@ mod tests {
 
     /// Operators' dashboards and alerts refer to metrics by name and label.
     #[test]
-    fn metrics_of_the_last_release_are_there_with_their_labels() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../released/metrics");
+    fn metrics_of_every_release_are_there_with_their_labels() {
+        let versions = include_str!("../../../../released/versions");
+        let path = |version: &str| format!("{}/../released/{version}/metrics", env!("CARGO_MANIFEST_DIR"));
         if std::env::var_os("TALLY_RECORD").is_some() {
             let line = |m: &Metric| format!("{} {:?} {}\n", m.name, m.kind, m.labels.join(" "));
-            std::fs::write(path, TABLE.iter().map(line).collect::<String>()).unwrap();
+            let newest = path(versions.lines().next_back().unwrap());
+            std::fs::write(newest, TABLE.iter().map(line).collect::<String>()).unwrap();
         }
-        let then = std::fs::read_to_string(path).unwrap();
-        assert!(then.lines().count() > 30);
-        for line in then.lines() {
-            let mut words = line.split(' ').filter(|word| !word.is_empty());
-            let (name, kind) = (words.next().unwrap(), words.next().unwrap());
-            let now = TABLE.iter().find(|m| m.name == name && format!("{:?}", m.kind) == kind);
-            let now = now.unwrap_or_else(|| panic!("{name} is gone or no {kind} any more (docs/compatibility.md)"));
-            assert!(words.all(|label| now.labels.contains(&label)), "{line}: a label is gone");
+        for version in versions.lines() {
+            let then = std::fs::read_to_string(path(version)).unwrap();
+            assert!(then.lines().count() > 30, "{version}");
+            for line in then.lines() {
+                let mut words = line.split(' ').filter(|word| !word.is_empty());
+                let (name, kind) = (words.next().unwrap(), words.next().unwrap());
+                let now = TABLE.iter().find(|m| m.name == name && format!("{:?}", m.kind) == kind);
+                let now = now.unwrap_or_else(|| panic!("{version} has the {kind} {name} (docs/compatibility.md)"));
+                assert!(words.all(|label| now.labels.contains(&label)), "{version}: {line}: a label is gone");
+            }
         }
     }
 }

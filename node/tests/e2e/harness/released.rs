@@ -4,7 +4,7 @@ use super::admins::{self, Signed};
 use super::cards::*;
 use super::cluster::{Cluster, Makeup};
 use super::orders::*;
-use super::people::{approves, asked, create_board, done, holds, minute};
+use super::people::{approves, asked, create_board, done, holds, minute, until};
 use super::vault::{create_kek, opened, wrap};
 use crate::children::{signs, tagged};
 use crate::freezes::{freeze, of_key, unfreeze};
@@ -14,8 +14,29 @@ use tally_client::{Client, Order};
 use tally_domain::token::Token;
 use tally_domain::{Digest, HsmScheme, PublicKey, Purpose, Reason, Scheme};
 
-/// The limit of `released/policy/limits.toml`, in whole USDC.
+/// The limit of `policy/limits.toml` in each release's folder, in whole USDC.
 pub const LIMIT: u128 = 1_000;
+
+/// The recorded releases, oldest first.
+pub const VERSIONS: &str = include_str!("../../../../released/versions");
+
+/// The release whose programs are built.
+pub fn newest() -> &'static str {
+    VERSIONS.lines().next_back().unwrap()
+}
+
+/// A file that is recorded of a release.
+pub fn recorded(version: &str, name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../released").join(version).join(name)
+}
+
+/// Permits what the usual rules of the tests leave out: changing a key's shares, and ending a key.
+pub const KEY_RULES: &str = r#"
+@id("key-life")
+permit (principal in Group::"operators",
+        action in [Action::"refresh_key", Action::"repair_key", Action::"reshare_key", Action::"retire_key",
+                   Action::"destroy_key"], resource);
+"#;
 
 /// A program of the last release.
 pub fn program(name: &str) -> PathBuf {
@@ -33,13 +54,16 @@ pub fn todays(name: &str) -> PathBuf {
     path
 }
 
-/// Three nodes of the release with the release's policy, which nobody has signed; nothing runs.
+/// Three nodes of the release with the release's policy under edition 2, which nobody has signed; nothing runs.
 pub fn prepare_unsigned() -> Cluster {
-    let limits = Some(include_str!("../../../../released/policy/limits.toml"));
-    let cluster = Cluster::prepare_by(&program("tallyd"), Makeup { signers: 3, witnesses: 0, limits });
+    let read = |name: &str| std::fs::read_to_string(recorded(newest(), "policy").join(name)).unwrap();
+    let limits = read("limits.toml");
+    let cluster = Cluster::prepare_by(&program("tallyd"), Makeup { signers: 3, witnesses: 0, limits: Some(&limits) });
     let policy = cluster.dir.path().join("policy");
-    std::fs::write(policy.join("policy.cedar"), include_str!("../../../../released/policy/policy.cedar")).unwrap();
-    std::fs::write(policy.join("assets.toml"), include_str!("../../../../released/policy/assets.toml")).unwrap();
+    std::fs::write(policy.join("bundle.toml"), "version = 1\nedition = 2\n").unwrap();
+    std::fs::write(policy.join("policy.cedar"), read("policy.cedar") + KEY_RULES).unwrap();
+    std::fs::write(policy.join("assets.toml"), read("assets.toml")).unwrap();
+    cluster.presign();
     cluster
 }
 
@@ -127,11 +151,19 @@ pub async fn waits_for_persons(cluster: &Cluster, made: &Made, first: usize, tex
 
 /// A freeze by one node stops all, and a majority lifts it.
 pub async fn freezes(cluster: &Cluster, by: usize) {
+    let knows = async |i: usize, count: usize| {
+        let in_force = async |c: Client| c.freezes().await.ok().filter(|all| all.len() == count);
+        until(cluster, i, &format!("it has {count} freezes in force"), in_force).await;
+    };
     let frozen = freeze(&cluster.at(by), &of_key("fast")).await.unwrap();
     for i in 0..3 {
+        knows(i, 1).await;
         assert_eq!(reason(sign(&cluster.at(i), say("frozen")).await), Reason::Frozen, "node {i}");
     }
     unfreeze(&cluster.at((by + 1) % 3), &of_key("fast"), &[&frozen]).await.unwrap();
+    for i in 0..3 {
+        knows(i, 0).await;
+    }
     for i in 0..3 {
         sign(&cluster.at(i), say("lifted")).await.unwrap();
     }

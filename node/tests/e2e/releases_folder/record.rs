@@ -1,0 +1,185 @@
+//! Writes the newest release's `folder.tar.gz`. Every node and command here runs a program of that release.
+
+use super::later::{self, RESHARED};
+use super::{PAID, PORT, host, name_places, replace};
+use crate::freezes::{freeze, of_key};
+use crate::harness::admins::{self, ALICE, BOB, SAME, Signed, decides_by, now};
+use crate::harness::cluster::{CLUSTER, Cluster};
+use crate::harness::custody::medium;
+use crate::harness::orders::*;
+use crate::harness::people::{asked, minute, until};
+use crate::harness::ports;
+use crate::harness::released::{self, program};
+use crate::harness::sinks::{self, Receiver};
+use rcgen::SanType;
+use serde_json::{Value, json};
+use std::net::IpAddr;
+use std::process::Command;
+use tally_client::{Client, Order};
+use tally_domain::roster::RosterNode;
+use tally_domain::{Purpose, Scheme};
+use tally_replica::testing::Postgres;
+
+/// How long the last bundle is valid: long enough to finish the folder on a busy machine. It has expired on every later day,
+/// so the test does the same on all of them.
+const VALID_MS: u64 = 15 * 60_000;
+
+pub async fn run() {
+    let mut cluster = released::prepare_unsigned();
+    for i in 0..3 {
+        let address = [fix_address(&cluster, i)];
+        replace(&cluster.file("policy/roster.toml"), &address);
+        replace(&cluster.file("payouts-1/profile.toml"), &address);
+        make_recovery_key(&cluster, i);
+        cluster.back_up(i);
+    }
+    let first = admins::sign_first(&cluster, 24 * 3_600_000);
+    let (reshared, delivered) = sign_with_a_sink(&mut cluster).await;
+    let server = move_to_postgres(&mut cluster).await;
+    let second = enrol_passkey(&cluster, first).await;
+    let third = replace_third_node(&mut cluster, &second).await;
+    repair_and_reshare(&cluster);
+
+    let client = cluster.client("payouts-1");
+    let made = released::make(&client).await;
+    released::pays(&client, &made, 0, PAID).await;
+    later::approve_with_passkey(&cluster, &made, "approved with a passkey").await;
+    let mut renewal = third.next_within(4, SAME, &[BOB], VALID_MS).envelope;
+    renewal.attach(later::passkey_signature(renewal.digest()));
+    activate(&cluster, &Signed::of(renewal)).await;
+    let waiting = asked(&client, minute("waits")).await.request_id();
+    freeze(&client, &of_key("tap")).await.unwrap();
+    cluster.shares_are_backed_up().await;
+    cluster.backups_are(0, |backups| backups.missing_count == 0).await;
+    (0..3).for_each(|i| cluster.stop(i));
+
+    later::dump_journal(&cluster, &server);
+    let facts = json!({
+        "time": now().0, "waiting": waiting.to_string(),
+        "hot": hex::encode(made.hot), "fast": hex::encode(made.fast), "tap": hex::encode(made.tap),
+        "board": hex::encode(made.board), "jwt": hex::encode(made.jwt.to_spki()), "wrapped": hex::encode(made.wrapped),
+        "cards": made.cards.iter().map(|(domain, token)| json!([domain, token.as_str()])).collect::<Vec<_>>(),
+        "request": made.request, "reshared": hex::encode(reshared), "delivered": delivered,
+    });
+    pack(&cluster, &facts);
+}
+
+/// Runs a line that begins with a program of the release, in the cluster's directory.
+#[track_caller]
+fn command(cluster: &Cluster, line: &str) {
+    let mut words = line.split(' ');
+    let mut command = Command::new(program(words.next().unwrap()));
+    command.args(words).current_dir(cluster.dir.path()).env("TALLY_PROFILE", "payouts-1/profile.toml");
+    let done = command.output().unwrap();
+    assert!(done.status.success(), "{line}: {done:?}");
+}
+
+/// Gives node `i` its fixed address and a certificate for it. Returns the replacement for other files that name the address.
+fn fix_address(cluster: &Cluster, i: usize) -> (String, String) {
+    let node = &cluster.nodes[i];
+    let address = (format!("127.0.0.1:{}\"", node.port), format!("{}:{PORT}\"", host(i)));
+    replace(&node.dir.join("node.toml"), std::slice::from_ref(&address));
+    let uri = format!("spiffe://{CLUSTER}/node/{}", node.name);
+    let name = SanType::IpAddress(IpAddr::V4(host(i)));
+    let tls = cluster.authority.renew_as(&uri, &node.tls, |params| params.subject_alt_names.push(name));
+    std::fs::write(node.dir.join("node.pem"), tls.cert).unwrap();
+    address
+}
+
+fn make_recovery_key(cluster: &Cluster, i: usize) {
+    let name = &cluster.nodes[i].name;
+    std::fs::create_dir(cluster.file(&medium(i))).unwrap();
+    let parts = [1, 2, 3].map(|part| format!("--part {name}.part-{part}")).join(" ");
+    command(cluster, &format!("tally-recover keygen --development --node {name} --out {name}.pem --needed 2 {parts}"));
+}
+
+/// Starts the nodes, creates [`RESHARED`] and signs with it. Returns its public key and the event that the sink has received.
+async fn sign_with_a_sink(cluster: &mut Cluster) -> (Vec<u8>, String) {
+    let receiver = Receiver::start(None).await;
+    sinks::configure(cluster, 0, &later::sink(&receiver));
+    (0..3).for_each(|i| cluster.launch(i, &[]));
+    cluster.all_serving().await;
+    let client = cluster.at(0);
+    let public_key = create(&client, RESHARED, Scheme::Ed25519, Purpose::Message).await;
+    sign(&client, Order::sign_message(key(RESHARED), b"delivered".to_vec())).await.unwrap();
+    let delivered = receiver.at_least(later::SINK, 1).await.remove(0).body;
+    let is_level = async |c: Client| c.node().await.ok().filter(|node| node.sinks[0].behind_leaves == 0);
+    until(cluster, 0, "its sink is at the end of the log", is_level).await;
+    (public_key, delivered)
+}
+
+/// Restarts the first node on PostgreSQL and without its sink. All that it writes from now on is in the journal and not in the
+/// snapshot, and its sink falls behind.
+async fn move_to_postgres(cluster: &mut Cluster) -> Postgres {
+    let server = Postgres::start(ports::free());
+    cluster.stop(0);
+    sinks::configure(cluster, 0, &later::store_section(cluster, &server));
+    command(cluster, "tallyd --config node-1/node.toml --store-to postgres");
+    cluster.launch(0, &[]);
+    cluster.serving(0).await;
+    server
+}
+
+async fn enrol_passkey(cluster: &Cluster, mut first: Signed) -> Signed {
+    first.files.insert("console.toml".into(), later::console_toml().into());
+    let second = first.next(2, SAME, &[ALICE, BOB]);
+    activate(cluster, &second).await;
+    second
+}
+
+async fn activate(cluster: &Cluster, bundle: &Signed) {
+    admins::propose(&cluster.at(0), bundle).await.unwrap();
+    for i in 0..3 {
+        decides_by(cluster, i, bundle).await;
+    }
+    keep(cluster, bundle);
+}
+
+fn keep(cluster: &Cluster, bundle: &Signed) {
+    std::fs::write(cluster.file(&format!("{}.bundle", bundle.bundle.version())), bundle.bytes()).unwrap();
+}
+
+/// Gives the third node's seat to a new machine. The former machine's log stays in the folder, as an auditor would keep it.
+async fn replace_third_node(cluster: &mut Cluster, active: &Signed) -> Signed {
+    command(cluster, "tally audit export --out exported");
+    std::fs::rename(cluster.file("exported/node-3"), cluster.file(later::FORMER_LOG)).unwrap();
+    std::fs::remove_dir_all(cluster.file("exported")).unwrap();
+    let machine = RosterNode { address: format!("{}:{PORT}", host(2)), ..cluster.new_machine(2, "signer") };
+    fix_address(cluster, 2);
+    cluster.back_up(2);
+    let next = active.with_nodes(3, &active.nodes_with(&machine), &[]);
+    cluster.change_nodes(active, &next).await;
+    keep(cluster, &next);
+    cluster.pin(2, &next);
+    cluster.launch(2, &[]);
+    cluster.has_learnt(2).await;
+    // The release reports the end of the hand-over a moment before it takes calls.
+    until(cluster, 2, "it takes calls", async |c: Client| c.keys().await.ok()).await;
+    for i in 0..2 {
+        let reaches_all =
+            async |c: Client| c.node().await.ok().filter(|n| n.peers.iter().all(|p| p.reachable && !p.learning));
+        until(cluster, i, "it works with the new machine", reaches_all).await;
+    }
+    next
+}
+
+/// Gives the new machine its share, and then makes the key 3 of 3, so that no signature is possible without that share.
+fn repair_and_reshare(cluster: &Cluster) {
+    for node in ["node-1", "node-2"] {
+        command(cluster, &format!("tallyd --config {node}/node.toml --accept-repair {RESHARED} node-3"));
+    }
+    command(cluster, &format!("tally key repair {RESHARED} --node node-3"));
+    command(cluster, &format!("tally key reshare {RESHARED} --threshold 3 --nodes node-1,node-2,node-3"));
+}
+
+/// Removes all that belongs to this machine or this run, and writes the archive.
+fn pack(cluster: &Cluster, facts: &Value) {
+    sinks::configure(cluster, 0, "");
+    name_places(cluster, |here, there| (here, there.into()));
+    std::fs::write(cluster.file("facts.json"), facts.to_string()).unwrap();
+    let mut tar = Command::new("tar");
+    tar.args(["tallyd.log", "intents", "database.url"].map(|name| format!("--exclude={name}")));
+    tar.args(["--sort=name", "--owner=0", "--group=0", "-I", "gzip -9n", "-cf"]);
+    tar.arg(released::recorded(released::newest(), "folder.tar.gz")).arg("-C").arg(cluster.dir.path()).arg(".");
+    assert!(tar.status().unwrap().success());
+}

@@ -1,0 +1,105 @@
+//! Records the commit that is checked out as a release: writes `released/<version>/`, with which the tests of every later
+//! commit compare. The procedure is in `docs/compatibility.md`.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Context as _, ensure};
+
+use crate::ci::{gate, linting_cargo};
+use crate::released;
+
+/// Files that are copied from the release: the path in the repository, and the path in the release's folder.
+const KEPT: [(&str, &str); 4] = [
+    ("proto/src/generated/tally.bin", "tally.bin"),
+    ("replica/src/tables.sql", "tables.sql"),
+    ("node/tests/e2e/harness/policy.cedar", "policy/policy.cedar"),
+    ("node/tests/e2e/harness/assets.toml", "policy/assets.toml"),
+];
+
+/// Files that no program can write. They are copied from the previous release's folder, and then extended by hand.
+const EDITED: [&str; 2] = ["node.toml", "policy/limits.toml"];
+
+/// The arguments of `cargo test` for the tests that write the newest release's files when `TALLY_RECORD` is set.
+const RECORDERS: [&[&str]; 3] =
+    [&["--test", "released"], &["--bins", "--lib", "of_every_release"], &["--test", "e2e", "releases_folder::"]];
+
+/// Records the commit that is checked out, under the version of the workspace.
+pub fn run(root: &Path) -> anyhow::Result<()> {
+    let changes = git(root, &["status", "--porcelain"])?;
+    ensure!(changes.is_empty(), "a release is a commit; commit or remove these changes first:\n{changes}");
+    let version = env!("CARGO_PKG_VERSION");
+    add_folder(root, version, &git(root, &["rev-parse", "HEAD"])?)?;
+    released::programs(root)?;
+    gate(root, "programs of today", linting_cargo().args(["build", "--locked", "--workspace", "--all-targets"]))?;
+    for arguments in RECORDERS {
+        // With the whole workspace cargo selects the same features as in the gate, and compiles nothing again.
+        let mut test = linting_cargo();
+        gate(root, "record", test.args(["test", "--locked", "--workspace"]).args(arguments).env("TALLY_RECORD", "1"))?;
+    }
+    println!("released/{version} is written; add what is new to its {}, and commit it", EDITED.join(" and "));
+    Ok(())
+}
+
+/// Creates the release's folder with the files that are copied, and makes it the newest release.
+fn add_folder(root: &Path, version: &str, commit: &str) -> anyhow::Result<()> {
+    let (released, list) = (root.join("released"), root.join("released/versions"));
+    let versions = fs::read_to_string(&list).with_context(|| format!("cannot read {}", list.display()))?;
+    ensure!(
+        versions.lines().all(|recorded| recorded != version),
+        "{version} is recorded already, and the files of a release never change; raise the version in Cargo.toml"
+    );
+    let previous = released.join(versions.lines().next_back().context("released/versions is empty")?);
+    let folder = released.join(version);
+    fs::create_dir_all(folder.join("policy")).with_context(|| format!("cannot create {}", folder.display()))?;
+    let kept = KEPT.map(|(from, to)| (root.join(from), to));
+    for (from, to) in kept.into_iter().chain(EDITED.map(|name| (previous.join(name), name))) {
+        fs::copy(&from, folder.join(to)).with_context(|| format!("cannot copy {}", from.display()))?;
+    }
+    fs::write(list, format!("{}\n{version}\n", versions.trim_end())).context("cannot write released/versions")?;
+    fs::write(released.join("commit"), commit).context("cannot write released/commit")
+}
+
+fn git(root: &Path, arguments: &[&str]) -> anyhow::Result<String> {
+    let output = Command::new("git").args(arguments).current_dir(root).output().context("cannot start git")?;
+    ensure!(output.status.success(), "git {}: {}", arguments.join(" "), String::from_utf8_lossy(&output.stderr));
+    Ok(String::from_utf8(output.stdout)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+
+    /// The tests of compatibility loop over the list, so they would skip a release that it lacks.
+    #[test]
+    fn the_list_names_every_recorded_folder_and_the_copied_files_exist() {
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+        let names = fs::read_dir(root.join("released")).unwrap().map(|entry| entry.unwrap().file_name());
+        let names = names.map(|name| name.into_string().unwrap());
+        let folders: BTreeSet<_> = names.filter(|name| name.starts_with(|c: char| c.is_ascii_digit())).collect();
+        let versions = fs::read_to_string(root.join("released/versions")).unwrap();
+        assert_eq!(folders, versions.lines().map(str::to_owned).collect());
+        assert!(folders.contains("0.1.0"));
+        KEPT.iter().for_each(|(from, _)| assert!(root.join(from).is_file(), "{from}"));
+    }
+
+    #[test]
+    fn a_release_is_added_after_the_previous_one_and_only_once() {
+        let dir = tempfile::tempdir().unwrap();
+        let (root, edited) = (dir.path(), EDITED.map(|name| format!("released/1.0.0/{name}")));
+        for file in KEPT.iter().map(|(from, _)| *from).chain(edited.iter().map(String::as_str)) {
+            fs::create_dir_all(root.join(file).parent().unwrap()).unwrap();
+            fs::write(root.join(file), file).unwrap();
+        }
+        fs::write(root.join("released/versions"), "1.0.0\n").unwrap();
+        let read = |name: &str| fs::read_to_string(root.join("released").join(name)).unwrap();
+
+        add_folder(root, "1.1.0", "first\n").unwrap();
+        let again = add_folder(root, "1.1.0", "second\n").unwrap_err();
+        assert!(again.to_string().contains("recorded already"), "{again}");
+        assert_eq!([read("versions"), read("commit")], ["1.0.0\n1.1.0\n", "first\n"]);
+        assert_eq!([read("1.1.0/node.toml"), read("1.1.0/tally.bin")], ["released/1.0.0/node.toml", KEPT[0].0]);
+    }
+}
