@@ -1,29 +1,30 @@
-//! A peer that fails a check is banned for the key at once, in all that is open with it, whatever becomes of the write; a check
-//! that a crash cuts off bans nobody.
+//! A peer that fails a check is banned for the key at once, in all open sessions, even if the ban cannot be written.
 
 use crate::harness::cluster::{Cluster, tallyd};
 use crate::harness::orders::*;
 use crate::harness::sinks;
+use crate::harness::wait::{wait_for, wait_until};
 use crate::harness::watch;
+use std::ops::Range;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
-use tally_client::{ClientError, NodeInfo};
+use tally_client::NodeInfo;
+use tokio::task::JoinSet;
 
-/// Three nodes with the key `hot`, of which the third is away: the first two are in every S. The second one falls silent and
-/// cheats, and the first one has a full disk, as files say.
-struct Pair {
-    cluster: Cluster,
-    silent: PathBuf,
-    cheat: PathBuf,
-    full: PathBuf,
+/// Three nodes with the key `hot`. The third is stopped, so the first two are in every signer set. Files make the second
+/// node fall silent or cheat, and make the first one die at a failpoint or report a full disk.
+pub struct Pair {
+    pub cluster: Cluster,
+    pub silent: PathBuf,
+    pub cheat: PathBuf,
+    pub full: PathBuf,
+    pub dies: PathBuf,
 }
 
 impl Pair {
-    async fn start() -> Self {
-        let cluster = Cluster::prepare(3);
+    pub async fn start(cluster: Cluster) -> Self {
         let file = |i: usize, name: &str| cluster.nodes[i].dir.join(name);
-        let (silent, cheat, full) = (file(1, "silent"), file(1, "cheat"), file(0, "full"));
-        let mut pair = Self { cluster, silent, cheat, full };
+        let (silent, cheat, full, dies) = (file(1, "silent"), file(1, "cheat"), file(0, "full"), file(0, "dies"));
+        let mut pair = Self { cluster, silent, cheat, full, dies };
         (0..3).for_each(|i| pair.launch(i));
         pair.cluster.all_serving().await;
         create_hot(&pair.cluster.client("payouts-1")).await;
@@ -32,43 +33,32 @@ impl Pair {
     }
 
     fn launch(&mut self, i: usize) {
-        let path = |path: &PathBuf| path.to_str().unwrap().to_owned();
-        let (silent, cheat, full) = (path(&self.silent), path(&self.cheat), path(&self.full));
-        let first = [("TALLY_DISK_FULL", full.as_str())];
-        let second = [("TALLY_SILENT", silent.as_str()), ("TALLY_CHEAT", cheat.as_str())];
+        let [silent, cheat, full, dies] =
+            [&self.silent, &self.cheat, &self.full, &self.dies].map(|path| path.to_str().unwrap());
+        let first = [("TALLY_DISK_FULL", full), ("TALLY_FAILPOINT_FILE", dies)];
+        let second = [("TALLY_SILENT", silent), ("TALLY_CHEAT", cheat)];
         let env: [&[(&str, &str)]; 3] = [&first, &second, &[]];
         self.cluster.launch(i, env[i]);
     }
 
-    /// Asks again when the node is late: it checks the messages of many sessions, on a machine that other tests use too.
-    async fn status(&self, i: usize) -> NodeInfo {
-        let until = Instant::now() + Duration::from_secs(30);
-        loop {
-            match self.cluster.at(i).node().await {
-                Ok(status) => return status,
-                Err(ClientError::Deadline { .. }) if Instant::now() < until => {}
-                Err(e) => panic!("node {i} does not tell its state: {e}"),
-            }
-        }
+    /// Starts a node that is down, and waits until it serves.
+    pub async fn start_node(&mut self, i: usize) {
+        self.launch(i);
+        self.cluster.serving(i).await;
     }
 
-    /// Asks nodes 1 and 2 for so many signatures each, which hang in the middle: the second node greets nobody. Gives how many
-    /// sessions the first node then has open.
-    async fn hang(&self, each: u64, first_nonce: u64) -> (Vec<tokio::task::JoinHandle<Option<ClientError>>>, f64) {
-        std::fs::write(&self.silent, "hello").unwrap();
-        let mut calls = Vec::new();
-        for n in 0..2 * each {
-            let (client, order) = (self.cluster.at(usize::from(n >= each)), pay(first_nonce + n, 1));
-            calls.push(tokio::spawn(async move { sign(&client, order).await.err() }));
-        }
-        // A session waits for four seconds; with a busy machine some may not have begun.
-        let (until, mut open) = (Instant::now() + Duration::from_millis(2_500), 0.0);
-        while Instant::now() < until && open < f64::from(u32::try_from(2 * each).unwrap()) {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-            open = watch::number(&self.cluster, 0, "tally_sessions");
-        }
-        (calls, open)
+    pub async fn status(&self, i: usize) -> NodeInfo {
+        self.cluster.at(i).node().await.unwrap()
     }
+}
+
+/// Asks node `i` for one signature for each nonce, all at once. Each task returns whether its request was signed.
+pub fn ask(cluster: &Cluster, i: usize, nonces: Range<u64>) -> JoinSet<bool> {
+    let call = |nonce| {
+        let client = cluster.at(i);
+        async move { sign(&client, pay(nonce, 1)).await.is_ok() }
+    };
+    nonces.map(call).collect()
 }
 
 /// Session messages that a node has taken.
@@ -81,51 +71,45 @@ fn taken(cluster: &Cluster, i: usize) -> f64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn s_3_15_one_failed_check_ends_all_that_is_open_with_the_peer_and_is_not_forgotten() {
-    let mut pair = Pair::start().await;
-    // With the one that fails these are as many as a node takes part in.
-    let (calls, open) = pair.hang(31, 0).await;
-    assert!(open >= 16.0, "{open} sessions are open");
+    let mut pair = Pair::start(Cluster::prepare(3)).await;
+    // These sessions stay open, because the second node sends nothing in them.
+    std::fs::write(&pair.silent, "hello").unwrap();
+    let open = [ask(&pair.cluster, 0, 0..8), ask(&pair.cluster, 1, 8..16)];
+    let are_open = async || (0..2).all(|i| watch::number(&pair.cluster, i, "tally_sessions") >= 16.0);
+    wait_until("both nodes have 16 sessions open", are_open).await;
 
     // The disk does not take the ban, and it holds all the same.
     std::fs::write(&pair.full, "ban").unwrap();
     std::fs::write(&pair.cheat, "offline").unwrap();
     std::fs::write(&pair.silent, "").unwrap();
-    let leader = pair.cluster.at(1);
-    let last = tokio::spawn(async move { sign(&leader, pay(1_000, 1)).await.is_err() });
-    let until = Instant::now() + Duration::from_secs(60);
-    while pair.status(0).await.bans.is_empty() {
-        assert!(Instant::now() < until, "nobody is banned: {}", pair.cluster.log_of(0));
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    let last = ask(&pair.cluster, 1, 1_000..1_001);
+    wait_until("the second node is banned", async || !pair.status(0).await.bans.is_empty()).await;
     let before = taken(&pair.cluster, 1);
-    for call in calls {
-        assert!(call.await.unwrap().is_some(), "a signature with a banned peer");
+    for calls in open.into_iter().chain([last]) {
+        assert!(!calls.join_all().await.contains(&true), "a signature with a banned peer");
     }
-    assert!(last.await.unwrap());
-    assert_eq!(taken(&pair.cluster, 1), before, "the banned peer was told more after {open} open sessions");
+    assert_eq!(taken(&pair.cluster, 1), before, "the banned peer was sent more messages");
     let bans = pair.status(0).await.bans;
     assert!(bans.len() == 1 && bans[0].node.as_str() == "node-2" && bans[0].key == key("hot"), "{bans:?}");
 
     // It is written as soon as that can be, and outlives a restart. Others are told, and ban nobody for it.
+    let written = pair.cluster.hold(0, "ban.after");
     std::fs::remove_file(&pair.full).unwrap();
     std::fs::remove_file(&pair.cheat).unwrap();
-    tokio::time::sleep(Duration::from_secs(6)).await;
+    written.reached().await;
     pair.cluster.kill(0);
+    drop(written);
     pair.launch(0);
     pair.launch(2);
     pair.cluster.all_serving().await;
     assert_eq!(pair.status(0).await.bans, bans);
-    let until = Instant::now() + Duration::from_secs(20);
-    while pair.status(2).await.suspicions.heard_bans.is_empty() {
-        assert!(Instant::now() < until, "the ban is not told");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
-    let third = pair.status(2).await;
+    let has_heard = async || Some(pair.status(2).await).filter(|status| !status.suspicions.heard_bans.is_empty());
+    let third = wait_for("the third node hears of the ban", has_heard).await;
     let heard = &third.suspicions.heard_bans[0];
     assert!(heard.by.as_str() == "node-1" && heard.node.as_str() == "node-2" && third.bans.is_empty(), "{heard:?}");
     sign(&pair.cluster.at(0), pay(2_000, 1)).await.unwrap();
 
-    // An operator can lift it, at his own node.
+    // An operator can lift it, at their own node.
     pair.cluster.stop(2);
     pair.cluster.stop(0);
     let config = pair.cluster.nodes[0].dir.join("node.toml");
@@ -134,36 +118,8 @@ async fn s_3_15_one_failed_check_ends_all_that_is_open_with_the_peer_and_is_not_
     assert!(!wrong.status.success() && String::from_utf8_lossy(&wrong.stderr).contains("has not banned `node-3`"));
     let output = lift("node-2");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    pair.launch(0);
-    pair.cluster.serving(0).await;
+    pair.start_node(0).await;
     assert!(pair.status(0).await.bans.is_empty());
     sign(&pair.cluster.at(0), pay(3_000, 1)).await.unwrap();
     sinks::assert_told(&pair.cluster, 0, &["node.banned", "node.unbanned", "request.failed"]).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s_3_16_a_node_that_goes_down_in_the_middle_of_checks_bans_nobody_and_counts_it() {
-    let mut pair = Pair::start().await;
-    for times in 1..=2 {
-        let (calls, open) = pair.hang(4, 100 * times).await;
-        assert!(open >= 1.0);
-        pair.cluster.kill(0);
-        for call in calls {
-            call.await.unwrap();
-        }
-        pair.launch(0);
-        pair.cluster.serving(0).await;
-        let status = pair.status(0).await;
-        let cut = &status.suspicions.interrupted_checks;
-        assert!(cut.len() == 1 && cut[0].node.as_str() == "node-2" && cut[0].key == key("hot"), "{cut:?}");
-        assert!(u64::from(cut[0].times) == times && status.bans.is_empty(), "{cut:?}");
-    }
-    assert_eq!(watch::number(&pair.cluster, 0, "tally_interrupted_checks{peer=\"node-2\"}"), 2.0);
-    // The second node was left waiting, which is no crash of its own.
-    pair.cluster.stop(1);
-    pair.launch(1);
-    pair.cluster.serving(1).await;
-    assert!(pair.status(1).await.suspicions.interrupted_checks.is_empty());
-    std::fs::write(&pair.silent, "").unwrap();
-    sign(&pair.cluster.at(0), pay(1_000, 1)).await.unwrap();
 }

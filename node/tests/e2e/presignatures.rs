@@ -2,30 +2,17 @@
 //! new shares, a freeze or a ban.
 
 use crate::freezes::{freeze, of_key, unfreeze};
-use crate::harness::cluster::{Cluster, Makeup};
+use crate::harness::cluster::Cluster;
 use crate::harness::orders::*;
-use crate::harness::people;
-use crate::harness::released::todays;
+use crate::harness::wait::wait_until;
 use crate::harness::watch;
 use crate::main_job::logs_of;
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
 use tally_audit::verify::verify_together;
-use tally_client::{Client, ClientError, SealedIntent};
+use tally_client::SealedIntent;
 
 const REFRESH: &str =
     r#"@id("refresh") permit (principal in Group::"operators", action == Action::"refresh_key", resource);"#;
-
-/// Longest wait for a pool: it is filled at low priority, on a machine that other tests keep busy.
-const FILL_MAX: Duration = Duration::from_secs(120);
-
-async fn until(what: &str, holds: impl AsyncFn() -> bool) {
-    let end = Instant::now() + FILL_MAX;
-    while !holds().await {
-        assert!(Instant::now() < end, "never: {what}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-}
 
 /// How many presignatures of a key the first node has ready, and how many it aims at.
 async fn pool(cluster: &Cluster, name: &str) -> (u32, u32) {
@@ -33,18 +20,21 @@ async fn pool(cluster: &Cluster, name: &str) -> (u32, u32) {
 }
 
 async fn pool_of(cluster: &Cluster, i: usize, name: &str) -> (u32, u32) {
-    let stocks = cluster.patiently_at(i).node().await.unwrap().presignatures;
+    let stocks = cluster.at(i).node().await.unwrap().presignatures;
     stocks.get(&key(name)).map_or((0, 0), |stock| (stock.ready, stock.wanted))
 }
 
 async fn filled(cluster: &Cluster, name: &str) {
-    until("the pool is full", async || matches!(pool(cluster, name).await, (ready, wanted) if ready >= wanted.max(1)))
-        .await;
+    wait_until(
+        "the pool is full",
+        async || matches!(pool(cluster, name).await, (ready, wanted) if ready >= wanted.max(1)),
+    )
+    .await;
 }
 
 /// How often the first node has been through a stage of signing.
 async fn times(cluster: &Cluster, stage: &str) -> u64 {
-    let stages = cluster.patiently_at(0).node().await.unwrap().work.stages;
+    let stages = cluster.at(0).node().await.unwrap().work.stages;
     stages.iter().filter(|s| s.session == "sign" && s.stage == stage).map(|s| s.count).sum()
 }
 
@@ -58,11 +48,16 @@ async fn restart(cluster: &mut Cluster, i: usize, env: &[(&str, &str)]) {
     cluster.serving(i).await;
 }
 
-async fn presigning_cluster() -> Cluster {
-    let mut cluster = Cluster::prepare_as(Makeup { signers: 3, witnesses: 0, limits: None });
+/// Gives a cluster that has not started yet a bundle that permits `tally key refresh`.
+pub fn permit_refresh(cluster: &Cluster) {
     let policy = cluster.dir.path().join("policy");
     std::fs::write(policy.join("bundle.toml"), "version = 1\nedition = 2\n").unwrap();
     std::fs::write(policy.join("policy.cedar"), [include_str!("harness/policy.cedar"), REFRESH].concat()).unwrap();
+}
+
+async fn presigning_cluster() -> Cluster {
+    let mut cluster = Cluster::prepare(3);
+    permit_refresh(&cluster);
     cluster.presign();
     (0..3).for_each(|i| cluster.launch(i, &[]));
     cluster.all_serving().await;
@@ -77,7 +72,7 @@ async fn logs_verify(cluster: &Cluster) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn demand_fills_the_pool_and_new_shares_a_freeze_and_a_ban_empty_it() {
     let mut cluster = presigning_cluster().await;
-    let (client, first) = (cluster.client("payouts-1"), cluster.patiently_at(0));
+    let (client, first) = (cluster.client("payouts-1"), cluster.at(0));
     let hot = create_hot(&client).await;
     assert_eq!(pool(&cluster, "hot").await, (0, 0), "nothing is made without demand");
 
@@ -94,18 +89,14 @@ async fn demand_fills_the_pool_and_new_shares_a_freeze_and_a_ban_empty_it() {
     assert_eq!(kept_for_peers(&cluster, 1) + kept_for_peers(&cluster, 2), 4.0);
 
     // With a presignature of the old shares the next signature would not verify, and take a second attempt.
-    let mut refresh = std::process::Command::new(todays("tally"));
-    refresh.env("TALLY_PROFILE", cluster.dir.path().join("payouts-1/profile.toml"));
-    let refreshed = refresh.args(["key", "refresh", "hot"]).output().unwrap();
-    assert!(refreshed.status.success(), "{refreshed:?}");
+    cluster.printed(0, "tally key refresh hot");
     assert_eq!(recovered(&sign(&first, pay(10, 1)).await.unwrap()), hot);
     assert!(!cluster.log_of(0).contains("session failed"), "{}", cluster.log_of(0));
 
     filled(&cluster, "hot").await;
-    // At one node: a client that goes on to the next leaves two freezes.
-    let frozen = freeze(&first, &of_key("hot")).await.unwrap();
+    let frozen = freeze(&client, &of_key("hot")).await.unwrap();
     let is_empty = async || pool(&cluster, "hot").await.0 == 0 && (1..3).all(|i| kept_for_peers(&cluster, i) == 0.0);
-    until("a frozen key has no presignatures", is_empty).await;
+    wait_until("a frozen key has no presignatures", is_empty).await;
 
     // The second node is the only peer. It signs honestly, and cheats when it orders the next presignatures.
     let cheat = cluster.nodes[1].dir.join("cheat");
@@ -115,17 +106,16 @@ async fn demand_fills_the_pool_and_new_shares_a_freeze_and_a_ban_empty_it() {
     unfreeze(&client, &of_key("hot"), &[&frozen]).await.unwrap();
     // Shows too that both nodes have heard of the lift.
     filled(&cluster, "hot").await;
-    let second = cluster.patiently_at(1);
+    let second = cluster.at(1);
     sign(&second, pay(20, 1)).await.unwrap();
-    // A call that was sent again counts as demand again.
     let ready = async || matches!(pool_of(&cluster, 1, "hot").await, (ready, wanted) if ready >= wanted.max(1));
-    until("the second node has a presignature", ready).await;
+    wait_until("the second node has a presignature", ready).await;
     filled(&cluster, "hot").await;
     std::fs::write(&cheat, "offline").unwrap();
     sign(&second, pay(21, 1)).await.unwrap();
-    until("the cheat is banned", async || cluster.at(0).node().await.is_ok_and(|node| !node.bans.is_empty())).await;
+    wait_until("the cheat is banned", async || !first.node().await.unwrap().bans.is_empty()).await;
     let is_empty = async || pool(&cluster, "hot").await.0 == 0 && kept_for_peers(&cluster, 0) == 0.0;
-    until("nothing is left of what was made with the cheat", is_empty).await;
+    wait_until("nothing is left of what was made with the cheat", is_empty).await;
     cluster.launch(2, &[]);
     cluster.serving(2).await;
     filled(&cluster, "hot").await;
@@ -157,17 +147,13 @@ async fn s_3_3_a_kill_at_any_step_of_a_signature_in_one_call_loses_nothing() {
         restart(&mut cluster, victim, &env).await;
         // Demand at the leader. If the member has restarted, the leader finds out here that its shelf is gone.
         let demand = client.seal(pay(n, 1)).unwrap();
-        cluster.patiently_at(0).sign(&demand).await.unwrap();
+        cluster.at(0).sign(&demand).await.unwrap();
         // The member may write this result after the leader has answered, and must not die of that.
-        cluster.patiently_at(1).sign(&demand).await.unwrap();
+        cluster.at(1).sign(&demand).await.unwrap();
         filled(&cluster, "hot").await;
         let (intent, direct) = (client.seal(pay(n + 1, 1)).unwrap(), times(&cluster, "direct").await);
         std::fs::write(&arm, &place).unwrap();
-        // A call that is given up while the leader stalls may never have reached it.
-        let answered = async |c: Client| {
-            Some(c.sign(&intent).await).filter(|said| !matches!(said, Err(ClientError::Deadline { .. })))
-        };
-        let early = people::until(&cluster, 0, "it must answer or die", answered).await;
+        let early = cluster.at(0).sign(&intent).await;
         cluster.died(victim).await;
         std::fs::remove_file(&arm).unwrap();
         assert!(victim == 0 || times(&cluster, "direct").await == direct + 1, "{place}");

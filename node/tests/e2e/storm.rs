@@ -4,6 +4,7 @@
 use crate::harness::cluster::{Cluster, Makeup, TENANT};
 use crate::harness::orders::*;
 use crate::main_job::logs_of;
+use crate::presignatures::permit_refresh;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,7 +13,9 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use tally_audit::event::{Event, What};
 use tally_client::{Client, LimitInfo, Order, RequestState, together};
+use tally_domain::ports::store::INTERRUPTIONS_MAX;
 use tally_domain::{Interval, KeyName, KeySpec, Purpose, Reason, RequestId, Scheme, Threshold};
+use tokio::sync::RwLock;
 use tokio::task::JoinSet;
 
 /// How long it storms, unless `TALLY_STORM_SECONDS` says otherwise.
@@ -47,6 +50,8 @@ struct Calm {
     until: Instant,
     /// How many requests the limit has refused.
     refused: AtomicU64,
+    /// Callers hold this for reading during a call, so that a writer can pause them.
+    calls: RwLock<()>,
 }
 
 impl Calm {
@@ -84,7 +89,9 @@ async fn a_storm_signs_no_more_than_the_limit_and_leaves_the_rest_usable() {
         "[[limit]]\nid = \"key-usdc-day\"\nasset = \"USDC\"\nmax = \"{limit}\"\nper = \"24h\"\nby = [\"key\"]\n"
     );
     let mut cluster = Cluster::prepare_as(Makeup { signers: 3, witnesses: 2, limits: Some(&text) });
+    permit_refresh(&cluster);
     cluster.presign();
+    cluster.production_timings();
     (0..cluster.nodes.len()).for_each(|i| cluster.launch(i, &[]));
     cluster.all_serving().await;
     let client = cluster.client("payouts-1");
@@ -100,7 +107,8 @@ async fn a_storm_signs_no_more_than_the_limit_and_leaves_the_rest_usable() {
 
     let until = Instant::now() + Duration::from_secs(seconds);
     let (enough, refused) = (TIMES * limit, AtomicU64::new(0));
-    let calm = Arc::new(Calm { asked: Asked::default(), hot: hot.clone(), enough, until, refused });
+    let calm =
+        Arc::new(Calm { asked: Asked::default(), hot: hot.clone(), enough, until, refused, calls: RwLock::default() });
     let mut callers = JoinSet::new();
     let numbers = Arc::new(AtomicU64::new(0));
     for caller in 0..CALLERS {
@@ -136,6 +144,7 @@ async fn call(client: &Client, name: &KeyName, most: u128, numbers: &AtomicU64, 
             break;
         }
         loop {
+            let _calling = calm.calls.read().await;
             match tokio::time::timeout(PATIENCE, client.sign(&intent)).await {
                 Ok(Ok(_)) => break,
                 Ok(Err(e)) if e.refused().is_some_and(|r| r.reason == Reason::VelocityLimit) => {
@@ -151,8 +160,13 @@ async fn call(client: &Client, name: &KeyName, most: u128, numbers: &AtomicU64, 
     }
 }
 
-/// Stops random nodes for a while, or kills them and starts them again; leaves all running.
+/// Stops random nodes for a while, or kills them and starts them again; leaves all running. The sleeps are the
+/// lengths of the faults, and wait for nothing.
+///
+/// Each kill of a signer may interrupt checks, and a long storm would reach the bound on those. So the keys are refreshed
+/// just before it, as an operator would have to.
 async fn rage(cluster: &mut Cluster, mut rng: StdRng, calm: &Calm) {
+    let mut kills = [0; 5];
     while !calm.has_come() {
         let victims: BTreeSet<usize> = (0..rng.random_range(1..=3)).map(|_| rng.random_range(0..5)).collect();
         let pause = Duration::from_millis(rng.random_range(100..1_200));
@@ -166,6 +180,14 @@ async fn rage(cluster: &mut Cluster, mut rng: StdRng, calm: &Calm) {
             for i in victims {
                 cluster.launch(i, &[]);
                 cluster.serving(i).await;
+                kills[i] += 1;
+            }
+            if kills[..3].contains(&(INTERRUPTIONS_MAX - 1)) {
+                // A refresh runs at low priority, and the callers overload the machine on purpose.
+                let _paused = calm.calls.write().await;
+                cluster.printed(0, "tally key refresh hot");
+                cluster.printed(0, "tally key refresh cold");
+                kills = [0; 5];
             }
         }
         tokio::time::sleep(Duration::from_millis(rng.random_range(100..800))).await;
