@@ -23,6 +23,7 @@ mod harness {
     pub mod orders;
     pub mod people;
     pub mod ports;
+    pub mod wait;
 }
 
 use harness::cluster::Cluster;

@@ -22,6 +22,7 @@ mod harness {
     pub mod people;
     pub mod ports;
     pub mod raw;
+    pub mod wait;
 }
 #[path = "../tests/e2e/limits_votes.rs"]
 mod limits_votes;

@@ -149,7 +149,8 @@ impl Timings {
         // As long as a call to a peer may take, so that only the timeout of the call gives a peer up.
         let patience = Duration::from_secs(5);
         Self {
-            housekeeping: period,
+            // Each round signs and verifies a heartbeat for every peer, which is most of the work of an idle cluster.
+            housekeeping: Duration::from_secs(1),
             vault: period,
             backup: period,
             backup_retry: Duration::from_secs(2),

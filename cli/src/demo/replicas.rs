@@ -6,7 +6,6 @@ use super::tour::StepReport;
 use crate::dev::cluster::{Cluster, NODE_LOG};
 use crate::disk::{self, Mode};
 use anyhow::{Context as _, ensure};
-use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -85,7 +84,7 @@ impl Replicas {
 
 /// Writes `first.toml`: node-1 with another disk and other ports. Gives its address.
 fn first_config(dir: &Path, roster_address: &str) -> anyhow::Result<String> {
-    let address = TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr())?.to_string();
+    let address = format!("127.0.0.1:{}", crate::dev::ports::one()?);
     let text = std::fs::read_to_string(dir.join("node.toml"))?
         .replace(&format!("\"{roster_address}\""), &format!("\"{address}\""));
     let mut config: toml::Table = text.parse()?;

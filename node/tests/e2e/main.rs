@@ -28,6 +28,7 @@ mod cards_others;
 mod check_config;
 mod children;
 mod console;
+mod demo;
 mod devices;
 mod editions;
 mod events;
@@ -37,6 +38,7 @@ mod freezes;
 mod frozen_keks;
 mod full_disk;
 mod install;
+mod interrupted_checks;
 mod key_ends;
 mod harness {
     pub mod admins;
@@ -44,6 +46,7 @@ mod harness {
     pub mod cards;
     pub mod certs;
     pub mod cluster;
+    pub mod control;
     pub mod custody;
     pub mod json_rpc;
     pub mod machines;
@@ -55,8 +58,10 @@ mod harness {
     pub mod replicas;
     pub mod secrets;
     pub mod sinks;
+    pub mod states;
     pub mod stock;
     pub mod vault;
+    pub mod wait;
     pub mod watch;
 }
 mod hand_over;
@@ -89,6 +94,7 @@ mod replicas;
 mod resident;
 mod rollback;
 mod rpc;
+mod sdk_release;
 mod shares;
 mod sources;
 mod standby;

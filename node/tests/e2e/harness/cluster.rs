@@ -1,15 +1,16 @@
 //! A cluster of real processes in a directory of its own, stopped when it is dropped.
 
 use super::certs::{Authority, Issued, write_secret};
+use super::wait::{wait_blocking, wait_until};
 use super::{people, ports};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
 use tally_client::{Client, Profile};
 use tally_domain::dsse::SigningKey;
 use tally_hsm_adapter::testing::SoftHsmToken;
+use tally_node::timings::TEST_TIMINGS;
 use tempfile::TempDir;
 
 pub const CLUSTER: &str = "test";
@@ -17,17 +18,22 @@ pub const TENANT: &str = "acme";
 pub const VENDOR: &str = "0x1111111111111111111111111111111111111111";
 pub const USDC: &str = "0xa0b86991c6218b36c1d19d4a2e9eb0ce3606eb48";
 
-/// Longest wait for a node to serve: a debug build on a busy machine starts in a second or two.
-const START_MAX: Duration = Duration::from_secs(60);
+/// The file in a node's directory that names the failpoints at which the node pauses.
+pub const HOLD_FILE: &str = "hold";
+
+/// How many lines of each node's log a failed test prints. The files have the rest.
+const LOG_LINES_SHOWN: usize = 15;
 
 /// Most tests stop a session at one of its rounds, so their nodes make nothing ahead of time unless [`Cluster::presign`] says so.
 const NO_PRESIGNATURES: &str = "[signing]\npresignatures = 0\n";
 
 pub struct Cluster {
-    pub dir: TempDir,
+    /// Declared first, so that the nodes are stopped before their directory is deleted.
     pub nodes: Vec<NodeProcess>,
+    pub dir: TempDir,
     pub authority: Authority,
     pub clients: BTreeMap<String, TestClient>,
+    has_test_timings: bool,
 }
 
 /// What a cluster is made of.
@@ -77,6 +83,20 @@ impl Cluster {
         cluster
     }
 
+    /// As [`Self::start`], for a test about a peer that hangs.
+    pub async fn start_with_production_timings() -> Self {
+        let mut cluster = Self::prepare(3);
+        cluster.production_timings();
+        (0..3).for_each(|i| cluster.launch(i, &[]));
+        cluster.all_serving().await;
+        cluster
+    }
+
+    /// Nodes that are launched from now on use the periods and timeouts of a release build.
+    pub fn production_timings(&mut self) {
+        self.has_test_timings = false;
+    }
+
     /// Three signers and two witnesses that serve, with these limits: four of five must agree.
     pub async fn limited(limits: &str) -> Self {
         let mut cluster = Self::prepare_as(Makeup { signers: 3, witnesses: 2, limits: Some(limits) });
@@ -120,7 +140,7 @@ impl Cluster {
         let role = |i| if i <= makeup.signers { "signer" } else { "witness" };
         let nodes = 1..=makeup.signers + makeup.witnesses;
         let nodes = nodes.map(|i| node(dir.path(), &authority, i, role(i), program)).collect();
-        let cluster = Self { dir, nodes, authority, clients };
+        let cluster = Self { nodes, dir, authority, clients, has_test_timings: true };
         cluster.write_files(makeup.limits);
         cluster
     }
@@ -128,7 +148,7 @@ impl Cluster {
     /// Three signers that were made before, in this directory. Their clients are there as files.
     pub fn again(dir: TempDir) -> Self {
         let nodes = (1..=3).map(|i| NodeProcess::again(dir.path(), &format!("node-{i}"))).collect();
-        Self { dir, nodes, authority: Authority::new(), clients: BTreeMap::new() }
+        Self { nodes, dir, authority: Authority::new(), clients: BTreeMap::new(), has_test_timings: true }
     }
 
     fn write_files(&self, limits: Option<&str>) {
@@ -214,29 +234,39 @@ impl Cluster {
         Client::new(Profile::load(&self.dir.path().join(id).join("profile.toml")).unwrap()).unwrap()
     }
 
-    /// A client that asks one node, once.
+    /// A client that sends each call once, to node `i`, and waits for the answer even if the machine is busy.
     pub fn at(&self, i: usize) -> Client {
-        self.client("payouts-1").only(i).unwrap().once()
+        self.as_at("payouts-1", i)
+    }
+
+    /// As [`Self::at`], for another client.
+    pub fn as_at(&self, id: &str, i: usize) -> Client {
+        self.client(id).pinned(i).unwrap()
     }
 
     /// Starts a node, with more environment.
     pub fn launch(&mut self, i: usize, env: &[(&str, &str)]) {
         let node = &mut self.nodes[i];
         let log = std::fs::OpenOptions::new().create(true).append(true).open(node.dir.join("tallyd.log")).unwrap();
-        let child = node.tallyd().envs(env.iter().copied()).stdout(Stdio::null()).stderr(log).spawn().unwrap();
-        node.child = Some(child);
+        let mut tallyd = node.tallyd();
+        tallyd.env("TALLY_HOLD", node.dir.join(HOLD_FILE));
+        if self.has_test_timings {
+            tallyd.env(TEST_TIMINGS, "1");
+        }
+        node.child = Some(tallyd.envs(env.iter().copied()).stdout(Stdio::null()).stderr(log).spawn().unwrap());
     }
 
     pub async fn serving(&mut self, i: usize) {
         let client = self.at(i);
-        let end = Instant::now() + START_MAX;
-        while !client.healthy().await.unwrap_or(false) {
-            let exited = self.nodes[i].child.as_mut().unwrap().try_wait().unwrap();
-            let log = || std::fs::read_to_string(self.nodes[i].dir.join("tallyd.log")).unwrap();
-            assert!(exited.is_none(), "node {i} stopped: {}", log());
-            assert!(Instant::now() < end, "node {i} does not serve: {}", log());
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+        wait_until(&format!("node {i} serves"), async || {
+            assert!(!self.has_exited(i), "node {i} stopped: {}", self.log_of(i));
+            client.healthy().await.unwrap_or(false)
+        })
+        .await;
+    }
+
+    fn has_exited(&mut self, i: usize) -> bool {
+        self.nodes[i].child.as_mut().unwrap().try_wait().unwrap().is_some()
     }
 
     pub async fn all_serving(&mut self) {
@@ -308,18 +338,29 @@ impl Cluster {
 
     /// Waits until a node has killed itself at a failpoint.
     pub async fn died(&mut self, i: usize) {
-        // New shares are made at low priority, so other tests may hold them up for long.
-        let end = Instant::now() + Duration::from_secs(180);
-        while self.nodes[i].child.as_mut().unwrap().try_wait().unwrap().is_none() {
-            assert!(Instant::now() < end, "node {i} did not reach its failpoint\n{}", self.log_of(i));
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        wait_until(&format!("node {i} reaches its failpoint"), async || self.has_exited(i)).await;
         self.nodes[i].child = None;
     }
 
     /// What a node has logged.
     pub fn log_of(&self, i: usize) -> String {
         std::fs::read_to_string(self.nodes[i].dir.join("tallyd.log")).unwrap()
+    }
+}
+
+/// A failed test keeps the cluster's directory, and prints the end of each node's log.
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        if !std::thread::panicking() {
+            return;
+        }
+        self.dir.disable_cleanup(true);
+        for node in &self.nodes {
+            let log = std::fs::read_to_string(node.dir.join("tallyd.log")).unwrap_or_default();
+            let lines: Vec<_> = log.lines().collect();
+            println!("--- {}\n{}", node.name, lines[lines.len().saturating_sub(LOG_LINES_SHOWN)..].join("\n"));
+        }
+        println!("The cluster's logs and data are kept in {}", self.dir.path().display());
     }
 }
 
@@ -342,7 +383,7 @@ impl NodeProcess {
     pub(super) fn write_config(&self) {
         self.tls.write(&self.dir, "node");
         let (name, port, token) = (&self.name, self.port, &self.token);
-        // The release does not know the section; a node that is updated from it presigns, as by default.
+        // Clusters of the last release keep the default, so that an upgrade is tested with presignatures.
         let signing = if self.program == Path::new(env!("CARGO_BIN_EXE_tallyd")) { NO_PRESIGNATURES } else { "" };
         let config = format!(
             "cluster = \"{CLUSTER}\"\nname = \"{name}\"\nlisten = \"127.0.0.1:{port}\"\ndata_dir = \"data\"\n\
@@ -408,16 +449,17 @@ pub fn tallyd(config: &Path) -> Command {
 
 /// Runs a node that must refuse to start; gives what it says.
 pub fn refuses(mut command: Command) -> String {
-    let mut child = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
-    let end = Instant::now() + START_MAX;
-    while child.try_wait().unwrap().is_none() {
-        if Instant::now() > end {
-            child.kill().unwrap();
-            panic!("the node has started: {command:?}");
-        }
-        std::thread::sleep(Duration::from_millis(20));
+    let mut node = KillOnDrop(command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap());
+    let status = wait_blocking(&format!("this node refuses to start: {command:?}"), || node.0.try_wait().unwrap());
+    assert!(!status.success());
+    std::io::read_to_string(node.0.stderr.take().unwrap()).unwrap()
+}
+
+struct KillOnDrop(Child);
+
+impl Drop for KillOnDrop {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
     }
-    let output = child.wait_with_output().unwrap();
-    assert!(!output.status.success());
-    String::from_utf8(output.stderr).unwrap()
 }

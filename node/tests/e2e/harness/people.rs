@@ -2,9 +2,9 @@
 
 use super::cluster::{CLUSTER, Cluster};
 use super::orders::*;
+use super::wait::wait_for;
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
-use std::time::{Duration, Instant};
 use tally_audit::verify::Approvers;
 use tally_client::{Client, ClientError, Order, PendingInfo, RequestState, SealedIntent, Signed};
 use tally_domain::approval::Verdict;
@@ -36,9 +36,6 @@ impl Approvers for OfBundle<'_> {
         self.0.audit_statements(rule, intent, at).map_err(|why| why.to_string())
     }
 }
-
-/// Longest wait for what nodes do by themselves: a takeover takes ten seconds, or twenty.
-const BY_THEMSELVES: Duration = Duration::from_secs(90);
 
 /// A person's key; alice's second one is `alice-2`.
 pub fn key_of(person: &str) -> SigningKey {
@@ -111,14 +108,8 @@ pub async fn approves(client: &Client, id: RequestId, person: &str) -> Result<Pe
 
 /// Waits until a node has what `of` reads out of it.
 pub async fn until<T>(cluster: &Cluster, i: usize, what: &str, mut of: impl AsyncFnMut(Client) -> Option<T>) -> T {
-    let end = Instant::now() + BY_THEMSELVES;
-    loop {
-        if let Some(found) = of(cluster.at(i)).await {
-            return found;
-        }
-        assert!(Instant::now() < end, "node {i}: {what}\n{}", cluster.log_of(i));
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    let client = cluster.at(i);
+    wait_for(&format!("node {i}: {what}"), async || of(client.clone()).await).await
 }
 
 /// Waits until a node holds a request of which so many persons have said something.

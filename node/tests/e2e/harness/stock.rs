@@ -1,4 +1,4 @@
-//! Programs in other languages: what they need is installed once below `target/`, exactly as their lock files say.
+//! Programs in other languages: what they need is installed once into the build cache, exactly as their lock files say.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
@@ -10,6 +10,17 @@ fn root() -> PathBuf {
 
 fn example(name: &str) -> PathBuf {
     root().join("examples").join(name)
+}
+
+/// The gate runs this before all other tests, so that none of them waits for a download.
+#[test]
+fn packages_of_other_languages_install() {
+    let environments: [fn() -> PathBuf; 8] = [python, web3py, wallets, events, for_packages, sign_js, ethers, console];
+    std::thread::scope(|scope| {
+        for install in environments {
+            scope.spawn(move || assert!(install().exists()));
+        }
+    });
 }
 
 pub fn proto() -> PathBuf {
@@ -122,7 +133,9 @@ fn npm(name: &str, from: &Path, sources: &[&str], build: impl Fn(&Path)) -> Path
 /// A directory for these sources, made when they change. Other tests of this kind wait.
 fn prepared(name: &str, sources: &[PathBuf], make: impl Fn(&Path)) -> PathBuf {
     let content: Vec<u8> = sources.iter().flat_map(|source| std::fs::read(source).unwrap()).collect();
-    let stock = Path::new(env!("CARGO_TARGET_TMPDIR")).join("stock");
+    let cache = std::env::var_os("TALLY_CACHE").filter(|path| !path.is_empty());
+    let stock =
+        cache.map_or_else(|| Path::new(env!("CARGO_TARGET_TMPDIR")).join("../cache"), PathBuf::from).join("stock");
     std::fs::create_dir_all(&stock).unwrap();
     let dir = stock.join(format!("{name}-{}", Digest::of(&content).to_string().split_at(16).0));
     let lock = std::fs::File::create(stock.join(format!("{name}.lock"))).unwrap();
