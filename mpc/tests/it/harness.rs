@@ -3,6 +3,7 @@
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::OnceLock;
 use tally_domain::key::KeyRecord;
 use tally_domain::{
@@ -185,20 +186,40 @@ pub fn make_key(scheme: Scheme, t: u32, n: u32, seed: u64) -> Key {
 
 /// One 2-of-3 key of each scheme for all tests; each call has its own copy of the shares, read from bytes.
 pub fn key_2_of_3(scheme: Scheme) -> Key {
-    static ECDSA: OnceLock<(KeyRecord, BTreeMap<PartyIndex, SecretBytes>)> = OnceLock::new();
-    static ED25519: OnceLock<(KeyRecord, BTreeMap<PartyIndex, SecretBytes>)> = OnceLock::new();
-    static TAPROOT: OnceLock<(KeyRecord, BTreeMap<PartyIndex, SecretBytes>)> = OnceLock::new();
+    static ECDSA: OnceLock<Vec<Vec<u8>>> = OnceLock::new();
+    static ED25519: OnceLock<Vec<Vec<u8>>> = OnceLock::new();
+    static TAPROOT: OnceLock<Vec<Vec<u8>>> = OnceLock::new();
     let slot = match scheme {
         Scheme::EcdsaSecp256k1 => &ECDSA,
         Scheme::Ed25519 => &ED25519,
         Scheme::Taproot => &TAPROOT,
     };
-    let (record, shares) = slot.get_or_init(|| {
-        let key = make_key(scheme, 2, 3, 11);
-        (key.record, key.shares.into_iter().map(|(p, share)| (p, share.to_bytes().unwrap())).collect())
+    let parts = slot.get_or_init(|| {
+        once_in_a_run(&format!("{scheme:?}"), || {
+            let key = make_key(scheme, 2, 3, 11);
+            let shares = key.shares.values().map(|share| share.to_bytes().unwrap().expose().to_vec());
+            [key.record.to_bytes()].into_iter().chain(shares).collect()
+        })
     });
-    let shares = shares.iter().map(|(p, bytes)| (*p, KeyShare::from_bytes(bytes).unwrap())).collect();
-    Key { record: record.clone(), shares }
+    let share = |i: u8| KeyShare::from_bytes(&SecretBytes::new(parts[usize::from(i)].clone())).unwrap();
+    Key { record: KeyRecord::from_bytes(&parts[0]).unwrap(), shares: (1..=3).map(|i| (party(i), share(i))).collect() }
+}
+
+/// cargo-nextest runs each test in a process of its own, and an ECDSA key takes seconds. So the tests of one run share
+/// the result of `make` through a file, whose first line names the run.
+fn once_in_a_run(name: &str, make: impl FnOnce() -> Vec<Vec<u8>>) -> Vec<Vec<u8>> {
+    let Ok(run) = std::env::var("NEXTEST_RUN_ID") else { return make() };
+    let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("mpc-key-{name}"));
+    let lock = std::fs::File::create(path.with_extension("lock")).unwrap();
+    lock.lock().unwrap();
+    let stored = std::fs::read_to_string(&path).unwrap_or_default();
+    if stored.lines().next() == Some(&run) {
+        return stored.lines().skip(1).map(|line| hex::decode(line).unwrap()).collect();
+    }
+    let parts = make();
+    let lines: Vec<_> = [run].into_iter().chain(parts.iter().map(hex::encode)).collect();
+    std::fs::write(path, lines.join("\n")).unwrap();
+    parts
 }
 
 impl Key {
