@@ -1,16 +1,19 @@
 # Everything a newcomer or a build machine needs. The gate itself is in xtask/.
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build package demo demo-stop test test-hsm fmt
+.PHONY: help setup build package demo demo-stop check test long test-hsm advisories fmt
 
 TARGET_DIR := $(or $(CARGO_TARGET_DIR),target)
 DEMO_DIR := $(TARGET_DIR)/demo
+# The build cache (docs/testing.md). `make test TALLY_CACHE=` runs without it.
+export TALLY_CACHE ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/tigertally
 
 help: ## List these targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-9s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-10s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-setup: ## Install SoftHSM 2, g++, cvc5, nats-server, PostgreSQL, Chromium, Node.js and Python's venv if they are missing (apt-get; sudo when not root)
+setup: ## Install the system packages that the tests need (apt-get; sudo when not root)
 	@scripts/setup
+	@scripts/cache restore
 
 build: ## Build tallyd, hsmd, tally and tally-recover, optimised
 	cargo build --locked --release -p tallyd -p hsmd -p tally -p tally-recover
@@ -18,15 +21,26 @@ build: ## Build tallyd, hsmd, tally and tally-recover, optimised
 package: ## Build the Debian package, the wheel, the npm file and a bill of materials, in target/package
 	python3 scripts/package.py
 
-demo: setup demo-stop ## Build and run the whole tour; its cluster keeps running, for a look at its console
-	cargo build --locked -p tallyd -p hsmd -p tally -p tally-recover
+demo: demo-stop ## Build and run the whole tour; its cluster keeps running, for a look at its console
+	@scripts/setup demo
+	@scripts/cache restore
+	cargo build --locked --config .cargo/demo.toml -p tallyd -p hsmd -p tally -p tally-recover
 	$(TARGET_DIR)/debug/tally demo --keep $(DEMO_DIR)
 
 demo-stop: ## Stop the demo's cluster, and delete it
 	@if [ -d $(DEMO_DIR) ]; then $(TARGET_DIR)/debug/tally dev down --dir $(DEMO_DIR) >/dev/null; rm -rf $(DEMO_DIR); fi
 
-test: setup ## Run every check and test, as continuous integration does
+check: setup ## Quick check: format, tidy, and clippy and tests of the edited crates (or of CRATES="a b")
+	cargo xtask check $(CRATES)
+
+test: setup ## Run the gate: every check and test except the long runs
 	cargo xtask ci
+
+long: setup ## Run the long runs, or only one with RUN=storm (docs/testing.md)
+	cargo xtask long $(RUN)
+
+advisories: ## Check the dependencies against the RustSec advisory database (needs github.com)
+	cargo xtask advisories
 
 test-hsm: setup ## Run the HSM suite on a second PKCS#11 module too, Kryoptic (the first time it is built: minutes)
 	@scripts/setup-kryoptic

@@ -1,197 +1,145 @@
-//! Every gate in order, with the time each one took. The first failure stops and says what to run again.
+//! The gate: every check and test, with the time that each stage took.
+//!
+//! A failed stage does not stop the stages that can run without it, so one run reports all failures.
 
+use crate::compile_fail::{self, Errors};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
 
-use crate::{fuzz, released, speed, suite};
+use crate::tools::Tool;
+use crate::{cache, codegen, released, tidy};
 
-/// Pinned, so that every machine gives the same verdict on the same commit.
-const CARGO_DENY: &str = "0.20.2";
+/// The test that installs the Python and npm packages of other tests. It runs before them, so that no test waits for a download.
+const INSTALL_PACKAGES: &str = "test(=harness::stock::packages_of_other_languages_install)";
 
-/// One gate: its headline and the arguments of `cargo`.
-type Gate = (&'static str, &'static [&'static str]);
+/// `--all-targets` selects the same features as the tests do, so nothing is built twice. It also leaves the programs where
+/// the end-to-end tests look for them.
+pub(crate) const BUILD_ALL: [&str; 5] = ["build", "--locked", "--workspace", "--all-targets", "--keep-going"];
 
-/// Cheapest first. The dependencies on other people's code come before anything is linked.
-const BEFORE_DENY: [Gate; 3] = [
-    ("format", &["fmt", "--all", "--", "--check"]),
-    ("generated code", &["xtask", "codegen", "--check"]),
-    ("tidy", &["xtask", "tidy"]),
-];
-
-/// `--all-targets` compiles with the very features that the tests will want, so nothing is built twice, and it leaves the
-/// binaries where the end-to-end tests look for them.
-const AFTER_DENY: Gate = ("build, with clippy", &["build", "--locked", "--workspace", "--all-targets"]);
-
-/// Cargo with clippy as the compiler of the workspace's own crates, and warnings as errors. `cargo clippy` starts the same
-/// program with the same two variables, but only to check: it would read every dependency a second time, which is a
-/// sixth of the whole gate.
+/// Cargo with clippy as the compiler of the workspace's own crates, and warnings as errors. `cargo clippy` sets the same two
+/// variables, but only checks: it would read every dependency a second time.
 pub(crate) fn linting_cargo() -> Command {
     let mut cargo = Command::new("cargo");
-    cargo.env("RUSTC_WORKSPACE_WRAPPER", "clippy-driver").env("CLIPPY_ARGS", "-Dwarnings");
+    lint(&mut cargo);
     cargo
 }
 
-/// Runs all gates.
-pub fn run(root: &Path) -> anyhow::Result<()> {
-    let start = Instant::now();
-    for (headline, arguments) in BEFORE_DENY {
-        gate(root, headline, Command::new("cargo").args(arguments))?;
+fn lint(command: &mut Command) {
+    // The script runs clippy, and lightly optimises the workspace's libraries.
+    let compiler = Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("scripts/rustc-for-tests");
+    command.env("RUSTC_WORKSPACE_WRAPPER", compiler).env("CLIPPY_ARGS", "-Dwarnings");
+}
+
+/// `cargo nextest run`, building as [`linting_cargo`] does.
+pub(crate) fn nextest(root: &Path) -> anyhow::Result<Command> {
+    let mut nextest = Command::new(Tool::NEXTEST.install(root)?);
+    lint(&mut nextest);
+    nextest.args(["nextest", "run", "--locked"]).env(cache::VARIABLE, cache::directory(root));
+    Ok(nextest)
+}
+
+/// The stages that have run, with their times and failures.
+#[derive(Default)]
+pub(crate) struct Stages(Vec<Stage>);
+
+struct Stage {
+    name: &'static str,
+    time: Duration,
+    failure: Option<anyhow::Error>,
+}
+
+impl Stages {
+    /// Runs one stage and returns whether it passed.
+    pub(crate) fn run(&mut self, name: &'static str, work: impl FnOnce() -> anyhow::Result<()>) -> bool {
+        println!("\n==> {name}");
+        let start = Instant::now();
+        let failure = work().err();
+        let passed = failure.is_none();
+        self.0.push(Stage { name, time: start.elapsed(), failure });
+        passed
     }
-    let deny = cargo_deny(root)?;
-    let checks = ["check", "--hide-inclusion-graph", "licenses", "bans", "sources"];
-    gate(root, "licences, bans, sources", Command::new(deny).args(["--locked", "--log-level", "error"]).args(checks))?;
-    let (headline, arguments) = AFTER_DENY;
-    gate(root, headline, linting_cargo().args(arguments))?;
-    released::programs(root)?;
-    println!("\n==> tests");
-    let tests = Instant::now();
-    suite::run(root)?;
-    println!("==> tests: {:.1?}", tests.elapsed());
-    // The tour is also a test: it ends with an error when a step does not show what it promises.
-    gate(root, "demo", Command::new(target_dir(root).join("debug/tally")).arg("demo"))?;
-    gate(
-        root,
-        "demo on PostgreSQL",
-        Command::new(target_dir(root).join("debug/tally")).args(["demo", "--store", "postgres"]),
-    )?;
-    println!("\n==> all gates passed in {:.0?}", start.elapsed());
-    Ok(())
-}
 
-/// How long the long storm lasts.
-const STORM_SECONDS: &str = "600";
-
-/// Lines of the long import.
-const IMPORT_LINES: &str = "1000000";
-
-/// What takes longer than anyone wants to wait for at each change.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-pub enum Long {
-    /// Clients whose libraries take long to compile.
-    Clients,
-    /// Faults over real processes.
-    Storm,
-    /// A large file of cards.
-    Import,
-    /// Every decoder, led by coverage.
-    Fuzz,
-    /// The whole search for changes of the roster that break a limit, and every kill during each change of shares.
-    Rosters,
-    /// The suite of the HSM adapter on a second PKCS#11 module, which is built first.
-    Hsm,
-    /// The speed of the last release and of today, by turns.
-    Speed,
-}
-
-/// How long each decoder is fuzzed when it is the turn of all: some ten minutes in all.
-const FUZZ_OF_ONE: Duration = Duration::from_secs(15);
-
-/// Those that take turns, in their order. [`Long::Speed`] has none: it gives no verdict, and its two optimised builds would
-/// not fit into the 90 minutes of continuous integration on 2 cores.
-const LONG: [Long; 6] = [Long::Clients, Long::Storm, Long::Import, Long::Fuzz, Long::Rosters, Long::Hsm];
-
-/// Runs the one whose turn it is. The number of commits says which, so that a commit gets the same verdict each time.
-pub fn long_by_turns(root: &Path) -> anyhow::Result<()> {
-    let count = Command::new("git").args(["rev-list", "--count", "HEAD"]).current_dir(root).output();
-    let count = count.context("cannot start git")?;
-    ensure!(count.status.success(), "git does not count commits: {}", String::from_utf8_lossy(&count.stderr));
-    let count: usize = String::from_utf8_lossy(&count.stdout).trim().parse().context("git gave no number")?;
-    let turn = LONG.into_iter().nth(count % LONG.len()).context("there are no long runs")?;
-    println!("\n==> long runs: the turn of {turn:?}, after {count} commits");
-    long(root, Some(turn))
-}
-
-/// Runs one of them, or all.
-pub fn long(root: &Path, part: Option<Long>) -> anyhow::Result<()> {
-    if part != Some(Long::Speed) {
-        let build = ["build", "--locked", "--workspace", "--examples", "--bins"];
-        gate(root, "programs", linting_cargo().args(build))?;
+    /// Checks the formatting and the rules of `tidy`.
+    pub(crate) fn check_style(&mut self, root: &Path) {
+        self.run("format", || execute(root, Command::new("cargo").args(["fmt", "--all", "--", "--check"])));
+        self.run("tidy", || tidy::run(root));
     }
-    LONG.into_iter().chain([Long::Speed]).filter(|one| part.is_none_or(|part| part == *one)).try_for_each(|one| {
-        match one {
-            Long::Clients => clients(root),
-            Long::Storm => storm(root),
-            Long::Import => import(root),
-            Long::Rosters => rosters(root),
-            Long::Hsm => gate(root, "second module", Command::new("make").arg("test-hsm")),
-            Long::Speed => speed::run(root),
-            Long::Fuzz => fuzz::run(root, None, FUZZ_OF_ONE),
+
+    /// Prints the time of each stage. The error lists every stage that failed.
+    pub(crate) fn finish(self) -> anyhow::Result<()> {
+        println!("\n==> summary");
+        let mut failures = Vec::new();
+        for Stage { name, time, failure } in &self.0 {
+            println!("{:>7.1} s  {:<6}  {name}", time.as_secs_f64(), if failure.is_some() { "FAILED" } else { "ok" });
+            failures.extend(failure.iter().map(|error| format!("{name} FAILED: {error:#}")));
         }
-    })
+        println!("{:>7.1} s  in total", self.0.iter().map(|stage| stage.time).sum::<Duration>().as_secs_f64());
+        ensure!(failures.is_empty(), "\n{}", failures.join("\n"));
+        Ok(())
+    }
 }
 
-/// Names the whole workspace, so that cargo joins features as in `make test` and compiles nothing again.
-fn end_to_end(filter: &str) -> Command {
-    let mut test = linting_cargo();
-    test.args(["test", "--locked", "--workspace", "--test", "e2e", filter, "--", "--nocapture"]);
-    test
+/// Runs the whole gate.
+pub fn run(root: &Path) -> anyhow::Result<()> {
+    let mut stages = Stages::default();
+    stages.check_style(root);
+    stages.run("generated code", || codegen::check(root));
+    if stages.run("build, with clippy", || execute(root, linting_cargo().args(BUILD_ALL))) {
+        stages.run("programs that must not compile", || compile_fail::run(root, Errors::Compare));
+        stages.run("licences, bans and sources", || deny(root, &["licenses", "bans", "sources"]));
+        stages.run("programs of the last release", || released::programs(root).map(drop));
+        stages.run("update the build cache", || cache::save(root));
+        let tests = |filter: &str| execute(root, nextest(root)?.args(["--workspace", "--filterset", filter]));
+        stages.run("Python and npm packages", || tests(INSTALL_PACKAGES));
+        stages.run("tests", || tests(&format!("not {INSTALL_PACKAGES}")));
+    }
+    stages.finish()
 }
 
-/// alloy's own `Web3Signer` pays beside the stock clients of every day.
-fn clients(root: &Path) -> anyhow::Result<()> {
-    let target = target_dir(root).join("alloy");
-    let mut build = Command::new("cargo");
-    build.args(["build", "--locked", "--manifest-path", "tools/alloy-client/Cargo.toml", "--target-dir"]).arg(&target);
-    gate(root, "alloy", &mut build)?;
-    let mut test = end_to_end("stock_clients::");
-    gate(root, "clients", test.env("TALLY_ALLOY_CLIENT", target.join("debug/alloy-client")))
+/// Runs the tests that nextest selects with these arguments, after building what they need.
+pub fn test(root: &Path, arguments: &[String]) -> anyhow::Result<()> {
+    execute(root, linting_cargo().args(BUILD_ALL))?;
+    released::programs(root)?;
+    execute(root, nextest(root)?.arg("--workspace").args(arguments))
 }
 
-fn storm(root: &Path) -> anyhow::Result<()> {
-    let mut storm = end_to_end("storm::");
-    gate(root, "storm", storm.env("TALLY_STORM_SECONDS", STORM_SECONDS))
+/// Checks the dependencies against the RustSec advisory database, which it downloads. This is not part of the gate,
+/// because the gate must work offline and give the same verdict for the same commit.
+pub fn advisories(root: &Path) -> anyhow::Result<()> {
+    deny(root, &["advisories"]).context("a dependency has an advisory, or the advisory database cannot be reached")
 }
 
-fn import(root: &Path) -> anyhow::Result<()> {
-    let mut import = end_to_end("cards_import::");
-    gate(root, "import", import.env("TALLY_IMPORT_LINES", IMPORT_LINES))
-}
-
-fn rosters(root: &Path) -> anyhow::Result<()> {
-    let mut search = Command::new("cargo");
-    search.args(["test", "--locked", "--config", "profile.dev.package.tally-signer.opt-level=3", "--workspace"]);
-    search.args(["--test", "claims", "roster_change::", "--", "--nocapture"]);
-    gate(root, "rosters", search.env("TALLY_SEARCH_ALL", "1"))?;
-    gate(root, "new shares", end_to_end("new_shares::").env("TALLY_ALL_KILLS", "1"))
+fn deny(root: &Path, checks: &[&str]) -> anyhow::Result<()> {
+    let mut deny = Command::new(Tool::DENY.install(root)?);
+    execute(root, deny.args(["--locked", "--log-level", "error", "check", "--hide-inclusion-graph"]).args(checks))
 }
 
 pub(crate) fn target_dir(root: &Path) -> PathBuf {
-    std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root.join("target"), PathBuf::from)
+    root.join(std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()))
 }
 
+/// Runs a command under a headline, and prints its time.
 pub(crate) fn gate(root: &Path, headline: &str, command: &mut Command) -> anyhow::Result<()> {
     println!("\n==> {headline}");
     let start = Instant::now();
+    execute(root, command).with_context(|| format!("\n==> {headline} FAILED after {:.1?}", start.elapsed()))?;
+    println!("==> {headline}: {:.1?}", start.elapsed());
+    Ok(())
+}
+
+/// Runs a command in `root`. The error shows the command line.
+pub(crate) fn execute(root: &Path, command: &mut Command) -> anyhow::Result<()> {
     let status = command.current_dir(root).status().with_context(|| format!("cannot start: {}", shown(command)))?;
     if !status.success() {
-        bail!("\n==> {headline} FAILED after {:.1?}; to run it again: {}", start.elapsed(), shown(command));
+        bail!("the command was: {}", shown(command));
     }
-    println!("==> {headline}: {:.1?}", start.elapsed());
     Ok(())
 }
 
 fn shown(command: &Command) -> String {
     let words = std::iter::once(command.get_program()).chain(command.get_args());
     words.map(|word| word.to_string_lossy()).collect::<Vec<_>>().join(" ")
-}
-
-/// The pinned cargo-deny inside the target directory, installed there unless it is there already.
-fn cargo_deny(root: &Path) -> anyhow::Result<PathBuf> {
-    let metadata = cargo_metadata::MetadataCommand::new().current_dir(root).no_deps().exec()?;
-    let home = metadata.target_directory.join("tools").join(format!("cargo-deny-{CARGO_DENY}")).into_std_path_buf();
-    let program = home.join("bin/cargo-deny");
-    if !program.is_file() {
-        let spec = format!("cargo-deny@{CARGO_DENY}");
-        let mut install = Command::new("cargo");
-        install.args(["install", "--quiet", "--locked", "--no-default-features", &spec, "--no-track", "--root"]);
-        // It runs for a second: what counts is how fast it compiles.
-        install.arg(&home).env("CARGO_PROFILE_RELEASE_LTO", "off").env("CARGO_PROFILE_RELEASE_OPT_LEVEL", "0");
-        install.env("CARGO_PROFILE_RELEASE_CODEGEN_UNITS", "16");
-        gate(root, "install cargo-deny", &mut install)?;
-        ensure!(program.is_file(), "cargo install left no {}", program.display());
-    }
-    Ok(program)
 }

@@ -1,15 +1,19 @@
-//! The project's own gates, as `cargo xtask`.
+//! The project's checks, as `cargo xtask`.
 //!
-//! Does: generates the code of `proto/` ([`codegen`]), proves the rules of the house that no compiler knows ([`tidy`]),
-//! runs every gate in order ([`ci`]), builds the last release's programs for tests ([`released`]), fuzzes for long ([`fuzz`]),
-//! and compares the speed with the last release ([`speed`]).
-//! Does not: build or ship anything. Nothing of ours depends on this crate and it depends on nothing of ours.
+//! It runs the gate ([`ci`]), the quick check ([`check`]) and the long runs ([`long`], [`fuzz`], [`speed`]). It also generates
+//! the code of `proto/` ([`codegen`]), enforces the project's own rules ([`tidy`], [`compile_fail`]), and records and builds releases for the
+//! compatibility tests ([`record`], [`released`]). No other crate depends on this one, and it depends on none of them.
 #![expect(clippy::print_stdout, reason = "a tool for the terminal reports there")]
 
+mod cache;
+pub mod check;
 pub mod ci;
 pub mod codegen;
+pub mod compile_fail;
 pub mod fuzz;
+pub mod long;
+pub mod record;
 pub mod released;
 pub mod speed;
-pub mod suite;
 pub mod tidy;
+mod tools;

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::{Parser, Subcommand};
-use xtask::{ci, codegen, fuzz, released, tidy};
+use xtask::compile_fail::{self, Errors};
+use xtask::{check, ci, codegen, fuzz, long, record, released, tidy};
 
 #[derive(Parser)]
 #[command(name = "cargo xtask", bin_name = "cargo xtask", about = "The project's gates")]
@@ -26,8 +27,27 @@ enum Command {
     },
     /// Check the rules of the house: layers, purity, sizes, habits
     Tidy,
-    /// Run every gate in order, stopping at the first that fails
+    /// Run the gate: every check and test except the long runs
     Ci,
+    /// Run format and tidy, and clippy and the tests of some crates, without clusters
+    Check {
+        /// The packages to check; by default those with uncommitted changes, or else those of the last commit
+        packages: Vec<String>,
+    },
+    /// Run some tests, for example: cargo xtask test bans::
+    Test {
+        /// Arguments for `cargo nextest run`
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        arguments: Vec<String>,
+    },
+    /// Check that the programs in each crate's tests/ui fail to compile, with the expected errors
+    CompileFail {
+        /// Write the errors to the .stderr files instead of comparing them
+        #[arg(long)]
+        record: bool,
+    },
+    /// Check the dependencies against the RustSec advisory database
+    Advisories,
     /// Build the programs of the last release from the repository's history, unless they are there: tests run them beside today's
     Released,
     /// Make the commit that is checked out the last release: write what later commits are held against
@@ -82,20 +102,25 @@ fn run(command: &Command) -> anyhow::Result<()> {
         Command::Codegen { check: false } => codegen::write(&root),
         Command::Tidy => tidy::run(&root),
         Command::Ci => ci::run(&root),
+        Command::Check { packages } => check::run(&root, packages),
+        Command::Test { arguments } => ci::test(&root, arguments),
+        Command::CompileFail { record: true } => compile_fail::run(&root, Errors::Record),
+        Command::CompileFail { record: false } => compile_fail::run(&root, Errors::Compare),
+        Command::Advisories => ci::advisories(&root),
         Command::Released => {
             println!("{}", released::programs(&root)?.display());
             Ok(())
         }
-        Command::Record => released::record(&root),
+        Command::Record => record::run(&root),
         Command::Long { what } => match what {
-            None => ci::long(&root, None),
-            Some(Long::Turn) => ci::long_by_turns(&root),
-            Some(Long::Clients) => ci::long(&root, Some(ci::Long::Clients)),
-            Some(Long::Storm) => ci::long(&root, Some(ci::Long::Storm)),
-            Some(Long::Import) => ci::long(&root, Some(ci::Long::Import)),
-            Some(Long::Rosters) => ci::long(&root, Some(ci::Long::Rosters)),
-            Some(Long::Hsm) => ci::long(&root, Some(ci::Long::Hsm)),
-            Some(Long::Speed) => ci::long(&root, Some(ci::Long::Speed)),
+            None => long::run(&root, None),
+            Some(Long::Turn) => long::next_in_turn(&root),
+            Some(Long::Clients) => long::run(&root, Some(long::Long::Clients)),
+            Some(Long::Storm) => long::run(&root, Some(long::Long::Storm)),
+            Some(Long::Import) => long::run(&root, Some(long::Long::Import)),
+            Some(Long::Rosters) => long::run(&root, Some(long::Long::Rosters)),
+            Some(Long::Hsm) => long::run(&root, Some(long::Long::Hsm)),
+            Some(Long::Speed) => long::run(&root, Some(long::Long::Speed)),
             Some(Long::Fuzz { target, minutes }) => {
                 fuzz::run(&root, target.as_deref(), Duration::from_secs(u64::from(*minutes) * 60))
             }

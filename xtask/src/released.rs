@@ -9,13 +9,14 @@ use std::process::Command;
 
 use anyhow::{Context as _, bail, ensure};
 
+use crate::cache;
 use crate::ci::{gate, target_dir};
 
 /// The commit of the last release, below the root of the workspace. Tests read it too.
 const COMMIT_FILE: &str = "released/commit";
 
 /// What a release consists of.
-const PROGRAMS: [&str; 3] = ["tallyd", "hsmd", "tally"];
+const PROGRAMS: [&str; 4] = ["tallyd", "hsmd", "tally", "tally-recover"];
 
 /// The last release's commit.
 pub fn commit(root: &Path) -> anyhow::Result<String> {
@@ -29,105 +30,81 @@ pub fn commit(root: &Path) -> anyhow::Result<String> {
     Ok(commit)
 }
 
-/// Files of the release that are kept as they are: from where, and as what below `released/`.
-const KEPT: [(&str, &str); 3] = [
-    ("proto/src/generated/tally.bin", "tally.bin"),
-    ("node/tests/e2e/harness/policy.cedar", "policy/policy.cedar"),
-    ("node/tests/e2e/harness/assets.toml", "policy/assets.toml"),
-];
-
-/// The tests that write what they hold later commits against, when `TALLY_RECORD` is set.
-const RECORDERS: [&[&str]; 5] = [
-    &["-p", "tally-fuzz", "--test", "released"],
-    &["-p", "tally", "--bin", "tally", "release"],
-    &["-p", "tallyd", "--bin", "tallyd", "release"],
-    &["-p", "tallyd", "--lib", "release"],
-    &["-p", "tallyd", "--test", "e2e", "releases_folder::"],
-];
-
-/// Makes the commit that is checked out the last release: writes `released/` anew.
-pub fn record(root: &Path) -> anyhow::Result<()> {
-    let git = |arguments: &[&str]| -> anyhow::Result<String> {
-        let output = Command::new("git").args(arguments).current_dir(root).output().context("cannot start git")?;
-        ensure!(output.status.success(), "git {}: {}", arguments.join(" "), String::from_utf8_lossy(&output.stderr));
-        Ok(String::from_utf8(output.stdout)?)
-    };
-    let changes = git(&["status", "--porcelain"])?;
-    ensure!(changes.is_empty(), "commit these or put them aside first; a release is a commit:\n{changes}");
-    fs::write(root.join(COMMIT_FILE), git(&["rev-parse", "HEAD"])?)?;
-    for (from, to) in KEPT {
-        fs::copy(root.join(from), root.join("released").join(to)).with_context(|| format!("cannot copy {from}"))?;
+/// Puts the programs where the tests look for them, and returns that directory. They are built unless the cache has them.
+pub fn programs(root: &Path) -> anyhow::Result<PathBuf> {
+    let commit = commit(root)?;
+    let home = target_dir(root).join("released").join(&commit);
+    let cached = cache::directory(root).join("released").join(&commit);
+    if !has_programs(&home) {
+        if has_programs(&cached) {
+            copy_programs(&cached, &home)?;
+        } else {
+            build_programs(root, &commit, &home)?;
+            copy_programs(&home, &cached)?;
+        }
     }
-    programs(root)?;
-    let bins = ["build", "--locked", "--workspace", "--examples", "--bins"];
-    gate(root, "programs of today", Command::new("cargo").args(bins))?;
-    for arguments in RECORDERS {
-        let mut test = Command::new("cargo");
-        gate(root, "record", test.args(["test", "--locked"]).args(arguments).env("TALLY_RECORD", "1"))?;
+    Ok(home)
+}
+
+fn has_programs(directory: &Path) -> bool {
+    PROGRAMS.iter().all(|program| directory.join(program).is_file())
+}
+
+fn copy_programs(from: &Path, to: &Path) -> anyhow::Result<()> {
+    fs::create_dir_all(to).with_context(|| format!("cannot create {}", to.display()))?;
+    for program in PROGRAMS {
+        // An interrupted copy must not look like a program.
+        let partial = to.join(format!("{program}.{}", std::process::id()));
+        let copied = fs::copy(from.join(program), &partial).and_then(|_| fs::rename(&partial, to.join(program)));
+        copied.with_context(|| format!("cannot copy {program} to {}", to.display()))?;
     }
-    println!("released/ is what this commit is; look at what has changed, and commit it");
     Ok(())
 }
 
-/// Builds the programs unless they are there; gives their directory.
-pub fn programs(root: &Path) -> anyhow::Result<PathBuf> {
-    let commit = commit(root)?;
-    // Cargo runs in another directory.
-    let target = root.join(target_dir(root));
-    let home = target.join("released").join(&commit);
-    if PROGRAMS.iter().all(|program| home.join(program).is_file()) {
-        return Ok(home);
-    }
-    fs::create_dir_all(&home).with_context(|| format!("cannot create {}", home.display()))?;
+fn build_programs(root: &Path, commit: &str, home: &Path) -> anyhow::Result<()> {
+    let target = target_dir(root);
+    fs::create_dir_all(home).with_context(|| format!("cannot create {}", home.display()))?;
     let tree = home.join("tree");
-    check_out(root, &commit, &tree)?;
+    check_out(root, commit, &tree)?;
     copy_profiles(root, &tree)?;
     let usual = target.join("debug");
-    // Today's programs have the same names: they wait aside, and come back whatever becomes of the build.
+    // Today's programs have the same names. They are moved aside, and moved back whether or not the build succeeds.
     let aside = home.join("today");
     fs::create_dir_all(&aside)?;
     exchange(&usual, &aside)?;
     let built = build(&tree, &target);
-    let kept = built.and_then(|()| exchange(&usual, &home));
+    let kept = built.and_then(|()| exchange(&usual, home));
     exchange(&aside, &usual)?;
     kept?;
     for directory in [tree, aside] {
         fs::remove_dir_all(&directory).with_context(|| format!("cannot remove {}", directory.display()))?;
     }
-    ensure!(
-        PROGRAMS.iter().all(|program| home.join(program).is_file()),
-        "cargo left no programs in {}",
-        usual.display()
-    );
-    Ok(home)
+    ensure!(has_programs(home), "cargo left no programs in {}", usual.display());
+    Ok(())
 }
 
 /// Builds the release's programs and today's with optimisation; gives their two directories.
 pub fn optimised(root: &Path) -> anyhow::Result<(PathBuf, PathBuf)> {
-    let (commit, target) = (commit(root)?, root.join(target_dir(root)));
+    let (commit, target) = (commit(root)?, target_dir(root));
     let home = target.join("released").join(&commit).join("optimised");
-    let cargo = |tree: &Path| {
+    let cargo = || {
         let mut cargo = Command::new("cargo");
         cargo.args(["build", "--locked", "--release"]);
-        // By folder: the packages had other names in the first release.
-        for folder in ["node", "hsm-adapter", "cli"] {
-            let manifest = fs::read_to_string(tree.join(folder).join("Cargo.toml")).unwrap_or_default();
-            cargo.arg("-p").arg(manifest.split('"').nth(1).unwrap_or(folder));
-        }
+        // The packages of `make build`, so that features are joined alike and its work is not done again.
+        cargo.args(PROGRAMS.into_iter().flat_map(|program| ["-p", program]));
         cargo.arg("--target-dir").arg(&target);
         cargo
     };
-    if !PROGRAMS.iter().all(|program| home.join(program).is_file()) {
-        // Not below this checkout, whose `.cargo/config.toml` would apply; nor with what that has set for this process.
+    if !has_programs(&home) {
+        // Not below this checkout, whose `.cargo/config.toml` would apply.
         let folder = tempfile::tempdir()?;
         let tree = folder.path().join("tree");
         check_out(root, &commit, &tree)?;
-        gate(&tree, "optimised programs of the release", apart(cargo(&tree).env_remove("LIBSQLITE3_FLAGS")))?;
+        gate(&tree, "optimised programs of the release", apart(&mut cargo()))?;
         fs::create_dir_all(&home).with_context(|| format!("cannot create {}", home.display()))?;
         exchange(&target.join("release"), &home)?;
     }
-    // With the packages of `make build`, so that features are joined alike and its work is not done again.
-    gate(root, "optimised programs of today", cargo(root).args(["-p", "tally-recover"]))?;
+    gate(root, "optimised programs of today", &mut cargo())?;
     Ok((home, target.join("release")))
 }
 
@@ -172,8 +149,7 @@ fn build(tree: &Path, target: &Path) -> anyhow::Result<()> {
     for program in PROGRAMS {
         cargo.args(["--bin", program]);
     }
-    // Without lines for debuggers it is faster.
-    cargo.env("CARGO_PROFILE_DEV_DEBUG", "none").env("CARGO_INCREMENTAL", "0");
+    cargo.env("CARGO_INCREMENTAL", "0");
     gate(tree, "programs of the release", apart(&mut cargo))
 }
 

@@ -1,13 +1,14 @@
+//! S-3.1: secret and single-use types lack the traits that would copy or leak them.
+//! The compiler checks this file. `cargo xtask compile-fail` checks the programs in `tests/ui`.
+
 use serde::Serialize;
 use tally_mpc::{KeyShare, KeygenOutput, Outgoing, Presignature, Presignatures, Presigned, Seed};
 use zeroize::ZeroizeOnDrop;
 
-#[test]
-fn s_3_1_one_time_and_secret_types_lack_the_dangerous_traits() {
+const _: fn() = || {
     fn zeroed<T: ZeroizeOnDrop>() {}
     zeroed::<Presignature>();
-    trybuild::TestCases::new().compile_fail("tests/ui/*.rs");
-}
+};
 
 /// `probe` is ambiguous, and so does not compile, for a type that has one of the traits.
 trait Probe<Case> {

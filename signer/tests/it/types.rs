@@ -1,4 +1,5 @@
 //! The order of a signature is proved by types: nothing of the spine can be made up, copied or skipped.
+//! The compiler checks this file. `cargo xtask compile-fail` checks the programs in `tests/ui`.
 
 use tally_signer::claims::Certified;
 use tally_signer::hsm_sign::{Completed, HsmSubject};
@@ -6,11 +7,6 @@ use tally_signer::release::{Released, Unreleased};
 use tally_signer::request::{Permit, Started};
 use tally_signer::sign_session::SignSession;
 use tally_signer::wrap::{Job, WrapDone, WrapInProgress, Wrapping};
-
-#[test]
-fn the_spine_cannot_be_entered_from_the_side() {
-    trybuild::TestCases::new().compile_fail("tests/ui/*.rs");
-}
 
 /// `probe` is ambiguous, and so does not compile, for a type that has the trait.
 trait Probe<Case> {

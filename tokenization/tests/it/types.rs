@@ -1,13 +1,9 @@
 //! A card number cannot be shown, copied, compared or serialised: programs that try do not compile.
+//! The compiler checks this file. `cargo xtask compile-fail` checks the programs in `tests/ui`.
 
 use tally_tokenization::guard::Guard;
 use tally_tokenization::life::Active;
 use tally_tokenization::pan::{Pan, Shown};
-
-#[test]
-fn a_card_number_has_no_trait_that_leaks_it_and_tokens_of_checks_cannot_be_made_up() {
-    trybuild::TestCases::new().compile_fail("tests/ui/*.rs");
-}
 
 /// `probe` is ambiguous, and so does not compile, for a type that has the trait.
 trait Probe<Case> {

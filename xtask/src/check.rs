@@ -1,0 +1,50 @@
+//! The quick check: format, tidy, and clippy and tests of the crates that were edited. It starts no cluster.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context as _, ensure};
+
+use crate::ci::{Stages, execute, nextest};
+
+/// Checks these packages or, if none is named, the edited ones.
+pub fn run(root: &Path, named: &[String]) -> anyhow::Result<()> {
+    let packages = if named.is_empty() { edited_packages(root)? } else { named.iter().cloned().collect() };
+    let mut stages = Stages::default();
+    stages.check_style(root);
+    if packages.is_empty() {
+        println!("\nNo crate was edited. To check one anyway: make check CRATES=tally-policy");
+    } else {
+        stages.run("clippy and tests", || {
+            let mut tests = nextest(root)?;
+            // Without the gate's optimisation, because compiling takes longer here than the tests do.
+            tests.env("RUSTC_WORKSPACE_WRAPPER", "clippy-driver");
+            tests.args(["--profile", "check", "--no-tests", "warn"]);
+            execute(root, tests.args(packages.iter().flat_map(|name| ["--package", name])))
+        });
+    }
+    stages.finish()
+}
+
+/// The packages that have uncommitted changes or, if nothing is uncommitted, that the last commit changed.
+pub fn edited_packages(root: &Path) -> anyhow::Result<BTreeSet<String>> {
+    let mut files = git_paths(root, &["diff", "-z", "--name-only", "--no-renames", "HEAD"])?;
+    files.extend(git_paths(root, &["ls-files", "-z", "--others", "--exclude-standard"])?);
+    if files.is_empty() {
+        files = git_paths(root, &["show", "-z", "--name-only", "--no-renames", "--format=", "HEAD"])?;
+    }
+    let metadata = cargo_metadata::MetadataCommand::new().current_dir(root).no_deps().exec()?;
+    let workspace = metadata.workspace_root.as_std_path();
+    let is_edited = |package: &&cargo_metadata::Package| {
+        let folder = package.manifest_path.parent();
+        folder.is_some_and(|folder| files.iter().any(|file| workspace.join(file).starts_with(folder)))
+    };
+    Ok(metadata.packages.iter().filter(is_edited).map(|package| package.name.to_string()).collect())
+}
+
+fn git_paths(root: &Path, arguments: &[&str]) -> anyhow::Result<Vec<PathBuf>> {
+    let output = Command::new("git").args(arguments).current_dir(root).output().context("cannot start git")?;
+    ensure!(output.status.success(), "git {}: {}", arguments.join(" "), String::from_utf8_lossy(&output.stderr));
+    Ok(String::from_utf8_lossy(&output.stdout).split_terminator('\0').map(PathBuf::from).collect())
+}

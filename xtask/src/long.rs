@@ -1,0 +1,108 @@
+//! The long runs: checks that take too long for every change. Continuous integration runs one of them after each gate.
+
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+
+use crate::ci::{gate, linting_cargo, target_dir};
+use crate::{cache, fuzz, speed};
+
+/// How long the long storm lasts.
+const STORM_SECONDS: &str = "600";
+
+/// Lines of the long import.
+const IMPORT_LINES: &str = "1000000";
+
+/// What takes longer than anyone wants to wait for at each change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum Long {
+    /// Clients whose libraries take long to compile.
+    Clients,
+    /// Faults over real processes.
+    Storm,
+    /// A large file of cards.
+    Import,
+    /// Every decoder, led by coverage.
+    Fuzz,
+    /// The whole search for changes of the roster that break a limit, and every kill during each change of shares.
+    Rosters,
+    /// The suite of the HSM adapter on a second PKCS#11 module, which is built first.
+    Hsm,
+    /// The speed of the last release and of today, by turns.
+    Speed,
+}
+
+/// How long each decoder is fuzzed when it is the turn of all: some ten minutes in all.
+const FUZZ_OF_ONE: Duration = Duration::from_secs(15);
+
+/// Those that take turns, in their order. [`Long::Speed`] has none: it gives no verdict, and its two optimised builds would
+/// not fit into the 90 minutes of continuous integration on 2 cores.
+const LONG: [Long; 6] = [Long::Clients, Long::Storm, Long::Import, Long::Fuzz, Long::Rosters, Long::Hsm];
+
+/// Runs the one whose turn it is. The number of commits says which, so that a commit gets the same verdict each time.
+pub fn next_in_turn(root: &Path) -> anyhow::Result<()> {
+    let count = Command::new("git").args(["rev-list", "--count", "HEAD"]).current_dir(root).output();
+    let count = count.context("cannot start git")?;
+    ensure!(count.status.success(), "git does not count commits: {}", String::from_utf8_lossy(&count.stderr));
+    let count: usize = String::from_utf8_lossy(&count.stdout).trim().parse().context("git gave no number")?;
+    let turn = LONG.into_iter().nth(count % LONG.len()).context("there are no long runs")?;
+    println!("\n==> long runs: the turn of {turn:?}, after {count} commits");
+    run(root, Some(turn))
+}
+
+/// Runs one of them, or all.
+pub fn run(root: &Path, part: Option<Long>) -> anyhow::Result<()> {
+    if part != Some(Long::Speed) {
+        let build = ["build", "--locked", "--workspace", "--examples", "--bins"];
+        gate(root, "programs", linting_cargo().args(build))?;
+    }
+    LONG.into_iter().chain([Long::Speed]).filter(|one| part.is_none_or(|part| part == *one)).try_for_each(|one| {
+        match one {
+            Long::Clients => clients(root),
+            Long::Storm => storm(root),
+            Long::Import => import(root),
+            Long::Rosters => rosters(root),
+            Long::Hsm => gate(root, "second module", Command::new("make").arg("test-hsm")),
+            Long::Speed => speed::run(root),
+            Long::Fuzz => fuzz::run(root, None, FUZZ_OF_ONE),
+        }
+    })
+}
+
+/// Names the whole workspace, so that cargo joins features as in `make test` and compiles nothing again.
+fn end_to_end(root: &Path, filter: &str) -> Command {
+    let mut test = linting_cargo();
+    test.args(["test", "--locked", "--workspace", "--test", "e2e", filter, "--", "--nocapture"]);
+    test.env(cache::VARIABLE, cache::directory(root));
+    test
+}
+
+/// alloy's own `Web3Signer` pays beside the stock clients of every day.
+fn clients(root: &Path) -> anyhow::Result<()> {
+    let target = target_dir(root).join("alloy");
+    let mut build = Command::new("cargo");
+    build.args(["build", "--locked", "--manifest-path", "tools/alloy-client/Cargo.toml", "--target-dir"]).arg(&target);
+    gate(root, "alloy", &mut build)?;
+    let mut test = end_to_end(root, "stock_clients::");
+    gate(root, "clients", test.env("TALLY_ALLOY_CLIENT", target.join("debug/alloy-client")))
+}
+
+fn storm(root: &Path) -> anyhow::Result<()> {
+    let mut storm = end_to_end(root, "storm::");
+    gate(root, "storm", storm.env("TALLY_STORM_SECONDS", STORM_SECONDS))
+}
+
+fn import(root: &Path) -> anyhow::Result<()> {
+    let mut import = end_to_end(root, "cards_import::");
+    gate(root, "import", import.env("TALLY_IMPORT_LINES", IMPORT_LINES))
+}
+
+fn rosters(root: &Path) -> anyhow::Result<()> {
+    let mut search = Command::new("cargo");
+    search.args(["test", "--locked", "--config", "profile.dev.package.tally-signer.opt-level=3", "--workspace"]);
+    search.args(["--test", "claims", "roster_change::", "--", "--nocapture"]);
+    gate(root, "rosters", search.env("TALLY_SEARCH_ALL", "1"))?;
+    gate(root, "new shares", end_to_end(root, "new_shares::").env("TALLY_ALL_KILLS", "1"))
+}

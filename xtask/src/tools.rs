@@ -1,0 +1,45 @@
+//! The cargo plugins that the gate uses. Versions are pinned, so that every machine gives the same verdict.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::ensure;
+
+use crate::cache;
+use crate::ci::gate;
+
+/// A program that has the same name on crates.io and on conda-forge.
+pub(crate) struct Tool {
+    name: &'static str,
+    version: &'static str,
+}
+
+impl Tool {
+    pub(crate) const DENY: Self = Self { name: "cargo-deny", version: "0.19.0" };
+    pub(crate) const NEXTEST: Self = Self { name: "cargo-nextest", version: "0.9.132" };
+
+    /// The program's path in the build cache. A missing program is downloaded if the machine has micromamba, which takes
+    /// seconds. Otherwise it is compiled, which takes minutes.
+    pub(crate) fn install(&self, root: &Path) -> anyhow::Result<PathBuf> {
+        let Self { name, version } = self;
+        let home = cache::directory(root).join("tools").join(format!("{name}-{version}"));
+        let program = home.join("bin").join(name);
+        if program.is_file() {
+            return Ok(program);
+        }
+        let mut download = Command::new("micromamba");
+        download.args(["create", "--quiet", "--yes", "--override-channels", "--channel", "conda-forge", "--prefix"]);
+        download.arg(&home).arg(format!("{name}={version}"));
+        if gate(root, &format!("download {name}"), &mut download).is_err() {
+            println!("micromamba is missing or has failed, so {name} is compiled instead");
+            let mut compile = Command::new("cargo");
+            compile.args(["install", "--quiet", "--locked", "--no-default-features", "--no-track", "--root"]);
+            compile.arg(&home).arg(format!("{name}@{version}"));
+            // These tools compute little, so only the time to compile them matters.
+            compile.env("CARGO_PROFILE_RELEASE_LTO", "off").env("CARGO_PROFILE_RELEASE_OPT_LEVEL", "0");
+            gate(root, &format!("compile {name}"), compile.env("CARGO_PROFILE_RELEASE_CODEGEN_UNITS", "16"))?;
+        }
+        ensure!(program.is_file(), "the installation left no {}", program.display());
+        Ok(program)
+    }
+}
