@@ -3,10 +3,9 @@
 use crate::answer::{self, FreezeInfo, Frozen, KeyBacking, KeyInfo, Unfrozen};
 use crate::client::Client;
 use crate::error::ClientError;
-use crate::order::{Order, SealedIntent};
+use crate::order::SealedIntent;
 use crate::times::{FREEZE, LIFT, READ};
 use std::collections::BTreeSet;
-use tally_domain::freeze::{LIFTS_MAX, UnfreezeSpec};
 use tally_domain::{FreezeName, KeyName, NodeName};
 use tally_proto::v1;
 use tally_proto::v1::freeze_service_client::FreezeServiceClient;
@@ -45,27 +44,22 @@ impl Client {
         Ok(keys.into_iter().filter(usable).map(|key| key.name).collect())
     }
 
-    /// Has freezes lifted by a majority of nodes, together with their duplicates.
-    ///
-    /// After a failover, two nodes may have carried out one request to freeze. Their freezes are duplicates: they have
-    /// the same scope and id. If the intent leaves a duplicate in force, this call signs a second request that lifts it.
+    /// The names of `freeze` and of its duplicates that are in force, for [`Order::unfreeze`](crate::Order::unfreeze).
+    /// After a failover, two nodes may have carried out the same request. Their freezes have the same scope and id.
     ///
     /// # Errors
-    /// [`ClientError`]. The freezes may be lifted all the same; call it again with the same intent.
-    pub async fn unfreeze(&self, intent: &SealedIntent) -> Result<Unfrozen, ClientError> {
-        let mut unfrozen = self.lift(intent).await?;
-        // No honest node lifts anything for other content.
-        let Ok(spec) = UnfreezeSpec::from_bytes(&intent.intent().content) else { return Ok(unfrozen) };
-        for some in duplicates(&spec, self.freezes().await?).chunks(LIFTS_MAX) {
-            let order = Order::unfreeze(&spec.scope, some.iter().cloned().collect())?.note(&intent.intent().note);
-            let more = self.lift(&self.seal(order)?).await?;
-            unfrozen.lifted.extend(more.lifted);
-            unfrozen.told = more.told;
-        }
-        Ok(unfrozen)
+    /// [`ClientError`].
+    pub async fn with_duplicates(&self, freeze: &FreezeInfo) -> Result<BTreeSet<FreezeName>, ClientError> {
+        let is_duplicate = |other: &FreezeInfo| other.scope == freeze.scope && other.name.id == freeze.name.id;
+        let duplicates = self.freezes().await?.into_iter().filter(is_duplicate).map(|other| other.name);
+        Ok(duplicates.chain([freeze.name.clone()]).collect())
     }
 
-    async fn lift(&self, intent: &SealedIntent) -> Result<Unfrozen, ClientError> {
+    /// Has freezes lifted by a majority of nodes.
+    ///
+    /// # Errors
+    /// [`ClientError`], as for [`Client::freeze`].
+    pub async fn unfreeze(&self, intent: &SealedIntent) -> Result<Unfrozen, ClientError> {
         let request = v1::UnfreezeRequest { intent: Some(intent.to_wire()) };
         let send = |c, r: v1::UnfreezeRequest| async move { FreezeServiceClient::new(c).unfreeze(r).await };
         self.call(LIFT, request, send, answer::unfrozen).await
@@ -78,33 +72,5 @@ impl Client {
     pub async fn freezes(&self) -> Result<Vec<FreezeInfo>, ClientError> {
         let send = |c, r: v1::ListFreezesRequest| async move { FreezeServiceClient::new(c).list_freezes(r).await };
         self.call(READ, v1::ListFreezesRequest {}, send, |r| answer::freezes(r.freezes)).await
-    }
-}
-
-/// The duplicates of the freezes that `spec` names. They are matched by the id, which is part of the name that gets
-/// lifted. Matching by the listed intent digest would let one lying node have another request's freeze lifted.
-fn duplicates(spec: &UnfreezeSpec, in_force: Vec<FreezeInfo>) -> Vec<FreezeName> {
-    let ids: BTreeSet<_> = spec.lifts.iter().map(|name| name.id).collect();
-    let names = in_force.into_iter().filter(|freeze| freeze.scope == spec.scope).map(|freeze| freeze.name);
-    names.filter(|name| ids.contains(&name.id) && !spec.lifts.contains(name)).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use tally_domain::{Digest, FreezeId, Scope, UnixMillis};
-
-    #[test]
-    fn a_duplicate_has_the_id_and_scope_of_a_lifted_freeze_and_another_node() {
-        let name = |by, id| FreezeName { by: NodeName::parse(by).unwrap(), id: FreezeId([id; 16]) };
-        let listed = |name, scope| FreezeInfo { name, scope, time: UnixMillis(1), intent_digest: Digest([1; 32]) };
-        let spec = UnfreezeSpec { scope: Scope::All, lifts: [name("node-2", 1)].into() };
-        let in_force = vec![
-            listed(name("node-1", 1), Scope::All),
-            listed(name("node-1", 2), Scope::All),
-            listed(name("node-2", 1), Scope::All),
-            listed(name("node-3", 1), Scope::Key(KeyName::parse("hot").unwrap())),
-        ];
-        assert_eq!(duplicates(&spec, in_force), [name("node-1", 1)]);
     }
 }

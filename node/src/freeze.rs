@@ -20,29 +20,27 @@ use tally_domain::freeze::{FreezeSpec, IN_FORCE_MAX, Unfreeze, UnfreezeCertifica
 use tally_domain::{Action, FreezeId, Intent, NodeName, Reason, Refusal, Scope, Tenant};
 use tally_proto::v1;
 use tally_signer::admit::Opened;
-use tally_signer::freeze::{Frozen, admit_freeze, admit_unfreeze, already_lifted, lift_step};
+use tally_signer::freeze::{Frozen, admit_freeze, admit_unfreeze, lift_step};
 use tally_signer::request::Started;
 
-/// Freezes a key, or everything, for a client. If this node knows a freeze that any node has made for this intent, it
-/// returns that one: a client that fails over sends the same intent to several nodes.
+/// Freezes a key, or everything, for a client. If this intent was already carried out here, gives the same freeze
+/// again.
 ///
 /// # Errors
 /// A [`Refusal`].
 pub async fn freeze(call: Call) -> Result<v1::FreezeResponse, Refusal> {
     let node = call.node.clone();
-    let request = call.open(Action::Freeze).await?;
-    let (frozen, rule) = match made_before(&node, &request.opened)? {
-        Some(frozen) => (frozen, String::new()),
-        None => life::run(request, admit).await?,
-    };
+    let (frozen, rule) = life::run(call.open(Action::Freeze).await?, admit).await?;
     let told = tell_all(&node, &FreezeItem::Freeze(frozen.name())).await;
     Ok(v1::FreezeResponse { freeze: Some(wire::freeze_out(&frozen)), rule, told: Some(told) })
 }
 
-fn made_before(node: &Node, opened: &Opened) -> Result<Option<Frozen>, Refusal> {
-    // Admission refuses malformed content, and logs that.
-    let Ok(spec) = FreezeSpec::from_bytes(&opened.intent().content) else { return Ok(None) };
-    Ok(node.freezes.known().made_for(&opened.digest(), &spec.scope, node.name())?.cloned())
+fn check_not_lifted(node: &Node, frozen: &Frozen) -> Result<(), Refusal> {
+    if node.freezes.known().is_lifted(&frozen.name()) {
+        let detail = "this request's freeze has been lifted; draw a new request id to freeze again";
+        return Err(Refusal::new(Reason::FreezeNotFound).with("detail", detail));
+    }
+    Ok(())
 }
 
 fn admit(node: &Node, opened: Opened, _: Option<&[u8]>) -> Admitted<Freeze> {
@@ -62,9 +60,7 @@ impl Work for Freeze {
 
     fn repeat(node: &Node, _: &Intent, result: &[u8]) -> Result<Option<Self::Answer>, Refusal> {
         let frozen = stored(node.name(), result)?;
-        if node.freezes.known().is_lifted(&frozen.name()) {
-            return Err(already_lifted());
-        }
+        check_not_lifted(node, &frozen)?;
         Ok(Some((frozen, String::new())))
     }
 
@@ -74,9 +70,12 @@ impl Work for Freeze {
         started: Started<Self::Ask>,
         running: &Running,
     ) -> Result<Self::Answer, Refusal> {
-        // A freeze never waits for another node, so two nodes may carry out one request. The common id shows that.
+        // After a failover two nodes carry out one request, and the common id shows that. A node never answers with another
+        // node's freeze instead: a malicious node could have given different freezes of one name to its peers.
         let (rule, id) = (started.rule().to_owned(), FreezeId::of_intent(&started.opened().digest()));
         let frozen = started.freeze(id, &node.boot, now());
+        // A restored node may have forgotten the request, and must not report a lifted freeze as being in force.
+        check_not_lifted(node, &frozen)?;
         running.complete(frozen.step(&node.boot, now()), frozen.statement.encode_to_vec()).await?;
         tracing::warn!(scope = %frozen.freeze.scope, freeze = %frozen.name(), "frozen for a client");
         node.freezes.note(frozen.clone());

@@ -6,7 +6,7 @@
 
 mod ledger;
 
-pub use ledger::{Freezes, already_lifted};
+pub use ledger::Freezes;
 
 use crate::admit::{Opened, check_bundle_version, check_times};
 use crate::boot::BootIdentity;

@@ -3,7 +3,6 @@
 use super::sign;
 use super::tour::{StepReport, Tour};
 use anyhow::{Context as _, bail, ensure};
-use std::collections::BTreeSet;
 use tally_client::{ClientError, Order};
 use tally_domain::{Reason, Scope};
 
@@ -11,7 +10,7 @@ use tally_domain::{Reason, Scope};
 pub async fn frozen(tour: &Tour) -> StepReport {
     let (client, hot) = (tour.client()?, tour.hot()?);
     let scope = Scope::Key(hot.name.clone());
-    let at_another = client.rotated(1);
+    let at_another = client.pinned(1).context("there is no second node")?;
     let frozen = at_another.freeze(&client.seal(Order::freeze(&scope)?.note("demo"))?).await?;
     let by = &frozen.freeze.name.by;
     ensure!(frozen.told.waiting.is_empty(), "{:?} have not heard of it", frozen.told.waiting);
@@ -33,7 +32,7 @@ pub async fn frozen(tour: &Tour) -> StepReport {
     // Only this key.
     sign::message(tour).await?;
 
-    let lifts = BTreeSet::from([frozen.freeze.name.clone()]);
+    let lifts = client.with_duplicates(&frozen.freeze).await?;
     let lifted = client.unfreeze(&client.seal(Order::unfreeze(&scope, lifts)?.note("demo"))?).await?;
     ensure!(lifted.signers >= 2, "{} nodes lifted it", lifted.signers);
     lines.push(format!("lifted by the words of {} nodes", lifted.signers));

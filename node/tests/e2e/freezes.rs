@@ -142,16 +142,17 @@ async fn a_request_that_two_nodes_carry_out_is_lifted_as_one(cluster: &Cluster) 
     let (abandoned, returned, ()) = tokio::join!(slow.freeze(&intent), next.freeze(&intent), release);
     let (abandoned, returned) = (abandoned.unwrap().freeze, returned.unwrap());
     assert_eq!([&abandoned, &returned.freeze].map(|freeze| freeze.name.by.as_str()), ["node-1", "node-2"]);
-    // A node that knows of the request's freeze makes no further one.
-    let repeated = third.freeze(&intent).await.unwrap();
-    assert_eq!((&repeated.freeze, repeated.rule), (&abandoned, None));
+    assert_eq!(abandoned.name.id, returned.freeze.name.id);
 
     // The freeze of another request stays.
     let other = freeze(&third, &scope).await.unwrap();
-    let lifted = unfreeze(&next, &scope, &[&returned]).await.unwrap();
-    assert_eq!(lifted.lifted, [returned.freeze.name, abandoned.name]);
-    for node in [&slow, &next, &third] {
+    let names = next.with_duplicates(&returned.freeze).await.unwrap();
+    let lifted = next.unfreeze(&next.seal(Order::unfreeze(&scope, names).unwrap()).unwrap()).await.unwrap();
+    assert_eq!(lifted.lifted, [abandoned.name, returned.freeze.name]);
+    for node in [&slow, &next] {
         assert_eq!(reason(node.freeze(&intent).await), Reason::FreezeNotFound, "a late copy of the request");
+    }
+    for node in [&slow, &next, &third] {
         assert_eq!(node.freezes().await.unwrap(), std::slice::from_ref(&other.freeze));
     }
     unfreeze(&next, &scope, &[&other]).await.unwrap();

@@ -94,7 +94,7 @@ async fn demand_fills_the_pool_and_new_shares_a_freeze_and_a_ban_empty_it() {
     assert!(!cluster.log_of(0).contains("session failed"), "{}", cluster.log_of(0));
 
     filled(&cluster, "hot").await;
-    let frozen = freeze(&client, &of_key("hot")).await.unwrap();
+    let frozen = freeze(&first, &of_key("hot")).await.unwrap();
     let is_empty = async || pool(&cluster, "hot").await.0 == 0 && (1..3).all(|i| kept_for_peers(&cluster, i) == 0.0);
     wait_until("a frozen key has no presignatures", is_empty).await;
 

@@ -4,7 +4,7 @@ use super::Frozen;
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::freeze::{IN_FORCE_MAX, Unfreeze};
 use tally_domain::roster::Roster;
-use tally_domain::{Digest, FreezeId, FreezeName, KeyName, NodeName, Reason, Refusal, Scope};
+use tally_domain::{FreezeName, KeyName, NodeName, Reason, Refusal, Scope};
 
 /// All freezes that a node knows. One that is lifted stays lifted. A retirement stops a key as a freeze that is never
 /// lifted would, so retired keys are here too.
@@ -19,12 +19,6 @@ pub struct Freezes {
 enum KnownFreeze {
     InForce(Box<Frozen>),
     Lifted,
-}
-
-/// The answer to a request that is sent again after its freeze has been lifted.
-pub fn already_lifted() -> Refusal {
-    let detail = "this request's freeze has been lifted; draw a new request id to freeze again";
-    Refusal::new(Reason::FreezeNotFound).with("detail", detail)
 }
 
 impl Freezes {
@@ -76,21 +70,6 @@ impl Freezes {
     /// Whether the freeze has been lifted.
     pub fn is_lifted(&self, name: &FreezeName) -> bool {
         matches!(self.known.get(name), Some(KnownFreeze::Lifted))
-    }
-
-    /// The freeze that any node has already made for an intent that asks for `scope`; `me`'s own, if there are several.
-    /// The scope is compared because a faulty node can put any digest into a statement.
-    ///
-    /// # Errors
-    /// `FREEZE_NOT_FOUND` if the intent's freeze has been lifted.
-    pub fn made_for(&self, intent: &Digest, scope: &Scope, me: &NodeName) -> Result<Option<&Frozen>, Refusal> {
-        let made = self.in_force().filter(|frozen| frozen.freeze.intent == *intent && frozen.freeze.scope == *scope);
-        let made = made.min_by_key(|frozen| frozen.by != *me);
-        let id = FreezeId::of_intent(intent);
-        if made.is_none() && self.known.keys().any(|name| name.id == id && self.is_lifted(name)) {
-            return Err(already_lifted());
-        }
-        Ok(made)
     }
 
     /// The scope of the freeze, while it is in force.

@@ -272,27 +272,3 @@ fn one_node_cannot_fill_the_others_with_freezes() {
     freezes.note_lifted(FreezeName { by: name(0), id: FreezeId([0; 16]) });
     freezes.check_room(&name(0), &notes(), w.bundle.roster(), false).unwrap();
 }
-
-#[test]
-fn a_request_that_any_node_has_carried_out_makes_no_further_freeze() {
-    let w = World::new();
-    let made_by = |i: usize| {
-        let started = admit(&w, &freeze_intent(&w, &notes())).unwrap().start_uncharged().unwrap();
-        let id = FreezeId::of_intent(&started.opened().digest());
-        started.freeze(id, &w.boots[i], NOW)
-    };
-    let (first, second) = (made_by(0), made_by(1));
-    let intent = first.freeze.intent;
-    let answer = |freezes: &Freezes, intent: &Digest, scope: &Scope, me| {
-        freezes.made_for(intent, scope, &name(me)).map(|made| made.map(Frozen::name)).map_err(|refusal| refusal.reason)
-    };
-    let mut freezes = knowing(&[&first, &second]);
-    assert_eq!(answer(&freezes, &intent, &notes(), 2), Ok(Some(first.name())));
-    assert_eq!(answer(&freezes, &intent, &notes(), 1), Ok(Some(second.name())), "a node repeats its own answer");
-    assert_eq!(answer(&freezes, &intent, &Scope::All, 2), Ok(None), "a narrower freeze is no substitute");
-    freezes.note_lifted(first.name());
-    assert_eq!(answer(&freezes, &intent, &notes(), 0), Ok(Some(second.name())));
-    freezes.note_lifted(second.name());
-    assert_eq!(answer(&freezes, &intent, &notes(), 2), Err(Reason::FreezeNotFound));
-    assert_eq!(answer(&freezes, &Digest([9; 32]), &notes(), 2), Ok(None), "a new request freezes again");
-}

@@ -48,7 +48,7 @@ pub async fn run() {
     renewal.attach(later::passkey_signature(renewal.digest()));
     activate(&cluster, &Signed::of(renewal)).await;
     let waiting = asked(&client, minute("waits")).await.request_id();
-    freeze(&client, &of_key("tap")).await.unwrap();
+    freeze(&cluster.at(0), &of_key("tap")).await.unwrap();
     cluster.shares_are_backed_up().await;
     cluster.backups_are(0, |backups| backups.missing_count == 0).await;
     (0..3).for_each(|i| cluster.stop(i));
