@@ -7,7 +7,6 @@ import shutil
 import socket
 import subprocess
 import sys
-import time
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -28,12 +27,7 @@ def run(*command: str | Path, cwd: Path = FOLDER, codes: tuple[int, ...] = (0,),
 
 
 def tally(words: str) -> dict[str, object]:
-    """Again while something is away, as on a busy machine."""
-    for _ in range(300):
-        done = subprocess.run([TALLY, "--json", *words.split()], cwd=CLUSTER, capture_output=True, check=False)
-        if done.returncode != 5:
-            break
-        time.sleep(0.5)
+    done = subprocess.run([TALLY, "--json", *words.split()], cwd=CLUSTER, capture_output=True, check=False)
     assert done.returncode == 0, (words, done)
     return json.loads(done.stdout)
 
@@ -121,10 +115,15 @@ def clients_sign() -> None:
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = str(free.getsockname()[1])
     with ExitStack() as stack:
-        for command in ([TALLY, "dev", "up", "--dir", CLUSTER], [ANVIL, "--chain-id", "1", "--port", port]):
-            process = stack.enter_context(subprocess.Popen(command, stdout=subprocess.DEVNULL))
-            stack.callback(process.terminate)
+        nodes = stack.enter_context(subprocess.Popen([TALLY, "dev", "up", "--dir", CLUSTER], stdout=subprocess.PIPE))
+        stack.callback(nodes.terminate)
+        chain = stack.enter_context(
+            subprocess.Popen([ANVIL, "--chain-id", "1", "--port", port], stdout=subprocess.DEVNULL)
+        )
+        stack.callback(chain.terminate)
         install_clients()
+        # `dev up` prints its first line when all nodes are ready.
+        assert b"listens at" in nodes.stdout.readline()
         tally("node status")
         kinds = {"hot": "transaction", "mail": "transaction", "said": "message"}
         keys = {

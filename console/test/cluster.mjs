@@ -70,13 +70,11 @@ export class Cluster {
     });
   }
 
-  /** A command that must succeed; a busy machine may need several tries. */
-  tally(words, ...more) {
-    return until(words, async () => {
-      const answer = await this.ask(words, ...more);
-      if (![0, 5].includes(answer.exit)) throw new Error(`tally ${words}: ${JSON.stringify(answer)}`);
-      return answer.exit === 0 && answer;
-    });
+  /** Runs a command that must succeed at the first attempt. */
+  async tally(words, ...more) {
+    const answer = await this.ask(words, ...more);
+    if (answer.exit !== 0) throw new Error(`tally ${words}: ${JSON.stringify(answer)}`);
+    return answer;
   }
 
   read = (path) => readFileSync(join(this.dir, path), "utf8");
@@ -150,11 +148,9 @@ export class Cluster {
 
   async request(words, ...more) {
     const id = crypto.randomUUID().replaceAll("-", "");
-    await until(words, async () => {
-      const answer = await this.ask(`${words} --request-id ${id}`, ...more);
-      if ([1, 2].includes(answer.exit)) throw new Error(JSON.stringify(answer));
-      return answer.exit !== 5;
-    });
+    const answer = await this.ask(`${words} --request-id ${id}`, ...more);
+    // The request is signed, denied or pending approval.
+    if (![0, 3, 4].includes(answer.exit)) throw new Error(`tally ${words}: ${JSON.stringify(answer)}`);
     return id;
   }
 

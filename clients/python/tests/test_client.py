@@ -39,9 +39,8 @@ def usdc(whole, nonce):
 
 def say(verdict, request_id, person):
     command = [WORLD["tally"], verdict, request_id, "--key", CLUSTER / f"client/people/{person}.key", "--yes"]
-    while (code := subprocess.run(command, capture_output=True, check=False).returncode) == 5:
-        pass
-    assert code == 0
+    done = subprocess.run(command, capture_output=True, check=False)
+    assert done.returncode == 0, done
 
 
 class Vectors(unittest.TestCase):

@@ -46,8 +46,7 @@ const usdc = (whole, nonce) => ({
 
 async function say(verdict, id, person) {
   const words = [verdict, id, "--key", `${world.cluster}/client/people/${person}.key`, "--yes"];
-  const code = await new Promise((done) => execFile(world.tally, words, (error) => done(error?.code ?? 0)));
-  return code === 5 ? say(verdict, id, person) : assert.equal(code, 0);
+  assert.ifError(await new Promise((done) => execFile(world.tally, words, done)));
 }
 
 /** A server that refuses with these words, and then signs; for null, a port where nobody listens. */

@@ -3,6 +3,7 @@
 use crate::harness::{released, stock};
 use std::path::Path;
 use std::process::Command;
+use tally_node::timings::TEST_TIMINGS;
 
 /// Most bytes of all the page's files together, compressed.
 const PAGE_MAX_BYTES: usize = 100_000;
@@ -37,5 +38,5 @@ fn persons_enrol_approve_look_up_and_change_rules_in_chromium() {
     let folder = tempfile::tempdir().unwrap();
     let mut node = Command::new("node");
     node.arg(stock::console().join("test/tour.mjs")).arg(released::todays("tally")).arg(folder.path());
-    passes(&mut node);
+    passes(node.env(TEST_TIMINGS, "1"));
 }

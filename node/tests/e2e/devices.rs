@@ -64,7 +64,7 @@ async fn nodes_on_a_luna_and_a_cloudhsm_make_keys_sign_after_a_restart_and_pass_
     cluster.all_serving().await;
     // A leader is always among the signers, so each device opens its shares.
     for (i, profile) in [(0, "luna-7"), (1, "cloudhsm-5")] {
-        let leader = cluster.client("payouts-1").only(i).unwrap();
+        let leader = cluster.at(i);
         assert!(leader.node().await.unwrap().hsm.capabilities.contains(profile));
         assert_eq!(recovered(&sign(&leader, pay(i as u64, 1)).await.unwrap()), hot);
         verified_ed25519(&fast, profile.as_bytes(), &sign(&leader, say(profile)).await.unwrap().signature);

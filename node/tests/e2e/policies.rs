@@ -150,7 +150,7 @@ async fn s_2_3_a_veto_of_one_node_keeps_all_from_it_and_the_next_number_goes_on(
     let looser = first.next(2, LOOSER, &[ALICE, BOB]);
     admins::propose(&client, &looser).await.unwrap();
     // A client without the right, and the wrong digest.
-    let reader = cluster.client("reader").only(2).unwrap();
+    let reader = cluster.as_at("reader", 2);
     assert_eq!(reason(reader.veto(&veto_of(&reader, &looser)).await), Reason::PolicyDenied);
     let other = first.next(2, TIGHTER, &[ALICE, BOB]);
     assert_eq!(reason(client.veto(&veto_of(&client, &other)).await), Reason::BundleNotFound);

@@ -110,7 +110,7 @@ async fn a_draft_is_tried_on_the_requests_of_the_past() {
     assert_eq!((counts.requests, counts.unchanged), (5, 5));
     let counts = node.replay(draft.clone(), now(), |_| ()).await.unwrap();
     assert_eq!(counts.requests, 0, "none is that new");
-    let reader = cluster.client("reader").only(0).unwrap();
+    let reader = cluster.as_at("reader", 0);
     assert_eq!(reason(reader.replay(draft, none, |_| ()).await), Reason::Acl);
 }
 

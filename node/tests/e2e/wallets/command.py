@@ -9,17 +9,10 @@ from typing import Any
 
 Answer = dict[str, Any]
 
-UNAVAILABLE = 5
-TRIES = 6
-
 
 def tally(*arguments: str, code: int = 0) -> Answer:
-    """The command's JSON. On a busy machine nodes are late, and the command is repeated."""
-    for _ in range(TRIES):
-        done = subprocess.run([*sys.argv[1:], *arguments, "--json"], capture_output=True, text=True, check=False)
-        if done.returncode != UNAVAILABLE:
-            break
-        time.sleep(2)
+    """Runs the command once, checks its exit code and returns its JSON."""
+    done = subprocess.run([*sys.argv[1:], *arguments, "--json"], capture_output=True, text=True, check=False)
     assert done.returncode == code, f"{arguments}: {done.returncode} {done.stdout} {done.stderr}"
     answer: Answer = json.loads(done.stdout)
     return answer
