@@ -247,8 +247,8 @@ fn a_program_that_is_no_hsmd_is_an_error() {
     for (script, words) in [
         ("exit 3", "exit status: 3"),
         // A length that no frame has, and a frame with no known answer.
-        ("printf '\\377\\377\\377\\377' >&0; sleep 5", "has ended"),
-        ("printf '\\012\\000\\000\\000\\001\\000\\000\\000\\000\\000\\000\\000zz' >&0; sleep 5", "has ended"),
+        ("printf '\\377\\377\\377\\377' >&0; exec sleep 5", "has ended"),
+        ("printf '\\012\\000\\000\\000\\001\\000\\000\\000\\000\\000\\000\\000zz' >&0; exec sleep 5", "has ended"),
     ] {
         let program = world.script(script);
         let said = RemoteHsm::connect(RemoteConfig { program, ..world.config.clone() }).err().unwrap().to_string();
