@@ -33,6 +33,9 @@ const TIMES: u128 = 10;
 /// Longest wait of a caller for one request.
 const PATIENCE: Duration = Duration::from_secs(6);
 
+/// The most by which amounts are multiplied in overtime. The policy permits 1,000 USDC, and callers ask for up to 64.
+const OVERTIME_FACTOR_MAX: u64 = 15;
+
 const MICRO: u128 = 1_000_000;
 
 /// What was asked, in whole USDC by request.
@@ -48,6 +51,9 @@ struct Calm {
     hot: KeyName,
     enough: u128,
     until: Instant,
+    /// After `until`, requests for the hot key are this many times larger. A slow machine then needs about as many
+    /// signatures to reach the limit of a long storm as to reach that of a short one.
+    overtime_factor: u64,
     /// How many requests the limit has refused.
     refused: AtomicU64,
     /// Callers hold this for reading during a call, so that a writer can pause them.
@@ -62,6 +68,12 @@ impl Calm {
         let asked = sum(&self.asked.lock().unwrap(), &self.hot);
         let is_reached = self.refused.load(Ordering::Relaxed) > 0 || asked >= GIVE_UP * self.enough;
         is_reached && asked >= self.enough
+    }
+
+    /// The amount of a request, in whole USDC.
+    fn amount(&self, name: &KeyName, number: u64) -> u128 {
+        let factor = if *name == self.hot && Instant::now() >= self.until { self.overtime_factor } else { 1 };
+        u128::from((5 + number * 37 % 60) * factor)
     }
 
     /// Notes a request, unless more than `most` would be asked with its key.
@@ -106,9 +118,15 @@ async fn a_storm_signs_no_more_than_the_limit_and_leaves_the_rest_usable() {
     }
 
     let until = Instant::now() + Duration::from_secs(seconds);
-    let (enough, refused) = (TIMES * limit, AtomicU64::new(0));
-    let calm =
-        Arc::new(Calm { asked: Asked::default(), hot: hot.clone(), enough, until, refused, calls: RwLock::default() });
+    let calm = Arc::new(Calm {
+        asked: Asked::default(),
+        hot: hot.clone(),
+        enough: TIMES * limit,
+        until,
+        overtime_factor: (seconds / SECONDS).clamp(1, OVERTIME_FACTOR_MAX),
+        refused: AtomicU64::new(0),
+        calls: RwLock::default(),
+    });
     let mut callers = JoinSet::new();
     let numbers = Arc::new(AtomicU64::new(0));
     for caller in 0..CALLERS {
@@ -138,7 +156,7 @@ async fn a_storm_signs_no_more_than_the_limit_and_leaves_the_rest_usable() {
 async fn call(client: &Client, name: &KeyName, most: u128, numbers: &AtomicU64, calm: &Calm) {
     while !calm.has_come() {
         let number = numbers.fetch_add(1, Ordering::Relaxed);
-        let whole = u128::from(5 + number * 37 % 60);
+        let whole = calm.amount(name, number);
         let intent = client.seal(Order::sign_evm(name.clone(), "eip155:1", usdc(1, number, whole * MICRO))).unwrap();
         if !calm.ask(intent.request_id(), name, whole, most) {
             break;
