@@ -1,7 +1,7 @@
 # Everything a newcomer or a build machine needs. The gate itself is in xtask/.
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build package demo demo-stop check test long test-hsm advisories fmt
+.PHONY: help setup build package demo demo-stop check test coverage long test-hsm advisories fmt
 
 TARGET_DIR := $(or $(CARGO_TARGET_DIR),target)
 DEMO_DIR := $(TARGET_DIR)/demo
@@ -35,6 +35,9 @@ check: setup ## Quick check: format, tidy, and clippy and tests of the edited cr
 
 test: setup ## Run the gate: every check and test except the long runs
 	cargo xtask ci
+
+coverage: setup ## Measure the line coverage of the gate's tests (needs llvm-cov; docs/testing.md)
+	scripts/coverage
 
 long: setup ## Run the long runs, or only one with RUN=storm (docs/testing.md)
 	cargo xtask long $(RUN)
