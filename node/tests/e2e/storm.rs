@@ -33,7 +33,7 @@ const TIMES: u128 = 10;
 /// Longest wait of a caller for one request.
 const PATIENCE: Duration = Duration::from_secs(6);
 
-/// The most by which amounts are multiplied in overtime. The policy permits 1,000 USDC, and callers ask for up to 64.
+/// The largest [`Calm::overtime_factor`]. Callers ask for up to 64 USDC, and the policy permits up to 1,000.
 const OVERTIME_FACTOR_MAX: u64 = 15;
 
 const MICRO: u128 = 1_000_000;
@@ -51,8 +51,8 @@ struct Calm {
     hot: KeyName,
     enough: u128,
     until: Instant,
-    /// After `until`, requests for the hot key are this many times larger. A slow machine then needs about as many
-    /// signatures to reach the limit of a long storm as to reach that of a short one.
+    /// After `until`, requests for the hot key are this many times larger. Otherwise a slow machine would need
+    /// far longer than the storm's time to reach the limit of a long storm.
     overtime_factor: u64,
     /// How many requests the limit has refused.
     refused: AtomicU64,
