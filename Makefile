@@ -5,7 +5,7 @@
 
 TARGET_DIR := $(or $(CARGO_TARGET_DIR),target)
 DEMO_DIR := $(TARGET_DIR)/demo
-# The build cache (docs/testing.md). `make test TALLY_CACHE=` runs without it.
+# The build cache (docs/internals/testing.md). `make test TALLY_CACHE=` runs without it.
 export TALLY_CACHE ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/tigertally
 
 help: ## List these targets
@@ -36,10 +36,10 @@ check: setup ## Quick check: format, tidy, and clippy and tests of the edited cr
 test: setup ## Run the gate: every check and test except the long runs
 	cargo xtask ci
 
-coverage: setup ## Measure the line coverage of the gate's tests (needs llvm-cov; docs/testing.md)
+coverage: setup ## Measure the line coverage of the gate's tests (needs llvm-cov; docs/internals/testing.md)
 	scripts/coverage
 
-long: setup ## Run the long runs, or only one with RUN=storm (docs/testing.md)
+long: setup ## Run the long runs, or only one with RUN=storm (docs/internals/testing.md)
 	cargo xtask long $(RUN)
 
 advisories: ## Check the dependencies against the RustSec advisory database (needs github.com)

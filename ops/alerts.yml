@@ -1,5 +1,5 @@
 # Alert rules for Prometheus. Each says what it costs if nobody looks, and what to do first. The nodes are scraped as job
-# "tally" (docs/monitoring.md).
+# "tally" (docs/operate/monitoring.md).
 groups:
   - name: tally
     rules:
@@ -58,38 +58,38 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }}: a node showed less than it had shown before"
-          description: "It was restored from an older copy. Read `docs/restore.md` before anything else."
+          description: "It was restored from an older copy. Read `docs/runbooks/restore.md` before anything else."
       - alert: TallyStillLearning
         expr: tally_learning == 1
         for: 30m
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} is a new machine and still does not vote"
-          description: "The cluster may not survive another loss. `tally node status` shows whom it waits for; see `docs/hand-over.md`."
+          description: "The cluster may not survive another loss. `tally node status` shows whom it waits for; see `docs/operate/state-sync.md`."
       - alert: TallyBan
         expr: tally_bans > 0
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} has banned a peer for a key, for good"
-          description: "The peer failed a check that no honest node fails, and may be after the key. Read `docs/bans.md`."
+          description: "The peer failed a check that no honest node fails, and may be after the key. Read `docs/runbooks/bans.md`."
       - alert: TallyChecksCutOff
         expr: tally_interrupted_checks > 1
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} went down {{ $value }} times while it checked messages of {{ $labels.peer }}"
-          description: "Power cuts under load do that to all peers alike. If it is one peer, or nothing else explains it, somebody may be crashing the node for its secrets: read `docs/bans.md`. `tally key refresh` resets the count."
+          description: "Power cuts under load do that to all peers alike. If it is one peer, or nothing else explains it, somebody may be crashing the node for its secrets: read `docs/runbooks/bans.md`. `tally key refresh` resets the count."
       - alert: TallyChecksNearBound
         expr: tally_interrupted_checks >= 12 < 16
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} will soon stop signing with {{ $labels.peer }} for a key"
-          description: "It blocks the peer after 16 interrupted checks. `tally node status` names the key; read `docs/bans.md`, then run `tally key refresh`."
+          description: "It blocks the peer after 16 interrupted checks. `tally node status` names the key; read `docs/runbooks/bans.md`, then run `tally key refresh`."
       - alert: TallyPeerBlocked
         expr: tally_interrupted_checks >= 16
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} no longer signs with {{ $labels.peer }} for a key"
-          description: "Too many checks were interrupted. `tally node status` names the key; read `docs/bans.md`, then run `tally key refresh`."
+          description: "Too many checks were interrupted. `tally node status` names the key; read `docs/runbooks/bans.md`, then run `tally key refresh`."
       - alert: TallyShareLost
         expr: max by (node) (tally_shares_lost) > 0
         labels: { severity: page }
@@ -127,7 +127,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.peer }} has been away for a day, and the policy bundle of {{ $labels.instance }} ends within 14 days"
-          description: "The next bundle may need its vote. Bring it back, or replace it: docs/nodes.md."
+          description: "The next bundle may need its vote. Bring it back, or replace it: docs/operate/nodes.md."
       - alert: TallyFrozen
         expr: tally_freezes > 0
         labels: { severity: ticket }

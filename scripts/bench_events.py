@@ -1,4 +1,7 @@
-"""Measures what events cost, with the programs of `make build` and nats-server. Prints the rows of docs/benchmarks.md."""
+"""Measures what events cost, with the programs of `make build` and nats-server.
+
+Prints the rows of docs/reference/benchmarks.md.
+"""
 
 import argparse
 import base64

@@ -1,4 +1,7 @@
-"""Measures what replicas cost and bring, with the programs of `make build`. Prints the rows of docs/benchmarks.md."""
+"""Measures what replicas cost and bring, with the programs of `make build`.
+
+Prints the rows of docs/reference/benchmarks.md.
+"""
 
 import argparse
 import json

@@ -1,4 +1,4 @@
-//! Searches a million made requests, beside a plain read of the index's file. Prints the rows of docs/benchmarks.md.
+//! Searches a million made requests, beside a plain read of the index's file. Prints the rows of docs/reference/benchmarks.md.
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a measurement fails loudly, and prints")]
 
 use serde_json::json;

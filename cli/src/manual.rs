@@ -85,7 +85,10 @@ mod tests {
         for (version, then) in arguments::recorded("reasons", &today) {
             let is_gone = |line: &&str| !today.lines().any(|now| now == *line) && !CORRECTED.contains(line);
             let gone: Vec<_> = then.lines().filter(is_gone).collect();
-            assert!(then.lines().count() > 50 && gone.is_empty(), "{version}, see docs/compatibility.md: {gone:#?}");
+            assert!(
+                then.lines().count() > 50 && gone.is_empty(),
+                "{version}, see docs/reference/compatibility.md: {gone:#?}"
+            );
         }
     }
 }

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 /// Longest wait for a stream to begin; then it is quiet for as long as nothing happens.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Which events to read (docs/events.md).
+/// Which events to read (docs/integrate/events.md).
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct EventQuery {
     /// A cursor of the node, a moment in UTC, or `beginning`; empty for now.

@@ -140,7 +140,8 @@ def clients_sign() -> None:
         }
         print(run(sys.executable, "-B", ROOT / "clients/python/tests/test_client.py", "-v", **more))
         # The manual's programs, as they are printed.
-        manual = (ROOT / "docs/libraries.md").read_text().replace("0xYOUR_ADDRESS", keys["hot"]["evm_address"])
+        manual = (ROOT / "docs/integrate/libraries.md").read_text()
+        manual = manual.replace("0xYOUR_ADDRESS", keys["hot"]["evm_address"])
         manual = manual.replace("http://127.0.0.1:8545", world["chain"])
         (FOLDER / "typescript/pay.mjs").write_text(re.findall(r"```js\n(.*?)```", manual, re.DOTALL)[0])
         python = re.findall(r"```python\n(.*?)```", manual, re.DOTALL)[0]

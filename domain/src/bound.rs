@@ -1,5 +1,5 @@
 //! What binds a new machine for a request from before its time: the sum of what other nodes have told it
-//! (`docs/hand-over.md`). Every part only forbids, so a teller that lies cannot make the machine vote for anything.
+//! (`docs/operate/state-sync.md`). Every part only forbids, so a teller that lies cannot make the machine vote for anything.
 
 use crate::digest::Digest;
 use crate::ids::{Attempt, NodeName, PersonName, RequestId, Tenant};

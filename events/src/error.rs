@@ -6,7 +6,7 @@ pub enum EventsError {
     /// A pattern matches no type of event.
     #[error(
         "no event has the type `{given}`: give one such as `request.signed`, a family such as `request`, or `*` \
-         (docs/events.md)"
+         (docs/integrate/events.md)"
     )]
     UnknownType {
         /// The pattern.

@@ -28,7 +28,7 @@ fn the_schema_and_the_manual_have_every_type() {
         assert_eq!(choice["if"]["properties"]["type"]["const"], kind.type_name());
         assert_eq!(choice["then"]["properties"]["data"]["$ref"], format!("#/$defs/{}", kind.word()));
         assert!(schema["$defs"][kind.word()].is_object());
-        assert!(include_str!("../../docs/events.md").contains(&format!("`{}`", kind.word())), "{kind:?}");
+        assert!(include_str!("../../docs/integrate/events.md").contains(&format!("`{}`", kind.word())), "{kind:?}");
     }
 }
 

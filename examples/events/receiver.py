@@ -1,4 +1,4 @@
-"""Receives the webhooks of Tigertally's nodes, checks their signatures, and prints each event once (docs/events.md)."""
+"""Receives the nodes' webhooks, checks their signatures, and prints each event once (docs/integrate/events.md)."""
 
 import argparse
 import json

@@ -1,4 +1,4 @@
-"""A source for Tigertally: a small risk engine that scores transfers of ERC-20 tokens (docs/sources.md).
+"""A small risk provider that scores transfers of ERC-20 tokens (docs/integrate/risk-providers.md).
 
 It reads a request from standard input and prints its signed statement, as `tally sign --source` expects. A real one does
 the same behind HTTPS, on a machine that the client cannot reach the key of.

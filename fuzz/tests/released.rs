@@ -73,6 +73,6 @@ fn check(version: &str) {
             wrong.push(format!("{target} {short}: the same value is written otherwise"));
         }
     }
-    assert!(wrong.is_empty(), "examples of {version}, see docs/compatibility.md: {wrong:#?}");
+    assert!(wrong.is_empty(), "examples of {version}, see docs/reference/compatibility.md: {wrong:#?}");
     assert!(text.lines().count() > 100, "{}", text.lines().count());
 }

@@ -1,4 +1,4 @@
-//! Keeps the index of the log (docs/activity.md), and takes clients' word on what became of signatures.
+//! Keeps the index of the log (docs/operate/search-and-reports.md), and takes clients' word on what became of signatures.
 //!
 //! A node where nobody searches pays nothing for the index: it follows the log only for a while after a search.
 

@@ -100,7 +100,7 @@ pub async fn boot(config: Config, owned: Option<Writable>) -> anyhow::Result<(Ar
     if !own.has_tls_key(&tls.spki_sha256()?) {
         bail!(
             "the key of {} is not the one that the roster names for `{}` in bundle {}: put that key in place. If the TLS \
-             key was renewed since, restore a copy of the disk from after the renewal, or replace the node (docs/restore.md)",
+             key was renewed since, restore a copy of the disk from after the renewal, or replace the node (docs/runbooks/restore.md)",
             config.tls.cert.display(),
             config.name,
             bundle.version()

@@ -1,4 +1,4 @@
-//! The console: a page at which persons approve, look up and report (docs/console.md).
+//! The console: a page at which persons approve, look up and report (docs/operate/console.md).
 //!
 //! A log-in only reads. Whatever changes something is a statement that the page builds and a passkey signs, and is
 //! checked by each node as that of any key is.

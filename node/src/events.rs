@@ -1,4 +1,4 @@
-//! Sends the log's events to the sinks of the configuration (docs/events.md).
+//! Sends the log's events to the sinks of the configuration (docs/integrate/events.md).
 //!
 //! Nothing of the node waits for a sink. Each has a thread of low priority and reads the log on a connection of the store
 //! that requests do not use; a sink that is away for a week is a position that stands still.

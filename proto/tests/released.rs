@@ -86,7 +86,7 @@ fn nothing_of_the_released_contract_is_gone_or_changed() {
         let released = facts(&contract(version));
         assert!(released.len() > 900, "{version}: {}", released.len());
         let broken: Vec<_> = released.difference(&today).collect();
-        assert!(broken.is_empty(), "programs of {version} need these (docs/compatibility.md): {broken:#?}");
+        assert!(broken.is_empty(), "programs of {version} need these (docs/reference/compatibility.md): {broken:#?}");
     }
 }
 

@@ -1,4 +1,4 @@
-//! Backups as bytes. `docs/backup-format.md` describes them for a reader who does not have this code.
+//! Backups as bytes. `docs/reference/backup-format.md` describes them for a reader who does not have this code.
 //!
 //! Does: a node's recovery key, the custodians' parts that unlock its private half, the encrypted file, the grant with
 //! which a new machine opens files, and the receipt of a drill.

@@ -56,7 +56,7 @@ pub enum ReplicaError {
     NotMoved,
     #[error(
         "this replica's copy has entry {seq}, and the database has gone on without it: there are two histories. Keep this data \
-         directory, and read \"Two histories\" in docs/replicas.md"
+         directory, and read \"Two histories\" in docs/operate/replicas.md"
     )]
     TwoHistories { seq: u64 },
     #[error("{holder} is the node's owner; stop all replicas first")]

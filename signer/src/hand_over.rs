@@ -1,5 +1,5 @@
 //! The hand-over: a new machine votes only after enough of the nodes that stay have told it what binds them
-//! (`docs/hand-over.md`). One of them is honest and knows of each certificate, so the machine never votes against one.
+//! (`docs/operate/state-sync.md`). One of them is honest and knows of each certificate, so the machine never votes against one.
 //!
 //! ```text
 //! teller:  tell -> page

@@ -3,7 +3,7 @@
 //! An attempt ends in one of two ways that exclude each other at every member: its partial is released (durable, and
 //! given out again, byte for byte), or the member has promised in writing never to release it. All t partials are
 //! needed, so one promise ends an attempt; all t partials complete it. While a member of an attempt is away and no
-//! other one has promised, the attempt is in doubt and no other may start (G3, G4 in `docs/requirements.md`).
+//! other one has promised, the attempt is in doubt and no other may start (G3, G4 in `docs/internals/requirements.md`).
 
 use crate::admit::{Opened, Subject};
 use std::collections::BTreeMap;

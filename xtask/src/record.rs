@@ -1,5 +1,5 @@
 //! Records the commit that is checked out as a release: writes `released/<version>/`, with which the tests of every later
-//! commit compare. The procedure is in `docs/compatibility.md`.
+//! commit compare. The procedure is in `docs/reference/compatibility.md`.
 
 use std::fs;
 use std::path::Path;

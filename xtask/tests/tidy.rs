@@ -339,7 +339,7 @@ fn a_document_names_only_paths_that_exist() {
 #[test]
 fn code_cites_only_requirements_that_have_a_row() {
     let fixture = Fixture::new(&[("store", "")]);
-    fixture.file("docs/requirements.md", "| S-3.4 | One digest. |\n");
+    fixture.file("docs/internals/requirements.md", "| S-3.4 | One digest. |\n");
     fixture
         .file("store/src/a.rs", "// (S-3.4).\nfn s_3_4_one_digest() {}\n// TLS-1.3, S-G4, \u{a7} S-x.1\nfn s_1() {}\n");
     assert_eq!(fixture.places(), [""; 0]);

@@ -54,7 +54,7 @@ pub fn token_account(owner: &[u8; 32], mint: &[u8; 32]) -> Option<[u8; 32]> {
     (1..=u8::MAX).rev().map(|bump| with(bump).finalize().into()).find(|key| !is_on_curve(key))
 }
 
-/// The child at a path (docs/keys.md, "Children"). Signers derive it by their own code, and a signature goes into a
+/// The child at a path (docs/concepts/keys.md, "Children"). Signers derive it by their own code, and a signature goes into a
 /// transaction only under the key that this gives.
 pub(crate) fn child(wallet: &Wallet, path: &DerivationPath) -> Option<Key> {
     let (mut key, mut chain_code) =

@@ -93,7 +93,10 @@ pub fn hold(mut command: Command, name: &str) {
         let then: Lines = text.lines().map(str::to_owned).collect();
         assert!(!then.is_empty(), "{version}/{name} is empty");
         let broken = broken(&then, &today);
-        assert!(broken.is_empty(), "scripts for {version} rely on these (docs/compatibility.md): {broken:#?}");
+        assert!(
+            broken.is_empty(),
+            "scripts for {version} rely on these (docs/reference/compatibility.md): {broken:#?}"
+        );
     }
 }
 

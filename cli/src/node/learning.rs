@@ -32,7 +32,7 @@ pub fn trouble(node: &NodeInfo) -> Option<String> {
     let learning = node.learning.as_ref()?;
     let open: Vec<_> = learning.tellers.iter().filter(|t| !t.done).map(|t| t.node.as_str()).collect();
     let why = if learning.tellers.len() < learning.needed as usize {
-        "too few of the nodes that could tell it are left, so it can never learn and must be replaced; see docs/hand-over.md".into()
+        "too few of the nodes that could tell it are left, so it can never learn and must be replaced; see docs/operate/state-sync.md".into()
     } else if open.is_empty() {
         "it is storing the keys that it was told of".into()
     } else {

@@ -21,7 +21,7 @@ export class UsageError extends TallyError {}
 /** A node has answered with something else than was asked for. Do not use it, and tell the operators. */
 export class WrongAnswer extends TallyError {}
 
-/** A node has said no. `reason` is a stable word of docs/errors.md; `metadata` has facts, such as the rule. */
+/** A node refused the call. `reason` is a code from docs/reference/errors.md, and `metadata` has the details. */
 export class Refused extends TallyError {
   isRetried = false;
   retryAfterMs?: number;

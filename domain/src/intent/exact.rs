@@ -3,7 +3,7 @@
 //!
 //! Each exact action belongs to one `Action`, its category. The intent has the category as its action, and its content
 //! names the exact action. The client signs that name with the rest, so digests, approvals and votes cover it.
-//! `docs/sdk-compatibility.md` has the steps for adding one.
+//! `docs/reference/sdk-compatibility.md` has the steps for adding one.
 
 use super::{Action, ContentKind, Intent, decode_canonical};
 use crate::reason::Refusal;

@@ -2,7 +2,7 @@
 //!
 //! Each exact reason belongs to one `Reason`, its category. A refusal carries the category as its reason and the exact
 //! word in its metadata, so a client or peer that does not know the word still retries and exits correctly.
-//! `docs/sdk-compatibility.md` has the steps for adding one.
+//! `docs/reference/sdk-compatibility.md` has the steps for adding one.
 
 use super::{Reason, Refusal};
 use std::collections::BTreeMap;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use tally_domain::{ExactReason, Reason};
 
-const MANUAL: &str = include_str!("../../../docs/errors.md");
+const MANUAL: &str = include_str!("../../../docs/reference/errors.md");
 
 /// The rows of the table of reasons: reasons, what happened, what to do.
 fn rows() -> Vec<[&'static str; 3]> {
@@ -20,7 +20,7 @@ fn every_reason_has_a_row_and_every_row_a_reason() {
     let exact = ExactReason::ALL.iter().map(|reason| reason.as_str());
     let all: BTreeSet<_> = Reason::ALL.iter().map(|reason| reason.as_str()).chain(exact).collect();
     let rows: BTreeSet<_> = named.iter().copied().collect();
-    assert_eq!(rows, all, "docs/errors.md, \"Reasons\"");
+    assert_eq!(rows, all, "docs/reference/errors.md, \"Reasons\"");
     assert_eq!(named.len(), all.len(), "no reason has two rows");
 }
 

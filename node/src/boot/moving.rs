@@ -36,7 +36,7 @@ pub async fn move_store(config: &Config, to: Destination, dry_run: bool) -> anyh
     let section = config
         .store
         .as_ref()
-        .context("the configuration has no [store], which names the database (docs/replicas.md)")?;
+        .context("the configuration has no [store], which names the database (docs/operate/replicas.md)")?;
     let (settings, hsm) = (store::settings(config, section)?, token::connect(config).context("cannot use the token")?);
     let (own, identity) = (config.clone(), hsm.identity());
     let check = move |copy: &SqliteStore| log_check::whole(copy, &own, &identity);

@@ -1,4 +1,4 @@
-//! `[store]`: replicas of this node on PostgreSQL (docs/replicas.md).
+//! `[store]`: replicas of this node on PostgreSQL (docs/operate/replicas.md).
 
 use anyhow::ensure;
 use serde::de::Error as _;

@@ -1,4 +1,4 @@
-//! What this process is among the replicas of its node (docs/replicas.md).
+//! What this process is among the replicas of its node (docs/operate/replicas.md).
 
 use crate::net::owner::OwnerLink;
 use std::sync::Arc;

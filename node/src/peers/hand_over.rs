@@ -67,7 +67,7 @@ async fn report_dead_end(node: Arc<Node>) {
             return tracing::error!(
                 left,
                 needed,
-                "too few tellers are left: this machine can never learn, and must be replaced (docs/hand-over.md)"
+                "too few tellers are left: this machine can never learn, and must be replaced (docs/operate/state-sync.md)"
             );
         }
         tokio::time::sleep(RETRY_PAUSE).await;

@@ -1,5 +1,5 @@
-//! From nothing to joined nodes by the commands of docs/install.md, and on to new certificates and keys by those of
-//! docs/certificates.md.
+//! From nothing to joined nodes by the commands of docs/operate/install.md, and on to new certificates and keys by those of
+//! docs/operate/certificates.md.
 
 use crate::harness::cluster::tallyd;
 use crate::harness::wait::wait_blocking;

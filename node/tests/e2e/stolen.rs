@@ -1,4 +1,4 @@
-//! docs/stolen-keys.md, as it is written: an auditor and a client are out at once, with a connection and a watch that were open.
+//! docs/runbooks/stolen-keys.md, as it is written: an auditor and a client are out at once, with a connection and a watch that were open.
 
 use crate::harness::admins::{self, *};
 use crate::harness::certs::write_secret;

@@ -193,7 +193,7 @@ fn network(source: &Source<'_>, row: &AssetToml, doubts: &Doubts) -> Result<Opti
     if doubts.edition() < Edition::Two || !["bip122:", "solana:"].iter().any(|family| chain.starts_with(family)) {
         return Ok(None);
     }
-    let known = "docs/bitcoin.md and docs/solana.md list the chains";
+    let known = "docs/integrate/bitcoin.md and docs/integrate/solana.md list the chains";
     let unknown = Problem::UnknownName { what: "network of Bitcoin or Solana", name: chain.clone(), known };
     let network = Network::of_chain(chain).ok_or_else(|| source.error(&row.chain, unknown))?;
     let (given, want) = match &row.contract {

@@ -1,4 +1,4 @@
-//! `console.toml`: the nodes' pages, the persons' passkeys, and who sees what there (docs/console.md).
+//! `console.toml`: the nodes' pages, the persons' passkeys, and who sees what there (docs/operate/console.md).
 
 mod views;
 

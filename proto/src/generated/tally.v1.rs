@@ -2758,7 +2758,7 @@ pub mod audit_service_client {
                 .insert(GrpcMethod::new("tally.v1.AuditService", "GetCheckpoint"));
             self.inner.unary(req, path, codec).await
         }
-        /// The log as CloudEvents (docs/events.md), in order.
+        /// The log as CloudEvents (docs/integrate/events.md), in order.
         pub async fn read_events(
             &mut self,
             request: impl tonic::IntoRequest<super::ReadEventsRequest>,
@@ -2825,7 +2825,7 @@ pub mod audit_service_server {
             >
             + std::marker::Send
             + 'static;
-        /// The log as CloudEvents (docs/events.md), in order.
+        /// The log as CloudEvents (docs/integrate/events.md), in order.
         async fn read_events(
             &self,
             request: tonic::Request<super::ReadEventsRequest>,

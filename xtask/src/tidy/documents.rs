@@ -9,7 +9,7 @@ use super::Finding;
 use super::tree::{SourceFile, files};
 
 /// Has a row `| S-3.4 | … |` for each requirement.
-const REQUIREMENTS: &str = "docs/requirements.md";
+const REQUIREMENTS: &str = "docs/internals/requirements.md";
 
 /// Folders of this name are not always ours: one is built, and the others are in a user's cluster too.
 const OTHERS: [&str; 3] = ["target", "client", "policy"];

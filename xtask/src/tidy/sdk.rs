@@ -47,7 +47,9 @@ pub fn check(released: &BTreeSet<String>, file: &SourceFile) -> Vec<Finding> {
             path: file.path.clone(),
             line: token.line,
             rule: "sdk",
-            advice: format!("`{name}` could never grow after its release: {advice} (docs/sdk-compatibility.md)"),
+            advice: format!(
+                "`{name}` could never grow after its release: {advice} (docs/reference/sdk-compatibility.md)"
+            ),
         }));
     }
     findings

@@ -27,7 +27,7 @@ class WrongAnswer(TallyError):
 
 
 class Refused(TallyError):
-    """A node has said no. `reason` is a stable word of docs/errors.md; `metadata` has facts, such as the rule."""
+    """A node refused the call. `reason` is a code from docs/reference/errors.md, and `metadata` has the details."""
 
     def __init__(
         self, reason: str, sentence: str = "", metadata: Mapping[str, str] | None = None, endpoint: str = ""

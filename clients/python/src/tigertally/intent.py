@@ -1,4 +1,4 @@
-"""What is asked for, and the signed envelope in which it travels (docs/clients.md, "An intent, step by step")."""
+"""A request and its signed envelope (docs/integrate/clients.md, "An intent, step by step")."""
 
 import re
 import secrets

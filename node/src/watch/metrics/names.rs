@@ -1,4 +1,4 @@
-//! Every metric of a node: the one place that dashboards, alert rules and `docs/monitoring.md` take their names from.
+//! Every metric of a node: the one place that dashboards, alert rules and `docs/operate/monitoring.md` take their names from.
 
 /// A metric's kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -131,7 +131,8 @@ mod tests {
                 let mut words = line.split(' ').filter(|word| !word.is_empty());
                 let (name, kind) = (words.next().unwrap(), words.next().unwrap());
                 let now = TABLE.iter().find(|m| m.name == name && format!("{:?}", m.kind) == kind);
-                let now = now.unwrap_or_else(|| panic!("{version} has the {kind} {name} (docs/compatibility.md)"));
+                let now =
+                    now.unwrap_or_else(|| panic!("{version} has the {kind} {name} (docs/reference/compatibility.md)"));
                 assert!(words.all(|label| now.labels.contains(&label)), "{version}: {line}: a label is gone");
             }
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 const DASHBOARD: &str = include_str!("../../../../ops/grafana/tally.json");
 const ALERTS: &str = include_str!("../../../../ops/alerts.yml");
-const GUIDE: &str = include_str!("../../../../docs/monitoring.md");
+const GUIDE: &str = include_str!("../../../../docs/operate/monitoring.md");
 
 /// Words with the prefix of metrics' names.
 fn names(text: &str) -> BTreeSet<&str> {
@@ -53,7 +53,11 @@ fn what_a_node_exports_is_on_the_dashboard_or_in_the_guide() {
         // A gauge that only grows has a counter beside it, for rates: one of them is enough.
         let series = ["", "_bucket", "_total"].map(|end| format!("{}{end}", metric.name));
         assert!(series.iter().any(|name| shown.contains(name.as_str())), "{} is shown nowhere", metric.name);
-        assert!(GUIDE.contains(&format!("`{}`", metric.name)), "docs/monitoring.md does not explain {}", metric.name);
+        assert!(
+            GUIDE.contains(&format!("`{}`", metric.name)),
+            "docs/operate/monitoring.md does not explain {}",
+            metric.name
+        );
     }
 }
 

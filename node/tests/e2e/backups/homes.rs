@@ -87,7 +87,7 @@ pub async fn a_copy_keeps_what_nothing_there_replaces(cluster: &Cluster) {
     assert!(prune(cluster, 0, "medium-1 offsite").contains("offsite/kek.vault."));
 }
 
-/// Follows docs/recovery.md, with a key of each kind.
+/// Follows docs/runbooks/recovery.md, with a key of each kind.
 pub async fn the_recovery_key_is_lost(cluster: &mut Cluster, kept: &mut Kept) {
     make_domain(&cluster.at(0), &spec("one-way", Keeping::OneWay)).await.unwrap();
     create_hsm(&cluster.at(0), "seal", &in_hsm_of(0, HsmScheme::EcdsaP256, Purpose::Message)).await.unwrap();
