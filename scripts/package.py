@@ -103,7 +103,7 @@ def debian(programs: Path, bill: bytes, scratch: Path, out: Path) -> None:
 
     for source, name in FILES.items():
         put(name, (ROOT / source).read_bytes())
-    for name in ("README.md", "docs/**/*", "policy/examples/**/*", "policy/src/schema.cedarschema"):
+    for name in ("*.md", "docs/**/*", "policy/examples/**/*", "policy/src/schema.cedarschema"):
         for file in filter(Path.is_file, ROOT.glob(name)):
             put(f"{DOC}/{file.relative_to(ROOT)}", file.read_bytes())
     put(f"{DOC}/changelog.gz", gzip.compress((ROOT / "CHANGELOG.md").read_bytes(), mtime=0))
