@@ -105,6 +105,7 @@ mod storm;
 mod streams;
 mod tenants;
 mod tokens;
+mod tutorials;
 mod wallets;
 mod watched;
 mod wrap;

@@ -1,0 +1,124 @@
+//! Runs the tutorials of `docs/start` in order on one development cluster, and compares the output with the pages.
+//!
+//! In a `console` block, `$ ` starts a command and the lines below it are its output. Within a line, `...` matches any
+//! text. A line of only `...` matches any number of lines.
+
+use std::fs::File;
+use std::io::{BufRead as _, BufReader};
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+
+const PAGES: [&str; 3] = [
+    include_str!("../../../docs/start/first-signature.md"),
+    include_str!("../../../docs/start/first-policy.md"),
+    include_str!("../../../docs/start/first-card-token.md"),
+];
+const WILDCARD: &str = "...";
+
+/// The commands of a page, each with its expected output.
+fn steps(page: &str) -> Vec<(&str, Vec<&str>)> {
+    let blocks = page.split("```console\n").skip(1).map(|rest| rest.split_once("```").unwrap().0);
+    let mut steps = Vec::new();
+    for line in blocks.flat_map(str::lines) {
+        match line.strip_prefix("$ ") {
+            Some(command) => steps.push((command, Vec::new())),
+            None => steps.last_mut().unwrap().1.push(line),
+        }
+    }
+    assert!(!steps.is_empty(), "a tutorial has no commands");
+    steps
+}
+
+fn line_matches(expected: &str, actual: &str) -> bool {
+    let Some((start, rest)) = expected.split_once(WILDCARD) else { return expected == actual };
+    let Some(tail) = actual.strip_prefix(start) else { return false };
+    (0..=tail.len()).filter_map(|skipped| tail.get(skipped..)).any(|tail| line_matches(rest, tail))
+}
+
+fn output_matches(expected: &[&str], actual: &[&str]) -> bool {
+    match expected {
+        [] => actual.is_empty(),
+        [first, rest @ ..] if first.trim() == WILDCARD => {
+            (0..=actual.len()).any(|skipped| output_matches(rest, &actual[skipped..]))
+        }
+        [first, rest @ ..] => {
+            actual.first().is_some_and(|line| line_matches(first, line)) && output_matches(rest, &actual[1..])
+        }
+    }
+}
+
+/// The reader's working directory, and the `tally dev up` that runs in their other terminal.
+struct Terminal {
+    dir: tempfile::TempDir,
+    cluster: Option<Child>,
+}
+
+impl Terminal {
+    /// Each command has its own shell. The file `variables` carries variables from one shell to the next.
+    fn shell(&self, command: &str) -> Command {
+        let programs = Path::new(env!("CARGO_BIN_EXE_tallyd")).parent().unwrap();
+        let mut shell = Command::new("sh");
+        // The inherited environment may hold secrets, so it stays out of the file.
+        let load = "inherited=$(export -p); set -a; . ./variables";
+        let save = r#"export -p | grep -vxF "$inherited" > variables"#;
+        shell.arg("-c").arg(format!("exec 2>&1; {load}\n{command}\n{save}"));
+        shell
+            .env_remove("TALLY_PROFILE")
+            .env("PATH", format!("{}:{}", programs.display(), std::env::var("PATH").unwrap()));
+        // The test timings keep a busy machine from looking like a failed node.
+        shell.env("TALLY_TEST_TIMINGS", "1").current_dir(&self.dir).stdin(Stdio::null());
+        shell
+    }
+
+    fn run(&self, command: &str) -> String {
+        String::from_utf8(self.shell(command).output().unwrap().stdout).unwrap()
+    }
+
+    /// Returns the first lines that `tally dev up` prints. It prints them when all nodes are ready.
+    fn start_cluster(&mut self, command: &str, lines: usize) -> String {
+        let child = self.shell(&format!("exec {command}")).stdout(Stdio::piped()).spawn().unwrap();
+        let output = BufReader::new(self.cluster.insert(child).stdout.as_mut().unwrap());
+        output.lines().take(lines).map(|line| line.unwrap() + "\n").collect()
+    }
+}
+
+impl Drop for Terminal {
+    fn drop(&mut self) {
+        // A failed test keeps the nodes' logs.
+        self.dir.disable_cleanup(std::thread::panicking());
+        if let Some(mut cluster) = self.cluster.take() {
+            // On SIGTERM, `tally dev up` stops its nodes. `Child::kill` sends SIGKILL.
+            self.run(&format!("kill {}", cluster.id()));
+            let _ = cluster.wait();
+        }
+    }
+}
+
+#[test]
+fn the_tutorials_print_what_their_pages_show() {
+    let mut terminal = Terminal { dir: tempfile::tempdir().unwrap(), cluster: None };
+    File::create(terminal.dir.path().join("variables")).unwrap();
+    for (command, expected) in PAGES.into_iter().flat_map(steps) {
+        let output = if command.starts_with("tally dev up ") {
+            terminal.start_cluster(command, expected.len())
+        } else {
+            terminal.run(command)
+        };
+        assert!(
+            output_matches(&expected, &output.lines().map(str::trim_end).collect::<Vec<_>>()),
+            "in {}:\n$ {command}\n{output}\nThe tutorial shows:\n{}",
+            terminal.dir.path().display(),
+            expected.join("\n")
+        );
+    }
+}
+
+#[test]
+fn only_the_masked_parts_of_the_output_may_differ() {
+    let expected = ["id ... ok", "  ...", "end"];
+    assert!(output_matches(&expected, &["id 7 ok", "end"]));
+    assert!(output_matches(&expected, &["id 7 ok", "a", "b", "end"]));
+    for wrong in [&["id 7 failed", "end"][..], &["id 7 ok"], &["id 7 ok", "end", "error"], &[]] {
+        assert!(!output_matches(&expected, wrong), "{wrong:?}");
+    }
+}
