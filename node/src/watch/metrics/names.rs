@@ -1,4 +1,4 @@
-//! Every metric of a node: the one place that dashboards, alert rules and `docs/operate/monitoring.md` take their names from.
+//! Every metric of a node: the one place that dashboards, alert rules and `docs/reference/metrics.md` take their names from.
 
 /// A metric's kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 const DASHBOARD: &str = include_str!("../../../../ops/grafana/tally.json");
 const ALERTS: &str = include_str!("../../../../ops/alerts.yml");
-const GUIDE: &str = include_str!("../../../../docs/operate/monitoring.md");
+const GUIDE: &str = include_str!("../../../../docs/reference/metrics.md");
 
 /// Words with the prefix of metrics' names.
 fn names(text: &str) -> BTreeSet<&str> {
@@ -55,7 +55,7 @@ fn what_a_node_exports_is_on_the_dashboard_or_in_the_guide() {
         assert!(series.iter().any(|name| shown.contains(name.as_str())), "{} is shown nowhere", metric.name);
         assert!(
             GUIDE.contains(&format!("`{}`", metric.name)),
-            "docs/operate/monitoring.md does not explain {}",
+            "docs/reference/metrics.md does not explain {}",
             metric.name
         );
     }
