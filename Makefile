@@ -1,7 +1,7 @@
 # Everything a newcomer or a build machine needs. The gate itself is in xtask/.
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build package demo demo-stop check test coverage long test-hsm advisories fmt
+.PHONY: help setup build package manual demo demo-stop check test coverage long test-hsm advisories fmt
 
 TARGET_DIR := $(or $(CARGO_TARGET_DIR),target)
 DEMO_DIR := $(TARGET_DIR)/demo
@@ -20,6 +20,9 @@ build: ## Build tallyd, hsmd, tally and tally-recover, optimised
 
 package: ## Build the Debian package, the wheel, the npm file and a bill of materials, in target/package
 	python3 scripts/package.py
+
+manual: ## Build the manual as a website with search, in target/manual/book
+	cargo xtask manual
 
 demo: demo-stop ## Build and run the whole tour; its cluster keeps running, for a look at its console
 	@scripts/setup demo

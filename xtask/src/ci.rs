@@ -10,7 +10,7 @@ use anyhow::{Context as _, bail, ensure};
 
 use crate::compile_fail::{self, Errors};
 use crate::tools::Tool;
-use crate::{cache, codegen, released, tidy};
+use crate::{cache, codegen, manual, released, tidy};
 
 /// The test that installs the Python and npm packages of other tests. It runs before them, so that no test waits for a download.
 const INSTALL_PACKAGES: &str = "test(=harness::stock::packages_of_other_languages_install)";
@@ -93,6 +93,7 @@ pub fn run(root: &Path) -> anyhow::Result<()> {
     stages.run("generated code", || codegen::check(root));
     if stages.run("build, with clippy", || execute(root, linting_cargo().args(BUILD_ALL))) {
         stages.run("programs that must not compile", || compile_fail::run(root, Errors::Compare));
+        stages.run("manual", || manual::check(root));
         stages.run("licences, bans and sources", || deny(root, &["licenses", "bans", "sources"]));
         stages.run("programs of the last release", || released::programs(root).map(drop));
         stages.run("update the build cache", || cache::save(root));

@@ -65,12 +65,17 @@ pub fn check(root: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn generate(root: &Path) -> anyhow::Result<Files> {
+/// Compiles the `.proto` files, with their comments.
+pub(crate) fn compile(root: &Path) -> anyhow::Result<protox::Compiler> {
     let proto_root = root.join(PROTO_ROOT);
     let mut compiler = protox::Compiler::new([&proto_root])?;
     compiler.include_imports(true).include_source_info(true);
     compiler.open_files(contract_files(&proto_root)?)?;
+    Ok(compiler)
+}
 
+fn generate(root: &Path) -> anyhow::Result<Files> {
+    let mut compiler = compile(root)?;
     let out = tempfile::tempdir()?;
     tonic_prost_build::configure()
         .emit_rerun_if_changed(false)

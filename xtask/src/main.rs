@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use clap::{Parser, Subcommand};
 use xtask::compile_fail::{self, Errors};
+use xtask::manual::{self, reference};
 use xtask::{check, ci, codegen, fuzz, long, record, released, tidy};
 
 #[derive(Parser)]
@@ -24,6 +25,17 @@ enum Command {
         /// Write nothing; fail if the committed files differ
         #[arg(long)]
         check: bool,
+    },
+    /// Build the manual in target/manual/book, and check its links
+    Manual,
+    /// Write the generated pages of docs/reference
+    Reference {
+        /// Write nothing; fail if the committed pages differ
+        #[arg(long)]
+        check: bool,
+        /// Use the programs in this folder instead of building them
+        #[arg(long)]
+        programs: Option<PathBuf>,
     },
     /// Check the rules of the house: layers, purity, sizes, habits
     Tidy,
@@ -100,6 +112,11 @@ fn run(command: &Command) -> anyhow::Result<()> {
     match command {
         Command::Codegen { check: true } => codegen::check(&root),
         Command::Codegen { check: false } => codegen::write(&root),
+        Command::Manual => manual::build(&root),
+        Command::Reference { check, programs } => {
+            let programs = programs.clone().map_or_else(|| reference::build_programs(&root), Ok)?;
+            if *check { reference::check(&root, &programs) } else { reference::write(&root, &programs) }
+        }
         Command::Tidy => tidy::run(&root),
         Command::Ci => ci::run(&root),
         Command::Check { packages } => check::run(&root, packages),

@@ -1,4 +1,4 @@
-//! The cargo plugins that the gate uses. Versions are pinned, so that every machine gives the same verdict.
+//! The tools that the gate uses. Versions are pinned, so that every machine gives the same verdict.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -12,16 +12,19 @@ use crate::ci::gate;
 pub(crate) struct Tool {
     name: &'static str,
     version: &'static str,
+    /// The features to compile it with, in place of its default features.
+    features: &'static str,
 }
 
 impl Tool {
-    pub(crate) const DENY: Self = Self { name: "cargo-deny", version: "0.19.0" };
-    pub(crate) const NEXTEST: Self = Self { name: "cargo-nextest", version: "0.9.132" };
+    pub(crate) const DENY: Self = Self { name: "cargo-deny", version: "0.19.0", features: "" };
+    pub(crate) const NEXTEST: Self = Self { name: "cargo-nextest", version: "0.9.132", features: "" };
+    pub(crate) const MDBOOK: Self = Self { name: "mdbook", version: "0.5.2", features: "search" };
 
     /// The program's path in the build cache. A missing program is downloaded if the machine has micromamba, which takes
     /// seconds. Otherwise it is compiled, which takes minutes.
     pub(crate) fn install(&self, root: &Path) -> anyhow::Result<PathBuf> {
-        let Self { name, version } = self;
+        let Self { name, version, features } = self;
         let home = cache::directory(root).join("tools").join(format!("{name}-{version}"));
         let program = home.join("bin").join(name);
         if program.is_file() {
@@ -34,7 +37,7 @@ impl Tool {
             println!("micromamba is missing or has failed, so {name} is compiled instead");
             let mut compile = Command::new("cargo");
             compile.args(["install", "--quiet", "--locked", "--no-default-features", "--no-track", "--root"]);
-            compile.arg(&home).arg(format!("{name}@{version}"));
+            compile.arg(&home).arg(format!("{name}@{version}")).args(["--features", features]);
             // These tools compute little, so only the time to compile them matters.
             compile.env("CARGO_PROFILE_RELEASE_LTO", "off").env("CARGO_PROFILE_RELEASE_OPT_LEVEL", "0");
             gate(root, &format!("compile {name}"), compile.env("CARGO_PROFILE_RELEASE_CODEGEN_UNITS", "16"))?;
