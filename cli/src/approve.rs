@@ -32,20 +32,24 @@ pub struct Approve {
 pub struct Reject {
     #[command(flatten)]
     asked: Asked,
-    /// Why, in one line. It goes into every log. Needs a bundle of edition 2.
+    /// The reason for the rejection: one line of at most 256 bytes.
+    ///
+    /// Every node records it in its audit log. Requires a bundle of edition 2.
     #[arg(long, value_parser = |text: &str| Approval::is_reason(text).then(|| text.to_owned()).ok_or("give one line of at most 256 bytes"))]
     reason: Option<String>,
 }
 
 #[derive(Debug, clap::Args)]
 struct Asked {
-    /// 32 hex digits.
+    /// The request ID, as 32 hex digits.
     #[arg(value_parser = input::request_id)]
     id: RequestId,
-    /// The person's key: one line, `ed25519:` and 64 hex digits, in a file of mode 0400.
+    /// The approver's private key file, with mode 0400.
+    ///
+    /// The file has one line: `ed25519:` or `p256:`, followed by 64 hex digits.
     #[arg(long, value_name = "FILE")]
     key: PathBuf,
-    /// Sign what is shown without asking once more.
+    /// Sign without asking for confirmation. Required if standard input is not a terminal.
     #[arg(long)]
     yes: bool,
 }

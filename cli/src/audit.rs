@@ -26,27 +26,39 @@ const LOG_MAX_BYTES: u64 = 16 * 1024 * 1024 * 1024;
 /// `tally audit ...`
 #[derive(Debug, clap::Subcommand)]
 pub enum Audit {
-    /// Write every node's log to a directory of its own in DIR. Ends with 5, and names them, if some cannot be had.
+    /// Export each node's audit log to its own subdirectory of DIR.
+    ///
+    /// If some logs cannot be fetched, the command names them and exits with code 5.
     Export {
-        /// A new or empty directory.
+        /// The output directory, which must be new or empty.
         #[arg(long, value_name = "DIR")]
         out: PathBuf,
     },
-    /// Check exported logs, each by itself and all against each other. Asks no server. Ends with 1 if anything is wrong.
+    /// Verify exported audit logs offline.
+    ///
+    /// The command checks each log separately, and then checks the logs against each other. It exits with code 1 if it
+    /// finds a problem.
     Verify {
-        /// The exported logs. Add that of a replaced machine under a name such as `node-3@old`.
+        /// The directory with the exported logs.
+        ///
+        /// Add the log of a replaced machine under a name such as `node-3@old`.
         dir: PathBuf,
-        /// The first policy bundle, signed: those that followed it are in the logs. Or, for nodes whose policy nobody has
-        /// signed, its directory.
+        /// The cluster's first signed policy bundle.
+        ///
+        /// Later bundles are read from the logs. If the nodes run an unsigned policy, pass its directory.
         #[arg(long, value_name = "BUNDLE")]
         bundle: PathBuf,
-        /// Take the logs of some nodes; without it, a node of the roster without a log is a finding.
+        /// Accept the logs of only some nodes.
+        ///
+        /// By default, verification fails if a node in the roster has no log.
         #[arg(long)]
         partial: bool,
-        /// List permits, refusals, who has approved or rejected, and warnings.
+        /// Also list permitted and refused requests, who approved or rejected them, and warnings.
         #[arg(long)]
         verbose: bool,
-        /// The root that a report names, as it is printed there: that node's log must have had it.
+        /// Check that a node's log once had this root hash.
+        ///
+        /// Copy the value exactly as a report prints it. LEAVES is the number of audit log entries.
         #[arg(long, value_name = "NODE:LEAVES:ROOT")]
         root: Option<String>,
     },

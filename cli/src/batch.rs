@@ -22,15 +22,17 @@ const FILE_MAX_BYTES: u64 = BATCH_MAX as u64 * 4 * 1024;
 /// `tally batch NAME FILE`
 #[derive(Debug, clap::Args)]
 pub struct Batch {
-    /// The key.
+    /// The name of the signing key.
     key: KeyName,
-    /// Unsigned EVM transactions: hex of the payload, one a line, or JSON objects, also in a list, as `tally sign --evm-tx` takes
-    /// them. `-` is standard input.
+    /// A file of unsigned EVM transactions. Use `-` for standard input.
+    ///
+    /// The file has either one hex payload per line, or JSON objects in the format of `tally sign --evm-tx`. The
+    /// objects may be in a JSON array.
     file: PathBuf,
-    /// A child of the key, such as m/0/7.
+    /// The derivation path of a child key, such as m/0/7. The path m is the key itself.
     #[arg(long, value_parser = input::path, default_value = "m")]
     path: DerivationPath,
-    /// For people: goes into every log.
+    /// A free-text note to record with the request in the audit logs.
     #[arg(long, default_value = "")]
     note: String,
 }

@@ -29,7 +29,10 @@ const CONCURRENCY_MAX: u16 = 100;
 /// `tally bench ...`
 #[derive(Debug, clap::Subcommand)]
 pub enum Bench {
-    /// Signs as often as it goes, with a new request each time, through all nodes in turn; says what each stage of it took.
+    /// Measure signing throughput and latency.
+    ///
+    /// The command sends new requests as fast as possible, to each node in turn. It also reports the time spent in each
+    /// stage of signing.
     Sign(Sign),
     Wrap(wrap::Wrap),
     Token(token::Token),
@@ -38,30 +41,36 @@ pub enum Bench {
 /// `tally bench sign`
 #[derive(Debug, clap::Args)]
 pub struct Sign {
-    /// The key.
+    /// The name of the signing key.
     key: KeyName,
-    /// How long.
+    /// The duration of the measurement, in seconds.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=3_600))]
     seconds: u64,
-    /// Stop after so many requests, if that is before the time is over.
+    /// Stop after N requests, or when the time is up, whichever comes first.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     count: Option<u64>,
-    /// How many workers, each with one request at a time.
+    /// The number of concurrent workers. Each worker sends one request at a time.
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u16).range(1..=i64::from(CONCURRENCY_MAX)))]
     concurrency: u16,
-    /// Length of each message.
+    /// The length of each message, in bytes.
     #[arg(long, default_value_t = 32, value_parser = clap::value_parser!(u16).range(1..=60_000))]
     message_bytes: u16,
-    /// Sign native transfers of nothing to the first vendor of the development policy instead of messages.
+    /// Sign EVM transactions instead of messages.
+    ///
+    /// Each is a zero-value native transfer to the first vendor in the development policy.
     #[arg(long)]
     evm: bool,
-    /// Sign payment files of so many transfers instead of messages. Every node's log keeps each file.
+    /// Sign payment files with N transfers each instead of messages.
+    ///
+    /// Every node stores each file in its audit log.
     #[arg(long, value_name = "N", conflicts_with = "evm", value_parser = clap::value_parser!(u16).range(1..))]
     transfers: Option<u16>,
-    /// Sign lists of so many raw digests instead of messages.
+    /// Sign lists of N raw digests instead of messages.
     #[arg(long, value_name = "N", conflicts_with_all = ["evm", "transfers"], value_parser = clap::value_parser!(u8).range(1..))]
     digests: Option<u8>,
-    /// Sign PSBTs of so many inputs instead of messages. They spend coins that do not exist, and count against limits.
+    /// Sign PSBTs with N inputs each instead of messages.
+    ///
+    /// The PSBTs spend coins that do not exist, but still count against velocity limits.
     #[arg(long, value_name = "N", conflicts_with_all = ["evm", "transfers", "digests"], value_parser = clap::value_parser!(u8).range(1..))]
     inputs: Option<u8>,
 }

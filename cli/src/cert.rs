@@ -26,27 +26,36 @@ const CLIENT_DAYS: u32 = 90;
 /// `tally cert ...`
 #[derive(Debug, clap::Subcommand)]
 pub enum Cert {
-    /// Make an authority for one cluster: ca.pem for everybody, and ca.key to keep offline.
+    /// Create a certificate authority (CA) for one cluster.
+    ///
+    /// The command writes ca.pem and ca.key. Distribute ca.pem to all nodes and clients, and keep ca.key offline.
     Authority {
-        /// Where the two files go.
+        /// The directory to write ca.pem and ca.key to.
         dir: PathBuf,
-        /// The cluster's name.
+        /// The name of the cluster.
         #[arg(long)]
         cluster: ClusterId,
-        /// For how many days it is valid.
+        /// The validity period of the CA certificate, in days.
         #[arg(long, default_value_t = DAYS_MAX, value_parser = days())]
         days: u32,
     },
-    /// Sign a request with that authority. Only the public key is taken from the request: you give the names.
+    /// Issue a certificate from a certificate signing request, using the cluster's CA.
+    ///
+    /// Only the public key is taken from the request. The names in the certificate come from this command's options.
     Sign(Sign),
-    /// Check a certificate as the nodes will, and put it where a node's configuration or a client's profile says.
+    /// Verify and install the certificate of a node or client.
+    ///
+    /// The command applies the same checks as the nodes. It then writes the certificate to the path in the node's
+    /// configuration or the client's profile.
     Install(install::Install),
-    /// Write a request for the next certificate of a node or client, for the same key or a new one.
+    /// Write a certificate signing request to renew the certificate of a node or client.
+    ///
+    /// The request is for the current TLS key, unless you pass --new-key.
     #[command(visible_alias = "request")]
     Renew(renew::Renew),
-    /// Show certificates or a request, with the hash of the key as the roster has it.
+    /// Show certificates or a certificate signing request, with the key hash that the roster uses.
     Show {
-        /// PEM or DER.
+        /// The file to show, in PEM or DER format.
         file: PathBuf,
     },
 }
@@ -54,24 +63,26 @@ pub enum Cert {
 /// `tally cert sign`
 #[derive(Debug, clap::Args)]
 pub struct Sign {
-    /// The request.
+    /// The file with the certificate signing request.
     request: PathBuf,
-    /// The authority's directory.
+    /// The directory of the CA, as created by `tally cert authority`.
     #[arg(long, value_name = "DIR")]
     authority: PathBuf,
-    /// For the node of this name.
+    /// Issue the certificate to the node with this name. Requires --host.
     #[arg(long, requires = "hosts", conflicts_with = "client")]
     node: Option<NodeName>,
-    /// A name or IP address that the node is called at; may be given more than once.
+    /// A host name or IP address at which the node is reached. May be repeated.
     #[arg(long = "host", value_name = "HOST", conflicts_with = "client", value_parser = host)]
     hosts: Vec<String>,
-    /// For the client of this id.
+    /// Issue the certificate to the client with this ID.
     #[arg(long)]
     client: Option<ClientId>,
-    /// For how many days it is valid: 397 for a node and 90 for a client unless given, and never longer than the authority.
+    /// The validity period, in days. Defaults to 397 for a node and 90 for a client.
+    ///
+    /// The certificate never expires later than the CA certificate.
     #[arg(long, value_parser = days())]
     days: Option<u32>,
-    /// A new file for the certificate.
+    /// The file to write the certificate to. It must not exist.
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
 }

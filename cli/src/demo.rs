@@ -36,13 +36,15 @@ use tour::{Step, Tour};
 /// `tally demo`
 #[derive(Debug, clap::Args)]
 pub struct Demo {
-    /// Keep the cluster in this new directory, and leave it running.
+    /// Create the cluster in this new directory, and leave it running after the demo.
     #[arg(long, value_name = "DIR")]
     keep: Option<PathBuf>,
-    /// The node program; without it the one beside this program, or on the PATH.
+    /// The path of `tallyd`. Defaults to the one next to this program, or else the one on the PATH.
     #[arg(long)]
     tallyd: Option<PathBuf>,
-    /// Where the nodes keep their state. With `postgres` node-1 has two replicas, and its owner is killed half-way.
+    /// The database in which the nodes store their state.
+    ///
+    /// With `postgres`, node-1 has two replicas, and the demo kills the owner replica halfway through.
     #[arg(long, value_name = "ENGINE", default_value = "sqlite", conflicts_with = "keep")]
     store: Store,
 }
@@ -50,9 +52,9 @@ pub struct Demo {
 /// The kinds of store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum Store {
-    /// A file for each node.
+    /// One SQLite file for each node.
     Sqlite,
-    /// A journal for each node, on a server that the tour starts and stops.
+    /// One journal for each node, on a PostgreSQL server that the demo starts and stops.
     Postgres,
 }
 

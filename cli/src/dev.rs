@@ -19,17 +19,21 @@ use std::path::PathBuf;
 /// `tally dev ...`
 #[derive(Debug, clap::Subcommand)]
 pub enum Dev {
-    /// Make certificates, tokens, configurations, policy and a client profile.
+    /// Create a development cluster: certificates, software HSMs, configurations, a policy and a client profile.
     Init(init::Init),
-    /// Run all nodes of a cluster until Ctrl-C.
+    /// Run all nodes of a development cluster until you press Ctrl-C.
     Up(up::Up),
-    /// Delete one node's folder and token, and give its seat to a new machine while the others run.
+    /// Replace one node with a new one while the other nodes keep running.
+    ///
+    /// The command deletes the old node's directory and software HSM.
     Replace(replace::Replace),
-    /// Write transactions of Bitcoin or Solana for a key, over coins that are made up, to try `tally sign` without a wallet.
+    /// Write sample Bitcoin or Solana transactions for a key.
+    ///
+    /// The transactions spend coins that do not exist. Use them to try `tally sign` without a wallet.
     Samples(samples::Samples),
-    /// Stop the nodes that `dev up` or `demo --keep` left running.
+    /// Stop the nodes that `tally dev up` or `tally demo --keep` left running.
     Down {
-        /// The cluster's directory.
+        /// The directory of the cluster.
         #[arg(long)]
         dir: PathBuf,
     },

@@ -25,56 +25,69 @@ const ASK_EVERY: Duration = Duration::from_millis(250);
 /// `tally domain ...`
 #[derive(Debug, clap::Subcommand)]
 pub enum Domain {
-    /// Make a token domain in the HSM of one node. Its settings never change.
+    /// Create a token domain in the HSM of one node. Its settings cannot be changed later.
     Create(Create),
-    /// All domains.
+    /// List all token domains.
     List,
-    /// One domain with its keys and rotations.
+    /// Show a token domain with its keys and key rotations.
     Show {
-        /// Its name.
+        /// The name of the token domain.
         name: KeyName,
     },
-    /// Bring everything under a new key; tokens stay as they are.
+    /// Rotate a key of a token domain, moving all data to the new version. Card tokens do not change.
     Rotate(Rotate),
-    /// Stop a rotation for now.
+    /// Pause a key rotation.
     Pause(OfKey),
-    /// Let a rotation go on.
+    /// Continue a paused key rotation.
     Continue(OfKey),
-    /// Destroy a version of a key that nothing depends on.
+    /// Destroy an old key version that no data depends on any more.
     Retire(Retire),
-    /// Give and reveal nothing until it is resumed.
+    /// Suspend a token domain, so that it issues no tokens and reveals no card numbers until it is resumed.
     Suspend(OfDomain),
-    /// Give and reveal again.
+    /// Resume a suspended token domain, so that it issues tokens and reveals card numbers again.
     Resume(OfDomain),
-    /// Destroy all keys of the domain, at once and for good. Asks for --yes.
+    /// Destroy all keys of a token domain immediately and permanently. Requires --yes.
     Delete(Delete),
 }
 
 /// `tally domain create`
 #[derive(Debug, clap::Args)]
 pub struct Create {
-    /// A name that no key has.
+    /// The name of the new token domain. It must differ from the name of every key.
     name: DomainName,
-    /// The node whose HSM has the keys; without it the first that answers.
+    /// The home node, whose HSM holds the domain's keys. Defaults to the first node that responds.
     #[arg(long, value_name = "NODE")]
     home: Option<NodeName>,
-    /// opaque, uuid, num19, bin6-last4-alnum, bin6-last4-luhn-invalid or bin8-last4-alnum.
+    /// The format of card tokens.
+    ///
+    /// The formats are opaque, uuid, num19, bin6-last4-alnum, bin6-last4-luhn-invalid and bin8-last4-alnum.
     #[arg(long, default_value = "opaque", value_parser = format)]
     format: Format,
-    /// What a card that comes again gets: random (a new token), per-domain (the token that it has, whoever's it is: no subject is
-    /// kept) or per-subject (the token that it has for the same subject).
+    /// The token that a card gets when it is tokenized again: random, per-domain or per-subject.
+    ///
+    /// `random` issues a new token each time.
+    ///
+    /// `per-domain` returns the card's existing token, regardless of the cardholder. The domain stores no subjects.
+    ///
+    /// `per-subject` returns the card's existing token for the same subject.
     #[arg(long, default_value = "per-domain", value_parser = reuse)]
     reuse: Reuse,
-    /// hybrid (data key in the node's locked memory for minutes), strict (all encryption in the HSM) or one-way.
+    /// The way in which card numbers are protected.
+    ///
+    /// `hybrid` encrypts them in the node, which keeps the data key in locked memory for a few minutes at a time.
+    ///
+    /// `strict` does all encryption in the HSM.
+    ///
+    /// `one-way` stores only a fingerprint, so card numbers cannot be revealed.
     #[arg(long, default_value = "hybrid", value_parser = ["hybrid", "strict", "one-way"])]
     mode: String,
-    /// How often each token may be revealed; needs --reuse random.
+    /// The number of times that each token may be revealed. Requires `--reuse random`.
     #[arg(long, value_name = "N")]
     uses: Option<NonZeroU32>,
-    /// How long a token lives: 15m, 24h, 30d. For ever, if not given.
+    /// The lifetime of a token, such as 15m, 24h or 30d. By default, tokens do not expire.
     #[arg(long, value_name = "SPAN", value_parser = span)]
     life: Option<NonZeroU32>,
-    /// Takes cards of this brand only; as often as needed.
+    /// Accept only cards of this brand, such as visa. May be repeated.
     #[arg(long = "brand", value_parser = brand, value_name = "BRAND")]
     brands: Vec<Brand>,
     #[command(flatten)]
@@ -84,10 +97,12 @@ pub struct Create {
 /// How a request is named and noted.
 #[derive(Debug, clap::Args)]
 struct Request {
-    /// Names the request: 32 hex digits, as for `tally sign`.
+    /// The request ID (idempotency key), as 32 hex digits. Defaults to a new ID.
+    ///
+    /// Retries work as described in `tally sign --help`.
     #[arg(long, value_parser = input::request_id, value_name = "HEX32")]
     request_id: Option<RequestId>,
-    /// For people: goes into every log.
+    /// A free-text note to record with the request in the audit logs.
     #[arg(long, default_value = "")]
     note: String,
 }
@@ -95,7 +110,7 @@ struct Request {
 /// A change of a domain as a whole.
 #[derive(Debug, clap::Args)]
 pub struct OfDomain {
-    /// The domain.
+    /// The name of the token domain.
     name: KeyName,
     #[command(flatten)]
     request: Request,
@@ -106,7 +121,7 @@ pub struct OfDomain {
 pub struct OfKey {
     #[command(flatten)]
     of: OfDomain,
-    /// kek, data or index.
+    /// The key that is being rotated: kek, data or index.
     #[arg(long, value_parser = rotated)]
     key: RotatedKey,
 }
@@ -116,13 +131,16 @@ pub struct OfKey {
 pub struct Rotate {
     #[command(flatten)]
     of: OfDomain,
-    /// kek, data or index.
+    /// The key to rotate: kek, data or index.
     #[arg(long, value_parser = rotated, required_unless_present = "shred", conflicts_with = "shred")]
     key: Option<RotatedKey>,
-    /// Rotate all of them, destroy the old ones, and wait for it: deleted cards are then gone from old copies, too.
+    /// Rotate all keys, destroy their old versions, and wait for completion.
+    ///
+    /// Afterwards, the HSM cannot decrypt deleted cards in old copies of the database or its backups. The node's
+    /// recovery key, if it has one, still can.
     #[arg(long)]
     shred: bool,
-    /// Wait until it is done.
+    /// Wait until the rotation is complete.
     #[arg(long)]
     wait: bool,
 }
@@ -132,10 +150,10 @@ pub struct Rotate {
 pub struct Retire {
     #[command(flatten)]
     of: OfDomain,
-    /// kek, data or index.
+    /// The key whose version is destroyed: kek, data or index.
     #[arg(long, value_parser = rotated)]
     key: RotatedKey,
-    /// Which version.
+    /// The number of the version to destroy.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     version: u32,
 }
@@ -145,7 +163,7 @@ pub struct Retire {
 pub struct Delete {
     #[command(flatten)]
     of: OfDomain,
-    /// Do it: nobody can open the domain's card numbers afterwards.
+    /// Confirm the deletion. The domain's card numbers can no longer be revealed afterwards.
     #[arg(long)]
     yes: bool,
 }

@@ -17,23 +17,24 @@ const LATELY: &str = "1h";
 /// `tally events`
 #[derive(Debug, clap::Args)]
 pub struct Events {
-    /// Where to begin: an event's `cursor`, a span such as 24h, a moment in UTC such as 2026-12-01T08:00:00Z, or
-    /// `beginning`. Without it an hour ago, or now with --follow.
+    /// The position to start from. Defaults to one hour ago, or to now with --follow.
+    ///
+    /// Pass an event's `cursor`, a duration such as 24h, a UTC time such as 2026-12-01T08:00:00Z, or `beginning`.
     #[arg(long, value_name = "WHERE")]
     since: Option<String>,
-    /// Go on with new events until stopped, also after the node has been away.
+    /// Keep printing new events until interrupted. Reconnects if the node becomes unreachable.
     #[arg(long)]
     follow: bool,
-    /// Only this type or family, such as request.signed or freeze. May be given several times.
+    /// Show only events of this type or family, such as request.signed or freeze. May be repeated.
     #[arg(long = "type", value_name = "TYPE")]
     types: Vec<String>,
-    /// Only this tenant's events, and those of the whole cluster. May be given several times.
+    /// Show only this tenant's events and cluster-wide events. May be repeated.
     #[arg(long = "tenant", value_name = "TENANT")]
     tenants: Vec<String>,
-    /// Whose log to read. Without it the node of the cursor, or the first that answers.
+    /// The node whose audit log is read. Defaults to the cursor's node, or else to the first node that responds.
     #[arg(long)]
     node: Option<NodeName>,
-    /// End after so many events.
+    /// Exit after this number of events.
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     count: Option<u64>,
 }

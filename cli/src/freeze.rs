@@ -15,14 +15,16 @@ use tally_domain::{FreezeName, KeyName, NodeName, Reason, RequestId, Scope};
 /// `tally freeze [--key K]`
 #[derive(Debug, clap::Args)]
 pub struct Freeze {
-    /// Only this key; without it everything.
+    /// The key to freeze. By default, the whole cluster is frozen.
     #[arg(long, value_name = "KEY")]
     key: Option<KeyName>,
-    /// For people: goes into the logs.
+    /// A free-text note to record with the request in the audit logs.
     #[arg(long, default_value = "")]
     note: String,
-    /// Names the request: 32 hex digits. The same id sends the very same signed bytes again while this profile's intents/
-    /// directory keeps them. Without it, a fresh one.
+    /// The request ID (idempotency key), as 32 hex digits. Defaults to a new ID.
+    ///
+    /// A retry with the same ID resends the same signed intent, as long as it is stored in the profile's intents/
+    /// directory.
     #[arg(long, value_parser = input::request_id, value_name = "HEX32")]
     request_id: Option<RequestId>,
 }
@@ -30,13 +32,16 @@ pub struct Freeze {
 /// `tally unfreeze [--key K] [--dry-run]`
 #[derive(Debug, clap::Args)]
 pub struct Unfreeze {
-    /// What is frozen: only this key; without it everything. Lifts all freezes of just that, and no others.
+    /// The key to unfreeze. By default, the cluster-wide freezes are lifted.
+    ///
+    /// The command lifts all freezes of exactly that scope. For example, unfreezing the cluster does not lift the
+    /// freeze of a single key.
     #[arg(long, value_name = "KEY")]
     key: Option<KeyName>,
-    /// Show which freezes would be lifted, and ask for nothing.
+    /// Show which freezes would be lifted, without lifting them.
     #[arg(long)]
     dry_run: bool,
-    /// For people: goes into the logs.
+    /// A free-text note to record with the request in the audit logs.
     #[arg(long, default_value = "")]
     note: String,
 }

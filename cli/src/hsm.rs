@@ -10,7 +10,9 @@ use crate::profile::ProfileArg;
 /// `tally hsm ...`
 #[derive(Debug, clap::Subcommand)]
 pub enum Hsm {
-    /// The token of every endpoint of the profile. Ends with 0 only if all answer and every token works; else with 5.
+    /// Show the HSM status of every node in the profile.
+    ///
+    /// Exits with code 0 if all nodes respond and every HSM works, and with code 5 otherwise.
     Status,
     Doctor(doctor::Doctor),
     Replicate(replicate::Replicate),

@@ -30,73 +30,91 @@ pub use public::jwk;
 /// `tally key ...`
 #[derive(Debug, clap::Subcommand)]
 pub enum Key {
-    /// Create a key: by distributed key generation, so that no machine ever has it, or in the HSM of one node.
+    /// Create a threshold key or an HSM key.
+    ///
+    /// A threshold key is created by distributed key generation, so no node ever has the whole key. An HSM key is
+    /// created in the HSM of one node.
     Create(Create),
-    /// All keys.
+    /// List all keys.
     List,
-    /// One key.
+    /// Show the details of a key.
     Show {
-        /// Its name.
+        /// The name of the key.
         name: KeyName,
     },
-    /// The address of a key or of a child of it.
+    /// Show the address of a key or of one of its child keys.
     Address {
-        /// The key's name.
+        /// The name of the key.
         name: KeyName,
-        /// The child, such as m/0/7.
+        /// The derivation path of a child key, such as m/0/7. The path m is the key itself.
         #[arg(long, value_parser = input::path, default_value = "m")]
         path: DerivationPath,
-        /// How the chain writes addresses.
+        /// The chain whose address format is used.
         #[arg(long, value_enum, default_value_t = Chain::Evm)]
         chain: Chain,
         #[command(flatten)]
         kind: Type,
     },
-    /// A range of addresses with their paths: to hand out for deposits, or to compare with a wallet's.
+    /// List a range of addresses with their derivation paths.
+    ///
+    /// Use them as deposit addresses, or compare them with the addresses that a wallet shows.
     Addresses(Addresses),
-    /// The descriptor with which a watch-only wallet finds every coin of a key for Bitcoin, and builds its PSBTs.
+    /// Print the output descriptor of a Bitcoin key.
+    ///
+    /// A watch-only wallet uses the descriptor to find all of the key's coins and to build PSBTs.
     Descriptor {
         #[command(flatten)]
         account: OfAccount,
         #[command(flatten)]
         kind: Type,
     },
-    /// The extended public key (BIP-32) of a key for Bitcoin, or of an account below it.
+    /// Print the extended public key (BIP-32) of a Bitcoin key or of one of its accounts.
     Xpub(OfAccount),
-    /// The public key in a form that other programs read.
+    /// Print the public key in a standard format.
     Export {
-        /// The key's name.
+        /// The name of the key.
         name: KeyName,
-        /// SubjectPublicKeyInfo as PEM, or a JSON Web Key.
+        /// The output format.
         #[arg(long, value_enum)]
         format: Format,
     },
-    /// A certificate signing request (PKCS#10), signed by the key itself: policy decides about it as about any message.
+    /// Create a certificate signing request (PKCS#10) that is signed by the key.
+    ///
+    /// The policy applies to this signature as it does to any other message.
     Csr(Csr),
-    /// New shares for the same nodes: the same key and addresses, and an old share joins with none of them.
+    /// Replace the shares of a threshold key with new shares on the same nodes.
+    ///
+    /// The public key and addresses do not change. Old shares cannot be combined with new ones.
     Refresh(Shares),
-    /// A refresh in which a node that has lost its share gets one again. The other holders' operators must agree.
+    /// Refresh the shares of a key, and give a new share to a node that has lost its own.
+    ///
+    /// The operators of the other nodes that hold shares must consent with `tallyd --accept-repair`.
     Repair {
         #[command(flatten)]
         shares: Shares,
-        /// The node that has lost its share; may be given more than once.
+        /// The node that has lost its share. May be repeated.
         #[arg(long, required = true, value_delimiter = ',')]
         node: Vec<NodeName>,
     },
-    /// Other nodes or another threshold for the same key and addresses.
+    /// Change the threshold of a key or the nodes that hold its shares.
+    ///
+    /// The public key and addresses do not change.
     Reshare {
         #[command(flatten)]
         shares: Shares,
-        /// How many sign afterwards: more than half of the nodes.
+        /// The new number of nodes needed to sign. It must be more than half of the nodes that hold shares.
         #[arg(long, value_name = "T")]
         threshold: u32,
-        /// The signers of the roster that hold shares afterwards, such as node-1,node-2,node-4.
+        /// The signers in the roster that will hold the new shares, such as node-1,node-2,node-4.
         #[arg(long, required = true, value_delimiter = ',')]
         nodes: Vec<NodeName>,
     },
-    /// Retire a signing key: it never signs again. Move what it holds first.
+    /// Retire a signing key, so that it never signs again. Move its funds first.
     Retire(End),
-    /// Destroy a retired key: every node erases its share, or the HSM its key. Name and public key stay.
+    /// Destroy a retired key.
+    ///
+    /// Every node erases its share of a threshold key. An HSM key is erased from its HSM. The name and public key
+    /// remain on record.
     Destroy(End),
 }
 

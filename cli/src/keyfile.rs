@@ -11,17 +11,20 @@ use zeroize::Zeroizing;
 /// `tally keyfile ...`
 #[derive(Debug, clap::Subcommand)]
 pub enum Keyfile {
-    /// Make a private key in FILE (mode 0400), and its public half in FILE.pub. Overwrites nothing.
+    /// Generate a key pair.
+    ///
+    /// The private key is written to FILE with mode 0400, and the public key to FILE.pub. Existing files are never
+    /// overwritten.
     New {
-        /// Where the private key goes.
+        /// The file to write the private key to.
         file: PathBuf,
-        /// The kind of key.
+        /// The signature scheme of the key.
         #[arg(long, value_enum, default_value_t = Scheme::Ed25519)]
         scheme: Scheme,
     },
-    /// Print the public half of a private key.
+    /// Print the public key of a private key file.
     Show {
-        /// The private key.
+        /// The private key file.
         file: PathBuf,
     },
 }

@@ -46,11 +46,14 @@ use clap::{Parser, Subcommand};
 use output::{Out, Shown};
 use std::process::ExitCode;
 
-/// Threshold signing under policy: every node checks, t of n sign, everyone writes it down.
+/// Use and administer a Tigertally cluster, which signs with threshold keys and HSM keys under a policy.
+///
+/// For a threshold signature, each node checks the request against the policy and records it in its audit log. Any t of
+/// the key's n nodes then sign together.
 #[derive(Debug, Parser)]
 #[command(name = "tally", version, arg_required_else_help = true)]
 struct Args {
-    /// Print one JSON document.
+    /// Print the result as one JSON document.
     #[arg(long, global = true)]
     json: bool,
     #[command(flatten)]
@@ -61,80 +64,89 @@ struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// The whole tour on a throw-away cluster, with a verdict for each step.
+    /// Run a tour of the features on a temporary cluster, and report whether each step passed.
     Demo(demo::Demo),
-    /// Make and run a cluster for development on this machine.
+    /// Create and run a development cluster on this machine.
     #[command(subcommand)]
     Dev(dev::Dev),
-    /// Create and show keys.
+    /// Create, inspect and manage signing keys.
     #[command(subcommand)]
     Key(key::Key),
-    /// Stop what uses a key, or everything: at one node at once, which tells the others.
+    /// Freeze a key or the whole cluster in an emergency.
+    ///
+    /// A freeze stops the operations that use the frozen keys. It takes effect immediately on the node that receives
+    /// it, which announces it to the other nodes.
     Freeze(freeze::Freeze),
-    /// Have freezes lifted; a majority of nodes must want it.
+    /// Unfreeze a key or the cluster. Requires a majority of nodes.
     Unfreeze(freeze::Unfreeze),
-    /// Sign a transaction or a message, if policy permits it.
+    /// Sign a transaction or a message, if the policy permits it.
     Sign(Box<sign::Sign>),
-    /// Sign many transactions over one stream.
+    /// Sign many EVM transactions over one stream.
     Batch(batch::Batch),
-    /// Answer as a source that rules ask, such as a risk engine.
+    /// Act as a risk provider, whose attestations the policy rules can read.
     #[command(subcommand)]
     Source(source::Source),
-    /// Wrap data keys with keys that never leave an HSM, and open them again.
+    /// Wrap and unwrap data keys with key-encryption keys (KEKs) that are held in an HSM.
     #[command(subcommand)]
     Wrap(wrap::Wrap),
-    /// Make token domains, and rotate and destroy their keys.
+    /// Create token domains for card numbers, and rotate and destroy their keys.
     #[command(subcommand)]
     Domain(domain::Domain),
-    /// Keep card numbers under tokens, find them, and show them for a purpose.
+    /// Tokenize, search for and reveal card numbers (PANs).
     #[command(subcommand)]
     Token(token::Token),
-    /// Sign that a request may be done, after seeing what every node decodes of it.
+    /// Approve a pending request.
+    ///
+    /// The command shows the request as the nodes decoded it, asks for confirmation, and signs the approval.
     Approve(approve::Approve),
-    /// Sign that a request may not be done, which is final.
+    /// Reject a pending request with an approver's signature. A rejection is final.
     Reject(approve::Reject),
-    /// The requests that wait for persons.
+    /// List the requests that are pending approval.
     Approvals(approve::Approvals),
-    /// Show requests.
+    /// Inspect or cancel requests, and report the outcome of payments.
     #[command(subcommand)]
     Request(request::Request),
-    /// Sum up a period: signatures, refusals, approvals, limits and changes; or write its payments as CSV.
+    /// Summarize the activity of a period, or export its payments as CSV.
+    ///
+    /// The report covers signatures, refused requests, approvals, velocity limits and changes.
     Report(report::Report),
-    /// Show what has happened at a node; with --json as CloudEvents, one on each line. For auditors.
+    /// Show the events in a node's audit log. Requires an auditor's profile.
+    ///
+    /// With --json, the events are printed as CloudEvents, one per line.
     Events(events::Events),
-    /// Check, sign, propose and try policy bundles, and show what is left of their limits.
+    /// Check, test, sign and propose policy bundles, and show the remaining budget of velocity limits.
     #[command(subcommand)]
     Policy(policy::Policy),
     /// Export and verify the nodes' audit logs.
     #[command(subcommand)]
     Audit(audit::Audit),
-    /// Set up a node, and show how nodes are.
+    /// Set up a node, or show the status of the nodes.
     #[command(subcommand)]
     Node(node::Node),
     /// Set up a client.
     #[command(subcommand)]
     Client(setup::client::Client),
-    /// Make, renew and install TLS certificates.
+    /// Issue, renew and install TLS certificates.
     #[command(subcommand)]
     Cert(cert::Cert),
-    /// Make private keys for admins, persons and clients.
+    /// Generate and inspect private key files for admins, approvers and clients.
     #[command(subcommand)]
     Keyfile(keyfile::Keyfile),
-    /// Show the nodes' tokens, and examine one that is to become a node's.
+    /// Show the status of the nodes' HSMs, test a new HSM, or replicate KEKs to a standby HSM.
     #[command(subcommand)]
     Hsm(hsm::Hsm),
-    /// Check one backup, offline.
+    /// Verify a backup file offline.
     #[command(subcommand)]
     Backup(recovery::Backup),
-    /// Show what is backed up, rehearse a recovery, and destroy old backups.
+    /// Show the status of backups, rehearse a recovery, or destroy old backups.
     #[command(subcommand)]
     Recovery(recovery::Recovery),
-    /// Measure, beside a floor from the same run.
+    /// Measure throughput and latency against a baseline call from the same run.
     #[command(subcommand)]
     Bench(bench::Bench),
-    /// Print a script that completes commands in a shell.
+    /// Print a shell completion script.
     Completion(manual::Completion),
-    /// Write manual pages.
+    /// Write man pages to a directory.
     Man(manual::Man),
 }
 

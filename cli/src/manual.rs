@@ -10,14 +10,16 @@ use std::path::{Path, PathBuf};
 /// `tally completion SHELL`
 #[derive(Debug, clap::Args)]
 pub struct Completion {
-    /// For `bash`, put it where bash-completion looks: `tally completion bash > ~/.local/share/bash-completion/completions/tally`
+    /// The shell to print the script for.
+    ///
+    /// For bash, install it with `tally completion bash > ~/.local/share/bash-completion/completions/tally`.
     shell: Shell,
 }
 
 /// `tally man DIR`
 #[derive(Debug, clap::Args)]
 pub struct Man {
-    /// Directory for the pages: `tally.1`, and one for each command
+    /// The output directory. It receives `tally.1` and one page for each command.
     dir: PathBuf,
 }
 

@@ -25,10 +25,14 @@ use tally_domain::{KeyName, UnixMillis};
 /// `tally node ...`
 #[derive(Debug, clap::Subcommand)]
 pub enum Node {
-    /// Every endpoint of the profile. Ends with 0 only if all answer, hold the same policy bundle within its time, have a
-    /// token that works and clocks that agree, and enough can vote where limits apply; else with 5, and says what is wrong.
+    /// Show the status of every node in the profile.
+    ///
+    /// Exits with code 0 if the cluster is healthy. Otherwise, the command lists the problems and exits with code 5.
+    ///
+    /// In a healthy cluster, all nodes respond, have a working HSM and hold the same, currently valid policy bundle.
+    /// Their clocks agree, and enough nodes can vote on velocity limits.
     Status {
-        /// Also show each node's token, peers, keys, queue and sinks.
+        /// Also show each node's HSM, peers, keys, queue and event sinks.
         #[arg(long)]
         verbose: bool,
     },

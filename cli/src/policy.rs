@@ -31,93 +31,117 @@ use tally_domain::RequestId;
 /// `tally policy ...`
 #[derive(Debug, clap::Subcommand)]
 pub enum Policy {
-    /// Write an example bundle to start from, with comments.
+    /// Write a commented example bundle to use as a starting point.
     Init {
-        /// The directory to make.
+        /// The directory to create.
         dir: PathBuf,
     },
-    /// Put cards and admins into a bundle's roster, or begin a cluster's first bundle with them.
+    /// Add clients, nodes and admins to a bundle's roster, or start a cluster's first bundle with them.
     Enrol(enrol::Enrol),
-    /// Write the active bundle and its files, if more than half of the profile's endpoints have the same one.
+    /// Download the active bundle and unpack its files.
+    ///
+    /// More than half of the nodes in the profile must have the same active bundle.
     Fetch(fetch::Fetch),
-    /// Load a bundle as a node does, and show what is in it. Warns of permits that bound no fee, of empty lists, of keys that
-    /// everyone knows, and of a policy that permits nothing.
+    /// Validate a bundle as a node would, and summarize its contents.
+    ///
+    /// The command warns about permit rules that do not cap the fee, empty lists, publicly known keys, and a policy
+    /// that permits nothing.
     Check {
-        /// The bundle's directory.
+        /// The directory of the bundle.
         dir: PathBuf,
-        /// Also prove, with the solver cvc5, that no rule can fail, and name rules that never decide.
+        /// Also use the cvc5 solver to prove that no rule can fail to evaluate, and to find rules that never decide.
         #[arg(long)]
         prove: bool,
-        /// Also show, by an example for each rule, what it permits that this bundle does not: a directory or a signed one.
+        /// An older bundle to compare with, as a directory or a signed file. Requires --prove.
+        ///
+        /// For each rule that permits more than OLD does, the command shows an example request.
         #[arg(long, value_name = "OLD", requires = "prove")]
         against: Option<PathBuf>,
     },
-    /// Show a bundle, signed or not: what it says of itself, who has signed it, and its rules and limits.
+    /// Show the metadata, signatures, rules and limits of a signed or unsigned bundle.
     Show {
-        /// A bundle's directory, or the file of a signed one.
+        /// The bundle, as a directory or a signed file.
         bundle: Option<PathBuf>,
-        /// The one that is active, and what each node has.
+        /// Show the active bundle, and which bundle each node has.
         #[arg(long, conflicts_with_all = ["bundle", "previous"])]
         active: bool,
-        /// The signed bundle before it, whose admins sign this one.
+        /// The previous signed bundle, whose admins must sign this one.
         #[arg(long, value_name = "FILE")]
         previous: Option<PathBuf>,
     },
-    /// Show what changes from one bundle to another, and whether it only tightens: then it may take effect at once.
+    /// Compare two bundles, and show whether the change is restrictive or permissive.
+    ///
+    /// A restrictive change can take effect immediately. A permissive change is time-locked.
     Diff {
-        /// A bundle's directory, the file of a signed one, or ACTIVE: the signed one that a node has.
+        /// The old bundle: a directory, a signed file, or `ACTIVE` to fetch the active bundle from a node.
         old: PathBuf,
-        /// The same.
+        /// The new bundle, in any of the forms that OLD accepts.
         new: PathBuf,
     },
-    /// Replace, add or remove nodes in a bundle's directory, or renew their TLS keys, and say who must consent.
+    /// Replace, add or remove nodes in a bundle's roster, or renew their TLS keys.
+    ///
+    /// The command edits the bundle's directory, and shows who must consent to the change.
     Nodes(nodes::Nodes),
-    /// Pack a bundle and sign it, or add a signature to what another admin has packed.
+    /// Pack and sign a bundle, or add a signature to a bundle that another admin has packed.
     Sign(sign::Sign),
-    /// Give the nodes a signed bundle that follows the active one. One that only tightens is active at once; any other waits.
+    /// Propose a signed bundle to the nodes as the successor of the active bundle.
+    ///
+    /// A restrictive change takes effect immediately. A permissive change is time-locked.
     Propose {
-        /// The file that `tally policy sign` wrote.
+        /// The signed bundle, as written by `tally policy sign`.
         file: PathBuf,
     },
-    /// Have the nodes vote now for a bundle whose wait is over.
+    /// Ask the nodes to vote now on activating a bundle whose time lock has elapsed.
     Activate {
-        /// Its number.
+        /// The version number of the bundle.
         version: u64,
     },
-    /// Keep a bundle that waits from becoming active, from any one node. Its number is not used again.
+    /// Veto a time-locked bundle, so that it does not become active.
+    ///
+    /// The veto can be sent to any one node. The bundle's version number cannot be reused.
     Veto {
-        /// Its number.
+        /// The version number of the bundle.
         version: u64,
-        /// For people: goes into the logs.
+        /// A free-text note to record with the request in the audit logs.
         #[arg(long, default_value = "")]
         note: String,
     },
-    /// List the bundles that a node knows, and what became of them.
+    /// List the bundles that a node knows, with the status of each.
     History,
-    /// Show what would become of a request to sign, under the active bundle or a draft: rules, who would be asked, and what is
-    /// left of limits. Signs and consumes nothing.
+    /// Simulate a signing request under the active bundle or a draft.
+    ///
+    /// The command shows the deciding rules, the required approvers and the remaining budget of velocity limits. It
+    /// signs nothing and consumes no budget.
     Simulate(Box<ask::Simulate>),
-    /// Show why each node decided about a request as it did, what persons said of it, how limits stood, and where it stands.
+    /// Explain each node's policy decision on a request.
+    ///
+    /// The command also shows the approvals and rejections, the state of the velocity limits at the time, and the
+    /// request's current state.
     Explain {
-        /// The request.
+        /// The request ID, as 32 hex digits.
         #[arg(value_parser = input::request_id)]
         id: RequestId,
     },
-    /// Decide the requests of a node's log once more under a draft, its limits and approvals too, and list those that come out
-    /// otherwise.
+    /// Replay the requests in a node's audit log under a draft bundle, and list those with a different outcome.
+    ///
+    /// The replay also applies the draft's velocity limits and approval requirements.
     Replay {
-        /// A bundle's directory, or the file of a signed one.
+        /// The draft bundle, as a directory or a signed file.
         draft: PathBuf,
-        /// From how long ago on.
+        /// The period to replay, counted back from now, such as 24h or 30d.
         #[arg(long, default_value = "30d", value_name = "SPAN")]
         since: String,
     },
-    /// How much of each limit of the active bundle is taken, what is left and when more comes free, by what all nodes together
-    /// remember. Ends with 5 when fewer than a quorum answer.
+    /// Show the used and remaining budget of each velocity limit in the active bundle.
+    ///
+    /// The figures combine the records of all nodes that respond, and include when more budget becomes available. Exits
+    /// with code 5 if less than a quorum of nodes responds.
     Limits,
-    /// Decide the cases of `tests/*.case.toml`, and name the thresholds that none of them would miss.
+    /// Run the bundle's test cases in `tests/*.case.toml`.
+    ///
+    /// The command also lists the thresholds in the policy that could change by one step without failing any case.
     Test {
-        /// The bundle's directory.
+        /// The directory of the bundle.
         dir: PathBuf,
     },
 }

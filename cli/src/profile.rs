@@ -10,7 +10,7 @@ pub const DEFAULT: &str = "client/profile.toml";
 /// `--profile FILE`.
 #[derive(Debug, clap::Args)]
 pub struct ProfileArg {
-    /// Endpoints and keys of this client; without it ./client/profile.toml, if it exists.
+    /// The client profile, with the endpoints and keys to use. Defaults to ./client/profile.toml, if it exists.
     #[arg(long, global = true, env = "TALLY_PROFILE", value_name = "FILE")]
     profile: Option<PathBuf>,
 }

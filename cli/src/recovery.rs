@@ -11,13 +11,17 @@ use std::ffi::OsString;
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 
-const CUSTODY: &str = "Give each custodian's part with `--part FILE`, or a token with `--module FILE --token LABEL --pin-file FILE`.\n\
-    Parts that are missing are asked for at the terminal. `tally-recover help` has all options.";
+const CUSTODY: &str = "Pass each custodian's recovery share with `--part FILE`.\n\
+    The command prompts at the terminal for any missing shares.\n\
+    If the recovery key is in an HSM, pass `--module FILE --token LABEL --pin-file FILE` instead.\n\
+    See `tally-recover help` for all options.";
 
 /// `tally backup`
 #[derive(Debug, clap::Subcommand)]
 pub enum Backup {
-    /// Open one backup, check it against its public share, and say yes or no. Needs no node.
+    /// Decrypt and verify one backup file, without contacting a node.
+    ///
+    /// A key share is checked against its public share. The result begins with `yes` or `no`.
     #[command(override_usage = "tally backup verify FILE [--part FILE]...", after_help = CUSTODY)]
     Verify(Offline),
 }
@@ -25,22 +29,31 @@ pub enum Backup {
 /// `tally recovery`
 #[derive(Debug, clap::Subcommand)]
 pub enum Recovery {
-    /// Show each node's backups, their ages, its last drill, and old backups that still open. Ends with 1 if there is something to mend.
+    /// Show the status of each node's backups.
+    ///
+    /// The status includes the age of the backups, the last drill, and old backups that can still be decrypted.
+    ///
+    /// Exits with code 1 if a problem needs attention, or else with code 5 if a node's status is unavailable.
     Status,
-    /// Open all files of one node's medium, and have canary keys sign from restored shares. Needs no node.
+    /// Rehearse a recovery from one node's backup directory, without contacting a node.
+    ///
+    /// The drill decrypts and checks every file. It also backs up temporary test keys (canaries), restores their shares
+    /// and signs with them.
     #[command(override_usage = "tally recovery drill MEDIUM [--part FILE]... [--report FILE]", after_help = CUSTODY)]
     Drill(Offline),
-    /// Destroy the old backups that one node's keys can do without.
+    /// Destroy the old backups that one node's keys no longer need.
     Prune(prune::Prune),
 }
 
 /// A command of `tally-recover`.
 #[derive(Debug, clap::Args)]
 pub struct Offline {
-    /// The offline program, before all other arguments; without it the one beside this program, or on the PATH.
+    /// The path of `tally-recover`. This option must come before all other arguments.
+    ///
+    /// Defaults to the one next to this program, or else the one on the PATH.
     #[arg(long, value_name = "PATH")]
     tally_recover: Option<PathBuf>,
-    /// Passed on to it.
+    /// The arguments to pass to `tally-recover`.
     #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true)]
     arguments: Vec<OsString>,
 }

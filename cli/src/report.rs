@@ -13,20 +13,21 @@ use tally_domain::UnixMillis;
 /// `tally report`
 #[derive(Debug, clap::Args)]
 pub struct Report {
-    /// From then on: a span such as 30d, or a day or moment in UTC such as 2026-12-01.
+    /// The start of the period: a duration before now, such as 30d, or a UTC date or time, such as 2026-12-01.
     #[arg(long, value_name = "WHEN", value_parser = since)]
     since: UnixMillis,
-    /// Up to then; a day counts whole. Without it up to now.
+    /// The end of the period. A date includes that whole day. Defaults to now.
     #[arg(long, value_name = "WHEN", value_parser = until)]
     until: Option<UnixMillis>,
-    /// A new file: NAME.html for the report with charts, NAME.csv for every request, one row for each payment. Without it
-    /// the report is printed.
+    /// A new file to write the report to. By default, the report is printed.
+    ///
+    /// NAME.html produces a report with charts. NAME.csv lists every request, with one row for each payment.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// English, or Simplified Chinese.
+    /// The language of the report: English (en) or Simplified Chinese (zh).
     #[arg(long, default_value = "en", value_parser = ["en", "zh"])]
     language: String,
-    /// Of all tenants; for auditors.
+    /// Include all tenants. Requires an auditor's profile.
     #[arg(long)]
     all_tenants: bool,
 }

@@ -18,42 +18,46 @@ const APPROVED: &str = "approved";
 /// `tally request ...`
 #[derive(Debug, clap::Subcommand)]
 pub enum Request {
-    /// One request, as the first node that knows it tells it.
+    /// Show a request, as reported by the first node that knows it.
     Show {
-        /// 32 hex digits.
+        /// The request ID, as 32 hex digits.
         #[arg(value_parser = input::request_id)]
         id: RequestId,
     },
-    /// The newest requests with time, amount and payee, or those that a filter finds.
+    /// List the most recent requests with their time, amount and payee, optionally filtered.
     List(list::List),
-    /// Tells every node what became of a signed payment. Nodes sign and never send, so only a client knows.
+    /// Report the outcome of a signed payment to every node.
+    ///
+    /// The nodes sign payments but never submit them, so only the client knows the outcome.
     Outcome {
-        /// 32 hex digits.
+        /// The request ID, as 32 hex digits.
         #[arg(value_parser = input::request_id)]
         id: RequestId,
-        /// sent: it is with the network or the bank; final: it is paid; failed: it will not be.
+        /// The outcome: `sent` (submitted to the network or bank), `final` (paid) or `failed` (will not be paid).
         #[arg(value_parser = |word: &str| Progress::parse(word).ok_or("give sent, final or failed"))]
         progress: Progress,
-        /// The transaction's hash, or the bank's reference.
+        /// The transaction hash, or the bank's reference.
         #[arg(long, default_value = "")]
         transaction: String,
     },
-    /// Takes back a request of this profile's client, for good. What is signed stays signed.
+    /// Cancel one of this client's requests permanently. A signature that already exists remains valid.
     Cancel {
-        /// 32 hex digits.
+        /// The request ID, as 32 hex digits.
         #[arg(value_parser = input::request_id)]
         id: RequestId,
-        /// Only show what would be taken back.
+        /// Show the request that would be cancelled, without cancelling it.
         #[arg(long)]
         dry_run: bool,
     },
-    /// Requests as they change at one node, one line each, until you stop it.
+    /// Print a line whenever a request changes on one node, until interrupted.
     Watch {
-        /// Goes on from a cursor that was shown before, at the node that it names; with a node's name and /0 from that node's
-        /// first request on. Without it: what is new from now on at the first endpoint that answers.
+        /// Resume from a cursor that was printed earlier, on the node that the cursor names.
+        ///
+        /// Pass NODE/0, such as node-1/0, to start from that node's first request. By default, the command shows only
+        /// new changes, from the first node that responds.
         #[arg(long, value_name = "CURSOR", default_value = "")]
         from: String,
-        /// Stops after so many.
+        /// Exit after this number of changes.
         #[arg(long)]
         count: Option<u64>,
     },

@@ -26,7 +26,7 @@ use wallet::{Hints, Read};
 /// `tally sign`
 #[derive(Debug, clap::Args)]
 pub struct Sign {
-    /// The key.
+    /// The name of the signing key.
     key: KeyName,
     #[command(flatten)]
     content: Content,
@@ -34,21 +34,27 @@ pub struct Sign {
     hints: Hints,
     #[command(flatten)]
     sources: Sources,
-    /// Writes the signed PSBT or transaction of Solana into this new file, encoded as it came.
+    /// Write the signed PSBT or Solana transaction to this new file, in the same encoding as the input.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// A child of the key, such as m/0/7. For a PSBT the account whose coins are spent, where that is not the whole key.
+    /// The derivation path of a child key, such as m/0/7. The path m is the key itself.
+    ///
+    /// For a PSBT that spends the coins of an account below the key, pass the path of that account.
     #[arg(long, value_parser = input::path, default_value = "m")]
     path: DerivationPath,
-    /// Names the request: 32 hex digits. The same id sends the very same signed bytes again while this profile's intents/
-    /// directory keeps them, until a day after they expire; with other content it is refused. Without it, a fresh one.
+    /// The request ID (idempotency key), as 32 hex digits. Defaults to a new ID.
+    ///
+    /// A retry with the same ID resends the same signed intent. The profile's intents/ directory stores each intent
+    /// until one day after it expires. Reusing an ID with different content is an error.
     #[arg(long, value_parser = input::request_id, value_name = "HEX32")]
     request_id: Option<RequestId>,
-    /// How long persons may take to approve it: such as 30m or 8h, at most 24h. More than ten minutes are refused where nobody
-    /// must.
+    /// The validity period of the request, such as 30m or 8h. Defaults to 5m.
+    ///
+    /// Any approvals must arrive within this period. The maximum is 24h for a request that needs approval, and 10m for
+    /// any other.
     #[arg(long, value_parser = input::span, value_name = "SPAN")]
     valid_for: Option<u64>,
-    /// For people: goes into every log.
+    /// A free-text note to record with the request in the audit logs.
     #[arg(long, default_value = "")]
     note: String,
 }
@@ -56,42 +62,56 @@ pub struct Sign {
 #[derive(Debug, clap::Args)]
 #[group(required = true, multiple = false)]
 pub struct Content {
-    /// An unsigned EVM transaction (EIP-1559, EIP-2930, or a legacy one with EIP-155): hex of its payload, or JSON. `-` is
-    /// standard input.
+    /// An unsigned EVM transaction, as a hex payload or JSON. Use `-` for standard input.
+    ///
+    /// The supported types are EIP-1559, EIP-2930, and legacy with EIP-155.
     #[arg(long, value_name = "FILE")]
     evm_tx: Option<PathBuf>,
-    /// Typed data (EIP-712): the JSON that wallets are given. With a key for transactions. `-` is standard input.
+    /// EIP-712 typed data, in the JSON format that wallets accept. Use `-` for standard input.
+    ///
+    /// Requires a key with the purpose `transaction`.
     #[arg(long, value_name = "FILE")]
     typed_data: Option<PathBuf>,
-    /// A transaction of Bitcoin as a PSBT of version 0 or 2: binary, Base64 or hex. `-` is standard input.
+    /// A Bitcoin PSBT of version 0 or 2, in binary, Base64 or hex. Use `-` for standard input.
     #[arg(long, value_name = "FILE")]
     psbt: Option<PathBuf>,
-    /// A transaction of Solana, or its message: binary, Base64, Base58 or hex. `-` is standard input.
+    /// A Solana transaction or its message, in binary, Base64, Base58 or hex. Use `-` for standard input.
     #[arg(long, value_name = "FILE")]
     solana_tx: Option<PathBuf>,
-    /// A message that proves the Bitcoin address at --path (BIP-322), with a key for transactions. `-` is standard input.
+    /// A BIP-322 message that proves control of the Bitcoin address at --path. Use `-` for standard input.
+    ///
+    /// Requires a key with the purpose `transaction`.
     #[arg(long, value_name = "FILE")]
     bitcoin_message: Option<PathBuf>,
-    /// A text that proves the Solana address at --path, as an off-chain message, with a key for transactions. `-` is standard
-    /// input.
+    /// An off-chain text message that proves control of the Solana address at --path. Use `-` for standard input.
+    ///
+    /// Requires a key with the purpose `transaction`.
     #[arg(long, value_name = "FILE")]
     solana_message: Option<PathBuf>,
-    /// A message for EVM wallets, signed under the prefix of EIP-191, also by a key in an HSM. `-` is standard input.
+    /// A message for EVM wallets. Use `-` for standard input.
+    ///
+    /// The message is signed with the EIP-191 prefix, even by an HSM key.
     #[arg(long, value_name = "FILE")]
     personal_message: Option<PathBuf>,
-    /// A message, signed byte for byte; by a threshold key for ECDSA under the prefix of EIP-191, by one for Taproot as the
-    /// hash that BIP-340 tags, with the tag tally/message. `-` is standard input.
+    /// A message of arbitrary bytes. Use `-` for standard input.
+    ///
+    /// A threshold ECDSA key signs it with the EIP-191 prefix. A Taproot key signs its BIP-340 tagged hash, with the
+    /// tag `tally/message`. Other keys sign the bytes unchanged.
     #[arg(long, value_name = "FILE")]
     message: Option<PathBuf>,
-    /// A digest of something that nobody will look at: 64 hex digits. Only with a key in an HSM or for Taproot whose purpose
-    /// is raw. For a Taproot output that commits to scripts their Merkle root follows (BIP-341), another 64.
+    /// A raw digest, as 64 hex digits. The nodes cannot inspect the content behind it.
+    ///
+    /// Requires an HSM key or a Taproot key with the purpose `raw`. For a Taproot output that commits to scripts,
+    /// append their Merkle root (BIP-341) as another 64 hex digits.
     #[arg(long, value_parser = digests::one, value_name = "HEX")]
     raw_digest: Option<RawDigest>,
-    /// Up to 100 such digests under one request, one on each line, each with its own path after it if it has one:
-    /// `HEX m/0/7`. All are signed, or none. `-` is standard input.
+    /// A file with up to 100 raw digests for one request, one per line. Use `-` for standard input.
+    ///
+    /// Each digest is written as for --raw-digest, and may be followed by its own derivation path: `HEX m/0/7`. Either
+    /// all digests are signed or none.
     #[arg(long, value_name = "FILE")]
     raw_digests: Option<PathBuf>,
-    /// A file of bank payments (ISO 20022 pain.001), signed byte for byte. `-` is standard input.
+    /// A bank payment file (ISO 20022 pain.001), which is signed byte for byte. Use `-` for standard input.
     #[arg(long, value_name = "FILE")]
     payment: Option<PathBuf>,
 }

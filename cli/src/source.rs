@@ -20,8 +20,9 @@ const REQUEST_MAX_BYTES: u64 = (ENVELOPE_MAX_BYTES + CONTENT_MAX_BYTES) as u64;
 /// The sources to ask about a request.
 #[derive(Debug, clap::Args)]
 pub struct Sources {
-    /// A shell command that asks a source, such as a risk engine: it reads the request, and prints the source's signed
-    /// statement. Once for each source.
+    /// A shell command that fetches an attestation from a risk provider. Repeat it for each provider.
+    ///
+    /// The command reads the request from standard input, and prints the provider's signed attestation.
     #[arg(long = "source", value_name = "COMMAND")]
     commands: Vec<String>,
 }
@@ -62,8 +63,10 @@ fn ask(command: &str, request: &[u8]) -> anyhow::Result<Vec<u8>> {
 /// `tally source ...`
 #[derive(Debug, clap::Subcommand)]
 pub enum Source {
-    /// Read a request from standard input, and print a signed statement about it. It judges nothing: use it to try rules,
-    /// or behind a program that does.
+    /// Read a request from standard input, and print a signed attestation about it.
+    ///
+    /// The command does not assess the request: it signs the score or verdict that you pass. Use it to test rules, or
+    /// call it from a program that makes the assessment.
     Sign(Sign),
 }
 
@@ -71,21 +74,21 @@ pub enum Source {
 #[derive(Debug, clap::Args)]
 #[command(group = clap::ArgGroup::new("says").args(["score", "verdict"]).required(true).multiple(true))]
 pub struct Sign {
-    /// The source's name in sources.toml.
+    /// The name of the risk provider in sources.toml.
     name: SourceName,
-    /// The source's private key, as `tally keyfile new` makes it.
+    /// The risk provider's private key file, as created by `tally keyfile new`.
     #[arg(long, value_name = "FILE")]
     key: PathBuf,
-    /// The version of the model or lists.
+    /// The version of the risk model or screening lists.
     #[arg(long)]
     model: ModelName,
-    /// The score.
+    /// The risk score to attest, as a non-negative integer.
     #[arg(long)]
     score: Option<u32>,
-    /// The verdict.
+    /// The name of the verdict to attest.
     #[arg(long)]
     verdict: Option<VerdictName>,
-    /// How long it counts, such as 10m. Without it, as long as the request is valid.
+    /// The validity period of the attestation, such as 10m. By default, it expires with the request.
     #[arg(long, value_parser = input::span, value_name = "SPAN")]
     valid_for: Option<u64>,
 }

@@ -20,34 +20,38 @@ use zeroize::Zeroizing;
 /// `tally token ...`
 #[derive(Debug, clap::Subcommand)]
 pub enum Token {
-    /// Keep the card number on standard input, and give a token for it.
+    /// Read a card number (PAN) from standard input, store it, and print its token.
     Create(Create),
-    /// Show a card number, or part of it, for a purpose.
+    /// Reveal all or part of a card number for a stated purpose.
     Reveal(Reveal),
-    /// Find the tokens of the card number on standard input.
+    /// Read a card number from standard input, and list its tokens.
     Search(Search),
-    /// What may be told of a token; never its card number.
+    /// Show the metadata of a card token, without the card number.
     Show(OfToken),
-    /// Have a token not revealed until it is resumed.
+    /// Suspend a card token, so that it cannot be revealed until it is resumed.
     Suspend(OfToken),
-    /// Have a suspended token revealed again.
+    /// Resume a suspended card token, so that it can be revealed again.
     Resume(OfToken),
-    /// Destroy the card number of a token, or all of a subject.
+    /// Delete the card number of one token, or all card numbers of a subject.
     Delete(Delete),
-    /// Keep the card numbers of a file, CSV or NDJSON; done again, it goes on where it was.
+    /// Tokenize the card numbers in a CSV or NDJSON file.
+    ///
+    /// To resume an interrupted import, run the same command again.
     Import(import::Import),
 }
 
 /// What all have.
 #[derive(Debug, clap::Args)]
 pub struct Common {
-    /// The token domain.
+    /// The name of the token domain.
     #[arg(long, value_name = "DOMAIN")]
     domain: KeyName,
-    /// Names the request: 32 hex digits, as for `tally sign`.
+    /// The request ID (idempotency key), as 32 hex digits. Defaults to a new ID.
+    ///
+    /// Retries work as described in `tally sign --help`.
     #[arg(long, value_parser = input::request_id, value_name = "HEX32")]
     request_id: Option<RequestId>,
-    /// For people: goes into every log.
+    /// A free-text note to record with the request in the audit logs.
     #[arg(long, default_value = "")]
     note: String,
 }
@@ -57,7 +61,10 @@ pub struct Common {
 pub struct Create {
     #[command(flatten)]
     common: Common,
-    /// Whose card it is: all of a subject's can be deleted together. Not in a domain with `--reuse per-domain`.
+    /// An identifier of the cardholder, such as a customer number.
+    ///
+    /// All cards of a subject can be deleted together. A domain created with `--reuse per-domain` does not accept
+    /// subjects.
     #[arg(long)]
     subject: Option<Subject>,
 }
@@ -65,11 +72,11 @@ pub struct Create {
 /// `tally token reveal`
 #[derive(Debug, clap::Args)]
 pub struct Reveal {
-    /// The token.
+    /// The card token.
     token: TokenText,
     #[command(flatten)]
     common: Common,
-    /// What for: a word of the policy.
+    /// The purpose of the reveal, as named in the policy, such as `refund`.
     #[arg(long, value_name = "WORD", default_value = "")]
     purpose: String,
     #[command(flatten)]
@@ -80,13 +87,13 @@ pub struct Reveal {
 #[derive(Debug, clap::Args)]
 #[group(multiple = false)]
 struct FormArg {
-    /// All digits.
+    /// Reveal all digits.
     #[arg(long)]
     full: bool,
-    /// The last four.
+    /// Reveal only the last four digits. This is the default.
     #[arg(long)]
     masked: bool,
-    /// The BIN and the last four.
+    /// Reveal the bank identification number (BIN) and the last four digits.
     #[arg(long)]
     bin_last4: bool,
 }
@@ -96,7 +103,7 @@ struct FormArg {
 pub struct Search {
     #[command(flatten)]
     common: Common,
-    /// Only of this subject.
+    /// List only the tokens of this subject (cardholder).
     #[arg(long)]
     subject: Option<Subject>,
 }
@@ -104,7 +111,7 @@ pub struct Search {
 /// `tally token show`
 #[derive(Debug, clap::Args)]
 pub struct OfToken {
-    /// The token.
+    /// The card token.
     token: TokenText,
     #[command(flatten)]
     common: Common,
@@ -113,10 +120,10 @@ pub struct OfToken {
 /// `tally token delete`
 #[derive(Debug, clap::Args)]
 pub struct Delete {
-    /// The token.
+    /// The card token.
     #[arg(required_unless_present = "subject", conflicts_with = "subject")]
     token: Option<TokenText>,
-    /// All of this subject's; ends with 1 if there are none.
+    /// Delete all card numbers of this subject (cardholder). Exits with code 1 if there are none.
     #[arg(long)]
     subject: Option<Subject>,
     #[command(flatten)]

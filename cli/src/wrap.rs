@@ -15,33 +15,39 @@ use tally_domain::{KekChange, KeyName};
 /// `tally wrap ...`
 #[derive(Debug, clap::Subcommand)]
 pub enum Wrap {
-    /// Create a KEK in the HSM of one node.
+    /// Create a key-encryption key (KEK) in the HSM of one node.
     Create(Create),
-    /// Have a KEK draw a data key, and wrap it.
+    /// Generate a random data key, and wrap it with a KEK.
     Generate(Generate),
-    /// Wrap what you have: at most 4096 bytes. Data is encrypted with a data key, and the data key is wrapped.
+    /// Wrap an existing secret of at most 4096 bytes.
+    ///
+    /// To protect more data, encrypt it with a data key and wrap that key.
     #[command(name = "wrap")]
     Seal(Seal),
-    /// Open what a KEK has wrapped.
+    /// Unwrap (decrypt) data that a KEK has wrapped.
     Unwrap(Unwrap),
-    /// Wrap anew what a KEK has wrapped, with its newest version, and show it to nobody.
+    /// Re-encrypt wrapped data with the newest version of its KEK, without returning the plaintext.
     Rewrap(Rewrap),
-    /// Make a new version, which wraps from then on. Older ones still open what they wrapped.
+    /// Create a new version of a KEK, which is used for wrapping from now on.
+    ///
+    /// Older versions can still unwrap the data that they wrapped.
     Rotate(OfKek),
-    /// Switch a version off: it neither wraps nor opens.
+    /// Disable a KEK version, so that it can neither wrap nor unwrap.
     Disable(OfVersion),
-    /// Switch a version on again.
+    /// Enable a disabled KEK version.
     Enable(OfVersion),
-    /// Destroy a version after a delay, and with it all that it wrapped. Asks for --yes.
+    /// Schedule the destruction of a KEK version. Requires --yes.
+    ///
+    /// After the delay, the data that this version wrapped can no longer be unwrapped.
     Destroy(Destroy),
-    /// Do not destroy a version; it is left disabled.
+    /// Cancel the scheduled destruction of a KEK version. The version remains disabled.
     Cancel(OfVersion),
-    /// One KEK with its versions.
+    /// Show a KEK and its versions.
     Show {
-        /// Its name.
+        /// The name of the key-encryption key (KEK).
         name: KeyName,
     },
-    /// All KEKs.
+    /// List all KEKs.
     List,
 }
 

@@ -13,71 +13,97 @@ use tally_node::Destination;
 use tally_node::config::{Config, Isolation, LogFormat};
 use tally_node::traces::Exporter;
 
-/// One Tigertally node.
+/// Run one node of a Tigertally cluster, or perform a maintenance task on it.
 #[derive(Debug, Parser)]
 #[command(name = "tallyd", version)]
 struct Args {
-    /// The node's configuration file.
+    /// The node's configuration file, such as /etc/tigertally/node.toml.
     #[arg(long, required_unless_present_any = ["completion", "man"])]
     config: Option<PathBuf>,
-    /// Make the identity key on the token, if there is none, print its public half as JSON, and stop.
+    /// Create the identity key in the HSM if it does not exist, print its public key as JSON, and exit.
     #[arg(long)]
     init: bool,
-    /// Say everything that is wrong with the configuration and the files that it names, and stop.
+    /// Check the configuration and the files that it refers to, report all problems, and exit.
     #[arg(long)]
     check_config: bool,
-    /// Accept what this peer is now, after it was restored from an older copy, and stop. The node must be stopped.
+    /// Accept the current state of a peer that was restored from an older copy, and exit.
+    ///
+    /// This node must be stopped.
     #[arg(long, value_name = "NODE")]
     accept_restore: Option<NodeName>,
-    /// Let this node vote for a bundle that gives a node's seat to the machine with these keys, or to nobody (NODE=none), and
-    /// stop. Get the keys from that machine's operator, not from the bundle. For a witness add `,witness`.
-    /// The node may be running.
+    /// Consent to adding, replacing or removing a node, and exit.
+    ///
+    /// This node may then vote for a bundle in which NODE is the machine with these keys. Get the keys from that
+    /// machine's operator, not from the bundle.
+    ///
+    /// Append `,witness` for a witness. Pass NODE=none to consent to removing the node.
+    ///
+    /// You can use this option while this node is running.
     #[arg(long, value_name = "NODE=IDENTITY,TLS_SPKI_SHA256", group = "consent")]
     accept_node: Vec<Seat>,
-    /// With --accept-node: although the machine that loses its seat still answers.
+    /// With --accept-node, consent even if the machine that is replaced or removed still responds.
     #[arg(long, requires = "accept_node")]
     even_if_alive: bool,
-    /// Let this node vote for a bundle whose `[voting]` has these numbers, and stop. The node may be running.
+    /// Consent to a bundle that has these numbers under `[voting]`, and exit.
+    ///
+    /// This node may then vote for that bundle. FAULTY is the number of malicious nodes to tolerate. RESTORED is the
+    /// number of nodes restored from an older copy to tolerate.
+    ///
+    /// You can use this option while this node is running.
     #[arg(long, num_args = 2, value_names = ["FAULTY", "RESTORED"], group = "consent", action = clap::ArgAction::Set)]
     accept_voting: Vec<u8>,
-    /// Let this node help NODE to a new share of KEY ('*' for every key), and stop. Ask that node's operator first whether it
-    /// has really lost its share. The node may be running.
+    /// Consent to giving NODE a new share of KEY, and exit. Use '*' for every key.
+    ///
+    /// First confirm with that node's operator that the share is really lost.
+    ///
+    /// You can use this option while this node is running.
     #[arg(long, num_args = 2, value_names = ["KEY", "NODE"], group = "consent", action = clap::ArgAction::Set)]
     accept_repair: Vec<String>,
-    /// Take back what the other arguments would accept.
+    /// Withdraw the consent that the other options describe, instead of giving it.
     #[arg(long, requires = "consent")]
     withdraw: bool,
-    /// Work with this peer again for a key that it was banned for, and stop. The node must be stopped. Read the manual first: a
-    /// peer that has failed a check may be after the key.
+    /// Lift the ban of peer NODE for KEY, and exit.
+    ///
+    /// Read the manual's runbook on bans first: a peer that has failed a check may be trying to extract the key.
+    ///
+    /// This node must be stopped.
     #[arg(long, num_args = 2, value_names = ["KEY", "NODE"])]
     lift_ban: Option<Vec<String>>,
-    /// Write a request for this node's backups, which its custodians answer with `tally-recover grant`, and stop. The node
-    /// must be stopped.
+    /// Write a request to restore this node's backups to FILE, and exit.
+    ///
+    /// The custodians answer the request with `tally-recover grant`.
+    ///
+    /// This node must be stopped.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["init", "accept_restore", "lift_ban", "consent", "restore"])]
     restore_request: Option<PathBuf>,
-    /// Restore the backups that this grant opens, and stop. The node must be stopped.
+    /// Restore the backups that this grant file decrypts, and exit.
+    ///
+    /// This node must be stopped.
     #[arg(long, value_name = "GRANT", conflicts_with_all = ["init", "accept_restore", "lift_ban", "consent"])]
     restore: Option<PathBuf>,
-    /// With --restore: where the backups are, if not on the node's own medium.
+    /// With --restore, read the backups from DIR instead of the node's own backup directory.
     #[arg(long, value_name = "DIR", requires = "restore")]
     restore_from: Option<PathBuf>,
-    /// With --restore: take KEKs and cards from a backup that may not be the newest. What was deleted since comes back.
+    /// With --restore, accept KEKs and card numbers from a backup that may not be the newest.
+    ///
+    /// Anything that was deleted after that backup is restored too.
     #[arg(long, requires = "restore")]
     restore_older: bool,
-    /// Move the node's store into the database of [store], or out of it, prove that nothing is lost, and stop. All replicas
-    /// must be stopped.
+    /// Move the node's store between SQLite and PostgreSQL, verify that no data was lost, and exit.
+    ///
+    /// The PostgreSQL database is configured under `[store]`. All replicas must be stopped.
     #[arg(long, value_name = "ENGINE", conflicts_with_all = ["init", "check_config", "accept_restore", "lift_ban", "consent", "restore", "restore_request"])]
     store_to: Option<Destination>,
-    /// With --store-to: check that the store can move, and move nothing.
+    /// With --store-to, check that the store can be moved, without moving it.
     #[arg(long, requires = "store_to")]
     dry_run: bool,
-    /// With --store-to: print the proof as JSON.
+    /// With --store-to, print the result of the verification as JSON.
     #[arg(long, requires = "store_to")]
     json: bool,
-    /// Print what makes a shell complete this program's arguments, and stop.
+    /// Print a completion script for this shell, and exit.
     #[arg(long, value_name = "SHELL")]
     completion: Option<Shell>,
-    /// Print this program's page for `man`, and stop.
+    /// Print the man page, and exit.
     #[arg(long)]
     man: bool,
 }

@@ -17,12 +17,14 @@ const CLEAR: &str = "\x1b[H\x1b[2J\x1b[3J";
 /// Where the private halves are.
 #[derive(Debug, clap::Args)]
 pub struct Custody {
-    /// A file with a custodian's part; give it once for each. Parts that are missing are asked for at the terminal.
+    /// A file with a custodian's recovery share. Repeat it for each custodian.
+    ///
+    /// The command prompts at the terminal for any missing shares.
     #[arg(long, value_name = "FILE")]
     part: Vec<PathBuf>,
     #[command(flatten)]
     tokens: Tokens,
-    /// The recovery key's file; without it the copy beside the backups.
+    /// The recovery key's public file. Defaults to the copy next to the backups.
     #[arg(long, value_name = "FILE")]
     pub recovery_key: Vec<PathBuf>,
 }
@@ -30,13 +32,13 @@ pub struct Custody {
 /// Tokens that hold recovery keys.
 #[derive(Debug, clap::Args)]
 pub struct Tokens {
-    /// The PKCS#11 library of a token. It inherits this command's environment.
+    /// The path of the HSM's PKCS#11 library. The library inherits this command's environment.
     #[arg(long, value_name = "FILE", requires_all = ["token", "pin_file"])]
     module: Vec<PathBuf>,
-    /// The token's label.
+    /// The label of the PKCS#11 token.
     #[arg(long, value_name = "LABEL", requires = "module")]
     token: Vec<String>,
-    /// A file with the token's user PIN, of mode 0400 or 0600. The PIN is tried once.
+    /// A file with the HSM's user PIN, with mode 0400 or 0600. The PIN is tried only once.
     #[arg(long, value_name = "FILE", requires = "module")]
     pin_file: Vec<PathBuf>,
 }

@@ -17,14 +17,16 @@ use tally_recovery::{Kind, Label, Opener, RecoveryError, RecoveryKey, share};
 /// `tally-recover drill`
 #[derive(Debug, clap::Args)]
 pub struct Drill {
-    /// One node's medium, or a copy of it. The drill changes no backup, and leaves its receipt there as drill.json.
+    /// One node's backup directory, or a copy of it.
+    ///
+    /// The drill does not change any backup. It writes its receipt, drill.json, to this directory.
     medium: PathBuf,
     #[command(flatten)]
     custody: Custody,
-    /// Also write the report here, as JSON.
+    /// Also write the report to this file, as JSON.
     #[arg(long, value_name = "FILE")]
     report: Option<PathBuf>,
-    /// A key whose creation was never finished, so that its share has no certificate; may be given many times.
+    /// A key whose creation never finished, so that its share has no quorum certificate. May be repeated.
     #[arg(long, value_name = "KEY")]
     abandoned: Vec<KeyName>,
 }

@@ -16,12 +16,12 @@ const FILE_MAX_BYTES: usize = 64 * 1024 * 1024;
 /// `tally-recover sign`
 #[derive(Debug, clap::Args)]
 pub struct Sign {
-    /// The file that `export` has written.
+    /// The private key file, as written by `tally-recover export`.
     key: PathBuf,
-    /// A file with exactly the bytes to sign.
+    /// A file with the exact bytes to sign.
     #[arg(long, value_name = "FILE")]
     message: PathBuf,
-    /// The child that signs.
+    /// The derivation path of the child key that signs, such as m/0/7. The path m is the key itself.
     #[arg(long, default_value = "m", value_parser = DerivationPath::parse)]
     path: DerivationPath,
 }

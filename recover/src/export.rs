@@ -15,21 +15,21 @@ use tally_recovery::{Backup, Kind, RecoveryError, share};
 /// `tally-recover export`
 #[derive(Debug, clap::Args)]
 pub struct Export {
-    /// The key's name.
+    /// The name of the key.
     key: KeyName,
-    /// The media of t nodes, or their files with the key's shares.
+    /// The backup directories, or share backup files, of as many nodes as the key's threshold.
     #[arg(required = true)]
     backups: Vec<PathBuf>,
-    /// Where to write the private key, for its owner alone.
+    /// The file to write the private key to. It is readable only by its owner.
     #[arg(long, value_name = "FILE", required_unless_present = "dry_run")]
     out: Option<PathBuf>,
-    /// Also write the child at this path, such as m/0/7; may be given many times.
+    /// Also export the child key at this derivation path, such as m/0/7. May be repeated.
     #[arg(long, value_parser = DerivationPath::parse)]
     path: Vec<DerivationPath>,
-    /// Write keys and addresses for Bitcoin's test networks.
+    /// Format keys and addresses for Bitcoin's test networks.
     #[arg(long)]
     testnet: bool,
-    /// Only say which files would be joined into which key; open nothing.
+    /// Show which files would be combined into which key, without decrypting anything.
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]

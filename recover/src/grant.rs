@@ -12,15 +12,18 @@ use tally_recovery::{Backup, Kind, Label, share};
 /// `tally-recover grant`
 #[derive(Debug, clap::Args)]
 pub struct Grant {
-    /// The lost node's medium, or a copy of it.
+    /// The lost node's backup directory, or a copy of it.
     medium: PathBuf,
-    /// The file that `tallyd --restore-request` has written on the new machine.
+    /// The request file, as written by `tallyd --restore-request` on the new machine.
     #[arg(long, value_name = "FILE")]
     request: PathBuf,
-    /// The id that it has printed. Take it from the node's operator in person: whoever made the request gets the node's secrets.
+    /// The ID that `tallyd --restore-request` printed.
+    ///
+    /// Get the ID from the node's operator in person, because the grant gives the node's secrets to the author of the
+    /// request.
     #[arg(long, value_name = "HEX")]
     request_id: String,
-    /// Where to write the grant. Only the new machine can open it.
+    /// The file to write the grant to. Only the new machine can decrypt it.
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
     #[command(flatten)]

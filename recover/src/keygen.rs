@@ -15,21 +15,23 @@ use zeroize::Zeroizing;
 /// `tally-recover keygen`
 #[derive(Debug, clap::Args)]
 pub struct Keygen {
-    /// The node whose key it is. Never use one key for two nodes.
+    /// The node that the recovery key is for. Never use one recovery key for two nodes.
     #[arg(long)]
     node: NodeName,
-    /// Where to write the key's file, for `key` under [recovery].
+    /// The path to write the recovery key's public file to.
+    ///
+    /// Set `key` under `[recovery]` in the node's configuration to this file.
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
-    /// How many custodians it takes to open backups.
+    /// The number of custodians needed to decrypt backups.
     #[arg(long, value_name = "M", required_unless_present = "module", conflicts_with = "module", requires = "part")]
     needed: Option<u8>,
-    /// Where to write a custodian's part; give it once for each custodian.
+    /// The file to write a custodian's recovery share to. Repeat it for each custodian.
     #[arg(long, value_name = "FILE", conflicts_with = "module")]
     part: Vec<PathBuf>,
     #[command(flatten)]
     tokens: Tokens,
-    /// Make a key of 2048 bits, which nodes in production refuse.
+    /// Generate a 2048-bit key for development. Production nodes refuse such a key.
     #[arg(long)]
     development: bool,
 }
@@ -89,10 +91,10 @@ fn try_out(key: &RecoveryKey, opener: &dyn Opener) -> anyhow::Result<()> {
 /// `tally-recover check-part`
 #[derive(Debug, clap::Args)]
 pub struct CheckPart {
-    /// The recovery key's file.
+    /// The recovery key's public file, as written by `tally-recover keygen`.
     #[arg(long, value_name = "FILE")]
     recovery_key: PathBuf,
-    /// A file with the part; without it the part is asked for at the terminal.
+    /// A file with the recovery share. By default, the command prompts for the share at the terminal.
     #[arg(long, value_name = "FILE")]
     part: Option<PathBuf>,
 }

@@ -25,11 +25,11 @@ use std::process::ExitCode;
 use std::time::{SystemTime, UNIX_EPOCH};
 use tally_domain::UnixMillis;
 
-/// Makes recovery keys and opens backups. Run it on a machine without network and swap.
+/// Generate recovery keys and decrypt backups. Run this program on a machine with no network and no swap.
 #[derive(Debug, Parser)]
 #[command(name = "tally-recover", version, arg_required_else_help = true)]
 struct Args {
-    /// Print one JSON document.
+    /// Print the result as one JSON document.
     #[arg(long, global = true)]
     json: bool,
     #[command(subcommand)]
@@ -38,21 +38,28 @@ struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Make one node's recovery key: split among custodians, or in a token.
+    /// Generate one node's recovery key, either split among custodians or stored in an HSM.
     Keygen(keygen::Keygen),
-    /// Check one custodian's part, such as its copy on paper, without the others.
+    /// Check one custodian's recovery share, such as a paper copy, without the other shares.
     CheckPart(keygen::CheckPart),
-    /// Open one backup, and say yes or no.
+    /// Decrypt and verify one backup file. The result begins with `yes` or `no`.
     Verify(verify::Verify),
-    /// Open and check all files of one node's medium, and have canary keys sign from restored shares.
+    /// Rehearse a recovery from one node's backup directory, without contacting a node.
+    ///
+    /// The drill decrypts and checks every file. It also backs up temporary test keys (canaries), restores their shares
+    /// and signs with them.
     Drill(drill::Drill),
-    /// Let one new machine open a medium's files, for `tallyd --restore`.
+    /// Create a grant that lets one new machine decrypt a node's backups with `tallyd --restore`.
     Grant(grant::Grant),
-    /// The way out: join t backups into a private key for another wallet. No policy holds for it any more.
+    /// Reconstruct a private key from the backups of its shares, for use in another wallet.
+    ///
+    /// The command needs as many shares as the key's threshold. No policy applies to the exported key.
     Export(export::Export),
-    /// Sign with an exported Ed25519 key, which has no seed that a wallet could import.
+    /// Sign a message with an exported Ed25519 key.
+    ///
+    /// Wallets cannot import such a key, because it has no seed.
     Sign(ed25519::Sign),
-    /// Write manual pages into a directory.
+    /// Write man pages to a directory.
     Man { dir: std::path::PathBuf },
 }
 

@@ -14,7 +14,7 @@ use tally_recovery::{Kind, Label, RecoveryError, home, share};
 /// `tally-recover verify`
 #[derive(Debug, clap::Args)]
 pub struct Verify {
-    /// The backup.
+    /// The backup file to verify.
     file: PathBuf,
     #[command(flatten)]
     custody: Custody,

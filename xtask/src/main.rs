@@ -12,7 +12,7 @@ use xtask::manual::{self, reference};
 use xtask::{check, ci, codegen, fuzz, long, record, released, tidy};
 
 #[derive(Parser)]
-#[command(name = "cargo xtask", bin_name = "cargo xtask", about = "The project's gates")]
+#[command(name = "cargo xtask", bin_name = "cargo xtask", about = "Run the project's checks and generators")]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
@@ -20,9 +20,9 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Write proto/src/generated from proto/tally
+    /// Generate proto/src/generated from proto/tally
     Codegen {
-        /// Write nothing; fail if the committed files differ
+        /// Fail if the committed files are out of date, without writing anything
         #[arg(long)]
         check: bool,
     },
@@ -30,23 +30,23 @@ enum Command {
     Manual,
     /// Write the generated pages of docs/reference
     Reference {
-        /// Write nothing; fail if the committed pages differ
+        /// Fail if the committed pages are out of date, without writing anything
         #[arg(long)]
         check: bool,
-        /// Use the programs in this folder instead of building them
+        /// Use the programs in this directory instead of building them
         #[arg(long)]
         programs: Option<PathBuf>,
     },
-    /// Check the rules of the house: layers, purity, sizes, habits
+    /// Check the repository's rules on crate layering, purity, sizes and coding conventions
     Tidy,
-    /// Run the gate: every check and test except the long runs
+    /// Run every check and test except the long runs
     Ci,
-    /// Run format and tidy, and clippy and the tests of some crates, without clusters
+    /// Check formatting and tidy rules, then run clippy and the tests of selected crates, without cluster tests
     Check {
-        /// The packages to check; by default those with uncommitted changes, or else those of the last commit
+        /// The packages to check. Defaults to those with uncommitted changes, or else those changed by the last commit
         packages: Vec<String>,
     },
-    /// Run some tests, for example: cargo xtask test bans::
+    /// Run selected tests, for example: cargo xtask test bans::
     Test {
         /// Arguments for `cargo nextest run`
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
@@ -60,11 +60,11 @@ enum Command {
     },
     /// Check the dependencies against the RustSec advisory database
     Advisories,
-    /// Build the programs of the last release from the repository's history, unless they are there: tests run them beside today's
+    /// Build the last release's programs from the Git history for compatibility tests, unless they are already built
     Released,
-    /// Make the commit that is checked out the last release: write what later commits are held against
+    /// Record the current commit as the last release, which later commits are checked against for compatibility
     Record,
-    /// Run what takes too long for every change: ten minutes of storm over real processes, a long import, stock clients, fuzzing
+    /// Run the tests that are too slow for every change, such as fault injection and fuzzing; all of them by default
     Long {
         #[command(subcommand)]
         what: Option<Long>,
@@ -73,25 +73,25 @@ enum Command {
 
 #[derive(Subcommand)]
 enum Long {
-    /// The one whose turn it is: the number of commits says which
+    /// Run one of the long tests, chosen in rotation by the number of commits
     Turn,
-    /// A signer of alloy's own, built first
+    /// Test with third-party clients, including alloy's `Web3Signer`, which is built first
     Clients,
-    /// Ten minutes of storm over real processes
+    /// Inject faults into a cluster of real processes for ten minutes
     Storm,
-    /// An import of a million lines
+    /// Import a card file with a million lines
     Import,
-    /// The whole search of roster changes, and every kill during each change of shares
+    /// Run the exhaustive search of roster changes, and test every kill point of each change of shares
     Rosters,
-    /// The suite of the HSM adapter on Kryoptic too, as `make test-hsm`
+    /// Run the HSM adapter's tests on Kryoptic too, as `make test-hsm` does
     Hsm,
-    /// The speed of the last release and of today, by turns
+    /// Compare the speed of the last release and the current code in interleaved runs
     Speed,
-    /// Fuzz decoders, led by coverage
+    /// Run coverage-guided fuzzing on the decoders
     Fuzz {
-        /// Which; all of them, one after the other, if none is named
+        /// The fuzz target. By default, all targets run one after another
         target: Option<String>,
-        /// How long for each
+        /// The time to fuzz each target, in minutes
         #[arg(long, default_value_t = 10)]
         minutes: u32,
     },

@@ -12,7 +12,7 @@ use tally_domain::UnixMillis;
 /// `tally approvals`
 #[derive(Debug, clap::Args)]
 pub struct Approvals {
-    /// Also those that nobody can approve any more: rejected, denied or expired.
+    /// Also list the requests that can no longer be approved because they were rejected, were denied or have expired.
     #[arg(long)]
     all: bool,
 }

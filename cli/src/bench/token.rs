@@ -15,21 +15,26 @@ use tally_tokenization::pan::Form;
 /// Messages on their way.
 const AHEAD: usize = 4;
 
-/// Keeps made-up card numbers, each another, alone or in streams; then shows them again.
+/// Measure tokenization throughput and latency.
+///
+/// The command tokenizes distinct synthetic card numbers, one per request or over a stream. With --purpose, it then
+/// reveals them.
 #[derive(Debug, clap::Args)]
 pub struct Token {
-    /// The token domain.
+    /// The name of the token domain.
     domain: KeyName,
-    /// How long.
+    /// The duration of the measurement, in seconds.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=3_600))]
     seconds: u64,
-    /// How many workers, each with one request at a time.
+    /// The number of concurrent workers. Each worker sends one request at a time.
     #[arg(long, default_value_t = 32, value_parser = clap::value_parser!(u16).range(1..=i64::from(CONCURRENCY_MAX)))]
     concurrency: u16,
-    /// One stream of many cards instead, and then one of their tokens.
+    /// Tokenize all cards over one stream instead of one request each.
+    ///
+    /// With --purpose, a second stream then reveals the cards.
     #[arg(long)]
     batch: bool,
-    /// What the cards are then revealed for; not revealed without it.
+    /// Also measure revealing the cards, for this purpose, such as `refund`. By default, no card is revealed.
     #[arg(long, value_name = "WORD")]
     purpose: Option<String>,
 }

@@ -7,18 +7,20 @@ use std::sync::Arc;
 use tally_client::{Client, Order, Plain};
 use tally_domain::{EncryptionContext, KeyName, SecretBytes};
 
-/// Wraps as often as it goes, something else each time.
+/// Measure key wrapping throughput and latency.
+///
+/// The command sends requests as fast as possible, each with a different plaintext.
 #[derive(Debug, clap::Args)]
 pub struct Wrap {
-    /// The KEK.
+    /// The name of the key-encryption key (KEK).
     kek: KeyName,
-    /// How long.
+    /// The duration of the measurement, in seconds.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=3_600))]
     seconds: u64,
-    /// How many workers, each with one request at a time.
+    /// The number of concurrent workers. Each worker sends one request at a time.
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u16).range(1..=i64::from(CONCURRENCY_MAX)))]
     concurrency: u16,
-    /// Length of what is wrapped.
+    /// The length of each plaintext to wrap, in bytes.
     #[arg(long, default_value_t = 32, value_parser = clap::value_parser!(u16).range(1..=4_096))]
     bytes: u16,
 }

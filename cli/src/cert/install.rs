@@ -17,14 +17,16 @@ use std::sync::Arc;
 /// `tally cert install`
 #[derive(Debug, clap::Args)]
 pub struct Install {
-    /// The directory with the node's node.toml or the client's profile.toml.
+    /// The directory that contains the node's node.toml or the client's profile.toml.
     dir: PathBuf,
-    /// The certificate, then those of intermediate authorities.
+    /// A file with the certificate, followed by the certificates of any intermediate CAs.
     cert: PathBuf,
-    /// An authority to trust, beside those that are trusted already. Needed the first time.
+    /// A CA certificate to trust in addition to those already trusted. Required for the first installation.
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,
-    /// For a new key: the active bundle, which must name the key. `tally policy fetch` gets it.
+    /// The active signed bundle. Required if the certificate is for a new key.
+    ///
+    /// The bundle's roster must list the new key. Get the bundle with `tally policy fetch`.
     #[arg(long, value_name = "FILE")]
     bundle: Option<PathBuf>,
 }

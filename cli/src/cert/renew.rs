@@ -12,12 +12,15 @@ use std::path::PathBuf;
 /// `tally cert renew`
 #[derive(Debug, clap::Args)]
 pub struct Renew {
-    /// The directory with the node's node.toml or the client's profile.toml.
+    /// The directory that contains the node's node.toml or the client's profile.toml.
     dir: PathBuf,
-    /// For a new key, which waits beside the one in use until a bundle names it. Run again, it takes the key that waits.
+    /// Request the certificate for a new TLS key.
+    ///
+    /// The new key is stored next to the current one, and cannot be installed until a bundle lists it. Running the
+    /// command again reuses this pending key.
     #[arg(long)]
     new_key: bool,
-    /// One more name or IP address that the node is called at; may be given more than once.
+    /// An additional host name or IP address at which the node is reached. May be repeated.
     #[arg(long = "host", value_name = "HOST", value_parser = super::host)]
     hosts: Vec<String>,
 }

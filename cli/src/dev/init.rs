@@ -31,20 +31,23 @@ pub const WITNESSES: u8 = 2;
 /// `tally dev init`
 #[derive(Debug, clap::Args)]
 pub struct Init {
-    /// A new or empty directory.
+    /// The directory for the cluster, which must be new or empty.
     #[arg(long)]
     pub dir: PathBuf,
-    /// How many nodes that sign.
+    /// The number of signer nodes.
     #[arg(long, default_value_t = SIGNERS, value_parser = clap::value_parser!(u8).range(2..=16))]
     pub nodes: u8,
-    /// How many more nodes that vote where a limit applies, and hold no share of any key.
+    /// The number of additional witness nodes.
+    ///
+    /// A witness votes when a velocity limit applies, but holds no share of any key.
     #[arg(long, default_value_t = WITNESSES, value_parser = clap::value_parser!(u8).range(0..=8))]
     pub witnesses: u8,
-    /// The first node listens here on 127.0.0.1, the others on the ports after it, and their consoles 100 above; 0
-    /// picks free ports.
+    /// The port of the first node on 127.0.0.1, or 0 to pick free ports.
+    ///
+    /// The other nodes use the following ports. Each console listens on its node's port plus 100.
     #[arg(long, default_value_t = BASE_PORT)]
     pub base_port: u16,
-    /// The node program; without it the one beside this program, or on the PATH.
+    /// The path of `tallyd`. Defaults to the one next to this program, or else the one on the PATH.
     #[arg(long)]
     pub tallyd: Option<PathBuf>,
 }

@@ -30,15 +30,15 @@ const TICK: Duration = Duration::from_millis(200);
 /// `tally dev replace`
 #[derive(Debug, clap::Args)]
 pub struct Replace {
-    /// The node, such as node-3. Its folder and its token are deleted.
+    /// The node to replace, such as node-3. Its directory and software HSM are deleted.
     node: NodeName,
-    /// The cluster's directory. All other nodes must run.
+    /// The directory of the cluster. All other nodes must be running.
     #[arg(long)]
     dir: PathBuf,
-    /// The node program; without it the one beside this program, or on the PATH.
+    /// The path of `tallyd`. Defaults to the one next to this program, or else the one on the PATH.
     #[arg(long)]
     tallyd: Option<PathBuf>,
-    /// Check that the node can be replaced, and change nothing.
+    /// Check that the node can be replaced, without changing anything.
     #[arg(long)]
     dry_run: bool,
 }

@@ -29,9 +29,11 @@ const STRANGER: &str = "bc1qcr8te4kr609gcawutmrza0j4xv80jy8z306fyu";
 /// `tally dev samples`
 #[derive(Debug, clap::Args)]
 pub struct Samples {
-    /// A key for transactions: of scheme ed25519 for Solana, else for Bitcoin.
+    /// The name of a key with the purpose `transaction`.
+    ///
+    /// An ed25519 key gets Solana samples. Any other key gets Bitcoin samples.
     key: KeyName,
-    /// The directory for the files.
+    /// The directory to write the samples to.
     #[arg(long, value_name = "DIR", default_value = ".")]
     out: PathBuf,
 }

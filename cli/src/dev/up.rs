@@ -19,10 +19,10 @@ const TICK: Duration = Duration::from_millis(500);
 /// `tally dev up`
 #[derive(Debug, clap::Args)]
 pub struct Up {
-    /// A directory that `tally dev init` made.
+    /// The directory of the cluster, as created by `tally dev init`.
     #[arg(long)]
     dir: PathBuf,
-    /// The node program; without it the one beside this program, or on the PATH.
+    /// The path of `tallyd`. Defaults to the one next to this program, or else the one on the PATH.
     #[arg(long)]
     tallyd: Option<PathBuf>,
 }

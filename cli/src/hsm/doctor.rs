@@ -12,36 +12,44 @@ use tally_client::Exit;
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
 
-/// Looks at a PKCS#11 token that is to become a node's: whether a node can use it, and how it differs. Keys that are there
-/// are left alone; what is made lives in a session and is removed again. Ends with 0 if a node can use the token, else with 1.
+/// Test whether a node can use an HSM (a PKCS#11 token), and report its capabilities and quirks.
+///
+/// Existing keys are not touched. By default, the tests create only session objects, which are removed afterwards.
+///
+/// Exits with code 0 if a node can use the HSM, and with code 1 otherwise.
 #[derive(Debug, clap::Args)]
 pub struct Doctor {
-    /// The PKCS#11 library. It inherits this command's environment.
+    /// The path of the HSM's PKCS#11 library. The library inherits this command's environment.
     #[arg(long)]
     module: PathBuf,
-    /// The token's label.
+    /// The label of the PKCS#11 token.
     #[arg(long, value_name = "LABEL")]
     token: String,
-    /// The token's serial number, where several have the label.
+    /// The serial number of the PKCS#11 token. Use it if several tokens have the same label.
     #[arg(long)]
     serial: Option<String>,
-    /// A file with the user PIN, of mode 0400 or 0600. The PIN is tried once.
+    /// A file with the HSM's user PIN, with mode 0400 or 0600. The PIN is tried only once.
     #[arg(long, value_name = "FILE")]
     pin_file: PathBuf,
-    /// Also store keys on the token, under a label of their own, and remove them again.
+    /// Also test persistent keys: store them in the HSM under a separate label, and then remove them.
     #[arg(long)]
     write_token_objects: bool,
-    /// Only say what would be done; the module is not loaded.
+    /// Show the planned checks, without loading the PKCS#11 library.
     #[arg(long)]
     dry_run: bool,
-    /// Longest that one check may take, in seconds. A token looks for the primes of an RSA key for some seconds, a slow one for
-    /// many.
+    /// The timeout for each check, in seconds.
+    ///
+    /// Generating an RSA key takes a few seconds, and much longer on a slow HSM.
     #[arg(long, default_value_t = 90, value_parser = clap::value_parser!(u64).range(1..=3600))]
     patience: u64,
-    /// Write the capability file here, for `profile` under [hsm] of a node's configuration.
+    /// Write the HSM's capability file to this path.
+    ///
+    /// Set `profile` under `[hsm]` in the node's configuration to this file.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// The program that the module is loaded in; without it the one beside this program, or on the PATH.
+    /// The path of `hsmd`, the program that loads the PKCS#11 library.
+    ///
+    /// Defaults to the one next to this program, or else the one on the PATH.
     #[arg(long, value_name = "PATH")]
     hsmd: Option<PathBuf>,
 }

@@ -8,17 +8,21 @@ use tally_domain::{KekChange, KeyName};
 /// States of versions that have a key to give.
 const LIVING: [&str; 3] = ["enabled", "disabled", "pending-destruction"];
 
-/// Gives every KEK, or the one that is named, to the standby token of its home, wrapped under the key that the two tokens share, and
-/// compares check values. What the standby holds already stays as it is. New versions get there by themselves; this shows
-/// that they have, and puts it into the log.
+/// Replicate KEKs to the standby HSM of their home node.
 ///
-/// Versions that were made before a node had two tokens stay on one. Ends with 0 only if what can be replicated is, and each
-/// KEK wraps with a version that is on both tokens.
+/// Each version is wrapped under the key that the two HSMs share, and its check values are compared. Versions that the
+/// standby already holds are not changed.
+///
+/// New versions are replicated automatically. This command confirms that, and records it in the audit log. Versions
+/// that were created before the node had a standby stay on the primary HSM only.
+///
+/// Exits with code 0 only if all replicable versions are replicated, and each KEK wraps with a version that is in both
+/// HSMs.
 #[derive(Debug, clap::Args)]
 pub struct Replicate {
-    /// Only this KEK.
+    /// The name of the KEK to replicate. By default, all KEKs are replicated.
     kek: Option<KeyName>,
-    /// Only show which versions would be given.
+    /// Show which versions would be replicated, without copying them.
     #[arg(long)]
     dry_run: bool,
 }

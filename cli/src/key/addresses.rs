@@ -17,23 +17,23 @@ const COUNT_MAX: u32 = 100_000;
 /// Chains, by how they write addresses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Chain {
-    /// EIP-55.
+    /// EVM chains, with the EIP-55 checksum.
     Evm,
-    /// Bitcoin's main network.
+    /// Bitcoin mainnet.
     Bitcoin,
-    /// Its testnet3; signet and testnet4 write addresses alike.
+    /// Bitcoin testnet3, which has the same address format as signet and testnet4.
     BitcoinTestnet,
-    /// Its testnet4.
+    /// Bitcoin testnet4.
     BitcoinTestnet4,
-    /// Its signets.
+    /// Any Bitcoin signet.
     BitcoinSignet,
-    /// Bitcoin Core's local network.
+    /// Bitcoin Core's local regression test network.
     BitcoinRegtest,
-    /// Solana's main network.
+    /// Solana mainnet.
     Solana,
-    /// Its devnet.
+    /// Solana devnet.
     SolanaDevnet,
-    /// Its testnet.
+    /// Solana testnet.
     SolanaTestnet,
 }
 
@@ -46,7 +46,9 @@ impl Chain {
 /// The type of a Bitcoin address.
 #[derive(Debug, clap::Args)]
 pub struct Type {
-    /// Of Bitcoin: p2wpkh (the default), p2sh-p2wpkh or p2pkh for ECDSA; p2tr for Taproot.
+    /// The Bitcoin address type.
+    ///
+    /// An ECDSA key takes p2wpkh (the default), p2sh-p2wpkh or p2pkh. A Taproot key takes p2tr.
     #[arg(long = "type", value_name = "TYPE", value_parser = |text: &str| AddressType::parse(text).ok_or("p2wpkh, p2sh-p2wpkh, p2pkh or p2tr"))]
     kind: Option<AddressType>,
 }
@@ -54,9 +56,9 @@ pub struct Type {
 /// A key, or an account below it.
 #[derive(Debug, clap::Args)]
 pub struct OfAccount {
-    /// The key's name.
+    /// The name of the key.
     name: KeyName,
-    /// An account below the key, such as m/1. Sign for it with the same --path.
+    /// The derivation path of an account, such as m/1. Use the same --path when you sign for this account.
     #[arg(long, value_parser = input::path, default_value = "m")]
     path: DerivationPath,
 }
@@ -66,16 +68,18 @@ pub struct OfAccount {
 pub struct Addresses {
     #[command(flatten)]
     account: OfAccount,
-    /// The first index.
+    /// The index of the first address.
     #[arg(long, default_value_t = 0)]
     from: u32,
-    /// How many.
+    /// The number of addresses to list.
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=i64::from(COUNT_MAX)))]
     count: u32,
-    /// Those for change, 1/i, in the place of those that receive, 0/i.
+    /// List change addresses (1/i) instead of receiving addresses (0/i).
     #[arg(long)]
     change: bool,
-    /// How the chain writes addresses. Without it the key's network; of a key that has none Solana for Ed25519, else Bitcoin.
+    /// The chain whose address format is used. Defaults to the key's network.
+    ///
+    /// If the key has no network, the default is Solana for an Ed25519 key and Bitcoin for any other key.
     #[arg(long, value_enum)]
     chain: Option<Chain>,
     #[command(flatten)]

@@ -12,34 +12,47 @@ use tally_domain::{Backing, HsmKeySpec, HsmScheme, KeyName, KeySpec, NodeName, P
 /// `tally key create`
 #[derive(Debug, clap::Args)]
 pub struct Create {
-    /// A name that no key has.
+    /// The name of the new key. It must not be in use.
     name: KeyName,
-    /// Where the key lives: threshold (in shares at all nodes) or hsm (in the HSM of one).
+    /// The kind of key: `threshold` (split among all signer nodes) or `hsm` (stored in the HSM of one node).
     #[arg(long, value_parser = |s: &str| Backing::parse(s), default_value = "threshold")]
     backing: Backing,
-    /// ecdsa-secp256k1, ed25519 or schnorr-secp256k1-taproot; with --backing hsm ecdsa-p256, ecdsa-secp256k1, ed25519 or
-    /// rsa-3072.
+    /// The signature scheme, such as ecdsa-secp256k1.
+    ///
+    /// A threshold key takes ecdsa-secp256k1, ed25519 or schnorr-secp256k1-taproot.
+    ///
+    /// An HSM key takes ecdsa-p256, ecdsa-secp256k1, ed25519 or rsa-3072.
     #[arg(long)]
     scheme: String,
-    /// How many nodes sign; not for a key in an HSM.
+    /// The number of nodes needed to sign. Required for a threshold key, and not allowed for an HSM key.
     #[arg(long, value_name = "T")]
     threshold: Option<u32>,
-    /// How many nodes hold shares. All signer nodes of the roster do, so that only their number is taken. Without it, so
-    /// many; witnesses vote and hold no share.
+    /// The number of nodes that hold shares.
+    ///
+    /// Every signer in the roster gets a share, so the number of signers is both the default and the only valid value.
+    /// Witnesses vote but hold no shares.
     #[arg(long, value_name = "N")]
     of: Option<u32>,
-    /// The node whose HSM holds the key; without it the first that answers. Only with --backing hsm.
+    /// The home node, whose HSM holds the key. Requires `--backing hsm`.
+    ///
+    /// Defaults to the first node that responds.
     #[arg(long, value_name = "NODE")]
     home: Option<NodeName>,
-    /// transaction, message, or for a key in an HSM or of scheme schnorr-secp256k1-taproot raw. Without it transaction for a
-    /// threshold key of scheme ecdsa-secp256k1, message for any other: for Solana and Taproot say transaction.
+    /// The kind of content that the key signs: transaction, message or raw.
+    ///
+    /// The default is `transaction` for an ecdsa-secp256k1 threshold key, and `message` for any other key. To sign
+    /// Solana or Taproot transactions, pass `transaction` explicitly.
+    ///
+    /// `raw` is available only for HSM keys and for the scheme schnorr-secp256k1-taproot.
     #[arg(long, value_parser = |s: &str| Purpose::parse(s))]
     purpose: Option<Purpose>,
-    /// Names the request: 32 hex digits. The same id sends the very same signed bytes again while this profile's intents/
-    /// directory keeps them, until a day after they expire; with other content it is refused. Without it, a fresh one.
+    /// The request ID (idempotency key), as 32 hex digits. Defaults to a new ID.
+    ///
+    /// A retry with the same ID resends the same signed intent. The profile's intents/ directory stores each intent
+    /// until one day after it expires. Reusing an ID with different content is an error.
     #[arg(long, value_parser = input::request_id, value_name = "HEX32")]
     request_id: Option<RequestId>,
-    /// For people: goes into every log.
+    /// A free-text note to record with the request in the audit logs.
     #[arg(long, default_value = "")]
     note: String,
 }

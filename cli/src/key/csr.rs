@@ -30,12 +30,14 @@ const PSS_PARAMS: [u8; 54] = [
 /// `tally key csr`
 #[derive(Debug, clap::Args)]
 pub struct Csr {
-    /// A key in an HSM whose purpose is message.
+    /// The name of an HSM key with the purpose `message`.
     name: KeyName,
-    /// Whom the certificate is for, as in RFC 4514: "CN=payments,O=Acme".
+    /// The subject of the certificate, as an RFC 4514 distinguished name, such as "CN=payments,O=Acme".
     #[arg(long)]
     subject: String,
-    /// Names the request: 32 hex digits, as for `tally sign`.
+    /// The request ID (idempotency key), as 32 hex digits. Defaults to a new ID.
+    ///
+    /// Retries work as described in `tally sign --help`.
     #[arg(long, value_parser = input::request_id, value_name = "HEX32")]
     request_id: Option<RequestId>,
 }

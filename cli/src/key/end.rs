@@ -12,21 +12,26 @@ use tally_domain::{KeyName, Reason, RequestId};
 /// The arguments of both commands.
 #[derive(Debug, clap::Args)]
 pub struct End {
-    /// The key.
+    /// The name of the key.
     name: KeyName,
-    /// Only show the key, and what policy would decide.
+    /// Show the key and the policy decision, without changing anything.
     #[arg(long, conflicts_with = "yes")]
     dry_run: bool,
-    /// Do it. It cannot be undone.
+    /// Confirm the operation. It cannot be undone.
     #[arg(long)]
     yes: bool,
-    /// Names the request: 32 hex digits. Give it again once persons have approved.
+    /// The request ID (idempotency key), as 32 hex digits. Defaults to a new ID.
+    ///
+    /// If the request needs approval, run the command again with the same ID after it is approved.
     #[arg(long, value_parser = input::request_id, value_name = "HEX32")]
     request_id: Option<RequestId>,
-    /// How long persons may take to approve it, as for `tally sign`.
+    /// The validity period of the request, such as 30m or 8h. Defaults to 5m.
+    ///
+    /// Any approvals must arrive within this period. The maximum is 24h for a request that needs approval, and 10m for
+    /// any other.
     #[arg(long, value_parser = input::span, value_name = "SPAN")]
     valid_for: Option<u64>,
-    /// For people: goes into every log.
+    /// A free-text note to record with the request in the audit logs.
     #[arg(long, default_value = "")]
     note: String,
 }

@@ -10,7 +10,7 @@ use tally_domain::{Backing, HsmScheme, PublicKey, Purpose, Reason, Scheme};
 /// Forms of a public key.
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
 pub enum Format {
-    /// SubjectPublicKeyInfo.
+    /// A PEM-encoded SubjectPublicKeyInfo.
     Pem,
     /// A JSON Web Key.
     Jwk,

@@ -14,21 +14,28 @@ use tally_domain::{Intent, KeyName, NodeName, Reason, RequestId};
 /// The arguments of all three commands.
 #[derive(Debug, clap::Args)]
 pub struct Shares {
-    /// The key.
+    /// The name of the key.
     name: KeyName,
-    /// Only show the plan, and what policy would decide.
+    /// Show the plan and the policy decision, without changing anything.
     #[arg(long, conflicts_with = "prepare")]
     dry_run: bool,
-    /// Stop before the last step: the new shares are stored and backed up, and the old ones go on signing.
+    /// Store and back up the new shares, but do not switch to them yet.
+    ///
+    /// The key keeps signing with its old shares. To finish, run the command with --request-id instead of --prepare.
     #[arg(long)]
     prepare: bool,
-    /// Names the request: 32 hex digits. Give it again after --prepare, after a failure, or once persons have approved.
+    /// The request ID (idempotency key), as 32 hex digits. Defaults to a new ID.
+    ///
+    /// Pass the same ID to continue after --prepare, after a failure, or after the request is approved.
     #[arg(long, value_parser = input::request_id, value_name = "HEX32")]
     request_id: Option<RequestId>,
-    /// How long the order holds, as for `tally sign`.
+    /// The validity period of the request, such as 30m or 8h. Defaults to 5m.
+    ///
+    /// Any approvals must arrive within this period. The maximum is 24h for a request that needs approval, and 10m for
+    /// any other.
     #[arg(long, value_parser = input::span, value_name = "SPAN")]
     valid_for: Option<u64>,
-    /// For people: goes into every log.
+    /// A free-text note to record with the request in the audit logs.
     #[arg(long, default_value = "")]
     note: String,
 }

@@ -24,7 +24,7 @@ const LIMITS_AS: &str = "Limits are shown as the node that was asked remembers t
 /// `tally policy simulate`
 #[derive(Debug, clap::Args)]
 pub struct Simulate {
-    /// The key.
+    /// The name of the signing key.
     key: KeyName,
     #[command(flatten)]
     content: Content,
@@ -32,10 +32,10 @@ pub struct Simulate {
     hints: Hints,
     #[command(flatten)]
     sources: Sources,
-    /// A child of the key, such as m/0/7.
+    /// The derivation path of a child key, such as m/0/7. The path m is the key itself.
     #[arg(long, value_parser = input::path, default_value = "m")]
     path: DerivationPath,
-    /// A bundle's directory, or the file of a signed one, in place of the active bundle.
+    /// A draft bundle to use instead of the active one, as a directory or a signed file.
     #[arg(long, value_name = "BUNDLE")]
     draft: Option<PathBuf>,
 }

@@ -36,21 +36,23 @@ permit (principal in Group::"operators", action == Action::"veto_policy", resour
 /// `tally policy enrol`
 #[derive(Debug, clap::Args)]
 pub struct Enrol {
-    /// The bundle's directory. If it is not there, or empty, a first bundle is begun in it.
+    /// The directory of the bundle. If it is missing or empty, a first bundle is created in it.
     dir: PathBuf,
-    /// Cards of clients, and before the first bundle is signed also of nodes. Later, `tally policy nodes` changes nodes.
+    /// The enrolment files (card.toml) of the clients or nodes to add.
+    ///
+    /// Nodes can be added here only until the first bundle is signed. After that, use `tally policy nodes`.
     #[arg(required_unless_present_any = ["admins", "admins_needed"])]
     cards: Vec<PathBuf>,
-    /// A group for the new clients among the cards; may be given more than once.
+    /// A group to put the newly enrolled clients in. May be repeated.
     #[arg(long = "group", value_name = "GROUP")]
     groups: Vec<String>,
-    /// An admin, with a public key or its .pub file; may be given more than once.
+    /// An admin to add. KEY is a public key or the path of a .pub file. May be repeated.
     #[arg(long = "admin", value_name = "NAME=KEY", value_parser = admin)]
     admins: Vec<(String, VerifyingKey)>,
-    /// How many admins sign a bundle. In a first bundle, more than half unless given.
+    /// The number of admins that must sign a bundle. In a first bundle, it defaults to a majority.
     #[arg(long, value_name = "N")]
     admins_needed: Option<usize>,
-    /// Show what would be enrolled, and write nothing.
+    /// Show the planned enrolments, without writing anything.
     #[arg(long)]
     dry_run: bool,
 }

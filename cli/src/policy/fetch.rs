@@ -13,9 +13,9 @@ use tally_client::{Client, Exit};
 /// `tally policy fetch`
 #[derive(Debug, clap::Args)]
 pub struct Fetch {
-    /// A new directory for its files.
+    /// A new directory for the bundle's files.
     dir: PathBuf,
-    /// A new file for the signed bundle; without it DIR.bundle.
+    /// A new file for the signed bundle. Defaults to DIR.bundle.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
 }

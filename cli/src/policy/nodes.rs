@@ -20,28 +20,34 @@ const HEADER: &str = "bundle.toml";
 /// `tally policy nodes`
 #[derive(Debug, clap::Args)]
 pub struct Nodes {
-    /// A directory with the files of the active bundle, as `tally policy fetch` writes it.
+    /// A directory with the files of the active bundle, as written by `tally policy fetch`.
     dir: PathBuf,
-    /// Cards of nodes. A new name joins; a new identity key replaces the node of that name; with the same identity key,
-    /// the node gets the card's address and role, and its TLS key as a second one.
+    /// The enrolment files (card.toml) of the nodes to add, replace or update.
+    ///
+    /// A file with a new name adds a node. A file with a known name and a new identity key replaces that node.
+    ///
+    /// A file with the same name and identity key updates the node's address and role. Its TLS key becomes the node's
+    /// second TLS key.
     #[arg(required_unless_present_any = ["remove", "drop_old_tls_key", "voting"])]
     cards: Vec<PathBuf>,
-    /// A node that leaves for good; may be given more than once.
+    /// Remove this node permanently. May be repeated.
     #[arg(long, value_name = "NODE")]
     remove: Vec<NodeName>,
-    /// A node that uses its second TLS key by now; may be given more than once.
+    /// Remove the old TLS key of this node, which must already use its second key. May be repeated.
     #[arg(long, value_name = "NODE")]
     drop_old_tls_key: Vec<NodeName>,
-    /// How many lying and how many restored nodes votes withstand.
+    /// The number of malicious nodes, and of nodes restored from an older copy, that voting must tolerate.
     #[arg(long, num_args = 2, value_names = ["FAULTY", "RESTORED"], action = clap::ArgAction::Set)]
     voting: Vec<u8>,
-    /// A key that is given up with a node that leaves; may be given more than once.
+    /// Accept the loss of this key, which depends on a node that is being removed. May be repeated.
     #[arg(long, value_name = "KEY")]
     key_lost: Vec<KeyName>,
-    /// Too many machines are lost to replace them: write the first bundle of a cluster that is rebuilt from backups.
+    /// Write the first bundle of a cluster that is being rebuilt from backups.
+    ///
+    /// Use this option when too many machines are lost to replace them in the normal way.
     #[arg(long)]
     rebuild: bool,
-    /// Show the change, and write nothing.
+    /// Show the change, without writing anything.
     #[arg(long)]
     dry_run: bool,
 }

@@ -21,21 +21,23 @@ const AHEAD_MS: u64 = 5 * 60_000;
 /// `tally policy sign`
 #[derive(Debug, clap::Args)]
 pub struct Sign {
-    /// The bundle's directory.
+    /// The directory of the bundle.
     dir: PathBuf,
-    /// The signed bundle that this one follows; none for the first of a cluster.
+    /// The signed bundle that precedes this one. Omit it for a cluster's first bundle.
     #[arg(long, value_name = "FILE")]
     previous: Option<PathBuf>,
-    /// An admin's private key, in a file that only its owner can read; may be given more than once.
+    /// An admin's private key file, which must be readable only by its owner. May be repeated.
     #[arg(long = "key", value_name = "FILE")]
     keys: Vec<PathBuf>,
-    /// Where the signed bundle goes. If it is there already and is of this directory, the signature is added to it.
+    /// The file to write the signed bundle to.
+    ///
+    /// If the file already holds a bundle with the contents of DIR, the signature is added to it.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// For how many days the bundle is valid from now on, if it is packed here.
+    /// The validity period of the bundle, in days from now. Applies only when this command packs the bundle.
     #[arg(long, default_value_t = VALIDITY_MAX_MS / DAY_MS)]
     days: u64,
-    /// Show what would be signed, and write nothing.
+    /// Show the bundle that would be signed, without writing anything.
     #[arg(long)]
     dry_run: bool,
 }

@@ -17,13 +17,13 @@ use tally_recovery::{Backup, Kind, share};
 /// `tally recovery prune`
 #[derive(Debug, clap::Args)]
 pub struct Prune {
-    /// The node's medium, and each copy of it. Bring the copies up to date first.
+    /// The node's backup directory and every copy of it. Bring the copies up to date first.
     #[arg(required = true)]
     media: Vec<PathBuf>,
-    /// The node whose backups they are.
+    /// The node that the backups belong to.
     #[arg(long)]
     node: NodeName,
-    /// Destroy them; without it they are only listed.
+    /// Destroy the backups. By default, they are only listed.
     #[arg(long)]
     yes: bool,
 }

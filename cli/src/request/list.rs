@@ -17,28 +17,35 @@ const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
 /// `tally request list`
 #[derive(Debug, clap::Args)]
 pub struct List {
-    /// How many.
+    /// The maximum number of requests to list.
     #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     limit: u32,
-    /// Asked for from then on: a span such as 30d, or a day or moment in UTC such as 2026-12-01.
+    /// List only requests made since this time.
+    ///
+    /// Pass a duration before now, such as 30d, or a UTC date or time, such as 2026-12-01.
     #[arg(long, value_name = "WHEN", value_parser = since)]
     since: Option<UnixMillis>,
-    /// And up to then; a day counts whole.
+    /// List only requests made up to this time. A date includes that whole day.
     #[arg(long, value_name = "WHEN", value_parser = until)]
     until: Option<UnixMillis>,
-    /// With a payment of so many whole units, such as 2500, 100..500, 1000.. or ..0.05.
+    /// List only requests with a payment of this amount or range, such as 2500, 100..500, 1000.. or ..0.05.
+    ///
+    /// Amounts are in whole units of the asset, such as ETH rather than wei.
     #[arg(long)]
     amount: Option<String>,
-    /// With this in a payee's name or address, in any case.
+    /// List only requests with this text in a payee's name or address, ignoring case.
     #[arg(long)]
     payee: Option<String>,
-    /// With this in the note, in any case.
+    /// List only requests with this text in their note, ignoring case.
     #[arg(long)]
     note: Option<String>,
-    /// In this state. `signed`, or `completed`, also finds sent, final and unpaid: a client's word for `outcome`.
+    /// List only requests in this state.
+    ///
+    /// `signed` and its synonym `completed` also match `sent`, `final` and `unpaid`. A client reports those three
+    /// states with `tally request outcome`.
     #[arg(long, value_parser = ["asked", "permitted", "waiting", "refused", "failed", "rejected", "cancelled", "expired", "signed", "completed", "sent", "final", "unpaid"])]
     state: Option<String>,
-    /// With this key.
+    /// List only requests for the key with this name.
     #[arg(long)]
     key: Option<String>,
 }

@@ -18,11 +18,14 @@ const INTENT_KEY: &str = "intent.key";
 /// `tally client ...`
 #[derive(Debug, clap::Subcommand)]
 pub enum Client {
-    /// Make a client's profile, its two keys, a certificate request and its card for the roster. Overwrites nothing.
+    /// Create the profile and keys of a new client.
+    ///
+    /// The command writes the profile, an intent key, a TLS key, a certificate signing request and the enrolment file
+    /// (card.toml) for the roster. Existing files are never overwritten.
     Init(Init),
-    /// Write the card of a client that is there, with the keys that it uses.
+    /// Write the enrolment file (card.toml) of an existing client, with its current public keys.
     Card {
-        /// The directory with its profile.toml.
+        /// The directory that contains the client's profile.toml.
         dir: PathBuf,
     },
 }
@@ -30,21 +33,21 @@ pub enum Client {
 /// `tally client init`
 #[derive(Debug, clap::Args)]
 pub struct Init {
-    /// Where the files go.
+    /// The directory to write the client's files to.
     dir: PathBuf,
-    /// The cluster's name.
+    /// The name of the cluster.
     #[arg(long)]
     cluster: ClusterId,
-    /// Whose requests it makes.
+    /// The tenant that the client belongs to.
     #[arg(long)]
     tenant: Tenant,
-    /// Its name in the roster.
+    /// The name of the client in the roster.
     #[arg(long)]
     id: ClientId,
-    /// A node to call; give each, with commas or one by one.
+    /// The address of a node. List every node, separated by commas or by repeating the option.
     #[arg(long = "endpoint", value_name = "HOST:PORT", required = true, value_delimiter = ',')]
     endpoints: Vec<Address>,
-    /// The kind of its intent key.
+    /// The signature scheme of the client's intent key.
     #[arg(long, value_enum, default_value_t = Scheme::Ed25519)]
     scheme: Scheme,
 }

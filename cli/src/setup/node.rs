@@ -20,27 +20,31 @@ const TLS_KEY: &str = "node.key";
 /// The commands of `tally node` that need no cluster.
 #[derive(Debug, clap::Subcommand)]
 pub enum Setup {
-    /// Make a node's configuration, its identity on the token, a TLS key, a certificate request and its card for the roster.
-    /// Run it on the node's machine, as the node's user, or as root for the Debian package. Overwrites nothing.
+    /// Create the configuration and keys of a new node.
+    ///
+    /// The command creates the identity key in the HSM. It writes the configuration, a TLS key, a certificate signing
+    /// request and the enrolment file (card.toml) for the roster. Existing files are never overwritten.
+    ///
+    /// Run it on the node's machine as the node's user, or as root if you use the Debian package.
     Init(Box<Init>),
-    /// Write the card of a node that is there, with the keys that it uses.
+    /// Write the enrolment file (card.toml) of an existing node, with its current public keys.
     Card(Machine),
-    /// Have a new node begin with a signed bundle that names it.
+    /// Set the signed bundle that a new node starts with. The bundle's roster must list the node.
     Pin(super::pin::Pin),
 }
 
 /// What a card needs beside the node's files.
 #[derive(Debug, clap::Args)]
 pub struct Machine {
-    /// The directory of its node.toml.
+    /// The directory of the node's node.toml.
     dir: PathBuf,
-    /// Where the other nodes call it.
+    /// The address at which the other nodes reach this node.
     #[arg(long, value_name = "HOST:PORT")]
     address: Address,
-    /// It votes, and holds no shares.
+    /// Enrol the node as a witness, which votes but holds no shares.
     #[arg(long)]
     witness: bool,
-    /// The node program; without it the one beside this program, or on the PATH.
+    /// The path of `tallyd`. Defaults to the one next to this program, or else the one on the PATH.
     #[arg(long, value_name = "PATH")]
     tallyd: Option<PathBuf>,
 }
@@ -48,36 +52,38 @@ pub struct Machine {
 /// `tally node init`
 #[derive(Debug, clap::Args)]
 pub struct Init {
-    /// The cluster's name.
+    /// The name of the cluster.
     #[arg(long)]
     cluster: ClusterId,
-    /// Its name in the roster.
+    /// The name of the node in the roster.
     #[arg(long)]
     name: NodeName,
     #[command(flatten)]
     machine: Machine,
-    /// Where it listens; without it at --address, or for a host name at that port of every IPv4 address.
+    /// The address to listen on. Defaults to --address.
+    ///
+    /// If --address has a host name, the default is its port on all IPv4 addresses.
     #[arg(long, value_name = "IP:PORT")]
     listen: Option<SocketAddr>,
-    /// Where it keeps its state; without it in `data` beside node.toml.
+    /// The directory in which the node stores its state. Defaults to `data` next to node.toml.
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// The PKCS#11 library.
+    /// The path of the HSM's PKCS#11 library.
     #[arg(long)]
     module: PathBuf,
-    /// The token's label.
+    /// The label of the PKCS#11 token.
     #[arg(long, value_name = "LABEL")]
     token: String,
-    /// The token's serial number, as the first line of `tally hsm doctor` has it.
+    /// The serial number of the PKCS#11 token, as shown in the first line of `tally hsm doctor`.
     #[arg(long)]
     serial: String,
-    /// A file with the user PIN, of mode 0400 or 0600. The PIN is tried once.
+    /// A file with the HSM's user PIN, with mode 0400 or 0600. The PIN is tried only once.
     #[arg(long, value_name = "FILE")]
     pin_file: PathBuf,
-    /// The file of `tally hsm doctor --out`.
+    /// The HSM's capability file, as written by `tally hsm doctor --out`.
     #[arg(long, value_name = "FILE")]
     token_profile: Option<PathBuf>,
-    /// A variable for the module, such as SOFTHSM2_CONF=FILE; may be given more than once.
+    /// An environment variable for the PKCS#11 library, such as SOFTHSM2_CONF=FILE. May be repeated.
     #[arg(long, value_name = "NAME=VALUE", value_parser = variable)]
     env: Vec<(String, String)>,
 }

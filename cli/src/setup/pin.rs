@@ -17,11 +17,11 @@ const BUNDLE: &str = "pinned.bundle";
 /// `tally node pin`
 #[derive(Debug, clap::Args)]
 pub struct Pin {
-    /// The directory of its node.toml and its card.
+    /// The directory that contains the node's node.toml and card.toml.
     dir: PathBuf,
-    /// The signed bundle; it is copied there.
+    /// The signed bundle. It is copied into DIR.
     bundle: PathBuf,
-    /// The bundle's digest, as the other operators have told it to you. Do not take it from the file.
+    /// The expected digest of the bundle. Get it from the other operators, not from the bundle file.
     #[arg(long, value_parser = digest)]
     digest: Digest,
 }

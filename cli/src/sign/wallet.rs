@@ -21,20 +21,27 @@ const BLOCKHASH_LIFE: Duration = Duration::from_secs(120);
 /// What a request for Bitcoin or Solana may add to its file.
 #[derive(Debug, clap::Args)]
 pub struct Hints {
-    /// The network of Bitcoin or Solana, such as bitcoin-signet or solana-devnet; nodes refuse any but the key's. Without it
-    /// the key's.
+    /// The Bitcoin or Solana network, such as bitcoin-signet or solana-devnet.
+    ///
+    /// Defaults to the key's network. The nodes refuse any other network.
     #[arg(long, value_parser = input::network)]
     network: Option<Network>,
-    /// The request whose transaction this PSBT replaces with a higher fee: limits count only what leaves in addition.
+    /// The ID of the request whose transaction this PSBT replaces with a higher fee.
+    ///
+    /// Velocity limits then count only the additional amount spent.
     #[arg(long, value_parser = input::request_id, value_name = "HEX32", requires = "psbt")]
     replaces: Option<RequestId>,
-    /// A child that signs the transaction of Solana, where several do; once for each. Without it the one of --path.
+    /// The derivation path of a child key that signs the Solana transaction. Defaults to --path.
+    ///
+    /// Repeat the option if several child keys sign.
     #[arg(long, value_parser = input::path, value_name = "PATH", requires = "solana_tx")]
     signer: Vec<DerivationPath>,
-    /// The wallet whose token account is paid, if the transaction does not create that account; once for each.
+    /// The Solana wallet that owns a receiving token account. May be repeated.
+    ///
+    /// Pass it if the transaction does not create that token account.
     #[arg(long, value_parser = solana_address, value_name = "ADDRESS", requires = "solana_tx")]
     payee: Vec<String>,
-    /// The mint of a transfer of tokens that names none; once for each.
+    /// The mint of a Solana token transfer that does not name its mint. May be repeated.
     #[arg(long, value_parser = solana_address, value_name = "ADDRESS", requires = "solana_tx")]
     mint: Vec<String>,
     /// With a draft: the network that it binds the key to, if any.

@@ -43,25 +43,34 @@ const AHEAD_MAX: usize = 3;
 /// `tally token import`
 #[derive(Debug, clap::Args)]
 pub struct Import {
-    /// CSV with the columns `pan` and perhaps `subject`, in any order and under the names that exports have; or NDJSON
-    /// (`{"pan": ..., "subject": ...}`).
+    /// The CSV or NDJSON file to import.
+    ///
+    /// A CSV file has a `pan` column and an optional `subject` column, in any order. The column names that are common
+    /// in exports are also recognized.
+    ///
+    /// An NDJSON file has one object per line: `{"pan": ..., "subject": ...}`.
     file: PathBuf,
-    /// The token domain; needed without --dry-run.
+    /// The name of the token domain. Needed without --dry-run.
     #[arg(long, value_name = "DOMAIN", required_unless_present = "dry_run")]
     domain: Option<KeyName>,
-    /// Where line numbers and tokens go, as CSV; the first line says which import it is. Needed without --dry-run.
+    /// The CSV file to write line numbers and tokens to. Needed without --dry-run.
+    ///
+    /// Its first line identifies the import.
     #[arg(long, value_name = "FILE", required_unless_present = "dry_run")]
     out: Option<PathBuf>,
-    /// Where lines that were refused go: number, reason, and what is wrong; never what was in the line. Needed without
-    /// --dry-run.
+    /// The file in which rejected lines are reported. Needed without --dry-run.
+    ///
+    /// Each entry has the line number, the error code and a description. It never includes the line's content.
     #[arg(long, value_name = "FILE", required_unless_present = "dry_run")]
     rejects: Option<PathBuf>,
-    /// For people: goes into every log.
+    /// A free-text note to record with the request in the audit logs.
     #[arg(long, default_value = "")]
     note: String,
     #[command(flatten)]
     said: ColumnOptions,
-    /// Show what would be read, and send nothing of it. With --domain, a node is asked whether the domain keeps subjects.
+    /// Show how the file would be read, without sending any of its data.
+    ///
+    /// With --domain, the command also asks a node whether the domain stores subjects.
     #[arg(long)]
     dry_run: bool,
 }

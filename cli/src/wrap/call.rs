@@ -12,15 +12,19 @@ use tally_domain::{EncryptionContext, KekNumber, KeyName, RequestId, SecretBytes
 /// What all four have.
 #[derive(Debug, clap::Args)]
 struct Common {
-    /// The KEK.
+    /// The name of the key-encryption key (KEK).
     name: KeyName,
-    /// What the data is bound to, and must be opened with: KEY=VALUE, as often as needed. Not secret: it is in every log.
+    /// An entry of the encryption context that the data is bound to. May be repeated.
+    ///
+    /// Unwrapping requires the same context. Do not put secrets in it, because it is recorded in the audit logs.
     #[arg(long = "context", value_parser = pair, value_name = "KEY=VALUE")]
     context: Vec<(String, String)>,
-    /// Names the request: 32 hex digits, as for `tally sign`.
+    /// The request ID (idempotency key), as 32 hex digits. Defaults to a new ID.
+    ///
+    /// Retries work as described in `tally sign --help`.
     #[arg(long, value_parser = input::request_id, value_name = "HEX32")]
     request_id: Option<RequestId>,
-    /// For people: goes into every log.
+    /// A free-text note to record with the request in the audit logs.
     #[arg(long, default_value = "")]
     note: String,
 }
@@ -36,14 +40,17 @@ impl Common {
 pub struct Generate {
     #[command(flatten)]
     common: Common,
-    /// Length of the data key.
+    /// The length of the data key, in bytes.
     #[arg(long, default_value_t = 32, value_name = "N")]
     bytes: usize,
-    /// Where the wrapped key goes, as one line of text; `-` is standard output. Without it, it is shown among the rest.
+    /// The file to write the wrapped key to, as one line of text. Use `-` for standard output.
+    ///
+    /// By default, the wrapped key is printed with the rest of the result.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// Where the key itself goes, byte for byte: a new file that only you can read, or `-` for standard output. Without it,
-    /// nobody is shown the key.
+    /// A new file to write the raw bytes of the data key to. Use `-` for standard output.
+    ///
+    /// The file is readable only by you. By default, the plaintext key is not shown.
     #[arg(long, value_name = "FILE")]
     plaintext_out: Option<PathBuf>,
 }
@@ -53,10 +60,12 @@ pub struct Generate {
 pub struct Seal {
     #[command(flatten)]
     common: Common,
-    /// What to wrap, byte for byte. `-` is standard input.
+    /// The file whose exact bytes are wrapped. Use `-` for standard input.
     #[arg(long = "in", value_name = "FILE")]
     input: PathBuf,
-    /// Where the wrapped data goes, as one line of text; `-` is standard output. Without it, it is shown among the rest.
+    /// The file to write the newly wrapped data to, as one line of text. Use `-` for standard output.
+    ///
+    /// By default, the wrapped data is printed with the rest of the result.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
 }
@@ -66,10 +75,10 @@ pub struct Seal {
 pub struct Unwrap {
     #[command(flatten)]
     common: Common,
-    /// The wrapped data. `-` is standard input.
+    /// The file with the wrapped data. Use `-` for standard input.
     #[arg(long = "in", value_name = "FILE")]
     input: PathBuf,
-    /// Where the plaintext goes, byte for byte: a new file that only you can read, or `-` for standard output.
+    /// A new file to write the raw plaintext to, readable only by you. Use `-` for standard output.
     #[arg(long, value_name = "FILE")]
     plaintext_out: PathBuf,
 }
@@ -79,13 +88,15 @@ pub struct Unwrap {
 pub struct Rewrap {
     #[command(flatten)]
     common: Common,
-    /// The wrapped data. `-` is standard input.
+    /// The file with the wrapped data. Use `-` for standard input.
     #[arg(long = "in", value_name = "FILE")]
     input: PathBuf,
-    /// Where the new wrapped data goes, as one line of text; `-` is standard output. Without it, it is shown among the rest.
+    /// The file to write the newly wrapped data to, as one line of text. Use `-` for standard output.
+    ///
+    /// By default, the wrapped data is printed with the rest of the result.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// The version to wrap with; without it the newest that is enabled.
+    /// The KEK version to wrap with. Defaults to the newest enabled version.
     #[arg(long, value_name = "N", value_parser = super::life::number)]
     version: Option<KekNumber>,
 }

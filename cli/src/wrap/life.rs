@@ -13,9 +13,9 @@ use tally_domain::{KekChange, KekNumber, KeyName, NodeName, RequestId, UnixMilli
 /// `tally wrap create`
 #[derive(Debug, clap::Args)]
 pub struct Create {
-    /// A name that no key has.
+    /// The name of the new KEK. It must differ from the name of every other key.
     name: KeyName,
-    /// The node whose HSM holds the KEK; without it the first that answers.
+    /// The home node, whose HSM holds the KEK. Defaults to the first node that responds.
     #[arg(long, value_name = "NODE")]
     home: Option<NodeName>,
     #[command(flatten)]
@@ -25,10 +25,12 @@ pub struct Create {
 /// How a request is named and noted.
 #[derive(Debug, clap::Args)]
 struct Request {
-    /// Names the request: 32 hex digits, as for `tally sign`.
+    /// The request ID (idempotency key), as 32 hex digits. Defaults to a new ID.
+    ///
+    /// Retries work as described in `tally sign --help`.
     #[arg(long, value_parser = input::request_id, value_name = "HEX32")]
     request_id: Option<RequestId>,
-    /// For people: goes into every log.
+    /// A free-text note to record with the request in the audit logs.
     #[arg(long, default_value = "")]
     note: String,
 }
@@ -36,7 +38,7 @@ struct Request {
 /// A change of a KEK as a whole.
 #[derive(Debug, clap::Args)]
 pub struct OfKek {
-    /// The KEK.
+    /// The name of the key-encryption key (KEK).
     name: KeyName,
     #[command(flatten)]
     request: Request,
@@ -45,9 +47,9 @@ pub struct OfKek {
 /// A change of one version.
 #[derive(Debug, clap::Args)]
 pub struct OfVersion {
-    /// The KEK.
+    /// The name of the key-encryption key (KEK).
     name: KeyName,
-    /// Which version.
+    /// The number of the KEK version.
     #[arg(long, value_name = "N", value_parser = number)]
     version: KekNumber,
     #[command(flatten)]
@@ -59,14 +61,16 @@ pub struct OfVersion {
 pub struct Destroy {
     #[command(flatten)]
     of: OfVersion,
-    /// How long to wait, in which `tally wrap cancel` still helps: 90s, 15m, 24h, 7d. Nodes take 24h to 30d unless they are
-    /// configured otherwise.
+    /// The delay before the destruction, such as 90s, 15m, 24h or 7d.
+    ///
+    /// The nodes accept 24h to 30d unless they are configured otherwise. During the delay, `tally wrap cancel` stops
+    /// the destruction.
     #[arg(long, value_name = "SPAN", value_parser = span, default_value = "7d")]
     after: u32,
-    /// Only show what would be destroyed.
+    /// Show the version that would be destroyed, without changing anything.
     #[arg(long)]
     dry_run: bool,
-    /// Do it. What the version has wrapped and nothing else has cannot be opened by anyone afterwards.
+    /// Confirm the destruction. Data that is wrapped only by this version can no longer be unwrapped afterwards.
     #[arg(long)]
     yes: bool,
 }

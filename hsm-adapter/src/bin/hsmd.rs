@@ -75,7 +75,7 @@ fn checks() -> std::io::Result<()> {
 }
 
 fn no_use() -> std::io::Error {
-    std::io::Error::other("started by tallyd and `tally hsm doctor` only; it has no use of its own")
+    std::io::Error::other("this program is started by tallyd and `tally hsm doctor`; do not run it directly")
 }
 
 /// Logs in the node's format, because the lines go into the node's log.

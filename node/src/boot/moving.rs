@@ -14,9 +14,9 @@ use tally_store::SqliteStore;
 /// Where a store goes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Destination {
-    /// Into the database of `[store]`, for replicas.
+    /// Move the store into the PostgreSQL database configured under `[store]`, for use by replicas.
     Postgres,
-    /// Out of it, into this replica's `data_dir` alone.
+    /// Move the store out of PostgreSQL, into the `data_dir` of this replica only.
     Sqlite,
 }
 

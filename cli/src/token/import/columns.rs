@@ -9,13 +9,17 @@ const SHOWN_MAX: usize = 40;
 /// The columns that the user has named, by heading or, from 1, by place.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub struct ColumnOptions {
-    /// The column with card numbers, by its heading or its place (from 1); usually it is found by its name.
+    /// The column with the card numbers, as a heading or a position counted from 1.
+    ///
+    /// The column is usually detected from its heading.
     #[arg(long, value_name = "COLUMN")]
     pub number_column: Option<String>,
-    /// The column that says whose card it is: a customer's number, which is kept as it is.
+    /// The column that identifies the cardholder, such as a customer number. Its values are stored unchanged.
     #[arg(long, value_name = "COLUMN")]
     pub subject_column: Option<String>,
-    /// A column that is left out. Give it once for each. Verification codes, PINs and tracks are refused all the same.
+    /// A column to skip. May be repeated.
+    ///
+    /// Card verification codes, PINs and track data are refused even in a skipped column.
     #[arg(long, value_name = "COLUMN")]
     pub ignore_column: Vec<String>,
 }
