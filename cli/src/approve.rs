@@ -46,7 +46,7 @@ struct Asked {
     id: RequestId,
     /// The approver's private key file, with mode 0400.
     ///
-    /// The file has one line: `ed25519:` or `p256:`, followed by 64 hex digits.
+    /// The file has one line: `ed25519:` followed by 64 hex digits.
     #[arg(long, value_name = "FILE")]
     key: PathBuf,
     /// Sign without asking for confirmation. Required if standard input is not a terminal.
