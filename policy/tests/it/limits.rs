@@ -92,7 +92,7 @@ fn a_request_above_the_limit_is_refused_at_once() {
     let d = denied(sign(&bundle(&files), &payout(900_000_001)));
     assert_eq!((d.reason, d.limit), (Reason::VelocityLimit, Some(limit_id("hot-usdc-day"))));
     assert_eq!(d.errors, ["the request takes more than limit `hot-usdc-day` ever allows"]);
-    assert!(d.reason.sentence().ends_with("if it can never allow this, the metadata says why."));
+    assert!(d.reason.sentence().ends_with("If the limit can never allow it, change the request or the limit."));
     let large =
         denied(sign(&bundle(&files), &moving(vec![whole_usdc(5_000, STRANGER.replace("dead", "1234").as_str())])));
     assert_eq!(large.reason, Reason::VelocityLimit);
