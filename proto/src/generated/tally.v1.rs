@@ -12,115 +12,122 @@ pub struct Envelope {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EnvelopeSignature {
-    /// A hint; never trusted.
+    /// A hint that identifies the signing key. It is never trusted.
     #[prost(string, tag = "1")]
     pub key_id: ::prost::alloc::string::String,
-    /// Ed25519: 64 bytes. P-256: r and s, 64 bytes, low s.
+    /// The signature, 64 bytes. It is either Ed25519, or P-256 as r and s with low s.
     #[prost(bytes = "vec", tag = "2")]
     pub signature: ::prost::alloc::vec::Vec<u8>,
 }
-/// Payload of an envelope of type "application/vnd.tally.intent.v1+protobuf". It must be encoded canonically: fields in
-/// ascending order, defaults left out, `path` packed, nothing unknown. Nodes refuse any other encoding.
+/// An intent, which is a request as the client signs it. It is the payload of an envelope of type
+/// "application/vnd.tally.intent.v1+protobuf". It must be encoded canonically: fields in ascending order, default values
+/// omitted, `path` packed, and no unknown fields. Nodes reject any other encoding.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct IntentBody {
-    /// 16 random bytes. Names one intent for ever within the tenant.
+    /// The idempotency key: 16 random bytes. It permanently identifies one intent within the tenant.
     #[prost(bytes = "vec", tag = "1")]
     pub request_id: ::prost::alloc::vec::Vec<u8>,
     #[prost(string, tag = "2")]
     pub tenant: ::prost::alloc::string::String,
     #[prost(string, tag = "3")]
     pub client: ::prost::alloc::string::String,
-    /// 1 = sign, 2 = create key, 3 = create key in an HSM, 4 = generate data key, 5 = wrap, 6 = unwrap, 7 = rewrap,
-    /// 8 = create KEK, 9 = change KEK, 20 = freeze, 21 = unfreeze, 22 = retire key, 23 = destroy key.
+    /// 1 = sign, 2 = create key, 3 = create HSM key, 4 = generate data key, 5 = wrap, 6 = unwrap, 7 = rewrap, 8 = create
+    /// KEK, 9 = change KEK, 20 = freeze, 21 = unfreeze, 22 = retire key, 23 = destroy key, 24 = refresh, 25 = repair, 26 =
+    /// reshare, 30 = veto. The requests of TokenService use 40 to 50.
     #[prost(uint32, tag = "4")]
     pub action: u32,
     #[prost(string, tag = "5")]
     pub key: ::prost::alloc::string::String,
-    /// Non-hardened BIP-32 steps, at most 5. Empty: the key itself.
+    /// The derivation path: at most 5 non-hardened BIP-32 indices. Empty selects the key itself.
     #[prost(uint32, repeated, tag = "6")]
     pub path: ::prost::alloc::vec::Vec<u32>,
-    /// 1 = raw unsigned EVM transaction, 2 = message, 3 = KeySpecBody, 4 = raw digest (32 bytes, HSM keys of purpose raw only),
-    /// 5 = file of bank payments (ISO 20022 pain.001), 6 = HsmKeySpecBody, 7 = WrapSpecBody, 8 = KekSpecBody,
-    /// 20 = FreezeSpecBody, 21 = UnfreezeSpecBody, 22 = no content, to retire or destroy a key,
-    /// 50 = typed data (EIP-712, JSON), 51 = message under the EIP-191 prefix,
-    /// and from edition 2 of the policy bundle on 52 = RawDigestList, 60 = PSBT (binary, version 0 or 2), 61 = message for
-    /// BIP-322, 62 = SolanaTransaction, 63 = text of an off-chain message of Solana. 60 to 63 take keys for transactions.
+    /// The kind of content. 1 = raw unsigned EVM transaction, 2 = message, 3 = KeySpecBody, 4 = raw digest (32 bytes, only
+    /// for HSM and Taproot keys with the purpose raw), 5 = bank payment file (ISO 20022 pain.001), 6 = HsmKeySpecBody, 7 =
+    /// WrapSpecBody, 8 = KekSpecBody, 20 = FreezeSpecBody, 21 = UnfreezeSpecBody, 22 = no content (to retire or destroy a
+    /// key), 24 = ShareOrderBody, 30 = VetoSpecBody, 40 = TokenDomainBody, 41 = DomainChangeBody, 42 = TokenCallBody, 50 =
+    /// typed data (EIP-712, JSON), 51 = message with the EIP-191 prefix.
+    ///
+    /// Edition 2 of the policy bundle adds 52 = RawDigestList, 60 = PSBT (binary, version 0 or 2), 61 = BIP-322 message,
+    /// 62 = SolanaTransaction, 63 = text of a Solana off-chain message. Kinds 60 to 63 require a transaction key.
     #[prost(uint32, tag = "7")]
     pub kind: u32,
-    /// CAIP-2 chain of a transaction or of typed data, such as "eip155:1", and of the kinds 60 to 63; empty otherwise.
+    /// The CAIP-2 chain ID, such as "eip155:1". Set for transactions, typed data and kinds 60 to 63. Otherwise empty.
     #[prost(string, tag = "8")]
     pub chain: ::prost::alloc::string::String,
     #[prost(bytes = "vec", tag = "9")]
     pub content: ::prost::alloc::vec::Vec<u8>,
-    /// Purpose the client believes the key has: 1 = transaction, 2 = message, 3 = raw, 4 = wrap.
+    /// The purpose that the client expects the key to have: 1 = transaction, 2 = message, 3 = raw, 4 = wrap.
     #[prost(uint32, tag = "10")]
     pub purpose: u32,
     #[prost(uint64, tag = "11")]
     pub not_before_ms: u64,
-    /// At most ten minutes after not_before_ms; a day where persons must approve.
+    /// The expiry time. It is at most ten minutes after `not_before_ms`, or a day if the request needs approval.
     #[prost(uint64, tag = "12")]
     pub expires_at_ms: u64,
     #[prost(uint64, tag = "13")]
     pub min_bundle_version: u64,
-    /// For people; at most 256 bytes, no control characters.
+    /// A human-readable note of at most 256 bytes, without control characters.
     #[prost(string, tag = "14")]
     pub note: ::prost::alloc::string::String,
-    /// The cluster that is asked; any other refuses the intent.
+    /// The cluster that the intent is for. Any other cluster rejects it.
     #[prost(string, tag = "15")]
     pub cluster: ::prost::alloc::string::String,
-    /// In place of content, for a file of bank payments or a PSBT that ContentService has been sent: its SHA-256 and its length,
-    /// at most 16 MiB. From edition 2 of the policy bundle on.
+    /// The SHA-256 of a bank payment file or PSBT that was uploaded to ContentService. `content_size` is its length, at
+    /// most 16 MiB. The two fields replace `content`. Requires edition 2 or later.
     #[prost(bytes = "vec", tag = "16")]
     pub content_sha256: ::prost::alloc::vec::Vec<u8>,
     #[prost(uint64, tag = "17")]
     pub content_size: u64,
-    /// Statements of sources about a request to sign (SourceStatementBody): at most 8, one of each source, in the order of their
-    /// names. From edition 2 of the policy bundle on.
+    /// Attestations of risk providers (SourceStatementBody) about a signing request. There can be at most 8, one from each
+    /// provider, ordered by provider name. Requires edition 2 or later.
     #[prost(message, repeated, tag = "18")]
     pub statements: ::prost::alloc::vec::Vec<Envelope>,
 }
-/// Content of an intent that asks for one signature of each digest, encoded canonically.
+/// The content of an intent that requests one signature for each digest. It must be encoded canonically.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RawDigestList {
-    /// 1 to 100.
+    /// The 1 to 100 digests to sign.
     #[prost(message, repeated, tag = "1")]
     pub digests: ::prost::alloc::vec::Vec<RawDigest>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RawDigest {
-    /// 32 bytes.
+    /// The digest, 32 bytes.
     #[prost(bytes = "vec", tag = "1")]
     pub digest: ::prost::alloc::vec::Vec<u8>,
-    /// The whole path of the child that signs, which must begin with the intent's path. Empty: the intent's path.
+    /// The full derivation path of the child key that signs. It must begin with the intent's path. Empty selects the
+    /// intent's path.
     #[prost(uint32, repeated, tag = "2")]
     pub path: ::prost::alloc::vec::Vec<u32>,
-    /// For a Taproot output that commits to scripts: their Merkle root, 32 bytes.
+    /// The 32-byte Merkle root of the scripts, for a Taproot output that commits to scripts.
     #[prost(bytes = "vec", tag = "3")]
     pub merkle_root: ::prost::alloc::vec::Vec<u8>,
 }
-/// Content of an intent that asks to sign a transaction of Solana, encoded canonically. Nodes check each hint by derivation.
+/// The content of an intent that signs a Solana transaction. It must be encoded canonically. The fields after
+/// `transaction` are hints, which the nodes verify by deriving the addresses.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SolanaTransaction {
-    /// Legacy or of version 0, as wallets serialise it, with zeros for missing signatures; or its message alone.
+    /// A legacy or version 0 transaction as wallets serialise it, with zeros for missing signatures. The transaction's
+    /// message alone is also accepted.
     #[prost(bytes = "vec", tag = "1")]
     pub transaction: ::prost::alloc::vec::Vec<u8>,
-    /// The children that sign. None: the intent's path.
+    /// The child keys that sign. Empty selects the intent's path.
     #[prost(message, repeated, tag = "2")]
     pub signers: ::prost::alloc::vec::Vec<SolanaSigner>,
-    /// Wallets, in Base58, whose associated token accounts are paid and not created by the transaction.
+    /// The wallets, in Base58, whose associated token accounts the transaction pays but does not create.
     #[prost(string, repeated, tag = "3")]
     pub payees: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Mints, in Base58, of transfers that name none.
+    /// The mints, in Base58, of transfers that do not specify their mint.
     #[prost(string, repeated, tag = "4")]
     pub mints: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SolanaSigner {
-    /// The whole path, which must begin with the intent's path.
+    /// The full derivation path, which must begin with the intent's path.
     #[prost(uint32, repeated, tag = "1")]
     pub path: ::prost::alloc::vec::Vec<u32>,
 }
-/// Content of an intent that creates a key.
+/// The content of an intent that creates a threshold key.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeySpecBody {
     /// 1 = ecdsa-secp256k1, 2 = ed25519, 3 = schnorr-secp256k1-taproot.
@@ -134,7 +141,7 @@ pub struct KeySpecBody {
     #[prost(uint32, tag = "4")]
     pub purpose: u32,
 }
-/// Content of an intent that creates a key in an HSM.
+/// The content of an intent that creates an HSM key.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HsmKeySpecBody {
     /// 1 = ecdsa-p256, 2 = ecdsa-secp256k1, 3 = ed25519, 4 = rsa-3072.
@@ -143,36 +150,37 @@ pub struct HsmKeySpecBody {
     /// 1 = transaction (EVM and Bitcoin: ecdsa-secp256k1, Solana: ed25519), 2 = message, 3 = raw.
     #[prost(uint32, tag = "2")]
     pub purpose: u32,
-    /// Name of the node whose HSM will hold the key.
+    /// The name of the home node, whose HSM will hold the key.
     #[prost(string, tag = "3")]
     pub home: ::prost::alloc::string::String,
 }
-/// Content of an intent that draws, wraps, opens or rewraps a data key. What a call has no use for is left out. Nothing in
-/// it is secret: a plaintext is only committed to.
+/// The content of an intent that generates, wraps, unwraps or rewraps a data key. Omit the fields that the call does not
+/// use. The message is not secret, because it has only a commitment to any plaintext.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WrapSpecBody {
-    /// By key, each once; at most 16.
+    /// The encryption context: at most 16 pairs, ordered by key, without duplicate keys.
     #[prost(message, repeated, tag = "1")]
     pub context: ::prost::alloc::vec::Vec<ContextPair>,
-    /// As the intent's action: 4 to 7.
+    /// The same value as the intent's action, 4 to 7.
     #[prost(uint32, tag = "2")]
     pub call: u32,
-    /// The version to wrap with; 0 means the newest that is enabled. Not to unwrap.
+    /// The KEK version to wrap with. 0 selects the newest enabled version. Omit it for an unwrap.
     #[prost(uint32, tag = "3")]
     pub version: u32,
-    /// Length of a data key to be drawn: 16 to 64.
+    /// The length of the data key to generate, 16 to 64 bytes.
     #[prost(uint32, tag = "4")]
     pub bytes: u32,
-    /// Whether a data key that is drawn is shown.
+    /// Whether to return the plaintext of the generated data key.
     #[prost(bool, tag = "5")]
     pub plaintext: bool,
-    /// To unwrap or rewrap: SHA-256 of the wrapped data. To wrap: SHA-256 of three fields, each after its length as eight
-    /// big-endian bytes: "tally/v1/wrap-plaintext", a salt of 32 random bytes, and the plaintext.
+    /// For an unwrap or rewrap, the SHA-256 of the wrapped data. For a wrap, the SHA-256 of three fields:
+    /// "tally/v1/wrap-plaintext", a salt of 32 random bytes, and the plaintext. Each field is prefixed with its length as
+    /// eight big-endian bytes.
     #[prost(bytes = "vec", tag = "6")]
     pub digest: ::prost::alloc::vec::Vec<u8>,
 }
-/// What wrapped data is bound to and must be opened with: 1 to 128 bytes without "=", and up to 256 bytes; no control
-/// characters.
+/// One pair of an encryption context. Wrapped data is bound to its context, and unwrapping requires the same context.
+/// `key` has 1 to 128 bytes and no "=". `value` has up to 256 bytes. Neither may contain control characters.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ContextPair {
     #[prost(string, tag = "1")]
@@ -180,23 +188,25 @@ pub struct ContextPair {
     #[prost(string, tag = "2")]
     pub value: ::prost::alloc::string::String,
 }
-/// Content of an intent that creates or changes a KEK.
+/// The content of an intent that creates or changes a KEK.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KekSpecBody {
     /// 1 = create, 2 = rotate, 3 = disable, 4 = enable, 5 = destroy, 6 = cancel a destruction.
     #[prost(uint32, tag = "1")]
     pub change: u32,
-    /// The version, to disable, enable, destroy or cancel.
+    /// The version to disable, enable or destroy, or whose destruction to cancel.
     #[prost(uint32, tag = "2")]
     pub version: u32,
-    /// To destroy: after so many seconds, at least a day unless the node is configured otherwise, at most 30 days.
+    /// The delay before a destruction, in seconds. The minimum is a day, unless the node is configured otherwise. The
+    /// maximum is 30 days.
     #[prost(uint32, tag = "3")]
     pub delay_s: u32,
-    /// To create: name of the node whose HSM will hold the KEK.
+    /// For a new KEK, the name of the home node, whose HSM will hold it.
     #[prost(string, tag = "4")]
     pub home: ::prost::alloc::string::String,
 }
-/// A statement signed with a node's boot key, and the certificate of that key by the node's HSM identity.
+/// A message signed with a node's boot key. `boot_cert` certifies the boot key, and is signed with the identity key in
+/// the node's HSM.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Statement {
     #[prost(message, optional, tag = "1")]
@@ -204,7 +214,7 @@ pub struct Statement {
     #[prost(message, optional, tag = "2")]
     pub boot_cert: ::core::option::Option<Envelope>,
 }
-/// One vote of each signer, all for the same thing.
+/// A quorum certificate: one vote from each signer, all with the same content.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Certificate {
     #[prost(message, repeated, tag = "1")]
@@ -220,13 +230,14 @@ pub struct KeyEndCertificate {
 pub struct ListPendingRequest {
     #[prost(string, tag = "1")]
     pub tenant: ::prost::alloc::string::String,
-    /// Also those whose time is over, the last thousand of them: "rejected" or "expired", and nobody is asked about them.
+    /// Also lists the last 1,000 requests whose validity period has ended. Their state is "rejected" or "expired", and
+    /// they list no approvers.
     #[prost(bool, tag = "2")]
     pub ended: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListPendingResponse {
-    /// Those that expire first come first; without what is shown of them.
+    /// The requests, ordered by expiry time, earliest first. Their summaries are omitted.
     #[prost(message, repeated, tag = "1")]
     pub requests: ::prost::alloc::vec::Vec<PendingRequest>,
 }
@@ -234,7 +245,7 @@ pub struct ListPendingResponse {
 pub struct GetSummaryRequest {
     #[prost(string, tag = "1")]
     pub tenant: ::prost::alloc::string::String,
-    /// 16 bytes.
+    /// The request ID, 16 bytes.
     #[prost(bytes = "vec", tag = "2")]
     pub request_id: ::prost::alloc::vec::Vec<u8>,
 }
@@ -254,10 +265,10 @@ pub struct SubmitApprovalResponse {
     #[prost(message, optional, tag = "1")]
     pub request: ::core::option::Option<PendingRequest>,
 }
-/// A request that waits, as one node sees it.
+/// One node's view of a request that is pending approval.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PendingRequest {
-    /// The node that says so.
+    /// The node that reports this view.
     #[prost(string, tag = "1")]
     pub node: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
@@ -270,50 +281,52 @@ pub struct PendingRequest {
     pub key: ::prost::alloc::string::String,
     #[prost(bytes = "vec", tag = "6")]
     pub intent_digest: ::prost::alloc::vec::Vec<u8>,
-    /// The node's active bundle.
+    /// The digest of the node's active bundle.
     #[prost(bytes = "vec", tag = "7")]
     pub bundle_digest: ::prost::alloc::vec::Vec<u8>,
-    /// What this node decodes, line by line, and its digest.
+    /// The request as this node decodes it, in lines of text. `summary_digest` is the digest of this text.
     #[prost(string, tag = "8")]
     pub summary: ::prost::alloc::string::String,
     #[prost(bytes = "vec", tag = "9")]
     pub summary_digest: ::prost::alloc::vec::Vec<u8>,
-    /// When the intent expires.
+    /// The time at which the intent expires.
     #[prost(uint64, tag = "10")]
     pub expires_at_ms: u64,
-    /// The node that the client asked, as far as this one knows: it leads once enough persons have approved.
+    /// The node to which the client sent the request, as far as this node knows. That node leads the request once it has
+    /// enough approvals.
     #[prost(string, tag = "11")]
     pub owner: ::prost::alloc::string::String,
-    /// How many nodes sign with the key: 1 where it is in the HSM of the owner.
+    /// The number of nodes that sign with the key. It is 1 if the key is in the HSM of the node in `owner`.
     #[prost(uint32, tag = "12")]
     pub signers: u32,
-    /// "waiting", "approved" with the reason why the node has not signed it yet, if it has tried, "rejected", "denied" with the
-    /// reason, "cancelled" or "expired".
+    /// "waiting", "approved", "rejected", "denied", "cancelled" or "expired". For "denied", `reason` gives the cause. For
+    /// "approved", `reason` says why the request is not signed yet, if the node has tried to sign it.
     #[prost(string, tag = "13")]
     pub state: ::prost::alloc::string::String,
     #[prost(string, tag = "14")]
     pub reason: ::prost::alloc::string::String,
-    /// One after the other must be met; of each, one path is enough.
+    /// The approval requirements, which must all be met in turn. Any one path of a requirement satisfies it.
     #[prost(message, repeated, tag = "15")]
     pub needs: ::prost::alloc::vec::Vec<ApprovalNeed>,
-    /// What counts at this moment, and rejections.
+    /// The approvals that currently count, and any rejections.
     #[prost(message, repeated, tag = "16")]
     pub said: ::prost::alloc::vec::Vec<PersonSaid>,
-    /// Who is asked, with their keys.
+    /// The eligible approvers, with their keys.
     #[prost(message, repeated, tag = "17")]
     pub approvers: ::prost::alloc::vec::Vec<Approver>,
-    /// Approved and not signed with VELOCITY_LIMIT: the limit, and from when there is room as far as the node knows.
+    /// The velocity limit that blocks an approved request, if `reason` is VELOCITY_LIMIT. `room_at_ms` is the time at
+    /// which the limit will have enough budget, as far as this node knows.
     #[prost(string, tag = "30")]
     pub limit: ::prost::alloc::string::String,
     #[prost(uint64, tag = "31")]
     pub room_at_ms: u64,
-    /// Who operates the client that asks, and so is not asked, with their keys.
+    /// The approvers who operate the requesting client and so are not eligible, with their keys.
     #[prost(message, repeated, tag = "40")]
     pub initiators: ::prost::alloc::vec::Vec<Approver>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ApprovalNeed {
-    /// The nearest first.
+    /// The alternative ways to meet the requirement. The one that is closest to completion comes first.
     #[prost(message, repeated, tag = "1")]
     pub paths: ::prost::alloc::vec::Vec<ApprovalPath>,
 }
@@ -330,37 +343,43 @@ pub struct ApprovalPath {
 pub struct GroupQuorum {
     #[prost(string, tag = "1")]
     pub group: ::prost::alloc::string::String,
+    /// The number of approvers.
     #[prost(uint32, tag = "2")]
     pub persons: u32,
 }
+/// An approver's approval or rejection.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PersonSaid {
+    /// The approver's name.
     #[prost(string, tag = "1")]
     pub person: ::prost::alloc::string::String,
     /// "approved" or "rejected".
     #[prost(string, tag = "2")]
     pub verdict: ::prost::alloc::string::String,
-    /// When this node wrote it down.
+    /// The time at which this node recorded the decision.
     #[prost(uint64, tag = "3")]
     pub at_ms: u64,
-    /// With which key of theirs: "ed25519:" and 64 hex digits; or with which passkey: "passkey:" and 64 hex digits.
+    /// The key with which the approver signed: "ed25519:" and 64 hex digits. If the approver used a passkey, `passkey`
+    /// identifies it: "passkey:" and 64 hex digits.
     #[prost(string, tag = "10")]
     pub key: ::prost::alloc::string::String,
     #[prost(string, tag = "11")]
     pub passkey: ::prost::alloc::string::String,
-    /// Why they reject, if they say.
+    /// The approver's explanation for a rejection, if there is one.
     #[prost(string, tag = "12")]
     pub reason: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Approver {
+    /// The approver's name.
     #[prost(string, tag = "1")]
     pub person: ::prost::alloc::string::String,
-    /// "ed25519:" and 64 hex digits.
+    /// The approver's public keys, each as "ed25519:" and 64 hex digits.
     #[prost(string, repeated, tag = "2")]
     pub keys: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-/// Payload of an envelope of type "application/vnd.tally.approval.v1+protobuf", encoded canonically as an IntentBody is.
+/// An approval or rejection. It is the payload of an envelope of type "application/vnd.tally.approval.v1+protobuf". It
+/// must be encoded canonically, like an IntentBody.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ApprovalBody {
     #[prost(string, tag = "1")]
@@ -371,7 +390,8 @@ pub struct ApprovalBody {
     pub request_id: ::prost::alloc::vec::Vec<u8>,
     #[prost(bytes = "vec", tag = "4")]
     pub intent_digest: ::prost::alloc::vec::Vec<u8>,
-    /// SHA-256 of two fields, each after its length as eight big-endian bytes: "tally/v1/summary" and the text that was shown.
+    /// The SHA-256 of two fields: "tally/v1/summary" and the text that the approver was shown. Each field is prefixed with
+    /// its length as eight big-endian bytes.
     #[prost(bytes = "vec", tag = "5")]
     pub summary_digest: ::prost::alloc::vec::Vec<u8>,
     #[prost(bytes = "vec", tag = "6")]
@@ -379,12 +399,14 @@ pub struct ApprovalBody {
     /// 1 = approve, 2 = reject.
     #[prost(uint32, tag = "7")]
     pub verdict: u32,
+    /// The approver's name.
     #[prost(string, tag = "8")]
     pub person: ::prost::alloc::string::String,
-    /// At most a day from now.
+    /// The time at which the approval expires, at most a day from now.
     #[prost(uint64, tag = "9")]
     pub expires_at_ms: u64,
-    /// Why the person rejects: one line of at most 256 bytes. From edition 2 on, and never with an approval.
+    /// The approver's explanation for a rejection: one line of at most 256 bytes. It must be empty in an approval.
+    /// Requires edition 2 or later.
     #[prost(string, tag = "10")]
     pub reason: ::prost::alloc::string::String,
 }
@@ -399,8 +421,8 @@ pub mod approval_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Requests that wait for persons. Who calls matters only for which tenant's requests are seen: what counts is what a person
-    /// has signed.
+    /// Lists the requests that are pending approval, and accepts approvals and rejections. The caller's identity only
+    /// determines which tenant's requests are visible. An approval gets its authority from the approver's signature.
     #[derive(Debug, Clone)]
     pub struct ApprovalServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -481,7 +503,7 @@ pub mod approval_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// The tenant's requests that wait at this node.
+        /// Lists the tenant's requests that are pending approval at this node.
         pub async fn list_pending(
             &mut self,
             request: impl tonic::IntoRequest<super::ListPendingRequest>,
@@ -506,7 +528,7 @@ pub mod approval_service_client {
                 .insert(GrpcMethod::new("tally.v1.ApprovalService", "ListPending"));
             self.inner.unary(req, path, codec).await
         }
-        /// One of them as this node decodes it: what a person is shown, and signs.
+        /// Returns one pending request as this node decodes it, with the summary that an approver reviews and signs.
         pub async fn get_summary(
             &mut self,
             request: impl tonic::IntoRequest<super::GetSummaryRequest>,
@@ -531,8 +553,8 @@ pub mod approval_service_client {
                 .insert(GrpcMethod::new("tally.v1.ApprovalService", "GetSummary"));
             self.inner.unary(req, path, codec).await
         }
-        /// What a person has signed. The node checks it, writes it down and tells the others; when enough have approved, the
-        /// request is signed without its client.
+        /// Submits a signed approval or rejection. The node verifies it, stores it and sends it to the other nodes. Once a
+        /// request has enough approvals, the nodes sign it without another call from its client.
         pub async fn submit_approval(
             &mut self,
             request: impl tonic::IntoRequest<super::SubmitApprovalRequest>,
@@ -572,7 +594,7 @@ pub mod approval_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with ApprovalServiceServer.
     #[async_trait]
     pub trait ApprovalService: std::marker::Send + std::marker::Sync + 'static {
-        /// The tenant's requests that wait at this node.
+        /// Lists the tenant's requests that are pending approval at this node.
         async fn list_pending(
             &self,
             request: tonic::Request<super::ListPendingRequest>,
@@ -580,7 +602,7 @@ pub mod approval_service_server {
             tonic::Response<super::ListPendingResponse>,
             tonic::Status,
         >;
-        /// One of them as this node decodes it: what a person is shown, and signs.
+        /// Returns one pending request as this node decodes it, with the summary that an approver reviews and signs.
         async fn get_summary(
             &self,
             request: tonic::Request<super::GetSummaryRequest>,
@@ -588,8 +610,8 @@ pub mod approval_service_server {
             tonic::Response<super::GetSummaryResponse>,
             tonic::Status,
         >;
-        /// What a person has signed. The node checks it, writes it down and tells the others; when enough have approved, the
-        /// request is signed without its client.
+        /// Submits a signed approval or rejection. The node verifies it, stores it and sends it to the other nodes. Once a
+        /// request has enough approvals, the nodes sign it without another call from its client.
         async fn submit_approval(
             &self,
             request: tonic::Request<super::SubmitApprovalRequest>,
@@ -598,8 +620,8 @@ pub mod approval_service_server {
             tonic::Status,
         >;
     }
-    /// Requests that wait for persons. Who calls matters only for which tenant's requests are seen: what counts is what a person
-    /// has signed.
+    /// Lists the requests that are pending approval, and accepts approvals and rejections. The caller's identity only
+    /// determines which tenant's requests are visible. An approval gets its authority from the approver's signature.
     #[derive(Debug)]
     pub struct ApprovalServiceServer<T> {
         inner: Arc<T>,
@@ -854,11 +876,12 @@ pub mod approval_service_server {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CancelRequestRequest {
-    /// An envelope around a CancellationBody, of type application/vnd.tally.cancellation.v1+protobuf, with the key of the intent.
+    /// An envelope around a CancellationBody, of type application/vnd.tally.cancellation.v1+protobuf. It is signed with
+    /// the client's intent key.
     #[prost(message, optional, tag = "1")]
     pub cancellation: ::core::option::Option<Envelope>,
 }
-/// What a client signs to take back a request, encoded canonically.
+/// The message that a client signs to cancel a request. It must be encoded canonically.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CancellationBody {
     #[prost(string, tag = "1")]
@@ -867,15 +890,15 @@ pub struct CancellationBody {
     pub tenant: ::prost::alloc::string::String,
     #[prost(string, tag = "3")]
     pub client: ::prost::alloc::string::String,
-    /// 16 bytes.
+    /// The request ID, 16 bytes.
     #[prost(bytes = "vec", tag = "4")]
     pub request_id: ::prost::alloc::vec::Vec<u8>,
-    /// As a Request has it.
+    /// The digest of the intent, as in Request.
     #[prost(bytes = "vec", tag = "5")]
     pub intent_digest: ::prost::alloc::vec::Vec<u8>,
     #[prost(string, tag = "6")]
     pub key: ::prost::alloc::string::String,
-    /// As in the IntentBody.
+    /// The action, as in the IntentBody.
     #[prost(uint32, tag = "7")]
     pub action: u32,
 }
@@ -892,7 +915,7 @@ pub struct BatchSignRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BatchSignResponse {
-    /// Which message of the stream this answers, from 0.
+    /// The index of the request message that this response belongs to, counted from 0.
     #[prost(uint64, tag = "1")]
     pub index: u64,
     #[prost(oneof = "batch_sign_response::Outcome", tags = "2, 3")]
@@ -908,7 +931,7 @@ pub mod batch_sign_response {
         Failure(super::SignFailure),
     }
 }
-/// What a call of its own would have ended with: the code of its status and its ErrorInfo.
+/// The status code and ErrorInfo that a separate Sign call would have returned.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SignFailure {
     #[prost(int32, tag = "1")]
@@ -917,10 +940,10 @@ pub struct SignFailure {
     pub reason: ::prost::alloc::string::String,
     #[prost(string, tag = "3")]
     pub message: ::prost::alloc::string::String,
-    /// What ErrorInfo has as its metadata; each name once.
+    /// The metadata of the ErrorInfo. Each name appears once.
     #[prost(message, repeated, tag = "4")]
     pub metadata: ::prost::alloc::vec::Vec<SignFailureDetail>,
-    /// What RetryInfo says of a call that was shed; else 0.
+    /// The delay from RetryInfo, if the request was rejected because of overload. Otherwise 0.
     #[prost(uint64, tag = "5")]
     pub retry_after_ms: u64,
 }
@@ -935,17 +958,18 @@ pub struct SignFailureDetail {
 pub struct WatchRequestsRequest {
     #[prost(string, tag = "1")]
     pub tenant: ::prost::alloc::string::String,
-    /// From an answer of the same node; then all changes since that are told, also after a restart of the node. Empty: those
-    /// from now on. The node's name and "/0": all that the node has ever seen.
+    /// A cursor from an earlier response of the same node. The stream then has all changes since that response, even if
+    /// the node has restarted. An empty cursor starts now. The node's name followed by "/0" selects all requests that the
+    /// node has ever seen.
     #[prost(string, tag = "2")]
     pub cursor: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WatchRequestsResponse {
-    /// Only the first answer may have none: it says where the stream begins.
+    /// The request that changed. It can be absent only in the first response, which gives the stream's starting cursor.
     #[prost(message, optional, tag = "1")]
     pub request: ::core::option::Option<Request>,
-    /// Everything up to here has been told.
+    /// All changes up to this cursor have been sent.
     #[prost(string, tag = "2")]
     pub cursor: ::prost::alloc::string::String,
 }
@@ -957,44 +981,48 @@ pub struct SignRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SignResponse {
-    /// Of a list the first, as in public_key, signed_bytes and ethereum_signature.
+    /// The signature. If there are several, this field, `public_key`, `signed_bytes` and `ethereum_signature` describe the
+    /// first.
     #[prost(message, optional, tag = "1")]
     pub signature: ::core::option::Option<Signature>,
-    /// The complete EVM transaction, ready to send; empty for messages. With a format, what that says.
+    /// The complete EVM transaction, ready to send, or empty for a message. If `format` is set, it defines the contents of
+    /// this field instead.
     #[prost(bytes = "vec", tag = "2")]
     pub signed_payload: ::prost::alloc::vec::Vec<u8>,
-    /// The (derived) public key that the signature verifies under, for Taproot the output's; of a key in an HSM its
-    /// SubjectPublicKeyInfo, DER.
+    /// The public key, derived if there is a path, under which the signature verifies. For Taproot, it is the output key.
+    /// For an HSM key, it is a SubjectPublicKeyInfo in DER.
     #[prost(bytes = "vec", tag = "3")]
     pub public_key: ::prost::alloc::vec::Vec<u8>,
-    /// The rule that permitted it.
+    /// The rule that permitted the request.
     #[prost(string, tag = "4")]
     pub rule: ::prost::alloc::string::String,
-    /// The votes of all signers; none for a key in an HSM.
+    /// The quorum certificate, with the votes of all signers. Absent for an HSM key.
     #[prost(message, optional, tag = "5")]
     pub certificate: ::core::option::Option<Certificate>,
-    /// The bytes that were signed: a 32-byte digest for ECDSA, Taproot and RSA, the message for Ed25519. For a Taproot output
-    /// with scripts their Merkle root follows.
+    /// The bytes that were signed: a 32-byte digest for ECDSA, Taproot and RSA, or the message for Ed25519. For a Taproot
+    /// output with scripts, their Merkle root follows the digest.
     #[prost(bytes = "vec", tag = "6")]
     pub signed_bytes: ::prost::alloc::vec::Vec<u8>,
-    /// The node whose HSM signed; empty for a threshold key.
+    /// The home node, whose HSM signed. Empty for a threshold key.
     #[prost(string, tag = "7")]
     pub home: ::prost::alloc::string::String,
-    /// The signature as contracts and the libraries of wallets take it: r, s and v (27 or 28), 65 bytes. Of ECDSA over secp256k1
-    /// only, and empty for transactions, whose signed_payload has it.
+    /// The signature in the 65-byte form that contracts and wallet libraries accept: r, s and v (27 or 28). Set only for
+    /// ECDSA over secp256k1. Empty for a transaction, whose signature is in `signed_payload`.
     #[prost(bytes = "vec", tag = "8")]
     pub ethereum_signature: ::prost::alloc::vec::Vec<u8>,
-    /// All signatures in the order of the request, if it asks for a list of them or is a transaction of Bitcoin or Solana; else
-    /// empty.
+    /// All signatures in request order, for a list of digests or for a Bitcoin or Solana transaction. Otherwise empty.
     #[prost(message, repeated, tag = "9")]
     pub signatures: ::prost::alloc::vec::Vec<ListedSignature>,
-    /// For Bitcoin and Solana, what signed_payload is. "psbt": the PSBT with our signatures, binary, in its own version, not
-    /// finalised. "bitcoin-message": the witness of BIP-322, whose text is "smp" and its Base64. "solana-transaction": the
-    /// transaction, with zeros where others have yet to sign. "solana-message": 1, the signature and the off-chain message.
-    /// Lists and streams of requests leave signed_payload and final_transaction out: ask GetRequest.
+    /// The format of `signed_payload` for Bitcoin and Solana. "psbt" is the binary PSBT in its original version, with the
+    /// new signatures added, and not finalised. "bitcoin-message" is the BIP-322 witness, whose text form is "smp"
+    /// followed by its Base64. "solana-transaction" is the transaction, with zeros for signatures that others have yet to
+    /// add. "solana-message" is the byte 1, the signature and the off-chain message.
+    ///
+    /// Lists and streams of requests omit `signed_payload` and `final_transaction`. Call GetRequest to get them.
     #[prost(string, tag = "10")]
     pub format: ::prost::alloc::string::String,
-    /// Of a transaction with a format, once it has all its signatures: its id as explorers write it, and its bytes, ready to send.
+    /// The transaction ID, as block explorers show it. `final_transaction` has the bytes, ready to send. Both are set only
+    /// for a transaction that has a `format` and all its signatures.
     #[prost(string, tag = "11")]
     pub transaction_id: ::prost::alloc::string::String,
     #[prost(bytes = "vec", tag = "12")]
@@ -1009,16 +1037,17 @@ pub struct ListedSignature {
     pub public_key: ::prost::alloc::vec::Vec<u8>,
     #[prost(bytes = "vec", tag = "3")]
     pub signed_bytes: ::prost::alloc::vec::Vec<u8>,
-    /// The child that signed.
+    /// The derivation path of the child key that signed.
     #[prost(uint32, repeated, tag = "4")]
     pub path: ::prost::alloc::vec::Vec<u32>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Signature {
-    /// ECDSA: r and s, 32 bytes each, low s. Ed25519: 64 bytes (RFC 8032). RSA: PSS with SHA-256 and a salt of 32 bytes.
+    /// An ECDSA signature is r and s, 32 bytes each, with low s. An Ed25519 signature is 64 bytes (RFC 8032). An RSA
+    /// signature uses PSS with SHA-256 and a 32-byte salt.
     #[prost(bytes = "vec", tag = "1")]
     pub bytes: ::prost::alloc::vec::Vec<u8>,
-    /// ECDSA over secp256k1 only: 0 or 1.
+    /// The recovery ID, 0 or 1. Set only for ECDSA over secp256k1.
     #[prost(uint32, tag = "2")]
     pub recovery_id: u32,
 }
@@ -1026,7 +1055,7 @@ pub struct Signature {
 pub struct GetRequestRequest {
     #[prost(string, tag = "1")]
     pub tenant: ::prost::alloc::string::String,
-    /// 16 bytes.
+    /// The request ID, 16 bytes.
     #[prost(bytes = "vec", tag = "2")]
     pub request_id: ::prost::alloc::vec::Vec<u8>,
 }
@@ -1039,10 +1068,10 @@ pub struct GetRequestResponse {
 pub struct ListRequestsRequest {
     #[prost(string, tag = "1")]
     pub tenant: ::prost::alloc::string::String,
-    /// At most 200; 0 means 50. A page with large results has fewer.
+    /// The maximum number of requests on a page, at most 200. 0 means 50. A page with large results has fewer.
     #[prost(uint32, tag = "2")]
     pub page_size: u32,
-    /// From the answer before; empty for the first page.
+    /// The `next_page_token` of the previous response. Empty for the first page.
     #[prost(string, tag = "3")]
     pub page_token: ::prost::alloc::string::String,
 }
@@ -1050,7 +1079,7 @@ pub struct ListRequestsRequest {
 pub struct ListRequestsResponse {
     #[prost(message, repeated, tag = "1")]
     pub requests: ::prost::alloc::vec::Vec<Request>,
-    /// Empty on the last page.
+    /// The token for the next page. Empty on the last page.
     #[prost(string, tag = "2")]
     pub next_page_token: ::prost::alloc::string::String,
 }
@@ -1064,14 +1093,15 @@ pub struct Request {
     pub client: ::prost::alloc::string::String,
     #[prost(string, tag = "4")]
     pub key: ::prost::alloc::string::String,
-    /// "sign", "create_key", "create_hsm_key", "generate_data_key", "wrap", "unwrap", "rewrap", "create_kek" or "change_kek".
+    /// The name of the intent's action, such as "sign", "create_key", "create_hsm_key", "generate_data_key", "wrap",
+    /// "unwrap", "rewrap", "create_kek" or "change_kek".
     #[prost(string, tag = "5")]
     pub action: ::prost::alloc::string::String,
     #[prost(bytes = "vec", tag = "6")]
     pub intent_digest: ::prost::alloc::vec::Vec<u8>,
     #[prost(enumeration = "RequestState", tag = "7")]
     pub state: i32,
-    /// Reason word, if refused.
+    /// The error reason, if the request was refused.
     #[prost(string, tag = "8")]
     pub reason: ::prost::alloc::string::String,
     /// The result, if a signature was completed.
@@ -1081,10 +1111,10 @@ pub struct Request {
     pub received_at_ms: u64,
     #[prost(uint64, tag = "11")]
     pub updated_at_ms: u64,
-    /// While it waits for persons; not in lists.
+    /// Set while the request is pending approval. Omitted in lists.
     #[prost(message, optional, tag = "12")]
     pub pending: ::core::option::Option<PendingRequest>,
-    /// What persons have said of it; not in lists.
+    /// The approvals and rejections of the request. Omitted in lists.
     #[prost(message, repeated, tag = "13")]
     pub said: ::prost::alloc::vec::Vec<PersonSaid>,
 }
@@ -1095,7 +1125,7 @@ pub enum RequestState {
     Received = 1,
     Refused = 2,
     Completed = 3,
-    /// Until enough persons have approved it.
+    /// The request does not have enough approvals yet.
     AwaitingApproval = 4,
 }
 impl RequestState {
@@ -1135,7 +1165,7 @@ pub mod signing_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Signs what policy permits at every node.
+    /// Signs requests that the policy permits. Each node that takes part evaluates the policy independently.
     #[derive(Debug, Clone)]
     pub struct SigningServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -1216,8 +1246,9 @@ pub mod signing_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Signs, or refuses. The same intent again gives the same bytes. What persons must approve is refused with
-        /// APPROVALS_REQUIRED until they have, and is signed then without its client.
+        /// Signs a request, or returns an error. Repeating the same intent returns the same bytes. A request that needs
+        /// approval fails with APPROVALS_REQUIRED until it is approved. The nodes then sign it without another call from the
+        /// client.
         pub async fn sign(
             &mut self,
             request: impl tonic::IntoRequest<super::SignRequest>,
@@ -1239,8 +1270,9 @@ pub mod signing_service_client {
                 .insert(GrpcMethod::new("tally.v1.SigningService", "Sign"));
             self.inner.unary(req, path, codec).await
         }
-        /// Signs many. Each intent is answered as soon as it is done, in any order. The node reads on while it has fewer than 16 of
-        /// the stream in work; when it stops it answers those, and ends the stream: send again what has no answer.
+        /// Signs a stream of intents. Each response is sent as soon as it is ready, in any order. The node works on up to 16
+        /// intents of the stream concurrently. When the node shuts down, it responds to those and ends the stream. Resend any
+        /// intent that got no response.
         pub async fn batch_sign(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::BatchSignRequest>,
@@ -1265,7 +1297,7 @@ pub mod signing_service_client {
                 .insert(GrpcMethod::new("tally.v1.SigningService", "BatchSign"));
             self.inner.streaming(req, path, codec).await
         }
-        /// One request as this node knows it.
+        /// Returns the state of one request at this node.
         pub async fn get_request(
             &mut self,
             request: impl tonic::IntoRequest<super::GetRequestRequest>,
@@ -1290,7 +1322,7 @@ pub mod signing_service_client {
                 .insert(GrpcMethod::new("tally.v1.SigningService", "GetRequest"));
             self.inner.unary(req, path, codec).await
         }
-        /// The tenant's requests, newest first.
+        /// Lists the tenant's requests, newest first.
         pub async fn list_requests(
             &mut self,
             request: impl tonic::IntoRequest<super::ListRequestsRequest>,
@@ -1315,8 +1347,9 @@ pub mod signing_service_client {
                 .insert(GrpcMethod::new("tally.v1.SigningService", "ListRequests"));
             self.inner.unary(req, path, codec).await
         }
-        /// Takes back a request to sign or to reveal, by the word of the client whose it is. Once this is answered nobody can make
-        /// its signature any more. ALREADY_SIGNED: it is too late. IN_DOUBT: too few nodes have answered yet; ask again.
+        /// Cancels a signing or reveal request. The client that made the request must sign the cancellation. After the call
+        /// succeeds, nobody can produce the request's signature. ALREADY_SIGNED means that it is too late to cancel. IN_DOUBT
+        /// means that too few nodes have responded so far, so call again.
         pub async fn cancel_request(
             &mut self,
             request: impl tonic::IntoRequest<super::CancelRequestRequest>,
@@ -1341,8 +1374,8 @@ pub mod signing_service_client {
                 .insert(GrpcMethod::new("tally.v1.SigningService", "CancelRequest"));
             self.inner.unary(req, path, codec).await
         }
-        /// The tenant's requests as they change at this node, each as it is now; what has changed several times in short may come
-        /// once. The stream ends when the node stops: go on from the last cursor.
+        /// Streams the tenant's requests as they change at this node, each in its current state. Several changes in quick
+        /// succession may be reported once. The stream ends when the node shuts down. Resume from the last cursor.
         pub async fn watch_requests(
             &mut self,
             request: impl tonic::IntoRequest<super::WatchRequestsRequest>,
@@ -1382,8 +1415,9 @@ pub mod signing_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with SigningServiceServer.
     #[async_trait]
     pub trait SigningService: std::marker::Send + std::marker::Sync + 'static {
-        /// Signs, or refuses. The same intent again gives the same bytes. What persons must approve is refused with
-        /// APPROVALS_REQUIRED until they have, and is signed then without its client.
+        /// Signs a request, or returns an error. Repeating the same intent returns the same bytes. A request that needs
+        /// approval fails with APPROVALS_REQUIRED until it is approved. The nodes then sign it without another call from the
+        /// client.
         async fn sign(
             &self,
             request: tonic::Request<super::SignRequest>,
@@ -1394,13 +1428,14 @@ pub mod signing_service_server {
             >
             + std::marker::Send
             + 'static;
-        /// Signs many. Each intent is answered as soon as it is done, in any order. The node reads on while it has fewer than 16 of
-        /// the stream in work; when it stops it answers those, and ends the stream: send again what has no answer.
+        /// Signs a stream of intents. Each response is sent as soon as it is ready, in any order. The node works on up to 16
+        /// intents of the stream concurrently. When the node shuts down, it responds to those and ends the stream. Resend any
+        /// intent that got no response.
         async fn batch_sign(
             &self,
             request: tonic::Request<tonic::Streaming<super::BatchSignRequest>>,
         ) -> std::result::Result<tonic::Response<Self::BatchSignStream>, tonic::Status>;
-        /// One request as this node knows it.
+        /// Returns the state of one request at this node.
         async fn get_request(
             &self,
             request: tonic::Request<super::GetRequestRequest>,
@@ -1408,7 +1443,7 @@ pub mod signing_service_server {
             tonic::Response<super::GetRequestResponse>,
             tonic::Status,
         >;
-        /// The tenant's requests, newest first.
+        /// Lists the tenant's requests, newest first.
         async fn list_requests(
             &self,
             request: tonic::Request<super::ListRequestsRequest>,
@@ -1416,8 +1451,9 @@ pub mod signing_service_server {
             tonic::Response<super::ListRequestsResponse>,
             tonic::Status,
         >;
-        /// Takes back a request to sign or to reveal, by the word of the client whose it is. Once this is answered nobody can make
-        /// its signature any more. ALREADY_SIGNED: it is too late. IN_DOUBT: too few nodes have answered yet; ask again.
+        /// Cancels a signing or reveal request. The client that made the request must sign the cancellation. After the call
+        /// succeeds, nobody can produce the request's signature. ALREADY_SIGNED means that it is too late to cancel. IN_DOUBT
+        /// means that too few nodes have responded so far, so call again.
         async fn cancel_request(
             &self,
             request: tonic::Request<super::CancelRequestRequest>,
@@ -1431,8 +1467,8 @@ pub mod signing_service_server {
             >
             + std::marker::Send
             + 'static;
-        /// The tenant's requests as they change at this node, each as it is now; what has changed several times in short may come
-        /// once. The stream ends when the node stops: go on from the last cursor.
+        /// Streams the tenant's requests as they change at this node, each in its current state. Several changes in quick
+        /// succession may be reported once. The stream ends when the node shuts down. Resume from the last cursor.
         async fn watch_requests(
             &self,
             request: tonic::Request<super::WatchRequestsRequest>,
@@ -1441,7 +1477,7 @@ pub mod signing_service_server {
             tonic::Status,
         >;
     }
-    /// Signs what policy permits at every node.
+    /// Signs requests that the policy permits. Each node that takes part evaluates the policy independently.
     #[derive(Debug)]
     pub struct SigningServiceServer<T> {
         inner: Arc<T>,
@@ -1831,28 +1867,30 @@ pub mod signing_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
-/// All that is given must hold. Texts are found anywhere, in any case.
+/// A request matches if it meets every condition that is set. Text conditions match any substring and ignore case.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RequestFilter {
-    /// When the node first heard of it: from, and before. 0 for no bound.
+    /// Bounds on the time at which the node first saw the request. `since_ms` is inclusive and `until_ms` is exclusive. 0
+    /// means no bound.
     #[prost(uint64, tag = "1")]
     pub since_ms: u64,
     #[prost(uint64, tag = "2")]
     pub until_ms: u64,
-    /// As in RequestDetails; "signed" also finds "sent", "final" and "unpaid".
+    /// A state as in RequestDetails. "signed" also matches "sent", "final" and "unpaid".
     #[prost(string, tag = "3")]
     pub state: ::prost::alloc::string::String,
     #[prost(string, tag = "4")]
     pub key: ::prost::alloc::string::String,
-    /// In a payee's address or name.
+    /// Text to find in a payee's address or name.
     #[prost(string, tag = "5")]
     pub payee: ::prost::alloc::string::String,
     #[prost(string, tag = "6")]
     pub note: ::prost::alloc::string::String,
-    /// In either; or the whole id of the request or of its transaction.
+    /// Text to find in a payee or in the note. It also matches a complete request ID or transaction ID.
     #[prost(string, tag = "7")]
     pub text: ::prost::alloc::string::String,
-    /// One payment is of at least and at most so many whole units, such as "2500" or "0.05".
+    /// `least` and `most` are inclusive bounds that one payment's amount must meet. They are in whole units of the asset,
+    /// such as "2500" or "0.05".
     #[prost(string, tag = "8")]
     pub least: ::prost::alloc::string::String,
     #[prost(string, tag = "9")]
@@ -1864,7 +1902,7 @@ pub struct SearchRequestsRequest {
     pub tenant: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "2")]
     pub filter: ::core::option::Option<RequestFilter>,
-    /// As in ListRequestsRequest.
+    /// Paging works as in ListRequestsRequest.
     #[prost(uint32, tag = "3")]
     pub page_size: u32,
     #[prost(string, tag = "4")]
@@ -1874,10 +1912,10 @@ pub struct SearchRequestsRequest {
 pub struct SearchRequestsResponse {
     #[prost(message, repeated, tag = "1")]
     pub requests: ::prost::alloc::vec::Vec<FoundRequest>,
-    /// Empty on the last page.
+    /// The token for the next page. Empty on the last page.
     #[prost(string, tag = "2")]
     pub next_page_token: ::prost::alloc::string::String,
-    /// Leaves of the log that the index does not have yet.
+    /// The number of audit log entries that are not indexed yet.
     #[prost(uint64, tag = "3")]
     pub behind_leaves: u64,
 }
@@ -1885,27 +1923,27 @@ pub struct SearchRequestsResponse {
 pub struct FoundRequest {
     #[prost(message, optional, tag = "1")]
     pub request: ::core::option::Option<Request>,
-    /// None if the index does not have it.
+    /// Absent if the request is not in the index.
     #[prost(message, optional, tag = "2")]
     pub details: ::core::option::Option<RequestDetails>,
 }
-/// A text is empty where there is none.
+/// The indexed details of a request. A string is empty if it does not apply.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RequestDetails {
-    /// "asked", "permitted", "waiting", "refused", "failed", "rejected", "cancelled", "expired" or "signed"; after that, by a
-    /// client's word, "sent", "final" or "unpaid".
+    /// "asked", "permitted", "waiting", "refused", "failed", "rejected", "cancelled", "expired" or "signed". A signed
+    /// request becomes "sent", "final" or "unpaid" when a client reports its outcome.
     #[prost(string, tag = "1")]
     pub state: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub rule: ::prost::alloc::string::String,
-    /// The word of a refusal, or what a person gave for a rejection.
+    /// The error reason, or the explanation that an approver gave for a rejection.
     #[prost(string, tag = "3")]
     pub reason: ::prost::alloc::string::String,
     #[prost(string, tag = "4")]
     pub note: ::prost::alloc::string::String,
     #[prost(string, tag = "5")]
     pub transaction: ::prost::alloc::string::String,
-    /// How many payments it has, and the first ten.
+    /// The total number of payments. `payments` has the first ten.
     #[prost(uint64, tag = "6")]
     pub payment_count: u64,
     #[prost(message, repeated, tag = "7")]
@@ -1915,47 +1953,47 @@ pub struct RequestDetails {
 pub struct RequestPayment {
     #[prost(string, tag = "1")]
     pub asset: ::prost::alloc::string::String,
-    /// In whole units, exactly.
+    /// The exact amount, in whole units of the asset.
     #[prost(string, tag = "2")]
     pub amount: ::prost::alloc::string::String,
     #[prost(string, tag = "3")]
     pub address: ::prost::alloc::string::String,
-    /// The name that a list gives it.
+    /// The payee's name, from a list in the policy bundle.
     #[prost(string, tag = "4")]
     pub payee: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ExportRequestsRequest {
-    /// The caller's; or, for an auditor, "*" for all.
+    /// The caller's tenant. An auditor can use "*" for all tenants.
     #[prost(string, tag = "1")]
     pub tenant: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "2")]
     pub filter: ::core::option::Option<RequestFilter>,
-    /// "en" or "zh"; empty for English.
+    /// "en" or "zh". Empty means English.
     #[prost(string, tag = "3")]
     pub language: ::prost::alloc::string::String,
-    /// From the answer before; empty for the first part.
+    /// The `next_page_token` of the previous response. Empty for the first part.
     #[prost(string, tag = "4")]
     pub page_token: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ExportRequestsResponse {
-    /// UTF-8; the parts one after the other are the file. A part may have 16 MiB.
+    /// One part of the file, in UTF-8 and up to 16 MiB long. Concatenate the parts to get the file.
     #[prost(bytes = "vec", tag = "1")]
     pub csv: ::prost::alloc::vec::Vec<u8>,
-    /// Empty after the last part.
+    /// The token for the next part. Empty if this is the last part.
     #[prost(string, tag = "2")]
     pub next_page_token: ::prost::alloc::string::String,
-    /// If this is not 0, the answer has nothing else.
+    /// The number of audit log entries that are not indexed yet. If it is not 0, all other fields are empty.
     #[prost(uint64, tag = "3")]
     pub behind_leaves: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetReportRequest {
-    /// As in ExportRequestsRequest.
+    /// The caller's tenant. An auditor can use "*" for all tenants.
     #[prost(string, tag = "1")]
     pub tenant: ::prost::alloc::string::String,
-    /// From, and before; 0 for now.
+    /// The period runs from `since_ms` (inclusive) to `until_ms` (exclusive). An `until_ms` of 0 means now.
     #[prost(uint64, tag = "2")]
     pub since_ms: u64,
     #[prost(uint64, tag = "3")]
@@ -1969,10 +2007,10 @@ pub struct GetReportResponse {
     pub title: ::prost::alloc::string::String,
     #[prost(message, repeated, tag = "2")]
     pub tables: ::prost::alloc::vec::Vec<ReportTable>,
-    /// The same as one file, with charts.
+    /// The same report as a single HTML file, with charts.
     #[prost(string, tag = "3")]
     pub html: ::prost::alloc::string::String,
-    /// If this is not 0, the answer has nothing else.
+    /// The number of audit log entries that are not indexed yet. If it is not 0, all other fields are empty.
     #[prost(uint64, tag = "4")]
     pub behind_leaves: u64,
 }
@@ -1997,13 +2035,14 @@ pub struct ReportRow {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReportOutcomeRequest {
-    /// An envelope around an OutcomeBody, of type application/vnd.tally.outcome.v1+protobuf, with the caller's intent key.
+    /// An envelope around an OutcomeBody, of type application/vnd.tally.outcome.v1+protobuf. It is signed with the
+    /// caller's intent key.
     #[prost(message, optional, tag = "1")]
     pub outcome: ::core::option::Option<Envelope>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReportOutcomeResponse {}
-/// What a client signs about a signed request of its tenant, encoded canonically. From edition 2 on.
+/// A client's report on a signed request of its tenant. It must be encoded canonically. Requires edition 2 or later.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct OutcomeBody {
     #[prost(string, tag = "1")]
@@ -2019,10 +2058,10 @@ pub struct OutcomeBody {
     /// 1 = sent, 2 = final, 3 = failed.
     #[prost(uint32, tag = "6")]
     pub progress: u32,
-    /// The transaction's hash or the bank's reference: up to 128 letters, digits and ._:/-
+    /// The transaction hash or the bank's reference. It has up to 128 characters: letters, digits and `._:/-`.
     #[prost(string, tag = "7")]
     pub transaction: ::prost::alloc::string::String,
-    /// By the client's clock. Of several outcomes the latest counts.
+    /// The time of the outcome, by the client's clock. If a request has several outcomes, the latest one applies.
     #[prost(uint64, tag = "8")]
     pub at_ms: u64,
 }
@@ -2037,8 +2076,8 @@ pub mod activity_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// What was asked, paid and refused, from one node's log. The node keeps an index of it, which it begins at the first call:
-    /// while `behind_leaves` of an answer is not 0, ask again.
+    /// Searches and reports on the requests, payments and denials in one node's audit log. The node starts to build an index
+    /// of the log at the first call. Repeat a call until `behind_leaves` in its response is 0.
     #[derive(Debug, Clone)]
     pub struct ActivityServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -2119,7 +2158,8 @@ pub mod activity_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// The tenant's requests that a filter finds, newest first. Without a filter those of ListRequests.
+        /// Returns the tenant's requests that match a filter, newest first. Without a filter, it returns the same requests as
+        /// ListRequests.
         pub async fn search_requests(
             &mut self,
             request: impl tonic::IntoRequest<super::SearchRequestsRequest>,
@@ -2144,7 +2184,7 @@ pub mod activity_service_client {
                 .insert(GrpcMethod::new("tally.v1.ActivityService", "SearchRequests"));
             self.inner.unary(req, path, codec).await
         }
-        /// Requests as CSV, one row for each payment, part by part.
+        /// Exports requests as CSV, with one row for each payment. Each call returns one part of the file.
         pub async fn export_requests(
             &mut self,
             request: impl tonic::IntoRequest<super::ExportRequestsRequest>,
@@ -2169,7 +2209,7 @@ pub mod activity_service_client {
                 .insert(GrpcMethod::new("tally.v1.ActivityService", "ExportRequests"));
             self.inner.unary(req, path, codec).await
         }
-        /// A period in tables.
+        /// Returns a report on a period, as a set of tables.
         pub async fn get_report(
             &mut self,
             request: impl tonic::IntoRequest<super::GetReportRequest>,
@@ -2194,7 +2234,8 @@ pub mod activity_service_client {
                 .insert(GrpcMethod::new("tally.v1.ActivityService", "GetReport"));
             self.inner.unary(req, path, codec).await
         }
-        /// What became of a signature. The node writes it into its log and tells no other: send it to each.
+        /// Reports what happened to a transaction after it was signed. The node writes the outcome to its audit log and does
+        /// not forward it, so send it to every node.
         pub async fn report_outcome(
             &mut self,
             request: impl tonic::IntoRequest<super::ReportOutcomeRequest>,
@@ -2234,7 +2275,8 @@ pub mod activity_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with ActivityServiceServer.
     #[async_trait]
     pub trait ActivityService: std::marker::Send + std::marker::Sync + 'static {
-        /// The tenant's requests that a filter finds, newest first. Without a filter those of ListRequests.
+        /// Returns the tenant's requests that match a filter, newest first. Without a filter, it returns the same requests as
+        /// ListRequests.
         async fn search_requests(
             &self,
             request: tonic::Request<super::SearchRequestsRequest>,
@@ -2242,7 +2284,7 @@ pub mod activity_service_server {
             tonic::Response<super::SearchRequestsResponse>,
             tonic::Status,
         >;
-        /// Requests as CSV, one row for each payment, part by part.
+        /// Exports requests as CSV, with one row for each payment. Each call returns one part of the file.
         async fn export_requests(
             &self,
             request: tonic::Request<super::ExportRequestsRequest>,
@@ -2250,7 +2292,7 @@ pub mod activity_service_server {
             tonic::Response<super::ExportRequestsResponse>,
             tonic::Status,
         >;
-        /// A period in tables.
+        /// Returns a report on a period, as a set of tables.
         async fn get_report(
             &self,
             request: tonic::Request<super::GetReportRequest>,
@@ -2258,7 +2300,8 @@ pub mod activity_service_server {
             tonic::Response<super::GetReportResponse>,
             tonic::Status,
         >;
-        /// What became of a signature. The node writes it into its log and tells no other: send it to each.
+        /// Reports what happened to a transaction after it was signed. The node writes the outcome to its audit log and does
+        /// not forward it, so send it to every node.
         async fn report_outcome(
             &self,
             request: tonic::Request<super::ReportOutcomeRequest>,
@@ -2267,8 +2310,8 @@ pub mod activity_service_server {
             tonic::Status,
         >;
     }
-    /// What was asked, paid and refused, from one node's log. The node keeps an index of it, which it begins at the first call:
-    /// while `behind_leaves` of an answer is not 0, ask again.
+    /// Searches and reports on the requests, payments and denials in one node's audit log. The node starts to build an index
+    /// of the log at the first call. Repeat a call until `behind_leaves` in its response is 0.
     #[derive(Debug)]
     pub struct ActivityServiceServer<T> {
         inner: Arc<T>,
@@ -2570,25 +2613,27 @@ pub mod activity_service_server {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadEventsRequest {
-    /// A cursor of this node, a moment in UTC such as 2026-12-01T08:00:00Z, or `beginning`. Empty: now.
+    /// The starting point: a cursor from this node, a UTC time such as 2026-12-01T08:00:00Z, or `beginning`. Empty means
+    /// now.
     #[prost(string, tag = "1")]
     pub since: ::prost::alloc::string::String,
-    /// Go on with new events. Else the stream ends where the log ended at the time of the call.
+    /// If true, the stream continues with new events. Otherwise it ends where the log ended at the time of the call.
     #[prost(bool, tag = "2")]
     pub follow: bool,
-    /// Types or families, such as `request.signed` or `freeze`. Empty: all but `kek.used` and `domain.used`.
+    /// Event types or families, such as `request.signed` or `freeze`. Empty selects all except `kek.used` and
+    /// `domain.used`.
     #[prost(string, repeated, tag = "3")]
     pub types: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Empty: all.
+    /// The tenants whose events to return. Empty selects all.
     #[prost(string, repeated, tag = "4")]
     pub tenants: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadEventsResponse {
-    /// Each one in JSON. The first message has none.
+    /// The events, each in JSON. The first message of the stream has none.
     #[prost(string, repeated, tag = "1")]
     pub events: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// As `since`, this goes on behind them.
+    /// Pass this value as `since` to resume after these events.
     #[prost(string, tag = "2")]
     pub cursor: ::prost::alloc::string::String,
 }
@@ -2596,7 +2641,7 @@ pub struct ReadEventsResponse {
 pub struct ReadEntriesRequest {
     #[prost(uint64, tag = "1")]
     pub from: u64,
-    /// 0 means all up to the size at the time of the call.
+    /// The maximum number of entries. 0 reads to the end of the log as of the time of the call.
     #[prost(uint64, tag = "2")]
     pub limit: u64,
 }
@@ -2604,6 +2649,7 @@ pub struct ReadEntriesRequest {
 pub struct ReadEntriesResponse {
     #[prost(uint64, tag = "1")]
     pub first: u64,
+    /// The encoded audit log entries.
     #[prost(bytes = "vec", repeated, tag = "2")]
     pub leaves: ::prost::alloc::vec::Vec<::prost::alloc::vec::Vec<u8>>,
 }
@@ -2611,7 +2657,7 @@ pub struct ReadEntriesResponse {
 pub struct GetCheckpointRequest {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetCheckpointResponse {
-    /// C2SP tlog-checkpoint.
+    /// The checkpoint, in the C2SP tlog-checkpoint format.
     #[prost(string, tag = "1")]
     pub note: ::prost::alloc::string::String,
     #[prost(uint64, tag = "2")]
@@ -2628,7 +2674,7 @@ pub mod audit_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// This node's append-only log.
+    /// Reads this node's append-only audit log.
     #[derive(Debug, Clone)]
     pub struct AuditServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -2709,6 +2755,7 @@ pub mod audit_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
+        /// Streams audit log entries in order.
         pub async fn read_entries(
             &mut self,
             request: impl tonic::IntoRequest<super::ReadEntriesRequest>,
@@ -2733,7 +2780,8 @@ pub mod audit_service_client {
                 .insert(GrpcMethod::new("tally.v1.AuditService", "ReadEntries"));
             self.inner.server_streaming(req, path, codec).await
         }
-        /// A checkpoint over all entries that were there when the call came, signed by the node's HSM identity.
+        /// Returns a checkpoint over all entries that existed when the call arrived. It is signed with the node's identity
+        /// key.
         pub async fn get_checkpoint(
             &mut self,
             request: impl tonic::IntoRequest<super::GetCheckpointRequest>,
@@ -2758,7 +2806,7 @@ pub mod audit_service_client {
                 .insert(GrpcMethod::new("tally.v1.AuditService", "GetCheckpoint"));
             self.inner.unary(req, path, codec).await
         }
-        /// The log as CloudEvents (docs/integrate/events.md), in order.
+        /// Streams the audit log in order, as CloudEvents (docs/integrate/events.md).
         pub async fn read_events(
             &mut self,
             request: impl tonic::IntoRequest<super::ReadEventsRequest>,
@@ -2804,6 +2852,7 @@ pub mod audit_service_server {
             >
             + std::marker::Send
             + 'static;
+        /// Streams audit log entries in order.
         async fn read_entries(
             &self,
             request: tonic::Request<super::ReadEntriesRequest>,
@@ -2811,7 +2860,8 @@ pub mod audit_service_server {
             tonic::Response<Self::ReadEntriesStream>,
             tonic::Status,
         >;
-        /// A checkpoint over all entries that were there when the call came, signed by the node's HSM identity.
+        /// Returns a checkpoint over all entries that existed when the call arrived. It is signed with the node's identity
+        /// key.
         async fn get_checkpoint(
             &self,
             request: tonic::Request<super::GetCheckpointRequest>,
@@ -2825,13 +2875,13 @@ pub mod audit_service_server {
             >
             + std::marker::Send
             + 'static;
-        /// The log as CloudEvents (docs/integrate/events.md), in order.
+        /// Streams the audit log in order, as CloudEvents (docs/integrate/events.md).
         async fn read_events(
             &self,
             request: tonic::Request<super::ReadEventsRequest>,
         ) -> std::result::Result<tonic::Response<Self::ReadEventsStream>, tonic::Status>;
     }
-    /// This node's append-only log.
+    /// Reads this node's append-only audit log.
     #[derive(Debug)]
     pub struct AuditServiceServer<T> {
         inner: Arc<T>,
@@ -3093,33 +3143,34 @@ pub struct GetBackupsResponse {
     pub node: ::prost::alloc::string::String,
     #[prost(uint64, tag = "2")]
     pub time_ms: u64,
-    /// SHA-256 of the node's recovery key; empty if it has none.
+    /// The SHA-256 of the node's recovery key. Empty if it has none.
     #[prost(bytes = "vec", tag = "3")]
     pub recovery_key: ::prost::alloc::vec::Vec<u8>,
-    /// Peers that have the same one: its custodians could open the shares of them all.
+    /// The peers that have the same recovery key. Its custodians could decrypt the shares of all these nodes.
     #[prost(string, repeated, tag = "4")]
     pub same_key_peers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// What is wrong with the medium or with files on it.
+    /// Faults of the backup directory or of files in it.
     #[prost(string, repeated, tag = "5")]
     pub faults: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// What the node must back up: first what is missing, then the oldest. Not all if there is very much.
+    /// The items that the node must back up. Missing backups come first, then the oldest. A very long list is truncated.
     #[prost(message, repeated, tag = "6")]
     pub items: ::prost::alloc::vec::Vec<BackupItem>,
     #[prost(uint64, tag = "7")]
     pub item_count: u64,
     #[prost(uint64, tag = "8")]
     pub missing_count: u64,
-    /// Files that the node no longer needs and that still open: first those that may go. Not all if there are very many.
+    /// Backup files that the node no longer needs and that can still be decrypted. Those that may be destroyed come first.
+    /// A very long list is truncated.
     #[prost(message, repeated, tag = "9")]
     pub old: ::prost::alloc::vec::Vec<OldBackup>,
     #[prost(uint64, tag = "10")]
     pub old_count: u64,
-    /// The last drill: `passed`, `failed` or `unfinished`; empty if there was none.
+    /// The result of the last recovery drill: `passed`, `failed` or `unfinished`. Empty if there has been no drill.
     #[prost(string, tag = "11")]
     pub drill: ::prost::alloc::string::String,
     #[prost(uint64, tag = "12")]
     pub drill_started_ms: u64,
-    /// When the last drill began that passed with the present recovery key; 0 if none has.
+    /// The start time of the last drill that passed with the current recovery key. 0 if none has passed.
     #[prost(uint64, tag = "13")]
     pub drill_passed_ms: u64,
 }
@@ -3130,13 +3181,13 @@ pub struct BackupItem {
     pub kind: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub name: ::prost::alloc::string::String,
-    /// A share's epoch, or another key's version.
+    /// The epoch of a share, or the version of any other key.
     #[prost(uint64, tag = "3")]
     pub version: u64,
-    /// `backed-up`, `missing`, or `cannot-leave` its token.
+    /// `backed-up`, `missing`, or `cannot-leave` if the key cannot be exported from its HSM.
     #[prost(string, tag = "4")]
     pub state: ::prost::alloc::string::String,
-    /// Why it is not backed up, and what to do.
+    /// The reason that the item is not backed up, and the action to take.
     #[prost(string, tag = "5")]
     pub why: ::prost::alloc::string::String,
     #[prost(uint64, tag = "6")]
@@ -3146,36 +3197,36 @@ pub struct BackupItem {
 pub struct OldBackup {
     #[prost(string, tag = "1")]
     pub file: ::prost::alloc::string::String,
-    /// SHA-256 of the file.
+    /// The SHA-256 of the file.
     #[prost(bytes = "vec", tag = "2")]
     pub digest: ::prost::alloc::vec::Vec<u8>,
     #[prost(uint64, tag = "3")]
     pub made_ms: u64,
-    /// Why it is old.
+    /// The reason that the file is obsolete.
     #[prost(string, tag = "4")]
     pub why: ::prost::alloc::string::String,
-    /// Why it must stay for now; empty if it may be destroyed.
+    /// The reason that the file must be kept for now. Empty if it may be destroyed.
     #[prost(string, tag = "5")]
     pub keep: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PutContentRequest {
-    /// Of the whole content.
+    /// The SHA-256 of the whole content.
     #[prost(bytes = "vec", tag = "1")]
     pub sha256: ::prost::alloc::vec::Vec<u8>,
-    /// Of the whole content: at most 16 MiB.
+    /// The size of the whole content in bytes, at most 16 MiB.
     #[prost(uint64, tag = "2")]
     pub size: u64,
-    /// Where the piece begins. It is taken only if the node has exactly this many bytes.
+    /// The offset of this chunk. The node accepts the chunk only if it has received exactly this many bytes.
     #[prost(uint64, tag = "3")]
     pub offset: u64,
-    /// At most 1 MiB. May be empty, to ask how much the node has.
+    /// The chunk, at most 1 MiB. Send an empty chunk to find out how much the node has received.
     #[prost(bytes = "vec", tag = "4")]
     pub piece: ::prost::alloc::vec::Vec<u8>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PutContentResponse {
-    /// How many bytes the node has, from the beginning on.
+    /// The number of bytes that the node has, counted from the start of the content.
     #[prost(uint64, tag = "1")]
     pub received: u64,
 }
@@ -3190,7 +3241,7 @@ pub mod content_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Takes content that is too large for an intent; the intent names it by content_sha256 and content_size.
+    /// Accepts content that is too large for an intent. The intent refers to it by `content_sha256` and `content_size`.
     #[derive(Debug, Clone)]
     pub struct ContentServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -3271,8 +3322,9 @@ pub mod content_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Takes the next piece. Go on from `received` until that is the size, then send the request to the same node within a
-        /// minute. Only the caller's own requests can name the content. Sending a piece again changes nothing.
+        /// Uploads the next chunk. Continue at the offset in `received` until it equals the size. Then send the request to the
+        /// same node within a minute. Only the caller's own requests can refer to the content. Sending a chunk again has no
+        /// effect.
         pub async fn put_content(
             &mut self,
             request: impl tonic::IntoRequest<super::PutContentRequest>,
@@ -3312,8 +3364,9 @@ pub mod content_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with ContentServiceServer.
     #[async_trait]
     pub trait ContentService: std::marker::Send + std::marker::Sync + 'static {
-        /// Takes the next piece. Go on from `received` until that is the size, then send the request to the same node within a
-        /// minute. Only the caller's own requests can name the content. Sending a piece again changes nothing.
+        /// Uploads the next chunk. Continue at the offset in `received` until it equals the size. Then send the request to the
+        /// same node within a minute. Only the caller's own requests can refer to the content. Sending a chunk again has no
+        /// effect.
         async fn put_content(
             &self,
             request: tonic::Request<super::PutContentRequest>,
@@ -3322,7 +3375,7 @@ pub mod content_service_server {
             tonic::Status,
         >;
     }
-    /// Takes content that is too large for an intent; the intent names it by content_sha256 and content_size.
+    /// Accepts content that is too large for an intent. The intent refers to it by `content_sha256` and `content_size`.
     #[derive(Debug)]
     pub struct ContentServiceServer<T> {
         inner: Arc<T>,
@@ -3488,29 +3541,30 @@ pub mod content_service_server {
 pub struct FetchEpochRequest {
     #[prost(string, tag = "1")]
     pub key: ::prost::alloc::string::String,
-    /// The request whose prepared shares are of interest; may be empty.
+    /// The request whose prepared shares the caller asks about. May be empty.
     #[prost(bytes = "vec", tag = "2")]
     pub request_id: ::prost::alloc::vec::Vec<u8>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FetchEpochResponse {
-    /// Encoded certificate of the active epoch, without votes if it is the peer's first; empty if the peer does not have the key.
+    /// The encoded quorum certificate of the active epoch. It has no votes if this is the peer's first epoch. Empty if the
+    /// peer does not have the key.
     #[prost(bytes = "vec", tag = "1")]
     pub certificate: ::prost::alloc::vec::Vec<u8>,
-    /// The highest epoch that the peer has voted for or that is active there.
+    /// The highest epoch that the peer has voted for or activated.
     #[prost(uint32, tag = "2")]
     pub last: u32,
-    /// Encoded record of the share that the peer has prepared for the request.
+    /// The encoded record of the share that the peer has prepared for the request.
     #[prost(bytes = "vec", tag = "3")]
     pub prepared: ::prost::alloc::vec::Vec<u8>,
     /// Whether the peer has stored a share of the active epoch.
     #[prost(bool, tag = "4")]
     pub has_share: bool,
-    /// Whether the peer leads the last step of the request now, and has not switched yet.
+    /// Whether the peer is leading the final step of the request and has not yet switched to the new epoch.
     #[prost(bool, tag = "5")]
     pub leads: bool,
 }
-/// A client's order as a leader passes it on.
+/// A client's request, as the leader forwards it to a peer.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PassedOrder {
     #[prost(message, optional, tag = "1")]
@@ -3522,9 +3576,10 @@ pub struct PassedOrder {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ProposeSharesRequest {
+    /// The client's request.
     #[prost(message, optional, tag = "1")]
     pub order: ::core::option::Option<PassedOrder>,
-    /// 16 random bytes drawn by the proposer.
+    /// The session ID: 16 random bytes generated by the proposer.
     #[prost(bytes = "vec", tag = "2")]
     pub session: ::prost::alloc::vec::Vec<u8>,
     #[prost(uint32, tag = "3")]
@@ -3536,9 +3591,10 @@ pub struct ProposeSharesRequest {
 pub struct ProposeSharesResponse {}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ProposeEpochRequest {
+    /// The client's request.
     #[prost(message, optional, tag = "1")]
     pub order: ::core::option::Option<PassedOrder>,
-    /// Encoded record of the prepared shares.
+    /// The encoded record of the prepared shares.
     #[prost(bytes = "vec", tag = "2")]
     pub record: ::prost::alloc::vec::Vec<u8>,
 }
@@ -3546,13 +3602,13 @@ pub struct ProposeEpochRequest {
 pub struct ProposeEpochResponse {
     #[prost(message, optional, tag = "1")]
     pub vote: ::core::option::Option<Statement>,
-    /// A holder's signature on the record.
+    /// The peer's signature on the record, if it is a share holder.
     #[prost(message, optional, tag = "2")]
     pub holder: ::core::option::Option<Statement>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AnnounceEpochRequest {
-    /// Encoded.
+    /// The encoded quorum certificate of the epoch.
     #[prost(bytes = "vec", tag = "1")]
     pub certificate: ::prost::alloc::vec::Vec<u8>,
 }
@@ -3562,16 +3618,17 @@ pub struct AnnounceEpochResponse {}
 pub struct FetchKeyIdsRequest {
     #[prost(string, tag = "1")]
     pub key: ::prost::alloc::string::String,
-    /// The peer answers once it has left this epoch.
+    /// The peer responds only after it has left this epoch.
     #[prost(uint32, tag = "2")]
     pub epoch: u32,
-    /// `next` of the page before; 0 for the first.
+    /// The `next` value of the previous page. 0 for the first page.
     #[prost(uint64, tag = "3")]
     pub before: u64,
-    /// Asks instead for the tenant's ids that the peer was only told of. These pages end with an empty one.
+    /// If true, returns instead the tenant's request IDs that the peer knows only from other nodes. An empty page ends
+    /// this list.
     #[prost(bool, tag = "4")]
     pub told: bool,
-    /// With `told`: the last id of the page before; empty for the first.
+    /// The last ID of the previous page, if `told` is set. Empty for the first page.
     #[prost(bytes = "vec", tag = "5")]
     pub after: ::prost::alloc::vec::Vec<u8>,
 }
@@ -3579,18 +3636,19 @@ pub struct FetchKeyIdsRequest {
 pub struct FetchKeyIdsResponse {
     #[prost(message, repeated, tag = "1")]
     pub ids: ::prost::alloc::vec::Vec<TakenId>,
-    /// 0 after the last page.
+    /// The `before` value for the next page. 0 if this is the last page.
     #[prost(uint64, tag = "2")]
     pub next: u64,
 }
+/// A request ID that has been used.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TakenId {
     #[prost(bytes = "vec", tag = "1")]
     pub request_id: ::prost::alloc::vec::Vec<u8>,
-    /// Empty if the peer was told that no intent may have the id.
+    /// Empty if the peer was informed that no intent may use this ID.
     #[prost(bytes = "vec", tag = "2")]
     pub intent_digest: ::prost::alloc::vec::Vec<u8>,
-    /// Empty if the peer was only told of the id.
+    /// Empty if the peer knows the ID only from other nodes.
     #[prost(string, tag = "3")]
     pub client: ::prost::alloc::string::String,
 }
@@ -3604,9 +3662,10 @@ pub struct FreezeRequest {
 pub struct FreezeResponse {
     #[prost(message, optional, tag = "1")]
     pub freeze: ::core::option::Option<Freeze>,
-    /// The rule that permitted it; empty when this very intent had frozen before.
+    /// The rule that permitted the request. Empty if the same intent had already imposed the freeze.
     #[prost(string, tag = "2")]
     pub rule: ::prost::alloc::string::String,
+    /// The status of the announcement to the other nodes.
     #[prost(message, optional, tag = "3")]
     pub told: ::core::option::Option<Told>,
 }
@@ -3620,12 +3679,13 @@ pub struct UnfreezeRequest {
 pub struct UnfreezeResponse {
     #[prost(message, repeated, tag = "1")]
     pub lifted: ::prost::alloc::vec::Vec<FreezeName>,
-    /// The rule that permitted it; empty when this very intent had lifted them before.
+    /// The rule that permitted the request. Empty if the same intent had already lifted the freezes.
     #[prost(string, tag = "2")]
     pub rule: ::prost::alloc::string::String,
-    /// The words of a majority of nodes.
+    /// The quorum certificate: the signed votes of a majority of nodes.
     #[prost(message, repeated, tag = "3")]
     pub certificate: ::prost::alloc::vec::Vec<Statement>,
+    /// The status of the announcement to the other nodes.
     #[prost(message, optional, tag = "4")]
     pub told: ::core::option::Option<Told>,
 }
@@ -3644,27 +3704,28 @@ pub struct Freeze {
     /// "all" or "key".
     #[prost(string, tag = "2")]
     pub scope: ::prost::alloc::string::String,
-    /// The key; empty for "all".
+    /// The name of the frozen key. Empty if the scope is "all".
     #[prost(string, tag = "3")]
     pub key: ::prost::alloc::string::String,
-    /// When, by the clock of the node that froze.
+    /// The time of the freeze, by the clock of the node that imposed it.
     #[prost(uint64, tag = "4")]
     pub time_ms: u64,
-    /// Digest of the client's intent.
+    /// The digest of the client's intent.
     #[prost(bytes = "vec", tag = "5")]
     pub intent_digest: ::prost::alloc::vec::Vec<u8>,
 }
-/// Names one freeze for ever.
+/// The permanent identifier of one freeze.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FreezeName {
-    /// The node that froze.
+    /// The node that imposed the freeze.
     #[prost(string, tag = "1")]
     pub node: ::prost::alloc::string::String,
-    /// 16 bytes. Freezes with the same id and scope are of one request; lift them together.
+    /// The freeze ID, 16 bytes. Freezes with the same ID and scope come from one request. Lift them together.
     #[prost(bytes = "vec", tag = "2")]
     pub id: ::prost::alloc::vec::Vec<u8>,
 }
-/// Who has written it down so far, of the other nodes of the roster. The others are told until they have.
+/// The delivery status of an announcement to the other nodes in the roster. The nodes in `acknowledged` have stored it.
+/// The node resends it to those in `waiting` until they have too.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Told {
     #[prost(string, repeated, tag = "1")]
@@ -3672,25 +3733,26 @@ pub struct Told {
     #[prost(string, repeated, tag = "2")]
     pub waiting: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-/// Content of an intent that freezes. The intent's `key` is the key, or "all"; its `purpose` is 2, its `path` and `chain` are
-/// empty.
+/// The content of an intent that imposes a freeze. The intent's `key` is the key name or "all". Its `purpose` is 2, and
+/// its `path` and `chain` are empty.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FreezeSpecBody {
-    /// 1 = everything, 2 = a key.
+    /// 1 = the whole cluster, 2 = one key.
     #[prost(uint32, tag = "1")]
     pub scope: u32,
-    /// The key; empty for everything.
+    /// The key name. Empty for the whole cluster.
     #[prost(string, tag = "2")]
     pub key: ::prost::alloc::string::String,
 }
-/// Content of an intent that lifts freezes, all of one scope; otherwise as FreezeSpecBody.
+/// The content of an intent that lifts freezes, which must all have the same scope. The other fields and the intent are
+/// as for FreezeSpecBody.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct UnfreezeSpecBody {
     #[prost(uint32, tag = "1")]
     pub scope: u32,
     #[prost(string, tag = "2")]
     pub key: ::prost::alloc::string::String,
-    /// In ascending order of node and id, none twice; 1 to 64.
+    /// The 1 to 64 freezes to lift, in ascending order of node and ID, without duplicates.
     #[prost(message, repeated, tag = "3")]
     pub lifts: ::prost::alloc::vec::Vec<FreezeName>,
 }
@@ -3705,7 +3767,8 @@ pub mod freeze_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Stops what uses a key, or everything. Any one node freezes, at once; to lift it takes a majority of nodes.
+    /// Provides an emergency stop for one key or for the whole cluster. Any one node can impose a freeze immediately.
+    /// Lifting it requires a majority of nodes.
     #[derive(Debug, Clone)]
     pub struct FreezeServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -3786,7 +3849,8 @@ pub mod freeze_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Answers when the freeze holds at this node and the others have been told, or some time has passed.
+        /// Imposes a freeze. The call returns once the freeze is in force at this node, and the other nodes have been notified
+        /// or a timeout has passed.
         pub async fn freeze(
             &mut self,
             request: impl tonic::IntoRequest<super::FreezeRequest>,
@@ -3808,7 +3872,7 @@ pub mod freeze_service_client {
                 .insert(GrpcMethod::new("tally.v1.FreezeService", "Freeze"));
             self.inner.unary(req, path, codec).await
         }
-        /// Asks all nodes; each decides by itself.
+        /// Asks all nodes to lift freezes. Each node decides independently.
         pub async fn unfreeze(
             &mut self,
             request: impl tonic::IntoRequest<super::UnfreezeRequest>,
@@ -3833,7 +3897,7 @@ pub mod freeze_service_client {
                 .insert(GrpcMethod::new("tally.v1.FreezeService", "Unfreeze"));
             self.inner.unary(req, path, codec).await
         }
-        /// Those that are in force at this node.
+        /// Lists the freezes in force at this node.
         pub async fn list_freezes(
             &mut self,
             request: impl tonic::IntoRequest<super::ListFreezesRequest>,
@@ -3873,12 +3937,13 @@ pub mod freeze_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with FreezeServiceServer.
     #[async_trait]
     pub trait FreezeService: std::marker::Send + std::marker::Sync + 'static {
-        /// Answers when the freeze holds at this node and the others have been told, or some time has passed.
+        /// Imposes a freeze. The call returns once the freeze is in force at this node, and the other nodes have been notified
+        /// or a timeout has passed.
         async fn freeze(
             &self,
             request: tonic::Request<super::FreezeRequest>,
         ) -> std::result::Result<tonic::Response<super::FreezeResponse>, tonic::Status>;
-        /// Asks all nodes; each decides by itself.
+        /// Asks all nodes to lift freezes. Each node decides independently.
         async fn unfreeze(
             &self,
             request: tonic::Request<super::UnfreezeRequest>,
@@ -3886,7 +3951,7 @@ pub mod freeze_service_server {
             tonic::Response<super::UnfreezeResponse>,
             tonic::Status,
         >;
-        /// Those that are in force at this node.
+        /// Lists the freezes in force at this node.
         async fn list_freezes(
             &self,
             request: tonic::Request<super::ListFreezesRequest>,
@@ -3895,7 +3960,8 @@ pub mod freeze_service_server {
             tonic::Status,
         >;
     }
-    /// Stops what uses a key, or everything. Any one node freezes, at once; to lift it takes a majority of nodes.
+    /// Provides an emergency stop for one key or for the whole cluster. Any one node can impose a freeze immediately.
+    /// Lifting it requires a majority of nodes.
     #[derive(Debug)]
     pub struct FreezeServiceServer<T> {
         inner: Arc<T>,
@@ -4157,7 +4223,7 @@ pub struct CreateKeyRequest {
 pub struct CreateKeyResponse {
     #[prost(message, optional, tag = "1")]
     pub key: ::core::option::Option<Key>,
-    /// The rule that permitted it.
+    /// The rule that permitted the request.
     #[prost(string, tag = "2")]
     pub rule: ::prost::alloc::string::String,
 }
@@ -4189,19 +4255,19 @@ pub struct DeriveKeyRequest {
 pub struct DeriveKeyResponse {
     #[prost(bytes = "vec", tag = "1")]
     pub public_key: ::prost::alloc::vec::Vec<u8>,
-    /// EIP-55 address; secp256k1 only.
+    /// The EIP-55 address. Set for secp256k1 keys only.
     #[prost(string, tag = "2")]
     pub evm_address: ::prost::alloc::string::String,
-    /// Of a key for transactions, on its network of Bitcoin or Solana: the usual type first.
+    /// The addresses of a transaction key on its Bitcoin or Solana network. The usual address type comes first.
     #[prost(message, repeated, tag = "3")]
     pub addresses: ::prost::alloc::vec::Vec<ChainAddress>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChainAddress {
-    /// CAIP-2.
+    /// The CAIP-2 chain ID.
     #[prost(string, tag = "1")]
     pub chain: ::prost::alloc::string::String,
-    /// Of Bitcoin: "p2wpkh", "p2sh-p2wpkh", "p2pkh" or "p2tr".
+    /// The Bitcoin address type: "p2wpkh", "p2sh-p2wpkh", "p2pkh" or "p2tr".
     #[prost(string, tag = "2")]
     pub r#type: ::prost::alloc::string::String,
     #[prost(string, tag = "3")]
@@ -4209,38 +4275,41 @@ pub struct ChainAddress {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ChangeSharesRequest {
-    /// An envelope around an IntentBody with action 24 (refresh), 25 (repair) or 26 (reshare), kind 24 and a ShareOrderBody.
+    /// An envelope around an IntentBody with action 24 (refresh), 25 (repair) or 26 (reshare), kind 24 and a
+    /// ShareOrderBody.
     #[prost(message, optional, tag = "1")]
     pub intent: ::core::option::Option<Envelope>,
-    /// Stop before the last step: the new shares wait on the holders' disks until the same intent is sent without this, is cancelled
-    /// or expires.
+    /// If true, stops before the final step. The new shares stay on the holders' disks until the same intent is sent
+    /// without this flag, is cancelled or expires.
     #[prost(bool, tag = "2")]
     pub prepare_only: bool,
 }
+/// The parameters of a refresh, repair or reshare.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ShareOrderBody {
-    /// The key's present epoch.
+    /// The key's current epoch.
     #[prost(uint32, tag = "1")]
     pub from: u32,
-    /// Reshare: the new threshold.
+    /// The new threshold, for a reshare.
     #[prost(uint32, tag = "2")]
     pub t: u32,
-    /// Ascending. Repair: the nodes that have lost their shares. Reshare: the new holders.
+    /// Node names in ascending order. A repair lists the nodes that have lost their shares. A reshare lists the new share
+    /// holders.
     #[prost(string, repeated, tag = "3")]
     pub nodes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChangeSharesResponse {
-    /// Of the new shares.
+    /// The epoch of the new shares.
     #[prost(uint32, tag = "1")]
     pub epoch: u32,
-    /// Whether the last step is taken.
+    /// Whether the final step, the switch to the new shares, has been taken.
     #[prost(bool, tag = "2")]
     pub switched: bool,
-    /// The rule that permitted it; empty if it was done before this call.
+    /// The rule that permitted the request. Empty if the change was completed before this call.
     #[prost(string, tag = "3")]
     pub rule: ::prost::alloc::string::String,
-    /// Nodes that have not confirmed that they have switched and erased their old shares. They follow by themselves.
+    /// The nodes that have not confirmed that they have switched and erased their old shares. They catch up automatically.
     #[prost(string, repeated, tag = "4")]
     pub behind: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -4252,6 +4321,7 @@ pub struct RetireKeyRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RetireKeyResponse {
+    /// The progress of the retirement or destruction.
     #[prost(message, optional, tag = "1")]
     pub end: ::core::option::Option<KeyEnd>,
 }
@@ -4263,21 +4333,24 @@ pub struct DestroyKeyRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DestroyKeyResponse {
+    /// The progress of the retirement or destruction.
     #[prost(message, optional, tag = "1")]
     pub end: ::core::option::Option<KeyEnd>,
 }
-/// A certified, and so final, retirement or destruction. It is finished only when every node has the state that was asked for.
+/// A retirement or destruction of a key that is certified, and therefore final. It is complete only when every node has
+/// reached the requested state.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct KeyEnd {
-    /// The rule that permitted it; empty if it was certified before this call.
+    /// The rule that permitted the request. Empty if it was certified before this call.
     #[prost(string, tag = "1")]
     pub rule: ::prost::alloc::string::String,
-    /// Of the key's last certified step.
+    /// The request ID of the key's last certified retirement or destruction.
     #[prost(bytes = "vec", tag = "2")]
     pub request_id: ::prost::alloc::vec::Vec<u8>,
+    /// The quorum certificate.
     #[prost(message, optional, tag = "3")]
     pub certificate: ::core::option::Option<KeyEndCertificate>,
-    /// Every node of the roster.
+    /// The state at every node in the roster.
     #[prost(message, repeated, tag = "4")]
     pub nodes: ::prost::alloc::vec::Vec<KeyEndAtNode>,
 }
@@ -4285,10 +4358,11 @@ pub struct KeyEnd {
 pub struct KeyEndAtNode {
     #[prost(string, tag = "1")]
     pub node: ::prost::alloc::string::String,
-    /// "retired", "destroying" or "destroyed", as the node reports it; empty if it has not.
+    /// "retired", "destroying" or "destroyed", as the node reports it. Empty if it has not reported.
     #[prost(string, tag = "2")]
     pub state: ::prost::alloc::string::String,
-    /// What holds the node up, as a reason's word: such as FROZEN or HSM; SIGNERS if it is away; BUNDLE_EDITION if it must be updated.
+    /// The error reason that blocks the node, such as FROZEN or HSM. SIGNERS means that the node is unreachable.
+    /// BUNDLE_EDITION means that it must be upgraded.
     #[prost(string, tag = "3")]
     pub reason: ::prost::alloc::string::String,
 }
@@ -4306,50 +4380,54 @@ pub struct Key {
     pub n: u32,
     #[prost(uint32, tag = "6")]
     pub epoch: u32,
-    /// "pending", "active", or "frozen": active, and a freeze in force at this node covers it.
-    /// At its end: "retired", then "destroying" until this node has erased its part, then "destroyed".
+    /// "pending", "active", "frozen", "retired", "destroying" or "destroyed". A key is "frozen" if it is active and a
+    /// freeze at this node covers it. It is "destroying" until this node has erased its key material.
     #[prost(string, tag = "7")]
     pub state: ::prost::alloc::string::String,
     #[prost(string, repeated, tag = "8")]
     pub participants: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Of a key in an HSM: SubjectPublicKeyInfo, DER. For Taproot: the output key of BIP-341 without scripts, 32 bytes, x only.
+    /// The public key. For an HSM key, it is a SubjectPublicKeyInfo in DER. For Taproot, it is the 32-byte x-only BIP-341
+    /// output key without scripts.
     #[prost(bytes = "vec", tag = "9")]
     pub public_key: ::prost::alloc::vec::Vec<u8>,
-    /// BIP-32 extended public key; secp256k1 only.
+    /// The BIP-32 extended public key. Set for secp256k1 keys only.
     #[prost(string, tag = "10")]
     pub xpub: ::prost::alloc::string::String,
-    /// EIP-55 address of the key itself; secp256k1 only, and of keys in an HSM only those for transactions.
+    /// The EIP-55 address of the key itself. Set for secp256k1 keys only. An HSM key has one only if it is a transaction
+    /// key.
     #[prost(string, tag = "11")]
     pub evm_address: ::prost::alloc::string::String,
-    /// Statements of all participants over the record; of a key in an HSM those of a majority of nodes.
+    /// The quorum certificate: the signatures of all participants over the key's record. For an HSM key, it has those of a
+    /// majority of nodes.
     #[prost(message, repeated, tag = "12")]
     pub certificate: ::prost::alloc::vec::Vec<Statement>,
-    /// "threshold" or "hsm". A key in an HSM has t = n = 1 and epoch 0.
+    /// "threshold" or "hsm". An HSM key has t = n = 1 and epoch 0.
     #[prost(string, tag = "13")]
     pub backing: ::prost::alloc::string::String,
-    /// The node whose HSM holds the key; empty for threshold keys.
+    /// The home node, whose HSM holds the key. Empty for a threshold key.
     #[prost(string, tag = "14")]
     pub home: ::prost::alloc::string::String,
-    /// SubjectPublicKeyInfo as PEM; keys in an HSM only.
+    /// The SubjectPublicKeyInfo in PEM. Set for HSM keys only.
     #[prost(string, tag = "15")]
     pub pem: ::prost::alloc::string::String,
-    /// Of a KEK, whose purpose is "wrap" and which has no public key: the first version's check value.
+    /// The check value of a KEK's first version. A KEK has the purpose "wrap" and no public key.
     #[prost(string, tag = "16")]
     pub check_value: ::prost::alloc::string::String,
-    /// "backed-up" or "not-backed-up". Empty for a key that is pending or has ended, and for a key in another node's HSM.
+    /// "backed-up" or "not-backed-up". Empty for a pending, retired or destroyed key, and for a key in another node's HSM.
     #[prost(string, tag = "55")]
     pub backup: ::prost::alloc::string::String,
-    /// The holders that have no backup, or have not told this node of one.
+    /// The holders that have no backup, or have not reported one to this node.
     #[prost(string, repeated, tag = "56")]
     pub not_backed_up_at: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Of a threshold key, 32 bytes: with it and the public key anyone computes the keys at all paths.
+    /// The 32-byte chain code of a threshold key. Anyone who has it and the public key can derive the public keys at all
+    /// paths.
     #[prost(bytes = "vec", tag = "60")]
     pub chain_code: ::prost::alloc::vec::Vec<u8>,
-    /// The CAIP-2 chain that the active bundle binds the key to; empty if its networks.toml does not name the key.
+    /// The CAIP-2 chain to which the active bundle binds the key. Empty if networks.toml does not list the key.
     #[prost(string, tag = "61")]
     pub network: ::prost::alloc::string::String,
-    /// Set only if the key has a purpose that "purpose" has no word for; "purpose" is then its category. Clients fail on an unknown
-    /// word in "purpose", and must accept any word here.
+    /// Set only if no value of `purpose` describes the key's purpose exactly. `purpose` then gives its category. Clients
+    /// fail on an unknown value in `purpose`, but must accept any value here.
     #[prost(string, tag = "62")]
     pub exact_purpose: ::prost::alloc::string::String,
 }
@@ -4364,7 +4442,7 @@ pub mod key_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Creates, shows and ends keys.
+    /// Creates, shows, retires and destroys keys, and changes their shares.
     #[derive(Debug, Clone)]
     pub struct KeyServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -4445,8 +4523,9 @@ pub mod key_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Distributed key generation with all signer nodes; succeeds only when all have certified the key. For a key in an HSM:
-        /// its home makes it, and a majority of nodes signs that the name is its.
+        /// Creates a key. A threshold key comes from distributed key generation with all signer nodes, and the call succeeds
+        /// only when all have certified it. An HSM key is generated by its home node, and a majority of nodes certifies its
+        /// name.
         pub async fn create_key(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateKeyRequest>,
@@ -4471,6 +4550,7 @@ pub mod key_service_client {
                 .insert(GrpcMethod::new("tally.v1.KeyService", "CreateKey"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns one key.
         pub async fn get_key(
             &mut self,
             request: impl tonic::IntoRequest<super::GetKeyRequest>,
@@ -4492,6 +4572,7 @@ pub mod key_service_client {
                 .insert(GrpcMethod::new("tally.v1.KeyService", "GetKey"));
             self.inner.unary(req, path, codec).await
         }
+        /// Lists the keys that the caller can see.
         pub async fn list_keys(
             &mut self,
             request: impl tonic::IntoRequest<super::ListKeysRequest>,
@@ -4516,7 +4597,8 @@ pub mod key_service_client {
                 .insert(GrpcMethod::new("tally.v1.KeyService", "ListKeys"));
             self.inner.unary(req, path, codec).await
         }
-        /// The public key and address of a non-hardened child; of a key in an HSM only its own; of a KEK there is none.
+        /// Returns the public key and address of a non-hardened child key. An HSM key has only its own public key, and a KEK
+        /// has none.
         pub async fn derive_key(
             &mut self,
             request: impl tonic::IntoRequest<super::DeriveKeyRequest>,
@@ -4541,8 +4623,8 @@ pub mod key_service_client {
                 .insert(GrpcMethod::new("tally.v1.KeyService", "DeriveKey"));
             self.inner.unary(req, path, codec).await
         }
-        /// Refreshes, repairs or reshares a threshold key; its addresses stay. Needs every new holder and a quorum of all nodes. After
-        /// APPROVALS_REQUIRED, or a failure, send the same intent again.
+        /// Refreshes, repairs or reshares a threshold key. Its addresses do not change. The call needs every new share holder
+        /// and a quorum of all nodes. After APPROVALS_REQUIRED or a failure, send the same intent again.
         pub async fn change_shares(
             &mut self,
             request: impl tonic::IntoRequest<super::ChangeSharesRequest>,
@@ -4567,8 +4649,9 @@ pub mod key_service_client {
                 .insert(GrpcMethod::new("tally.v1.KeyService", "ChangeShares"));
             self.inner.unary(req, path, codec).await
         }
-        /// A signing key never signs again. A majority of nodes must permit it. After APPROVALS_REQUIRED, send the same intent again once
-        /// persons have approved. For a key that is retired already the call only brings the nodes up to date that are behind.
+        /// Retires a signing key, so that it never signs again. A majority of nodes must permit this. After
+        /// APPROVALS_REQUIRED, send the same intent again once it is approved. If the key is already retired, the call only
+        /// updates the nodes that are behind.
         pub async fn retire_key(
             &mut self,
             request: impl tonic::IntoRequest<super::RetireKeyRequest>,
@@ -4593,7 +4676,8 @@ pub mod key_service_client {
                 .insert(GrpcMethod::new("tally.v1.KeyService", "RetireKey"));
             self.inner.unary(req, path, codec).await
         }
-        /// Every node erases its part of a retired key that is not frozen; otherwise as RetireKey. Name and public key stay.
+        /// Destroys a retired key that is not frozen. Every node erases its key material, but the name and the public key
+        /// remain. In other respects the call works like RetireKey.
         pub async fn destroy_key(
             &mut self,
             request: impl tonic::IntoRequest<super::DestroyKeyRequest>,
@@ -4633,8 +4717,9 @@ pub mod key_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with KeyServiceServer.
     #[async_trait]
     pub trait KeyService: std::marker::Send + std::marker::Sync + 'static {
-        /// Distributed key generation with all signer nodes; succeeds only when all have certified the key. For a key in an HSM:
-        /// its home makes it, and a majority of nodes signs that the name is its.
+        /// Creates a key. A threshold key comes from distributed key generation with all signer nodes, and the call succeeds
+        /// only when all have certified it. An HSM key is generated by its home node, and a majority of nodes certifies its
+        /// name.
         async fn create_key(
             &self,
             request: tonic::Request<super::CreateKeyRequest>,
@@ -4642,10 +4727,12 @@ pub mod key_service_server {
             tonic::Response<super::CreateKeyResponse>,
             tonic::Status,
         >;
+        /// Returns one key.
         async fn get_key(
             &self,
             request: tonic::Request<super::GetKeyRequest>,
         ) -> std::result::Result<tonic::Response<super::GetKeyResponse>, tonic::Status>;
+        /// Lists the keys that the caller can see.
         async fn list_keys(
             &self,
             request: tonic::Request<super::ListKeysRequest>,
@@ -4653,7 +4740,8 @@ pub mod key_service_server {
             tonic::Response<super::ListKeysResponse>,
             tonic::Status,
         >;
-        /// The public key and address of a non-hardened child; of a key in an HSM only its own; of a KEK there is none.
+        /// Returns the public key and address of a non-hardened child key. An HSM key has only its own public key, and a KEK
+        /// has none.
         async fn derive_key(
             &self,
             request: tonic::Request<super::DeriveKeyRequest>,
@@ -4661,8 +4749,8 @@ pub mod key_service_server {
             tonic::Response<super::DeriveKeyResponse>,
             tonic::Status,
         >;
-        /// Refreshes, repairs or reshares a threshold key; its addresses stay. Needs every new holder and a quorum of all nodes. After
-        /// APPROVALS_REQUIRED, or a failure, send the same intent again.
+        /// Refreshes, repairs or reshares a threshold key. Its addresses do not change. The call needs every new share holder
+        /// and a quorum of all nodes. After APPROVALS_REQUIRED or a failure, send the same intent again.
         async fn change_shares(
             &self,
             request: tonic::Request<super::ChangeSharesRequest>,
@@ -4670,8 +4758,9 @@ pub mod key_service_server {
             tonic::Response<super::ChangeSharesResponse>,
             tonic::Status,
         >;
-        /// A signing key never signs again. A majority of nodes must permit it. After APPROVALS_REQUIRED, send the same intent again once
-        /// persons have approved. For a key that is retired already the call only brings the nodes up to date that are behind.
+        /// Retires a signing key, so that it never signs again. A majority of nodes must permit this. After
+        /// APPROVALS_REQUIRED, send the same intent again once it is approved. If the key is already retired, the call only
+        /// updates the nodes that are behind.
         async fn retire_key(
             &self,
             request: tonic::Request<super::RetireKeyRequest>,
@@ -4679,7 +4768,8 @@ pub mod key_service_server {
             tonic::Response<super::RetireKeyResponse>,
             tonic::Status,
         >;
-        /// Every node erases its part of a retired key that is not frozen; otherwise as RetireKey. Name and public key stay.
+        /// Destroys a retired key that is not frozen. Every node erases its key material, but the name and the public key
+        /// remain. In other respects the call works like RetireKey.
         async fn destroy_key(
             &self,
             request: tonic::Request<super::DestroyKeyRequest>,
@@ -4688,7 +4778,7 @@ pub mod key_service_server {
             tonic::Status,
         >;
     }
-    /// Creates, shows and ends keys.
+    /// Creates, shows, retires and destroys keys, and changes their shares.
     #[derive(Debug)]
     pub struct KeyServiceServer<T> {
         inner: Arc<T>,
@@ -5128,7 +5218,7 @@ pub struct GetLimitsResponse {
     pub time_ms: u64,
     #[prost(bytes = "vec", tag = "3")]
     pub bundle_digest: ::prost::alloc::vec::Vec<u8>,
-    /// In the order of `limits.toml`.
+    /// The limits, in the order of `limits.toml`.
     #[prost(message, repeated, tag = "4")]
     pub limits: ::prost::alloc::vec::Vec<Limit>,
 }
@@ -5136,18 +5226,19 @@ pub struct GetLimitsResponse {
 pub struct Limit {
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
-    /// Length of each line in accounting units, sixteen big-endian bytes.
+    /// The budget of each limit bucket in accounting units, as 16 big-endian bytes.
     #[prost(bytes = "vec", tag = "2")]
     pub max: ::prost::alloc::vec::Vec<u8>,
     #[prost(uint64, tag = "3")]
     pub window_ms: u64,
-    /// What the limit is for, as in `limits.toml`; what is not named is all.
+    /// The limit's scope, as in `limits.toml`. A field that is not listed matches everything.
     #[prost(message, repeated, tag = "6")]
     pub scope: ::prost::alloc::vec::Vec<Field>,
-    /// Lines of which this node remembers a claim.
+    /// The limit buckets in which this node has recorded a reservation.
     #[prost(message, repeated, tag = "7")]
     pub lines: ::prost::alloc::vec::Vec<LimitLine>,
-    /// What is counted: movements and requests, or the accounting units of an asset, of which 10^decimals make a whole one.
+    /// The quantity that the limit counts: either movements and requests, or accounting units of an asset. One whole unit
+    /// of the asset is 10^decimals accounting units.
     #[prost(oneof = "limit::Counts", tags = "4, 5")]
     pub counts: ::core::option::Option<limit::Counts>,
 }
@@ -5160,7 +5251,8 @@ pub mod limit {
         #[prost(uint32, tag = "1")]
         pub decimals: u32,
     }
-    /// What is counted: movements and requests, or the accounting units of an asset, of which 10^decimals make a whole one.
+    /// The quantity that the limit counts: either movements and requests, or accounting units of an asset. One whole unit
+    /// of the asset is 10^decimals accounting units.
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Counts {
         #[prost(message, tag = "4")]
@@ -5177,27 +5269,30 @@ pub struct Field {
     #[prost(string, tag = "2")]
     pub value: ::prost::alloc::string::String,
 }
+/// A limit bucket, which is one separately counted budget of a velocity limit.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LimitLine {
+    /// The ID of the limit bucket.
     #[prost(bytes = "vec", tag = "1")]
     pub line: ::prost::alloc::vec::Vec<u8>,
-    /// The values that this line counts for, in the order of the limit's `by`.
+    /// The values that identify this limit bucket, in the order of the limit's `by`.
     #[prost(message, repeated, tag = "2")]
     pub by: ::prost::alloc::vec::Vec<Field>,
-    /// Pieces that nothing else can have now, ascending, their ends as sixteen big-endian bytes.
+    /// The ranges of the budget that are currently reserved, in ascending order. Each bound is 16 big-endian bytes.
     #[prost(message, repeated, tag = "3")]
     pub taken: ::prost::alloc::vec::Vec<Taken>,
-    /// There are more than these.
+    /// Whether the bucket has more reserved ranges than `taken` lists.
     #[prost(bool, tag = "4")]
     pub more: bool,
 }
+/// A reserved range of a limit bucket's budget.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Taken {
     #[prost(bytes = "vec", tag = "1")]
     pub from: ::prost::alloc::vec::Vec<u8>,
     #[prost(bytes = "vec", tag = "2")]
     pub to: ::prost::alloc::vec::Vec<u8>,
-    /// When this node would vote for another claim on the first part of it that comes free.
+    /// The earliest time at which part of this range becomes free, so that this node would vote to reserve it again.
     #[prost(uint64, tag = "3")]
     pub free_at_ms: u64,
 }
@@ -5212,7 +5307,8 @@ pub mod limit_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// How much of each limit is taken, as far as one node remembers. Votes decide, this only shows.
+    /// Reports the usage of each velocity limit, according to one node's records. The report is informational: the nodes'
+    /// votes decide whether a request fits.
     #[derive(Debug, Clone)]
     pub struct LimitServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -5293,6 +5389,7 @@ pub mod limit_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
+        /// Returns the velocity limits and their usage.
         pub async fn get_limits(
             &mut self,
             request: impl tonic::IntoRequest<super::GetLimitsRequest>,
@@ -5332,6 +5429,7 @@ pub mod limit_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with LimitServiceServer.
     #[async_trait]
     pub trait LimitService: std::marker::Send + std::marker::Sync + 'static {
+        /// Returns the velocity limits and their usage.
         async fn get_limits(
             &self,
             request: tonic::Request<super::GetLimitsRequest>,
@@ -5340,7 +5438,8 @@ pub mod limit_service_server {
             tonic::Status,
         >;
     }
-    /// How much of each limit is taken, as far as one node remembers. Votes decide, this only shows.
+    /// Reports the usage of each velocity limit, according to one node's records. The report is informational: the nodes'
+    /// votes decide whether a request fits.
     #[derive(Debug)]
     pub struct LimitServiceServer<T> {
         inner: Arc<T>,
@@ -5504,17 +5603,17 @@ pub mod limit_service_server {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CommitStepsRequest {
-    /// The steps, under the key of the node's journal.
+    /// The write batches, encrypted with the key of the node's journal.
     #[prost(bytes = "vec", tag = "1")]
     pub sealed: ::prost::alloc::vec::Vec<u8>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CommitStepsResponse {
-    /// Which of them are durable, under the same key.
+    /// Reports which write batches are durable. It is encrypted with the key of the node's journal.
     #[prost(bytes = "vec", tag = "1")]
     pub sealed: ::prost::alloc::vec::Vec<u8>,
 }
-/// A node's replicas and their database, as its owner sees them.
+/// A node's replicas and their database, as seen by the owner, which is the replica that runs the node.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Replicas {
     /// The owner's address.
@@ -5523,22 +5622,22 @@ pub struct Replicas {
     /// The number of the journal's last entry.
     #[prost(uint64, tag = "2")]
     pub head: u64,
-    /// Entries that this owner has appended.
+    /// The number of journal entries that this owner has appended.
     #[prost(uint64, tag = "3")]
     pub appends: u64,
-    /// Steps that followers have prepared for this owner.
+    /// The number of write batches that followers have prepared for this owner.
     #[prost(uint64, tag = "4")]
     pub steps_of_followers: u64,
     #[prost(message, repeated, tag = "5")]
     pub followers: ::prost::alloc::vec::Vec<Follower>,
-    /// PostgreSQL's version, synchronous_commit and synchronous_standby_names.
+    /// The PostgreSQL server's version. The next two fields are its settings of the same names.
     #[prost(string, tag = "6")]
     pub server_version: ::prost::alloc::string::String,
     #[prost(string, tag = "7")]
     pub synchronous_commit: ::prost::alloc::string::String,
     #[prost(string, tag = "8")]
     pub synchronous_standby_names: ::prost::alloc::string::String,
-    /// A setting of PostgreSQL that the next start would refuse; empty if there is none.
+    /// A PostgreSQL setting that the node would reject at its next start. Empty if there is none.
     #[prost(string, tag = "9")]
     pub refused_setting: ::prost::alloc::string::String,
 }
@@ -5547,15 +5646,15 @@ pub struct Replicas {
 pub struct Follower {
     #[prost(string, tag = "1")]
     pub address: ::prost::alloc::string::String,
-    /// Entries that its copy lacks.
+    /// The number of journal entries that the follower's copy lacks.
     #[prost(uint64, tag = "2")]
     pub behind: u64,
-    /// Time since it last said so; it does every second.
+    /// The time since the follower last reported its position. It reports every second.
     #[prost(uint64, tag = "3")]
     pub silent_ms: u64,
     #[prost(string, tag = "4")]
     pub version: ::prost::alloc::string::String,
-    /// Its program is older than the store's schema, so it cannot take over.
+    /// True if the follower's program is older than the store's schema, so that it cannot take over.
     #[prost(bool, tag = "5")]
     pub too_old: bool,
 }
@@ -5570,7 +5669,7 @@ pub mod replica_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Between the replicas of one node only.
+    /// The internal protocol between the replicas of one node.
     #[derive(Debug, Clone)]
     pub struct ReplicaServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -5651,7 +5750,7 @@ pub mod replica_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Asks the owner to write steps that a follower has prepared.
+        /// Asks the owner to commit write batches that a follower has prepared.
         pub async fn commit_steps(
             &mut self,
             request: impl tonic::IntoRequest<super::CommitStepsRequest>,
@@ -5691,7 +5790,7 @@ pub mod replica_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with ReplicaServiceServer.
     #[async_trait]
     pub trait ReplicaService: std::marker::Send + std::marker::Sync + 'static {
-        /// Asks the owner to write steps that a follower has prepared.
+        /// Asks the owner to commit write batches that a follower has prepared.
         async fn commit_steps(
             &self,
             request: tonic::Request<super::CommitStepsRequest>,
@@ -5700,7 +5799,7 @@ pub mod replica_service_server {
             tonic::Status,
         >;
     }
-    /// Between the replicas of one node only.
+    /// The internal protocol between the replicas of one node.
     #[derive(Debug)]
     pub struct ReplicaServiceServer<T> {
         inner: Arc<T>,
@@ -5862,19 +5961,19 @@ pub mod replica_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
-/// Threshold keys whose share-holders are in the same state.
+/// A group of threshold keys whose share holders are in the same state.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct KeySigners {
-    /// Their names; not all if there are very many.
+    /// The names of the keys. A very long list is truncated.
     #[prost(string, repeated, tag = "1")]
     pub keys: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// How many there are.
+    /// The total number of keys in the group.
     #[prost(uint32, tag = "2")]
     pub count: u32,
-    /// Signers needed.
+    /// The threshold, which is the number of signers needed.
     #[prost(uint32, tag = "3")]
     pub t: u32,
-    /// All that were given shares.
+    /// All nodes that were given shares.
     #[prost(message, repeated, tag = "4")]
     pub signers: ::prost::alloc::vec::Vec<KeySigner>,
 }
@@ -5882,18 +5981,20 @@ pub struct KeySigners {
 pub struct KeySigner {
     #[prost(string, tag = "1")]
     pub node: ::prost::alloc::string::String,
-    /// Its share, by its own word: `opens`, `missing`, `unsealable` or `damaged`; empty while it is not known. Nodes of older
-    /// versions say nothing of it.
+    /// The state of the share, as its holder reports it: `opens` (it can be decrypted), `missing`, `unsealable` (it cannot
+    /// be decrypted) or `damaged`. Empty while it is unknown. Nodes of older versions do not report it.
     #[prost(string, tag = "2")]
     pub share: ::prost::alloc::string::String,
-    /// Why the node that tells this does not sign with it now: `away`, `fenced`, `banned` or `bundle`; empty if it would. What a
-    /// node says so of itself, all others do.
+    /// The reason that the reporting node does not currently sign with this holder: `away` (unreachable), `fenced`,
+    /// `banned` or `bundle` (it has a different bundle). Empty if there is none. If a node reports itself as barred, no
+    /// other node signs with it.
     #[prost(string, tag = "3")]
     pub barred: ::prost::alloc::string::String,
 }
+/// The expiry time of a TLS certificate.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CertificateEnd {
-    /// `node`: the one that tells this; `authority`: of that one; `peer`; `client`.
+    /// The certificate's owner: `node` (the reporting node), `authority` (its certificate authority), `peer` or `client`.
     #[prost(string, tag = "1")]
     pub whose: ::prost::alloc::string::String,
     /// The peer's or client's name.
@@ -5904,19 +6005,19 @@ pub struct CertificateEnd {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FetchSharesRequest {
-    /// The name of the last key that the caller has been told of.
+    /// The name of the last key that the caller has received.
     #[prost(string, tag = "1")]
     pub after: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FetchSharesResponse {
-    /// As in GreetResponse: pages of one number belong together.
+    /// The same number as `shares` in GreetResponse. Pages with the same number belong to the same list.
     #[prost(uint64, tag = "1")]
     pub list: u64,
-    /// By name; none after the last.
+    /// The shares, ordered by key name. Empty after the last page.
     #[prost(message, repeated, tag = "2")]
     pub shares: ::prost::alloc::vec::Vec<HeldShare>,
-    /// SHA-256 of the node's recovery key; empty if it has none.
+    /// The SHA-256 of the node's recovery key. Empty if it has none.
     #[prost(bytes = "vec", tag = "55")]
     pub recovery_key: ::prost::alloc::vec::Vec<u8>,
 }
@@ -5926,10 +6027,11 @@ pub struct HeldShare {
     pub key: ::prost::alloc::string::String,
     #[prost(uint32, tag = "2")]
     pub epoch: u32,
-    /// As in KeySigner.
+    /// The state of the share, as in KeySigner.
     #[prost(string, tag = "3")]
     pub share: ::prost::alloc::string::String,
-    /// What the node's medium has: the `share`, or also the record's certificate (`certified`); empty if nothing.
+    /// `share` if the node's backup directory has the share, or `certified` if it also has the quorum certificate of the
+    /// key's record. Empty if it has neither.
     #[prost(string, tag = "55")]
     pub backup: ::prost::alloc::string::String,
 }
@@ -5965,10 +6067,11 @@ pub struct GetStatusResponse {
     pub peers: ::prost::alloc::vec::Vec<Peer>,
     #[prost(message, repeated, tag = "14")]
     pub bans: ::prost::alloc::vec::Vec<Ban>,
-    /// Peers have fenced this node: it was restored from an older copy, and takes part in nothing.
+    /// Whether peers have fenced this node because it was restored from an older copy. A fenced node takes part in
+    /// nothing.
     #[prost(bool, tag = "15")]
     pub recovering: bool,
-    /// Set while this node is a new machine that does not vote yet.
+    /// The progress of state sync. Set while this node is a new machine that does not vote yet.
     #[prost(message, optional, tag = "45")]
     pub learning: ::core::option::Option<Learning>,
     /// Freezes in force at this node.
@@ -5979,40 +6082,41 @@ pub struct GetStatusResponse {
     pub role: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "31")]
     pub quorum: ::core::option::Option<Quorum>,
-    /// Each key, and when it last signed as far as this node knows.
+    /// Each key, with the time of its last signature that this node knows of.
     #[prost(message, repeated, tag = "40")]
     pub key_uses: ::prost::alloc::vec::Vec<KeyUse>,
     #[prost(message, optional, tag = "41")]
     pub load: ::core::option::Option<Load>,
-    /// The last time that the node was told to read its certificates again; none if it never was.
+    /// The last request to reload the node's certificates. Absent if there has been none.
     #[prost(message, optional, tag = "42")]
     pub reload: ::core::option::Option<Reload>,
-    /// Until when the active bundle is valid; 0 if that is a directory, which does not expire.
+    /// The time at which the active bundle expires. 0 if the bundle is an unsigned directory, which does not expire.
     #[prost(uint64, tag = "50")]
     pub bundle_not_after_ms: u64,
-    /// What the stages of sessions have taken so far.
+    /// The total time spent in each session stage so far.
     #[prost(message, repeated, tag = "60")]
     pub stages: ::prost::alloc::vec::Vec<StageTime>,
-    /// Who can sign with which threshold key, as this node sees it.
+    /// The nodes that can sign with each threshold key, as this node sees them.
     #[prost(message, repeated, tag = "90")]
     pub key_signers: ::prost::alloc::vec::Vec<KeySigners>,
-    /// Certificates of the node and its authority, of peers, and of those clients whose certificate ends within 30 days.
+    /// The expiry times of the TLS certificates of this node, its certificate authority and its peers. Client certificates
+    /// are included if they expire within 30 days.
     #[prost(message, repeated, tag = "91")]
     pub certificates: ::prost::alloc::vec::Vec<CertificateEnd>,
-    /// Whom other nodes say that they have banned. This node bans only whom it has caught itself.
+    /// The bans that other nodes report. This node bans a peer only for a failed check of its own.
     #[prost(message, repeated, tag = "80")]
     pub heard_bans: ::prost::alloc::vec::Vec<HeardBan>,
-    /// Checks of peers' messages that a crash of this node or of the check has cut off, in the last 30 days.
+    /// The checks of peers' messages that were interrupted in the last 30 days by a crash of this node or of the check.
     #[prost(message, repeated, tag = "81")]
     pub interrupted_checks: ::prost::alloc::vec::Vec<InterruptedCheck>,
-    /// Where the node sends events. Only for callers who see all tenants.
+    /// The sinks to which the node sends events. Set only for callers that can see all tenants.
     #[prost(message, repeated, tag = "100")]
     pub sinks: ::prost::alloc::vec::Vec<SinkStatus>,
-    /// If its store is in PostgreSQL. Only for callers who see all tenants.
+    /// The node's replicas, if its store is in PostgreSQL. Set only for callers that can see all tenants.
     #[prost(message, optional, tag = "110")]
     pub replicas: ::core::option::Option<Replicas>,
 }
-/// How a sink of events fares. A time is 0 where there is none.
+/// The delivery status of an event sink. A time is 0 if it does not apply.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SinkStatus {
     #[prost(string, tag = "1")]
@@ -6020,26 +6124,26 @@ pub struct SinkStatus {
     /// `webhook`, `nats`, `slack` or `teams`.
     #[prost(string, tag = "2")]
     pub kind: ::prost::alloc::string::String,
-    /// Where it goes on, and the leaves of the log from there.
+    /// The position at which delivery continues. `behind_leaves` is the number of audit log entries from that position on.
     #[prost(string, tag = "3")]
     pub cursor: ::prost::alloc::string::String,
     #[prost(uint64, tag = "4")]
     pub behind_leaves: u64,
-    /// The time of the first event that it has not acknowledged.
+    /// The time of the oldest event that the sink has not acknowledged.
     #[prost(uint64, tag = "5")]
     pub oldest_ms: u64,
-    /// Since when it has only failed, and why it last did.
+    /// The time since which every delivery has failed. `fault` is the cause of the last failure.
     #[prost(uint64, tag = "6")]
     pub failing_since_ms: u64,
     #[prost(string, tag = "7")]
     pub fault: ::prost::alloc::string::String,
     #[prost(uint64, tag = "8")]
     pub next_try_ms: u64,
-    /// It is not tried again until the node is reloaded or started.
+    /// Whether delivery is paused until the node is reloaded or restarted.
     #[prost(bool, tag = "9")]
     pub paused: bool,
 }
-/// A ban of another node, by its own word.
+/// A ban that another node reports having imposed.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HeardBan {
     #[prost(string, tag = "1")]
@@ -6049,39 +6153,41 @@ pub struct HeardBan {
     #[prost(string, tag = "3")]
     pub node: ::prost::alloc::string::String,
 }
-/// The hand-over to a new machine.
+/// The progress of state sync on a new machine.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Learning {
-    /// How many tellers must be done. Every signer among them must.
+    /// The number of sync sources (`tellers`) that must finish. Every sync source that is a signer must finish.
     #[prost(uint32, tag = "1")]
     pub needed: u32,
+    /// The sync sources.
     #[prost(message, repeated, tag = "2")]
     pub tellers: ::prost::alloc::vec::Vec<Teller>,
 }
-/// How much one node has told a new machine.
+/// The progress of one sync source, which is a peer that sends its state to the new machine.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Teller {
     #[prost(string, tag = "1")]
     pub node: ::prost::alloc::string::String,
     #[prost(bool, tag = "2")]
     pub done: bool,
-    /// Request ids, claims on limits and names of keys so far.
+    /// The number of request IDs received so far. `claims` counts limit reservations, and `names` counts key names.
     #[prost(uint64, tag = "3")]
     pub ids: u64,
     #[prost(uint64, tag = "4")]
     pub claims: u64,
     #[prost(uint64, tag = "5")]
     pub names: u64,
-    /// The reason's word, if the last call to it has failed.
+    /// The error reason, if the last call to this peer failed.
     #[prost(string, tag = "6")]
     pub trouble: ::prost::alloc::string::String,
 }
-/// Power cuts do that too: only a repetition with one peer says something.
+/// An interrupted check of a peer's messages. A power failure can also interrupt a check, so only repeated interruptions
+/// with the same peer are significant.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct InterruptedCheck {
     #[prost(string, tag = "1")]
     pub key: ::prost::alloc::string::String,
-    /// Whose messages were checked.
+    /// The peer whose messages were being checked.
     #[prost(string, tag = "2")]
     pub node: ::prost::alloc::string::String,
     #[prost(uint32, tag = "3")]
@@ -6089,13 +6195,14 @@ pub struct InterruptedCheck {
     #[prost(uint64, tag = "4")]
     pub last_at_ms: u64,
 }
-/// What a stage of sessions has taken since the start of the node, in all.
+/// The total time spent in one session stage since the node started.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StageTime {
     /// `sign`, `presign`, `key` or `shares`.
     #[prost(string, tag = "1")]
     pub session: ::prost::alloc::string::String,
-    /// `admit`, `direct`, `propose`, `hello`, `offline`, `stock`, `vote`, `quorum`, `combine`, `record`, `keygen`, `seal` or `certify`.
+    /// `admit`, `direct`, `propose`, `hello`, `offline`, `stock`, `vote`, `quorum`, `combine`, `record`, `keygen`,
+    /// `seal` or `certify`.
     #[prost(string, tag = "2")]
     pub stage: ::prost::alloc::string::String,
     #[prost(uint64, tag = "3")]
@@ -6109,24 +6216,26 @@ pub struct KeyUse {
     pub name: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub state: ::prost::alloc::string::String,
-    /// Since the start of the node, or by the last 8,192 leaves of its log before; none if the key has not signed since.
+    /// The time of the key's last signature. Absent if there was none since the node started or in the 8,192 audit log
+    /// entries before that.
     #[prost(uint64, optional, tag = "3")]
     pub last_signature_ms: ::core::option::Option<u64>,
-    /// Presignatures that are ready for requests which this node leads, and how many it aims at.
+    /// The number of presignatures that are ready for requests that this node leads. `presignatures_wanted` is the target
+    /// number.
     #[prost(uint32, tag = "4")]
     pub presignatures: u32,
     #[prost(uint32, tag = "5")]
     pub presignatures_wanted: u32,
 }
-/// How much is going on.
+/// The node's current load.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Load {
-    /// Calls that are being answered, those that wait for room among them.
+    /// The number of calls in progress. It includes the `queued` calls, which are waiting for a free slot.
     #[prost(uint32, tag = "1")]
     pub calls: u32,
     #[prost(uint32, tag = "2")]
     pub queued: u32,
-    /// Requests that this node leads or takes part in.
+    /// The number of requests that this node leads or takes part in.
     #[prost(uint32, tag = "3")]
     pub requests: u32,
 }
@@ -6134,18 +6243,18 @@ pub struct Load {
 pub struct Reload {
     #[prost(uint64, tag = "1")]
     pub at_ms: u64,
-    /// Why what was there before stays in use; empty if the new files are in use.
+    /// The reason that the reload failed, leaving the previous files in use. Empty if the new files are in use.
     #[prost(string, tag = "2")]
     pub fault: ::prost::alloc::string::String,
 }
-/// How many voters must agree where a limit applies.
+/// The number of voters that must agree when a velocity limit applies.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Quorum {
     #[prost(uint32, tag = "1")]
     pub voters: u32,
     #[prost(uint32, tag = "2")]
     pub votes: u32,
-    /// Voters that may be bad, and voters that may have forgotten what they voted, while no limit gives way.
+    /// The limits hold with up to `faulty` malicious voters and up to `restored` voters that have lost their votes.
     #[prost(uint32, tag = "3")]
     pub faulty: u32,
     #[prost(uint32, tag = "4")]
@@ -6168,56 +6277,56 @@ pub struct HsmStatus {
     pub serial: ::prost::alloc::string::String,
     #[prost(uint32, tag = "6")]
     pub sessions: u32,
-    /// What is wrong, if not ok.
+    /// A description of the fault, if `ok` is false.
     #[prost(string, tag = "7")]
     pub error: ::prost::alloc::string::String,
-    /// What is known of this kind of token, in one line.
+    /// A one-line summary of the known capabilities of this kind of HSM.
     #[prost(string, tag = "8")]
     pub capabilities: ::prost::alloc::string::String,
-    /// `closed`, `open` or `half-open`.
+    /// The state of the circuit breaker: `closed`, `open` or `half-open`.
     #[prost(string, tag = "9")]
     pub breaker: ::prost::alloc::string::String,
-    /// Operations that wait for a worker.
+    /// The number of operations that are waiting for a worker.
     #[prost(uint32, tag = "10")]
     pub queued: u32,
-    /// Workers that a call into the module has not given back.
+    /// The number of workers that are stuck in a call to the PKCS#11 module.
     #[prost(uint32, tag = "11")]
     pub hung: u32,
-    /// `good`, `count low`, `final try`, `refused` or `locked`.
+    /// The state of the PIN: `good`, `count low`, `final try`, `refused` or `locked`.
     #[prost(string, tag = "12")]
     pub pin: ::prost::alloc::string::String,
-    /// How long ago the identity key last signed, in milliseconds; none if it never did.
+    /// The time since the identity key last signed, in milliseconds. Absent if it has never signed.
     #[prost(uint64, optional, tag = "13")]
     pub proven_ms_ago: ::core::option::Option<u64>,
     #[prost(message, repeated, tag = "14")]
     pub latencies: ::prost::alloc::vec::Vec<HsmLatency>,
-    /// The node's other token, if it has one; that one has none.
+    /// The status of the node's standby HSM, if it has one. The standby's own `standby` is always absent.
     #[prost(message, optional, boxed, tag = "15")]
     pub standby: ::core::option::Option<::prost::alloc::boxed::Box<HsmStatus>>,
-    /// Versions as the token says.
+    /// `hardware` and `firmware` are the versions that the HSM reports.
     #[prost(string, tag = "16")]
     pub hardware: ::prost::alloc::string::String,
     #[prost(string, tag = "17")]
     pub firmware: ::prost::alloc::string::String,
-    /// The version of PKCS#11 that the module says it speaks.
+    /// The PKCS#11 version that the module reports.
     #[prost(string, tag = "18")]
     pub cryptoki: ::prost::alloc::string::String,
-    /// `thread` or `process`: where the module runs.
+    /// `thread` if the module runs in the node's process, or `process` if it runs in a separate one.
     #[prost(string, tag = "19")]
     pub isolation: ::prost::alloc::string::String,
-    /// The number of the module's process, if it has one of its own that runs.
+    /// The ID of the module's process, if it has a separate process that is running.
     #[prost(uint32, optional, tag = "20")]
     pub process: ::core::option::Option<u32>,
-    /// How often the module's process has been replaced since the start of the node.
+    /// The number of times that the module's process has been replaced since the node started.
     #[prost(uint32, tag = "21")]
     pub restarts: u32,
 }
-/// How long an operation takes at the token, over the most recent ones.
+/// The latency of one kind of HSM operation, measured over the most recent calls.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HsmLatency {
     #[prost(string, tag = "1")]
     pub operation: ::prost::alloc::string::String,
-    /// How often it has succeeded since the start.
+    /// The number of successful operations since the node started.
     #[prost(uint64, tag = "2")]
     pub count: u64,
     #[prost(uint64, tag = "3")]
@@ -6244,25 +6353,25 @@ pub struct Peer {
     pub incarnation: u64,
     #[prost(bytes = "vec", tag = "5")]
     pub bundle_digest: ::prost::alloc::vec::Vec<u8>,
-    /// The peer's clock minus ours, in milliseconds.
+    /// The peer's clock minus this node's clock, in milliseconds.
     #[prost(int64, tag = "6")]
     pub clock_offset_ms: i64,
-    /// This node has fenced the peer: it was restored from an older copy.
+    /// Whether this node has fenced the peer because the peer was restored from an older copy.
     #[prost(bool, tag = "7")]
     pub fenced: bool,
-    /// The peer is a new machine, and does not vote yet.
+    /// Whether the peer is a new machine in state sync, which does not vote yet.
     #[prost(bool, tag = "45")]
     pub learning: bool,
-    /// The newest edition of bundles that the peer reads; 0 while it has not been heard of since this node's start.
+    /// The newest bundle edition that the peer supports. 0 if there has been no contact since this node started.
     #[prost(uint32, tag = "8")]
     pub edition: u32,
     /// `signer` or `witness`.
     #[prost(string, tag = "20")]
     pub role: ::prost::alloc::string::String,
-    /// Whether the peer's clock has been heard of since this node's start.
+    /// Whether this node has received the peer's clock time since it started.
     #[prost(bool, tag = "21")]
     pub clock_known: bool,
-    /// When the peer was last heard of; 0 if it was not since this node's start.
+    /// The time of the last contact with the peer. 0 if there has been none since this node started.
     #[prost(uint64, tag = "90")]
     pub last_heard_ms: u64,
 }
@@ -6288,7 +6397,7 @@ pub mod node_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// How the node is.
+    /// Reports the status of the node.
     #[derive(Debug, Clone)]
     pub struct NodeServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -6369,6 +6478,7 @@ pub mod node_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
+        /// Returns the status of this node.
         pub async fn get_status(
             &mut self,
             request: impl tonic::IntoRequest<super::GetStatusRequest>,
@@ -6393,6 +6503,7 @@ pub mod node_service_client {
                 .insert(GrpcMethod::new("tally.v1.NodeService", "GetStatus"));
             self.inner.unary(req, path, codec).await
         }
+        /// Lists the other nodes, as this node sees them.
         pub async fn list_peers(
             &mut self,
             request: impl tonic::IntoRequest<super::ListPeersRequest>,
@@ -6417,6 +6528,7 @@ pub mod node_service_client {
                 .insert(GrpcMethod::new("tally.v1.NodeService", "ListPeers"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns the status of this node's backups.
         pub async fn get_backups(
             &mut self,
             request: impl tonic::IntoRequest<super::GetBackupsRequest>,
@@ -6456,6 +6568,7 @@ pub mod node_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with NodeServiceServer.
     #[async_trait]
     pub trait NodeService: std::marker::Send + std::marker::Sync + 'static {
+        /// Returns the status of this node.
         async fn get_status(
             &self,
             request: tonic::Request<super::GetStatusRequest>,
@@ -6463,6 +6576,7 @@ pub mod node_service_server {
             tonic::Response<super::GetStatusResponse>,
             tonic::Status,
         >;
+        /// Lists the other nodes, as this node sees them.
         async fn list_peers(
             &self,
             request: tonic::Request<super::ListPeersRequest>,
@@ -6470,6 +6584,7 @@ pub mod node_service_server {
             tonic::Response<super::ListPeersResponse>,
             tonic::Status,
         >;
+        /// Returns the status of this node's backups.
         async fn get_backups(
             &self,
             request: tonic::Request<super::GetBackupsRequest>,
@@ -6478,7 +6593,7 @@ pub mod node_service_server {
             tonic::Status,
         >;
     }
-    /// How the node is.
+    /// Reports the status of the node.
     #[derive(Debug)]
     pub struct NodeServiceServer<T> {
         inner: Arc<T>,
@@ -6730,73 +6845,81 @@ pub mod node_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// Requests one page of state sync data.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HandOverRequest {
-    /// The caller's identity key, as the roster writes it.
+    /// The caller's identity key, in the format that the roster uses.
     #[prost(string, tag = "1")]
     pub identity: ::prost::alloc::string::String,
-    /// As the page before gave it; empty for the first.
+    /// The cursor from the previous page. Empty for the first page.
     #[prost(bytes = "vec", tag = "2")]
     pub cursor: ::prost::alloc::vec::Vec<u8>,
 }
+/// One page of state sync data.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HandOverResponse {
-    /// Encoded page, with the cursor of the next.
+    /// The encoded page, which includes the cursor of the next page.
     #[prost(bytes = "vec", tag = "1")]
     pub page: ::prost::alloc::vec::Vec<u8>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GreetRequest {
+    /// The caller's heartbeat.
     #[prost(message, optional, tag = "1")]
     pub greeting: ::core::option::Option<Greeting>,
-    /// What the caller has of the peer. Nodes that send none know nothing of what follows here, nor of the answer's.
+    /// The records signed by the peer that the caller has stored. A caller that omits this field does not support the
+    /// following fields, or their counterparts in the response.
     #[prost(message, optional, tag = "2")]
     pub signed: ::core::option::Option<SignedByNode>,
-    /// Digest of what the peer last gave back in its answer, if the caller does not have all of it: the peer fences it.
+    /// The digest of the signed records that the peer last returned, if the caller has lost some of that state. The peer
+    /// then fences the caller.
     #[prost(bytes = "vec", tag = "3")]
     pub lacks: ::prost::alloc::vec::Vec<u8>,
-    /// Digest of the last acceptance by the peer's operator that the caller has in its log.
+    /// The digest of the last acceptance by the peer's operator that the caller has in its audit log.
     #[prost(bytes = "vec", tag = "4")]
     pub heard: ::prost::alloc::vec::Vec<u8>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GreetResponse {
-    /// None if the peer refuses the caller.
+    /// The peer's heartbeat. Absent if the peer refuses the caller.
     #[prost(message, optional, tag = "1")]
     pub greeting: ::core::option::Option<Greeting>,
-    /// Another number each time that the peer's shares are in another state, for FetchShares; 0 if it does not tell.
+    /// A number that changes whenever the state of the peer's shares changes, as a cue to call FetchShares. 0 if the peer
+    /// does not report it.
     #[prost(uint64, tag = "20")]
     pub shares: u64,
-    /// Digest of which keys the peer knows to be retired or destroyed, for FetchKeyEnds; empty if it does not tell.
+    /// A digest of the set of keys that the peer knows to be retired or destroyed, as a cue to call FetchKeyEnds. Empty if
+    /// the peer does not report it.
     #[prost(bytes = "vec", tag = "21")]
     pub key_ends: ::prost::alloc::vec::Vec<u8>,
-    /// What the peer has of the caller.
+    /// The records signed by the caller that the peer has stored.
     #[prost(message, optional, tag = "2")]
     pub signed: ::core::option::Option<SignedByNode>,
-    /// Why the peer refuses the caller, as a reason's word.
+    /// The error reason, if the peer refuses the caller.
     #[prost(string, tag = "3")]
     pub refusal: ::prost::alloc::string::String,
-    /// The word of the peer's operator that the caller, which was restored from an older copy, is accepted.
+    /// A signed message that the peer's operator has accepted the caller after it was restored from an older copy.
     #[prost(message, optional, tag = "4")]
     pub acceptance: ::core::option::Option<Statement>,
 }
-/// What a node has signed, given back to it: whoever sees its own signature over more than it has was restored from an
-/// older copy. Only the signatures count.
+/// Records that a node has signed, returned to it so that it can detect a rollback. A node that sees its own signature
+/// over state that it does not have was restored from an older copy. Only signed data counts as evidence.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SignedByNode {
-    /// C2SP tlog-checkpoint of its log; none if it is of a time when peers did not keep them.
+    /// A C2SP tlog-checkpoint of the node's audit log. Empty if the record dates from before peers stored checkpoints.
     #[prost(string, tag = "1")]
     pub checkpoint: ::prost::alloc::string::String,
-    /// The highest last leaf.
+    /// The highest audit log entry that the node has signed as its latest.
     #[prost(message, optional, tag = "2")]
     pub leaf: ::core::option::Option<Statement>,
     #[prost(message, repeated, tag = "3")]
     pub boot_certs: ::prost::alloc::vec::Vec<Envelope>,
-    /// Leaves that the sender has seen, for the proof that the log goes on from there; says nothing else.
+    /// The number of audit log entries that the sender has seen. It is used only as the starting point of the consistency
+    /// proof.
     #[prost(uint64, tag = "4")]
     pub size: u64,
 }
-/// Shows that a log goes on from what the receiver has seen of it.
+/// Proves that an audit log extends the part that the receiver has already seen.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LogProof {
     #[prost(uint64, tag = "1")]
@@ -6813,7 +6936,7 @@ pub struct NodeStart {
     #[prost(bytes = "vec", tag = "2")]
     pub key: ::prost::alloc::vec::Vec<u8>,
 }
-/// What a node shows of itself. A peer that has seen a later start or a longer log of it fences it.
+/// A node's heartbeat. A peer fences the node if it has already seen a later incarnation or a longer audit log from it.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Greeting {
     #[prost(message, optional, tag = "1")]
@@ -6822,29 +6945,32 @@ pub struct Greeting {
     pub bundle_digest: ::prost::alloc::vec::Vec<u8>,
     #[prost(uint64, tag = "3")]
     pub time_ms: u64,
-    /// C2SP tlog-checkpoint of its log.
+    /// A C2SP tlog-checkpoint of the node's audit log.
     #[prost(string, tag = "4")]
     pub checkpoint: ::prost::alloc::string::String,
-    /// Counts the greetings of this start, in the order of their checkpoints: two may overtake each other on the way.
+    /// The number of this heartbeat since the node started, in checkpoint order. It is needed because heartbeats can
+    /// arrive out of order.
     #[prost(uint64, tag = "5")]
     pub sequence: u64,
     #[prost(uint64, tag = "6")]
     pub bundle_version: u64,
-    /// The newest edition of bundles that it reads; absent means 1.
+    /// The newest bundle edition that the node supports. Absent means 1.
     #[prost(uint32, tag = "7")]
     pub edition: u32,
     #[prost(message, optional, tag = "8")]
     pub proof: ::core::option::Option<LogProof>,
-    /// It is a new machine, and does not vote yet.
+    /// Whether the node is a new machine in state sync, which does not vote yet.
     #[prost(bool, tag = "45")]
     pub learning: bool,
-    /// The last starts before this one.
+    /// The node's most recent starts before the current one.
     #[prost(message, repeated, tag = "9")]
     pub earlier: ::prost::alloc::vec::Vec<NodeStart>,
-    /// Whom this node has banned, for people: nobody bans a peer on another's word. At most 64.
+    /// Up to 64 bans that this node has imposed. They are for display only: no node bans a peer because of another node's
+    /// report.
     #[prost(message, repeated, tag = "30")]
     pub bans: ::prost::alloc::vec::Vec<ToldBan>,
 }
+/// A ban that a node reports in its heartbeat.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ToldBan {
     #[prost(string, tag = "1")]
@@ -6854,58 +6980,59 @@ pub struct ToldBan {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ProposeSignRequest {
-    /// 16 random bytes drawn by the proposer.
+    /// The session ID: 16 random bytes generated by the proposer.
     #[prost(bytes = "vec", tag = "1")]
     pub session: ::prost::alloc::vec::Vec<u8>,
     #[prost(message, optional, tag = "2")]
     pub intent: ::core::option::Option<Envelope>,
     #[prost(uint32, tag = "3")]
     pub attempt: u32,
-    /// Party indices of S, ascending.
+    /// The party indices of the signing set, in ascending order.
     #[prost(bytes = "vec", tag = "4")]
     pub signers: ::prost::alloc::vec::Vec<u8>,
     #[prost(bytes = "vec", tag = "5")]
     pub bundle_digest: ::prost::alloc::vec::Vec<u8>,
-    /// For every earlier attempt that a signer of this one may have voted for: a promise never to release.
+    /// Signed promises never to release a partial signature. They cover every earlier attempt for which a signer of this
+    /// attempt may have voted.
     #[prost(message, repeated, tag = "6")]
     pub abandonments: ::prost::alloc::vec::Vec<Statement>,
-    /// What the request takes of limits, encoded as in a vote; empty when no limit applies.
+    /// The request's limit reservations, encoded as in a vote. Empty if no limit applies.
     #[prost(bytes = "vec", tag = "7")]
     pub claims: ::prost::alloc::vec::Vec<u8>,
-    /// Of the proposer's share; absent means 1.
+    /// The epoch of the proposer's share. Absent means 1.
     #[prost(uint32, tag = "50")]
     pub epoch: u32,
-    /// Approvals under which the proposer was permitted, by person; at most 32.
+    /// The approvals on which the proposer's policy decision relied, ordered by approver. At most 32.
     #[prost(message, repeated, tag = "20")]
     pub approvals: ::prost::alloc::vec::Vec<Envelope>,
-    /// The binding of the presignature to use, if one was made ahead of time.
+    /// The binding that identifies the presignature to use, if one was computed ahead of time.
     #[prost(bytes = "vec", tag = "60")]
     pub presignature: ::prost::alloc::vec::Vec<u8>,
-    /// With it the peer is asked to sign at once, without a session.
+    /// If set, asks the peer to sign within this call, without a session.
     #[prost(message, optional, tag = "61")]
     pub offer: ::core::option::Option<Offer>,
 }
-/// A signer's vote, and its seed of a presignature that was made ahead of time.
+/// A signer's vote, with its seed for a presignature that was computed ahead of time.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Offer {
     #[prost(message, optional, tag = "1")]
     pub vote: ::core::option::Option<Statement>,
     #[prost(bytes = "vec", tag = "2")]
     pub opening: ::prost::alloc::vec::Vec<u8>,
-    /// The sender's last leaf.
+    /// The sender's latest audit log entry.
     #[prost(message, optional, tag = "3")]
     pub leaf: ::core::option::Option<Statement>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PresignRequest {
-    /// 16 random bytes drawn by the caller.
+    /// The session ID: 16 random bytes generated by the caller.
     #[prost(bytes = "vec", tag = "1")]
     pub session: ::prost::alloc::vec::Vec<u8>,
     #[prost(string, tag = "2")]
     pub key: ::prost::alloc::string::String,
     #[prost(uint32, tag = "3")]
     pub epoch: u32,
-    /// Party indices of S, ascending.
+    /// The party indices of the signing set, in ascending order.
     #[prost(bytes = "vec", tag = "4")]
     pub signers: ::prost::alloc::vec::Vec<u8>,
     #[prost(uint32, tag = "5")]
@@ -6915,28 +7042,29 @@ pub struct PresignRequest {
 pub struct PresignResponse {}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ProposeSignResponse {
-    /// Encoded result, if the request is completed at the peer.
+    /// The encoded result, if the request is already completed at the peer.
     #[prost(bytes = "vec", tag = "1")]
     pub result: ::prost::alloc::vec::Vec<u8>,
-    /// What is in the way of the claims; the peer does not join then.
+    /// Existing reservations that conflict with the requested ones. If there are any, the peer does not join.
     #[prost(message, repeated, tag = "2")]
     pub in_the_way: ::prost::alloc::vec::Vec<InTheWay>,
-    /// The peer does not have the presignature, and does not join.
+    /// True if the peer does not have the presignature, and so does not join.
     #[prost(bool, tag = "60")]
     pub out_of_stock: bool,
-    /// The answer to an offer, with the peer's partial signature.
+    /// The response to an offer. `partial` then has the peer's partial signature.
     #[prost(message, optional, tag = "61")]
     pub offer: ::core::option::Option<Offer>,
     #[prost(bytes = "vec", tag = "62")]
     pub partial: ::prost::alloc::vec::Vec<u8>,
 }
-/// What a voter remembers that excludes a claim.
+/// Reservations in a voter's records that conflict with a requested reservation.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct InTheWay {
-    /// Names the line: 32 bytes.
+    /// The ID of the limit bucket, 32 bytes.
     #[prost(bytes = "vec", tag = "1")]
     pub line: ::prost::alloc::vec::Vec<u8>,
-    /// Pieces of it that other requests hold: from and to, 16 big-endian bytes each.
+    /// The ranges of the bucket that other requests have reserved. Each has a start and an end of 16 big-endian bytes
+    /// each.
     #[prost(bytes = "vec", repeated, tag = "2")]
     pub taken: ::prost::alloc::vec::Vec<::prost::alloc::vec::Vec<u8>>,
 }
@@ -6944,7 +7072,7 @@ pub struct InTheWay {
 pub struct VoteRequest {
     #[prost(message, optional, tag = "1")]
     pub intent: ::core::option::Option<Envelope>,
-    /// The vote's body, as all of S vote for it.
+    /// The body of the vote, which is the same for the whole signing set.
     #[prost(bytes = "vec", tag = "2")]
     pub vote: ::prost::alloc::vec::Vec<u8>,
     #[prost(bytes = "vec", tag = "3")]
@@ -6952,16 +7080,17 @@ pub struct VoteRequest {
     /// As in ProposeSignRequest.
     #[prost(message, repeated, tag = "20")]
     pub approvals: ::prost::alloc::vec::Vec<Envelope>,
-    /// Of what a KEK is to do: what its home alone can know.
+    /// For a KEK operation, the facts that only the home node can know.
     #[prost(message, optional, tag = "30")]
     pub told: ::core::option::Option<ToldByHome>,
 }
+/// The facts about a KEK operation that its home node sends to the voters.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ToldByHome {
-    /// Length of what is or will be wrapped.
+    /// The length of the data that is or will be wrapped.
     #[prost(uint32, tag = "1")]
     pub bytes: u32,
-    /// The version that wraps; to unwrap, the one that has wrapped.
+    /// The KEK version that wraps the data. For an unwrap, it is the version that wrapped it.
     #[prost(uint32, tag = "2")]
     pub kek_version: u32,
 }
@@ -6969,10 +7098,10 @@ pub struct ToldByHome {
 pub struct VoteResponse {
     #[prost(message, optional, tag = "1")]
     pub vote: ::core::option::Option<Statement>,
-    /// What is in the way of the claims; there is no vote then.
+    /// Existing reservations that conflict with the requested ones. If there are any, `vote` is absent.
     #[prost(message, repeated, tag = "2")]
     pub in_the_way: ::prost::alloc::vec::Vec<InTheWay>,
-    /// As in DeliverRequest.
+    /// The sender's latest audit log entry, signed by the sender.
     #[prost(message, optional, tag = "3")]
     pub leaf: ::core::option::Option<Statement>,
 }
@@ -6990,7 +7119,7 @@ pub struct ProposeKeyRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ProposeKeyResponse {
-    /// The certificate, if the key was already made by this request.
+    /// The key's quorum certificate, if this request has already created the key.
     #[prost(message, repeated, tag = "1")]
     pub certificate: ::prost::alloc::vec::Vec<Statement>,
 }
@@ -6998,12 +7127,12 @@ pub struct ProposeKeyResponse {
 pub struct DeliverRequest {
     #[prost(bytes = "vec", tag = "1")]
     pub session: ::prost::alloc::vec::Vec<u8>,
-    /// Party index that the sender claims; must be that of the node on the TLS channel.
+    /// The sender's party index. It must belong to the node that the TLS connection identifies.
     #[prost(uint32, tag = "2")]
     pub from: u32,
     #[prost(bytes = "vec", tag = "3")]
     pub message: ::prost::alloc::vec::Vec<u8>,
-    /// The last leaf that the sender had written, signed by it.
+    /// The sender's latest audit log entry, signed by the sender.
     #[prost(message, optional, tag = "4")]
     pub leaf: ::core::option::Option<Statement>,
 }
@@ -7013,18 +7142,19 @@ pub struct DeliverResponse {}
 pub struct RecoverRequest {
     #[prost(message, optional, tag = "1")]
     pub intent: ::core::option::Option<Envelope>,
-    /// The key's epoch at the leader; 0 from the first release. The peer reports only once it has left all earlier ones.
+    /// The key's epoch at the leader. Nodes of the first release send 0. The peer reports only after it has left all
+    /// earlier epochs.
     #[prost(uint32, tag = "2")]
     pub epoch: u32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RecoverResponse {
-    /// Encoded result, if completed.
+    /// The encoded result, if the request is completed.
     #[prost(bytes = "vec", tag = "1")]
     pub result: ::prost::alloc::vec::Vec<u8>,
     #[prost(message, repeated, tag = "2")]
     pub attempts: ::prost::alloc::vec::Vec<RecoveredAttempt>,
-    /// As in DeliverRequest.
+    /// The sender's latest audit log entry, signed by the sender.
     #[prost(message, optional, tag = "3")]
     pub leaf: ::core::option::Option<Statement>,
 }
@@ -7035,11 +7165,12 @@ pub struct RecoveredAttempt {
     /// Encoded vote body.
     #[prost(bytes = "vec", tag = "2")]
     pub vote: ::prost::alloc::vec::Vec<u8>,
-    /// Exactly one of these two is set when the peer voted.
+    /// If the peer voted, exactly one of `partial` (its partial signature) and `abandonment` is set.
     #[prost(bytes = "vec", tag = "3")]
     pub partial: ::prost::alloc::vec::Vec<u8>,
     #[prost(message, optional, tag = "4")]
     pub abandonment: ::core::option::Option<Statement>,
+    /// The quorum certificate.
     #[prost(message, optional, tag = "5")]
     pub certificate: ::core::option::Option<Certificate>,
 }
@@ -7049,7 +7180,7 @@ pub struct CompleteRequest {
     pub intent: ::core::option::Option<Envelope>,
     #[prost(bytes = "vec", tag = "2")]
     pub result: ::prost::alloc::vec::Vec<u8>,
-    /// As in DeliverRequest.
+    /// The sender's latest audit log entry, signed by the sender.
     #[prost(message, optional, tag = "3")]
     pub leaf: ::core::option::Option<Statement>,
 }
@@ -7062,29 +7193,32 @@ pub struct FetchKeyRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FetchKeyResponse {
+    /// The quorum certificate.
     #[prost(message, repeated, tag = "1")]
     pub certificate: ::prost::alloc::vec::Vec<Statement>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AnnounceKeyRequest {
-    /// The client's intent that made the key.
+    /// The client's intent that created the key.
     #[prost(message, optional, tag = "1")]
     pub intent: ::core::option::Option<Envelope>,
-    /// The home's statement first; then, once there are enough, those of a majority of nodes.
+    /// The signed message of the home node comes first. Once enough nodes have signed, the list has those of a majority of
+    /// nodes.
     #[prost(message, repeated, tag = "2")]
     pub statements: ::prost::alloc::vec::Vec<Statement>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AnnounceKeyResponse {
+    /// The peer's signed vote.
     #[prost(message, optional, tag = "1")]
     pub statement: ::core::option::Option<Statement>,
 }
-/// Exactly one of the two.
+/// Exactly one of `freeze` and `unfreeze` is set.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AnnounceFreezeRequest {
     #[prost(message, optional, tag = "1")]
     pub freeze: ::core::option::Option<Statement>,
-    /// The words of a majority of nodes.
+    /// The signed votes of a majority of nodes.
     #[prost(message, repeated, tag = "2")]
     pub unfreeze: ::prost::alloc::vec::Vec<Statement>,
 }
@@ -7092,13 +7226,13 @@ pub struct AnnounceFreezeRequest {
 pub struct AnnounceFreezeResponse {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FetchFreezesRequest {
-    /// How many freezes to leave out.
+    /// The number of freezes to skip.
     #[prost(uint32, tag = "1")]
     pub skip: u32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FetchFreezesResponse {
-    /// At most 64, by node and id; fewer are the last.
+    /// Up to 64 freezes, ordered by node and ID. A page with fewer is the last.
     #[prost(message, repeated, tag = "1")]
     pub freezes: ::prost::alloc::vec::Vec<Statement>,
 }
@@ -7109,6 +7243,7 @@ pub struct ProposeUnfreezeRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ProposeUnfreezeResponse {
+    /// The peer's signed vote.
     #[prost(message, optional, tag = "1")]
     pub statement: ::core::option::Option<Statement>,
 }
@@ -7118,10 +7253,10 @@ pub struct ProposeKeyEndRequest {
     pub intent: ::core::option::Option<Envelope>,
     #[prost(bytes = "vec", tag = "2")]
     pub bundle_digest: ::prost::alloc::vec::Vec<u8>,
-    /// Approvals under which the proposer was permitted, by person; at most 32.
+    /// The approvals on which the proposer's policy decision relied, ordered by approver. At most 32.
     #[prost(message, repeated, tag = "3")]
     pub approvals: ::prost::alloc::vec::Vec<Envelope>,
-    /// With a destruction, for a peer that has missed the retirement.
+    /// The quorum certificate of the retirement. It is sent with a destruction, in case the peer missed the retirement.
     #[prost(message, optional, tag = "4")]
     pub retirement: ::core::option::Option<KeyEndCertificate>,
 }
@@ -7132,10 +7267,11 @@ pub struct ProposeKeyEndResponse {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AnnounceKeyEndRequest {
+    /// The quorum certificate.
     #[prost(message, optional, tag = "1")]
     pub certificate: ::core::option::Option<KeyEndCertificate>,
 }
-/// As in KeyEndAtNode.
+/// The fields are as in KeyEndAtNode.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AnnounceKeyEndResponse {
     #[prost(string, tag = "1")]
@@ -7145,13 +7281,13 @@ pub struct AnnounceKeyEndResponse {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FetchKeyEndsRequest {
-    /// The last key of the page before.
+    /// The name of the last key on the previous page.
     #[prost(string, tag = "1")]
     pub after: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FetchKeyEndsResponse {
-    /// By key; fewer than 8 on the last page.
+    /// The quorum certificates, ordered by key. A page with fewer than 8 is the last.
     #[prost(message, repeated, tag = "1")]
     pub certificates: ::prost::alloc::vec::Vec<KeyEndCertificate>,
 }
@@ -7159,22 +7295,23 @@ pub struct FetchKeyEndsResponse {
 pub struct AnnounceApprovalRequest {
     #[prost(message, optional, tag = "1")]
     pub intent: ::core::option::Option<Envelope>,
-    /// The node that the client asked.
+    /// The node to which the client sent the request.
     #[prost(string, tag = "2")]
     pub owner: ::prost::alloc::string::String,
     /// Approvals and rejections; at most 64.
     #[prost(message, repeated, tag = "3")]
     pub said: ::prost::alloc::vec::Vec<Envelope>,
-    /// An envelope around a CancellationBody, if the client has taken the request back; then nothing else is said.
+    /// An envelope around a CancellationBody, if the client has cancelled the request. `said` is then empty.
     #[prost(message, optional, tag = "4")]
     pub cancelled: ::core::option::Option<Envelope>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AnnounceApprovalResponse {
-    /// Encoded result, if the request is completed at the peer: whoever still waits was away then.
+    /// The encoded result, if the request is completed at the peer. A caller that still has it pending was unreachable
+    /// when it completed.
     #[prost(bytes = "vec", tag = "1")]
     pub result: ::prost::alloc::vec::Vec<u8>,
-    /// In answer to a cancellation: the peer has released nothing for the request, and never will.
+    /// In response to a cancellation, true if the peer has released nothing for the request and never will.
     #[prost(bool, tag = "2")]
     pub never: bool,
 }
@@ -7184,31 +7321,34 @@ pub struct TellBundleRequest {
     pub version: u64,
     #[prost(bytes = "vec", tag = "2")]
     pub digest: ::prost::alloc::vec::Vec<u8>,
-    /// Vetoes of it that the caller knows.
+    /// The vetoes of the bundle that the caller knows of.
     #[prost(message, repeated, tag = "3")]
     pub vetoes: ::prost::alloc::vec::Vec<Statement>,
-    /// The votes of a quorum, once there is one: the peer activates it before it answers.
+    /// The quorum certificate, once there is one. The peer then activates the bundle before it responds.
     #[prost(message, repeated, tag = "4")]
     pub certificate: ::prost::alloc::vec::Vec<Statement>,
-    /// Nodes to make the quorum without, beside those that the bundle replaces or removes.
+    /// The nodes to exclude from the quorum, in addition to those that the bundle replaces or removes.
     #[prost(string, repeated, tag = "40")]
     pub without: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// For a bundle that changes nodes: enough nodes are willing, so vote. Otherwise the peer only says whether it is.
+    /// For a bundle that changes nodes, true if enough nodes are willing and the peer should now vote. If false, the peer
+    /// only reports whether it is willing.
     #[prost(bool, tag = "41")]
     pub enough_willing: bool,
-    /// The caller has been asked to vote: say whether you are willing, even if a later change is known.
+    /// True if the caller has been asked to vote. The peer then reports whether it is willing, even if it knows of a later
+    /// change.
     #[prost(bool, tag = "42")]
     pub confirming: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TellBundleResponse {
-    /// The peer's vote, if it votes for it now.
+    /// The peer's vote, if it is ready to vote for the bundle.
     #[prost(message, optional, tag = "1")]
     pub vote: ::core::option::Option<Statement>,
-    /// The peer would vote for this change of nodes.
+    /// Whether the peer would vote for this change of nodes.
     #[prost(bool, tag = "40")]
     pub willing: bool,
-    /// Why it neither votes nor is willing: a reason such as NODE_NOT_ACCEPTED, and a text for people.
+    /// The error reason, such as NODE_NOT_ACCEPTED, if the peer neither votes nor is willing. `detail` is a human-readable
+    /// explanation.
     #[prost(string, tag = "41")]
     pub reason: ::prost::alloc::string::String,
     #[prost(string, tag = "42")]
@@ -7223,7 +7363,7 @@ pub struct FetchBundleRequest {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FetchBundleResponse {
-    /// Empty after the end.
+    /// The chunk. Empty after the end of the bundle.
     #[prost(bytes = "vec", tag = "1")]
     pub piece: ::prost::alloc::vec::Vec<u8>,
 }
@@ -7232,19 +7372,19 @@ pub struct FetchContentRequest {
     /// A hash over tenant, client, and the content's SHA-256 and size.
     #[prost(bytes = "vec", tag = "1")]
     pub id: ::prost::alloc::vec::Vec<u8>,
-    /// From 0; a piece has 64 KiB.
+    /// The index of the first chunk to return, counted from 0. A chunk is 64 KiB.
     #[prost(uint32, tag = "2")]
     pub first_piece: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FetchContentResponse {
-    /// Four pieces, or the rest.
+    /// Four chunks, or the rest of the content if that is shorter.
     #[prost(bytes = "vec", tag = "1")]
     pub pieces: ::prost::alloc::vec::Vec<u8>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FetchActivationsRequest {
-    /// The bundle that is active at the caller.
+    /// The digest of the caller's active bundle.
     #[prost(bytes = "vec", tag = "1")]
     pub after: ::prost::alloc::vec::Vec<u8>,
 }
@@ -7259,7 +7399,7 @@ pub struct Activation {
     pub version: u64,
     #[prost(bytes = "vec", tag = "2")]
     pub digest: ::prost::alloc::vec::Vec<u8>,
-    /// The votes of a quorum.
+    /// The quorum certificate: the votes that activated the bundle.
     #[prost(message, repeated, tag = "3")]
     pub certificate: ::prost::alloc::vec::Vec<Statement>,
 }
@@ -7274,7 +7414,7 @@ pub mod peer_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Between nodes only. The sender is who the TLS channel says.
+    /// The internal protocol between nodes. The TLS connection identifies the sender.
     #[derive(Debug, Clone)]
     pub struct PeerServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -7355,7 +7495,7 @@ pub mod peer_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Who the peer is, which start of it this is, and which bundle it holds.
+        /// Exchanges heartbeats. A heartbeat gives a node's identity, its incarnation (start counter) and its active bundle.
         pub async fn greet(
             &mut self,
             request: impl tonic::IntoRequest<super::GreetRequest>,
@@ -7377,7 +7517,7 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("tally.v1.PeerService", "Greet"));
             self.inner.unary(req, path, codec).await
         }
-        /// Asks to join a signing session. The peer admits the intent by itself before it answers.
+        /// Asks the peer to join a signing session. The peer checks the intent independently before it responds.
         pub async fn propose_sign(
             &mut self,
             request: impl tonic::IntoRequest<super::ProposeSignRequest>,
@@ -7402,7 +7542,7 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("tally.v1.PeerService", "ProposeSign"));
             self.inner.unary(req, path, codec).await
         }
-        /// Asks to make presignatures for requests that the caller will lead.
+        /// Asks the peer to compute presignatures for requests that the caller will lead.
         pub async fn presign(
             &mut self,
             request: impl tonic::IntoRequest<super::PresignRequest>,
@@ -7427,7 +7567,7 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("tally.v1.PeerService", "Presign"));
             self.inner.unary(req, path, codec).await
         }
-        /// Asks to join a key generation. The peer admits the intent by itself before it answers.
+        /// Asks the peer to join a key generation. The peer checks the intent independently before it responds.
         pub async fn propose_key(
             &mut self,
             request: impl tonic::IntoRequest<super::ProposeKeyRequest>,
@@ -7452,8 +7592,8 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("tally.v1.PeerService", "ProposeKey"));
             self.inner.unary(req, path, codec).await
         }
-        /// Asks a voter outside S for its vote, because a limit applies; so does the home of a key in an HSM, alone. The voter
-        /// admits the intent by itself before it answers.
+        /// Asks a voter outside the signing set for its vote, because a velocity limit applies. The home node of an HSM key,
+        /// which acts alone, also uses this call. The voter checks the intent independently before it responds.
         pub async fn vote(
             &mut self,
             request: impl tonic::IntoRequest<super::VoteRequest>,
@@ -7474,7 +7614,7 @@ pub mod peer_service_client {
             req.extensions_mut().insert(GrpcMethod::new("tally.v1.PeerService", "Vote"));
             self.inner.unary(req, path, codec).await
         }
-        /// One message of a session.
+        /// Delivers one protocol message of a session.
         pub async fn deliver(
             &mut self,
             request: impl tonic::IntoRequest<super::DeliverRequest>,
@@ -7499,7 +7639,7 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("tally.v1.PeerService", "Deliver"));
             self.inner.unary(req, path, codec).await
         }
-        /// What the peer did for a request; asks it to give up what it has not released.
+        /// Returns the peer's attempts at a request, and asks it to abandon those for which it has released nothing.
         pub async fn recover(
             &mut self,
             request: impl tonic::IntoRequest<super::RecoverRequest>,
@@ -7524,7 +7664,7 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("tally.v1.PeerService", "Recover"));
             self.inner.unary(req, path, codec).await
         }
-        /// Tells a finished request.
+        /// Announces the result of a completed request.
         pub async fn complete(
             &mut self,
             request: impl tonic::IntoRequest<super::CompleteRequest>,
@@ -7549,7 +7689,8 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("tally.v1.PeerService", "Complete"));
             self.inner.unary(req, path, codec).await
         }
-        /// The same for the member of a signature in one call, who answers as soon as it has the message.
+        /// Works like Complete, for a peer that took part in a one-call signature. The peer responds as soon as it has the
+        /// message.
         pub async fn hand_result(
             &mut self,
             request: impl tonic::IntoRequest<super::CompleteRequest>,
@@ -7574,7 +7715,7 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("tally.v1.PeerService", "HandResult"));
             self.inner.unary(req, path, codec).await
         }
-        /// The certificate of a key, if the peer has it.
+        /// Returns the quorum certificate of a key, if the peer has it.
         pub async fn fetch_key(
             &mut self,
             request: impl tonic::IntoRequest<super::FetchKeyRequest>,
@@ -7599,8 +7740,7 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("tally.v1.PeerService", "FetchKey"));
             self.inner.unary(req, path, codec).await
         }
-        /// A key in the caller's HSM: asks for this node's statement that the name is the key's, or tells that a majority has
-        /// said so.
+        /// Asks the peer to certify the name of a key in the caller's HSM, or announces that a majority has certified it.
         pub async fn announce_key(
             &mut self,
             request: impl tonic::IntoRequest<super::AnnounceKeyRequest>,
@@ -7625,7 +7765,8 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("tally.v1.PeerService", "AnnounceKey"));
             self.inner.unary(req, path, codec).await
         }
-        /// A freeze of any node, or what lifts freezes: the peer has it on its disk when it answers.
+        /// Announces a freeze imposed by any node, or the votes that lift freezes. The peer writes the announcement to disk
+        /// before it responds.
         pub async fn announce_freeze(
             &mut self,
             request: impl tonic::IntoRequest<super::AnnounceFreezeRequest>,
@@ -7650,7 +7791,7 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("tally.v1.PeerService", "AnnounceFreeze"));
             self.inner.unary(req, path, codec).await
         }
-        /// The peer's freezes in force, for a node that was away.
+        /// Returns the freezes in force at the peer, so that a node can catch up after being unreachable.
         pub async fn fetch_freezes(
             &mut self,
             request: impl tonic::IntoRequest<super::FetchFreezesRequest>,
@@ -7675,7 +7816,8 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("tally.v1.PeerService", "FetchFreezes"));
             self.inner.unary(req, path, codec).await
         }
-        /// A page of what binds the peer, for a new machine. The peer answers once its active bundle lists that machine.
+        /// Returns one page of state sync data for a new machine. The peer responds only once its active bundle lists that
+        /// machine.
         pub async fn hand_over(
             &mut self,
             request: impl tonic::IntoRequest<super::HandOverRequest>,
@@ -7700,7 +7842,7 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("tally.v1.PeerService", "HandOver"));
             self.inner.unary(req, path, codec).await
         }
-        /// Asks for the peer's word that freezes shall be lifted. The peer admits the intent by itself before it answers.
+        /// Asks for the peer's vote to lift freezes. The peer checks the intent independently before it responds.
         pub async fn propose_unfreeze(
             &mut self,
             request: impl tonic::IntoRequest<super::ProposeUnfreezeRequest>,
@@ -7725,7 +7867,7 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("tally.v1.PeerService", "ProposeUnfreeze"));
             self.inner.unary(req, path, codec).await
         }
-        /// How far the peer has come with the epochs of a key's shares.
+        /// Returns the state of a key's epochs at the peer.
         pub async fn fetch_epoch(
             &mut self,
             request: impl tonic::IntoRequest<super::FetchEpochRequest>,
@@ -7750,7 +7892,8 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("tally.v1.PeerService", "FetchEpoch"));
             self.inner.unary(req, path, codec).await
         }
-        /// Asks to join a session that makes new shares. The peer admits the intent by itself, here and in the next call.
+        /// Asks the peer to join a session that creates new shares. The peer checks the intent independently, both here and in
+        /// ProposeEpoch.
         pub async fn propose_shares(
             &mut self,
             request: impl tonic::IntoRequest<super::ProposeSharesRequest>,
@@ -7800,7 +7943,7 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("tally.v1.PeerService", "ProposeEpoch"));
             self.inner.unary(req, path, codec).await
         }
-        /// The peer switches to a certified epoch and erases its old share before it answers.
+        /// Announces a certified epoch. The peer switches to it and erases its old share before it responds.
         pub async fn announce_epoch(
             &mut self,
             request: impl tonic::IntoRequest<super::AnnounceEpochRequest>,
@@ -7825,7 +7968,7 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("tally.v1.PeerService", "AnnounceEpoch"));
             self.inner.unary(req, path, codec).await
         }
-        /// The request ids that a former holder of a key has taken for it.
+        /// Returns the request IDs that a former share holder has recorded as used for a key.
         pub async fn fetch_key_ids(
             &mut self,
             request: impl tonic::IntoRequest<super::FetchKeyIdsRequest>,
@@ -7850,7 +7993,7 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("tally.v1.PeerService", "FetchKeyIds"));
             self.inner.unary(req, path, codec).await
         }
-        /// Asks for the peer's vote to retire or destroy a key. The peer admits the intent by itself before it answers.
+        /// Asks for the peer's vote to retire or destroy a key. The peer checks the intent independently before it responds.
         pub async fn propose_key_end(
             &mut self,
             request: impl tonic::IntoRequest<super::ProposeKeyEndRequest>,
@@ -7875,7 +8018,8 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("tally.v1.PeerService", "ProposeKeyEnd"));
             self.inner.unary(req, path, codec).await
         }
-        /// The peer stores the certificate and acts on it before it answers.
+        /// Announces a certified retirement or destruction. The peer stores the quorum certificate and acts on it before it
+        /// responds.
         pub async fn announce_key_end(
             &mut self,
             request: impl tonic::IntoRequest<super::AnnounceKeyEndRequest>,
@@ -7900,7 +8044,8 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("tally.v1.PeerService", "AnnounceKeyEnd"));
             self.inner.unary(req, path, codec).await
         }
-        /// The last certificate of each retired or destroyed key, for a node that was away.
+        /// Returns the last quorum certificate of each retired or destroyed key, so that a node can catch up after being
+        /// unreachable.
         pub async fn fetch_key_ends(
             &mut self,
             request: impl tonic::IntoRequest<super::FetchKeyEndsRequest>,
@@ -7925,7 +8070,8 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("tally.v1.PeerService", "FetchKeyEnds"));
             self.inner.unary(req, path, codec).await
         }
-        /// A request that waits for persons, and what they have said: the peer has it on its disk when it answers.
+        /// Announces a request that is pending approval, with its approvals and rejections. The peer writes them to disk
+        /// before it responds.
         pub async fn announce_approval(
             &mut self,
             request: impl tonic::IntoRequest<super::AnnounceApprovalRequest>,
@@ -7950,8 +8096,8 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("tally.v1.PeerService", "AnnounceApproval"));
             self.inner.unary(req, path, codec).await
         }
-        /// A bundle that may become the active one: the peer fetches it if it does not know it, and answers with its vote if it
-        /// votes now.
+        /// Announces a proposed bundle. The peer fetches the bundle if it does not have it. The response has the peer's vote
+        /// if it is ready to vote.
         pub async fn tell_bundle(
             &mut self,
             request: impl tonic::IntoRequest<super::TellBundleRequest>,
@@ -7976,7 +8122,7 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("tally.v1.PeerService", "TellBundle"));
             self.inner.unary(req, path, codec).await
         }
-        /// A piece of a signed bundle.
+        /// Returns one chunk of a signed bundle.
         pub async fn fetch_bundle(
             &mut self,
             request: impl tonic::IntoRequest<super::FetchBundleRequest>,
@@ -8001,7 +8147,7 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("tally.v1.PeerService", "FetchBundle"));
             self.inner.unary(req, path, codec).await
         }
-        /// Pieces of the detached content of an intent that the peer has sent.
+        /// Returns chunks of the detached content of an intent that the peer has sent.
         pub async fn fetch_content(
             &mut self,
             request: impl tonic::IntoRequest<super::FetchContentRequest>,
@@ -8026,7 +8172,8 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("tally.v1.PeerService", "FetchContent"));
             self.inner.unary(req, path, codec).await
         }
-        /// What became active after a bundle, in order, for a node that was away.
+        /// Returns the activations that followed a given bundle, in order, so that a node can catch up after being
+        /// unreachable.
         pub async fn fetch_activations(
             &mut self,
             request: impl tonic::IntoRequest<super::FetchActivationsRequest>,
@@ -8051,7 +8198,7 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("tally.v1.PeerService", "FetchActivations"));
             self.inner.unary(req, path, codec).await
         }
-        /// The peer's shares of keys, and whether they open.
+        /// Lists the keys of which the peer holds shares, and whether it can decrypt each share.
         pub async fn fetch_shares(
             &mut self,
             request: impl tonic::IntoRequest<super::FetchSharesRequest>,
@@ -8091,12 +8238,12 @@ pub mod peer_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with PeerServiceServer.
     #[async_trait]
     pub trait PeerService: std::marker::Send + std::marker::Sync + 'static {
-        /// Who the peer is, which start of it this is, and which bundle it holds.
+        /// Exchanges heartbeats. A heartbeat gives a node's identity, its incarnation (start counter) and its active bundle.
         async fn greet(
             &self,
             request: tonic::Request<super::GreetRequest>,
         ) -> std::result::Result<tonic::Response<super::GreetResponse>, tonic::Status>;
-        /// Asks to join a signing session. The peer admits the intent by itself before it answers.
+        /// Asks the peer to join a signing session. The peer checks the intent independently before it responds.
         async fn propose_sign(
             &self,
             request: tonic::Request<super::ProposeSignRequest>,
@@ -8104,12 +8251,12 @@ pub mod peer_service_server {
             tonic::Response<super::ProposeSignResponse>,
             tonic::Status,
         >;
-        /// Asks to make presignatures for requests that the caller will lead.
+        /// Asks the peer to compute presignatures for requests that the caller will lead.
         async fn presign(
             &self,
             request: tonic::Request<super::PresignRequest>,
         ) -> std::result::Result<tonic::Response<super::PresignResponse>, tonic::Status>;
-        /// Asks to join a key generation. The peer admits the intent by itself before it answers.
+        /// Asks the peer to join a key generation. The peer checks the intent independently before it responds.
         async fn propose_key(
             &self,
             request: tonic::Request<super::ProposeKeyRequest>,
@@ -8117,23 +8264,23 @@ pub mod peer_service_server {
             tonic::Response<super::ProposeKeyResponse>,
             tonic::Status,
         >;
-        /// Asks a voter outside S for its vote, because a limit applies; so does the home of a key in an HSM, alone. The voter
-        /// admits the intent by itself before it answers.
+        /// Asks a voter outside the signing set for its vote, because a velocity limit applies. The home node of an HSM key,
+        /// which acts alone, also uses this call. The voter checks the intent independently before it responds.
         async fn vote(
             &self,
             request: tonic::Request<super::VoteRequest>,
         ) -> std::result::Result<tonic::Response<super::VoteResponse>, tonic::Status>;
-        /// One message of a session.
+        /// Delivers one protocol message of a session.
         async fn deliver(
             &self,
             request: tonic::Request<super::DeliverRequest>,
         ) -> std::result::Result<tonic::Response<super::DeliverResponse>, tonic::Status>;
-        /// What the peer did for a request; asks it to give up what it has not released.
+        /// Returns the peer's attempts at a request, and asks it to abandon those for which it has released nothing.
         async fn recover(
             &self,
             request: tonic::Request<super::RecoverRequest>,
         ) -> std::result::Result<tonic::Response<super::RecoverResponse>, tonic::Status>;
-        /// Tells a finished request.
+        /// Announces the result of a completed request.
         async fn complete(
             &self,
             request: tonic::Request<super::CompleteRequest>,
@@ -8141,7 +8288,8 @@ pub mod peer_service_server {
             tonic::Response<super::CompleteResponse>,
             tonic::Status,
         >;
-        /// The same for the member of a signature in one call, who answers as soon as it has the message.
+        /// Works like Complete, for a peer that took part in a one-call signature. The peer responds as soon as it has the
+        /// message.
         async fn hand_result(
             &self,
             request: tonic::Request<super::CompleteRequest>,
@@ -8149,7 +8297,7 @@ pub mod peer_service_server {
             tonic::Response<super::CompleteResponse>,
             tonic::Status,
         >;
-        /// The certificate of a key, if the peer has it.
+        /// Returns the quorum certificate of a key, if the peer has it.
         async fn fetch_key(
             &self,
             request: tonic::Request<super::FetchKeyRequest>,
@@ -8157,8 +8305,7 @@ pub mod peer_service_server {
             tonic::Response<super::FetchKeyResponse>,
             tonic::Status,
         >;
-        /// A key in the caller's HSM: asks for this node's statement that the name is the key's, or tells that a majority has
-        /// said so.
+        /// Asks the peer to certify the name of a key in the caller's HSM, or announces that a majority has certified it.
         async fn announce_key(
             &self,
             request: tonic::Request<super::AnnounceKeyRequest>,
@@ -8166,7 +8313,8 @@ pub mod peer_service_server {
             tonic::Response<super::AnnounceKeyResponse>,
             tonic::Status,
         >;
-        /// A freeze of any node, or what lifts freezes: the peer has it on its disk when it answers.
+        /// Announces a freeze imposed by any node, or the votes that lift freezes. The peer writes the announcement to disk
+        /// before it responds.
         async fn announce_freeze(
             &self,
             request: tonic::Request<super::AnnounceFreezeRequest>,
@@ -8174,7 +8322,7 @@ pub mod peer_service_server {
             tonic::Response<super::AnnounceFreezeResponse>,
             tonic::Status,
         >;
-        /// The peer's freezes in force, for a node that was away.
+        /// Returns the freezes in force at the peer, so that a node can catch up after being unreachable.
         async fn fetch_freezes(
             &self,
             request: tonic::Request<super::FetchFreezesRequest>,
@@ -8182,7 +8330,8 @@ pub mod peer_service_server {
             tonic::Response<super::FetchFreezesResponse>,
             tonic::Status,
         >;
-        /// A page of what binds the peer, for a new machine. The peer answers once its active bundle lists that machine.
+        /// Returns one page of state sync data for a new machine. The peer responds only once its active bundle lists that
+        /// machine.
         async fn hand_over(
             &self,
             request: tonic::Request<super::HandOverRequest>,
@@ -8190,7 +8339,7 @@ pub mod peer_service_server {
             tonic::Response<super::HandOverResponse>,
             tonic::Status,
         >;
-        /// Asks for the peer's word that freezes shall be lifted. The peer admits the intent by itself before it answers.
+        /// Asks for the peer's vote to lift freezes. The peer checks the intent independently before it responds.
         async fn propose_unfreeze(
             &self,
             request: tonic::Request<super::ProposeUnfreezeRequest>,
@@ -8198,7 +8347,7 @@ pub mod peer_service_server {
             tonic::Response<super::ProposeUnfreezeResponse>,
             tonic::Status,
         >;
-        /// How far the peer has come with the epochs of a key's shares.
+        /// Returns the state of a key's epochs at the peer.
         async fn fetch_epoch(
             &self,
             request: tonic::Request<super::FetchEpochRequest>,
@@ -8206,7 +8355,8 @@ pub mod peer_service_server {
             tonic::Response<super::FetchEpochResponse>,
             tonic::Status,
         >;
-        /// Asks to join a session that makes new shares. The peer admits the intent by itself, here and in the next call.
+        /// Asks the peer to join a session that creates new shares. The peer checks the intent independently, both here and in
+        /// ProposeEpoch.
         async fn propose_shares(
             &self,
             request: tonic::Request<super::ProposeSharesRequest>,
@@ -8222,7 +8372,7 @@ pub mod peer_service_server {
             tonic::Response<super::ProposeEpochResponse>,
             tonic::Status,
         >;
-        /// The peer switches to a certified epoch and erases its old share before it answers.
+        /// Announces a certified epoch. The peer switches to it and erases its old share before it responds.
         async fn announce_epoch(
             &self,
             request: tonic::Request<super::AnnounceEpochRequest>,
@@ -8230,7 +8380,7 @@ pub mod peer_service_server {
             tonic::Response<super::AnnounceEpochResponse>,
             tonic::Status,
         >;
-        /// The request ids that a former holder of a key has taken for it.
+        /// Returns the request IDs that a former share holder has recorded as used for a key.
         async fn fetch_key_ids(
             &self,
             request: tonic::Request<super::FetchKeyIdsRequest>,
@@ -8238,7 +8388,7 @@ pub mod peer_service_server {
             tonic::Response<super::FetchKeyIdsResponse>,
             tonic::Status,
         >;
-        /// Asks for the peer's vote to retire or destroy a key. The peer admits the intent by itself before it answers.
+        /// Asks for the peer's vote to retire or destroy a key. The peer checks the intent independently before it responds.
         async fn propose_key_end(
             &self,
             request: tonic::Request<super::ProposeKeyEndRequest>,
@@ -8246,7 +8396,8 @@ pub mod peer_service_server {
             tonic::Response<super::ProposeKeyEndResponse>,
             tonic::Status,
         >;
-        /// The peer stores the certificate and acts on it before it answers.
+        /// Announces a certified retirement or destruction. The peer stores the quorum certificate and acts on it before it
+        /// responds.
         async fn announce_key_end(
             &self,
             request: tonic::Request<super::AnnounceKeyEndRequest>,
@@ -8254,7 +8405,8 @@ pub mod peer_service_server {
             tonic::Response<super::AnnounceKeyEndResponse>,
             tonic::Status,
         >;
-        /// The last certificate of each retired or destroyed key, for a node that was away.
+        /// Returns the last quorum certificate of each retired or destroyed key, so that a node can catch up after being
+        /// unreachable.
         async fn fetch_key_ends(
             &self,
             request: tonic::Request<super::FetchKeyEndsRequest>,
@@ -8262,7 +8414,8 @@ pub mod peer_service_server {
             tonic::Response<super::FetchKeyEndsResponse>,
             tonic::Status,
         >;
-        /// A request that waits for persons, and what they have said: the peer has it on its disk when it answers.
+        /// Announces a request that is pending approval, with its approvals and rejections. The peer writes them to disk
+        /// before it responds.
         async fn announce_approval(
             &self,
             request: tonic::Request<super::AnnounceApprovalRequest>,
@@ -8270,8 +8423,8 @@ pub mod peer_service_server {
             tonic::Response<super::AnnounceApprovalResponse>,
             tonic::Status,
         >;
-        /// A bundle that may become the active one: the peer fetches it if it does not know it, and answers with its vote if it
-        /// votes now.
+        /// Announces a proposed bundle. The peer fetches the bundle if it does not have it. The response has the peer's vote
+        /// if it is ready to vote.
         async fn tell_bundle(
             &self,
             request: tonic::Request<super::TellBundleRequest>,
@@ -8279,7 +8432,7 @@ pub mod peer_service_server {
             tonic::Response<super::TellBundleResponse>,
             tonic::Status,
         >;
-        /// A piece of a signed bundle.
+        /// Returns one chunk of a signed bundle.
         async fn fetch_bundle(
             &self,
             request: tonic::Request<super::FetchBundleRequest>,
@@ -8287,7 +8440,7 @@ pub mod peer_service_server {
             tonic::Response<super::FetchBundleResponse>,
             tonic::Status,
         >;
-        /// Pieces of the detached content of an intent that the peer has sent.
+        /// Returns chunks of the detached content of an intent that the peer has sent.
         async fn fetch_content(
             &self,
             request: tonic::Request<super::FetchContentRequest>,
@@ -8295,7 +8448,8 @@ pub mod peer_service_server {
             tonic::Response<super::FetchContentResponse>,
             tonic::Status,
         >;
-        /// What became active after a bundle, in order, for a node that was away.
+        /// Returns the activations that followed a given bundle, in order, so that a node can catch up after being
+        /// unreachable.
         async fn fetch_activations(
             &self,
             request: tonic::Request<super::FetchActivationsRequest>,
@@ -8303,7 +8457,7 @@ pub mod peer_service_server {
             tonic::Response<super::FetchActivationsResponse>,
             tonic::Status,
         >;
-        /// The peer's shares of keys, and whether they open.
+        /// Lists the keys of which the peer holds shares, and whether it can decrypt each share.
         async fn fetch_shares(
             &self,
             request: tonic::Request<super::FetchSharesRequest>,
@@ -8312,7 +8466,7 @@ pub mod peer_service_server {
             tonic::Status,
         >;
     }
-    /// Between nodes only. The sender is who the TLS channel says.
+    /// The internal protocol between nodes. The TLS connection identifies the sender.
     #[derive(Debug)]
     pub struct PeerServiceServer<T> {
         inner: Arc<T>,
@@ -9732,7 +9886,7 @@ pub mod peer_service_server {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetActiveRequest {
-    /// Also the whole signed bundle.
+    /// If true, also returns the whole signed bundle.
     #[prost(bool, tag = "1")]
     pub whole: bool,
 }
@@ -9744,10 +9898,10 @@ pub struct GetActiveResponse {
     pub version: u64,
     #[prost(message, repeated, tag = "3")]
     pub rules: ::prost::alloc::vec::Vec<Rule>,
-    /// The signed bundle, if it was asked for; empty for a bundle that is not signed.
+    /// The signed bundle, if it was requested. Empty for an unsigned bundle.
     #[prost(bytes = "vec", tag = "4")]
     pub bundle: ::prost::alloc::vec::Vec<u8>,
-    /// Not valid from this moment on; 0 for a bundle that is not signed.
+    /// The time from which the bundle is no longer valid. 0 for an unsigned bundle.
     #[prost(uint64, tag = "5")]
     pub not_after_ms: u64,
 }
@@ -9769,17 +9923,19 @@ pub struct ProposeRequest {
 pub struct ProposeResponse {
     #[prost(message, optional, tag = "1")]
     pub proposal: ::core::option::Option<Proposal>,
+    /// The status of the announcement to the other nodes.
     #[prost(message, optional, tag = "2")]
     pub told: ::core::option::Option<Told>,
-    /// Why it is not active though nothing is left to wait for, such as PARTICIPANTS with the votes that it needs and has; the
-    /// nodes go on with it by themselves. Empty otherwise.
+    /// The error reason, if no time lock remains but the bundle is not active. Otherwise empty. For example, with
+    /// PARTICIPANTS, `votes_needed` and `votes` give the required and collected votes. The nodes keep trying
+    /// automatically.
     #[prost(string, tag = "3")]
     pub reason: ::prost::alloc::string::String,
     #[prost(uint32, tag = "4")]
     pub votes_needed: u32,
     #[prost(uint32, tag = "5")]
     pub votes: u32,
-    /// For people: the nodes whose votes are missing, each with its reason.
+    /// A human-readable list of the nodes whose votes are missing, each with its reason.
     #[prost(string, repeated, tag = "40")]
     pub waits_for: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -9803,9 +9959,10 @@ pub struct VetoRequest {
 pub struct VetoResponse {
     #[prost(message, optional, tag = "1")]
     pub proposal: ::core::option::Option<Proposal>,
-    /// The rule that permitted it; empty when this very intent had vetoed before.
+    /// The rule that permitted the request. Empty if the same intent had already vetoed the bundle.
     #[prost(string, tag = "2")]
     pub rule: ::prost::alloc::string::String,
+    /// The status of the announcement to the other nodes.
     #[prost(message, optional, tag = "3")]
     pub told: ::core::option::Option<Told>,
 }
@@ -9816,55 +9973,56 @@ pub struct HistoryResponse {
     #[prost(message, repeated, tag = "1")]
     pub proposals: ::prost::alloc::vec::Vec<Proposal>,
 }
-/// A signed bundle as this node knows it.
+/// A signed bundle and its state at this node.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Proposal {
     #[prost(uint64, tag = "1")]
     pub version: u64,
     #[prost(bytes = "vec", tag = "2")]
     pub digest: ::prost::alloc::vec::Vec<u8>,
-    /// Digest of the one before it; empty for the first.
+    /// The digest of the previous bundle. Empty for the first bundle.
     #[prost(bytes = "vec", tag = "3")]
     pub previous: ::prost::alloc::vec::Vec<u8>,
     /// "active", "replaced", "waiting", "ready", "vetoed" or "overtaken".
     #[prost(string, tag = "4")]
     pub state: ::prost::alloc::string::String,
-    /// When this node first saw it.
+    /// The time at which this node first saw the bundle.
     #[prost(uint64, tag = "5")]
     pub first_seen_ms: u64,
-    /// When this node votes for it, by its own clock; 0 for the first bundle.
+    /// The time from which this node votes for the bundle, by its own clock. 0 for the first bundle.
     #[prost(uint64, tag = "6")]
     pub due_ms: u64,
-    /// When it became the active one here; 0 while it has not.
+    /// The time at which the bundle became active at this node. 0 if it has not.
     #[prost(uint64, tag = "7")]
     pub activated_ms: u64,
-    /// Whether it only tightens the one before it.
+    /// Whether the bundle is a restrictive change to the previous one.
     #[prost(bool, tag = "8")]
     pub tightens: bool,
-    /// Nodes that have vetoed it.
+    /// The nodes that have vetoed the bundle.
     #[prost(string, repeated, tag = "9")]
     pub vetoed_by: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Nodes whose votes have activated it.
+    /// The nodes whose votes activated the bundle.
     #[prost(string, repeated, tag = "10")]
     pub voted_by: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// What it changes; only where this node can still compare it with the one before it.
+    /// The changes from the previous bundle. Set only if this node can still compare the two.
     #[prost(message, repeated, tag = "11")]
     pub changes: ::prost::alloc::vec::Vec<Change>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Change {
-    /// "tighter" or "looser".
+    /// "tighter" for a restrictive change, or "looser" for a permissive change.
     #[prost(string, tag = "1")]
     pub direction: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub file: ::prost::alloc::string::String,
     #[prost(string, tag = "3")]
     pub item: ::prost::alloc::string::String,
+    /// A human-readable description of the change.
     #[prost(string, tag = "4")]
     pub words: ::prost::alloc::string::String,
 }
-/// Content of an intent that vetoes a bundle. The intent's `key` is "policy"; its `purpose` is 2, its `path` and `chain` are
-/// empty.
+/// The content of an intent that vetoes a bundle. The intent's `key` is "policy". Its `purpose` is 2, and its `path` and
+/// `chain` are empty.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VetoSpecBody {
     #[prost(uint64, tag = "1")]
@@ -9874,10 +10032,10 @@ pub struct VetoSpecBody {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SimulateRequest {
-    /// An encoded IntentBody, signed by nobody, of the caller's own tenant.
+    /// An encoded, unsigned IntentBody for the caller's own tenant.
     #[prost(bytes = "vec", tag = "1")]
     pub intent: ::prost::alloc::vec::Vec<u8>,
-    /// A bundle, signed or not, in its envelope; empty for the active one.
+    /// A signed or unsigned bundle, in its envelope. Empty selects the active bundle.
     #[prost(bytes = "vec", tag = "2")]
     pub draft: ::prost::alloc::vec::Vec<u8>,
 }
@@ -9886,7 +10044,7 @@ pub struct SimulateResponse {
     #[prost(message, optional, tag = "1")]
     pub judgement: ::core::option::Option<Judgement>,
 }
-/// What a bundle says of a request.
+/// The result of evaluating a request under a bundle.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Judgement {
     #[prost(bytes = "vec", tag = "1")]
@@ -9896,32 +10054,33 @@ pub struct Judgement {
     /// "permit", "deny" or "needs-approval".
     #[prost(string, tag = "3")]
     pub verdict: ::prost::alloc::string::String,
-    /// For "deny": a reason as in ErrorInfo.
+    /// The error reason as in ErrorInfo, if the verdict is "deny".
     #[prost(string, tag = "4")]
     pub reason: ::prost::alloc::string::String,
-    /// What the node decoded.
+    /// The facts that the node decoded from the request.
     #[prost(string, tag = "5")]
     pub facts: ::prost::alloc::string::String,
-    /// The rest only for the group `auditors`: the rules that decided, or whose approvals are missing.
+    /// The rules that decided the request, or whose approvals are missing. `rules`, `near_misses`, `missing`, `charges`
+    /// and `approvers` are set only for the group `auditors`.
     #[prost(string, repeated, tag = "6")]
     pub rules: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Permits that nearly matched, with their first condition that does not hold; the nearest first.
+    /// The permits that nearly matched, each with its first failed condition. The closest match comes first.
     #[prost(message, repeated, tag = "7")]
     pub near_misses: ::prost::alloc::vec::Vec<NearMiss>,
-    /// What must be approved, a way a line.
+    /// The missing approvals. Each entry describes one way to get the request approved.
     #[prost(string, repeated, tag = "8")]
     pub missing: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// What it takes of limits.
+    /// The request's charges against velocity limits.
     #[prost(message, repeated, tag = "9")]
     pub charges: ::prost::alloc::vec::Vec<LimitCharge>,
-    /// Rules that could not be evaluated, facts that rules cannot express. For whoever asks: what is wrong with content that
-    /// cannot be read.
+    /// Errors about content that cannot be decoded. The group `auditors` also gets the rules that could not be evaluated,
+    /// and the facts that rules cannot express.
     #[prost(string, repeated, tag = "10")]
     pub errors: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// For "needs-approval": persons who are asked, whoever operates the client left out.
+    /// The eligible approvers, if the verdict is "needs-approval". Approvers who operate the client are excluded.
     #[prost(string, repeated, tag = "11")]
     pub approvers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Limits that apply and that the verdict leaves out: what they count is not this client's tenant's alone.
+    /// The limits that apply but that the verdict ignores, because they count more than the usage of this client's tenant.
     #[prost(string, repeated, tag = "12")]
     pub uncounted: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -9932,35 +10091,37 @@ pub struct NearMiss {
     #[prost(string, tag = "2")]
     pub condition: ::prost::alloc::string::String,
 }
-/// What a request takes of a line of a limit, and how the line stands for it. Numbers are decimal, in the smallest accounting
-/// units.
+/// A request's charge against one limit bucket, and the state of that bucket. Amounts are decimal numbers in the
+/// smallest accounting unit.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LimitCharge {
     #[prost(string, tag = "1")]
     pub limit: ::prost::alloc::string::String,
-    /// What the request takes.
+    /// The amount that the request is charged.
     #[prost(string, tag = "2")]
     pub amount: ::prost::alloc::string::String,
-    /// Of so much within the window.
+    /// The bucket's budget within the window.
     #[prost(string, tag = "3")]
     pub max: ::prost::alloc::string::String,
     #[prost(uint64, tag = "4")]
     pub window_ms: u64,
-    /// The values that this line counts for, in the order of the limit's `by`.
+    /// The values that identify this limit bucket, in the order of the limit's `by`.
     #[prost(message, repeated, tag = "5")]
     pub by: ::prost::alloc::vec::Vec<Field>,
-    /// 10^decimals accounting units make a whole one; absent where movements and requests are counted.
+    /// One whole unit of the asset is 10^decimals accounting units. Absent if the limit counts movements and requests.
     #[prost(uint32, optional, tag = "6")]
     pub decimals: ::core::option::Option<u32>,
-    /// What other requests had taken of it when the node looked, and what they had left; absent where it did not look.
+    /// The budget that other requests had reserved when the node checked. `left` is the remaining budget. Both are absent
+    /// if the node did not check.
     #[prost(string, optional, tag = "7")]
     pub taken: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(string, optional, tag = "8")]
     pub left: ::core::option::Option<::prost::alloc::string::String>,
-    /// There was no room for the request.
+    /// Whether the remaining budget was too small for the request.
     #[prost(bool, tag = "9")]
     pub full: bool,
-    /// Then: from when there is room, if nothing else is taken and as far as the node knows.
+    /// If `full` is set, the time at which enough budget will be free, as far as the node knows. This assumes no further
+    /// reservations.
     #[prost(uint64, tag = "10")]
     pub room_at_ms: u64,
 }
@@ -9975,58 +10136,64 @@ pub struct ExplainRequest {
 pub struct ExplainResponse {
     #[prost(message, repeated, tag = "1")]
     pub decisions: ::prost::alloc::vec::Vec<Decided>,
-    /// What persons have said, in the order in which this node heard it.
+    /// The approvals and rejections, in the order in which this node received them.
     #[prost(message, repeated, tag = "2")]
     pub said: ::prost::alloc::vec::Vec<Heard>,
-    /// Where the request stands at this node; absent where another node alone can tell.
+    /// The state of the request at this node. Absent if only another node can know it.
     #[prost(message, optional, tag = "3")]
     pub outcome: ::core::option::Option<Outcome>,
 }
-/// What a person has signed about a request.
+/// An approver's signed approval or rejection of a request.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Heard {
+    /// The approver's name.
     #[prost(string, tag = "1")]
     pub person: ::prost::alloc::string::String,
     /// "approved" or "rejected".
     #[prost(string, tag = "2")]
     pub verdict: ::prost::alloc::string::String,
-    /// When this node wrote it down, and in which leaf.
+    /// The time at which this node recorded the decision.
     #[prost(uint64, tag = "3")]
     pub at_ms: u64,
+    /// The index of the audit log entry.
     #[prost(uint64, tag = "4")]
     pub leaf: u64,
-    /// The bundle under which it was signed.
+    /// The digest of the bundle under which the approver signed.
     #[prost(bytes = "vec", tag = "5")]
     pub bundle: ::prost::alloc::vec::Vec<u8>,
-    /// Why it counts for nothing, by the last decision of this node or, while the request waits, now; empty where it counts.
+    /// The reason that the approver's decision does not count. Empty if it counts. It reflects the present if the request
+    /// is pending, and otherwise this node's last policy decision.
     #[prost(string, tag = "6")]
     pub void: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Outcome {
-    /// "received", "awaiting-approval", "approved", "refused", "rejected", "expired", "denied" or "completed".
+    /// "received", "awaiting-approval", "approved", "refused", "rejected", "cancelled", "expired", "denied" or
+    /// "completed".
     #[prost(string, tag = "1")]
     pub state: ::prost::alloc::string::String,
-    /// A reason as in ErrorInfo: why it is refused, or not signed yet.
+    /// The error reason as in ErrorInfo, if the request was refused or is not signed yet.
     #[prost(string, tag = "2")]
     pub reason: ::prost::alloc::string::String,
-    /// With VELOCITY_LIMIT: the limit, and from when there is room as far as this node knows, 0 where it does not.
+    /// The velocity limit, if `reason` is VELOCITY_LIMIT. `room_at_ms` is the time at which this node expects it to have
+    /// enough budget, or 0 if that is unknown.
     #[prost(string, tag = "3")]
     pub limit: ::prost::alloc::string::String,
     #[prost(uint64, tag = "4")]
     pub room_at_ms: u64,
-    /// While it waits for persons: what is missing, a way a line.
+    /// The missing approvals, while the request is pending approval. Each entry describes one way to get it approved.
     #[prost(string, repeated, tag = "5")]
     pub missing: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-/// A decision in the node's log.
+/// A policy decision in the node's audit log.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Decided {
+    /// The index of the audit log entry.
     #[prost(uint64, tag = "1")]
     pub leaf: u64,
     #[prost(uint64, tag = "2")]
     pub time_ms: u64,
-    /// Who brought the intent: "client NAME" or "node NAME".
+    /// The sender of the intent: "client NAME" or "node NAME".
     #[prost(string, tag = "3")]
     pub from: ::prost::alloc::string::String,
     #[prost(bytes = "vec", tag = "4")]
@@ -10038,28 +10205,29 @@ pub struct Decided {
     pub reason: ::prost::alloc::string::String,
     #[prost(string, tag = "7")]
     pub summary: ::prost::alloc::string::String,
-    /// Only for the group `auditors`, as are the next two.
+    /// The deciding rule. `rule`, `condition` and `again` are set only for the group `auditors`.
     #[prost(string, tag = "8")]
     pub rule: ::prost::alloc::string::String,
     #[prost(string, tag = "9")]
     pub condition: ::prost::alloc::string::String,
-    /// The same decided once more, under the bundle of that time and with what persons had said by then; empty where the node no
-    /// longer has it.
+    /// The request evaluated again, with the bundle, approvals and rejections of that time. Absent if the node no longer
+    /// has that bundle.
     #[prost(message, optional, tag = "10")]
     pub again: ::core::option::Option<Judgement>,
-    /// Only for the group `auditors`: how the lines stood that the request is charged on, as the node wrote it down.
+    /// The state of the limit buckets to which the request is charged, as the node recorded it. Set only for the group
+    /// `auditors`.
     #[prost(message, repeated, tag = "11")]
     pub limits: ::prost::alloc::vec::Vec<LimitCharge>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReplayRequest {
-    /// A bundle, signed or not, in its envelope.
+    /// A signed or unsigned bundle, in its envelope.
     #[prost(bytes = "vec", tag = "1")]
     pub draft: ::prost::alloc::vec::Vec<u8>,
     #[prost(uint64, tag = "2")]
     pub since_ms: u64,
 }
-/// First each change, then, last, the counts.
+/// The stream has one message for each changed decision, and ends with the counts.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReplayResponse {
     #[prost(oneof = "replay_response::Part", tags = "1, 2")]
@@ -10085,7 +10253,8 @@ pub struct ReplayChange {
     pub request_id: ::prost::alloc::vec::Vec<u8>,
     #[prost(string, tag = "4")]
     pub summary: ::prost::alloc::string::String,
-    /// As in Judgement, with the reason of a denial after a blank.
+    /// `was` is the original verdict, and `now` is the verdict under the draft. Both are as in Judgement, except that a
+    /// denial is followed by a space and its reason.
     #[prost(string, tag = "5")]
     pub was: ::prost::alloc::string::String,
     #[prost(string, tag = "6")]
@@ -10094,10 +10263,11 @@ pub struct ReplayChange {
     pub now: ::prost::alloc::string::String,
     #[prost(string, tag = "8")]
     pub now_rule: ::prost::alloc::string::String,
-    /// For VELOCITY_LIMIT under the draft: the lines without room, as the replay has filled them.
+    /// If the draft gives VELOCITY_LIMIT, the limit buckets that have too little budget, with their usage in the replay.
     #[prost(message, repeated, tag = "9")]
     pub limits: ::prost::alloc::vec::Vec<LimitCharge>,
-    /// For "needs-approval": what the draft would have waited for, a way a line.
+    /// If the draft gives "needs-approval", the approvals that it would have required. Each entry describes one way to get
+    /// the request approved.
     #[prost(string, repeated, tag = "10")]
     pub missing: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -10107,19 +10277,19 @@ pub struct ReplayCounts {
     pub requests: u64,
     #[prost(uint64, tag = "2")]
     pub unchanged: u64,
-    /// Permitted then, not any more.
+    /// The number of requests that were permitted, and that the draft does not permit.
     #[prost(uint64, tag = "3")]
     pub tightened: u64,
-    /// Refused then, permitted or approvable now.
+    /// The number of requests that were refused, and that the draft permits outright or with approval.
     #[prost(uint64, tag = "4")]
     pub loosened: u64,
-    /// The verdict is the same, the rule or reason is not.
+    /// The number of requests with the same verdict but a different rule or reason.
     #[prost(uint64, tag = "5")]
     pub otherwise: u64,
-    /// What cannot be decided again: its key or content is not known here.
+    /// The number of requests that cannot be evaluated again, because this node does not know their key or content.
     #[prost(uint64, tag = "6")]
     pub skipped: u64,
-    /// What the replay takes for granted, a sentence each.
+    /// The assumptions of the replay, one sentence each.
     #[prost(string, repeated, tag = "7")]
     pub assumes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -10134,7 +10304,7 @@ pub mod policy_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// The policy bundle in force, how it is replaced, and what it decides, did decide, or would decide.
+    /// Shows and replaces the active policy bundle, and explains or simulates policy decisions.
     #[derive(Debug, Clone)]
     pub struct PolicyServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -10215,6 +10385,7 @@ pub mod policy_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
+        /// Returns the active policy bundle.
         pub async fn get_active(
             &mut self,
             request: impl tonic::IntoRequest<super::GetActiveRequest>,
@@ -10239,8 +10410,9 @@ pub mod policy_service_client {
                 .insert(GrpcMethod::new("tally.v1.PolicyService", "GetActive"));
             self.inner.unary(req, path, codec).await
         }
-        /// Gives the nodes a signed bundle that follows the active one. One that only tightens becomes the active one at once; any
-        /// other waits, and can be vetoed. Whoever calls: what counts is who has signed the bundle.
+        /// Proposes a signed bundle as the successor of the active one. A restrictive change takes effect immediately. Any
+        /// other change is time-locked and can be vetoed. The bundle gets its authority from its signatures, not from the
+        /// caller.
         pub async fn propose(
             &mut self,
             request: impl tonic::IntoRequest<super::ProposeRequest>,
@@ -10265,7 +10437,7 @@ pub mod policy_service_client {
                 .insert(GrpcMethod::new("tally.v1.PolicyService", "Propose"));
             self.inner.unary(req, path, codec).await
         }
-        /// Has the nodes vote now for a bundle whose wait is over. They do so by themselves, too.
+        /// Makes the nodes vote now for a bundle whose time lock has ended. They also do this automatically.
         pub async fn activate(
             &mut self,
             request: impl tonic::IntoRequest<super::ActivateRequest>,
@@ -10290,7 +10462,7 @@ pub mod policy_service_client {
                 .insert(GrpcMethod::new("tally.v1.PolicyService", "Activate"));
             self.inner.unary(req, path, codec).await
         }
-        /// Vetoes a bundle at this node, which tells the others. Its number is not used again.
+        /// Vetoes a bundle at this node, which notifies the other nodes. The bundle's version number cannot be used again.
         pub async fn veto(
             &mut self,
             request: impl tonic::IntoRequest<super::VetoRequest>,
@@ -10312,7 +10484,7 @@ pub mod policy_service_client {
                 .insert(GrpcMethod::new("tally.v1.PolicyService", "Veto"));
             self.inner.unary(req, path, codec).await
         }
-        /// All bundles that this node knows, by number.
+        /// Lists all bundles that this node knows, ordered by version.
         pub async fn history(
             &mut self,
             request: impl tonic::IntoRequest<super::HistoryRequest>,
@@ -10337,7 +10509,7 @@ pub mod policy_service_client {
                 .insert(GrpcMethod::new("tally.v1.PolicyService", "History"));
             self.inner.unary(req, path, codec).await
         }
-        /// What would become of an intent, under the active bundle or a draft. Signs and consumes nothing.
+        /// Evaluates an intent under the active bundle or a draft. The call signs nothing and consumes no budget.
         pub async fn simulate(
             &mut self,
             request: impl tonic::IntoRequest<super::SimulateRequest>,
@@ -10362,7 +10534,7 @@ pub mod policy_service_client {
                 .insert(GrpcMethod::new("tally.v1.PolicyService", "Simulate"));
             self.inner.unary(req, path, codec).await
         }
-        /// Why this node decided about a request as it did, from its own log.
+        /// Explains this node's decisions on a request, from its own audit log.
         pub async fn explain(
             &mut self,
             request: impl tonic::IntoRequest<super::ExplainRequest>,
@@ -10387,7 +10559,8 @@ pub mod policy_service_client {
                 .insert(GrpcMethod::new("tally.v1.PolicyService", "Explain"));
             self.inner.unary(req, path, codec).await
         }
-        /// Decides all requests of this node's log since some time once more, under a draft. For the group `auditors`.
+        /// Evaluates all requests in this node's audit log since a given time again, under a draft bundle. The caller must be
+        /// in the group `auditors`.
         pub async fn replay(
             &mut self,
             request: impl tonic::IntoRequest<super::ReplayRequest>,
@@ -10427,6 +10600,7 @@ pub mod policy_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with PolicyServiceServer.
     #[async_trait]
     pub trait PolicyService: std::marker::Send + std::marker::Sync + 'static {
+        /// Returns the active policy bundle.
         async fn get_active(
             &self,
             request: tonic::Request<super::GetActiveRequest>,
@@ -10434,13 +10608,14 @@ pub mod policy_service_server {
             tonic::Response<super::GetActiveResponse>,
             tonic::Status,
         >;
-        /// Gives the nodes a signed bundle that follows the active one. One that only tightens becomes the active one at once; any
-        /// other waits, and can be vetoed. Whoever calls: what counts is who has signed the bundle.
+        /// Proposes a signed bundle as the successor of the active one. A restrictive change takes effect immediately. Any
+        /// other change is time-locked and can be vetoed. The bundle gets its authority from its signatures, not from the
+        /// caller.
         async fn propose(
             &self,
             request: tonic::Request<super::ProposeRequest>,
         ) -> std::result::Result<tonic::Response<super::ProposeResponse>, tonic::Status>;
-        /// Has the nodes vote now for a bundle whose wait is over. They do so by themselves, too.
+        /// Makes the nodes vote now for a bundle whose time lock has ended. They also do this automatically.
         async fn activate(
             &self,
             request: tonic::Request<super::ActivateRequest>,
@@ -10448,17 +10623,17 @@ pub mod policy_service_server {
             tonic::Response<super::ActivateResponse>,
             tonic::Status,
         >;
-        /// Vetoes a bundle at this node, which tells the others. Its number is not used again.
+        /// Vetoes a bundle at this node, which notifies the other nodes. The bundle's version number cannot be used again.
         async fn veto(
             &self,
             request: tonic::Request<super::VetoRequest>,
         ) -> std::result::Result<tonic::Response<super::VetoResponse>, tonic::Status>;
-        /// All bundles that this node knows, by number.
+        /// Lists all bundles that this node knows, ordered by version.
         async fn history(
             &self,
             request: tonic::Request<super::HistoryRequest>,
         ) -> std::result::Result<tonic::Response<super::HistoryResponse>, tonic::Status>;
-        /// What would become of an intent, under the active bundle or a draft. Signs and consumes nothing.
+        /// Evaluates an intent under the active bundle or a draft. The call signs nothing and consumes no budget.
         async fn simulate(
             &self,
             request: tonic::Request<super::SimulateRequest>,
@@ -10466,7 +10641,7 @@ pub mod policy_service_server {
             tonic::Response<super::SimulateResponse>,
             tonic::Status,
         >;
-        /// Why this node decided about a request as it did, from its own log.
+        /// Explains this node's decisions on a request, from its own audit log.
         async fn explain(
             &self,
             request: tonic::Request<super::ExplainRequest>,
@@ -10477,13 +10652,14 @@ pub mod policy_service_server {
             >
             + std::marker::Send
             + 'static;
-        /// Decides all requests of this node's log since some time once more, under a draft. For the group `auditors`.
+        /// Evaluates all requests in this node's audit log since a given time again, under a draft bundle. The caller must be
+        /// in the group `auditors`.
         async fn replay(
             &self,
             request: tonic::Request<super::ReplayRequest>,
         ) -> std::result::Result<tonic::Response<Self::ReplayStream>, tonic::Status>;
     }
-    /// The policy bundle in force, how it is replaced, and what it decides, did decide, or would decide.
+    /// Shows and replaces the active policy bundle, and explains or simulates policy decisions.
     #[derive(Debug)]
     pub struct PolicyServiceServer<T> {
         inner: Arc<T>,
@@ -10960,102 +11136,109 @@ pub mod policy_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
-/// What a source is asked. It answers with an Envelope around a SourceStatementBody.
+/// A client's request to a risk provider. The provider responds with an attestation, which is an Envelope around a
+/// SourceStatementBody.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SourceRequest {
-    /// The IntentBody that the client is about to sign, without statements.
+    /// The IntentBody that the client is about to sign, without attestations (`statements`).
     #[prost(bytes = "vec", tag = "1")]
     pub intent: ::prost::alloc::vec::Vec<u8>,
-    /// Its detached content, if it names any. Check it against content_sha256.
+    /// The intent's detached content, if it has any. Check it against `content_sha256`.
     #[prost(bytes = "vec", tag = "2")]
     pub content: ::prost::alloc::vec::Vec<u8>,
 }
-/// Payload of an envelope of type "application/vnd.tally.source-statement.v1+protobuf", encoded canonically. The envelope has
-/// one signature, whose key_id is empty or the public key as sources.toml has it.
+/// A risk provider's attestation. It is the canonically encoded payload of an envelope of type
+/// "application/vnd.tally.source-statement.v1+protobuf". The envelope has one signature, whose `key_id` is either empty
+/// or the public key as written in sources.toml.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SourceStatementBody {
-    /// The source's name in sources.toml.
+    /// The risk provider's name in sources.toml.
     #[prost(string, tag = "1")]
     pub source: ::prost::alloc::string::String,
     /// SHA-256 of the pre-authentication encoding of SourceRequest.intent, with the payload type of an intent.
     #[prost(bytes = "vec", tag = "2")]
     pub subject: ::prost::alloc::vec::Vec<u8>,
-    /// The version of the model or lists. This and the verdict have 1 to 64 characters out of a-z A-Z 0-9 . _ -
+    /// The version of the provider's model or lists. `model` and `verdict` each have 1 to 64 characters from
+    /// `a-z A-Z 0-9 . _ -`.
     #[prost(string, tag = "3")]
     pub model: ::prost::alloc::string::String,
     #[prost(uint32, optional, tag = "4")]
     pub score: ::core::option::Option<u32>,
     #[prost(string, tag = "5")]
     pub verdict: ::prost::alloc::string::String,
-    /// A request that waits for persons needs its statements until it is signed.
+    /// The time at which the attestation expires. If a request needs approval, its attestations must stay valid until it
+    /// is signed.
     #[prost(uint64, tag = "6")]
     pub expires_at_ms: u64,
 }
-/// What a domain is: the content of an intent of kind 40. It never changes.
+/// The definition of a token domain, which never changes. It is the content of an intent of kind 40.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TokenDomainBody {
     #[prost(string, tag = "1")]
     pub tenant: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub name: ::prost::alloc::string::String,
+    /// The name of the home node.
     #[prost(string, tag = "3")]
     pub home: ::prost::alloc::string::String,
-    /// 1 opaque, 2 uuid, 3 num19, 4 bin6-last4-alnum, 5 bin6-last4-luhn-invalid, 6 bin8-last4-alnum.
+    /// The card token format: 1 = opaque, 2 = uuid, 3 = num19, 4 = bin6-last4-alnum, 5 = bin6-last4-luhn-invalid, 6 =
+    /// bin8-last4-alnum.
     #[prost(uint32, tag = "4")]
     pub format: u32,
-    /// 1 always a new token, 2 the same for the same card, 3 the same for the same card and subject.
+    /// 1 = always issue a new card token, 2 = reuse it for the same card, 3 = reuse it for the same card and subject.
     #[prost(uint32, tag = "5")]
     pub reuse: u32,
-    /// 1 card numbers are encrypted in the HSM, 2 in the node's memory, 3 they are not kept.
+    /// The mode: 1 = the HSM encrypts card numbers (strict), 2 = the node encrypts them in its memory (hybrid), 3 = they
+    /// are not stored (one-way).
     #[prost(uint32, tag = "6")]
     pub keeping: u32,
-    /// How often each token may be revealed; 0 for any number of times.
+    /// The number of times that each card token may be revealed. 0 means unlimited.
     #[prost(uint32, tag = "7")]
     pub uses: u32,
-    /// How long a token lives, in seconds; 0 for ever.
+    /// The lifetime of a card token, in seconds. 0 means unlimited.
     #[prost(uint32, tag = "8")]
     pub life_s: u32,
-    /// Brands that are taken, ascending; any, if none is named.
+    /// The accepted card brands, in ascending order. Empty accepts all brands.
     #[prost(uint32, repeated, tag = "9")]
     pub brands: ::prost::alloc::vec::Vec<u32>,
 }
-/// What is to become of a domain: the content of an intent of kind 41.
+/// A change to a token domain. It is the content of an intent of kind 41.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DomainChangeBody {
-    /// 1 rotate, 2 shred, 3 pause, 4 continue, 5 retire, 6 suspend, 7 resume, 8 delete.
+    /// 1 = rotate, 2 = shred, 3 = pause, 4 = continue, 5 = retire, 6 = suspend, 7 = resume, 8 = delete.
     #[prost(uint32, tag = "1")]
     pub change: u32,
-    /// 1 KEK, 2 data key, 3 blind-index key; of 1, 3, 4 and 5.
+    /// The key that a rotate, pause, continue or retire applies to: 1 = KEK, 2 = data key, 3 = blind-index key.
     #[prost(uint32, tag = "2")]
     pub key: u32,
-    /// Of 5.
+    /// The key version to retire.
     #[prost(uint32, tag = "3")]
     pub version: u32,
 }
-/// What is to be done with cards and tokens: the content of an intent of kind 42.
+/// An operation on card numbers or card tokens. It is the content of an intent of kind 42.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TokenCallBody {
     /// The intent's action.
     #[prost(uint32, tag = "1")]
     pub action: u32,
-    /// What for: a word of the policy.
+    /// The purpose of the operation, as the policy names it.
     #[prost(string, tag = "2")]
     pub purpose: ::prost::alloc::string::String,
     #[prost(string, tag = "3")]
     pub token: ::prost::alloc::string::String,
-    /// 1 full, 2 masked, 3 BIN and last four.
+    /// The form in which to reveal the card number: 1 = full, 2 = masked, 3 = BIN and last four digits.
     #[prost(uint32, tag = "4")]
     pub form: u32,
-    /// The commitment of a card number, and whose it is.
+    /// The commitment to a card number and its subject.
     #[prost(bytes = "vec", tag = "5")]
     pub card: ::prost::alloc::vec::Vec<u8>,
-    /// The commitment of a subject.
+    /// The commitment to a subject.
     #[prost(bytes = "vec", tag = "6")]
     pub subject: ::prost::alloc::vec::Vec<u8>,
-    /// Of streams: at most so many rows.
+    /// The maximum number of rows, for a stream.
     #[prost(uint32, tag = "7")]
     pub rows_max: u32,
-    /// Of a stream that is part of an import: 16 bytes that name it, and the SHA-256 of its file.
+    /// The 16-byte ID of the import, if the stream is part of one. `source` is the SHA-256 of the imported file.
     #[prost(bytes = "vec", tag = "8")]
     pub import: ::prost::alloc::vec::Vec<u8>,
     #[prost(bytes = "vec", tag = "9")]
@@ -11084,6 +11267,7 @@ pub struct ChangeDomainRequest {
 pub struct ChangeDomainResponse {
     #[prost(string, tag = "1")]
     pub rule: ::prost::alloc::string::String,
+    /// The name of the home node.
     #[prost(string, tag = "2")]
     pub home: ::prost::alloc::string::String,
 }
@@ -11108,13 +11292,14 @@ pub struct ListDomainsResponse {
 pub struct TokenDomain {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
+    /// The name of the home node.
     #[prost(string, tag = "2")]
     pub home: ::prost::alloc::string::String,
-    /// "pending", "active", "suspended", "deleted", or "frozen" while a freeze stops it; "at its home" where only its home knows
-    /// which of them it is.
+    /// "pending", "active", "suspended", "deleted", or "frozen" while a freeze covers the domain. The value is "at its
+    /// home" if only the home node knows the state.
     #[prost(string, tag = "3")]
     pub state: ::prost::alloc::string::String,
-    /// Only its home tells the rest.
+    /// The card token format. Only the home node sets this field and the following ones.
     #[prost(string, tag = "4")]
     pub format: ::prost::alloc::string::String,
     /// "random", "per-domain" or "per-subject".
@@ -11133,7 +11318,7 @@ pub struct TokenDomain {
     pub keys: ::prost::alloc::vec::Vec<DomainKey>,
     #[prost(message, repeated, tag = "11")]
     pub rotations: ::prost::alloc::vec::Vec<DomainRotation>,
-    /// Keys of any domain that the HSM has yet to destroy.
+    /// The number of keys, across all domains, that the HSM has yet to destroy.
     #[prost(uint32, tag = "12")]
     pub doomed_keys: u32,
 }
@@ -11147,12 +11332,12 @@ pub struct DomainKey {
     /// "filling", "current", "previous" or "destroyed".
     #[prost(string, tag = "3")]
     pub state: ::prost::alloc::string::String,
-    /// Of a KEK the data keys under it, of a data key the tokens.
+    /// For a KEK, the number of data keys that it wraps. For a data key, the number of card tokens that depend on it.
     #[prost(uint64, tag = "4")]
     pub dependents: u64,
     #[prost(uint64, tag = "5")]
     pub made_at_ms: u64,
-    /// Encryptions so far, of a data key.
+    /// For a data key, the number of encryptions so far.
     #[prost(uint64, tag = "6")]
     pub sealed: u64,
 }
@@ -11177,13 +11362,13 @@ pub struct TokenizeRequest {
     /// An envelope around an IntentBody with action 42 and a TokenCallBody.
     #[prost(message, optional, tag = "1")]
     pub intent: ::core::option::Option<Envelope>,
-    /// 32 random bytes, of the commitment in the intent.
+    /// The salt of the commitment in the intent: 32 random bytes.
     #[prost(bytes = "vec", tag = "2")]
     pub salt: ::prost::alloc::vec::Vec<u8>,
-    /// 12 to 19 digits, with spaces or dashes between them.
+    /// The card number: 12 to 19 digits, optionally separated by spaces or dashes.
     #[prost(bytes = "vec", tag = "3")]
     pub card: ::prost::alloc::vec::Vec<u8>,
-    /// Whose card it is, if that is to be known.
+    /// The cardholder ID. Optional.
     #[prost(string, tag = "4")]
     pub subject: ::prost::alloc::string::String,
 }
@@ -11191,11 +11376,12 @@ pub struct TokenizeRequest {
 pub struct TokenizeResponse {
     #[prost(string, tag = "1")]
     pub token: ::prost::alloc::string::String,
-    /// Whether it is new; the card may have had it.
+    /// True if the card token is new, and false if the card already had it.
     #[prost(bool, tag = "2")]
     pub created: bool,
     #[prost(string, tag = "3")]
     pub rule: ::prost::alloc::string::String,
+    /// The name of the home node.
     #[prost(string, tag = "4")]
     pub home: ::prost::alloc::string::String,
 }
@@ -11210,9 +11396,10 @@ pub struct RevealRequest {
 pub struct RevealResponse {
     #[prost(string, tag = "1")]
     pub rule: ::prost::alloc::string::String,
+    /// The name of the home node.
     #[prost(string, tag = "2")]
     pub home: ::prost::alloc::string::String,
-    /// The card number, or a part of it with `*` for each digit that is not shown.
+    /// The card number, with `*` in place of each digit that is not revealed.
     #[prost(bytes = "vec", tag = "3")]
     pub value: ::prost::alloc::vec::Vec<u8>,
 }
@@ -11226,7 +11413,7 @@ pub struct SearchRequest {
     pub salt: ::prost::alloc::vec::Vec<u8>,
     #[prost(bytes = "vec", tag = "3")]
     pub card: ::prost::alloc::vec::Vec<u8>,
-    /// Only tokens of this one's.
+    /// If set, returns only the card tokens of this subject.
     #[prost(string, tag = "4")]
     pub subject: ::prost::alloc::string::String,
 }
@@ -11234,9 +11421,10 @@ pub struct SearchRequest {
 pub struct SearchResponse {
     #[prost(string, tag = "1")]
     pub rule: ::prost::alloc::string::String,
+    /// The name of the home node.
     #[prost(string, tag = "2")]
     pub home: ::prost::alloc::string::String,
-    /// At most 100.
+    /// The matching card tokens, at most 100.
     #[prost(string, repeated, tag = "3")]
     pub tokens: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -11250,6 +11438,7 @@ pub struct GetTokenRequest {
 pub struct GetTokenResponse {
     #[prost(string, tag = "1")]
     pub rule: ::prost::alloc::string::String,
+    /// The name of the home node.
     #[prost(string, tag = "2")]
     pub home: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "3")]
@@ -11259,7 +11448,7 @@ pub struct GetTokenResponse {
 pub struct TokenInfo {
     #[prost(string, tag = "1")]
     pub token: ::prost::alloc::string::String,
-    /// "active", "suspended", "used-up", "expired" or "shredded"; of a shredded one there is nothing else to tell.
+    /// "active", "suspended", "used-up", "expired" or "shredded". A shredded card token has no other details.
     #[prost(string, tag = "2")]
     pub state: ::prost::alloc::string::String,
     #[prost(string, tag = "3")]
@@ -11274,10 +11463,10 @@ pub struct TokenInfo {
     pub subject: ::prost::alloc::string::String,
     #[prost(uint64, tag = "8")]
     pub made_at_ms: u64,
-    /// 0 if it does not.
+    /// The time at which the card token expires. 0 if it does not expire.
     #[prost(uint64, tag = "9")]
     pub expires_at_ms: u64,
-    /// None if uses are not counted.
+    /// The number of reveals that remain. Absent if they are unlimited.
     #[prost(uint32, optional, tag = "10")]
     pub uses_left: ::core::option::Option<u32>,
 }
@@ -11291,9 +11480,10 @@ pub struct SuspendTokenRequest {
 pub struct SuspendTokenResponse {
     #[prost(string, tag = "1")]
     pub rule: ::prost::alloc::string::String,
+    /// The name of the home node.
     #[prost(string, tag = "2")]
     pub home: ::prost::alloc::string::String,
-    /// As in TokenInfo: one that has expired or is used up stays so.
+    /// The state, as in TokenInfo. A card token that has expired or is used up keeps that state.
     #[prost(string, tag = "3")]
     pub state: ::prost::alloc::string::String,
 }
@@ -11307,9 +11497,10 @@ pub struct ResumeTokenRequest {
 pub struct ResumeTokenResponse {
     #[prost(string, tag = "1")]
     pub rule: ::prost::alloc::string::String,
+    /// The name of the home node.
     #[prost(string, tag = "2")]
     pub home: ::prost::alloc::string::String,
-    /// As in TokenInfo.
+    /// The state, as in TokenInfo.
     #[prost(string, tag = "3")]
     pub state: ::prost::alloc::string::String,
 }
@@ -11319,10 +11510,10 @@ pub struct DeleteTokenRequest {
     /// An envelope around an IntentBody with action 46 and a TokenCallBody.
     #[prost(message, optional, tag = "1")]
     pub intent: ::core::option::Option<Envelope>,
-    /// Of the commitment to a subject.
+    /// The salt of the commitment to the subject.
     #[prost(bytes = "vec", tag = "2")]
     pub salt: ::prost::alloc::vec::Vec<u8>,
-    /// All of this one's tokens.
+    /// If set, deletes all card tokens of this subject.
     #[prost(string, tag = "3")]
     pub subject: ::prost::alloc::string::String,
 }
@@ -11330,19 +11521,20 @@ pub struct DeleteTokenRequest {
 pub struct DeleteTokenResponse {
     #[prost(string, tag = "1")]
     pub rule: ::prost::alloc::string::String,
+    /// The name of the home node.
     #[prost(string, tag = "2")]
     pub home: ::prost::alloc::string::String,
-    /// How many card numbers were destroyed.
+    /// The number of card numbers that were destroyed.
     #[prost(uint64, tag = "3")]
     pub deleted: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 #[prost(skip_debug)]
 pub struct BatchTokenizeRequest {
-    /// In the first message: an envelope around an IntentBody with action 47 and a TokenCallBody.
+    /// An envelope around an IntentBody with action 47 and a TokenCallBody. Set in the first message only.
     #[prost(message, optional, tag = "1")]
     pub intent: ::core::option::Option<Envelope>,
-    /// In the others, at most 256.
+    /// Up to 256 rows. Set in the messages after the first.
     #[prost(message, repeated, tag = "2")]
     pub cards: ::prost::alloc::vec::Vec<CardRow>,
 }
@@ -11353,34 +11545,35 @@ pub struct CardRow {
     pub card: ::prost::alloc::vec::Vec<u8>,
     #[prost(string, tag = "2")]
     pub subject: ::prost::alloc::string::String,
-    /// Of an import: the line of the file, from 1.
+    /// For an import, the line number in the file, counted from 1.
     #[prost(uint64, tag = "3")]
     pub line: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BatchTokenizeResponse {
-    /// In the first message.
+    /// The rule that permitted the request. `rule` and `home` are set in the first message only.
     #[prost(string, tag = "1")]
     pub rule: ::prost::alloc::string::String,
+    /// The name of the home node.
     #[prost(string, tag = "2")]
     pub home: ::prost::alloc::string::String,
-    /// In the others: one for each row.
+    /// One result for each row. Set in the messages after the first.
     #[prost(message, repeated, tag = "3")]
     pub rows: ::prost::alloc::vec::Vec<TokenizedRow>,
-    /// Of an import, in the first message: lines that were done before.
+    /// For an import, the number of lines that were already processed. Set in the first message only.
     #[prost(uint64, tag = "4")]
     pub lines_done: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TokenizedRow {
-    /// Rows of the stream are counted from 0.
+    /// The index of the row in the stream, counted from 0.
     #[prost(uint64, tag = "1")]
     pub index: u64,
     #[prost(string, tag = "2")]
     pub token: ::prost::alloc::string::String,
     #[prost(bool, tag = "3")]
     pub created: bool,
-    /// Why there is no token: an ErrorInfo.reason, and what is wrong.
+    /// The error reason as in ErrorInfo, if the row got no card token. `detail` describes the problem.
     #[prost(string, tag = "4")]
     pub reason: ::prost::alloc::string::String,
     #[prost(string, tag = "5")]
@@ -11389,34 +11582,35 @@ pub struct TokenizedRow {
 #[derive(Clone, PartialEq, ::prost::Message)]
 #[prost(skip_debug)]
 pub struct BatchRevealRequest {
-    /// In the first message: an envelope around an IntentBody with action 48 and a TokenCallBody.
+    /// An envelope around an IntentBody with action 48 and a TokenCallBody. Set in the first message only.
     #[prost(message, optional, tag = "1")]
     pub intent: ::core::option::Option<Envelope>,
-    /// In the others, at most 256.
+    /// Up to 256 card tokens. Set in the messages after the first.
     #[prost(string, repeated, tag = "2")]
     pub tokens: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 #[prost(skip_debug)]
 pub struct BatchRevealResponse {
-    /// In the first message.
+    /// The rule that permitted the request. `rule` and `home` are set in the first message only.
     #[prost(string, tag = "1")]
     pub rule: ::prost::alloc::string::String,
+    /// The name of the home node.
     #[prost(string, tag = "2")]
     pub home: ::prost::alloc::string::String,
-    /// In the others: one for each token.
+    /// One result for each card token. Set in the messages after the first.
     #[prost(message, repeated, tag = "3")]
     pub rows: ::prost::alloc::vec::Vec<RevealedRow>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 #[prost(skip_debug)]
 pub struct RevealedRow {
-    /// Rows of the stream are counted from 0.
+    /// The index of the row in the stream, counted from 0.
     #[prost(uint64, tag = "1")]
     pub index: u64,
     #[prost(bytes = "vec", tag = "2")]
     pub value: ::prost::alloc::vec::Vec<u8>,
-    /// Why nothing is shown.
+    /// The error reason as in ErrorInfo, if nothing was revealed. `detail` describes the problem.
     #[prost(string, tag = "3")]
     pub reason: ::prost::alloc::string::String,
     #[prost(string, tag = "4")]
@@ -11433,10 +11627,12 @@ pub mod token_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Card numbers and the tokens that stand for them. A token domain lives at one node, its home, whose HSM has its keys; any
-    /// other node answers HOME_NODE. Every call but the two that read domains carries an intent that policy decides about and
-    /// that is written down before it is answered. A card number, and whose it is, travel beside the intent, which holds their
-    /// commitment: tagged hash over salt, card number as it is sent, and subject.
+    /// Replaces card numbers (PANs) with card tokens. Each token domain belongs to one home node, whose HSM holds its keys.
+    /// Any other node returns HOME_NODE.
+    ///
+    /// Every call except GetDomain and ListDomains carries an intent. The node evaluates the policy and logs the intent
+    /// before it responds. The card number and its subject (the cardholder ID) are sent outside the intent. The intent has a
+    /// commitment to them: a tagged hash over the salt, the card number as sent, and the subject.
     #[derive(Debug, Clone)]
     pub struct TokenServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -11517,7 +11713,7 @@ pub mod token_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Makes a domain with its first keys; a majority of nodes signs that the name is its.
+        /// Creates a token domain and its first keys. A majority of nodes certifies its name.
         pub async fn create_domain(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateDomainRequest>,
@@ -11542,7 +11738,7 @@ pub mod token_service_client {
                 .insert(GrpcMethod::new("tally.v1.TokenService", "CreateDomain"));
             self.inner.unary(req, path, codec).await
         }
-        /// Rotates, shreds, pauses, continues, retires, suspends, resumes or deletes.
+        /// Changes a domain or its keys: rotate, shred, pause, continue, retire, suspend, resume or delete.
         pub async fn change_domain(
             &mut self,
             request: impl tonic::IntoRequest<super::ChangeDomainRequest>,
@@ -11567,7 +11763,7 @@ pub mod token_service_client {
                 .insert(GrpcMethod::new("tally.v1.TokenService", "ChangeDomain"));
             self.inner.unary(req, path, codec).await
         }
-        /// One domain, with its keys and how far its rotations are.
+        /// Returns one domain, with its keys and the progress of its rotations.
         pub async fn get_domain(
             &mut self,
             request: impl tonic::IntoRequest<super::GetDomainRequest>,
@@ -11592,7 +11788,7 @@ pub mod token_service_client {
                 .insert(GrpcMethod::new("tally.v1.TokenService", "GetDomain"));
             self.inner.unary(req, path, codec).await
         }
-        /// The tenant's domains, those of other homes by name only.
+        /// Lists the tenant's domains. Domains of other home nodes are listed by name only.
         pub async fn list_domains(
             &mut self,
             request: impl tonic::IntoRequest<super::ListDomainsRequest>,
@@ -11617,7 +11813,7 @@ pub mod token_service_client {
                 .insert(GrpcMethod::new("tally.v1.TokenService", "ListDomains"));
             self.inner.unary(req, path, codec).await
         }
-        /// Keeps a card number and gives a token for it. The same intent again gives the same token.
+        /// Stores a card number and returns a card token for it. Repeating the same intent returns the same card token.
         pub async fn tokenize(
             &mut self,
             request: impl tonic::IntoRequest<super::TokenizeRequest>,
@@ -11642,8 +11838,8 @@ pub mod token_service_client {
                 .insert(GrpcMethod::new("tally.v1.TokenService", "Tokenize"));
             self.inner.unary(req, path, codec).await
         }
-        /// Shows a card number, or part of it. The same intent again shows it again, while it is valid and permitted, and counts
-        /// as one use.
+        /// Returns all or part of a card number. Repeating the same intent returns it again while the intent is valid and
+        /// permitted. All calls with one intent count as one use.
         pub async fn reveal(
             &mut self,
             request: impl tonic::IntoRequest<super::RevealRequest>,
@@ -11665,7 +11861,7 @@ pub mod token_service_client {
                 .insert(GrpcMethod::new("tally.v1.TokenService", "Reveal"));
             self.inner.unary(req, path, codec).await
         }
-        /// Finds the tokens of a card number.
+        /// Finds the card tokens of a card number.
         pub async fn search(
             &mut self,
             request: impl tonic::IntoRequest<super::SearchRequest>,
@@ -11687,7 +11883,7 @@ pub mod token_service_client {
                 .insert(GrpcMethod::new("tally.v1.TokenService", "Search"));
             self.inner.unary(req, path, codec).await
         }
-        /// What may be told of a token; never its card number.
+        /// Returns the details of a card token, but never its full card number.
         pub async fn get_token(
             &mut self,
             request: impl tonic::IntoRequest<super::GetTokenRequest>,
@@ -11712,7 +11908,8 @@ pub mod token_service_client {
                 .insert(GrpcMethod::new("tally.v1.TokenService", "GetToken"));
             self.inner.unary(req, path, codec).await
         }
-        /// Has a token revealed no more until it is resumed: a reveal is refused with TOKEN_SUSPENDED. It is found and shown all the same.
+        /// Suspends a card token, so that Reveal fails with TOKEN_SUSPENDED until it is resumed. Search and GetToken still
+        /// return it.
         pub async fn suspend_token(
             &mut self,
             request: impl tonic::IntoRequest<super::SuspendTokenRequest>,
@@ -11737,7 +11934,7 @@ pub mod token_service_client {
                 .insert(GrpcMethod::new("tally.v1.TokenService", "SuspendToken"));
             self.inner.unary(req, path, codec).await
         }
-        /// Has a suspended token revealed again.
+        /// Resumes a suspended card token, so that it can be revealed again.
         pub async fn resume_token(
             &mut self,
             request: impl tonic::IntoRequest<super::ResumeTokenRequest>,
@@ -11762,7 +11959,7 @@ pub mod token_service_client {
                 .insert(GrpcMethod::new("tally.v1.TokenService", "ResumeToken"));
             self.inner.unary(req, path, codec).await
         }
-        /// Destroys the card number of a token, or all of a subject.
+        /// Destroys the card number of one card token, or all card numbers of a subject.
         pub async fn delete_token(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteTokenRequest>,
@@ -11787,8 +11984,8 @@ pub mod token_service_client {
                 .insert(GrpcMethod::new("tally.v1.TokenService", "DeleteToken"));
             self.inner.unary(req, path, codec).await
         }
-        /// Many card numbers. The first message has the intent, the others have rows; each is answered by one message once all of
-        /// its rows are durable or refused.
+        /// Tokenizes a stream of card numbers. The first message has the intent, and later messages have rows. Each message
+        /// gets one response, once all of its rows are durable or refused.
         pub async fn batch_tokenize(
             &mut self,
             request: impl tonic::IntoStreamingRequest<
@@ -11815,7 +12012,8 @@ pub mod token_service_client {
                 .insert(GrpcMethod::new("tally.v1.TokenService", "BatchTokenize"));
             self.inner.streaming(req, path, codec).await
         }
-        /// Many tokens. The first message has the intent, the others have tokens; each is answered by one message.
+        /// Reveals a stream of card tokens. The first message has the intent, and later messages have card tokens. Each
+        /// message gets one response.
         pub async fn batch_reveal(
             &mut self,
             request: impl tonic::IntoStreamingRequest<
@@ -11857,7 +12055,7 @@ pub mod token_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with TokenServiceServer.
     #[async_trait]
     pub trait TokenService: std::marker::Send + std::marker::Sync + 'static {
-        /// Makes a domain with its first keys; a majority of nodes signs that the name is its.
+        /// Creates a token domain and its first keys. A majority of nodes certifies its name.
         async fn create_domain(
             &self,
             request: tonic::Request<super::CreateDomainRequest>,
@@ -11865,7 +12063,7 @@ pub mod token_service_server {
             tonic::Response<super::CreateDomainResponse>,
             tonic::Status,
         >;
-        /// Rotates, shreds, pauses, continues, retires, suspends, resumes or deletes.
+        /// Changes a domain or its keys: rotate, shred, pause, continue, retire, suspend, resume or delete.
         async fn change_domain(
             &self,
             request: tonic::Request<super::ChangeDomainRequest>,
@@ -11873,7 +12071,7 @@ pub mod token_service_server {
             tonic::Response<super::ChangeDomainResponse>,
             tonic::Status,
         >;
-        /// One domain, with its keys and how far its rotations are.
+        /// Returns one domain, with its keys and the progress of its rotations.
         async fn get_domain(
             &self,
             request: tonic::Request<super::GetDomainRequest>,
@@ -11881,7 +12079,7 @@ pub mod token_service_server {
             tonic::Response<super::GetDomainResponse>,
             tonic::Status,
         >;
-        /// The tenant's domains, those of other homes by name only.
+        /// Lists the tenant's domains. Domains of other home nodes are listed by name only.
         async fn list_domains(
             &self,
             request: tonic::Request<super::ListDomainsRequest>,
@@ -11889,7 +12087,7 @@ pub mod token_service_server {
             tonic::Response<super::ListDomainsResponse>,
             tonic::Status,
         >;
-        /// Keeps a card number and gives a token for it. The same intent again gives the same token.
+        /// Stores a card number and returns a card token for it. Repeating the same intent returns the same card token.
         async fn tokenize(
             &self,
             request: tonic::Request<super::TokenizeRequest>,
@@ -11897,18 +12095,18 @@ pub mod token_service_server {
             tonic::Response<super::TokenizeResponse>,
             tonic::Status,
         >;
-        /// Shows a card number, or part of it. The same intent again shows it again, while it is valid and permitted, and counts
-        /// as one use.
+        /// Returns all or part of a card number. Repeating the same intent returns it again while the intent is valid and
+        /// permitted. All calls with one intent count as one use.
         async fn reveal(
             &self,
             request: tonic::Request<super::RevealRequest>,
         ) -> std::result::Result<tonic::Response<super::RevealResponse>, tonic::Status>;
-        /// Finds the tokens of a card number.
+        /// Finds the card tokens of a card number.
         async fn search(
             &self,
             request: tonic::Request<super::SearchRequest>,
         ) -> std::result::Result<tonic::Response<super::SearchResponse>, tonic::Status>;
-        /// What may be told of a token; never its card number.
+        /// Returns the details of a card token, but never its full card number.
         async fn get_token(
             &self,
             request: tonic::Request<super::GetTokenRequest>,
@@ -11916,7 +12114,8 @@ pub mod token_service_server {
             tonic::Response<super::GetTokenResponse>,
             tonic::Status,
         >;
-        /// Has a token revealed no more until it is resumed: a reveal is refused with TOKEN_SUSPENDED. It is found and shown all the same.
+        /// Suspends a card token, so that Reveal fails with TOKEN_SUSPENDED until it is resumed. Search and GetToken still
+        /// return it.
         async fn suspend_token(
             &self,
             request: tonic::Request<super::SuspendTokenRequest>,
@@ -11924,7 +12123,7 @@ pub mod token_service_server {
             tonic::Response<super::SuspendTokenResponse>,
             tonic::Status,
         >;
-        /// Has a suspended token revealed again.
+        /// Resumes a suspended card token, so that it can be revealed again.
         async fn resume_token(
             &self,
             request: tonic::Request<super::ResumeTokenRequest>,
@@ -11932,7 +12131,7 @@ pub mod token_service_server {
             tonic::Response<super::ResumeTokenResponse>,
             tonic::Status,
         >;
-        /// Destroys the card number of a token, or all of a subject.
+        /// Destroys the card number of one card token, or all card numbers of a subject.
         async fn delete_token(
             &self,
             request: tonic::Request<super::DeleteTokenRequest>,
@@ -11946,8 +12145,8 @@ pub mod token_service_server {
             >
             + std::marker::Send
             + 'static;
-        /// Many card numbers. The first message has the intent, the others have rows; each is answered by one message once all of
-        /// its rows are durable or refused.
+        /// Tokenizes a stream of card numbers. The first message has the intent, and later messages have rows. Each message
+        /// gets one response, once all of its rows are durable or refused.
         async fn batch_tokenize(
             &self,
             request: tonic::Request<tonic::Streaming<super::BatchTokenizeRequest>>,
@@ -11961,7 +12160,8 @@ pub mod token_service_server {
             >
             + std::marker::Send
             + 'static;
-        /// Many tokens. The first message has the intent, the others have tokens; each is answered by one message.
+        /// Reveals a stream of card tokens. The first message has the intent, and later messages have card tokens. Each
+        /// message gets one response.
         async fn batch_reveal(
             &self,
             request: tonic::Request<tonic::Streaming<super::BatchRevealRequest>>,
@@ -11970,10 +12170,12 @@ pub mod token_service_server {
             tonic::Status,
         >;
     }
-    /// Card numbers and the tokens that stand for them. A token domain lives at one node, its home, whose HSM has its keys; any
-    /// other node answers HOME_NODE. Every call but the two that read domains carries an intent that policy decides about and
-    /// that is written down before it is answered. A card number, and whose it is, travel beside the intent, which holds their
-    /// commitment: tagged hash over salt, card number as it is sent, and subject.
+    /// Replaces card numbers (PANs) with card tokens. Each token domain belongs to one home node, whose HSM holds its keys.
+    /// Any other node returns HOME_NODE.
+    ///
+    /// Every call except GetDomain and ListDomains carries an intent. The node evaluates the policy and logs the intent
+    /// before it responds. The card number and its subject (the cardholder ID) are sent outside the intent. The intent has a
+    /// commitment to them: a tagged hash over the salt, the card number as sent, and the subject.
     #[derive(Debug)]
     pub struct TokenServiceServer<T> {
         inner: Arc<T>,
@@ -12690,16 +12892,16 @@ pub struct GenerateDataKeyRequest {
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 #[prost(skip_debug)]
 pub struct GenerateDataKeyResponse {
-    /// What opens again: opaque to clients, at most 4,320 bytes.
+    /// The wrapped data key, to pass to Unwrap. It is opaque to clients, and at most 4,320 bytes long.
     #[prost(bytes = "vec", tag = "1")]
     pub wrapped: ::prost::alloc::vec::Vec<u8>,
-    /// The version of the KEK that wrapped it.
+    /// The KEK version that wrapped the data key.
     #[prost(uint32, tag = "2")]
     pub version: u32,
-    /// The rule that permitted it.
+    /// The rule that permitted the request.
     #[prost(string, tag = "3")]
     pub rule: ::prost::alloc::string::String,
-    /// The node whose HSM did it.
+    /// The home node, whose HSM performed the operation.
     #[prost(string, tag = "4")]
     pub home: ::prost::alloc::string::String,
     /// The data key, if the intent asks for it.
@@ -12712,7 +12914,7 @@ pub struct WrapRequest {
     /// An envelope around an IntentBody with action 5 and a WrapSpecBody.
     #[prost(message, optional, tag = "1")]
     pub intent: ::core::option::Option<Envelope>,
-    /// 32 random bytes, of the commitment in the intent.
+    /// The salt of the commitment in the intent: 32 random bytes.
     #[prost(bytes = "vec", tag = "2")]
     pub salt: ::prost::alloc::vec::Vec<u8>,
     #[prost(bytes = "vec", tag = "3")]
@@ -12726,6 +12928,7 @@ pub struct WrapResponse {
     pub version: u32,
     #[prost(string, tag = "3")]
     pub rule: ::prost::alloc::string::String,
+    /// The name of the home node.
     #[prost(string, tag = "4")]
     pub home: ::prost::alloc::string::String,
 }
@@ -12740,11 +12943,12 @@ pub struct UnwrapRequest {
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 #[prost(skip_debug)]
 pub struct UnwrapResponse {
-    /// The version that had wrapped it.
+    /// The KEK version that had wrapped the data.
     #[prost(uint32, tag = "2")]
     pub version: u32,
     #[prost(string, tag = "3")]
     pub rule: ::prost::alloc::string::String,
+    /// The name of the home node.
     #[prost(string, tag = "4")]
     pub home: ::prost::alloc::string::String,
     #[prost(bytes = "vec", tag = "5")]
@@ -12766,6 +12970,7 @@ pub struct RewrapResponse {
     pub version: u32,
     #[prost(string, tag = "3")]
     pub rule: ::prost::alloc::string::String,
+    /// The name of the home node.
     #[prost(string, tag = "4")]
     pub home: ::prost::alloc::string::String,
 }
@@ -12790,7 +12995,7 @@ pub struct ChangeKekRequest {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChangeKekResponse {
-    /// The version that was changed or made, as it was then.
+    /// The version that was changed or created, in its state at the time of the change.
     #[prost(message, optional, tag = "1")]
     pub version: ::core::option::Option<KekVersion>,
     #[prost(string, tag = "2")]
@@ -12817,15 +13022,18 @@ pub struct ListKeksResponse {
 pub struct Kek {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
+    /// The name of the home node.
     #[prost(string, tag = "2")]
     pub home: ::prost::alloc::string::String,
-    /// "pending" or "active": whether a majority of nodes has given it its name; "frozen" while a freeze stops it.
+    /// "pending" until a majority of nodes has certified the KEK's name, and then "active". It is "frozen" while a freeze
+    /// covers the KEK.
     #[prost(string, tag = "3")]
     pub state: ::prost::alloc::string::String,
-    /// By number; only its home has them.
+    /// The versions, ordered by number. Only the home node returns them.
     #[prost(message, repeated, tag = "4")]
     pub versions: ::prost::alloc::vec::Vec<KekVersion>,
-    /// Statements of a majority of nodes over the record, which has the first version's id and check value.
+    /// The quorum certificate: the signatures of a majority of nodes over the KEK's record. The record has the ID and
+    /// check value of the first version.
     #[prost(message, repeated, tag = "5")]
     pub certificate: ::prost::alloc::vec::Vec<Statement>,
 }
@@ -12836,21 +13044,22 @@ pub struct KekVersion {
     /// "enabled", "disabled", "pending-destruction", "destroying" or "destroyed".
     #[prost(string, tag = "2")]
     pub state: ::prost::alloc::string::String,
-    /// The key's id on the token, 16 bytes.
+    /// The key's ID in the HSM, 16 bytes.
     #[prost(bytes = "vec", tag = "3")]
     pub id: ::prost::alloc::vec::Vec<u8>,
-    /// Six hex digits: whether two tokens hold the same key. Not that of ANSI X9.24.
+    /// Six hex digits for checking whether two HSMs hold the same key. This is not the ANSI X9.24 key check value.
     #[prost(string, tag = "4")]
     pub check_value: ::prost::alloc::string::String,
     #[prost(uint64, tag = "5")]
     pub made_at_ms: u64,
-    /// When it will be destroyed; 0 if it will not.
+    /// The time at which the version will be destroyed. 0 if no destruction is scheduled.
     #[prost(uint64, tag = "6")]
     pub destroy_at_ms: u64,
-    /// How many things it has wrapped; 0 in the answer to a change.
+    /// The number of wrap operations with this version. Always 0 in a ChangeKekResponse.
     #[prost(uint64, tag = "7")]
     pub wraps: u64,
-    /// Whether it can reach a standby token: its home had one when it was made; false in the answer to a change.
+    /// Whether the version can be copied to a standby HSM, which is so if the home node had one when the version was
+    /// created. Always false in a ChangeKekResponse.
     #[prost(bool, tag = "8")]
     pub replicable: bool,
 }
@@ -12865,9 +13074,11 @@ pub mod key_wrap_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Keys that wrap other keys (KEKs). A KEK lives in the HSM of one node, its home, which alone wraps and opens with it; any
-    /// other node answers HOME_NODE. Every call but the last two carries an intent that policy decides about and that is written
-    /// down before it is answered. The same intent again gives the same wrapped data, and shows a plaintext again while the
+    /// Wraps data keys with key-encryption keys (KEKs). A KEK is stored in the HSM of its home node, and only that node can
+    /// wrap and unwrap with it. Any other node returns HOME_NODE.
+    ///
+    /// Every call except GetKek and ListKeks carries an intent. The node evaluates the policy and logs the intent before it
+    /// responds. Repeating the same intent returns the same wrapped data. It also returns a plaintext again, while the
     /// intent is valid and permitted.
     #[derive(Debug, Clone)]
     pub struct KeyWrapServiceClient<T> {
@@ -12949,7 +13160,7 @@ pub mod key_wrap_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Draws a data key in the HSM and wraps it.
+        /// Generates a data key in the HSM and wraps it.
         pub async fn generate_data_key(
             &mut self,
             request: impl tonic::IntoRequest<super::GenerateDataKeyRequest>,
@@ -12996,7 +13207,7 @@ pub mod key_wrap_service_client {
                 .insert(GrpcMethod::new("tally.v1.KeyWrapService", "Wrap"));
             self.inner.unary(req, path, codec).await
         }
-        /// Opens what was wrapped.
+        /// Unwraps data and returns the plaintext.
         pub async fn unwrap(
             &mut self,
             request: impl tonic::IntoRequest<super::UnwrapRequest>,
@@ -13018,7 +13229,7 @@ pub mod key_wrap_service_client {
                 .insert(GrpcMethod::new("tally.v1.KeyWrapService", "Unwrap"));
             self.inner.unary(req, path, codec).await
         }
-        /// Opens what was wrapped and wraps it with another version, the newest if none is asked for. Shows it to nobody.
+        /// Unwraps data and wraps it with another KEK version, by default the newest. The plaintext is not returned.
         pub async fn rewrap(
             &mut self,
             request: impl tonic::IntoRequest<super::RewrapRequest>,
@@ -13040,7 +13251,7 @@ pub mod key_wrap_service_client {
                 .insert(GrpcMethod::new("tally.v1.KeyWrapService", "Rewrap"));
             self.inner.unary(req, path, codec).await
         }
-        /// Makes a KEK with its first version; a majority of nodes signs that the name is its.
+        /// Creates a KEK and its first version. A majority of nodes certifies its name.
         pub async fn create_kek(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateKekRequest>,
@@ -13065,7 +13276,7 @@ pub mod key_wrap_service_client {
                 .insert(GrpcMethod::new("tally.v1.KeyWrapService", "CreateKek"));
             self.inner.unary(req, path, codec).await
         }
-        /// Rotates, disables, enables, destroys after a delay, or cancels a destruction.
+        /// Rotates a KEK, disables or enables a version, or schedules or cancels the destruction of a version.
         pub async fn change_kek(
             &mut self,
             request: impl tonic::IntoRequest<super::ChangeKekRequest>,
@@ -13090,7 +13301,7 @@ pub mod key_wrap_service_client {
                 .insert(GrpcMethod::new("tally.v1.KeyWrapService", "ChangeKek"));
             self.inner.unary(req, path, codec).await
         }
-        /// One KEK with its versions.
+        /// Returns one KEK with its versions.
         pub async fn get_kek(
             &mut self,
             request: impl tonic::IntoRequest<super::GetKekRequest>,
@@ -13112,7 +13323,7 @@ pub mod key_wrap_service_client {
                 .insert(GrpcMethod::new("tally.v1.KeyWrapService", "GetKek"));
             self.inner.unary(req, path, codec).await
         }
-        /// The tenant's KEKs, those of other homes without versions.
+        /// Lists the tenant's KEKs. KEKs of other home nodes are listed without versions.
         pub async fn list_keks(
             &mut self,
             request: impl tonic::IntoRequest<super::ListKeksRequest>,
@@ -13152,7 +13363,7 @@ pub mod key_wrap_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with KeyWrapServiceServer.
     #[async_trait]
     pub trait KeyWrapService: std::marker::Send + std::marker::Sync + 'static {
-        /// Draws a data key in the HSM and wraps it.
+        /// Generates a data key in the HSM and wraps it.
         async fn generate_data_key(
             &self,
             request: tonic::Request<super::GenerateDataKeyRequest>,
@@ -13165,17 +13376,17 @@ pub mod key_wrap_service_server {
             &self,
             request: tonic::Request<super::WrapRequest>,
         ) -> std::result::Result<tonic::Response<super::WrapResponse>, tonic::Status>;
-        /// Opens what was wrapped.
+        /// Unwraps data and returns the plaintext.
         async fn unwrap(
             &self,
             request: tonic::Request<super::UnwrapRequest>,
         ) -> std::result::Result<tonic::Response<super::UnwrapResponse>, tonic::Status>;
-        /// Opens what was wrapped and wraps it with another version, the newest if none is asked for. Shows it to nobody.
+        /// Unwraps data and wraps it with another KEK version, by default the newest. The plaintext is not returned.
         async fn rewrap(
             &self,
             request: tonic::Request<super::RewrapRequest>,
         ) -> std::result::Result<tonic::Response<super::RewrapResponse>, tonic::Status>;
-        /// Makes a KEK with its first version; a majority of nodes signs that the name is its.
+        /// Creates a KEK and its first version. A majority of nodes certifies its name.
         async fn create_kek(
             &self,
             request: tonic::Request<super::CreateKekRequest>,
@@ -13183,7 +13394,7 @@ pub mod key_wrap_service_server {
             tonic::Response<super::CreateKekResponse>,
             tonic::Status,
         >;
-        /// Rotates, disables, enables, destroys after a delay, or cancels a destruction.
+        /// Rotates a KEK, disables or enables a version, or schedules or cancels the destruction of a version.
         async fn change_kek(
             &self,
             request: tonic::Request<super::ChangeKekRequest>,
@@ -13191,12 +13402,12 @@ pub mod key_wrap_service_server {
             tonic::Response<super::ChangeKekResponse>,
             tonic::Status,
         >;
-        /// One KEK with its versions.
+        /// Returns one KEK with its versions.
         async fn get_kek(
             &self,
             request: tonic::Request<super::GetKekRequest>,
         ) -> std::result::Result<tonic::Response<super::GetKekResponse>, tonic::Status>;
-        /// The tenant's KEKs, those of other homes without versions.
+        /// Lists the tenant's KEKs. KEKs of other home nodes are listed without versions.
         async fn list_keks(
             &self,
             request: tonic::Request<super::ListKeksRequest>,
@@ -13205,9 +13416,11 @@ pub mod key_wrap_service_server {
             tonic::Status,
         >;
     }
-    /// Keys that wrap other keys (KEKs). A KEK lives in the HSM of one node, its home, which alone wraps and opens with it; any
-    /// other node answers HOME_NODE. Every call but the last two carries an intent that policy decides about and that is written
-    /// down before it is answered. The same intent again gives the same wrapped data, and shows a plaintext again while the
+    /// Wraps data keys with key-encryption keys (KEKs). A KEK is stored in the HSM of its home node, and only that node can
+    /// wrap and unwrap with it. Any other node returns HOME_NODE.
+    ///
+    /// Every call except GetKek and ListKeks carries an intent. The node evaluates the policy and logs the intent before it
+    /// responds. Repeating the same intent returns the same wrapped data. It also returns a plaintext again, while the
     /// intent is valid and permitted.
     #[derive(Debug)]
     pub struct KeyWrapServiceServer<T> {
