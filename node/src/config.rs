@@ -40,73 +40,74 @@ pub const TRACE: &str = "tally_trace";
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
-    /// Cluster that the node belongs to.
+    /// The name of the cluster that the node belongs to.
     pub cluster: ClusterId,
     /// This node's name in the roster.
     pub name: NodeName,
-    /// Whether settings for development are permitted.
+    /// `production` (the default) or `development`. Production mode rejects settings that are only for development.
     #[serde(default)]
     pub mode: Mode,
-    /// Address and port to listen on.
+    /// The IP address and port to listen on.
     #[serde(deserialize_with = "address::read")]
     pub listen: std::net::SocketAddr,
-    /// Where the node keeps its state.
+    /// The directory in which the node stores its state.
     pub data_dir: PathBuf,
-    /// The database of this node's replicas; without this section the node is one process with a file.
+    /// The database that this node's replicas share. Without this section, the node is a single process with a SQLite
+    /// file.
     #[serde(default)]
     pub store: Option<Store>,
-    /// The signed policy bundle that the node begins with.
+    /// The node's initial signed policy bundle.
     #[serde(default)]
     pub policy: Option<Policy>,
-    /// Directory of an unsigned policy bundle, in place of `policy`: for development only.
+    /// The directory of an unsigned policy bundle, used instead of `policy`. For development only.
     #[serde(default)]
     pub bundle_dir: Option<PathBuf>,
-    /// Certificates.
+    /// The TLS certificates and private key.
     pub tls: Tls,
-    /// The node's token.
+    /// The node's HSM.
     pub hsm: Hsm,
-    /// Backups; none without this section.
+    /// Backup settings. Without this section, the node writes no backups.
     #[serde(default)]
     pub recovery: Option<Recovery>,
-    /// Work ahead of requests.
+    /// Presignature settings.
     #[serde(default)]
     pub signing: Signing,
-    /// What is logged and how.
+    /// The format and level of the diagnostic log.
     #[serde(default)]
     pub log: Log,
-    /// Keys that wrap other keys.
+    /// Settings for key-encryption keys (KEKs).
     #[serde(default)]
     pub wrap: Wrap,
-    /// Metrics for Prometheus; off without this section.
+    /// The Prometheus metrics endpoint. It is disabled without this section.
     #[serde(default)]
     pub metrics: Option<Metrics>,
-    /// Traces over OTLP; off without this section.
+    /// Trace export over OTLP. It is disabled without this section.
     #[serde(default)]
     pub traces: Option<Traces>,
-    /// The JSON-RPC endpoint; off without this section.
+    /// The JSON-RPC endpoint. It is disabled without this section.
     #[serde(default)]
     pub rpc: Option<Rpc>,
-    /// The page for persons; off without this section.
+    /// The web console. It is disabled without this section.
     #[serde(default)]
     pub console: Option<Console>,
-    /// Where events are sent.
+    /// The sinks to which the node sends events, at most 16.
     #[serde(default, rename = "sink")]
     pub sinks: Vec<Sink>,
-    /// The file that this was read from; a reload reads the sinks from it again.
+    /// The path of the configuration file. A reload reads the sinks from it again.
     #[serde(skip)]
     pub file: PathBuf,
 }
 
-/// Keys that wrap other keys.
+/// Settings for key-encryption keys (KEKs).
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Wrap {
-    /// Shortest wait before a key version is destroyed.
+    /// The minimum delay before a KEK version is destroyed. The default is `24h`, and the maximum is `30d`.
     #[serde(default)]
     pub destroy_delay_min: DelayMin,
 }
 
-/// A span such as `24h`; at most 30 days.
+/// A duration such as `24h`, at most 30 days.
 #[derive(Debug, Clone, Copy, Deserialize)]
 #[serde(try_from = "String")]
 pub struct DelayMin {
@@ -133,74 +134,74 @@ impl TryFrom<String> for DelayMin {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Mode {
-    /// Refuses what is for development or debugging only, such as a PKCS#11 module that records the calls that it
-    /// passes on.
+    /// Rejects settings that are only for development or debugging, such as a PKCS#11 module that records the calls
+    /// that it forwards.
     #[default]
     Production,
-    /// A cluster that `tally dev` made.
+    /// Permits development settings, as in a cluster created by `tally dev`.
     Development,
 }
 
-/// Certificates, as PEM files.
+/// The TLS certificates and private key, as PEM files.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Tls {
-    /// Authority of all nodes and clients.
+    /// The PEM file of the certificate authority for all nodes and clients.
     pub ca: PathBuf,
-    /// This node's chain.
+    /// The PEM file with this node's certificate chain.
     pub cert: PathBuf,
-    /// This node's private key.
+    /// The PEM file with this node's private key.
     pub key: PathBuf,
 }
 
-/// The node's token.
+/// The node's HSM.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Hsm {
-    /// PKCS#11 module.
+    /// The path of the PKCS#11 module.
     pub module: PathBuf,
-    /// Label of the token.
+    /// The label of the HSM's PKCS#11 token.
     pub token_label: String,
-    /// Serial number of the token; both must match.
+    /// The serial number of the PKCS#11 token. The label and the serial number must both match.
     pub token_serial: String,
-    /// File with the user PIN, readable by its owner only. Or `pin_fd`, or `pin_credential`.
+    /// A file with the user PIN, readable only by its owner. Set exactly one of `pin_file`, `pin_fd` and
+    /// `pin_credential`.
     #[serde(default)]
     pub pin_file: Option<PathBuf>,
-    /// Number of an open descriptor that the user PIN can be read from.
+    /// The number of an open file descriptor from which to read the user PIN.
     #[serde(default)]
     pub pin_fd: Option<u32>,
-    /// Name of the systemd credential that is the user PIN.
+    /// The name of the systemd credential that contains the user PIN.
     #[serde(default)]
     pub pin_credential: Option<String>,
-    /// The node's second token, which wraps and unwraps while the first one fails.
+    /// The node's standby HSM, which wraps and unwraps while the primary HSM is failing.
     #[serde(default)]
     pub standby: Option<Standby>,
-    /// Worker sessions.
+    /// The number of worker sessions with the HSM, from 1 to 64. The default is 2.
     #[serde(default = "default_workers")]
     pub workers: u32,
-    /// Longest wait for one operation of the token.
+    /// The timeout for one HSM operation, from `1s` to `60s`. The default is `2s`.
     #[serde(default)]
     pub timeout: Timeout,
-    /// Where the module runs.
+    /// `process` (the default) runs the module in a separate `hsmd` process. `thread` runs it in the node's process.
     #[serde(default)]
     pub isolation: Isolation,
-    /// Capability file of the token, written by `tally hsm doctor`. Without it the node uses the built-in profile for
-    /// the token's kind.
+    /// The HSM's capability file, written by `tally hsm doctor`. By default, the node uses its built-in profile for
+    /// that kind of HSM.
     #[serde(default)]
     pub profile: Option<PathBuf>,
-    /// Environment variables for the module, such as `SOFTHSM2_CONF`. Relative paths among their values are made
-    /// absolute.
+    /// Environment variables for the module, such as `SOFTHSM2_CONF`. Values that are relative paths are made absolute.
     #[serde(default)]
     pub env: BTreeMap<String, PathBuf>,
 }
 
-/// A span of 1 to 60 seconds: three times what a Luna's client waits before it fails over (`ReceiveTimeout`).
+/// A duration of 1 to 60 seconds. The maximum is three times the failover timeout of a Luna client (`ReceiveTimeout`).
 #[derive(Debug, Clone, Copy, Deserialize)]
 #[serde(try_from = "String")]
 pub struct Timeout(pub std::time::Duration);
 
 impl Default for Timeout {
-    /// A soft token takes microseconds, a network HSM milliseconds.
+    /// Two seconds are ample: a software HSM takes microseconds, and a network HSM takes milliseconds.
     fn default() -> Self {
         Self(std::time::Duration::from_secs(2))
     }
@@ -228,38 +229,40 @@ pub enum Isolation {
     Process,
 }
 
-/// The node's second token. Its module gets as many workers as the first one's.
+/// The node's standby HSM. It gets as many workers as the primary HSM.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Standby {
-    /// PKCS#11 module.
+    /// The path of the standby's PKCS#11 module.
     pub module: PathBuf,
-    /// Label of the token.
+    /// The label of the standby's PKCS#11 token.
     pub token_label: String,
-    /// Serial number of the token; both must match.
+    /// The serial number of the PKCS#11 token. The label and the serial number must both match.
     pub token_serial: String,
-    /// As of [`Hsm`].
+    /// A file with the standby's user PIN, readable only by its owner. Set exactly one of `pin_file`, `pin_fd` and
+    /// `pin_credential`.
     #[serde(default)]
     pub pin_file: Option<PathBuf>,
-    /// As of [`Hsm`].
+    /// The number of an open file descriptor from which to read the user PIN. It must differ from the primary HSM's.
     #[serde(default)]
     pub pin_fd: Option<u32>,
-    /// As of [`Hsm`].
+    /// The name of the systemd credential that contains the standby's user PIN.
     #[serde(default)]
     pub pin_credential: Option<String>,
-    /// As of [`Hsm`].
+    /// The standby's capability file, written by `tally hsm doctor`. By default, the node uses its built-in profile for
+    /// that kind of HSM.
     #[serde(default)]
     pub profile: Option<PathBuf>,
-    /// Environment variables for this module; without them it gets those of [`Hsm`].
+    /// Environment variables for the standby's module. By default, it gets those of the primary HSM.
     #[serde(default)]
     pub env: Option<BTreeMap<String, PathBuf>>,
 }
 
 impl Hsm {
-    /// Where the PIN comes from.
+    /// Returns the source of the PIN.
     ///
     /// # Errors
-    /// When it is not exactly one place.
+    /// When there is not exactly one source.
     pub fn pin(&self) -> anyhow::Result<PinSource> {
         one_pin("[hsm]", self.pin_file.as_ref(), self.pin_fd, self.pin_credential.as_ref())
     }
@@ -286,10 +289,10 @@ impl Hsm {
 }
 
 impl Standby {
-    /// Where the PIN comes from.
+    /// Returns the source of the PIN.
     ///
     /// # Errors
-    /// When it is not exactly one place.
+    /// When there is not exactly one source.
     pub fn pin(&self) -> anyhow::Result<PinSource> {
         one_pin("[hsm.standby]", self.pin_file.as_ref(), self.pin_fd, self.pin_credential.as_ref())
     }
@@ -309,20 +312,19 @@ fn one_pin(
     }
 }
 
-/// Two workers: a soft token does not gain from more threads than cores. A network HSM needs more, which
-/// the configuration sets.
+/// A software HSM gains nothing from more threads than cores. A network HSM needs a higher `workers` setting.
 fn default_workers() -> u32 {
     2
 }
 
-/// What is logged and how.
+/// The format and level of the diagnostic log.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Log {
-    /// `text` or `json`.
+    /// `text` (the default) or `json`.
     #[serde(default)]
     pub format: LogFormat,
-    /// A tracing filter, such as `info` or `tally_node=debug`.
+    /// A tracing filter, such as `info` (the default) or `tally_node=debug`.
     #[serde(default = "default_level")]
     pub level: String,
 }
@@ -337,7 +339,7 @@ impl Log {
     /// The filter that selects the lines to log.
     ///
     /// # Errors
-    /// When `level` is not valid. A single word that is no level would be read as the name of a module, and nothing
+    /// When `level` is not valid. A single word that is not a level would be read as the name of a module, and nothing
     /// would be logged.
     pub fn filter(&self) -> anyhow::Result<EnvFilter> {
         let level = self.level.as_str();
@@ -357,14 +359,14 @@ fn default_level() -> String {
     "info".into()
 }
 
-/// Form of the log lines.
+/// The format of log lines.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable text.
     #[default]
     Text,
-    /// For machines.
+    /// Machine-readable JSON.
     Json,
 }
 
@@ -372,7 +374,7 @@ impl Config {
     /// Reads the file and makes its paths absolute.
     ///
     /// # Errors
-    /// When it cannot be read, is not TOML, or has fields that do not belong.
+    /// When it cannot be read, is not TOML, or has unknown fields.
     pub fn load(file: &Path) -> anyhow::Result<Self> {
         let text = std::fs::read_to_string(file).with_context(|| {
             format!("cannot read the configuration {}; `--config` names a node.toml", file.display())
@@ -387,7 +389,7 @@ impl Config {
     /// Reads the text of `file`, which its paths are relative to.
     ///
     /// # Errors
-    /// When it is not TOML, or has fields that do not belong.
+    /// When it is not TOML, or has unknown fields.
     pub fn parse(text: &str, file: &Path) -> anyhow::Result<Self> {
         let mut config: Self = toml::from_str(text)
             .map_err(|error| fault::of(text, &error))

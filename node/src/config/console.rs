@@ -1,4 +1,4 @@
-//! `[console]`: the page at which persons approve, look up and report.
+//! `[console]`: the web console for approvals, search and reports.
 
 use super::Mode;
 use anyhow::{bail, ensure};
@@ -6,21 +6,21 @@ use serde::Deserialize;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-/// The console. Its name and its persons are in the bundle.
+/// The web console. The bundle defines its name and its users.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Console {
-    /// Address and port to listen on, other than the node's own.
+    /// The IP address and port to listen on. It must differ from the node's own `listen`.
     #[serde(deserialize_with = "super::address::read")]
     pub listen: SocketAddr,
-    /// A certificate that the persons' browsers trust, with its chain, in PEM. Without one it listens on this machine
-    /// only: for development, or behind a proxy.
+    /// A PEM file with a certificate chain that the users' browsers trust. Without it, `listen` must be a loopback
+    /// address, for development or behind a proxy.
     pub cert: Option<PathBuf>,
-    /// Its private key, readable by its owner only.
+    /// A file with the certificate's private key, readable only by its owner.
     pub key: Option<PathBuf>,
-    /// The `rp_id` for which persons make passkeys while the bundle has no page of this node yet.
+    /// The WebAuthn relying party ID for which users create passkeys until the bundle lists this node's console.
     pub rp_id: Option<String>,
-    /// A folder of keys with which the node itself signs for whoever opens the page. For development only.
+    /// A directory of keys with which the node signs on behalf of anyone who opens the console. For development only.
     pub trial_keys: Option<PathBuf>,
 }
 

@@ -1,5 +1,6 @@
-//! Secrets that systemd hands to the service (`LoadCredential=` in ops/systemd/tallyd.service). They take the place of the
-//! files that node.toml names, which only root can read then; so one configuration serves the service and root's commands.
+//! Secrets that systemd passes to the service (`LoadCredential=` in ops/systemd/tallyd.service). They replace the files
+//! named in node.toml, which can then be readable by root only. One configuration thus serves both the service and
+//! commands run as root.
 
 use super::Config;
 use std::path::Path;

@@ -1,20 +1,20 @@
-//! `[policy]`: the bundle that the node begins with.
+//! `[policy]`: the initial policy bundle.
 
 use serde::Deserialize;
 use std::path::PathBuf;
 use tally_domain::Digest;
 use tally_domain::time::parse_span;
 
-/// The policy that the node begins with. Later versions come over the network and are kept in the store.
+/// The node's initial policy bundle. The node receives later versions over the network and stores them.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Policy {
-    /// Digest of the first signed bundle of the cluster: `sha256:` and 64 hex digits.
+    /// The digest of the cluster's first signed bundle: `sha256:` and 64 hex digits.
     pub pinned: Pinned,
-    /// File of that bundle; read at the first start only.
+    /// The file that contains that bundle. The node reads it only at its first start.
     pub bundle: PathBuf,
-    /// Longest wait before a bundle that loosens rules may become active, even if the active bundle sets a longer one:
-    /// for development only.
+    /// The maximum time lock for a permissive change, even if the active bundle sets a longer one. For development
+    /// only.
     #[serde(default)]
     pub delay_max: Option<Span>,
 }
@@ -34,7 +34,7 @@ impl TryFrom<String> for Pinned {
     }
 }
 
-/// A span such as `2s` or `24h`.
+/// A duration such as `2s` or `24h`.
 #[derive(Debug, Clone, Copy, Deserialize)]
 #[serde(try_from = "String")]
 pub struct Span {

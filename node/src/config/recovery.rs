@@ -1,4 +1,4 @@
-//! `[recovery]`: to which key, and where, a node backs up.
+//! `[recovery]`: the recovery key and the backup directory.
 
 use super::{Config, Mode};
 use anyhow::{Context as _, ensure};
@@ -7,13 +7,13 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 use tally_recovery::{KeyBits, RecoveryKey};
 
-/// To which key, and where, a node backs up.
+/// The node's recovery key and backup directory.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Recovery {
-    /// The file of this node's own recovery key, as `tally-recover keygen` writes it.
+    /// The file with this node's own recovery key, as written by `tally-recover keygen`.
     pub key: PathBuf,
-    /// A folder on another medium than `data_dir`, for this node alone.
+    /// The backup directory, for this node only. In production, it must be on a different file system from `data_dir`.
     pub medium: PathBuf,
 }
 
@@ -21,7 +21,7 @@ impl Recovery {
     /// Reads the key.
     ///
     /// # Errors
-    /// When the file is no recovery key, or one that is too short for production.
+    /// When the file is not a valid recovery key, or the key is too short for production.
     pub fn read_key(&self, mode: Mode) -> anyhow::Result<RecoveryKey> {
         let key = tally_medium::read_key(&self.key).context("[recovery] `key`")?;
         let (bits, needed) = (key.bits(), KeyBits::Production as usize);
@@ -36,7 +36,7 @@ impl Recovery {
         Ok(key)
     }
 
-    /// Checks that the medium is there, and would not be lost with the data directory.
+    /// Checks that the backup directory exists, and would not be lost with the data directory.
     ///
     /// # Errors
     /// A sentence for the operator.

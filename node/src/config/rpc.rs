@@ -6,37 +6,37 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use tally_domain::{ClientId, DerivationPath, KeyName};
 
-/// Most accounts: the node derives them all again for each call that looks one up.
+/// The maximum number of accounts. The node derives all of them for each call that looks one up.
 const ACCOUNTS_MAX: usize = 64;
 
-/// Most chains; more is a mistake.
+/// The maximum number of chains. A longer list is assumed to be a mistake.
 const CHAINS_MAX: usize = 64;
 
 /// The JSON-RPC endpoint. It signs all its requests as one client, with that client's own key.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Rpc {
-    /// Address and port to listen on, other than the node's own.
+    /// The IP address and port to listen on. It must differ from the node's own `listen`.
     #[serde(deserialize_with = "super::address::read")]
     pub listen: SocketAddr,
-    /// The client of the roster as which the endpoint makes requests. Only this client's certificates may call the
-    /// endpoint.
+    /// The client in the roster on whose behalf the endpoint makes requests. Callers must present a certificate of this
+    /// client.
     pub client: ClientId,
-    /// File with that client's intent key, readable by its owner only.
+    /// A file with that client's intent key, readable only by its owner.
     pub intent_key: PathBuf,
-    /// Ids of the chains for which the endpoint signs; `eth_chainId` answers with the first.
+    /// The IDs of the chains for which the endpoint signs. `eth_chainId` returns the first.
     pub chains: Vec<u64>,
     /// The keys that the endpoint may use.
     pub accounts: Vec<Account>,
 }
 
-/// A key, or a child of one.
+/// A key or one of its child keys.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Account {
-    /// Name of the key.
+    /// The name of the key.
     pub key: KeyName,
-    /// Which child; without it the key itself.
+    /// The derivation path of a child key, such as `m/0/7`. By default, the account is the key itself.
     #[serde(default)]
     pub path: Path,
 }

@@ -8,11 +8,12 @@ use std::net::SocketAddr;
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Metrics {
-    /// Address and port to listen on, without TLS: an address that only the collector can reach.
+    /// The IP address and port to listen on. The endpoint has no TLS, so use an address that only the collector can
+    /// reach.
     #[serde(deserialize_with = "super::address::read")]
     pub listen: SocketAddr,
-    /// Further host names under which the collector calls. The host of `listen`, the node's name and its host in the
-    /// roster are always accepted.
+    /// Additional host names by which the collector may address the node. The host of `listen`, the node's name and its
+    /// host in the roster are always accepted.
     #[serde(default, deserialize_with = "hosts")]
     pub hosts: Vec<String>,
 }
@@ -33,10 +34,11 @@ fn hosts<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Traces {
-    /// The collector's gRPC endpoint, without TLS: use a collector on this machine that forwards the traces.
+    /// The collector's gRPC endpoint, as `http://host:port`. The connection has no TLS, so use a local collector that
+    /// forwards the traces.
     pub endpoint: Endpoint,
-    /// The share of requests that are traced, from 0 to 1. A request that already belongs to a trace is traced if the
-    /// caller traces it.
+    /// The fraction of requests to trace, from 0 to 1. The default is 1. A request that already belongs to a trace
+    /// follows the caller's sampling decision.
     #[serde(default)]
     pub share: Share,
 }

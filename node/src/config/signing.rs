@@ -1,15 +1,16 @@
-//! `[signing]`: the work that a node does ahead of requests.
+//! `[signing]`: presignature settings.
 
 use serde::Deserialize;
 
-/// Enough for a burst of some hundred signatures at one node, in 2 MiB at most.
+/// The default covers a burst of several hundred signatures at one node, and uses at most 2 MiB.
 const PRESIGNATURES: u16 = 512;
 
 /// `[signing]`.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Signing {
-    /// Most presignatures that the node keeps ready for one key. With 0 it makes none, for other nodes neither.
+    /// The maximum number of presignatures that the node keeps ready for one key. The default is 512. With 0, the node
+    /// computes none, either for itself or for other nodes.
     pub presignatures: u16,
 }
 

@@ -7,52 +7,54 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use tally_domain::SinkName;
 
-/// Most sinks: each has a thread, and reads the whole log.
+/// The maximum number of sinks. Each has a thread and reads the whole audit log.
 const SINKS_MAX: usize = 16;
 
-/// One sink.
+/// A destination for events.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Sink {
-    /// Its name, under which the node remembers how far it has come.
+    /// The name under which the node stores the sink's position in the audit log.
     pub name: SinkName,
-    /// What it is.
+    /// `webhook`, `nats`, `slack` or `teams`.
     pub kind: SinkKind,
-    /// Where it is, if that is no secret.
+    /// The sink's URL, if it is not secret. Set exactly one of `url` and `url_file`.
     pub url: Option<String>,
-    /// A file with the URL, readable by its owner only.
+    /// A file with the URL, readable only by its owner. Slack and Teams sinks require it.
     pub url_file: Option<PathBuf>,
-    /// The tenants whose events it gets; `*` for all.
+    /// The tenants whose events the sink receives. `*` selects all.
     pub tenants: Vec<String>,
-    /// Types or families of events. Without them a chat gets `request.waiting`, and any other sink all.
+    /// Event types or families. The default for Slack and Teams is `request.waiting`. For other sinks, it is all events
+    /// except `kek.used` and `domain.used`.
     pub events: Option<Vec<String>>,
-    /// Leaves out the events of requests that another node has brought.
+    /// If `true`, omits the events of requests that reached this node through another node.
     #[serde(default)]
     pub only_asked_here: bool,
-    /// Where in the log it begins; it moves there whenever this text changes. Without it a new sink begins at the end.
+    /// The starting point in the audit log: `beginning`, a date or time in UTC, or a cursor. The sink moves there
+    /// whenever this value changes. By default, a new sink starts at the end of the log.
     #[serde(default, deserialize_with = "text_or_time")]
     pub since: Option<String>,
-    /// Authorities of its certificate, in place of the system's.
+    /// A PEM file of certificate authorities for the sink's certificate, used instead of the system's.
     pub ca: Option<PathBuf>,
-    /// Private networks that it may be in, such as `10.1.2.0/24`.
+    /// The private networks in which the sink may be located, such as `10.1.2.0/24`. Not valid for NATS.
     #[serde(default)]
     pub allow: Vec<String>,
-    /// A webhook's secrets, readable by their owner only.
+    /// A file with a webhook's signing secrets, readable only by its owner.
     pub secret_file: Option<PathBuf>,
-    /// Whether a chat is told amounts and payees.
+    /// Whether Slack and Teams messages include amounts and payees.
     #[serde(default)]
     pub details: bool,
-    /// How the subjects of NATS begin.
+    /// The prefix of the NATS subjects. The default is `tally.events`.
     pub subject: Option<String>,
-    /// The `.creds` file of NATS.
+    /// The NATS `.creds` file.
     pub credentials_file: Option<PathBuf>,
-    /// A user of NATS, in place of that.
+    /// A NATS user name, used instead of `credentials_file`.
     pub user: Option<String>,
-    /// A file with the user's password.
+    /// A file with the NATS user's password.
     pub password_file: Option<PathBuf>,
 }
 
-/// TOML has days and moments without quotes, too.
+/// Reads a string, or an unquoted TOML date or time.
 fn text_or_time<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
     match toml::Value::deserialize(from)? {
         toml::Value::String(text) => Ok(Some(text)),
@@ -65,18 +67,18 @@ fn text_or_time<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Option<Stri
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum SinkKind {
-    /// By the Standard Webhooks specification.
+    /// A webhook that follows the Standard Webhooks specification.
     Webhook,
     /// NATS JetStream.
     Nats,
-    /// An incoming webhook of Slack.
+    /// A Slack incoming webhook.
     Slack,
-    /// A workflow of Microsoft Teams.
+    /// A Microsoft Teams workflow.
     Teams,
 }
 
 impl SinkKind {
-    /// Its word in the configuration.
+    /// The kind's name in the configuration.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Webhook => "webhook",
@@ -86,7 +88,7 @@ impl SinkKind {
         }
     }
 
-    /// Whether persons read it.
+    /// Whether the sink is a chat service.
     pub fn is_chat(self) -> bool {
         matches!(self, Self::Slack | Self::Teams)
     }
@@ -124,7 +126,7 @@ impl Sink {
     }
 }
 
-/// Checks what needs no other file.
+/// Runs the checks that do not need to read other files.
 pub(super) fn check(sinks: &[Sink]) -> anyhow::Result<()> {
     ensure!(sinks.len() <= SINKS_MAX, "there are more than {SINKS_MAX} of [[sink]]");
     let mut names = BTreeSet::new();

@@ -11,26 +11,28 @@ use tally_replica::SynchronousCommit;
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Store {
-    /// Which kind.
+    /// The database engine. The only value is `postgres`.
     pub engine: Engine,
-    /// File with its URL and password, readable by its owner only.
+    /// A file with the database URL and password, readable only by its owner.
     pub url_file: PathBuf,
-    /// The authority of its certificate. Only a database on this machine needs none.
+    /// The certificate authority for the database's certificate. It is required unless the database is on this machine.
     pub ca: Option<PathBuf>,
-    /// Host and port at which the other replicas reach this one's `listen`.
+    /// The host and port at which the other replicas reach this replica's `listen` address.
     pub advertise: String,
-    /// A second address for clients, at which this replica does what it can by itself while it follows.
+    /// A second address for clients. At this address, a follower handles calls itself where it can, instead of
+    /// forwarding them to the owner.
     #[serde(default, deserialize_with = "address")]
     pub direct_listen: Option<SocketAddr>,
-    /// The weakest `synchronous_commit` of the server that is accepted.
+    /// The weakest `synchronous_commit` setting of the server that the node accepts: `local`, `remote_write`, `on` (the
+    /// default) or `remote_apply`.
     #[serde(default = "on", deserialize_with = "commit")]
     pub synchronous_commit: SynchronousCommit,
-    /// Whether the server must have a synchronous standby.
+    /// Whether the server must have a synchronous standby. The default is `true`.
     #[serde(default = "yes")]
     pub synchronous_standby: bool,
 }
 
-/// The kinds of database. SQLite alone needs no `[store]`.
+/// The database engine. A node that uses only SQLite needs no `[store]`.
 #[derive(Debug, Clone, Copy, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Engine {
