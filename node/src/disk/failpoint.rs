@@ -123,13 +123,13 @@ impl Failpoint {
         }
     }
 
-    /// Reports a full disk while the file that `TALLY_DISK_FULL` names contains this step's name.
+    /// Reports a full disk while the file that `TALLY_DISK_FULL` names contains this step's name, or `*` for all steps.
     ///
     /// # Errors
     /// The store's error for a full disk.
     #[cfg(debug_assertions)]
     pub fn check_disk_space(self) -> Result<(), StoreError> {
-        if !self.0.is_empty() && words("TALLY_DISK_FULL").iter().any(|word| word == self.0) {
+        if words("TALLY_DISK_FULL").iter().any(|word| word == "*" || (!self.0.is_empty() && word == self.0)) {
             return Err(StoreError::Unavailable { what: format!("full: a test says so of {}", self.0) });
         }
         Ok(())

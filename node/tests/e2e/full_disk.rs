@@ -151,3 +151,27 @@ async fn s_5_1_a_full_disk_keeps_shares_votes_partials_promises_and_tokens_in_an
     assert_eq!(reveal(&client, "cards", &given.token).await.unwrap(), CANARY);
     assert!(found_in_files(&disks.cluster, CANARY.as_bytes()).is_empty());
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_whose_disk_fills_during_a_session_is_not_reported_as_unreachable() {
+    let mut disks = Disks::start().await;
+    let client = disks.cluster.at(0);
+    let public_key = create_fast(&client).await;
+    // The second node is then the only possible member.
+    disks.cluster.stop(2);
+    let intent = client.seal(say("no space")).unwrap();
+    let hold = disks.cluster.hold(1, "vote.before");
+    let fill = async {
+        hold.reached().await;
+        std::fs::write(&disks.files[1], "*").unwrap();
+        drop(hold);
+    };
+    let error = tokio::join!(client.sign(&intent), fill).0.unwrap_err();
+    let refused = error.refused().unwrap();
+    assert_eq!((refused.reason, refused.metadata.get("node").map(String::as_str)), (Reason::Storage, Some("node-2")));
+
+    disks.make_room();
+    let is_idle = |i| watch::number(&disks.cluster, i, "tally_requests_inflight") == 0.0;
+    wait_until("no node works on a request", async || (0..2).all(is_idle)).await;
+    verified_ed25519(&public_key, b"no space", &client.sign(&intent).await.unwrap().signature);
+}

@@ -3,7 +3,7 @@
 use super::Failure;
 use crate::claims::ClaimConflict;
 use tally_domain::ports::store::{BanRow, Step};
-use tally_domain::{NodeName, Refusal};
+use tally_domain::{NodeName, Reason, Refusal};
 
 /// What a leader learns from a session that ended without a result.
 #[derive(Debug)]
@@ -49,12 +49,18 @@ pub fn end(
     if let Some(ban) = &ban {
         exit.ban(ban.clone());
     }
+    // No check has failed and no promise is owed, so the message reveals nothing that the disk should have first.
+    let is_only_storage = failure.refusal.reason == Reason::Storage && failure.step.writes.is_empty();
     async move {
         if let Err(refusal) = exit.commit_last(failure.step).await {
             if let Some(ban) = ban {
                 exit.keep_writing(ban);
             }
-            // A failure that was not written must not be sent: the other members run into their time-out (S-3.15).
+            // Silence would make a full disk look like an unreachable node. Any other failure that was not written must
+            // not be sent: the other members run into their timeout (S-3.15).
+            if is_only_storage {
+                others.iter().for_each(|to| exit.send_abort(to));
+            }
             return Failed { in_the_way, ..refusal.into() };
         }
         others.iter().for_each(|to| exit.send_abort(to));

@@ -20,6 +20,7 @@ mod limited;
 mod recovery;
 mod resident;
 mod results;
+mod session_end;
 mod types;
 mod vetoes;
 mod vouchers;
