@@ -1,6 +1,6 @@
 use crate::files::Files;
 use crate::servers::{Home, Script, hanging, nobody, signed, start};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tally_client::{ATTEMPTS_MAX, Client, ClientError, Exit, Order, Profile, SealedIntent};
 use tally_domain::{KeyName, Reason, RequestId};
 use tally_proto::v1;
@@ -186,20 +186,23 @@ async fn attempts_end_and_the_nodes_reason_outlives_a_failed_connection() {
     assert_eq!(away.seen.lock().unwrap().len(), ATTEMPTS_MAX as usize / 2 + 1);
 }
 
-/// An attempt may take 20 s, an answer of a stream 30 s: a node that hangs takes neither.
+/// Only a failed liveness probe moves a node to the end of the order; an expired deadline does not. A single attempt
+/// that reaches the second node therefore shows that the client did not wait for the deadline.
 #[tokio::test]
 async fn a_node_that_hangs_is_left_for_the_next_and_then_asked_last() {
     let files = Files::new(&[]);
     let ((silent, _listener), script) = (hanging().await, Script::default());
-    let client = client(&files, &[silent, start(&files, &script).await]);
-    let begin = Instant::now();
-    let intent = intent(&client);
-    assert_eq!(client.sign(&intent).await.unwrap().signature, vec![1; 64]);
+    let endpoints = [silent, start(&files, &script).await];
+    let (calling, streaming) = (client(&files, &endpoints), client(&files, &endpoints));
+    let intent = intent(&calling);
+    assert_eq!(calling.sign(&intent).await.unwrap().signature, vec![1; 64]);
+    calling.once().sign(&intent).await.unwrap();
+
     *script.batch.lock().unwrap() = Some(vec![told(0, Outcome::Signed(signed(7)))]);
     let mut each = Vec::new();
-    client.batch_sign_each(std::slice::from_ref(&intent), |at, outcome| each.push((at, outcome.unwrap()))).await;
+    streaming.batch_sign_each(std::slice::from_ref(&intent), |at, outcome| each.push((at, outcome.unwrap()))).await;
     assert_eq!((each.len(), each[0].0, &each[0].1.signature), (1, 0, &vec![7; 64]), "over a stream to the second");
-    assert!(begin.elapsed() < Duration::from_secs(10), "{:?}", begin.elapsed());
+    streaming.once().sign(&intent).await.unwrap();
 }
 
 #[tokio::test]
