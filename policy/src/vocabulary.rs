@@ -9,6 +9,7 @@ use crate::error::Problem;
 use cedar_policy::{Entities, Entity, EntityId, EntityTypeName, EntityUid, Schema};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::str::FromStr;
+use std::sync::{Arc, LazyLock};
 use tally_domain::Edition;
 use tally_domain::facts::{CANCEL_NONCE, CONSOLIDATE, CREATE_ACCOUNT, CREATE_NONCE_ACCOUNT};
 use tally_domain::roster::Roster;
@@ -49,9 +50,9 @@ pub(crate) const SPENDING: &[&str] = &[CONSOLIDATE, CREATE_ACCOUNT, CREATE_NONCE
 
 /// The schema, read once, and its entity types.
 pub(crate) struct Vocabulary {
-    pub(crate) schema: Schema,
+    pub(crate) schema: Arc<Schema>,
     /// The same with statements that may be missing, for requests; `None` without sources.
-    lenient: Option<Schema>,
+    lenient: Option<Arc<Schema>>,
     /// The schema's text.
     pub(crate) text: String,
     client: EntityTypeName,
@@ -64,6 +65,16 @@ pub(crate) struct Vocabulary {
     action: EntityTypeName,
 }
 
+/// Parses a bundle's schema. This is a large part of the cost of loading a bundle, so all bundles without contracts and
+/// risk providers share one parsed copy of [`SCHEMA`].
+fn parse_schema(text: &str) -> Option<Arc<Schema>> {
+    fn parse(text: &str) -> Option<Arc<Schema>> {
+        Schema::from_cedarschema_str(text).ok().map(|(schema, _)| Arc::new(schema))
+    }
+    static BUILT_IN: LazyLock<Option<Arc<Schema>>> = LazyLock::new(|| parse(SCHEMA));
+    if text == SCHEMA { BUILT_IN.clone() } else { parse(text) }
+}
+
 impl Vocabulary {
     pub(crate) fn new(contracts: &Contracts, sources: &Sources) -> Result<Self, Problem> {
         let internal = |what| Problem::Internal { what };
@@ -74,8 +85,7 @@ impl Vocabulary {
             let (signing, calls) = (signing.replace(NOW, &fields), contracts.schema().replace(NOW, &fields));
             format!("{signing}{NOT_SIGNING}{others}{calls}")
         };
-        let read =
-            |text: &str| Schema::from_cedarschema_str(text).map(|(schema, _)| schema).map_err(|_| internal("schema"));
+        let read = |text: &str| parse_schema(text).ok_or(internal("schema"));
         let lenient = (!sources.is_empty()).then(|| read(&text("?"))).transpose()?;
         let text = text("");
         let kind = |name| EntityTypeName::from_str(name).map_err(|_| internal("entity type"));
