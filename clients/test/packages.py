@@ -37,7 +37,9 @@ def sources_pass_their_checks() -> None:
     for check in (["check"], ["format", "--check"]):
         files = [python, ROOT / "clients/test", ROOT / "scripts/package.py"]
         run(sys.executable, "-m", "ruff", *check, "--no-cache", "--config", python / "pyproject.toml", *files)
-    run(sys.executable, "-m", "mypy", "--cache-dir", FOLDER / "mypy", "src", ROOT / "scripts/package.py", cwd=python)
+    # Most of mypy's work is on the installed libraries, so its cache lives as long as their environment.
+    cache = Path(sys.prefix, "mypy-cache")
+    run(sys.executable, "-m", "mypy", "--cache-dir", cache, "src", ROOT / "scripts/package.py", cwd=python)
 
 
 def the_debian_package_installs_and_its_unit_verifies() -> None:

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 
-use crate::ci::{gate, target_dir};
+use crate::ci::{gate, linting_cargo, target_dir};
 
 /// LLVM's `SanitizerCoverage` through stable options of rustc: a counter for each edge, a table of where they are, and what
 /// is compared with what. No sanitizer, which stable has none of: there is next to no `unsafe` here to be watched.
@@ -72,7 +72,7 @@ fn host() -> anyhow::Result<String> {
 fn names(root: &Path) -> anyhow::Result<Vec<String>> {
     let list =
         ["test", "--quiet", "--locked", "--workspace", "--test", "decoders", "every_target", "--", "--nocapture"];
-    let output = Command::new("cargo").args(list).current_dir(root).output().context("cannot start cargo")?;
+    let output = linting_cargo().args(list).current_dir(root).output().context("cannot start cargo")?;
     ensure!(output.status.success(), "the targets do not build: {}", String::from_utf8_lossy(&output.stderr));
     let names = String::from_utf8_lossy(&output.stdout);
     Ok(names.lines().filter_map(|line| line.strip_suffix(": target")).map(str::to_owned).collect())
