@@ -1,5 +1,5 @@
-//! Explains why a node finds an intent too early or too late: compares the node's clock, which is in the refusal, with
-//! this machine's.
+//! Explains why a node rejects an intent as too early or expired, by comparing the node's time in the error with the
+//! local clock.
 
 use crate::error::ClientError;
 use crate::order::now;
@@ -7,7 +7,7 @@ use tally_domain::UnixMillis;
 use tally_domain::claim::ISSUED_AT_TOLERANCE_MS;
 use tally_domain::time::offset_between;
 
-/// Adds to a refusal how far this machine's clock is from the node's, if the intent's times are the reason.
+/// Adds the offset between the local clock and the node's clock to an error about the intent's validity period.
 pub(crate) fn explained(mut error: ClientError) -> ClientError {
     let ClientError::Refused(refused) = &mut error else { return error };
     if let Some(clock) = refused.node_clock().and_then(|(node, there)| apart(now(), there, node)) {
@@ -16,7 +16,7 @@ pub(crate) fn explained(mut error: ClientError) -> ClientError {
     error
 }
 
-/// A sentence if the two are further apart than nodes' own clocks may be: a call takes a moment, too.
+/// Describes the offset if it exceeds the skew tolerated between nodes. A smaller offset may just be call latency.
 fn apart(here: UnixMillis, there: UnixMillis, node: &str) -> Option<String> {
     let offset = i64::try_from(i128::from(here.0) - i128::from(there.0)).ok()?;
     let off = offset.unsigned_abs() > ISSUED_AT_TOLERANCE_MS;

@@ -1,4 +1,4 @@
-//! Sends content that is too large for an intent to a node, before the call that names it.
+//! Uploads content that is too large for an intent, before the call that refers to it.
 
 use crate::channel::Timed;
 use tally_domain::Intent;
@@ -7,8 +7,8 @@ use tally_proto::v1;
 use tally_proto::v1::content_service_client::ContentServiceClient;
 use tonic::{Code, Status};
 
-/// Largest answer with the text that persons approve. That has a line for each transfer of a payment file, with the
-/// payee's name from the file and from the policy.
+/// Maximum size of a response that contains approval text. The text has a line for each transfer of a payment file,
+/// with the payee's name from both the file and the policy.
 pub(crate) const SUMMARY_MAX_BYTES: usize = 3 * CONTENT_MAX_BYTES;
 
 /// Sends the part of the intent's detached content that the node does not have.
@@ -16,7 +16,7 @@ pub(crate) async fn upload(channel: &Timed, intent: &Intent) -> Result<(), Statu
     let Some(content) = intent.detached else { return Ok(()) };
     let mut service = ContentServiceClient::new(channel.clone());
     let (sha256, size) = (content.sha256().0, content.size() as u64);
-    // The first call only asks: a request that waits for persons is sent many times.
+    // The first call only queries the upload offset, because a request that is pending approval is resent many times.
     let (mut offset, mut piece) = (0, [].as_slice());
     loop {
         let request = v1::PutContentRequest { sha256: sha256.into(), size, offset, piece: piece.into() };

@@ -1,5 +1,5 @@
-//! Connects to a name with several addresses, as a node's replicas have. One of them may be gone, or accept and then hang,
-//! so each new connection begins with another one.
+//! Connects to a host name with several addresses, such as a node with replicas. One address may be unreachable, or
+//! accept and then hang, so each new connection starts at a different address.
 
 use hyper_util::rt::TokioIo;
 use std::io::{Error, ErrorKind};
@@ -9,17 +9,17 @@ use tokio::net::{TcpStream, lookup_host};
 use tonic::codegen::http::Uri;
 use tonic::codegen::{BoxFuture, Service};
 
-/// Longest wait for one address while another is left to try.
+/// Connect timeout for every address but the last.
 const ONE_MAX: Duration = Duration::from_secs(1);
 
 /// Makes the TCP connections of one endpoint.
 pub(crate) struct Dial {
-    /// Where among the addresses the next try begins.
+    /// Rotating index of the address to try first.
     next: usize,
 }
 
 impl Dial {
-    /// Clients begin in different places, and so spread over the replicas.
+    /// Starts at a random address, which distributes clients across the replicas.
     pub(crate) fn new() -> Self {
         Self { next: getrandom::u32().unwrap_or_default() as usize }
     }
@@ -40,7 +40,7 @@ impl Service<Uri> for Dial {
         Box::pin(async move {
             let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
             let mut addresses: Vec<_> = lookup_host((host, uri.port_u16().unwrap_or(443))).await?.collect();
-            // Name servers change the order by themselves.
+            // Sort first, because DNS servers reorder the addresses.
             addresses.sort();
             let before = first.checked_rem(addresses.len()).unwrap_or_default();
             addresses.rotate_left(before);

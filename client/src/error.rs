@@ -1,4 +1,4 @@
-//! What can go wrong, split by who has to act: the caller, policy, the nodes, or nobody but us.
+//! SDK errors, classified by where the fix lies: the caller, the policy, the nodes or this software.
 
 use crate::profile::ProfileError;
 use std::collections::BTreeMap;
@@ -8,7 +8,7 @@ use tally_domain::reason::{Class, ERROR_DOMAIN, ExactReason, Reason};
 use tonic::Code;
 use tonic_types::StatusExt as _;
 
-/// How a program ends: the exit codes of the `tally` command.
+/// The exit codes of the `tally` command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Exit {
     /// Done.
@@ -17,11 +17,11 @@ pub enum Exit {
     Other,
     /// The command or profile is wrong.
     Usage,
-    /// Policy or a check of who is calling refused it.
+    /// The policy or an access check denied the request.
     Denied,
-    /// Policy permits it once persons have approved it.
+    /// The request is pending approval.
     NeedsApproval,
-    /// Something that is needed is away or busy; the same request may go through later.
+    /// A dependency is unreachable or busy. The same request may succeed later.
     Unavailable,
 }
 
@@ -38,13 +38,13 @@ impl Exit {
         }
     }
 
-    /// The exit for a reason.
+    /// Maps an error reason to its exit code.
     pub fn of(reason: Reason) -> Self {
         match reason.class() {
             _ if reason == Reason::ApprovalsRequired => Self::NeedsApproval,
             _ if is_a_no(reason) => Self::Denied,
             _ if passes(reason) => Self::Unavailable,
-            // A mistake in the request, like a wrong scheme: no rule has refused it.
+            // This is a mistake in the request, like a wrong scheme, and not a policy denial.
             _ if reason == Reason::KeyPurpose => Self::Other,
             Class::PermissionDenied | Class::Unauthenticated => Self::Denied,
             Class::Unavailable | Class::DeadlineExceeded | Class::Aborted | Class::ResourceExhausted => {
@@ -60,7 +60,7 @@ impl Exit {
     }
 }
 
-/// Whether the nodes refuse, if only for now. The gRPC codes of these reasons say something else.
+/// Whether the reason is a denial, possibly a temporary one, although its gRPC code does not say so.
 fn is_a_no(reason: Reason) -> bool {
     matches!(
         reason,
@@ -78,7 +78,7 @@ fn is_a_no(reason: Reason) -> bool {
     )
 }
 
-/// Whether the request is right and only has to wait: for its time, for a node, or for the admins.
+/// Whether the request is valid and only has to wait for its start time, for a node or for the admins.
 fn passes(reason: Reason) -> bool {
     matches!(
         reason,
@@ -94,7 +94,7 @@ fn passes(reason: Reason) -> bool {
     )
 }
 
-/// A node answered with a reason.
+/// A denial or other error that a node returned with a reason code.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refused {
     /// The node that answered.
@@ -103,19 +103,19 @@ pub struct Refused {
     pub reason: Reason,
     /// The gRPC code that came with it.
     pub code: Code,
-    /// Facts about it: `rule`, `condition`, `node`...
+    /// Error details, such as `rule`, `condition` and `node`.
     pub metadata: BTreeMap<String, String>,
-    /// When the same call may be sent again, where the node says so: it had no room for it, and has begun nothing.
+    /// The retry delay that the node requested. If set, the node lacked capacity and has not started the call.
     pub retry_after: Option<Duration>,
 }
 
 impl Refused {
-    /// What is wrong and what to do.
+    /// Describes the problem and how to resolve it.
     pub fn sentence(&self) -> &'static str {
         ExactReason::of(self.reason, &self.metadata).map_or(self.reason.sentence(), ExactReason::sentence)
     }
 
-    /// The reason's word, even if [`Reason`] has no variant for it or this version does not know it.
+    /// The reason code as text, even if [`Reason`] has no variant for it or this version does not know it.
     pub fn exact_reason(&self) -> &str {
         ExactReason::word_in(&self.metadata).unwrap_or(self.reason.as_str())
     }
@@ -133,69 +133,69 @@ impl Refused {
     }
 }
 
-/// Why a call did not do what was asked.
+/// The error of a failed call.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ClientError {
     /// The profile cannot be used.
     #[error(transparent)]
     Profile(#[from] ProfileError),
-    /// The order cannot become an intent.
+    /// The request parameters do not form a valid intent.
     #[error("the request's `{field}` is not valid: {want}")]
     Order {
-        /// Which field.
+        /// The invalid field.
         field: &'static str,
-        /// How a valid one looks.
+        /// A description of a valid value.
         want: &'static str,
     },
-    /// A node refused or failed with one of our reasons.
+    /// A node returned a denial or error with a known reason code.
     #[error("{}: {}", .0.exact_reason(), .0.sentence())]
     Refused(Box<Refused>),
     /// A node answered with a reason that this version does not know.
     #[error("{endpoint} answered {code:?} for a reason that this version does not know (`{word}`); update the client")]
     UnknownReason {
-        /// Which node.
+        /// The node's endpoint.
         endpoint: String,
         /// gRPC code.
         code: Code,
-        /// The reason's word.
+        /// The reason code as text.
         word: String,
     },
-    /// No connection, or it broke.
+    /// The connection could not be established, or was lost.
     #[error(
         "{endpoint} cannot be reached ({what}); check that the node runs and that the profile's certificates are the cluster's"
     )]
     Unreachable {
-        /// Which node.
+        /// The node's endpoint.
         endpoint: String,
-        /// What the transport says.
+        /// The transport's error message.
         what: String,
     },
-    /// No answer in time.
+    /// The call timed out.
     #[error("{endpoint} did not answer in time; ask for the request's state, or retry with the same request id")]
     Deadline {
-        /// Which node.
+        /// The node's endpoint.
         endpoint: String,
     },
     /// An error that does not come from a node's handlers.
     #[error("{endpoint} answered {code:?}: {message}")]
     Status {
-        /// Which node.
+        /// The node's endpoint.
         endpoint: String,
         /// gRPC code.
         code: Code,
-        /// Its text.
+        /// The status message.
         message: String,
     },
-    /// The answer is not what the contract says.
+    /// The response violates the API contract.
     #[error("{endpoint} sent an answer with an invalid `{field}`; its version may be another, or it is faulty")]
     Answer {
-        /// Which node.
+        /// The node's endpoint.
         endpoint: String,
-        /// Which field.
+        /// The invalid field.
         field: &'static str,
     },
-    /// The operating system gives no randomness.
+    /// The operating system's random number generator failed.
     #[error("the operating system gives no randomness, so no request id can be drawn")]
     Randomness,
     /// Called outside a Tokio runtime.
@@ -204,7 +204,7 @@ pub enum ClientError {
 }
 
 impl ClientError {
-    /// The exit of a program that ends with this error.
+    /// The exit code for this error.
     pub fn exit(&self) -> Exit {
         match self {
             Self::Profile(_) | Self::Order { .. } => Exit::Usage,
@@ -221,7 +221,7 @@ impl ClientError {
         }
     }
 
-    /// The refusal, if a node gave one.
+    /// The node's denial or error, if it returned one with a known reason code.
     pub fn refused(&self) -> Option<&Refused> {
         match self {
             Self::Refused(refused) => Some(refused),
@@ -229,17 +229,19 @@ impl ClientError {
         }
     }
 
-    /// When a node that had no room for the call says that it may be sent again.
+    /// The retry delay that an overloaded node requested.
     pub(crate) fn retry_after(&self) -> Option<Duration> {
         self.refused()?.retry_after
     }
 
-    /// Whether the same call may succeed at another node or at once. Never true for a denial; nor when nodes say that they
-    /// are overloaded: then only after the pause that they ask for, because every retry adds to that.
+    /// Whether the same call may succeed at another node or on an immediate retry.
+    ///
+    /// Never true for a denial. Also false for overload: every retry adds load, so callers must first wait for the
+    /// requested delay.
     pub fn is_transient(&self) -> bool {
         let code = match self {
             Self::Unreachable { .. } | Self::Deadline { .. } => return true,
-            // Go by the reason: the code beside it may come from a broken node, or from a proxy.
+            // Decide by the reason, because the gRPC code may come from a faulty node or a proxy.
             Self::Refused(refused) => {
                 return matches!(refused.reason.class(), Class::Unavailable | Class::DeadlineExceeded | Class::Aborted);
             }
@@ -249,7 +251,7 @@ impl ClientError {
         matches!(code, Code::Unavailable | Code::DeadlineExceeded | Code::Aborted)
     }
 
-    /// Reads a status: our reason if it carries one, the transport's trouble otherwise.
+    /// Converts a gRPC status, using its Tigertally reason code if it has one and the transport error otherwise.
     pub(crate) fn from_status(endpoint: &str, status: &tonic::Status) -> Self {
         let endpoint = endpoint.to_owned();
         let code = status.code();
@@ -263,7 +265,7 @@ impl ClientError {
                 None => Self::UnknownReason { endpoint, code, word: info.reason },
             };
         }
-        // What tonic makes of a broken connection is `Unavailable` or, with an error as its source, `Unknown`.
+        // tonic reports a broken connection as `Unavailable`, or as `Unknown` with a source error.
         let broken = code == Code::Unavailable || std::error::Error::source(status).is_some();
         match code {
             Code::DeadlineExceeded | Code::Cancelled => Self::Deadline { endpoint },
@@ -276,7 +278,7 @@ impl ClientError {
     }
 }
 
-/// The text of the last error in a chain: the first ones say "transport error".
+/// Returns the message of the root cause. The outer errors only say "transport error".
 fn innermost(status: &tonic::Status) -> String {
     let mut text = status.message().to_owned();
     let mut next = std::error::Error::source(status);

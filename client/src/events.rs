@@ -8,34 +8,34 @@ use tally_proto::v1;
 use tally_proto::v1::audit_service_client::AuditServiceClient;
 use tokio::time::timeout;
 
-/// Longest wait for a stream to begin; then it is quiet for as long as nothing happens.
+/// Timeout for opening a stream. An open stream has no timeout, because it is idle until an event occurs.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Which events to read (docs/integrate/events.md).
+/// Selects the events to read (docs/integrate/events.md).
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct EventQuery {
-    /// A cursor of the node, a moment in UTC, or `beginning`; empty for now.
+    /// The starting point: a cursor from this node, a UTC timestamp or `beginning`. Empty means the current time.
     pub since: String,
-    /// Whether to go on with new events when the log has no more.
+    /// Whether to wait for new events after reaching the end of the log.
     pub follow: bool,
-    /// Types or families, such as `request.signed` or `freeze`; empty for all but those that come in bulk.
+    /// Event types or families, such as `request.signed` or `freeze`. Empty selects all but the high-volume types.
     pub types: Vec<String>,
-    /// Empty for all.
+    /// The tenants to include. Empty selects all.
     pub tenants: Vec<String>,
 }
 
-/// Some events in their order.
+/// An ordered page of events.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EventPage {
-    /// Each a CloudEvent in JSON. The first page has none, and says where the stream begins.
+    /// CloudEvents in JSON. The first page is empty and only carries the stream's starting cursor.
     pub events: Vec<String>,
-    /// Go on from here, and none is missed or repeated.
+    /// The cursor from which to resume without missing or repeating an event.
     pub cursor: String,
 }
 
 impl Client {
-    /// Gives the events of the first endpoint to `take`, until that breaks off or the query is done. One attempt:
-    /// another node has other cursors.
+    /// Passes the first endpoint's events to `take`, until `take` breaks or the query completes. There is only one
+    /// attempt, because cursors are specific to a node.
     ///
     /// # Errors
     /// [`ClientError`].

@@ -1,5 +1,5 @@
-//! Explains connections that fail because a certificate is not valid now. Nodes end them before any call, and the
-//! transport's error says neither that a certificate is the reason nor that a clock may be wrong.
+//! Explains connection failures caused by a TLS certificate outside its validity period. Nodes close such connections
+//! before any call, and the transport error mentions neither the certificate nor a possibly wrong clock.
 
 use crate::error::ClientError;
 use crate::order::now;
@@ -7,8 +7,8 @@ use crate::profile::Profile;
 use tally_domain::UnixMillis;
 use x509_parser::pem::parse_x509_pem;
 
-/// The error as it is, or one that names the certificate: if no node has answered, and a certificate is not valid by
-/// this machine's clock.
+/// Names the certificate in the error if no node responded and a certificate is invalid by the local clock. Otherwise
+/// returns the error unchanged.
 pub(crate) fn explained(trouble: ClientError, profile: &Profile) -> ClientError {
     let (endpoint, said) = match &trouble {
         ClientError::Unreachable { endpoint, what } => (endpoint, what.as_str()),
@@ -21,7 +21,7 @@ pub(crate) fn explained(trouble: ClientError, profile: &Profile) -> ClientError 
     }
 }
 
-/// What is wrong with the validity of the profile's certificate, if anything.
+/// Describes the problem if the profile's certificate is expired or not yet valid.
 fn own(pem: &[u8], now: UnixMillis) -> Option<String> {
     let (_, pem) = parse_x509_pem(pem).ok()?;
     let validity = pem.parse_x509().ok()?.validity().clone();
@@ -35,7 +35,7 @@ fn own(pem: &[u8], now: UnixMillis) -> Option<String> {
     (end < now).then(|| format!("the profile's certificate has expired at {end}: have it renewed for the same key"))
 }
 
-/// What is wrong with the validity of the node's certificate, by the words of rustls.
+/// Describes the problem if the rustls message says that the node's certificate is expired or not yet valid.
 fn nodes(said: &str, now: UnixMillis) -> Option<String> {
     let what = match said {
         _ if said.contains("certificate not valid yet") => "is not valid yet: set the clock if it is behind",

@@ -1,4 +1,4 @@
-//! Freezing, having freezes lifted, and seeing which are in force.
+//! Imposes, lifts and lists freezes.
 
 use crate::answer::{self, FreezeInfo, Frozen, KeyBacking, KeyInfo, Unfrozen};
 use crate::client::Client;
@@ -11,18 +11,19 @@ use tally_proto::v1;
 use tally_proto::v1::freeze_service_client::FreezeServiceClient;
 
 impl Client {
-    /// Freezes at the first node that answers, which tells the others.
+    /// Imposes a freeze at the first node that responds. That node announces it to the others.
     ///
     /// # Errors
-    /// [`ClientError`]; after [`ClientError::Deadline`] or [`ClientError::Unreachable`] it may still be frozen.
+    /// [`ClientError`]. After [`ClientError::Deadline`] or [`ClientError::Unreachable`], the freeze may have taken
+    /// effect anyway.
     pub async fn freeze(&self, intent: &SealedIntent) -> Result<Frozen, ClientError> {
         let request = v1::FreezeRequest { intent: Some(intent.to_wire()) };
         let send = |c, r: v1::FreezeRequest| async move { FreezeServiceClient::new(c).freeze(r).await };
         self.call(FREEZE, request, send, answer::frozen).await
     }
 
-    /// The keys that a new freeze does not stop yet, because the nodes that have not heard of it are enough to use
-    /// them. These nodes are told until they have it.
+    /// Returns the keys that a new freeze does not stop yet, because the nodes that have not received it are enough to
+    /// use them. The freeze is resent to those nodes until they have it.
     ///
     /// # Errors
     /// [`ClientError`].
@@ -55,7 +56,7 @@ impl Client {
         Ok(duplicates.chain([freeze.name.clone()]).collect())
     }
 
-    /// Has freezes lifted by a majority of nodes.
+    /// Lifts freezes. This requires a majority of nodes.
     ///
     /// # Errors
     /// [`ClientError`], as for [`Client::freeze`].

@@ -1,10 +1,10 @@
-//! Remembers the homes of keys in HSMs: the one node that signs or wraps with each of them.
+//! Caches the home node of each HSM key: the only node that can sign or wrap with it.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use tally_domain::KeyName;
 
-/// Most keys to remember the home of. Forgetting one costs one call more.
+/// Maximum number of cached keys. A cache miss costs one extra call.
 const REMEMBERED_MAX: usize = 1_024;
 
 /// Endpoints by key; shared by the clones of a client.

@@ -21,14 +21,15 @@ pub struct EndedKey {
     pub nodes: Vec<KeyEndAtNode>,
 }
 
-/// How far one node has come with a key's end.
+/// One node's progress in retiring or destroying a key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyEndAtNode {
     /// The node.
     pub node: NodeName,
     /// Its state, as it reports it; none if it has not answered with one.
     pub state: Option<EndState>,
-    /// What holds it up; [`Reason::Signers`] if it is away, [`Reason::BundleEdition`] if it must be updated.
+    /// The reason why the node is behind: [`Reason::Signers`] if it is unreachable, [`Reason::BundleEdition`] if it
+    /// must be updated.
     pub reason: Option<Reason>,
 }
 
@@ -40,10 +41,11 @@ impl EndedKey {
 }
 
 impl Client {
-    /// Retires a key, for ever: see [`crate::Order::retire_key`]. See [`EndedKey::missing`] for nodes that do not know yet.
+    /// Retires a key permanently: see [`crate::Order::retire_key`]. [`EndedKey::missing`] lists the nodes that have not
+    /// confirmed it yet.
     ///
     /// # Errors
-    /// [`ClientError`]; after `APPROVALS_REQUIRED` send the same intent again once persons have approved it.
+    /// [`ClientError`]. After `APPROVALS_REQUIRED`, resend the same intent once it is approved.
     pub async fn retire_key(&self, intent: &SealedIntent) -> Result<EndedKey, ClientError> {
         let request = v1::RetireKeyRequest { intent: Some(intent.to_wire()) };
         let send = |c, r: v1::RetireKeyRequest| async move { KeyServiceClient::new(c).retire_key(r).await };
@@ -63,7 +65,7 @@ impl Client {
 }
 
 pub(crate) fn ended(end: Option<v1::KeyEnd>) -> Result<EndedKey, BadField> {
-    // Without nodes none would be missing.
+    // Reject an empty node list, which would look as if no node were missing.
     let end = end.filter(|end| !end.nodes.is_empty()).ok_or(BadField("end"))?;
     let nodes = end.nodes.iter().map(|at| {
         let node = NodeName::parse(&at.node).map_err(|_| BadField("node"))?;

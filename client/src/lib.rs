@@ -1,14 +1,14 @@
-//! The Rust SDK of Tigertally: signs intents, sends them, and sends them again where that is safe.
+//! The Rust SDK of Tigertally. It signs intents, sends them, and retries where that is safe.
 //!
-//! Does: loads a profile ([`Profile`]), builds and signs intents ([`Order`]), and calls nodes over mutual TLS
-//! ([`Client`]). Goes on to the next node when one is away, and to a key's home when the key lives in one node's HSM.
-//! Turns answers and refusals into types of its own.
+//! The SDK loads a profile ([`Profile`]), builds and signs intents ([`Order`]), and calls nodes over mutual TLS
+//! ([`Client`]). It fails over when a node is unreachable, and routes calls for an HSM key to the key's home node. It
+//! converts responses and errors into its own types.
 //!
-//! Does not: hold shares, decode transactions, or decide anything. It does not verify signatures either. If you rely on
-//! a signature, check it with the chain's own library and the key's public key.
+//! The SDK does not hold shares, decode transactions or make decisions. It does not verify signatures either. If you
+//! rely on a signature, check it with the chain's own library and the key's public key.
 //!
-//! A retry always sends the *same* envelope. The request id in it names one intent for ever, so that sending it twice,
-//! to whichever nodes, can give one signature only.
+//! A retry always sends the *same* envelope. Its request ID is an idempotency key that is permanently bound to one
+//! intent. Sending it twice, to any nodes, produces at most one signature.
 
 mod activity;
 mod answer;

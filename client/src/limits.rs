@@ -1,4 +1,4 @@
-//! How much of each limit is taken.
+//! Reports the usage of velocity limits.
 
 use crate::answer::{self, LimitsInfo};
 use crate::client::Client;
@@ -8,8 +8,8 @@ use tally_proto::v1;
 use tally_proto::v1::limit_service_client::LimitServiceClient;
 
 impl Client {
-    /// How much of each limit is taken, as the first node that answers remembers it. Use [`Client::only`] to ask a
-    /// certain one.
+    /// Returns the usage of each velocity limit, as recorded by the first node that responds. Use [`Client::only`] to
+    /// query a specific node.
     ///
     /// # Errors
     /// [`ClientError`].

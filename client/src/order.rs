@@ -1,4 +1,4 @@
-//! Turns orders into intents: adds a request id, times and the client's signature.
+//! Builds intents from request parameters by adding a request ID, a validity period and the client's signature.
 
 mod draft;
 mod sealed;
@@ -27,22 +27,22 @@ use tally_proto::v1;
 use tally_tokenization::plain::card_field;
 use tally_tokenization::{Call, DomainChange, DomainSpec, TokenCall};
 
-/// How long an intent is valid from now: enough for every retry, half of what nodes allow.
+/// Default validity of an intent, from now. It covers all retries and is half the maximum that nodes allow.
 pub const VALIDITY_MS: u64 = 5 * 60 * 1_000;
 
-/// The longest that persons may take to approve: what nodes allow, without [`EARLIER_MIN_MS`].
+/// Maximum time for collecting approvals: the longest validity that nodes allow, minus [`EARLIER_MIN_MS`].
 pub const APPROVAL_TIME_MAX_MS: u64 = APPROVED_INTENT_VALIDITY_MAX_MS - EARLIER_MIN_MS;
 
-/// How far in the past validity begins, so that nodes whose clocks are behind this machine's take the intent at once.
-/// It begins as early as nodes' limit on validity allows. With the difference of clocks that nodes tolerate, this
-/// covers up to five minutes. The end of validity does not change.
+/// Bounds on backdating the start of validity, so that nodes whose clocks are behind accept the intent immediately.
+/// Validity starts as early as the nodes' maximum validity period allows. Together with the clock skew that nodes
+/// tolerate, this covers up to five minutes. The expiry time is unaffected.
 const EARLIER_MIN_MS: u64 = 2_000;
 const EARLIER_MAX_MS: u64 = VALIDITY_MS - CLOCK_TOLERANCE_MS;
 
-/// What to do about a card number in text that is kept as it is.
+/// The error hint for a card number in text that is stored verbatim.
 pub(crate) const NO_CARD: &str = "leave out what looks like a card number; such text is kept and logged as it is";
 
-/// An order: what the client wants, before it is signed.
+/// The parameters of a request, before it is signed as an intent.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Order {
     action: Action,
@@ -59,138 +59,142 @@ pub struct Order {
 }
 
 impl Order {
-    /// To sign a raw unsigned EVM transaction for `chain` (CAIP-2, such as `eip155:1`).
+    /// A request to sign a raw unsigned EVM transaction for `chain` (CAIP-2, such as `eip155:1`).
     pub fn sign_evm(key: KeyName, chain: &str, payload: Vec<u8>) -> Self {
         Self::new(Action::Sign, key, ContentKind::EvmTransaction, Purpose::Transaction, payload).on(chain)
     }
 
-    /// To sign a message.
+    /// A request to sign a message.
     pub fn sign_message(key: KeyName, message: Vec<u8>) -> Self {
         Self::new(Action::Sign, key, ContentKind::Message, Purpose::Message, message)
     }
 
-    /// To sign typed data (EIP-712), as the JSON that wallets are given, for `chain` (CAIP-2); empty where its domain names no
-    /// chain.
+    /// A request to sign typed data (EIP-712), in the JSON format that wallets accept. `chain` is a CAIP-2 ID, or empty
+    /// if the data's domain names no chain.
     pub fn sign_typed_data(key: KeyName, chain: &str, json: Vec<u8>) -> Self {
         Self::new(Action::Sign, key, ContentKind::TypedData, Purpose::Transaction, json).on(chain)
     }
 
-    /// To sign a message under the prefix of EIP-191, as wallets do for `personal_sign`.
+    /// A request to sign a message with the EIP-191 prefix, as wallets do for `personal_sign`.
     pub fn sign_personal_message(key: KeyName, message: Vec<u8>) -> Self {
         Self::new(Action::Sign, key, ContentKind::PersonalMessage, Purpose::Message, message)
     }
 
-    /// To sign a file of bank payments (ISO 20022 pain.001) of up to 16 MiB, byte for byte.
+    /// A request to sign the exact bytes of a bank payment file (ISO 20022 pain.001) of up to 16 MiB.
     pub fn sign_payment(key: KeyName, file: Vec<u8>) -> Self {
         Self::new(Action::Sign, key, ContentKind::Iso20022, Purpose::Transaction, file)
     }
 
-    /// To sign the key's inputs of a binary PSBT, of version 0 or 2. [`Order::path`] names an account below the key.
+    /// A request to sign the key's inputs of a binary PSBT, version 0 or 2. [`Order::path`] selects an account below
+    /// the key.
     pub fn sign_psbt(key: KeyName, network: Network, psbt: Vec<u8>) -> Self {
         Self::new(Action::Sign, key, ContentKind::Psbt, Purpose::Transaction, psbt).on(network.chain())
     }
 
-    /// To prove the Bitcoin address at [`Order::path`] by a message (BIP-322, simple form).
+    /// A request to sign a message that proves control of the Bitcoin address at [`Order::path`] (BIP-322, simple
+    /// form).
     pub fn sign_bitcoin_message(key: KeyName, network: Network, message: Vec<u8>) -> Self {
         Self::new(Action::Sign, key, ContentKind::BitcoinMessage, Purpose::Transaction, message).on(network.chain())
     }
 
-    /// To sign a transaction of Solana.
+    /// A request to sign a Solana transaction.
     pub fn sign_solana(key: KeyName, network: Network, transaction: &SolanaTransaction) -> Self {
         let content = transaction.to_bytes();
         Self::new(Action::Sign, key, ContentKind::SolanaTransaction, Purpose::Transaction, content).on(network.chain())
     }
 
-    /// To prove the Solana address at [`Order::path`] by an off-chain message.
+    /// A request to sign an off-chain message that proves control of the Solana address at [`Order::path`].
     pub fn sign_solana_message(key: KeyName, network: Network, text: Vec<u8>) -> Self {
         Self::new(Action::Sign, key, ContentKind::SolanaMessage, Purpose::Transaction, text).on(network.chain())
     }
 
-    /// To create a key.
+    /// A request to create a threshold key.
     pub fn create_key(key: KeyName, spec: KeySpec) -> Self {
         Self::new(Action::CreateKey, key, ContentKind::KeySpec, spec.purpose, spec.to_bytes())
     }
 
-    /// To sign 32 bytes as they are, with a key in an HSM or for Taproot whose purpose is raw.
+    /// A request to sign a raw 32-byte digest. The key must be an HSM or Taproot key whose purpose is raw.
     pub fn sign_raw(key: KeyName, digest: [u8; 32]) -> Self {
         Self::new(Action::Sign, key, ContentKind::RawDigest, Purpose::Raw, digest.to_vec())
     }
 
-    /// The same, with the key of a Taproot output that commits to scripts (BIP-341).
+    /// A request to sign a raw digest with the key of a Taproot output that commits to scripts (BIP-341).
     pub fn sign_raw_for_scripts(key: KeyName, digest: [u8; 32], merkle_root: [u8; 32]) -> Self {
         Self::new(Action::Sign, key, ContentKind::RawDigest, Purpose::Raw, [digest, merkle_root].concat())
     }
 
-    /// To sign each of up to 100 raw digests, under one decision: [`crate::Signed::signatures`] has all of them, in this
-    /// order.
+    /// A request to sign up to 100 raw digests under one policy decision. [`crate::Signed::signatures`] lists the
+    /// signatures in the same order.
     pub fn sign_raw_list(key: KeyName, digests: &[RawDigest]) -> Self {
         Self::new(Action::Sign, key, ContentKind::RawDigests, Purpose::Raw, RawDigest::encode_list(digests))
     }
 
-    /// To create a key in a node's HSM.
+    /// A request to create a key in a node's HSM.
     pub fn create_hsm_key(key: KeyName, spec: &HsmKeySpec) -> Self {
         Self::new(Action::CreateHsmKey, key, ContentKind::HsmKeySpec, spec.purpose, spec.to_bytes())
     }
 
-    /// To have a KEK draw a data key of `bytes` bytes, and to get it in the clear too if `plaintext` is set.
+    /// A request to generate a data key of `bytes` bytes under a KEK. If `plaintext` is set, the response also contains
+    /// the unwrapped key.
     pub fn generate_data_key(kek: KeyName, context: EncryptionContext, bytes: usize, plaintext: bool) -> Self {
         Self::wrapping(kek, context, WrapCall::GenerateDataKey { bytes, plaintext, version: None })
     }
 
-    /// To have a KEK wrap a plaintext, which is bound to the request.
+    /// A request to wrap a plaintext under a KEK. The request commits to the plaintext.
     pub fn wrap(kek: KeyName, context: EncryptionContext, plain: &Plain) -> Self {
         Self::wrapping(kek, context, WrapCall::Wrap { commitment: plain.commitment(), version: None })
     }
 
-    /// To have a KEK open what it has wrapped.
+    /// A request to unwrap a blob that the KEK wrapped.
     pub fn unwrap(kek: KeyName, context: EncryptionContext, wrapped: &[u8]) -> Self {
         Self::wrapping(kek, context, WrapCall::Unwrap { blob: Digest::of(wrapped) })
     }
 
-    /// To have a KEK open what it has wrapped and wrap it anew, with this version or the newest.
+    /// A request to rewrap a blob under the given KEK version, or under the newest by default.
     pub fn rewrap(kek: KeyName, context: EncryptionContext, wrapped: &[u8], version: Option<KekNumber>) -> Self {
         Self::wrapping(kek, context, WrapCall::Rewrap { blob: Digest::of(wrapped), version })
     }
 
-    /// To have a KEK do one of these four: draw a data key, wrap, unwrap or rewrap.
+    /// A request for any of the four KEK operations: generate a data key, wrap, unwrap or rewrap.
     pub fn wrapping(kek: KeyName, context: EncryptionContext, call: WrapCall) -> Self {
         let spec = WrapSpec { context, call };
         Self::new(spec.call.kind().action(), kek, ContentKind::WrapSpec, Purpose::Wrap, spec.to_bytes())
     }
 
-    /// To create a KEK in a node's HSM.
+    /// A request to create a KEK in a node's HSM.
     pub fn create_kek(kek: KeyName, home: NodeName) -> Self {
         Self::new(Action::CreateKek, kek, ContentKind::KekSpec, Purpose::Wrap, KekSpec::Create { home }.to_bytes())
     }
 
-    /// To change a KEK.
+    /// A request to change a KEK.
     pub fn change_kek(kek: KeyName, change: KekChange) -> Self {
         Self::new(Action::ChangeKek, kek, ContentKind::KekSpec, Purpose::Wrap, KekSpec::Change(change).to_bytes())
     }
 
-    /// To make a token domain.
+    /// A request to create a token domain.
     ///
     /// # Errors
-    /// [`ClientError::Order`] when no key could have the domain's name.
+    /// [`ClientError::Order`] if the domain's name is not a valid key name.
     pub fn create_domain(spec: &DomainSpec) -> Result<Self, ClientError> {
         let name = KeyName::parse(spec.domain.name.as_str());
         let name = name.map_err(|_| ClientError::Order { field: "name", want: "a name that a key could have" })?;
         Ok(Self::new(Action::CreateDomain, name, ContentKind::DomainSpec, Purpose::Tokenize, spec.to_bytes()))
     }
 
-    /// To change a token domain.
+    /// A request to change a token domain.
     pub fn change_domain(domain: KeyName, change: DomainChange) -> Self {
         Self::new(Action::ChangeDomain, domain, ContentKind::DomainChange, Purpose::Tokenize, change.to_bytes())
     }
 
-    /// To do something with cards and tokens. `purpose` says what for, and may be empty where nothing is revealed.
+    /// A request for a card tokenization operation. `purpose` states the reason, and may be empty if nothing is
+    /// revealed.
     pub fn tokens(domain: KeyName, purpose: &str, call: Call) -> Self {
         let action = call.action();
         let content = TokenCall { purpose: purpose.into(), call }.to_bytes();
         Self::new(action, domain, ContentKind::TokenCall, Purpose::Tokenize, content)
     }
 
-    /// To freeze a key, or everything.
+    /// A request to freeze a key or the whole cluster.
     ///
     /// # Errors
     /// [`ClientError::Order`].
@@ -199,10 +203,10 @@ impl Order {
         Self::about(scope, Action::Freeze, ContentKind::FreezeSpec, content)
     }
 
-    /// To have freezes of a key, or of everything, lifted.
+    /// A request to lift freezes of a key or of the whole cluster.
     ///
     /// # Errors
-    /// [`ClientError::Order`] when there are none, or too many for one request.
+    /// [`ClientError::Order`] if `lifts` is empty or too large for one request.
     pub fn unfreeze(scope: &Scope, lifts: BTreeSet<FreezeName>) -> Result<Self, ClientError> {
         if lifts.is_empty() || lifts.len() > LIFTS_MAX {
             return Err(ClientError::Order { field: "lifts", want: "1 to 64 freezes" });
@@ -211,22 +215,22 @@ impl Order {
         Self::about(scope, Action::Unfreeze, ContentKind::UnfreezeSpec, content)
     }
 
-    /// To refresh, repair or reshare a threshold key. Its addresses stay.
+    /// A request to refresh, repair or reshare a threshold key. Its addresses do not change.
     pub fn change_shares(key: KeyName, order: &tally_domain::key::change::ShareOrder) -> Self {
         Self::new(order.change.action(), key, ContentKind::ShareOrder, Purpose::Message, order.to_bytes())
     }
 
-    /// To retire a signing key: it never signs again, at any path.
+    /// A request to retire a signing key. A retired key never signs again, at any path.
     pub fn retire_key(key: KeyName) -> Self {
         Self::new(Action::RetireKey, key, ContentKind::KeyEnd, Purpose::Message, Vec::new())
     }
 
-    /// To have every node erase its part of a retired key.
+    /// A request that every node erase its key material for a retired key.
     pub fn destroy_key(key: KeyName) -> Self {
         Self::new(Action::DestroyKey, key, ContentKind::KeyEnd, Purpose::Message, Vec::new())
     }
 
-    /// To have a policy bundle vetoed.
+    /// A request to veto a policy bundle.
     ///
     /// # Errors
     /// [`ClientError::Order`].
@@ -236,8 +240,8 @@ impl Order {
         Ok(Self::new(Action::VetoPolicy, key, ContentKind::VetoSpec, Purpose::Message, content))
     }
 
-    /// To have an action done that [`Action`] has no variant for; `content` is in that action's own encoding. A node that
-    /// does not know the action answers `MALFORMED`.
+    /// A request for an action that [`Action`] has no variant for. `content` is in that action's own encoding. A node
+    /// that does not know the action returns `MALFORMED`.
     pub fn exact(action: ExactAction, key: KeyName, purpose: Purpose, content: Vec<u8>) -> Self {
         Self::new(action.category(), key, ExactAction::KIND, purpose, action.encode(content))
     }
@@ -289,23 +293,24 @@ impl Order {
         self
     }
 
-    /// Makes the intent valid for `ms` from now, because persons have to approve it. Nodes refuse an intent that is
-    /// valid for more than a day, or for more than ten minutes if nobody has to approve it. A whole day counts from the
-    /// beginning of validity, which is before now, and so ends at [`APPROVAL_TIME_MAX_MS`].
+    /// Makes the intent valid for `ms` from now, to leave time for approvals.
+    ///
+    /// Nodes reject an intent that is valid for more than a day, or for more than ten minutes if it needs no approval.
+    /// The start of validity is backdated, so a full day is shortened to [`APPROVAL_TIME_MAX_MS`].
     #[must_use]
     pub fn valid_for(mut self, ms: u64) -> Self {
         self.validity_ms = if ms <= APPROVED_INTENT_VALIDITY_MAX_MS { ms.min(APPROVAL_TIME_MAX_MS) } else { ms };
         self
     }
 
-    /// Has nodes refuse the intent under a policy bundle of a lower version.
+    /// Makes nodes reject the intent if their policy bundle has a lower version.
     #[must_use]
     pub fn min_bundle_version(mut self, version: u64) -> Self {
         self.min_bundle_version = version;
         self
     }
 
-    /// Draws a request id unless there is one, sets the times, and signs.
+    /// Generates a request ID unless one is set, sets the validity period, and signs the intent.
     ///
     /// # Errors
     /// [`ClientError::Order`], [`ClientError::Randomness`].
@@ -313,7 +318,7 @@ impl Order {
         SealedIntent::sign(self.intent(profile)?, profile)
     }
 
-    /// As [`Order::seal`], but stops before signing, so that sources such as a risk engine can be asked about the request.
+    /// Like [`Order::seal`], but stops before signing, so that risk providers can attest to the request.
     ///
     /// # Errors
     /// [`ClientError::Order`], [`ClientError::Randomness`].
@@ -355,8 +360,8 @@ impl Order {
         Ok(intent)
     }
 
-    /// Whether the intent asks for the same as this order. Its times do not count, nor its request id unless the order
-    /// names one.
+    /// Whether the intent has these request parameters. The validity period is ignored, and the request ID is compared
+    /// only if `self` sets one.
     pub fn is_asked_by(&self, sealed: &SealedIntent) -> bool {
         let intent = sealed.intent();
         let asked = Self {
@@ -376,7 +381,7 @@ impl Order {
     }
 }
 
-/// An envelope on the wire.
+/// Converts an envelope to its gRPC message.
 pub(crate) fn to_wire(envelope: &Envelope) -> v1::Envelope {
     let signature = |s: &tally_domain::dsse::Signature| v1::EnvelopeSignature {
         key_id: s.key_id.clone(),
@@ -389,14 +394,14 @@ pub(crate) fn to_wire(envelope: &Envelope) -> v1::Envelope {
     }
 }
 
-/// How far before now the validity of an intent begins, if it ends `validity_ms` from now.
+/// Returns how far to backdate an intent that expires `validity_ms` from now.
 fn earlier_ms(validity_ms: u64) -> u64 {
     let short = validity_ms <= INTENT_VALIDITY_MAX_MS - EARLIER_MIN_MS;
     let longest = if short { INTENT_VALIDITY_MAX_MS } else { APPROVED_INTENT_VALIDITY_MAX_MS };
     longest.saturating_sub(validity_ms).clamp(EARLIER_MIN_MS, EARLIER_MAX_MS)
 }
 
-/// Sixteen random bytes.
+/// Generates a request ID from 16 random bytes.
 pub(crate) fn draw_request_id() -> Result<RequestId, ClientError> {
     let mut id = [0; 16];
     getrandom::fill(&mut id).map_err(|_| ClientError::Randomness)?;

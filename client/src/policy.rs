@@ -1,4 +1,4 @@
-//! The policy bundle: proposing, activating and vetoing one, and asking what it says of requests.
+//! Proposes, activates and vetoes policy bundles, and queries their decisions on requests.
 
 use crate::answer::{
     self, BadField, ExplainedInfo, JudgementInfo, PolicyInfo, ProposalInfo, Proposed, ReplayCounts, ReplayedChange,
@@ -17,10 +17,11 @@ use tally_proto::v1::policy_service_client::PolicyServiceClient;
 use tally_proto::v1::replay_response::Part;
 use tokio::time::timeout;
 
-/// Largest answer: a whole bundle. The transport's own limit would do, but is not ours.
+/// Maximum response size, enough for a whole bundle. It is set explicitly so as not to depend on the transport's
+/// default.
 const MESSAGE_MAX_BYTES: usize = 4 * 1024 * 1024;
 
-/// Longest wait for the next change of a replay: the node reads its log meanwhile.
+/// Timeout for the next message of a replay. The node scans its audit log between messages.
 const PART_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn service(channel: Timed) -> PolicyServiceClient<Timed> {
@@ -31,13 +32,13 @@ impl Client {
     /// The policy bundle in force at the first node that answers.
     ///
     /// # Errors
-    /// [`ClientError`], here and below.
+    /// [`ClientError`].
     pub async fn policy(&self) -> Result<PolicyInfo, ClientError> {
         let send = |c, r: v1::GetActiveRequest| async move { service(c).get_active(r).await };
         self.call(READ, v1::GetActiveRequest { whole: false }, send, answer::policy).await
     }
 
-    /// The whole signed bundle in force there; `None` if it is a directory that nobody signed.
+    /// Returns the complete active signed bundle, or `None` if the node's policy is an unsigned directory.
     ///
     /// # Errors
     /// [`ClientError`].
@@ -47,7 +48,7 @@ impl Client {
         self.call(READ, v1::GetActiveRequest { whole: true }, send, read).await
     }
 
-    /// Gives the nodes a signed bundle that follows the active one.
+    /// Proposes a signed bundle as the successor of the active one.
     ///
     /// # Errors
     /// [`ClientError`].
@@ -56,7 +57,7 @@ impl Client {
         self.call(LIFT, v1::ProposeRequest { bundle }, send, answer::proposed).await
     }
 
-    /// Has the nodes vote for a bundle whose wait is over.
+    /// Asks the nodes to vote for a bundle whose time lock has expired.
     ///
     /// # Errors
     /// [`ClientError`].
@@ -66,7 +67,7 @@ impl Client {
         self.call(LIFT, v1::ActivateRequest { version }, send, read).await
     }
 
-    /// Vetoes a bundle at the first node that answers, which tells the others.
+    /// Vetoes a bundle at the first node that responds. That node announces the veto to the others.
     ///
     /// # Errors
     /// [`ClientError`].
@@ -76,7 +77,7 @@ impl Client {
         self.call(LIFT, request, send, answer::vetoed).await
     }
 
-    /// All bundles that the first node that answers knows, by number.
+    /// Returns all bundles known to the first node that responds, ordered by version.
     ///
     /// # Errors
     /// [`ClientError`].
@@ -85,7 +86,7 @@ impl Client {
         self.call(READ, v1::HistoryRequest {}, send, answer::history).await
     }
 
-    /// How a draft, or the active bundle, would decide about an intent. The signature of the intent is not sent.
+    /// Simulates the decision of a draft, or of the active bundle, on an intent. The intent's signature is not sent.
     ///
     /// # Errors
     /// [`ClientError`].
@@ -99,7 +100,7 @@ impl Client {
         self.call(limits, request, send, |r: v1::SimulateResponse| answer::judgement(r.judgement)).await
     }
 
-    /// Why the first node that answers decided about a request as it did.
+    /// Explains the decision on a request, as made by the first node that responds.
     ///
     /// # Errors
     /// [`ClientError`].
@@ -112,11 +113,11 @@ impl Client {
         self.call(READ, request, send, answer::explained).await
     }
 
-    /// Has the first endpoint decide the requests in its log again under a draft. Gives each request that the draft
-    /// would decide otherwise to `take`, and returns how many there were. One attempt at one node.
+    /// Replays the requests in the first endpoint's audit log against a draft. Passes each request whose decision would
+    /// change to `take`, and returns the counts. There is no retry or failover.
     ///
     /// # Errors
-    /// [`ClientError`]; some may have been given by then.
+    /// [`ClientError`]. `take` may already have received some changes.
     pub async fn replay(
         &self,
         draft: Vec<u8>,

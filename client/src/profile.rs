@@ -1,4 +1,4 @@
-//! A profile: where the nodes are and who this client is.
+//! A client profile: the nodes' endpoints and the client's identity.
 
 use crate::error::ClientError;
 use std::fs::File;
@@ -10,7 +10,7 @@ use tally_domain::secret::is_handed_over;
 use tally_domain::{ClientId, ClusterId, SecretBytes, Tenant};
 use zeroize::Zeroizing;
 
-/// Most endpoints of a profile: as many as a key has share-holders.
+/// Maximum number of endpoints in a profile, equal to the maximum number of share holders of a key.
 pub const ENDPOINTS_MAX: usize = 16;
 
 /// Largest file that a profile names; certificates and keys are a few kilobytes.
@@ -42,15 +42,15 @@ pub enum ProfileError {
     /// A file cannot be read.
     #[error("cannot read `{}`: {source}", .path.display())]
     Read {
-        /// Which file.
+        /// The file's path.
         path: PathBuf,
-        /// Why.
+        /// The I/O error.
         source: std::io::Error,
     },
-    /// A file is larger than any profile's.
+    /// A file exceeds the size limit.
     #[error("`{}` is larger than {} bytes; it is not a certificate, key or profile", .path.display(), FILE_MAX_BYTES)]
     TooLarge {
-        /// Which file.
+        /// The file's path.
         path: PathBuf,
     },
     /// A private key that others can read.
@@ -59,7 +59,7 @@ pub enum ProfileError {
         .path.display(), .path.display()
     )]
     Exposed {
-        /// Which file.
+        /// The file's path.
         path: PathBuf,
         /// Its mode.
         mode: u32,
@@ -67,27 +67,27 @@ pub enum ProfileError {
     /// Not TOML, or a field that is unknown, missing or not valid.
     #[error("`{}` is not a profile: {message}", .path.display())]
     Toml {
-        /// Which file.
+        /// The file's path.
         path: PathBuf,
-        /// What the TOML reader says.
+        /// The parser's error message.
         message: String,
     },
     /// No endpoint, too many, or one that is not `https`.
     #[error("`{}`: endpoints must be 1 to {} addresses such as \"https://127.0.0.1:7101\"", .path.display(), ENDPOINTS_MAX)]
     Endpoints {
-        /// Which file.
+        /// The profile's path.
         path: PathBuf,
     },
     /// The file of an intent key or another private key does not hold one key.
     #[error("`{}` must hold one line: `ed25519:` or `p256:` and 64 hex digits", .path.display())]
     IntentKey {
-        /// Which file.
+        /// The file's path.
         path: PathBuf,
     },
-    /// Certificates or key are not what TLS needs.
+    /// The certificates and key do not form a valid TLS identity.
     #[error("the profile's `ca`, `cert` and `key` do not make a TLS identity: {what}")]
     Tls {
-        /// What is wrong.
+        /// A description of the problem.
         what: String,
     },
 }
@@ -102,7 +102,7 @@ pub(crate) struct ProfileToml {
     ca: PathBuf,
     cert: PathBuf,
     key: PathBuf,
-    /// A profile that only looks and approves has none.
+    /// Absent in a profile that only reads and approves.
     intent_key: Option<PathBuf>,
 }
 
@@ -110,7 +110,7 @@ impl Profile {
     /// Reads a profile and the files that it names; their paths are relative to the profile.
     ///
     /// # Errors
-    /// [`ProfileError`]; a private key that others can read is one.
+    /// [`ProfileError`], including when other users can read a private key.
     pub fn load(path: &Path) -> Result<Self, ProfileError> {
         let file = parse(&read(path, Secrecy::Public)?, path)?;
         let beside = |named: &Path| beside(path, named);
@@ -157,7 +157,7 @@ fn beside(path: &Path, named: &Path) -> PathBuf {
 
 #[cfg(feature = "testing")]
 impl ProfileToml {
-    /// Which files it names.
+    /// Returns the paths of the files that the profile refers to.
     pub(crate) fn files(&self, path: &Path) -> Vec<PathBuf> {
         let named = [&self.ca, &self.cert, &self.key].into_iter().chain(&self.intent_key);
         named.map(|named| beside(path, named)).collect()
@@ -172,7 +172,7 @@ enum Secrecy {
 fn read(path: &Path, secrecy: Secrecy) -> Result<Zeroizing<Vec<u8>>, ProfileError> {
     let failed = |source| ProfileError::Read { path: path.into(), source };
     let file = File::open(path).map_err(failed)?;
-    // The mode of the opened file, not of whatever the path names a moment later.
+    // Check the open file, because the path could refer to another file by now.
     let (mode, owner) = file.metadata().map(|file| (file.mode() & 0o7777, file.uid())).map_err(failed)?;
     if matches!(secrecy, Secrecy::Secret) && !SECRET_MODES.contains(&mode) && !is_handed_over(mode, owner) {
         return Err(ProfileError::Exposed { path: path.into(), mode });

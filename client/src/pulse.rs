@@ -1,5 +1,5 @@
-//! Tells whether a node that does not answer is slow or hangs, by a question that costs the node nothing. A process
-//! that is stopped keeps its connections, and never answers on them.
+//! Distinguishes a slow node from a hung one with a cheap liveness probe. A stopped process leaves its connections open
+//! but never responds on them.
 
 use crate::channel::Link;
 use std::collections::HashMap;
@@ -10,38 +10,38 @@ use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::Channel;
 use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 
-/// How long to wait for a node before going on to another. A busy one loses nothing by it: a retry is the same envelope.
+/// Timeouts for failing over to another node. Failing over from a node that is only busy is harmless, because a retry
+/// sends the same envelope.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Patience {
-    /// How long to wait for the answer before the node is asked for a sign of life.
+    /// Time to wait for the response before sending a liveness probe.
     wonder: Duration,
-    /// How long to wait for that sign after another node has given one: then neither the network nor this machine is
-    /// slow.
+    /// Time to wait for the probe after another node has answered one, which rules out a slow network or client.
     grace: Duration,
 }
 
 impl Patience {
-    /// A signature takes tens of milliseconds, and so does a connection; a signature with a node that hangs takes a second in all.
+    /// The default. Signing and connecting each take tens of milliseconds. With a hung node, signing takes a second in
+    /// total.
     pub(crate) const USUAL: Self = Self { wonder: Duration::from_millis(250), grace: Duration::from_millis(400) };
 
-    /// For freezes: a key that is frozen late may have signed meanwhile, and to freeze at two nodes does no harm.
+    /// For freezes. The key can sign until it is frozen, and freezing at two nodes is harmless.
     pub(crate) const URGENT: Self = Self { wonder: Duration::from_millis(50), grace: Duration::from_millis(150) };
 
-    /// For heavy work that a second node could only begin anew, and for work that no other node can do.
+    /// For expensive work that a second node would have to restart, and for work that no other node can do.
     pub(crate) const LONG: Self = Self { wonder: Duration::from_secs(1), grace: Duration::from_secs(2) };
 }
 
-/// How much sooner the node itself is asked than the others: one that is only busy costs them no connection.
+/// Delay before the other nodes are probed too. It avoids connecting to them when the node is only busy.
 const HEAD_START: Duration = Duration::from_millis(50);
 
-/// How long a sign of life holds.
+/// Interval between liveness probes of a responsive node.
 const ALIVE_FOR: Duration = Duration::from_secs(1);
 
-/// How long a node that hung is asked last.
+/// Period during which a node that hung is tried last.
 const SHUNNED_FOR: Duration = Duration::from_secs(10);
 
-/// Completes once a node that a call waits for counts as hung. Waits while the node gives signs of life, and while no
-/// other node gives one.
+/// Completes once the called node is considered hung: it does not answer a liveness probe although another node does.
 pub(crate) async fn hangs(link: &Link, others: &[Link], patience: Patience) {
     sleep(patience.wonder).await;
     loop {
@@ -59,14 +59,14 @@ pub(crate) async fn hangs(link: &Link, others: &[Link], patience: Patience) {
     }
 }
 
-/// Whether the node answers anything, even an error: it may have no health service. A connection that fails is no sign
-/// of life, but the node does not count as hung either.
+/// Whether the node responds at all. An error counts, because the node may have no health service. A failed connection
+/// returns `false`, but does not mark the node as hung.
 async fn shows_life(channel: Channel) -> bool {
     let answer = HealthClient::new(channel).check(HealthCheckRequest { service: String::new() }).await;
     answer.err().is_none_or(|status| std::error::Error::source(&status).is_none())
 }
 
-/// Completes when any of these nodes shows life.
+/// Completes when any of these nodes answers a liveness probe.
 async fn another(others: &[Link]) {
     let mut asked: JoinSet<_> = others.iter().map(|link| shows_life(link.channel.clone())).collect();
     while let Some(answer) = asked.join_next().await {
@@ -77,7 +77,7 @@ async fn another(others: &[Link]) {
     std::future::pending().await
 }
 
-/// Endpoints that hung, and when; shared by the clones of a client, as many as its profile has at most.
+/// The endpoints that hung, and when. Shared by the clones of a client, with at most one entry per profile endpoint.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Hung(Arc<Mutex<HashMap<Arc<str>, Instant>>>);
 
@@ -92,7 +92,7 @@ impl Hung {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&link.endpoint);
     }
 
-    /// The indices of all links in the order in which to ask them: those that hung a moment ago last.
+    /// Returns the indices of all links in the order to try them, with recently hung nodes last.
     pub(crate) fn last(&self, links: &[Link]) -> Vec<usize> {
         let hung = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let hangs = |link: &Link| hung.get(&link.endpoint).is_some_and(|since| since.elapsed() < SHUNNED_FOR);

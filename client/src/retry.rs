@@ -1,26 +1,26 @@
-//! Where a call goes next and after what pause. Pure: the randomness comes in.
+//! Chooses the endpoint and backoff for each retry. The logic is pure: the caller supplies the randomness.
 
 use std::time::Duration;
 
-/// Most times that one call is sent: twice to each of three nodes. More only delays the bad news.
+/// Maximum attempts per call: two at each of three nodes. More would only delay the error.
 pub const ATTEMPTS_MAX: u32 = 6;
 
-/// Pause before the second round; doubles with each round. A contended request is done in less than this.
+/// Backoff before the second round, doubled in each later round. A contended request completes in less time.
 const PAUSE_BASE: Duration = Duration::from_millis(150);
 
-/// Longest pause.
+/// Maximum backoff.
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 
-/// Longest pause that a node can ask for.
+/// Maximum retry delay that a node can request.
 const ASKED_MAX: Duration = Duration::from_secs(10);
 
-/// The attempts at one call.
+/// The retry state of one call.
 #[derive(Debug)]
 pub(crate) struct Plan {
     endpoints: usize,
     attempts_max: u32,
     made: u32,
-    /// The pause that the last node has asked for.
+    /// The retry delay that the last node requested.
     asked: Duration,
 }
 
@@ -38,8 +38,8 @@ impl Plan {
         Self { endpoints: endpoints.max(1), attempts_max, made: 0, asked: Duration::ZERO }
     }
 
-    /// The last node had no room and has begun nothing: that attempt does not count, and the next one waits as long as the
-    /// node asks for. Not where each call is sent once.
+    /// Records that the last node shed the call without starting it. That attempt does not count, and the next one
+    /// waits for the requested delay. Returns `false` and does nothing if retries are disabled.
     pub(crate) fn shed(&mut self, after: Duration) -> bool {
         let patient = self.attempts_max > 1;
         if patient {
@@ -49,8 +49,8 @@ impl Plan {
         patient
     }
 
-    /// The next attempt, if there is one. `jitter` is uniform over all of `u32`: without it, clients that failed
-    /// together come back together.
+    /// Returns the next attempt, if any. `jitter` is uniform over `u32`, and stops clients that failed together from
+    /// retrying together.
     pub(crate) fn next(&mut self, jitter: u32) -> Option<Next> {
         if self.made >= self.attempts_max {
             return None;
@@ -58,7 +58,7 @@ impl Plan {
         let made = usize::try_from(self.made).unwrap_or(usize::MAX);
         self.made += 1;
         let round = u32::try_from(made / self.endpoints).unwrap_or(u32::MAX);
-        // An endpoint that has not been asked yet is asked at once.
+        // The first attempt at each endpoint has no backoff.
         let pause = match round.checked_sub(1) {
             None => Duration::ZERO,
             Some(doublings) => {
@@ -66,7 +66,7 @@ impl Plan {
                 full.mul_f64(0.5 + 0.5 * f64::from(jitter) / f64::from(u32::MAX))
             }
         };
-        // Never earlier than asked, and not all at the same moment.
+        // Add jitter, but never retry earlier than the node requested.
         let asked = std::mem::take(&mut self.asked).mul_f64(1.0 + 0.5 * f64::from(jitter) / f64::from(u32::MAX));
         Some(Next { endpoint: made % self.endpoints, pause: if asked.is_zero() { pause } else { asked } })
     }

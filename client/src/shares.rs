@@ -19,7 +19,7 @@ pub struct NewShares {
     pub switched: bool,
     /// The rule that permitted it; none if it was done before this call.
     pub rule: Option<String>,
-    /// Nodes that have not confirmed the switch, and may still hold an old share. They follow by themselves.
+    /// Nodes that have not confirmed the switch, and may still hold an old share. They catch up automatically.
     pub behind: Vec<NodeName>,
 }
 
@@ -32,8 +32,8 @@ impl Client {
         self.new_shares(intent, false).await
     }
 
-    /// Makes new shares, and stops before the last step. [`Client::change_shares`] with the same intent takes it; if the
-    /// intent is cancelled or expires first, the nodes discard the new shares.
+    /// Creates new shares without switching to them. [`Client::change_shares`] with the same intent completes the
+    /// switch. If the intent is cancelled or expires first, the nodes discard the new shares.
     ///
     /// # Errors
     /// As [`Client::change_shares`].

@@ -1,5 +1,5 @@
-//! Streams of cards and of tokens. A stream is opened once and is not sent again: the rows that were answered are
-//! durable, and the caller asks anew for the others.
+//! Streams for bulk tokenization and reveal. An open stream is never retried: rows that got a response are durable, and
+//! the caller must resubmit the others.
 
 use crate::answer::token;
 use crate::channel::Link;
@@ -16,18 +16,19 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-/// Most rows of one message.
+/// Maximum number of rows per message.
 pub const MESSAGE_ROWS_MAX: usize = 256;
 
-/// Messages that wait to be sent.
+/// Capacity of the outgoing message queue.
 const UNSENT_MAX: usize = 2;
 
-/// Longest wait for one answer: a message of rows takes milliseconds, a token that hangs its deadline.
+/// Timeout for one response. A message normally takes milliseconds, but a hung HSM delays it until the HSM call's
+/// deadline.
 const ANSWER_MAX: Duration = Duration::from_secs(30);
 
-/// A card of a stream.
+/// One card to tokenize in a stream.
 pub struct CardRow {
-    /// Its number.
+    /// The card number (PAN).
     pub number: SecretBytes,
     /// The customer whose card it is.
     pub subject: Option<Subject>,
@@ -35,12 +36,12 @@ pub struct CardRow {
     pub line: u64,
 }
 
-/// A row that was refused: why, and what is wrong.
+/// The error for a rejected row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RowRefused {
     /// The reason.
     pub reason: Reason,
-    /// What is wrong.
+    /// A description of the problem.
     pub detail: String,
 }
 
@@ -53,21 +54,21 @@ pub struct Row<T> {
     pub outcome: Result<T, RowRefused>,
 }
 
-/// A card's token in a stream, and whether it is new.
+/// A card token from a stream, and whether it was newly created.
 pub type GivenToken = (Token, bool);
 
-/// A stream of cards.
+/// A stream of cards to tokenize.
 pub struct CardStream {
     to: Option<mpsc::Sender<v1::BatchTokenizeRequest>>,
     from: Streaming<v1::BatchTokenizeResponse>,
     endpoint: String,
     /// The rule that permitted it.
     pub rule: String,
-    /// Lines of an import that were done before.
+    /// The number of lines that earlier runs of this import completed.
     pub lines_done: u64,
 }
 
-/// A stream of tokens.
+/// A stream of card tokens to reveal.
 pub struct TokenStream {
     to: Option<mpsc::Sender<v1::BatchRevealRequest>>,
     from: Streaming<v1::BatchRevealResponse>,
@@ -77,7 +78,7 @@ pub struct TokenStream {
 }
 
 impl Client {
-    /// Opens a stream of cards at the domain's home.
+    /// Opens a tokenization stream at the domain's home node.
     ///
     /// # Errors
     /// [`ClientError`].
@@ -105,7 +106,7 @@ impl Client {
         Err(refused.unwrap_or(ClientError::Deadline { endpoint: "the cluster".into() }))
     }
 
-    /// Opens a stream of tokens at the domain's home.
+    /// Opens a reveal stream at the domain's home node.
     ///
     /// # Errors
     /// [`ClientError`].
@@ -137,8 +138,8 @@ impl Client {
         Err(refused.unwrap_or(ClientError::Deadline { endpoint: "the cluster".into() }))
     }
 
-    /// Waits for a node's answer to the opening of a stream. Gives up if that takes too long or the node hangs, because
-    /// the home may be another.
+    /// Waits for a node to open a stream. Fails on a timeout or if the node hangs, because another node may be the home
+    /// node.
     async fn opened<T>(&self, link: &Link, calling: impl Future<Output = T>) -> Result<T, ClientError> {
         tokio::select! {
             biased;
@@ -147,8 +148,8 @@ impl Client {
         }
     }
 
-    /// Returns the error if another node should be asked: this one is not the home, or cannot be reached. Fails with
-    /// any other.
+    /// Returns the error as `Ok` if another node should be tried, because this one is unreachable or is not the home
+    /// node. Returns any other error as `Err`.
     fn retriable(&self, endpoint: &str, status: &Status) -> Result<ClientError, ClientError> {
         let error = ClientError::from_status(endpoint, status);
         let home = error.refused().is_some_and(|refused| refused.reason == Reason::HomeNode);
@@ -156,7 +157,7 @@ impl Client {
     }
 }
 
-/// The error that tells more: why the home does not answer, rather than which node it is.
+/// Picks the more useful error. The home node's failure is preferred over a redirect to it.
 fn more_telling(before: Option<ClientError>, now: ClientError) -> ClientError {
     match before {
         Some(before) if now.refused().is_some_and(|refused| refused.reason == Reason::HomeNode) => before,
@@ -183,7 +184,7 @@ impl CardStream {
         if sent { Ok(()) } else { Err(ClientError::Deadline { endpoint: self.endpoint.clone() }) }
     }
 
-    /// Ends the sending. Answers still come.
+    /// Closes the sending side. Outstanding responses still arrive.
     pub fn end(&mut self) {
         self.to = None;
     }
@@ -207,7 +208,7 @@ impl CardStream {
 }
 
 impl TokenStream {
-    /// Sends tokens, at most [`MESSAGE_ROWS_MAX`]; each such message has one answer.
+    /// Sends at most [`MESSAGE_ROWS_MAX`] card tokens. Each message gets one response.
     ///
     /// # Errors
     /// As [`CardStream::send`].
@@ -221,7 +222,7 @@ impl TokenStream {
         if sent { Ok(()) } else { Err(ClientError::Deadline { endpoint: self.endpoint.clone() }) }
     }
 
-    /// Ends the sending. Answers still come.
+    /// Closes the sending side. Outstanding responses still arrive.
     pub fn end(&mut self) {
         self.to = None;
     }
@@ -254,7 +255,7 @@ async fn answered<T>(
     }
 }
 
-/// `Some(None)` if the row was not refused, and `None` if the word is no reason that is known.
+/// Returns `Some(None)` if the row was not rejected, and `None` if the reason code is unknown.
 fn refused(reason: &str, detail: String) -> Option<Option<RowRefused>> {
     if reason.is_empty() {
         return Some(None);

@@ -1,4 +1,4 @@
-//! Opens the decoders of this crate to tests with input that cannot be decoded.
+//! Exposes this crate's decoders so that tests can feed them malformed input.
 
 use crate::ClientError;
 use crate::answer::{self, BadField};
@@ -20,7 +20,7 @@ pub enum Answered {
 
 type Reader = fn(&[u8]) -> Answered;
 
-/// Every answer that a node gives, by name.
+/// The decoders of node responses, by name.
 pub const ANSWERS: [(&str, Reader); 24] = [
     ("signed", |b| of(b, answer::signed)),
     ("key", |b| of(b, |k: v1::Key| answer::key(Some(k)))),
@@ -62,7 +62,7 @@ pub fn status(code: i32, details: &[u8]) -> ClientError {
     ClientError::from_status("node-1", &status)
 }
 
-/// The details of a status as nodes write them: a reason word, and in how many seconds to come back.
+/// Encodes status details as a node does: a reason code and an optional retry delay in seconds.
 pub fn status_details(word: &str, seconds: Option<u64>) -> Vec<u8> {
     use tonic_types::{ErrorDetails, StatusExt as _};
     let mut details =
@@ -73,7 +73,7 @@ pub fn status_details(word: &str, seconds: Option<u64>) -> Vec<u8> {
     tonic::Status::with_error_details(tonic::Code::Unknown, "text", details).details().to_vec()
 }
 
-/// How long a client waits before it comes back, if a node has asked it to.
+/// Returns the client's backoff if the node requested a retry delay.
 pub fn comes_back(error: &ClientError) -> Option<std::time::Duration> {
     let mut plan = crate::retry::Plan::over(3, crate::ATTEMPTS_MAX);
     plan.next(0)?;

@@ -1,9 +1,9 @@
-//! How long the calls of this client may take.
+//! Timeouts for the client's calls.
 
 use crate::pulse::Patience;
 use std::time::Duration;
 
-/// Longest one attempt may take, and all of them together; and how soon a node that hangs is left for another.
+/// The timeouts of a call: per attempt, in total, and for failing over from a hung node.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Limits {
     pub(crate) attempt: Duration,
@@ -17,13 +17,13 @@ impl Limits {
     }
 }
 
-/// Signing takes milliseconds; a signer that hangs takes a session timeout at the leader.
+/// Signing takes milliseconds, but a hung signer costs the leader a session timeout.
 pub(crate) const SIGN: Limits = Limits::of(20, 45, Patience::USUAL);
 
 /// Key generation is five rounds of heavy arithmetic at all nodes, and a disk write at each.
 pub(crate) const CREATE_KEY: Limits = Limits::of(90, 120, Patience::LONG);
 
-/// A freeze is one disk write, and at most half a second in which the other nodes are told.
+/// A freeze takes one disk write, and at most half a second to notify the other nodes.
 pub(crate) const FREEZE: Limits = Limits::of(15, 45, Patience::URGENT);
 
 /// To lift a freeze, or to change the policy, takes two calls to each node.

@@ -1,4 +1,4 @@
-//! Token domains: the calls, and what a card number needs before it can be sent.
+//! Calls on token domains, and the commitment that binds a card number to a request.
 
 use crate::answer::{
     Deleted, DomainInfo, DoneBy, Found, Revealed, TokenInfo, Tokenized, deleted, domain, done_by, found, revealed,
@@ -17,10 +17,10 @@ use tally_proto::v1::token_service_client::TokenServiceClient;
 use tally_tokenization::call::{SALT_BYTES, commitment};
 use tally_tokenization::plain::holds_card;
 
-/// A call takes a millisecond; a token that hangs takes its deadline.
+/// A call normally takes a millisecond, but a hung HSM delays it until the HSM call's deadline.
 const CALL: Limits = Limits::of(12, 30, Patience::USUAL);
 
-/// A change makes keys on the token, or destroys some.
+/// A domain change creates or destroys keys in the HSM.
 const CHANGE: Limits = Limits::of(35, 70, Patience::LONG);
 
 /// A card number and its subject, bound to one request. The intent holds only a commitment to them; they are sent
@@ -32,8 +32,8 @@ pub struct BoundCard {
 }
 
 impl BoundCard {
-    /// Binds a card number to a request. The salt comes from a signature of the intent key, which nobody else can make.
-    /// So the same request gives the same intent again, and nothing has to be kept for it.
+    /// Binds a card number to a request. The salt is derived from a signature by the intent key, so nobody else can
+    /// compute it. The same request always produces the same commitment, so the salt need not be stored.
     ///
     /// # Errors
     /// [`ClientError::Order`] when the subject looks like a card number, because subjects are not protected as card
@@ -75,8 +75,8 @@ impl Client {
     /// Makes a token domain in the HSM of a node.
     ///
     /// # Errors
-    /// [`ClientError`], here and below; after [`ClientError::Deadline`] or [`ClientError::Unreachable`] the call may still
-    /// complete.
+    /// [`ClientError`]. After [`ClientError::Deadline`] or [`ClientError::Unreachable`], the call may still complete.
+    /// This also applies to the calls below.
     pub async fn create_domain(&self, intent: &SealedIntent) -> Result<(DomainInfo, String), ClientError> {
         let request = v1::CreateDomainRequest { intent: Some(intent.to_wire()) };
         let send = |c, r: v1::CreateDomainRequest| async move { TokenServiceClient::new(c).create_domain(r).await };
@@ -95,7 +95,7 @@ impl Client {
         self.call_home(&intent.intent().key, CHANGE, request, send, read).await
     }
 
-    /// One domain with its keys, as its home describes it.
+    /// Returns one domain and its keys, as reported by its home node.
     ///
     /// # Errors
     /// [`ClientError`].
@@ -115,7 +115,7 @@ impl Client {
         self.call(READ, v1::ListDomainsRequest {}, send, read).await
     }
 
-    /// Stores a card number and returns a token for it. The same intent again gives the same token.
+    /// Stores a card number and returns a card token for it. Resending the intent returns the same card token.
     ///
     /// # Errors
     /// [`ClientError`].
@@ -131,7 +131,7 @@ impl Client {
         self.call_home(&intent.intent().key, CALL, make(), send, tokenized).await
     }
 
-    /// Reveals the card number of a token, or a part of it.
+    /// Reveals all or part of the card number behind a card token.
     ///
     /// # Errors
     /// [`ClientError`].
@@ -141,7 +141,7 @@ impl Client {
         self.call_home(&intent.intent().key, CALL, request, send, revealed).await
     }
 
-    /// Finds the tokens of a card number.
+    /// Finds the card tokens of a card number.
     ///
     /// # Errors
     /// [`ClientError`].
@@ -156,7 +156,7 @@ impl Client {
         self.call_home(&intent.intent().key, CALL, request, send, found).await
     }
 
-    /// The properties of a token that are not secret.
+    /// Returns the non-secret properties of a card token.
     ///
     /// # Errors
     /// [`ClientError`].
@@ -166,7 +166,7 @@ impl Client {
         self.call_home(&intent.intent().key, CALL, request, send, token_info).await
     }
 
-    /// Suspends a token, which cannot be revealed until it is resumed. Returns its state.
+    /// Suspends a card token, so that it cannot be revealed until it is resumed. Returns its state.
     ///
     /// # Errors
     /// [`ClientError`].
@@ -177,7 +177,7 @@ impl Client {
         self.call_home(&intent.intent().key, CALL, request, send, read).await
     }
 
-    /// Resumes a suspended token. Returns its state.
+    /// Resumes a suspended card token. Returns its state.
     ///
     /// # Errors
     /// [`ClientError`].
@@ -188,7 +188,7 @@ impl Client {
         self.call_home(&intent.intent().key, CALL, request, send, read).await
     }
 
-    /// Destroys the card number of a token or, given a bound subject, all card numbers of that subject.
+    /// Destroys the card number behind a card token or, given a bound subject, all card numbers of that subject.
     ///
     /// # Errors
     /// [`ClientError`].

@@ -1,4 +1,4 @@
-//! A tenant's requests as they change.
+//! Streams changes to a tenant's requests.
 
 use crate::answer::{self, BadField, RequestInfo};
 use crate::client::Client;
@@ -10,7 +10,7 @@ use tally_proto::v1;
 use tally_proto::v1::signing_service_client::SigningServiceClient;
 use tokio::time::timeout;
 
-/// Longest wait for a stream to begin; then it is quiet for as long as nothing changes.
+/// Timeout for opening a stream. An open stream has no timeout, because it is idle until a request changes.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A change that a node reports.
@@ -18,14 +18,15 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(15);
 pub struct Watched {
     /// The request in its present state; `None` in the first report, which says where the stream begins.
     pub request: Option<RequestInfo>,
-    /// Continue from here, and no change is missed.
+    /// The cursor from which to resume without missing a change.
     pub cursor: String,
 }
 
 impl Client {
-    /// Gives each change of a request at the first endpoint to `take`, until that breaks off or the node stops.
-    /// `cursor` comes from an earlier report of the same node; with an empty one the stream begins now. One attempt:
-    /// another node has other cursors.
+    /// Passes each request change at the first endpoint to `take`, until `take` breaks or the node stops.
+    ///
+    /// `cursor` comes from an earlier report of the same node. An empty cursor starts at the current time. There is
+    /// only one attempt, because cursors are specific to a node.
     ///
     /// # Errors
     /// [`ClientError`].

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Endpoints, shared by the clones of a client; as many as its profile has at most.
+/// The known witnesses. Shared by the clones of a client, with at most one entry per profile endpoint.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Witnesses(Arc<Mutex<BTreeSet<Arc<str>>>>);
 

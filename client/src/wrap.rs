@@ -1,4 +1,4 @@
-//! Keys that wrap other keys: the calls, and what a plaintext needs before it can be wrapped.
+//! Calls on key-encryption keys (KEKs), and the commitment that binds a plaintext to a request.
 
 use crate::answer::{
     self, ChangedKek, CreatedKek, DataKey, KekInfo, Unwrapped, Wrapped, changed_kek, created_kek, data_key, kek,
@@ -16,7 +16,7 @@ use tally_domain::{Digest, KeyName, RequestId, SecretBytes};
 use tally_proto::v1;
 use tally_proto::v1::key_wrap_service_client::KeyWrapServiceClient;
 
-/// Wrapping takes a millisecond; a token that hangs takes its deadline.
+/// Wrapping normally takes a millisecond, but a hung HSM delays it until the HSM call's deadline.
 const WRAP: Limits = Limits::of(10, 30, Patience::USUAL);
 
 /// A plaintext to be wrapped, bound to one request. The intent holds only a commitment to it; it is sent beside the
@@ -27,8 +27,8 @@ pub struct Plain {
 }
 
 impl Plain {
-    /// Binds a plaintext to a request. The salt comes from a signature of the intent key, which nobody else can make.
-    /// So the same request gives the same intent again, and nothing has to be kept for it.
+    /// Binds a plaintext to a request. The salt is derived from a signature by the intent key, so nobody else can
+    /// compute it. The same request always produces the same commitment, so the salt need not be stored.
     ///
     /// # Errors
     /// [`ClientError::Order`] when the profile has no intent key.
@@ -46,7 +46,7 @@ impl Plain {
 }
 
 impl Client {
-    /// Draws a request id: a plaintext is bound to one before there is an intent.
+    /// Generates a request ID. A plaintext must be bound to one before the intent is built.
     ///
     /// # Errors
     /// [`ClientError::Randomness`].
@@ -54,11 +54,11 @@ impl Client {
         draw_request_id()
     }
 
-    /// Has a KEK draw a data key. The same intent again gives the same key.
+    /// Generates a data key under a KEK. Resending the intent returns the same key.
     ///
     /// # Errors
-    /// [`ClientError`], here and below; after [`ClientError::Deadline`] or [`ClientError::Unreachable`] the call may still
-    /// complete.
+    /// [`ClientError`]. After [`ClientError::Deadline`] or [`ClientError::Unreachable`], the call may still complete.
+    /// This also applies to the calls below.
     pub async fn generate_data_key(&self, intent: &SealedIntent) -> Result<DataKey, ClientError> {
         let request = v1::GenerateDataKeyRequest { intent: Some(intent.to_wire()) };
         let send =
@@ -66,7 +66,7 @@ impl Client {
         self.call_home(&intent.intent().key, WRAP, request, send, data_key).await
     }
 
-    /// Has a KEK wrap a plaintext.
+    /// Wraps a plaintext under a KEK.
     ///
     /// # Errors
     /// [`ClientError`].
@@ -80,7 +80,7 @@ impl Client {
         self.call_home(&intent.intent().key, WRAP, request, send, answer::wrapped).await
     }
 
-    /// Has a KEK open what it has wrapped.
+    /// Unwraps a blob that the KEK wrapped.
     ///
     /// # Errors
     /// [`ClientError`].
@@ -90,7 +90,7 @@ impl Client {
         self.call_home(&intent.intent().key, WRAP, request, send, unwrapped).await
     }
 
-    /// Has a KEK open what it has wrapped and wrap it anew.
+    /// Unwraps a blob and wraps it again under the same KEK.
     ///
     /// # Errors
     /// [`ClientError`].
@@ -120,7 +120,7 @@ impl Client {
         self.call_home(&intent.intent().key, WRAP, request, send, changed_kek).await
     }
 
-    /// One KEK with its versions, as its home describes it.
+    /// Returns one KEK and its versions, as reported by its home node.
     ///
     /// # Errors
     /// [`ClientError`].
@@ -130,7 +130,8 @@ impl Client {
         self.call_home(name, READ, request, send, |r: v1::GetKekResponse| kek(r.kek)).await
     }
 
-    /// The tenant's KEKs as the first node that answers knows them. Only KEKs whose home it is have their versions.
+    /// Lists the tenant's KEKs at the first node that responds. Versions are included only where that node is the KEK's
+    /// home node.
     ///
     /// # Errors
     /// [`ClientError`].

@@ -1,4 +1,4 @@
-//! Bank accounts and their banks, each in the one form that facts, rules and lists share.
+//! Identifiers of bank accounts and banks, in the canonical form that policy facts, rules and lists share.
 
 mod banks;
 mod clearing;
@@ -45,7 +45,7 @@ impl Account {
         iban::check(text).map(|()| Self(text.to_owned()))
     }
 
-    /// The account of this number at that bank.
+    /// Builds an account from a bank and a non-IBAN account number.
     pub fn other(agent: &Agent, id: &str) -> Option<Self> {
         let plain = id.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'.' | b'/'));
         ((1..=OTHER_ID_MAX_CHARS).contains(&id.len()) && plain).then(|| Self(format!("{OTHER}{agent}/{id}")))
@@ -58,17 +58,18 @@ impl Account {
         Self::other(&Agent::parse(agent)?, id).filter(|a| a.0 == text)
     }
 
-    /// The same account under its canonical name, which facts, lists and limits use from edition 2 on. That is its IBAN
-    /// if the country's structure gives it (`other:DEBLZ:37040044/532013000` is `DE89370400440532013000`). Otherwise it
-    /// is the number without separators and leading zeros, with the bank's clearing number, whatever BIC stands beside
-    /// that.
+    /// Returns the account under its canonical name, which facts, lists and limits use from edition 2 on.
+    ///
+    /// This is the IBAN if it can be derived: `other:DEBLZ:37040044/532013000` is `DE89370400440532013000`. Otherwise
+    /// it is the account number without separators and leading zeros, with the bank's clearing number. A BIC beside the
+    /// clearing number is dropped.
     #[must_use]
     pub fn by_one_name(&self) -> Self {
         Self(names::one(&self.0))
     }
 
-    /// Whether both may name the same account; each must be under its [canonical name](Self::by_one_name). Neither can
-    /// always be converted: a BIC alone gives no clearing number, and not every account number gives an IBAN.
+    /// Whether both may name the same account. Each must be under its [canonical name](Self::by_one_name). Equality is
+    /// not enough: a BIC does not determine a clearing number, and not every account number determines an IBAN.
     pub fn may_be(&self, other: &Self) -> bool {
         names::may_be_one(&self.0, &other.0)
     }
@@ -78,14 +79,14 @@ impl Account {
         names::is_one(&self.0, &other.0)
     }
 
-    /// What is wrong with its bank's clearing number, if it has one.
+    /// Describes the expected format if the account has an invalid clearing number.
     pub fn bad_clearing(&self) -> Option<&'static str> {
         let (bank, _) = self.0.strip_prefix(OTHER)?.split_once('/')?;
         let (system, member) = bank.split_once('+').map_or(bank, |(_, clearing)| clearing).split_once(':')?;
         clearing::member(clearing::code(system), member).err()
     }
 
-    /// The last four characters of its number. All names of one account have the same.
+    /// The last four characters of the account number, which all names of one account share.
     pub fn ending(&self) -> String {
         names::ending(&self.0)
     }
@@ -118,7 +119,7 @@ impl fmt::Display for Account {
 pub struct Agent(String);
 
 impl Agent {
-    /// The bank of this BIC (ISO 9362). The branch code `XXX` means the bank itself, so it is left out.
+    /// Identifies a bank by its BIC (ISO 9362). The branch code `XXX` means the bank itself, so it is dropped.
     pub fn bic(text: &str) -> Option<Self> {
         let upper = |s: &str| s.bytes().all(|b| b.is_ascii_uppercase() || b.is_ascii_digit());
         let country = text.get(4..6)?.bytes().all(|b| b.is_ascii_uppercase());
@@ -127,7 +128,7 @@ impl Agent {
         })
     }
 
-    /// The bank of this number in a clearing system, such as `USABA` and `021000021`.
+    /// Identifies a bank by clearing system and member number, such as `USABA` and `021000021`.
     pub fn clearing(system: &str, member: &str) -> Option<Self> {
         let named = (1..=CLEARING_SYSTEM_MAX_CHARS).contains(&system.len())
             && system.bytes().all(|b| b.is_ascii_uppercase() || b.is_ascii_digit());
@@ -136,8 +137,8 @@ impl Agent {
         (named && numbered).then(|| Self(format!("{system}:{member}")))
     }
 
-    /// The bank of this number in an unnamed clearing system. The system is the one of the BIC's country whose numbers
-    /// have this length; if there is none, the result is `:021000021`, which no list has.
+    /// Identifies a bank by a clearing number whose system is not named. The system is inferred from the BIC's country
+    /// and the number's length. If that fails, the result has the form `:021000021`, which matches no list entry.
     pub fn unnamed_clearing(bic: Option<&Self>, member: &str) -> Option<Self> {
         let country = bic.and_then(|bic| bic.0.get(4..6)).unwrap_or("?");
         let digits: String = member.chars().filter(char::is_ascii_alphanumeric).collect();
@@ -147,12 +148,12 @@ impl Agent {
         }
     }
 
-    /// The bank of this number in a clearing system, as facts have it from edition 2 on: without the prefix and
-    /// separators that people and programs write (`FW021000021`, `60-16-13`). The system may be unnamed, as for
+    /// Identifies a bank by its normalized clearing number, as facts do from edition 2 on. Prefixes and separators
+    /// (`FW021000021`, `60-16-13`) are removed. The system may be unnamed, as for
     /// [`unnamed_clearing`](Self::unnamed_clearing).
     ///
     /// # Errors
-    /// The form of the system's numbers, if this number has another.
+    /// A description of the expected format, if the number does not match it.
     pub fn numbered(system: Option<&str>, bic: Option<&Self>, member: &str) -> Result<Self, &'static str> {
         const FORM: &str = "1 to 35 letters, digits and `-`";
         let Some(system) = system.map(clearing::code) else {
@@ -165,7 +166,7 @@ impl Agent {
         clearing::member(system, member).map(|member| Self(format!("{system}:{member}")))
     }
 
-    /// The bank with both its names.
+    /// Identifies a bank by both its BIC and its clearing number.
     pub fn both(bic: &Self, clearing: &Self) -> Self {
         Self(format!("{bic}+{clearing}"))
     }
@@ -191,7 +192,7 @@ impl fmt::Display for Agent {
     }
 }
 
-/// An IBAN of any country.
+/// Checks the general IBAN format and the check digits, without country-specific rules.
 fn is_iban(text: &str) -> bool {
     let Some((head, account)) = text.split_at_checked(4) else { return false };
     let Some((country, check)) = head.split_at_checked(2) else { return false };

@@ -1,8 +1,9 @@
 //! Activation of policy bundles. Each node votes once for the successor of a bundle, and a quorum of votes activates it
-//! everywhere (S-2.3). A veto of any one node keeps every node that hears of it in time from voting.
+//! everywhere (S-2.3). Any one node can veto a bundle. A node that receives the veto before it votes withholds its
+//! vote.
 //!
-//! Nodes vote on the successor of a digest, not on a number: two bundles with different numbers cannot both follow the
-//! same one. So however votes and vetoes cross on their way, all nodes walk one chain.
+//! Nodes vote on the successor of a digest, not on a version number, so two bundles with different versions cannot both
+//! follow the same one. All nodes therefore follow one chain of bundles, in whatever order votes and vetoes arrive.
 
 mod spec;
 
@@ -24,10 +25,10 @@ pub const BUNDLE_VOTE_TYPE: &str = "application/vnd.tally.bundle-vote.v1+protobu
 /// DSSE payload type of a node's veto of a bundle.
 pub const BUNDLE_VETO_TYPE: &str = "application/vnd.tally.bundle-veto.v1+protobuf";
 
-/// Number and digest of a bundle.
+/// The version and digest of a bundle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BundleName {
-    /// Its number.
+    /// The version number.
     pub version: u64,
     /// Its digest.
     pub digest: Digest,
@@ -42,7 +43,7 @@ pub struct BundleVote {
     pub previous: Digest,
     /// The bundle.
     pub bundle: BundleName,
-    /// Nodes that the voter's operator has declared gone. The others make the quorum without them ([`staying`]).
+    /// Nodes that the voter's operator has declared gone. The quorum is computed without them ([`staying`]).
     pub without: BTreeSet<NodeName>,
 }
 
@@ -55,7 +56,7 @@ pub struct BundleVeto {
     pub bundle: BundleName,
     /// Digest of the client's intent that asked for it.
     pub intent: Digest,
-    /// When, by the node's own clock.
+    /// The time of the veto, by the node's own clock.
     pub time: UnixMillis,
 }
 
@@ -117,10 +118,10 @@ impl BundleVote {
         Statement::sign(BUNDLE_VOTE_TYPE, self.to_bytes(), boot_key, boot_cert)
     }
 
-    /// Checks one node's statement; gives the node and its vote. One node alone activates nothing.
+    /// Verifies one node's signed vote, and returns the node and the vote. Activation requires a quorum of them.
     ///
     /// # Errors
-    /// [`BadStatement`]; one of another cluster is one.
+    /// [`BadStatement`], including for a vote from another cluster.
     pub fn open(statement: &Statement, roster: &Roster) -> Result<(NodeName, Self), BadStatement> {
         let (cert, bytes) = statement.open(BUNDLE_VOTE_TYPE, roster)?;
         let vote = Self::from_bytes(bytes)?;
@@ -167,10 +168,10 @@ impl BundleVeto {
         Statement::sign(BUNDLE_VETO_TYPE, self.to_bytes(), boot_key, boot_cert)
     }
 
-    /// Checks a node's statement; gives the node and its veto.
+    /// Verifies a node's signed veto, and returns the node and the veto.
     ///
     /// # Errors
-    /// [`BadStatement`]; one of another cluster is one.
+    /// [`BadStatement`], including for a veto from another cluster.
     pub fn open(statement: &Statement, roster: &Roster) -> Result<(NodeName, Self), BadStatement> {
         let (cert, bytes) = statement.open(BUNDLE_VETO_TYPE, roster)?;
         let veto = Self::from_bytes(bytes)?;
@@ -196,7 +197,7 @@ impl BundleVeto {
     }
 }
 
-/// The votes of a quorum of nodes for the same bundle. They prove its activation to any node.
+/// The quorum certificate for a bundle. It proves the bundle's activation to any node.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct BundleCertificate {
     /// One vote of each node.
@@ -205,7 +206,7 @@ pub struct BundleCertificate {
 }
 
 impl BundleCertificate {
-    /// Checks that a quorum of distinct nodes has cast the same vote; gives that vote.
+    /// Verifies that a quorum of distinct nodes cast the same vote, and returns that vote.
     ///
     /// # Errors
     /// [`BadStatement`].

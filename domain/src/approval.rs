@@ -1,5 +1,5 @@
-//! Approvals: a person's signature over a request, the summary that the person was shown, and the bundle. The signature
-//! is good for nothing else.
+//! Approvals. An approver signs the request, the summary they were shown, and the policy bundle. The signature is valid
+//! for no other purpose.
 
 use crate::digest::Digest;
 use crate::dsse::{Envelope, SigningKey};
@@ -12,10 +12,10 @@ use prost::Message as _;
 /// DSSE payload type of an approval.
 pub const APPROVAL_TYPE: &str = "application/vnd.tally.approval.v1+protobuf";
 
-/// Longest reason of a rejection: as a client's note, it goes into every log.
+/// Maximum length of a rejection reason. Like a client's note, it is written to every audit log.
 pub const REASON_MAX_BYTES: usize = 256;
 
-/// A person's decision about a request.
+/// An approver's decision on a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
     /// The request may be done.
@@ -24,7 +24,7 @@ pub enum Verdict {
     Reject,
 }
 
-/// The content of an approval, which the person signs.
+/// The content of an approval, which the approver signs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Approval {
     /// Cluster of the request.
@@ -35,15 +35,15 @@ pub struct Approval {
     pub request_id: RequestId,
     /// Digest of the client's intent.
     pub intent_digest: Digest,
-    /// Digest of the summary that the person was shown (S-2.2 step 14).
+    /// Digest of the summary that the approver was shown (S-2.2 step 14).
     pub summary_digest: Digest,
     /// Digest of the bundle under which the summary was made.
     pub bundle: Digest,
     /// Approved or rejected.
     pub verdict: Verdict,
-    /// The person.
+    /// The approver.
     pub person: PersonName,
-    /// Void from this moment on.
+    /// The time from which the approval is no longer valid.
     pub expires_at: UnixMillis,
 }
 
@@ -53,7 +53,7 @@ pub enum BadApproval {
     /// Not canonical protobuf of known, valid fields.
     #[error("the approval is not canonical protobuf of known, valid fields")]
     NotCanonical,
-    /// The signature is not by one of the person's keys.
+    /// The signature is not by one of the approver's keys.
     #[error("the approval's signature does not verify under a key of the person")]
     Signature,
 }
@@ -83,12 +83,12 @@ struct Body {
 }
 
 impl Approval {
-    /// The canonical bytes that a person signs.
+    /// The canonical bytes that an approver signs.
     pub fn to_bytes(&self) -> Vec<u8> {
         self.to_bytes_with_reason("")
     }
 
-    /// The same for a rejection that says why, from edition 2 on; see [`Approval::is_reason`].
+    /// The canonical bytes of a rejection with a reason, supported from edition 2 on. See [`Approval::is_reason`].
     pub fn to_bytes_with_reason(&self, reason: &str) -> Vec<u8> {
         Body {
             cluster: self.cluster.as_str().into(),
@@ -110,7 +110,7 @@ impl Approval {
         text.len() <= REASON_MAX_BYTES && !text.chars().any(char::is_control)
     }
 
-    /// The reason of a rejection that was read before; empty if it gives none.
+    /// Returns the reason in an already validated rejection, or an empty string if it has none.
     pub fn reason(envelope: &Envelope) -> String {
         Body::decode(envelope.payload.as_slice()).map(|body| body.reason).unwrap_or_default()
     }
@@ -120,7 +120,7 @@ impl Approval {
         key.seal(APPROVAL_TYPE, self.to_bytes())
     }
 
-    /// The person that the payload names, unverified. Use it only to look up the keys that check the signature.
+    /// The approver that the payload names, unverified. Use it only to look up the keys that verify the signature.
     ///
     /// # Errors
     /// [`BadApproval::NotCanonical`].
@@ -144,9 +144,10 @@ impl Approval {
         Self::read(&envelope.payload)
     }
 
-    /// Checks the signature over the received payload and only then reads it. The envelope must name the key that
-    /// signed it: otherwise the name could be changed without breaking the signature. A passkey approves at as many pages
-    /// as the bundle asks for, and rejects at one.
+    /// Verifies the signature over the received payload before decoding it.
+    ///
+    /// The envelope's key ID must match the signing key, because the signature does not cover it. A passkey approval
+    /// must be signed at as many consoles as the bundle requires. A rejection needs only one.
     ///
     /// # Errors
     /// [`BadApproval`].

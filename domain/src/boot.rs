@@ -1,5 +1,5 @@
-//! Boot certificates. At each start a node draws a boot key that lives in memory only, and certifies it with its HSM
-//! identity key. The boot key signs votes and statements; anyone with the roster can check the whole chain offline.
+//! Boot certificates. At each start, a node generates an in-memory boot key and certifies it with its HSM identity key.
+//! The boot key signs votes and other messages. Anyone with the roster can verify the chain offline.
 
 use crate::digest::Digest;
 use crate::dsse::{BadSignature, Envelope, SigningKey, VerifyingKey};
@@ -10,8 +10,7 @@ use prost::Message as _;
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
-/// Most verified certificates that are remembered: a few starts of each node. When there are more, the memory is
-/// cleared.
+/// Capacity of the cache of verified boot certificates, enough for a few starts of each node. A full cache is cleared.
 const BELIEVED_MAX: usize = 256;
 
 /// DSSE payload type of a boot certificate.
@@ -42,7 +41,7 @@ struct Body {
     boot_key: String,
 }
 
-/// Why a boot certificate, or a statement signed under one, is refused.
+/// Why a boot certificate, or a message signed under one, fails verification.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum BadStatement {
     /// Not canonical, or a field is not valid.
@@ -100,8 +99,8 @@ impl BootCert {
     }
 }
 
-/// Boot certificates that have been verified, because the same one comes with every vote of a node. An entry is a fact
-/// about bytes and an identity key, so it holds for any roster with that key.
+/// A cache of verified boot certificates. The same certificate comes with every vote of a node. An entry records which
+/// identity key signed the bytes, so it is valid for any roster with that key.
 #[derive(Debug, Default)]
 pub struct Believed(Mutex<BTreeMap<Digest, (VerifyingKey, BootCert)>>);
 
@@ -128,7 +127,7 @@ impl Clone for Believed {
     }
 }
 
-/// The remembered certificates do not make one roster differ from another.
+/// The cache is ignored when rosters are compared.
 impl PartialEq for Believed {
     fn eq(&self, _: &Self) -> bool {
         true
@@ -137,10 +136,10 @@ impl PartialEq for Believed {
 
 impl Eq for Believed {}
 
-/// A statement signed with a boot key, together with the certificate of that key.
+/// A node's message, signed with its boot key, together with the boot certificate.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Statement {
-    /// The statement and the boot key's signature.
+    /// The message and the boot key's signature.
     #[prost(message, optional, tag = "1")]
     pub signed: Option<Envelope>,
     /// The boot key's certificate.
@@ -154,7 +153,7 @@ impl Statement {
         Self { signed: Some(boot_key.seal(payload_type, body)), boot_cert: Some(boot_cert.clone()) }
     }
 
-    /// Checks both signatures; gives the certificate and the statement's bytes.
+    /// Verifies both signatures, and returns the boot certificate and the message's bytes.
     ///
     /// # Errors
     /// [`BadStatement`].
@@ -165,7 +164,7 @@ impl Statement {
         Ok((cert, &signed.payload))
     }
 
-    /// As [`Statement::open`], for what a present or former machine once said ([`Roster::open_past`]).
+    /// Like [`Statement::open`], for a past message from a current or former machine ([`Roster::open_past`]).
     ///
     /// # Errors
     /// [`BadStatement`].
@@ -173,13 +172,13 @@ impl Statement {
         roster.open_past(|then| self.open(payload_type, then))
     }
 
-    /// The node that claims to have signed it, and the signed bytes. Nothing is checked: for showing a node's own log.
+    /// Returns the claimed signer and the signed bytes without verifying them. Used to display a node's own audit log.
     pub fn claimed(&self) -> Option<(NodeName, &[u8])> {
         let cert: Body = decode_canonical(&self.boot_cert.as_ref()?.payload).ok()?;
         Some((NodeName::parse(&cert.node).ok()?, &self.signed.as_ref()?.payload))
     }
 
-    /// Digest over the whole statement, signatures included.
+    /// Digest of the whole signed message, including the signatures.
     pub fn digest(&self) -> Digest {
         Digest::of(&self.encode_to_vec())
     }

@@ -1,5 +1,6 @@
-//! What binds a new machine for a request from before its time: the sum of what other nodes have told it
-//! (`docs/operate/state-sync.md`). Every part only forbids, so a teller that lies cannot make the machine vote for anything.
+//! Constraints that a new machine inherits for requests from before it joined, merged from all sync sources
+//! (`docs/operate/state-sync.md`). Constraints only forbid, so a malicious sync source cannot make the machine vote for
+//! anything.
 
 use crate::digest::Digest;
 use crate::ids::{Attempt, NodeName, PersonName, RequestId, Tenant};
@@ -7,36 +8,36 @@ use crate::intent::decode_canonical;
 use prost::Message as _;
 use std::collections::BTreeSet;
 
-/// Most attempts that are kept for a request: each of at most 16 nodes tells its last one.
+/// Maximum attempts stored per request. Each of at most 16 nodes reports its last one.
 const ATTEMPTS_MAX: usize = 16;
 
-/// Most signers of an attempt: no roster has more nodes.
+/// Maximum signers of an attempt, equal to the maximum number of nodes in a roster.
 const SIGNERS_MAX: usize = 16;
 
-/// Largest signed rejection or cancellation that is kept. One has about 500 bytes.
+/// Maximum size of a stored rejection or cancellation. A typical one has about 500 bytes.
 pub const OBJECTION_MAX_BYTES: usize = 4 * 1024;
 
-/// What other nodes have done for a request.
+/// The state of a request at other nodes, as received in state sync.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BoundRequest {
     /// Tenant.
     pub tenant: Tenant,
     /// Request.
     pub request: RequestId,
-    /// The one intent that may have the id. None if no intent may, as when tellers name two.
+    /// The only intent that may use the request ID. `None` bars all intents, for example when sync sources disagree.
     pub intent: Option<Digest>,
     /// Whether it has a result. Another attempt would make a second one.
     pub completed: bool,
     /// Attempts that may still complete, with their signers.
     pub attempts: BTreeSet<(Attempt, Vec<NodeName>)>,
-    /// What stops it for good.
+    /// The rejection or cancellation that permanently stops the request.
     pub objection: Option<Objection>,
 }
 
-/// A person's rejection, or the client's cancellation.
+/// An approver's rejection, or the client's cancellation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Objection {
-    /// The person; none for a cancellation.
+    /// The approver, or `None` for a cancellation.
     pub rejected_by: Option<PersonName>,
     /// Encoded envelope.
     pub envelope: Vec<u8>,
@@ -69,18 +70,18 @@ struct AttemptBody {
 }
 
 impl BoundRequest {
-    /// An id that is one intent's, and nothing more.
+    /// Binds a request ID to one intent, with no other constraints.
     pub fn new(tenant: Tenant, request: RequestId, intent: Digest) -> Self {
         Self { tenant, request, intent: Some(intent), completed: false, attempts: BTreeSet::new(), objection: None }
     }
 
-    /// Forbids every intent under the id, which covers all else that could bind it.
+    /// Forbids every intent under the request ID, which subsumes all other constraints.
     #[must_use]
     pub fn barred(self) -> Self {
         Self { intent: None, attempts: BTreeSet::new(), objection: None, ..self }
     }
 
-    /// Forbids all that either forbids.
+    /// Returns the union of both sets of constraints.
     #[must_use]
     pub fn merge(mut self, other: &Self) -> Self {
         self.completed |= other.completed;

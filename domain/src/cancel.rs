@@ -1,5 +1,5 @@
-//! Cancellations: a client's signature over its own request and intent, by which it takes the request back. The
-//! signature is good for nothing else.
+//! Cancellations. A client withdraws its own request by signing the request ID and the intent's digest. The signature
+//! is valid for no other purpose.
 
 use crate::digest::Digest;
 use crate::dsse::{Envelope, SigningKey, VerifyingKey};
@@ -21,7 +21,7 @@ pub struct Cancellation {
     pub client: ClientId,
     /// The request.
     pub request_id: RequestId,
-    /// Digest of the client's intent. A node that has not heard of the request reserves its id for this intent alone.
+    /// Digest of the client's intent. A node that has not seen the request binds the request ID to this intent.
     pub intent_digest: Digest,
     /// Name of the key in the intent.
     pub key: KeyName,

@@ -1,9 +1,12 @@
-//! Claims: which units of a limit a request takes, and which claims exclude each other (`docs/adr/0009`).
+//! Reservations against velocity limits, and the rules for when they conflict (`docs/adr/0009`). In identifiers, a
+//! "claim" is a reservation, a "line" is a limit bucket and a "piece" is a reserved range.
 //!
-//! A limit of `max` units within a window is a line `[0, max)`. A request claims pieces (intervals) of it, as many
-//! units as it is charged. A voter votes for a claim only if it has not lately voted for an overlapping one of another
-//! request. Pieces that are certified close together in time are therefore disjoint, and disjoint pieces of a line sum
-//! to at most its length. So votes on exclusive pieces enforce a limit on a sum.
+//! A limit bucket with a budget of `max` units per window is modelled as the range `[0, max)`. A request reserves
+//! subranges that add up to its charge. A node votes for a reservation only if it has not recently voted for an
+//! overlapping one of another request.
+//!
+//! Ranges that are certified close together in time are therefore disjoint, and disjoint ranges add up to at most
+//! `max`. This is how votes on exclusive ranges enforce a limit on a sum.
 
 mod claimant;
 mod memory;
@@ -15,30 +18,32 @@ pub use memory::{Excluded, LineMemory, Units, Voted, forget_before, most};
 use crate::limit::{Charge, LineId};
 use crate::time::{CLOCK_TOLERANCE_MS, UnixMillis};
 
-/// Life of a certificate (V): a signer releases nothing under an older one. Three calls of a leader fit into it, and it
-/// is short beside the shortest window.
+/// Lifetime of a quorum certificate (V). A signer releases nothing under an older one. It allows for three calls by the
+/// leader, and is short compared with the shortest window.
 pub const CERTIFICATE_LIFE_MS: u64 = 60_000;
 
-/// How far `issued_at` may be from a voter's clock (D): two round trips, the offline rounds of a session and a queue.
+/// Maximum difference between `issued_at` and a voter's clock (D). It allows for two round trips, a session's offline
+/// rounds and queueing.
 pub const ISSUED_AT_TOLERANCE_MS: u64 = 5_000;
 
-/// Most pieces of one claim on one line: enough to use a line with many small gaps, and few enough to keep a vote
+/// Maximum ranges per reservation in one bucket: enough to use a fragmented bucket, and few enough to keep a vote
 /// small.
 pub const INTERVALS_MAX: usize = 8;
 
-/// Most lines that one request is charged on. With eight pieces on each, a vote takes 12 KiB, and the votes of sixteen
-/// voters fit a peer message.
+/// Maximum number of limit buckets that one request is charged to. With eight ranges in each, a vote takes 12 KiB, and
+/// sixteen votes fit in a peer message.
 pub const LINES_MAX: usize = 32;
 
-/// Most claims of one request on one line. A leader whose claim collides can try elsewhere twice; a dishonest one takes
-/// at most this many times what the client asked for.
+/// Maximum reservations per request in one bucket. After a conflict, a leader can retry twice with other ranges. A
+/// malicious leader can reserve at most this multiple of the requested amount.
 pub const CLAIMS_MAX: usize = 3;
 
-/// How far apart two claims must be issued to share units of a line with this window: W + V + D + 2d.
+/// Returns the horizon: the minimum time between two reservations of the same units. It is W + V + D + 2d, where W is
+/// the window and d is the clock tolerance.
 ///
-/// A signature under a claim is released within `[issued_at - D - d, issued_at + V + d]`: no honest voter votes before
-/// the first, no honest signer releases after the second, each by its own clock. Signatures under claims that are
-/// issued this far apart are released at least W apart, so no window of length W holds both.
+/// A signature under a reservation is released within `[issued_at - D - d, issued_at + V + d]`. No honest voter votes
+/// earlier and no honest signer releases later, each checking its own clock. Reservations issued a horizon apart thus
+/// yield signatures at least W apart, so no window of length W contains both.
 pub const fn horizon_ms(window_ms: u64) -> u64 {
     window_ms.saturating_add(CERTIFICATE_LIFE_MS + ISSUED_AT_TOLERANCE_MS + 2 * CLOCK_TOLERANCE_MS)
 }
@@ -77,8 +82,8 @@ impl Interval {
     }
 }
 
-/// A request's claim on one line: ascending pieces with gaps between them, all within the line. Each set of units can
-/// be written in one way only.
+/// A request's reservation in one limit bucket. Its ranges are ascending, non-adjacent and within the budget, so each
+/// set of units has exactly one representation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LineClaim {
     line: LineId,
@@ -88,10 +93,10 @@ pub struct LineClaim {
 }
 
 impl LineClaim {
-    /// A claim of these pieces for a charge.
+    /// Builds a reservation of these ranges for a charge.
     ///
     /// # Errors
-    /// [`BadClaim`] when they are not canonical, not within the line, or not exactly the amount.
+    /// [`BadClaim`] if the ranges are not canonical, lie outside the budget, or do not add up to the charged amount.
     pub fn new(charge: &Charge, intervals: Vec<Interval>) -> Result<Self, BadClaim> {
         let claim = Self::of_line(charge.line, charge.max, charge.window_ms, intervals)?;
         if claim.amount() == charge.amount { Ok(claim) } else { Err(BadClaim::Amount) }
@@ -110,12 +115,12 @@ impl LineClaim {
         Ok(Self { line, max, window_ms, intervals })
     }
 
-    /// The line.
+    /// The limit bucket.
     pub fn line(&self) -> LineId {
         self.line
     }
 
-    /// Length of the line.
+    /// The bucket's total budget.
     pub fn max(&self) -> u128 {
         self.max
     }
@@ -125,24 +130,25 @@ impl LineClaim {
         self.window_ms
     }
 
-    /// The pieces, ascending.
+    /// The reserved ranges, in ascending order.
     pub fn intervals(&self) -> &[Interval] {
         &self.intervals
     }
 
-    /// Units in all: at most `max`, because the pieces are disjoint and within the line.
+    /// The total units reserved. This is at most `max`, because the ranges are disjoint and within the budget.
     pub fn amount(&self) -> u128 {
         self.intervals.iter().map(|i| i.units()).sum()
     }
 
-    /// Whether this is exactly what the charge asks for.
+    /// Whether the reservation exactly matches the charge.
     pub fn covers(&self, charge: &Charge) -> bool {
         (self.line, self.max, self.window_ms, self.amount())
             == (charge.line, charge.max, charge.window_ms, charge.amount)
     }
 }
 
-/// All claims of a request, one for each line that it is charged on. A voter votes for all of them or none.
+/// All reservations of a request, one for each limit bucket that it is charged to. A node votes for all of them or
+/// none.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Claims {
     issued_at: UnixMillis,
@@ -150,10 +156,10 @@ pub struct Claims {
 }
 
 impl Claims {
-    /// Claims on distinct lines; sorts them by line.
+    /// Combines reservations in distinct buckets, sorting them by bucket.
     ///
     /// # Errors
-    /// [`BadClaim::Lines`] when there are none, too many, or two on one line.
+    /// [`BadClaim::Lines`] if there are no reservations, too many, or two in one bucket.
     pub fn new(issued_at: UnixMillis, mut lines: Vec<LineClaim>) -> Result<Self, BadClaim> {
         lines.sort_by_key(|l| l.line);
         Self::in_order(issued_at, lines)
@@ -167,38 +173,39 @@ impl Claims {
         Ok(Self { issued_at, lines })
     }
 
-    /// When the leader made the claims, by its clock. Every voter compares this with its own clock.
+    /// The time at which the leader issued the reservations, by its clock. Every voter compares this with its own
+    /// clock.
     pub fn issued_at(&self) -> UnixMillis {
         self.issued_at
     }
 
-    /// The claims by line, ascending.
+    /// The reservations, sorted by bucket.
     pub fn lines(&self) -> &[LineClaim] {
         &self.lines
     }
 
-    /// Whether a signer whose clock shows `now` may still release a signature under these claims.
+    /// Whether a signer whose clock shows `now` may still release a signature under these reservations.
     pub fn alive(&self, now: UnixMillis) -> bool {
         now <= self.issued_at.plus(CERTIFICATE_LIFE_MS)
     }
 }
 
-/// Why bytes or pieces are not a claim.
+/// Why a reservation is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum BadClaim {
     /// Not canonical protobuf of the known fields.
     #[error("the claim is malformed")]
     Malformed,
-    /// No piece, more than eight, or not ascending with room between them.
+    /// There are no ranges or more than eight, or they are not ascending and non-adjacent.
     #[error("a claim has 1 to 8 pieces, ascending, with room between them")]
     Pieces,
-    /// A piece reaches beyond the line.
+    /// A range extends beyond the bucket's budget.
     #[error("a piece of the claim is outside its line")]
     Outside,
-    /// The pieces do not sum to the charged amount.
+    /// The ranges do not add up to the charged amount.
     #[error("the claim is not for the amount that is charged")]
     Amount,
-    /// No line, too many, or two claims on one line.
+    /// There are no buckets, too many, or two reservations in one bucket.
     #[error("a request claims 1 to 32 lines, each once")]
     Lines,
 }

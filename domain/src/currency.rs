@@ -51,7 +51,7 @@ impl Currency {
         self.decimals
     }
 
-    /// Writes an amount of minor units in whole ones: `1234.50`.
+    /// Formats an amount of minor units in major units, such as `1234.50`.
     pub fn units(self, amount: &Amount) -> String {
         let places = usize::from(self.decimals);
         let digits = format!("{:0>width$}", amount.to_string(), width = places + 1);

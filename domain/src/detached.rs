@@ -7,18 +7,18 @@ use crate::ids::{ClientId, Tenant};
 /// of 10,000 fits with room to spare.
 pub const CONTENT_MAX_BYTES: usize = 16 * 1024 * 1024;
 
-/// Most content in one call of a client: a quarter of what gRPC's libraries and proxies take by default.
+/// Maximum content per upload call: a quarter of the default message limit of gRPC libraries and proxies.
 pub const UPLOAD_PIECE_BYTES: usize = 1024 * 1024;
 
-/// What an intent says of its detached content.
+/// An intent's reference to its detached content.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ContentRef {
     sha256: Digest,
     size: usize,
 }
 
-/// Names detached content at nodes and in logs. It covers the client, so that knowing a file's hash gives no other
-/// client the file.
+/// Identifies detached content at nodes and in audit logs. The ID includes the client, so another client cannot obtain
+/// a file by knowing its hash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ContentId(pub Digest);
 

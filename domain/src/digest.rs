@@ -35,8 +35,8 @@ impl std::fmt::Debug for Digest {
     }
 }
 
-/// Hashes a sequence of fields so that no two different sequences give the same input: the tag and every field carry
-/// their length as eight big-endian bytes (S-3.19; Kudelski DF2-F-01 is what happens without).
+/// Hashes a sequence of fields with an unambiguous encoding. The tag and every field are prefixed with their length as
+/// eight big-endian bytes (S-3.19). Kudelski finding DF2-F-01 shows the risk of omitting this.
 pub struct TaggedHash(Sha256);
 
 impl TaggedHash {

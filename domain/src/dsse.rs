@@ -77,7 +77,8 @@ impl VerifyingKey {
         let bytes = hex::decode(hex_digits).map_err(|_| BadVerifyingKey)?;
         match kind {
             "ed25519" => Self::ed25519(&bytes),
-            // 02 or 03 only: SEC1 has a third spelling of the same point (05), and a key must have one.
+            // Accept only tags 02 and 03. SEC1 has another encoding of the same point (05), and a key's encoding must
+            // be unique.
             "p256" if bytes.len() == 33 && matches!(bytes.first(), Some(2 | 3)) => {
                 p256::ecdsa::VerifyingKey::from_sec1_bytes(&bytes).map(Self::P256).map_err(|_| BadVerifyingKey)
             }
@@ -88,7 +89,7 @@ impl VerifyingKey {
     /// An Ed25519 key from its 32 bytes.
     ///
     /// # Errors
-    /// [`BadVerifyingKey`] when they are no point, or one of small order.
+    /// [`BadVerifyingKey`] if the bytes are not a valid point, or the point has small order.
     pub fn ed25519(bytes: &[u8]) -> Result<Self, BadVerifyingKey> {
         let bytes: [u8; 32] = bytes.try_into().map_err(|_| BadVerifyingKey)?;
         let key = ed25519_dalek::VerifyingKey::from_bytes(&bytes).map_err(|_| BadVerifyingKey)?;

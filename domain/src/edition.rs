@@ -1,19 +1,18 @@
-//! Editions: the rules by which content becomes facts, charges and the text that persons approve, and which fields
-//! signed bodies may have.
+//! Editions. An edition fixes how content is decoded into policy facts, limit charges and approval text, and which
+//! fields signed bodies may have.
 //!
-//! The policy bundle names the edition, not the program. Otherwise nodes of two versions could show two texts for one
-//! request, or charge two amounts. An edition never changes once a release has it. A change gets the next number, and a
-//! `match` over [`Edition`] where the two differ.
+//! The policy bundle selects the edition, independently of the software version. Otherwise nodes of two versions could
+//! show different texts for one request, or charge different amounts. A released edition never changes. A change gets
+//! the next number, and a `match` over [`Edition`] where the two differ.
 
 use std::fmt;
 
 /// A set of rules by which nodes read content, charge it and show it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Edition {
-    /// The edition of bundles, and of nodes, that name none.
+    /// The default for bundles and nodes that do not state an edition.
     One,
-    /// A limit's claims belong to the one-time event that they pay for, such as an account's transaction with one
-    /// nonce.
+    /// Reservations belong to the one-time event that they cover, such as an account's transaction with a given nonce.
     Two,
 }
 

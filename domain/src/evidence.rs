@@ -1,5 +1,5 @@
-//! Evidence that a voter contradicted itself: two votes that no correct voter gives both. Anyone with the roster can
-//! check it. The voter is bad, or was restored from an older copy and had forgotten the first vote.
+//! Evidence of equivocation: a pair of votes that no correct voter would cast. Anyone with the roster can verify it.
+//! The voter is either faulty, or was restored from an older copy that lacks the first vote.
 
 use crate::boot::{BadStatement, Statement};
 use crate::claim::{LineClaim, horizon_ms};
@@ -23,16 +23,16 @@ pub enum Contradiction {
         /// Number of the attempt.
         attempt: Attempt,
     },
-    /// Two claimants have the same unit of a line within one window.
+    /// Two claimants reserved the same unit of a limit bucket within one window.
     Line {
-        /// The line.
+        /// The limit bucket.
         line: LineId,
         /// The requests.
         requests: [RequestId; 2],
     },
 }
 
-/// Tells how the two votes contradict each other, if they do, in whichever order they were given.
+/// Returns the contradiction between two votes, if any, in whichever order they were cast.
 pub fn contradiction(voter: &NodeName, a: &VoteBody, b: &VoteBody) -> Option<Contradiction> {
     if a == b {
         return None;
@@ -41,15 +41,15 @@ pub fn contradiction(voter: &NodeName, a: &VoteBody, b: &VoteBody) -> Option<Con
         let line = shared_line(a, b)?;
         return Some(Contradiction::Line { line, requests: [a.request_id, b.request_id] });
     }
-    // An attempt number is unique among its signers only: a voter outside S may be asked to vote on two attempts with
-    // one number.
+    // An attempt number is unique only among its signers. A voter outside the signer set may be asked to vote on two
+    // attempts with one number.
     if a.attempt == b.attempt && a.signers.contains(voter) && b.signers.contains(voter) {
         return Some(Contradiction::Attempt { request: a.request_id, attempt: a.attempt });
     }
     (a.intent_digest != b.intent_digest).then_some(Contradiction::Request { request: a.request_id })
 }
 
-/// A line on which two claimants take the same unit, though their claims were issued within a horizon of each other.
+/// Finds a limit bucket in which two claimants reserved the same unit within a horizon of each other.
 pub fn shared_line(a: &VoteBody, b: &VoteBody) -> Option<LineId> {
     if a.claimant().is_same(&b.claimant()) {
         return None;
@@ -57,7 +57,8 @@ pub fn shared_line(a: &VoteBody, b: &VoteBody) -> Option<LineId> {
     let (a, b) = (a.claims.as_ref()?, b.claims.as_ref()?);
     let apart = a.issued_at().0.abs_diff(b.issued_at().0);
     let excluded = |x: &LineClaim, y: &LineClaim| {
-        // The voter judged by the window of the claim that it voted for last. The votes do not show which one that was.
+        // The voter applied the window of whichever reservation it voted for last. The votes do not show their order,
+        // so use the shorter window.
         let window = x.window_ms().min(y.window_ms());
         let overlap = || x.intervals().iter().any(|i| y.intervals().iter().any(|j| i.overlaps(*j)));
         x.line() == y.line() && apart < horizon_ms(window) && overlap()
@@ -65,7 +66,7 @@ pub fn shared_line(a: &VoteBody, b: &VoteBody) -> Option<LineId> {
     a.lines().iter().find(|x| b.lines().iter().any(|y| excluded(x, y))).map(LineClaim::line)
 }
 
-/// Why two votes are no evidence.
+/// Why two votes do not prove equivocation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum NoProof {
     /// A vote is not valid.
@@ -74,12 +75,12 @@ pub enum NoProof {
     /// The votes are of two nodes.
     #[error("the votes are not of one node")]
     TwoVoters,
-    /// A correct voter can give both votes.
+    /// A correct voter could have cast both votes.
     #[error("the votes do not contradict each other")]
     NoContradiction,
 }
 
-/// Checks the evidence; gives the voter and the contradiction.
+/// Verifies the evidence, and returns the voter and the contradiction.
 ///
 /// # Errors
 /// [`NoProof`].

@@ -1,4 +1,5 @@
-//! Facts: what a node itself decoded from an intent's content. They never come from a client, a leader or a database.
+//! Facts: the values that a node itself decodes from an intent's content. They never come from a client, a leader or a
+//! database.
 
 mod allowance;
 mod attribution;
@@ -17,7 +18,7 @@ pub use spend::{
     SpendTerms, TRANSFER,
 };
 
-/// The facts of one content, in the chain's own smallest units.
+/// The facts decoded from one intent's content. Amounts are in the chain's smallest units.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Facts {
     /// A transaction that was decoded down to its movements of value.
@@ -26,7 +27,7 @@ pub enum Facts {
     Message(MessageFacts),
     /// A digest of unknown content. Only a rule for raw digests permits it.
     Raw(RawFacts),
-    /// Several such digests. Rules and limits see each as if it had come alone.
+    /// A list of raw digests. Rules and limits evaluate each one as if it were a separate request.
     RawList(Vec<RawFacts>),
     /// Well-formed content with an unknown effect. Only a rule for opaque transactions permits it.
     Opaque(OpaqueFacts),
@@ -34,9 +35,9 @@ pub enum Facts {
     Payment(PaymentFacts),
     /// Typed data, decoded down to its allowances or to its values.
     TypedData(TypedDataFacts),
-    /// A transaction of Bitcoin or Solana, decoded in full.
+    /// A fully decoded Bitcoin or Solana transaction.
     Spend(SpendFacts),
-    /// A message that proves an address of Bitcoin or Solana.
+    /// A message that proves control of a Bitcoin or Solana address.
     AddressProof(AddressProof),
 }
 
@@ -64,7 +65,7 @@ pub struct TransactionFacts {
     pub method: String,
     /// Every movement of value.
     pub movements: Vec<Movement>,
-    /// Everything that the transaction allows others to move.
+    /// The allowances that the transaction grants.
     pub allowances: Vec<Allowance>,
     /// The most that the transaction can cost in fees, in the chain's native smallest unit.
     pub fee_max: Amount,
@@ -123,7 +124,7 @@ impl std::fmt::Display for Amount {
 pub struct Movement {
     /// The asset that moves.
     pub asset: AssetRef,
-    /// How much.
+    /// The amount, in the asset's smallest unit.
     pub amount: Amount,
     /// The account that pays, if the content names one; empty if it is the signing key's own.
     pub from: String,
@@ -136,17 +137,17 @@ pub struct Movement {
 pub enum AssetRef {
     /// The chain's own coin.
     Native,
-    /// A token contract; EVM: `0x` and 40 lower-case hex digits. ERC-20 and ERC-721 share functions: if the contract
-    /// has single pieces (ERC-721), the movement's amount is the number of a piece.
+    /// A token contract. On EVM chains this is `0x` and 40 lower-case hex digits. ERC-20 and ERC-721 share functions,
+    /// so for an NFT contract (ERC-721) the movement's amount is the token ID.
     Contract(String),
-    /// One piece, or one kind of pieces, of a contract (ERC-721, ERC-1155).
+    /// One NFT (ERC-721) or one token type (ERC-1155) of a contract.
     Item {
         /// The contract.
         contract: String,
-        /// Number of the piece or kind.
+        /// The token ID within the contract.
         id: Amount,
     },
-    /// All pieces of a contract that the owner has or will have.
+    /// All of the owner's current and future NFTs in a contract.
     Collection(String),
 }
 
@@ -165,15 +166,15 @@ impl AssetRef {
 pub struct MessageFacts {
     /// Length in bytes.
     pub bytes: u64,
-    /// Whether people can read it: UTF-8 without control characters except tabs and line ends. A message of 32 bytes
-    /// does not count, because it may be a digest, nor does a transaction that chains sign as text.
+    /// Whether the message is readable text: UTF-8 without control characters except tabs and line ends. This excludes
+    /// 32-byte messages, which may be digests, and transactions that chains sign as text.
     pub text: bool,
     /// The account that a login names (EIP-4361), if it is not the signing key's own.
     pub on_behalf: Option<Box<OnBehalf>>,
 }
 
-/// An account that content speaks for, signed by a key with another address. The signature counts only if the account is
-/// a contract that takes this key's for its own (EIP-1271). Both are `0x` and 40 lower-case hex digits.
+/// An account on whose behalf a key with a different address signs. The signature is valid only if the account is a
+/// contract that accepts this key's signatures (EIP-1271). Both addresses are `0x` and 40 lower-case hex digits.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OnBehalf {
     /// The account that the content names.
@@ -196,9 +197,9 @@ pub struct OpaqueFacts {
     pub chain: String,
     /// Destination contract, if there is one; empty otherwise.
     pub to: String,
-    /// The part that could not be decoded, for people: `contract call with selector 0xdeadbeef`.
+    /// A readable description of the undecoded part, such as `contract call with selector 0xdeadbeef`.
     pub why: String,
-    /// The call, if no standard has its selector: a bundle with the contract's ABI may decode it.
+    /// The call, if its selector is not a standard one. A bundle with the contract's ABI may decode it.
     pub call: Option<UnreadCall>,
 }
 

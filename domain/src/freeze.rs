@@ -1,8 +1,8 @@
 //! Freezes. One node alone can stop the use of a key, or of every key; a majority of nodes lifts exactly the freezes
 //! that it names.
 //!
-//! A freeze is named by its node and by an id. Once lifted it is never in force again, however often its statement is
-//! shown; the freeze of a later request has a name of its own.
+//! A freeze is identified by its node and an ID. Once it is lifted, replaying its signed message cannot reinstate it. A
+//! later request creates a freeze with a different ID.
 
 mod spec;
 
@@ -19,20 +19,20 @@ use prost::Message as _;
 use std::collections::BTreeSet;
 use std::fmt;
 
-/// DSSE payload type of a node's statement that it freezes.
+/// DSSE payload type of a node's freeze announcement.
 pub const FREEZE_TYPE: &str = "application/vnd.tally.freeze.v1+protobuf";
-/// DSSE payload type of a node's statement that it wants freezes lifted.
+/// DSSE payload type of a node's unfreeze vote.
 pub const UNFREEZE_TYPE: &str = "application/vnd.tally.unfreeze.v1+protobuf";
 
-/// Most freezes that one certificate lifts. Each of its statements repeats their names, of some 100 bytes each, and the
-/// certificate of 16 nodes must fit a message between nodes.
+/// Maximum number of freezes that one quorum certificate lifts. Each vote repeats their names, of about 100 bytes each,
+/// and a certificate with 16 votes must fit in a peer message.
 pub const LIFTS_MAX: usize = 64;
 
-/// Most freezes of one node in force at once: so many of single keys, and as many of everything. Every node stores and
-/// forwards all freezes, and one bad node must not be able to fill the others' disks.
+/// Maximum active freezes per node, counted separately for key and cluster freezes. Every node stores and forwards all
+/// freezes, so a malicious node could otherwise fill the others' disks.
 pub const IN_FORCE_MAX: usize = 64;
 
-/// What a freeze covers.
+/// The scope of a freeze.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Scope {
     /// Every key, and the creation of keys.
@@ -50,7 +50,7 @@ impl Scope {
         }
     }
 
-    /// The word in rules, answers and commands.
+    /// The scope's name in rules, responses and commands.
     pub fn as_str(&self) -> &'static str {
         match self {
             Self::All => "all",
@@ -111,7 +111,7 @@ impl fmt::Display for FreezeId {
     }
 }
 
-/// Names one freeze for ever. The id alone does not: another node may repeat it.
+/// The permanent identifier of a freeze. The ID alone is not unique, because another node may use it too.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FreezeName {
     /// The node that made it.
@@ -126,22 +126,22 @@ impl fmt::Display for FreezeName {
     }
 }
 
-/// A node's statement that it freezes a key or everything.
+/// A node's announcement that it freezes a key or the whole cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Freeze {
     /// The node's cluster.
     pub cluster: ClusterId,
-    /// What it stops.
+    /// The scope of the freeze.
     pub scope: Scope,
     /// The id that the node chose for it.
     pub id: FreezeId,
     /// Digest of the client's intent that asked for it.
     pub intent: Digest,
-    /// When, by the node's own clock.
+    /// The time of the freeze, by the node's own clock.
     pub time: UnixMillis,
 }
 
-/// A node's statement that it wants freezes lifted. The statements of a majority must be the same, to the byte.
+/// A node's vote to lift freezes. The votes of a majority must be byte-identical.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Unfreeze {
     /// The nodes' cluster.
@@ -209,7 +209,7 @@ impl Freeze {
         .encode_to_vec()
     }
 
-    /// Signs the statement with a node's boot key. The node stores it before it announces it.
+    /// Signs the freeze with a node's boot key. The node stores it before announcing it.
     pub fn sign(&self, boot_key: &SigningKey, boot_cert: &Envelope) -> Statement {
         Statement::sign(FREEZE_TYPE, self.to_bytes(), boot_key, boot_cert)
     }
@@ -223,10 +223,10 @@ impl Freeze {
         Self::from_body(&body).ok_or(BadStatement::Malformed)
     }
 
-    /// Checks a node's statement; gives the node and the freeze.
+    /// Verifies a signed freeze, and returns the node and the freeze.
     ///
     /// # Errors
-    /// [`BadStatement`]; a freeze of another cluster is one.
+    /// [`BadStatement`], including for a freeze from another cluster.
     pub fn open(statement: &Statement, roster: &Roster) -> Result<(NodeName, Self), BadStatement> {
         let (cert, bytes) = statement.open(FREEZE_TYPE, roster)?;
         let freeze = Self::from_bytes(bytes)?;
@@ -255,15 +255,15 @@ impl Unfreeze {
         .encode_to_vec()
     }
 
-    /// Signs the statement with a node's boot key. The node stores it before it sends it.
+    /// Signs the vote with a node's boot key. The node stores it before sending it.
     pub fn sign(&self, boot_key: &SigningKey, boot_cert: &Envelope) -> Statement {
         Statement::sign(UNFREEZE_TYPE, self.to_bytes(), boot_key, boot_cert)
     }
 
-    /// Checks one node's statement; gives the node and the statement's content. One node alone lifts nothing.
+    /// Verifies one node's unfreeze vote, and returns the node and the vote. Lifting requires a majority of them.
     ///
     /// # Errors
-    /// [`BadStatement`]; one of another cluster is one.
+    /// [`BadStatement`], including for a vote from another cluster.
     pub fn open(statement: &Statement, roster: &Roster) -> Result<(NodeName, Self), BadStatement> {
         let (cert, bytes) = statement.open(UNFREEZE_TYPE, roster)?;
         let unfreeze = Self::from_bytes(bytes)?;
@@ -288,17 +288,17 @@ impl Unfreeze {
     }
 }
 
-/// The statements of a majority of nodes that want the same freezes lifted. They prove to any node that those are
-/// lifted.
+/// A quorum certificate of matching unfreeze votes from a majority of nodes. It proves to any node that those freezes
+/// are lifted.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct UnfreezeCertificate {
-    /// One statement of each node.
+    /// One signed vote per node.
     #[prost(message, repeated, tag = "1")]
     pub statements: Vec<Statement>,
 }
 
 impl UnfreezeCertificate {
-    /// Checks that a majority of distinct nodes wants the same freezes lifted; gives what they state.
+    /// Verifies that a majority of distinct nodes cast the same unfreeze vote, and returns that vote.
     ///
     /// # Errors
     /// [`BadStatement`].

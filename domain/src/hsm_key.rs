@@ -1,8 +1,8 @@
-//! Keys in the HSM of one node, for signing, wrapping or card numbers: the client's specification, the key's record,
-//! and the certificate by which a majority of nodes gives the key its name.
+//! Keys in one node's HSM: signing keys, KEKs and token domains. Defines the client's specification, the key's record,
+//! and the quorum certificate that assigns the key its name.
 //!
-//! The home node alone holds the key, decides and uses it. The other nodes only store its record. A node signs one
-//! record for a name, ever, so two keys of one name cannot both have a majority.
+//! Only the home node holds the key, authorizes its use and uses it. The other nodes only store its record. A node
+//! never signs two records for one name, so two keys with the same name cannot both get a majority.
 
 use crate::boot::{BadStatement, Statement};
 use crate::digest::Digest;
@@ -16,18 +16,18 @@ use crate::spki::PublicKey;
 use prost::Message as _;
 use std::collections::BTreeSet;
 
-/// DSSE payload type of a node's statement that this key alone has this name.
+/// DSSE payload type of a node's vote that assigns a name exclusively to one key.
 pub const HSM_KEY_TYPE: &str = "application/vnd.tally.hsm-key.v1+protobuf";
 
-/// Specification of a new signing key. The client names the home, so that one intent makes one key, whichever node it
-/// reaches.
+/// Specification of a new signing key. The client names the home node, so that one intent creates one key, whichever
+/// node receives it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HsmKeySpec {
     /// Scheme of the key.
     pub scheme: HsmScheme,
     /// The key's one purpose.
     pub purpose: Purpose,
-    /// The node whose token will hold it.
+    /// The node whose HSM will hold the key.
     pub home: NodeName,
 }
 
@@ -44,7 +44,7 @@ pub struct HsmKeyRecord {
     pub request_id: RequestId,
     /// Its one purpose.
     pub purpose: Purpose,
-    /// The node whose token holds it.
+    /// The node whose HSM holds the key.
     pub home: NodeName,
     /// Public facts about the key itself.
     pub material: Material,
@@ -53,16 +53,16 @@ pub struct HsmKeyRecord {
 /// Public facts about a key, as it was made.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Material {
-    /// A signing key: its public half, which tells the scheme.
+    /// A signing key's public key, which also determines the scheme.
     Signing(PublicKey),
-    /// A KEK, with purpose [`Purpose::Wrap`]: its first version. Only its home knows the later ones.
+    /// The first version of a KEK, with purpose [`Purpose::Wrap`]. Only its home node knows the later versions.
     Kek {
-        /// Id of the key on the token.
+        /// The key's ID in the HSM.
         id: KekId,
         /// Its check value.
         check_value: KeyCheckValue,
     },
-    /// A token domain, with purpose [`Purpose::Tokenize`]. Only its home knows the domain's keys.
+    /// A token domain, with purpose [`Purpose::Tokenize`]. Only its home node knows the domain's keys.
     Tokens {
         /// SHA-256 of the domain's specification, which never changes.
         spec: Digest,
@@ -130,7 +130,7 @@ impl HsmKeySpec {
 }
 
 impl HsmKeyRecord {
-    /// Its public half, if it signs.
+    /// The public key, if this is a signing key.
     pub fn public_key(&self) -> Option<&PublicKey> {
         match &self.material {
             Material::Signing(public_key) => Some(public_key),
@@ -146,7 +146,7 @@ impl HsmKeyRecord {
         }
     }
 
-    /// Id of a signing key on its home's token.
+    /// The object ID of a signing key in its home node's HSM.
     pub fn object(&self) -> ObjectId {
         ObjectId::of(&self.name, &self.request_id)
     }
@@ -200,15 +200,15 @@ impl HsmKeyRecord {
         })
     }
 
-    /// Signs the record with a node's boot key. The caller has stored before that the name is this key's.
+    /// Signs the record with a node's boot key. The caller must first store the name's assignment to this key.
     pub fn sign(&self, boot_key: &SigningKey, boot_cert: &Envelope) -> Statement {
         Statement::sign(HSM_KEY_TYPE, self.to_bytes(), boot_key, boot_cert)
     }
 
-    /// Checks one node's statement; gives the node and the record.
+    /// Verifies one node's signed record, and returns the node and the record.
     ///
     /// # Errors
-    /// [`BadStatement`]; a record of another cluster is one.
+    /// [`BadStatement`], including for a record from another cluster.
     pub fn open(statement: &Statement, roster: &Roster) -> Result<(NodeName, Self), BadStatement> {
         let (cert, bytes) = statement.open(HSM_KEY_TYPE, roster)?;
         let record = Self::from_bytes(bytes)?;
@@ -236,16 +236,17 @@ fn tokens_material(b: &Body) -> Option<Material> {
     Digest::from_slice(&b.spec).filter(|_| bare).map(|spec| Material::Tokens { spec })
 }
 
-/// The signatures of a majority of nodes, the home among them, on one record. They prove that the name is this key's.
+/// A quorum certificate proving that a name belongs to this key. A majority of nodes, including the home node, has
+/// signed the same record.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct HsmKeyCertificate {
-    /// One statement of each node.
+    /// One signed record per node.
     #[prost(message, repeated, tag = "1")]
     pub statements: Vec<Statement>,
 }
 
 impl HsmKeyCertificate {
-    /// Checks that a majority of distinct nodes, the home among them, has signed one record; gives the record.
+    /// Verifies that a majority of distinct nodes, including the home node, signed the same record. Returns the record.
     ///
     /// # Errors
     /// [`BadStatement`].

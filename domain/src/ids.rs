@@ -5,13 +5,13 @@ use std::fmt;
 /// Longest name of a tenant, client, node, key or cluster: fits a log line and a PKCS#11 label.
 pub const NAME_MAX_BYTES: usize = 64;
 
-/// A name is not one of ours: empty, too long, or with a character outside `a-z A-Z 0-9 . _ -`.
+/// An invalid name: empty, too long, or with a character outside `a-z A-Z 0-9 . _ -`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("`{given}` is not a valid {what}: use 1 to 64 characters out of a-z, A-Z, 0-9, `.`, `_`, `-`")]
 pub struct BadName {
-    /// What kind of name was expected.
+    /// The expected kind of name.
     pub what: &'static str,
-    /// What was given, cut to the longest allowed length.
+    /// The input, truncated to the maximum length.
     pub given: String,
 }
 
@@ -114,7 +114,7 @@ name!(/// A source's verdict, such as `clear`.
 name!(/// Where a node sends events, unique in its configuration.
     SinkName, "sink");
 
-/// Sixteen random bytes that the client drew for one request.
+/// The idempotency key of a request: 16 random bytes that the client generates.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId(pub [u8; 16]);
 
@@ -148,8 +148,8 @@ impl fmt::Debug for RequestId {
 pub struct Attempt(pub u32);
 
 impl Attempt {
-    /// The highest attempt that a node accepts: ten each second for the day that a request lives at most. A node that
-    /// names higher ones wants to use the numbers up.
+    /// The highest attempt number that a node accepts. It allows about ten attempts per second for a request's maximum
+    /// lifetime of a day. A node that sends higher numbers is trying to exhaust them.
     pub const LAST: Self = Self(1_000_000);
 
     /// Whether an honest node can have reached this attempt.

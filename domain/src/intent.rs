@@ -29,7 +29,7 @@ pub const PAYLOAD_TYPE: &str = "application/vnd.tally.intent.v1+protobuf";
 /// Largest envelope a client may send.
 pub const ENVELOPE_MAX_BYTES: usize = 64 * 1024;
 
-/// Longest note: it is for people, and goes into every log.
+/// Maximum length of the free-text note, which is written to every audit log.
 pub const NOTE_MAX_BYTES: usize = 256;
 
 /// A decoded intent. Only [`Intent::open`] makes one from bytes, after checking the signature.
@@ -41,7 +41,7 @@ pub struct Intent {
     pub tenant: Tenant,
     /// The client that signed the intent.
     pub client: ClientId,
-    /// What the client asks for.
+    /// The requested operation.
     pub action: Action,
     /// Name of the key that the action is about.
     pub key: KeyName,
@@ -69,7 +69,7 @@ pub struct Intent {
     /// The cluster that the request is for. Another cluster refuses it, even if its tenant, client and key names are
     /// the same.
     pub cluster: ClusterId,
-    /// What sources have signed about a request to sign, in the order of their names; see [`crate::source`].
+    /// Risk providers' attestations about a signing request, sorted by provider name. See [`crate::source`].
     pub statements: Vec<Envelope>,
 }
 
@@ -225,7 +225,7 @@ impl Intent {
         self.body(self.statements.clone()).encode_to_vec()
     }
 
-    /// The digest that statements of sources name: that of this intent without any statement.
+    /// The digest that risk providers attest to: the digest of this intent without its attestations.
     pub fn subject_digest(&self) -> Digest {
         Digest::of(&dsse::pae(PAYLOAD_TYPE, &self.body(Vec::new()).encode_to_vec()))
     }
@@ -263,7 +263,7 @@ impl Intent {
         self.detached.map(|content| content.id(&self.tenant, &self.client))
     }
 
-    /// Puts the detached content in.
+    /// Attaches the detached content.
     ///
     /// # Errors
     /// [`BadIntent::Field`] unless it has the hash and the size that the intent names.
@@ -332,9 +332,11 @@ impl KeySpec {
     }
 }
 
-/// Reads a purpose and refuses those that a threshold key cannot have: it neither wraps keys nor tokenizes cards. Only
-/// Taproot keys sign raw digests: a digest chosen with knowledge of the nonces does them no harm, and would endanger a
-/// presignature of ECDSA.
+/// Decodes a purpose, rejecting those that a threshold key cannot have. Threshold keys neither wrap keys nor tokenize
+/// cards.
+///
+/// Only Taproot keys may sign raw digests. A digest chosen with knowledge of the nonces is harmless to them, but would
+/// endanger an ECDSA presignature.
 pub(crate) fn threshold_purpose(number: u32, scheme: Scheme) -> Option<Purpose> {
     let raw = scheme == Scheme::Taproot;
     Purpose::from_number(number).filter(|purpose| match purpose {

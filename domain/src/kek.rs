@@ -7,13 +7,13 @@ use crate::time::UnixMillis;
 use prost::Message as _;
 use std::fmt;
 
-/// Shortest delay before a version is destroyed: a day, in which somebody notices. Drills and tests configure less.
+/// Minimum delay before a version is destroyed. A day leaves time to notice a mistake. Drills and tests configure less.
 pub const DESTROY_DELAY_MIN_MS: u64 = 24 * 3_600 * 1_000;
 
 /// Longest delay, as in cloud key services: a key that nobody misses for a month is not needed.
 pub const DESTROY_DELAY_MAX_MS: u64 = 30 * DESTROY_DELAY_MIN_MS;
 
-/// Most versions of one KEK: a rotation a day for ten years; all of them are in a node's memory.
+/// Maximum versions of one KEK, enough for daily rotation over ten years. A node holds all of them in memory.
 pub const KEK_VERSIONS_MAX: u32 = 4_096;
 
 /// Number of a KEK's version, from 1.
@@ -37,14 +37,14 @@ impl fmt::Display for KekNumber {
     }
 }
 
-/// One version of a KEK: a key of its own on its home's token.
+/// One version of a KEK. Each version is a separate key in the home node's HSM.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct KekVersion {
     /// Its number.
     pub number: KekNumber,
-    /// Id of its key on the token.
+    /// The key's ID in the HSM.
     pub id: KekId,
-    /// Check value of its key, to tell whether a token holds the same one.
+    /// The key check value, which shows whether an HSM holds the same key.
     pub check_value: KeyCheckValue,
     /// Its state.
     pub state: KekState,
@@ -70,7 +70,7 @@ pub enum KekState {
     Destroyed,
 }
 
-/// An event in the life of a version.
+/// A lifecycle event of a KEK version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KekEvent {
     /// It was disabled.
@@ -79,21 +79,21 @@ pub enum KekEvent {
     Enabled,
     /// Its destruction was scheduled.
     DestructionScheduled {
-        /// When.
+        /// The earliest time of the destruction.
         at: UnixMillis,
     },
     /// Its destruction was cancelled; it is left disabled.
     DestructionCancelled,
     /// Its delay is over, and its destruction begins.
     Destroying,
-    /// Its key is gone from every token.
+    /// Its key was removed from all of the node's HSMs.
     Destroyed,
-    /// The standby token was given its key, and shows the same check value.
+    /// Its key was copied to the standby HSM, which reports the same check value.
     Replicated,
 }
 
 impl KekState {
-    /// Reads what [`Self::as_str`] and [`Self::destroy_at`] give.
+    /// Rebuilds a state from the values of [`Self::as_str`] and [`Self::destroy_at`].
     pub fn parse(word: &str, destroy_at: Option<UnixMillis>) -> Option<Self> {
         match (word, destroy_at) {
             ("enabled", None) => Some(Self::Enabled),
@@ -174,11 +174,11 @@ pub enum KekChange {
     Disable(KekNumber),
     /// Enable a disabled version.
     Enable(KekNumber),
-    /// Destroy a version after so many seconds.
+    /// Destroy a version after the given number of seconds.
     Destroy(KekNumber, u32),
     /// Cancel a version's destruction.
     Cancel(KekNumber),
-    /// Copy a version's key to the standby token.
+    /// Copy a version's key to the standby HSM.
     Replicate(KekNumber),
 }
 

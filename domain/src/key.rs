@@ -15,7 +15,7 @@ use crate::threshold::Threshold;
 use prost::Message as _;
 use std::collections::BTreeSet;
 
-/// DSSE payload type of a node's statement that it holds a share of exactly this key.
+/// DSSE payload type of a node's signed confirmation that it holds a share of exactly this key.
 pub const KEY_TYPE: &str = "application/vnd.tally.key.v1+protobuf";
 
 /// Description of a threshold key. Everything in it is public.
@@ -49,7 +49,7 @@ pub struct KeyRecord {
     pub transcript: Digest,
 }
 
-/// How far a key's creation has come. For its end see [`end::EndState`].
+/// The progress of a key's creation. For retirement and destruction, see [`end::EndState`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KeyState {
     /// This node has stored its share and signed the record; signatures of other nodes are missing.
@@ -59,7 +59,7 @@ pub enum KeyState {
 }
 
 impl KeyState {
-    /// The word in commands and answers.
+    /// The name in commands and responses.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Pending => "pending",
@@ -157,7 +157,7 @@ impl KeyRecord {
         })
     }
 
-    /// Digest of all that stays the same from epoch to epoch.
+    /// Digest of the fields that stay the same across epochs.
     pub fn identity(&self) -> Digest {
         crate::digest::TaggedHash::new("tally/v1/key-identity")
             .field(self.cluster.as_str().as_bytes())
@@ -176,7 +176,7 @@ impl KeyRecord {
         self.threshold == other.threshold && self.participants.iter().all(|node| other.participants.contains(node))
     }
 
-    /// How many holders it takes to meet every signer set: n - t + 1.
+    /// The number of holders needed to intersect every signer set: n - t + 1.
     pub fn blocking_set(&self) -> usize {
         usize::from(self.threshold.n() - self.threshold.t()) + 1
     }
@@ -192,8 +192,8 @@ impl KeyRecord {
         self.participants.get(usize::from(party.get()) - 1)
     }
 
-    /// Binds a sealed share to the key's record, which has the epoch, and to its node (S-4.1). Fields are
-    /// length-prefixed.
+    /// The AAD that binds an encrypted share to its node and to the key's record, which includes the epoch (S-4.1).
+    /// Fields are length-prefixed.
     pub fn share_aad(&self, node: &NodeName) -> Digest {
         crate::digest::TaggedHash::new("tally/v1/share-aad")
             .field(&self.to_bytes())
@@ -210,18 +210,18 @@ impl KeyRecord {
 /// The signatures of all n nodes on one record. They prove the record to any other node (S-3.24).
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct KeyCertificate {
-    /// One statement of each participant.
+    /// One signed record per participant.
     #[prost(message, repeated, tag = "1")]
     pub statements: Vec<Statement>,
 }
 
 impl KeyCertificate {
-    /// The record in the first statement, without a check of any signature.
+    /// Returns the first record without verifying any signature.
     pub fn claimed(&self) -> Option<KeyRecord> {
         KeyRecord::from_bytes(&self.statements.first()?.signed.as_ref()?.payload).ok()
     }
 
-    /// Checks that exactly the participants of one record have signed it; gives the record.
+    /// Verifies that a record is signed by exactly its participants, and returns it.
     ///
     /// # Errors
     /// [`BadStatement`].

@@ -1,9 +1,10 @@
 //! The types that the other crates share.
 //!
-//! Does: ids, thresholds, schemes, intents and their envelopes, votes and certificates, key records, freezes, facts,
-//! public keys and their signatures, reasons for refusal, secrets, and the ports: traits that the HSM adapter and the
-//! store implement.
-//! Does not: any input or output. No clock, no operating system randomness, no sockets, no files.
+//! The crate defines IDs, thresholds, schemes, intents and their envelopes, votes and quorum certificates, key records,
+//! freezes, facts, public keys and signatures, error reasons and secrets. It also defines the ports: traits that the
+//! HSM adapter and the store implement.
+//!
+//! It does no I/O. It uses no clock, operating system randomness, sockets or files.
 
 pub mod account;
 pub mod activation;

@@ -1,15 +1,15 @@
-//! Charges: how much a request takes of each spending limit that matches it. The bundle's `limits.toml` says which
-//! limits match; claims make sure that no more than the limit is ever taken (`docs/adr/0009`).
+//! Charges: the amount that a request uses of each matching velocity limit. The bundle's `limits.toml` determines which
+//! limits match. Reservations ensure that no limit is exceeded (`docs/adr/0009`).
 
 use crate::digest::{Digest, TaggedHash};
 use crate::ids::LimitId;
 
-/// Names a line: a limit, with one value of each field that the limit counts separately by.
+/// Identifies a limit bucket: a velocity limit, together with one value for each field in its `by` list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LineId(pub Digest);
 
 impl LineId {
-    /// The line of this limit for these (field, value) pairs, in the order of the limit's `by`.
+    /// The bucket of this limit for these (field, value) pairs, in the order of the limit's `by`.
     pub fn of(limit: &LimitId, by: &[(&str, &str)]) -> Self {
         let hash = TaggedHash::new("tally/v1/line").field(limit.as_str().as_bytes());
         let hash = by.iter().fold(hash, |hash, (field, value)| hash.field(field.as_bytes()).field(value.as_bytes()));
@@ -17,14 +17,14 @@ impl LineId {
     }
 }
 
-/// What one request is charged on one line.
+/// One request's charge to one limit bucket.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Charge {
     /// The limit, by its id in `limits.toml`.
     pub limit: LimitId,
-    /// The line; a request has at most one charge on each.
+    /// The limit bucket. A request has at most one charge per bucket.
     pub line: LineId,
-    /// Length of the line: the most that may be taken within the window, in accounting units.
+    /// The bucket's budget per window, in accounting units.
     pub max: u128,
     /// The window, in milliseconds.
     pub window_ms: u64,

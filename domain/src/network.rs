@@ -1,6 +1,6 @@
-//! Networks of Bitcoin and Solana. Their transactions do not say which one they are for: a signature "for the test
-//! network" spends real coins if they exist. So the network is the key's, by the policy bundle, and never the caller's
-//! word alone.
+//! Bitcoin and Solana networks. Their transactions do not name a network, so a signature "for the test network" spends
+//! real coins if they exist. The policy bundle therefore sets each key's network, and the caller's choice is never
+//! trusted on its own.
 
 use std::fmt;
 
@@ -55,7 +55,7 @@ impl Network {
         }
     }
 
-    /// The name in commands and in what persons are shown.
+    /// The name in commands and approval text.
     pub fn name(self) -> &'static str {
         self.words().0
     }

@@ -1,4 +1,5 @@
-//! Outcomes: a client's signed word on what became of a signature. Nodes sign and never send, so only a client knows.
+//! Outcomes: a client's signed report on what happened to a signed payment. Nodes never submit transactions, so only a
+//! client knows.
 
 use crate::digest::Digest;
 use crate::dsse::{Envelope, SigningKey};
@@ -11,13 +12,13 @@ use prost::Message as _;
 /// DSSE payload type of an outcome.
 pub const OUTCOME_TYPE: &str = "application/vnd.tally.outcome.v1+protobuf";
 
-/// Longest name of a transaction: Solana's has 88 characters.
+/// Maximum length of a transaction ID. Solana's have 88 characters.
 const TRANSACTION_MAX_BYTES: usize = 128;
 
-/// How far a signed payment has come.
+/// The settlement status of a signed payment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Progress {
-    /// It is with the network or the bank.
+    /// It was submitted to the network or the bank.
     Sent = 1,
     /// It is paid.
     Final = 2,
@@ -28,7 +29,7 @@ pub enum Progress {
 impl Progress {
     const ALL: [Self; 3] = [Self::Sent, Self::Final, Self::Failed];
 
-    /// Its word.
+    /// The status as text.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Sent => "sent",
@@ -37,30 +38,31 @@ impl Progress {
         }
     }
 
-    /// Reads the word.
+    /// Parses the status from text.
     pub fn parse(word: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|progress| progress.as_str() == word)
     }
 }
 
-/// What a client signs about a request of its tenant.
+/// A client's report on a request of its tenant.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Outcome {
     /// Cluster of the request.
     pub cluster: ClusterId,
     /// Tenant of the request.
     pub tenant: Tenant,
-    /// The client that says so; another than the one that asked may have sent the payment.
+    /// The reporting client. It may differ from the requesting client, because another one may have submitted the
+    /// payment.
     pub client: ClientId,
     /// The request.
     pub request_id: RequestId,
     /// Digest of its intent.
     pub intent_digest: Digest,
-    /// What became of it.
+    /// The settlement status.
     pub progress: Progress,
     /// The transaction's hash or the bank's reference; see [`Outcome::is_transaction`].
     pub transaction: String,
-    /// By the client's clock. Of several outcomes the latest counts.
+    /// The time of the report, by the client's clock. The latest report takes precedence.
     pub at: UnixMillis,
 }
 
@@ -110,7 +112,7 @@ impl Outcome {
         key.seal(OUTCOME_TYPE, self.to_bytes())
     }
 
-    /// Reads one without checking its signature; `None` if the bytes are not canonical and valid.
+    /// Decodes an outcome without verifying its signature. Returns `None` unless the bytes are canonical and valid.
     pub fn read_checked(envelope: &Envelope) -> Option<Self> {
         let body: Body = decode_canonical(&envelope.payload).ok()?;
         Some(Self {
@@ -125,7 +127,7 @@ impl Outcome {
         })
     }
 
-    /// Reads one that a client of the roster has signed for its own tenant and this cluster.
+    /// Decodes an outcome, and verifies that a client in the roster signed it for its own tenant and this cluster.
     pub fn open(envelope: &Envelope, roster: &Roster) -> Option<Self> {
         let outcome = Self::read_checked(envelope)?;
         let client = roster.client(&outcome.client)?;

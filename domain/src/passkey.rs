@@ -1,8 +1,8 @@
-//! Passkeys: keys of persons that sign through a browser (WebAuthn level 3, section 7.2; `docs/adr/0026`).
+//! Passkeys: credentials with which console users sign in a browser (WebAuthn level 3, section 7.2; `docs/adr/0026`).
 //!
-//! The challenge is the digest of what a key in a file would sign, so a passkey signs any envelope, and every node and
-//! auditor checks it without the page. Nodes keep no state for it: the signature counter decides nothing, because synced
-//! passkeys have none.
+//! The challenge is the digest of the bytes that a file-based key would sign. A passkey can therefore sign any
+//! envelope, and every node and auditor can verify it without the console. Verification is stateless. The signature
+//! counter is ignored, because synced passkeys have none.
 
 mod key;
 mod words;
@@ -21,20 +21,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
-/// Most approvals under one touch: a morning's payments. Each approval carries the digests of all.
+/// Maximum approvals covered by one assertion, enough for a morning's payments. Each approval carries the digests of
+/// the whole batch.
 pub const LIST_MAX: usize = 50;
 
-/// Most pages that a bundle may ask for, and assertions in a signature.
+/// Maximum number of consoles that a bundle may require, and so of assertions in a signature.
 pub const PAGES_NEEDED_MAX: usize = 3;
 
-/// Longest signature. A usual one has 300 bytes for each page; 32 of the longest still fit a message between nodes.
+/// Maximum signature size. A typical one has 300 bytes per console, and 32 of the largest still fit in a peer message.
 pub const SIGNATURE_MAX_BYTES: usize = 5 * 1024;
 
-/// Longest client data, and longest extensions of an authenticator; browsers write some 250 bytes and none.
+/// Maximum sizes of client data and authenticator extensions. Browsers send about 250 bytes of client data and no
+/// extensions.
 const CLIENT_DATA_MAX_BYTES: usize = 1024;
 const EXTENSIONS_MAX_BYTES: usize = 1024;
 
-/// How the name of a passkey begins.
+/// The prefix of a passkey's key ID.
 pub const PREFIX: &str = "passkey:";
 
 /// Flags of authenticator data (section 6.1).
@@ -45,14 +47,14 @@ const BACKED_UP: u8 = 0x10;
 const NEW_CREDENTIAL: u8 = 0x40;
 const HAS_EXTENSIONS: u8 = 0x80;
 
-/// The cluster as browsers know it.
+/// The cluster as a WebAuthn relying party.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RelyingParty {
     /// The domain that passkeys are made for.
     pub id: String,
-    /// The origin of each node's page; no two are the same.
+    /// The origin of each node's console. All are distinct.
     pub pages: BTreeMap<NodeName, String>,
-    /// At the pages of how many nodes a person approves, and an admin signs a bundle.
+    /// The number of consoles at which an approver must sign an approval, or an admin a bundle.
     pub pages_needed: usize,
 }
 
@@ -65,66 +67,67 @@ pub struct Passkey {
     pub key: CredentialKey,
     /// Whether it may be copied to other devices.
     pub synced: bool,
-    /// Where it is used.
+    /// The relying party that it belongs to.
     pub party: Arc<RelyingParty>,
 }
 
-/// What an authenticator gives for one touch.
+/// A WebAuthn assertion: the authenticator's response to one user gesture.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Assertion {
-    /// What the authenticator says.
+    /// The WebAuthn `authenticatorData`.
     #[prost(bytes = "vec", tag = "1")]
     pub authenticator_data: Vec<u8>,
-    /// What the browser says, as JSON.
+    /// The browser's `clientDataJSON`.
     #[prost(bytes = "vec", tag = "2")]
     pub client_data: Vec<u8>,
-    /// Over both. ES256: r and s, low s.
+    /// The signature over both. ES256 is encoded as r and s, with low s.
     #[prost(bytes = "vec", tag = "3")]
     pub signature: Vec<u8>,
 }
 
-/// What a passkey puts into the `signature` of an envelope, encoded canonically.
+/// The content of an envelope's `signature` field for a passkey, encoded canonically.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct PasskeySignature {
-    /// One for each page.
+    /// One assertion per console.
     #[prost(message, repeated, tag = "1")]
     pub assertions: Vec<Assertion>,
-    /// If one touch gave several approvals: the digests of all, ascending.
+    /// For a batch approval, the digests of all approvals in ascending order.
     #[prost(bytes = "vec", repeated, tag = "2")]
     pub list: Vec<Vec<u8>>,
 }
 
-/// Why a passkey's signature does not count.
+/// Why a passkey's signature is rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum BadAssertion {
-    /// Too long, or not as WebAuthn writes it.
+    /// It is too long, or not in WebAuthn's format.
     #[error("the passkey's answer is not well formed")]
     Form,
-    /// For another challenge.
+    /// It signs a different challenge.
     #[error("the passkey has signed something else")]
     Challenge,
-    /// At a page that the bundle does not name, or twice at one.
+    /// It comes from a console that the bundle does not list, or twice from one console.
     #[error("the passkey was used at a page that console.toml does not name, or twice at one")]
     Origin,
-    /// Within another site's page.
+    /// It was made in a cross-origin frame.
     #[error("the passkey was used in a frame")]
     Frame,
     /// For another relying party.
     #[error("the passkey is for another `rp_id`")]
     Party,
-    /// Without a touch, or without PIN, face or finger.
+    /// User presence or user verification (PIN or biometrics) is missing.
     #[error("the device has not checked who uses it: set a PIN, a face or a finger on it")]
     Unverified,
     /// Synced although it was enrolled as bound to its device, or the reverse.
     #[error("the passkey is not `synced` as it was enrolled: enrol it again")]
     Backup,
-    /// The arithmetic.
+    /// The cryptographic verification failed.
     #[error("the passkey's signature does not verify")]
     Signature,
 }
 
 impl Passkey {
-    /// Checks a signature over an envelope's content; gives at how many pages it was made, at least one.
+    /// Verifies a signature over an envelope's content. Returns the number of consoles at which it was made, which is
+    /// at least one.
     ///
     /// # Errors
     /// [`BadAssertion`].
@@ -140,7 +143,7 @@ impl Passkey {
         if pages.len() == assertions.len() { Ok(pages.len()) } else { Err(BadAssertion::Origin) }
     }
 
-    /// Checks one touch; gives the node at whose page it was.
+    /// Verifies one assertion, and returns the node at whose console it was made.
     ///
     /// # Errors
     /// [`BadAssertion`].
@@ -151,8 +154,8 @@ impl Passkey {
         Ok(page)
     }
 
-    /// The "limited verification algorithm" of section 5.8.1.2, which needs no reader of JSON. Browsers from before
-    /// level 2 end after the origin.
+    /// Implements the "limited verification algorithm" of section 5.8.1.2, which needs no JSON parser. Browsers older
+    /// than level 2 end the client data after the origin.
     fn page(&self, challenge: &[u8], client_data: &[u8]) -> Result<&NodeName, BadAssertion> {
         let text = std::str::from_utf8(client_data).ok().filter(|text| text.len() <= CLIENT_DATA_MAX_BYTES);
         let rest = text.and_then(|text| text.strip_prefix(r#"{"type":"webauthn.get","challenge":""#));
@@ -187,7 +190,8 @@ impl Passkey {
         }
     }
 
-    /// Whether it has signed the envelope, alone and at any page. That is enough to stop something.
+    /// Whether this passkey made the envelope's only signature, at any console. One console is enough for an action
+    /// that only stops something.
     pub fn has_signed(&self, envelope: &Envelope, payload_type: &str) -> bool {
         let [only] = envelope.signatures.as_slice() else { return false };
         let named = only.key_id.strip_prefix(PREFIX).filter(|_| envelope.payload_type == payload_type);
@@ -203,7 +207,8 @@ impl fmt::Display for Passkey {
     }
 }
 
-/// The challenge of a list that has this approval. Nothing else is signed in lists: a page could hide it there.
+/// Returns the challenge of a batch that contains this approval. Only approvals may be batched, because a console could
+/// hide other payloads in the list.
 fn listed(list: &[Vec<u8>], own: Digest, payload_type: &str) -> Result<Digest, BadAssertion> {
     let digests: Option<Vec<_>> = list.iter().map(|digest| Digest::from_slice(digest)).collect();
     let digests = digests.filter(|all| (2..=LIST_MAX).contains(&all.len()) && all.is_sorted_by(|a, b| a < b));
@@ -211,14 +216,14 @@ fn listed(list: &[Vec<u8>], own: Digest, payload_type: &str) -> Result<Digest, B
     if digests.contains(&own) { Ok(list_challenge(&digests)) } else { Err(BadAssertion::Challenge) }
 }
 
-/// What one touch signs for several approvals, whose digests are in ascending order.
+/// Returns the challenge for a batch of approvals. The digests must be in ascending order.
 pub fn list_challenge(digests: &[Digest]) -> Digest {
     digests.iter().fold(TaggedHash::new("tally/v1/approvals"), |hash, digest| hash.field(&digest.0)).finish()
 }
 
 impl Assertion {
-    /// What a browser and an authenticator that is bound to its device would give, from a key in a file: for trying the
-    /// console without a device, and for tests.
+    /// Simulates a browser and a device-bound authenticator with a file-based key. Used in tests, and to try the
+    /// console without a device.
     pub fn simulated(key: &SigningKey, rp_id: &str, origin: &str, challenge: &[u8]) -> Self {
         let challenge = URL_SAFE_NO_PAD.encode(challenge);
         let client_data =
@@ -235,7 +240,7 @@ impl Assertion {
     }
 }
 
-/// A key of a person or an admin.
+/// A key of an approver, console user or admin.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PersonKey {
     /// One that `tally` reads from a file.
@@ -244,12 +249,13 @@ pub enum PersonKey {
     Passkey(Passkey),
 }
 
-/// How far a good signature goes.
+/// The authority that a valid signature carries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Weight {
-    /// It counts.
+    /// The signature has full authority.
     Full,
-    /// It is a passkey's, made at fewer pages than the bundle asks for: it stops things, and permits nothing.
+    /// A passkey signature from fewer consoles than the bundle requires. It can stop an operation, but cannot permit
+    /// one.
     TooFewPages,
 }
 

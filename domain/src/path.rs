@@ -55,7 +55,7 @@ impl DerivationPath {
                 if p.ends_with('\'') || p.ends_with('h') {
                     return Err(BadPath::Hardened);
                 }
-                // A path has one spelling, without zeros before a number.
+                // Reject leading zeros, so that a path has only one spelling.
                 let plain = !p.is_empty() && p.bytes().all(|b| b.is_ascii_digit()) && (p == "0" || !p.starts_with('0'));
                 if plain { p.parse::<u32>().map_err(|_| BadPath::Hardened) } else { Err(BadPath::Syntax) }
             })
@@ -73,8 +73,8 @@ impl DerivationPath {
         self.0.is_empty()
     }
 
-    /// The path that signs when a payload names this one under an intent for `account`: this path if it begins with the
-    /// account's, and the account's if the payload names none.
+    /// Resolves a payload's path against the intent's `account` path. Returns this path if it starts with `account`, or
+    /// `account` if the payload names no path.
     pub fn within<'a>(&'a self, account: &'a Self) -> Option<&'a Self> {
         if self.is_root() { Some(account) } else { self.0.starts_with(&account.0).then_some(self) }
     }

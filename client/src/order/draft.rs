@@ -1,4 +1,4 @@
-//! An intent before its client has signed it, while sources such as a risk engine are asked about it.
+//! An unsigned intent that is collecting attestations from risk providers.
 
 use super::SealedIntent;
 use crate::error::ClientError;
@@ -11,10 +11,10 @@ use tally_domain::source::{self, STATEMENTS_MAX_BYTES, SourceStatement};
 use tally_domain::{Action, Intent, PayloadKind};
 use tally_tokenization::plain::card_field;
 
-/// Room for what an envelope has beside the intent: its type, a key's text and a signature.
+/// Space reserved for the envelope's overhead: the payload type, the key ID and a signature.
 const ENVELOPE_BYTES: usize = 256;
 
-/// An intent with its request id and times, which takes the statements of sources.
+/// An unsigned intent with a fixed request ID and validity period, to which risk providers' attestations are added.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Draft {
     intent: Intent,
@@ -22,7 +22,8 @@ pub struct Draft {
 }
 
 impl Draft {
-    /// Whether content is detached is part of what sources sign, so it is decided now, with room for their statements.
+    /// Decides now whether to detach the content, because risk providers sign that choice. Leaves space for their
+    /// attestations.
     pub(super) fn new(mut intent: Intent) -> Result<Self, ClientError> {
         if intent.action != Action::Sign {
             return Err(ClientError::Order { field: "action", want: "a request to sign: no other takes statements" });
@@ -35,20 +36,22 @@ impl Draft {
         Ok(Self { intent, answers: Vec::new() })
     }
 
-    /// The intent, without statements.
+    /// The intent, without attestations.
     pub fn intent(&self) -> &Intent {
         &self.intent
     }
 
-    /// What each source is sent: a `SourceRequest` in protobuf.
+    /// Returns the message to send to each risk provider: a protobuf `SourceRequest`.
     pub fn source_request(&self) -> Vec<u8> {
         source::request_for(&self.intent)
     }
 
-    /// Takes a source's answer, an `Envelope` in protobuf, and gives what it says. Nodes check its signature.
+    /// Adds a risk provider's response, a protobuf `Envelope`, and returns the attestation in it. Verifying its
+    /// signature is left to the nodes.
     ///
     /// # Errors
-    /// [`ClientError::Order`] when it is no statement, is about another request, or is a source's second one.
+    /// [`ClientError::Order`] if the response is not a valid attestation, is about another request, or is the
+    /// provider's second one.
     pub fn add_statement(&mut self, answer: &[u8]) -> Result<SourceStatement, ClientError> {
         let bad = |want| ClientError::Order { field: "statement", want };
         let read =
@@ -66,7 +69,7 @@ impl Draft {
         Ok(said)
     }
 
-    /// Puts the statements in, and signs.
+    /// Adds the attestations to the intent and signs it.
     ///
     /// # Errors
     /// [`ClientError::Order`].

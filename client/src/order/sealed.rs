@@ -1,4 +1,4 @@
-//! An intent with its client's signature, and with its content where that travels beside it.
+//! A signed intent, together with its detached content if it has any.
 
 use super::to_wire;
 use crate::error::ClientError;
@@ -10,7 +10,7 @@ use tally_domain::intent::{ENVELOPE_MAX_BYTES, PAYLOAD_TYPE};
 use tally_domain::{Intent, PayloadKind, RequestId};
 use tally_proto::v1;
 
-/// A signed intent. However often it is sent, these same bytes are sent.
+/// A signed intent. Every retry sends the same bytes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SealedIntent {
     intent: Intent,
@@ -18,7 +18,8 @@ pub struct SealedIntent {
 }
 
 impl SealedIntent {
-    /// Signs an intent. Its content is detached only if it does not fit, so that nodes of every release take the rest.
+    /// Signs an intent. Content is detached only if it does not fit, so that nodes of every release accept the smaller
+    /// intents.
     pub(super) fn sign(mut intent: Intent, profile: &Profile) -> Result<Self, ClientError> {
         let key = profile.intent_key()?;
         let seal = |intent: &Intent| {
@@ -34,7 +35,7 @@ impl SealedIntent {
         Ok(Self { intent, envelope: envelope.ok_or(too_large("at most 64 KiB with its signature"))? })
     }
 
-    /// The request id, which names the request for ever.
+    /// The request ID, which is the request's permanent idempotency key.
     pub fn request_id(&self) -> RequestId {
         self.intent.request_id
     }
@@ -49,8 +50,8 @@ impl SealedIntent {
         &self.envelope
     }
 
-    /// The envelope in protobuf, to be kept until the outcome is known: a request can be sent again byte for byte.
-    /// Detached content follows it.
+    /// Encodes the envelope in protobuf, followed by any detached content. Store the bytes until the outcome is known,
+    /// so that the request can be resent unchanged.
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut bytes = self.envelope.encode_to_vec();
         if self.intent.detached.is_some() {
@@ -59,7 +60,7 @@ impl SealedIntent {
         bytes
     }
 
-    /// Reads kept bytes; only an intent that this profile's own key has signed is taken.
+    /// Decodes a stored intent. It must be signed by this profile's own key.
     ///
     /// # Errors
     /// [`ClientError::Order`].
@@ -80,7 +81,7 @@ impl SealedIntent {
     }
 }
 
-/// Detached content in a kept intent: one more field behind those of the envelope.
+/// Detached content in a stored intent, encoded as an extra field after the envelope's fields.
 #[derive(Clone, PartialEq, prost::Message)]
 struct KeptContent {
     #[prost(bytes = "vec", tag = "16")]

@@ -14,8 +14,8 @@ const IN_IBANS: [(&str, &str, std::ops::Range<usize>); 6] = [
 ];
 
 impl Account {
-    /// Every name of its bank that this account and the file give: `CHASUS33`, `USABA:021000021`. The BIC of a branch
-    /// also gives the bank's own.
+    /// Returns every bank identifier that follows from this account and the payment file, such as `CHASUS33` and
+    /// `USABA:021000021`. A branch BIC also yields the bank's 8-character BIC.
     pub fn banks(&self, given: Option<&Agent>) -> BTreeSet<String> {
         let own = self.0.strip_prefix(OTHER).and_then(|rest| rest.split_once('/')).map(|(bank, _)| bank);
         let parts = given.map(Agent::as_str).into_iter().chain(own).flat_map(|bank| bank.split('+'));

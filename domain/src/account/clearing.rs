@@ -1,4 +1,4 @@
-//! Banks' numbers in national clearing systems, each in its system's one form.
+//! Normalizes bank numbers in national clearing systems.
 
 use super::names::plain;
 
@@ -14,7 +14,7 @@ pub(super) struct System {
     fills: bool,
     /// Longest account number at a bank of the system.
     pub(super) account: usize,
-    /// The form, for people.
+    /// A description of the format, for error messages.
     form: &'static str,
 }
 
@@ -64,7 +64,7 @@ pub(super) fn code(given: &str) -> &str {
     known.into_iter().find(|(_, prefix)| *prefix == given).map_or(given, |(code, _)| code)
 }
 
-/// A bank's number in this system: without prefix and separators, and with its lost zeros.
+/// Normalizes a clearing number: removes the prefix and separators, and restores missing leading zeros.
 pub(super) fn member(code: &str, given: &str) -> Result<String, &'static str> {
     let number = plain(given);
     let Some(system) = system(code) else {
@@ -79,8 +79,8 @@ pub(super) fn member(code: &str, given: &str) -> Result<String, &'static str> {
     exact.or_else(|| forms.iter().find_map(|number| system.filled(number))).ok_or(system.form)
 }
 
-/// The system and the number for a number whose system the file does not name. The number's prefix decides, else the
-/// country, if only one of its systems has such numbers.
+/// Infers the clearing system when the file does not name it, and returns it with the normalized number. Uses the
+/// number's prefix, or else the country if exactly one of its systems fits.
 pub(super) fn unnamed(country: Option<&str>, given: &str) -> Option<(&'static str, String)> {
     let number = plain(given);
     let prefixed = |code: &'static str, prefix: &str| {
@@ -106,7 +106,7 @@ fn only<T>(mut found: impl Iterator<Item = T>) -> Option<T> {
     found.next().filter(|_| found.next().is_none())
 }
 
-/// The forms in which a bank's number may stand before an account number.
+/// Returns the forms in which a clearing number may be prefixed to an account number.
 pub(super) fn before_accounts(code: &str, member: &str) -> Vec<String> {
     let mut forms = match (code, member.split_at_checked(4)) {
         ("SESBA", _) => swedbank_digit(member).map(|digit| format!("{member}{digit}")).into_iter().collect(),

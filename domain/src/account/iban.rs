@@ -31,7 +31,7 @@ pub enum BadIban {
     /// It has separators, as in print.
     #[error("there are spaces or other separators in the IBAN; write it without")]
     Separators,
-    /// Small letters.
+    /// It has lowercase letters.
     #[error("the IBAN has small letters; write it in capitals")]
     SmallLetters,
     /// It does not begin with a country and check digits.
@@ -48,9 +48,9 @@ pub enum BadIban {
     Length {
         /// The country.
         country: String,
-        /// How many it should have.
+        /// The expected number of characters.
         want: usize,
-        /// How many it has.
+        /// The actual number of characters.
         has: usize,
     },
     /// A letter where a digit should be, or the other way round.
@@ -80,7 +80,7 @@ impl Hidden {
         text.chars().map(Self).find(|c| c.is_space() || c.is_invisible())
     }
 
-    /// Whether it looks like a space but is none.
+    /// Whether it is a non-ASCII space.
     fn is_space(self) -> bool {
         matches!(self.0, '\u{a0}' | '\u{1680}' | '\u{2000}'..='\u{200a}' | '\u{202f}' | '\u{205f}' | '\u{3000}')
     }

@@ -1,10 +1,9 @@
-//! Canonical names of accounts: the IBAN if the country's structure gives it, else the number with the bank's clearing
-//! number.
+//! Canonical account names: the IBAN if it can be derived, or else the account number with the bank's clearing number.
 
 use super::clearing::{self, BANKGIRO, PLUSGIRO, SYSTEMS};
 use super::{OTHER, iban};
 
-/// Countries whose IBANs are the bank's clearing number and then the account's, with the digits of each.
+/// Countries whose BBAN is the clearing number followed by the account number, with the length of each.
 const AFTER_CLEARING: [(&str, usize, usize); 4] = [("AT", 5, 11), ("DE", 8, 10), ("DK", 4, 10), ("PL", 8, 16)];
 
 /// How many characters at the end of an account number are compared first.
@@ -106,8 +105,8 @@ impl<'a> Numbered<'a> {
         system.or_else(|| self.bic?.get(4..6))
     }
 
-    /// The number without separators, and without the bank's own number before it. The bank's number is removed only if
-    /// both together are longer than any account number.
+    /// Returns the account number without separators or a leading clearing number. The clearing number is removed only
+    /// if the whole is too long to be an account number.
     fn own(&self) -> String {
         let number = plain(self.number);
         let Some((code, member)) = &self.clearing else { return number };
@@ -123,8 +122,8 @@ impl<'a> Numbered<'a> {
         unfilled(&self.own())
     }
 
-    /// All numbers that the account may have. The bank's own number may stand before the account's, which cannot be
-    /// told if both are short, or if the file does not have the bank's number.
+    /// Returns all candidate account numbers. A leading clearing number cannot be detected reliably if both numbers are
+    /// short, or if the file does not state the clearing number.
     fn numbers(&self) -> Vec<String> {
         let digits = self.digits();
         let mut cut = Vec::new();
@@ -169,7 +168,7 @@ impl<'a> Numbered<'a> {
         if self.is_giro() {
             return None;
         }
-        // The number itself may be an IBAN. It may lack its country, as Polish ones do at home.
+        // The number may already be an IBAN, possibly without its country code, as in Polish domestic use.
         let country = self.country().unwrap_or_default();
         let whole = [number.clone(), format!("{country}{number}")].into_iter().find(|text| iban::check(text).is_ok());
         if whole.is_some() {

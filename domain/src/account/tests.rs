@@ -64,7 +64,7 @@ fn banks_and_their_accounts_read_back() {
     assert_eq!(Agent::clearing("USABA", "1/2"), None);
 }
 
-/// An example of the registry for each structure that is read in parts, and what is wrong with others.
+/// Checks registry examples of the multi-part BBAN structures, and the error messages for invalid IBANs.
 #[test]
 fn ibans_have_the_length_and_structure_of_their_country() {
     for iban in REGISTRY.into_iter().chain([

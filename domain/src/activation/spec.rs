@@ -5,8 +5,8 @@ use crate::ids::KeyName;
 use crate::intent::{BadIntent, decode_canonical};
 use prost::Message as _;
 
-/// Key name in an intent that vetoes a bundle: every intent must name a key. The content decides what is meant, so a
-/// real key may have this name too.
+/// Placeholder key name for a veto, because every intent must name a key. The content determines the intent's meaning,
+/// so a real key may have this name too.
 const POLICY: &str = "policy";
 
 /// A request to veto a bundle.

@@ -1,15 +1,16 @@
-//! Claimants, who hold claims. Claims of one claimant never exclude each other: they pay for the same one-time event.
+//! Claimants: the owners of reservations. Reservations of one claimant never conflict, because they cover the same
+//! one-time event.
 
 use crate::digest::{Digest, TaggedHash};
 use crate::ids::{RequestId, Tenant};
 
-/// The holder of a claim.
+/// The owner of a reservation.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Claimant {
-    /// Names the one-time event that the claim pays for: a request with its one intent, or an account's transaction,
-    /// token payment or permit with one nonce, whichever request asks for it.
+    /// Identifies the one-time event that the reservation covers. This is either a request with its intent, or an
+    /// account's transaction, ERC-20 payment or permit with a given nonce, whichever request asks for it.
     pub once: Digest,
-    /// The request that claims.
+    /// The request that makes the reservation.
     pub request: RequestId,
 }
 
@@ -20,33 +21,33 @@ impl Claimant {
         Self { once: hash.field(&request.0).field(&intent.0).finish(), request }
     }
 
-    /// Whether both pay for the same one-time event.
+    /// Whether both cover the same one-time event.
     pub fn is_same(&self, other: &Self) -> bool {
         self.once == other.once
     }
 }
 
-/// Names the transaction that an EVM account sends with a nonce. However many are signed, the chain takes one.
+/// Identifies an EVM account's transaction by its nonce. However many are signed, the chain accepts only one.
 pub fn account_nonce(chain: &str, sender: &str, nonce: u64) -> Digest {
     let hash = TaggedHash::new("tally/v1/claimant/nonce").field(chain.as_bytes());
     hash.field(sender.as_bytes()).number(nonce).finish()
 }
 
-/// Names the payment that a token contract makes upon an authorization with this nonce (EIP-3009). However many the
-/// payer signs, the contract takes one.
+/// Identifies an ERC-20 payment by its authorization nonce (EIP-3009). However many the payer signs, the contract
+/// accepts only one.
 pub fn authorized_payment(chain: &str, token: &str, payer: &str, nonce: &[u8; 32]) -> Digest {
     let hash = TaggedHash::new("tally/v1/claimant/authorization").field(chain.as_bytes()).field(token.as_bytes());
     hash.field(payer.as_bytes()).field(nonce).finish()
 }
 
-/// Names the permit that a token contract takes from an owner with this nonce (ERC-2612, DAI). However many the owner
-/// signs, and for whichever spender, the contract takes one.
+/// Identifies an owner's ERC-20 permit by its nonce (ERC-2612, DAI). However many the owner signs, and for whichever
+/// spender, the contract accepts only one.
 pub fn permit_nonce(chain: &str, token: &str, owner: &str, nonce: &str) -> Digest {
     let hash = TaggedHash::new("tally/v1/claimant/permit").field(chain.as_bytes()).field(token.as_bytes());
     hash.field(owner.as_bytes()).field(nonce.as_bytes()).finish()
 }
 
-/// Names the transaction of Bitcoin that spends this outpoint. However many are signed, the chain takes one.
+/// Identifies a Bitcoin transaction by an outpoint that it spends. However many are signed, the chain accepts only one.
 pub fn spent_coin(chain: &str, outpoint: &[u8; 36]) -> Digest {
     TaggedHash::new("tally/v1/claimant/coin").field(chain.as_bytes()).field(outpoint).finish()
 }

@@ -1,5 +1,5 @@
-//! A voter's memory of a line, and the one rule that decides whether it may vote for another claim. The store applies
-//! the rule inside its transaction; simulations and the model check use the same code.
+//! A voter's record of the reservations in a limit bucket, and the rule that decides whether it may vote for another.
+//! The store applies the rule inside its transaction. Simulations and the model check use the same code.
 
 mod index;
 mod units;
@@ -10,14 +10,15 @@ use index::Index;
 use std::cmp::Ordering;
 pub use units::{Units, most};
 
-/// A claim that this voter has voted for, perhaps more than once: new attempts at a request keep their pieces.
+/// A reservation that this node has voted for, possibly more than once, because new attempts at a request reuse its
+/// ranges.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Voted {
     /// Its claimant.
     pub by: Claimant,
-    /// Its number among the request's claims on the line, from 1.
+    /// Its number among the request's reservations in this bucket, from 1.
     pub nth: u32,
-    /// Its pieces, ascending.
+    /// The reserved ranges, in ascending order.
     pub intervals: Vec<Interval>,
     /// When it was first issued.
     pub first: UnixMillis,
@@ -26,41 +27,41 @@ pub struct Voted {
 }
 
 impl Voted {
-    /// Whether a claim issued at `at` is less than `horizon_ms` away from any time at which this one was issued.
+    /// Whether `at` is less than `horizon_ms` away from the period in which this reservation was issued.
     pub fn is_near(&self, at: UnixMillis, horizon_ms: u64) -> bool {
         at.0.saturating_sub(self.last.0) < horizon_ms && self.first.0.saturating_sub(at.0) < horizon_ms
     }
 
-    /// Units in all.
+    /// The total units reserved.
     pub fn units(&self) -> u128 {
         self.intervals.iter().fold(0, |sum, piece| sum.saturating_add(piece.units()))
     }
 }
 
-/// Why this voter refuses to vote for a claim.
+/// Why this node refuses to vote for a reservation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Excluded {
-    /// Another request has claimed this piece.
+    /// Another request has reserved this range.
     #[error("another request has claimed a part of the interval")]
     Taken(Interval),
-    /// The limit was lowered. This claim and those of other requests, with their pieces beyond the new end, would
-    /// exceed it.
+    /// The limit was lowered. This reservation and those of other requests would exceed it, counting the ranges above
+    /// the new maximum.
     #[error("the limit was lowered, and what others hold leaves too little of it")]
     Lowered,
-    /// It was issued so early that the voter may have forgotten claims that exclude it.
+    /// The reservation is so old that the voter may have pruned others that conflict with it.
     #[error("the claim was issued too early for what this node remembers of the line")]
     Forgotten,
-    /// The request has made [`CLAIMS_MAX`] claims on this line.
+    /// The request has already made [`CLAIMS_MAX`] reservations in this bucket.
     #[error("the request has claimed three times on the line")]
     TooMany,
 }
 
-/// The claims on one line that a voter remembers.
+/// The reservations that a voter has recorded for one limit bucket.
 #[derive(Debug, Clone)]
 pub struct LineMemory {
     forgotten: UnixMillis,
     index: Index,
-    /// Units that other requests hold; set if this is only a part of the line's memory.
+    /// Units reserved by other requests. Set only in a partial view of the bucket.
     held: Option<u128>,
 }
 
@@ -71,49 +72,51 @@ impl Default for LineMemory {
 }
 
 impl LineMemory {
-    /// A memory of all claims last issued at `forgotten` or later, and perhaps of some older ones.
+    /// Builds the record from all reservations last issued at `forgotten` or later. Older ones may be included.
     pub fn new(forgotten: UnixMillis, voted: Vec<Voted>) -> Self {
         let mut index = Index::default();
         voted.into_iter().for_each(|voted| index.put(voted));
         Self { forgotten, index, held: None }
     }
 
-    /// The part of a line's memory that decides one question: all claims of the request that asks, every piece of
-    /// others that overlaps its claim, one piece beyond the line's end if there is any, and the units that others hold
-    /// if the question needs them.
+    /// Builds a partial view of a bucket that is sufficient to decide on one reservation.
+    ///
+    /// `voted` must contain all of the request's own reservations, every overlapping range of other requests, and one
+    /// range above the bucket's maximum if there is any. `held` is the total that others have reserved, if the decision
+    /// needs it.
     pub fn part(forgotten: UnixMillis, voted: Vec<Voted>, held: u128) -> Self {
         Self { held: Some(held), ..Self::new(forgotten, voted) }
     }
 
-    /// The remembered claims, ordered by claimant, request and number.
+    /// The recorded reservations, ordered by claimant, request and number.
     pub fn voted(&self) -> impl Iterator<Item = &Voted> {
         self.index.iter()
     }
 
-    /// How many claims are remembered.
+    /// The number of recorded reservations.
     pub fn len(&self) -> usize {
         self.index.len()
     }
 
-    /// Whether no claim is remembered.
+    /// Whether no reservation is recorded.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Claims last issued before this may have been forgotten.
+    /// The pruning cutoff. Reservations last issued before it may have been dropped.
     pub fn forgotten(&self) -> UnixMillis {
         self.forgotten
     }
 
-    /// Decides whether this voter may vote for the claim. Gives the record to write down before anyone hears of the
-    /// vote.
+    /// Decides whether this node may vote for the reservation. Returns the record that must be stored before the vote
+    /// is sent.
     ///
     /// # Errors
     /// [`Excluded`].
     pub fn consider(&self, by: &Claimant, claim: &LineClaim, issued_at: UnixMillis) -> Result<Voted, Excluded> {
         let horizon = horizon_ms(claim.window_ms);
-        // INVARIANT: a forgotten claim is at least a horizon older than any claim that is voted for, so it excludes
-        // none. If a clock ran ahead and the voter forgot too much, it refuses to vote until time has caught up.
+        // INVARIANT: a pruned reservation is at least a horizon older than any that gets a vote, so they cannot
+        // conflict. If a clock ran ahead and the voter pruned too much, it refuses to vote until time has caught up.
         if issued_at < self.forgotten.plus(horizon) {
             return Err(Excluded::Forgotten);
         }
@@ -136,7 +139,7 @@ impl LineMemory {
         Ok(Voted { by: by.clone(), nth, intervals: claim.intervals.clone(), first: issued_at, last: issued_at })
     }
 
-    /// Pieces of other requests that overlap this one and exclude it at `at`.
+    /// Returns other claimants' ranges that conflict with this range at time `at`.
     pub fn others(
         &self,
         piece: Interval,
@@ -149,22 +152,23 @@ impl LineMemory {
         others.map(|(piece, _)| piece)
     }
 
-    /// Whether the limit was lowered so far that `amount` and what others hold, with their pieces beyond the new end,
-    /// exceed it.
+    /// Whether the limit was lowered so far that `amount` plus the others' reservations exceeds it, counting the ranges
+    /// above the new maximum.
     pub fn is_overdrawn(&self, by: &Claimant, at: UnixMillis, window_ms: u64, max: u128, amount: u128) -> bool {
         let horizon = horizon_ms(window_ms);
-        // Disjoint pieces can sum to more than a limit only if some lie beyond its end.
+        // Disjoint ranges can add up to more than the limit only if some extend above it.
         let is_beyond = self.index.beyond(max).any(|(_, v)| !v.by.is_same(by) && v.is_near(at, horizon));
         is_beyond && self.held(by, at, window_ms).saturating_add(amount) > max
     }
 
-    /// Units that other requests hold at `at`. Of each request the largest claim counts, because it is signed once.
+    /// Returns the units reserved by other requests at `at`. Only the largest reservation of each counts, because a
+    /// request is signed once.
     pub fn held(&self, by: &Claimant, at: UnixMillis, window_ms: u64) -> u128 {
         self.held.unwrap_or_else(|| self.index.held(by, at, horizon_ms(window_ms)))
     }
 
-    /// Pieces that a leader avoids when it looks for room: first those that exclude a claim issued at `at`, then those
-    /// held behind the claim and before it.
+    /// Returns the ranges that a leader must avoid when it looks for free budget at time `at`. Ranges that conflict
+    /// with the reservation come first, then those above it, then those below it.
     pub fn around(&self, by: &Claimant, claim: &LineClaim, at: UnixMillis) -> impl Iterator<Item = Interval> {
         let horizon = horizon_ms(claim.window_ms);
         let from = claim.intervals.first().map_or(0, |piece| piece.from);
@@ -176,17 +180,17 @@ impl LineMemory {
         here.chain(beside).filter(move |(_, v)| !v.by.is_same(by) && v.is_near(at, horizon)).map(|(piece, _)| piece)
     }
 
-    /// Claims of this claimant, ordered by request and number.
+    /// This claimant's reservations, ordered by request and number.
     pub fn own(&self, by: &Claimant) -> impl Iterator<Item = &Voted> {
         self.index.of(by)
     }
 
-    /// Claims of any request that overlap this piece, whenever they were issued.
+    /// All reservations that overlap this range, regardless of request and issue time.
     pub fn over(&self, piece: Interval) -> impl Iterator<Item = (Interval, &Voted)> {
         self.index.overlapping(piece)
     }
 
-    /// Keeps the record that [`LineMemory::consider`] gave, and forgets claims that can exclude nothing any more.
+    /// Stores the record that [`LineMemory::consider`] returned, and prunes reservations that can no longer conflict.
     pub fn keep(&mut self, voted: Voted, window_ms: u64) {
         self.forgotten = self.forgotten.max(forget_before(voted.last, window_ms));
         self.index.drop_before(self.forgotten);
@@ -194,7 +198,7 @@ impl LineMemory {
     }
 }
 
-/// Compares the remembered claims, not the order in which they came.
+/// Compares the recorded reservations, ignoring insertion order.
 impl PartialEq for LineMemory {
     fn eq(&self, other: &Self) -> bool {
         self.forgotten == other.forgotten && self.voted().eq(other.voted())
@@ -215,9 +219,9 @@ impl Ord for LineMemory {
     }
 }
 
-/// The time before which claims may be forgotten once a claim issued at `issued_at` was voted for. The next claim may
-/// be issued up to 2D earlier and be judged by a clock that was set back by 2d; it is still a horizon away from the
-/// forgotten ones.
+/// Returns the pruning cutoff after a vote for a reservation issued at `issued_at`. The next reservation may be issued
+/// up to 2D earlier, and be checked by a clock that was set back by 2d. Even then it is a horizon away from the pruned
+/// ones.
 pub fn forget_before(issued_at: UnixMillis, window_ms: u64) -> UnixMillis {
     issued_at.minus(horizon_ms(window_ms).saturating_add(2 * (ISSUED_AT_TOLERANCE_MS + CLOCK_TOLERANCE_MS)))
 }

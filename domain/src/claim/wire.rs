@@ -1,4 +1,4 @@
-//! The canonical encoding of claims in votes.
+//! The canonical encoding of reservations in votes.
 
 use super::{BadClaim, Claims, Interval, LineClaim};
 use crate::digest::Digest;
@@ -23,7 +23,7 @@ struct Line {
     max: Vec<u8>,
     #[prost(uint64, tag = "3")]
     window_ms: u64,
-    /// From and to of each piece, sixteen big-endian bytes each.
+    /// The start and end of each range, sixteen big-endian bytes each.
     #[prost(bytes = "vec", repeated, tag = "4")]
     intervals: Vec<Vec<u8>>,
 }

@@ -1,5 +1,5 @@
-//! Allowances to move value: approvals, permits and operators; and typed data, which grants them or moves value by
-//! itself.
+//! Facts about allowances (on-chain approvals, permits and operators), and about typed data that grants them or moves
+//! value directly.
 
 use super::{Amount, AssetRef, Movement, OnBehalf, SafeTransaction};
 
@@ -8,7 +8,7 @@ use super::{Amount, AssetRef, Movement, OnBehalf, SafeTransaction};
 pub struct Allowance {
     /// The asset that may be moved.
     pub asset: AssetRef,
-    /// The most that may be moved in all.
+    /// The maximum total that may be moved.
     pub most: Most,
     /// The account that owns the asset, if the content names one; empty if it is the signing key's own.
     pub owner: String,
@@ -22,7 +22,7 @@ pub struct Allowance {
     pub ends: Option<u64>,
 }
 
-/// The most that an allowance lets someone move.
+/// The cap on an allowance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Most {
     /// This amount. Zero revokes the allowance.
@@ -38,18 +38,18 @@ pub enum Authorization {
     Transfer {
         /// The movement.
         movement: Movement,
-        /// It can be submitted after this moment, in seconds since 1970; none if at once.
+        /// The time after which it can be submitted, in Unix seconds. `None` means immediately.
         after: Option<u64>,
         /// It can be submitted before this moment, in seconds since 1970; none if there is no end.
         before: Option<u64>,
-        /// The payer's name for the authorization. Of all that have one name the token contract accepts one.
+        /// The nonce that the payer chose. The ERC-20 contract accepts only one authorization per nonce.
         nonce: [u8; 32],
     },
     /// It moves nothing, and revokes another authorization.
     Cancelled,
 }
 
-/// Typed data (EIP-712): a statement that a contract accepts as made by the key.
+/// Typed data (EIP-712): a structured message that a contract accepts on the strength of the key's signature.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TypedDataFacts {
     /// CAIP-2 chain of the domain, from its chain id or its salt; empty if it names none, and every chain accepts it.
@@ -69,8 +69,8 @@ pub struct TypedDataFacts {
     /// The value that it moves by itself, if that is known. With neither this nor an allowance, its effect on value is
     /// unknown.
     pub authorization: Option<Box<Authorization>>,
-    /// What a Safe does upon it, if it is a transaction of one. People see this; for rules and limits its effect is
-    /// unknown.
+    /// The calls that a Safe would execute, if this is a Safe transaction. They are shown to approvers, but rules and
+    /// limits treat the effect as unknown.
     pub safe: Option<Box<SafeTransaction>>,
     /// The account that has to sign a permit or an authorization, if it is not the signing key's own.
     pub on_behalf: Option<Box<OnBehalf>>,

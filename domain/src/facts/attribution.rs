@@ -6,13 +6,13 @@ use std::fmt::Write as _;
 const MARKER: [u8; 16] =
     [0x80, 0x21, 0x80, 0x21, 0x80, 0x21, 0x80, 0x21, 0x80, 0x21, 0x80, 0x21, 0x80, 0x21, 0x80, 0x21];
 
-/// Numbers of the schemas: codes of the chain's own registry, and codes of a registry that stands before them.
+/// Schema IDs: the codes belong either to the chain's canonical registry, or to a custom registry that is encoded
+/// before them.
 const CANONICAL: u8 = 0;
 const REGISTRY: u8 = 1;
 
-/// Splits call data from its attribution: the codes and, for a registry other than the chain's own, its address and
-/// chain. Gives nothing unless the whole attribution is well-formed: a contract may read malformed bytes, so they must
-/// not pass for one.
+/// Splits call data from its attribution: the codes and, for a custom registry, its address and chain. Returns `None`
+/// unless the whole attribution is well-formed, because other trailing bytes may be input that the contract reads.
 pub fn split_attribution(input: &[u8]) -> Option<(&[u8], String)> {
     let (schema, rest) = input.strip_suffix(&MARKER)?.split_last()?;
     let (codes, rest) = prefixed(rest)?;

@@ -1,4 +1,4 @@
-//! Contract calls that no standard explains. A policy bundle may explain them with the contract's ABI.
+//! Non-standard contract calls. They can be decoded if the policy bundle has the contract's ABI.
 
 use super::Amount;
 
@@ -19,10 +19,10 @@ pub const STANDARD_SELECTORS: [[u8; 4]; 12] = [
     [0x23, 0xb8, 0x72, 0xdd], // transferFrom(address,address,uint256)
 ];
 
-/// The Permit2 contract. No ABI explains its calls: all but `approve` are opaque.
+/// The Permit2 contract. Its calls are never decoded with an ABI, so all but `approve` are opaque.
 pub const PERMIT2: &str = "0x000000000022d473030f116ddee9f6b43ac78ba3";
 
-/// A call with the selector of no standard.
+/// An undecoded call with a non-standard selector.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UnreadCall {
     /// Native coins that the call sends.
@@ -33,7 +33,6 @@ pub struct UnreadCall {
     pub fee_max: Amount,
     /// The sender's transaction counter.
     pub nonce: u64,
-    /// Length of the call data without its attribution (ERC-8021), and the codes of that; none if there is no
-    /// attribution.
+    /// If there is an attribution (ERC-8021): the length of the call data without it, and its codes.
     pub attributed: Option<(usize, String)>,
 }

@@ -9,7 +9,7 @@ use crate::currency::Currency;
 pub struct PaymentFacts {
     /// The sender's id of the file.
     pub message_id: String,
-    /// When the sender says it was made, as written.
+    /// The creation time, as written by the sender.
     pub created: String,
     /// Name of the party that sends it; empty if the file has none.
     pub initiator: String,
@@ -50,7 +50,7 @@ pub struct PaymentBlock {
 pub struct CreditTransfer {
     /// The sender's id, which the creditor sees.
     pub end_to_end_id: String,
-    /// How much, in the currency's minor unit; more than none.
+    /// The amount, in the currency's minor unit. Always positive.
     pub amount: Amount,
     /// Name of the party that is paid.
     pub creditor_name: String,

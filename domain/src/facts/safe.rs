@@ -2,10 +2,10 @@
 
 use super::Facts;
 
-/// What a Safe does once enough of its owners have signed.
+/// The calls that a Safe executes once enough of its owners have signed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SafeTransaction {
-    /// Safe's own contract that makes several calls of one (`MultiSend`); empty for a single call.
+    /// The address of Safe's batching contract (`MultiSend`), or empty for a single call.
     pub batch: String,
     /// The calls in their order; never empty.
     pub calls: Vec<SafeCall>,
@@ -18,6 +18,6 @@ pub struct SafeCall {
     pub to: String,
     /// Whether the code of that account runs as the Safe itself (`delegatecall`). Such code can do anything with it.
     pub delegated: bool,
-    /// What the call does, as a transaction that the Safe sends without a fee: decoded, or opaque.
+    /// The call's effect, decoded or opaque, expressed as a fee-less transaction from the Safe.
     pub effect: Facts,
 }

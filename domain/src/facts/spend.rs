@@ -1,5 +1,5 @@
-//! Facts of transactions of Bitcoin and Solana: what leaves the key, and what stays. Amounts are in the asset's smallest
-//! unit, which both chains count in 64 bits.
+//! Facts of Bitcoin and Solana transactions: payments to others, and value that returns to the key. Amounts are in the
+//! asset's smallest unit, which both chains count in 64 bits.
 
 use super::{AssetRef, MessageFacts};
 use crate::network::Network;
@@ -9,27 +9,27 @@ use crate::path::DerivationPath;
 pub const TRANSFER: &str = "transfer";
 /// Method of a transaction that pays nobody: all but the fee stays with the key.
 pub const CONSOLIDATE: &str = "consolidate";
-/// Method of the SOL with which an account is opened.
+/// Method of the SOL payment that funds a new account.
 pub const CREATE_ACCOUNT: &str = "create-account";
-/// The same, for a nonce account that the key commands.
+/// Method of the SOL payment that funds a new nonce account under the key's authority.
 pub const CREATE_NONCE_ACCOUNT: &str = "create-nonce-account";
 
-/// A transaction that is understood in full.
+/// A fully decoded Bitcoin or Solana transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SpendFacts {
-    /// The network that the intent names. Policy holds it against the key's.
+    /// The network that the intent names. The policy checks it against the key's network.
     pub network: Network,
-    /// What goes to others, in the transaction's order.
+    /// Payments to others, in transaction order.
     pub payouts: Vec<Payout>,
-    /// What goes to the key's own addresses.
+    /// Payments to the key's own addresses.
     pub kept: Vec<Kept>,
-    /// The most that the key pays besides: the fee, and on Solana the rent of its payees' token accounts.
+    /// The key's maximum additional cost: the fee, and on Solana the rent of the payees' token accounts.
     pub fee: u64,
-    /// Satoshis for a virtual byte, rounded up; or millionths of a lamport for a compute unit.
+    /// Satoshis per virtual byte, rounded up, or micro-lamports per compute unit.
     pub fee_rate: u64,
     /// Memos and `OP_RETURN` data: text as it is, other bytes as `0x` and hex digits.
     pub memos: Vec<String>,
-    /// What only one of the chains has.
+    /// Chain-specific details.
     pub terms: SpendTerms,
 }
 
@@ -38,15 +38,16 @@ pub struct SpendFacts {
 pub struct Payout {
     /// [`TRANSFER`], [`CREATE_ACCOUNT`] or [`CREATE_NONCE_ACCOUNT`].
     pub method: &'static str,
-    /// The coin, or a token's mint.
+    /// The native coin, or an SPL token's mint.
     pub asset: AssetRef,
-    /// How much.
+    /// The amount, in the asset's smallest unit.
     pub amount: u64,
-    /// The payee's address: for a token the owner of the token account, if that is proven.
+    /// The payee's address. For an SPL token, this is the owner of the token account if ownership is proven.
     pub to: String,
-    /// What kind of address that is.
+    /// The kind of address in `to`.
     pub payee: Payee,
-    /// The token's decimals, if the instruction states them. The chain refuses any but the mint's.
+    /// The SPL token's decimals, if the instruction states them. The chain rejects a value that differs from the
+    /// mint's.
     pub decimals: Option<u8>,
 }
 
@@ -64,33 +65,34 @@ pub enum Payee {
 /// Value that goes to an address of the key itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Kept {
-    /// The coin, or a token's mint.
+    /// The native coin, or an SPL token's mint.
     pub asset: AssetRef,
-    /// How much.
+    /// The amount, in the asset's smallest unit.
     pub amount: u64,
-    /// The child that has the address.
+    /// The derivation path of the receiving address.
     pub path: DerivationPath,
 }
 
-/// What only one of the chains has.
+/// The chain-specific details of a transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SpendTerms {
-    /// Of Bitcoin.
+    /// Details of a Bitcoin transaction.
     Bitcoin {
-        /// How many coins are spent.
+        /// The number of inputs.
         inputs: usize,
-        /// 0 if none holds; below 500,000,000 a block's height, else seconds since 1970.
+        /// The lock time, or 0 if none applies. A value below 500,000,000 is a block height, and any other is in Unix
+        /// seconds.
         lock_time: u32,
-        /// One of the coins, as transactions write an outpoint. Of all transactions that spend it, the chain takes one.
+        /// The serialized outpoint of one input. The chain accepts only one transaction that spends it.
         anchor: [u8; 36],
     },
-    /// Of Solana.
+    /// Details of a Solana transaction.
     Solana {
         /// The account that pays the fee, unless it is the key's own.
         fee_payer: Option<String>,
         /// The part of the fee that is rent for token accounts.
         rent: u64,
-        /// The nonce that stands in the blockhash's place. With one the transaction does not expire.
+        /// The durable nonce that replaces the recent blockhash. A transaction with one does not expire.
         nonce: Option<DurableNonce>,
     },
 }
@@ -100,17 +102,18 @@ pub enum SpendTerms {
 pub struct DurableNonce {
     /// The account that holds it.
     pub account: String,
-    /// Who alone can advance it, and so cancel the transaction; `None` if that is the key.
+    /// The nonce authority, which alone can advance the nonce and so cancel the transaction. `None` if it is the
+    /// signing key.
     pub authority: Option<String>,
 }
 
 impl SpendFacts {
-    /// What goes to others of one asset, in all.
+    /// The total of one asset that is paid to others.
     pub fn paid(&self, asset: &AssetRef) -> u128 {
         self.payouts.iter().filter(|payout| payout.asset == *asset).map(|payout| u128::from(payout.amount)).sum()
     }
 
-    /// What goes to the key's own addresses of one asset, in all.
+    /// The total of one asset that is paid to the key's own addresses.
     pub fn kept(&self, asset: &AssetRef) -> u128 {
         self.kept.iter().filter(|kept| kept.asset == *asset).map(|kept| u128::from(kept.amount)).sum()
     }
@@ -123,7 +126,7 @@ impl SpendFacts {
         }
     }
 
-    /// Whether the chain refuses it a minute or two after it was built: 150 blocks after its blockhash.
+    /// Whether the transaction expires 150 blocks after its blockhash, a minute or two after it was built.
     pub fn expires(&self) -> bool {
         matches!(self.terms, SpendTerms::Solana { nonce: None, .. })
     }
@@ -134,7 +137,7 @@ impl SpendFacts {
     }
 }
 
-/// A message by which a key for transactions proves that an address is its own.
+/// A message with which a transaction key proves control of an address.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AddressProof {
     /// The network that the intent names.

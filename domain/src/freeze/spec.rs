@@ -6,14 +6,14 @@ use crate::intent::{BadIntent, decode_canonical};
 use prost::Message as _;
 use std::collections::BTreeSet;
 
-/// Key name in an intent that freezes everything, or lifts such freezes: every intent must name a key. The content
-/// decides what is meant, so a real key may have this name too.
+/// Placeholder key name for freezing or unfreezing the cluster, because every intent must name a key. The content
+/// determines the intent's meaning, so a real key may have this name too.
 const EVERYTHING: &str = "all";
 
 /// A request to freeze.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FreezeSpec {
-    /// What to freeze.
+    /// The scope to freeze.
     pub scope: Scope,
 }
 

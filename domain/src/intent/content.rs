@@ -1,7 +1,7 @@
-//! The two things that an intent's content can be: a payload, which a key signs, or the order of any other action.
+//! An intent's content is either a payload for a key to sign, or the request parameters ("order") of any other action.
 //!
-//! On the wire both have a [`ContentKind`]. Code that signs takes a [`PayloadKind`] and so never meets an order; the
-//! kind of an order follows from its action.
+//! On the wire, both have a [`ContentKind`]. Signing code takes a [`PayloadKind`], so it never receives request
+//! parameters. The kind of the parameters follows from the action.
 
 use super::{Action, ContentKind, Intent};
 use crate::reason::Refusal;
@@ -28,7 +28,7 @@ pub enum PayloadKind {
     Wallet(WalletKind),
 }
 
-/// Content of Bitcoin or Solana.
+/// Bitcoin or Solana content.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WalletKind {
     /// [`ContentKind::Psbt`].
@@ -42,7 +42,7 @@ pub enum WalletKind {
 }
 
 impl WalletKind {
-    /// The word by which results say what their signed payload is.
+    /// The name that identifies the kind of signed payload in a result.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Psbt => "psbt",
@@ -52,20 +52,21 @@ impl WalletKind {
         }
     }
 
-    /// Reads that word.
+    /// Parses that name.
     pub fn parse(word: &str) -> Option<Self> {
         let all = [Self::Psbt, Self::BitcoinMessage, Self::SolanaTransaction, Self::SolanaMessage];
         all.into_iter().find(|kind| kind.as_str() == word)
     }
 
-    /// Whether it is a message, and no transaction.
+    /// Whether this is a message rather than a transaction.
     pub fn is_message(self) -> bool {
         matches!(self, Self::BitcoinMessage | Self::SolanaMessage)
     }
 }
 
 impl PayloadKind {
-    /// Whether such a payload may travel beside its intent. The decoders of the others are made for 64 KiB.
+    /// Whether this kind of payload may be detached from its intent. The other decoders are designed for at most 64
+    /// KiB.
     pub fn may_be_detached(self) -> bool {
         matches!(self, Self::Iso20022 | Self::Wallet(WalletKind::Psbt))
     }
@@ -73,10 +74,11 @@ impl PayloadKind {
     /// The purpose that a key must have to sign such a payload.
     pub fn purpose(self) -> Purpose {
         match self {
-            // A payment moves money, and contracts move value upon typed data. A key for messages would sign them under
-            // the rules for messages.
+            // Payment files and typed data can both move value. A message key would sign them under the rules for
+            // messages.
             Self::EvmTransaction | Self::Iso20022 | Self::TypedData => Purpose::Transaction,
-            // Their messages prove the addresses that hold the money, in forms that no chain takes for a transaction.
+            // Bitcoin and Solana messages prove control of the addresses that hold funds. No chain accepts their
+            // formats as a transaction.
             Self::Wallet(_) => Purpose::Transaction,
             Self::Message | Self::PersonalMessage => Purpose::Message,
             Self::RawDigest | Self::RawDigests => Purpose::Raw,
@@ -85,7 +87,7 @@ impl PayloadKind {
 }
 
 impl ContentKind {
-    /// The kind as a payload; `None` for an order, which no key signs.
+    /// Returns the payload kind, or `None` for request parameters, which no key signs.
     pub fn payload(self) -> Option<PayloadKind> {
         Some(match self {
             Self::EvmTransaction => PayloadKind::EvmTransaction,
@@ -105,7 +107,7 @@ impl ContentKind {
 }
 
 impl Action {
-    /// The kind of this action's order; `None` for signing, whose content is a payload.
+    /// Returns the content kind of this action's parameters, or `None` for signing, whose content is a payload.
     pub fn order_kind(self) -> Option<ContentKind> {
         Some(match self {
             Self::Sign => return None,
@@ -137,7 +139,7 @@ impl Intent {
     /// The kind of the payload that this intent asks to sign.
     ///
     /// # Errors
-    /// `MALFORMED` when the intent has another action, or an order as its content.
+    /// `MALFORMED` if the intent has another action, or its content is not a payload.
     pub fn payload_kind(&self) -> Result<PayloadKind, Refusal> {
         if self.action != Action::Sign {
             return Err(Refusal::malformed("action"));
@@ -145,7 +147,7 @@ impl Intent {
         self.kind.payload().ok_or_else(|| Refusal::malformed("kind"))
     }
 
-    /// The encoded order of `action`.
+    /// Returns the encoded request parameters of `action`.
     ///
     /// # Errors
     /// `MALFORMED` when the intent has another action or kind, or a path or chain, which only payloads have.

@@ -37,7 +37,7 @@ fn s_2_0_every_flipped_byte_of_a_signed_intent_is_refused() {
             let mut bad = bytes.clone();
             bad[i] ^= 1 << bit;
             let Ok(e) = Envelope::decode(bad.as_slice()) else { continue };
-            // The key id is a hint outside the signature; flipping it changes nothing that is believed.
+            // The key ID is an untrusted hint outside the signature, so changing it has no effect.
             if e.payload == good.payload
                 && e.payload_type == good.payload_type
                 && e.signatures.first().is_some_and(|s| s.key_id != hint && s.signature == good.signatures[0].signature)

@@ -26,7 +26,7 @@ pub enum Action {
     CreateKek,
     /// Change the KEK; the content is a [`crate::kek::KekSpec`].
     ChangeKek,
-    /// Freeze the key, or everything; the content is a [`crate::freeze::FreezeSpec`].
+    /// Freeze the key or the whole cluster. The content is a [`crate::freeze::FreezeSpec`].
     Freeze,
     /// Lift freezes; the content is a [`crate::freeze::UnfreezeSpec`].
     Unfreeze,
@@ -46,28 +46,28 @@ pub enum Action {
     CreateDomain,
     /// Rotate, suspend or delete a token domain; the content says which.
     ChangeDomain,
-    /// Store a card number and return a token for it; the content is a token call, here and in all below.
+    /// Store a card number and return a card token. The content of this and all following actions is a `TokenCall`.
     Tokenize,
     /// Reveal a card number, or part of it.
     Reveal,
-    /// Find the tokens of a card number.
+    /// Find the card tokens of a card number.
     SearchToken,
-    /// Show a token's state and its card's public facts.
+    /// Show a card token's state and the card's non-secret properties.
     ShowToken,
-    /// Destroy the card number of a token, or those of all tokens of a subject.
+    /// Destroy the card number behind a card token, or all card numbers of a subject.
     DeleteToken,
-    /// Suspend a token: it is neither used nor revealed until it is resumed.
+    /// Suspend a card token. It cannot be used or revealed until it is resumed.
     SuspendToken,
-    /// Resume a suspended token.
+    /// Resume a suspended card token.
     ResumeToken,
     /// Open a stream that tokenizes card numbers.
     TokenizeMany,
-    /// Open a stream that reveals tokens.
+    /// Open a stream that reveals card tokens.
     RevealMany,
 }
 
 impl Action {
-    /// The actions that can wait for persons, and that their client can cancel.
+    /// The actions that can be pending approval, and that their client can cancel.
     pub const CANCELLABLE: [Self; 7] = [
         Self::Sign,
         Self::Reveal,
@@ -140,8 +140,8 @@ pub enum ContentKind {
     FreezeSpec,
     /// A [`crate::freeze::UnfreezeSpec`].
     UnfreezeSpec,
-    /// The order to retire or to destroy a key. It is empty: action and key say all. With content, this is the kind of an
-    /// [`super::ExactAction`].
+    /// The parameters for retiring or destroying a key. They are empty, because the action and key name suffice. With
+    /// non-empty content, this kind marks an [`super::ExactAction`].
     KeyEnd,
     /// A [`crate::key::change::ShareOrder`].
     ShareOrder,
@@ -151,7 +151,7 @@ pub enum ContentKind {
     DomainSpec,
     /// A change to a token domain.
     DomainChange,
-    /// A call about cards and tokens.
+    /// A card tokenization call.
     TokenCall,
     /// Typed data (EIP-712) as the JSON that wallets are given; for keys of purpose [`Purpose::Transaction`], because
     /// contracts move value when they are shown its signature.
@@ -162,11 +162,11 @@ pub enum ContentKind {
     RawDigests,
     /// A partially signed Bitcoin transaction (BIP-174, BIP-370), binary.
     Psbt,
-    /// A message that a key for transactions signs by BIP-322.
+    /// A message that a transaction key signs according to BIP-322.
     BitcoinMessage,
     /// A [`crate::solana::SolanaTransaction`].
     SolanaTransaction,
-    /// A text that a key for transactions signs as an off-chain message of Solana.
+    /// Text that a transaction key signs as a Solana off-chain message.
     SolanaMessage,
 }
 

@@ -1,4 +1,4 @@
-//! The order for new shares of a threshold key. The key and its addresses stay what they are.
+//! Requests for new shares of a threshold key. The public key and its addresses do not change.
 
 use super::end::KeyFacts;
 use crate::intent::decode_canonical;
@@ -7,14 +7,14 @@ use prost::Message as _;
 use std::collections::BTreeSet;
 use std::fmt;
 
-/// Who gets new shares.
+/// The operation that creates new shares.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ShareChange {
-    /// The same nodes, each of which has its share.
+    /// Replace the shares of the current holders, who all still have theirs.
     Refresh,
-    /// The same nodes, of which these have lost their shares.
+    /// Replace the shares of the current holders, including the listed nodes, which have lost theirs.
     Repair(BTreeSet<NodeName>),
-    /// These nodes, of which `t` sign.
+    /// Change the holders or the threshold.
     Reshare {
         /// Signers needed.
         t: u32,
@@ -24,7 +24,7 @@ pub enum ShareChange {
 }
 
 impl ShareChange {
-    /// The actions that order new shares.
+    /// The actions that create new shares.
     pub const ACTIONS: [Action; 3] = [Action::RefreshKey, Action::RepairKey, Action::ReshareKey];
 
     /// The action that asks for it.
@@ -53,7 +53,7 @@ impl ShareChange {
         }
     }
 
-    /// Who holds shares afterwards.
+    /// Returns the share holders after the change.
     ///
     /// # Errors
     /// `PARAMETER_RANGE` for an impossible threshold.
@@ -69,9 +69,9 @@ impl ShareChange {
 /// The content of an intent that asks for new shares.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShareOrder {
-    /// The epoch that the client has seen. Of two orders for one epoch, one is carried out.
+    /// The epoch that the client last saw. Of two requests from the same epoch, only one is carried out.
     pub from: Epoch,
-    /// What changes.
+    /// The requested change.
     pub change: ShareChange,
 }
 
@@ -97,7 +97,7 @@ impl ShareOrder {
             .encode_to_vec()
     }
 
-    /// Reads the canonical bytes of an order for `action`.
+    /// Decodes the canonical request parameters for `action`.
     ///
     /// # Errors
     /// `MALFORMED`.
@@ -122,14 +122,14 @@ impl ShareOrder {
 /// The nodes that hold the shares of one epoch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Holders {
-    /// How many sign, of how many.
+    /// The t-of-n threshold.
     pub threshold: Threshold,
-    /// In the order of their party index.
+    /// The holders, ordered by party index.
     pub nodes: Vec<NodeName>,
 }
 
 impl Holders {
-    /// Those of a record.
+    /// The holders listed in a key record.
     pub fn of(record: &super::KeyRecord) -> Self {
         Self { threshold: record.threshold, nodes: record.participants.clone() }
     }
@@ -146,16 +146,16 @@ pub fn listed<'a>(nodes: impl IntoIterator<Item = &'a NodeName>) -> String {
     nodes.into_iter().map(NodeName::as_str).collect::<Vec<_>>().join(",")
 }
 
-/// A change of shares, as rules and persons see it.
+/// A change of shares, as presented to policy rules and approvers.
 #[derive(Debug, Clone)]
 pub struct ChangeFacts {
-    /// The order.
+    /// The request parameters.
     pub order: ShareOrder,
-    /// The key as it is.
+    /// The key before the change.
     pub key: KeyFacts,
-    /// Who holds shares now.
+    /// The current share holders.
     pub before: Holders,
-    /// Who holds shares afterwards.
+    /// The share holders after the change.
     pub after: Holders,
 }
 

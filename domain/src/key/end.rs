@@ -1,5 +1,6 @@
-//! The end of a signing key: active, retired, destroyed. Each step can lose what the key holds, so each takes a certificate:
-//! the votes of a majority of nodes, each given by the node's own policy. No step leads back.
+//! Retirement and destruction of signing keys. A key goes from active to retired to destroyed, and neither transition
+//! can be reversed. Each can lose the key's funds, so each needs a quorum certificate: votes from a majority of nodes,
+//! each applying the policy independently.
 
 use crate::boot::{BadStatement, Statement};
 use crate::dsse::{Envelope, SigningKey};
@@ -18,7 +19,7 @@ pub fn key_digest(record: &[u8]) -> Digest {
     super::KeyRecord::from_bytes(record).map_or_else(|_| Digest::of(record), |record| record.identity())
 }
 
-/// A step towards a key's end.
+/// The retirement or destruction of a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum KeyEnd {
     /// The key signs nothing any more. Its secret stays.
@@ -66,12 +67,12 @@ impl KeyEnd {
     }
 }
 
-/// The key that is to end, as rules and persons see it.
+/// The key to retire or destroy, as presented to policy rules and approvers.
 #[derive(Debug, Clone)]
 pub struct KeyFacts {
-    /// How it was made.
+    /// The specification that it was created with.
     pub shape: KeyShape,
-    /// Its public key, as `GetKey` gives it.
+    /// Its public key, as `GetKey` returns it.
     pub public_key: Vec<u8>,
     /// Its own EVM address, if it has one.
     pub evm_address: Option<String>,
@@ -104,7 +105,7 @@ impl fmt::Display for KeyFacts {
     }
 }
 
-/// How far one node has come with a key's end.
+/// One node's progress in retiring or destroying a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum EndState {
     /// The node does not sign or vote for the key.
@@ -116,7 +117,7 @@ pub enum EndState {
 }
 
 impl EndState {
-    /// The word in answers and in the store.
+    /// The name in responses and in the store.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Retired => "retired",
@@ -125,13 +126,13 @@ impl EndState {
         }
     }
 
-    /// Reads the word.
+    /// Parses that name.
     pub fn parse(word: &str) -> Option<Self> {
         [Self::Retired, Self::Destroying, Self::Destroyed].into_iter().find(|state| state.as_str() == word)
     }
 }
 
-/// What nodes vote for. Its bytes are the request's result, the same at every node.
+/// A vote to retire or destroy a key. Its bytes are the request's result, and are identical at every node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyEndVote {
     /// The cluster.
@@ -140,7 +141,7 @@ pub struct KeyEndVote {
     pub key: KeyName,
     /// [`key_digest`] of the key's record. A node erases no other key of this name.
     pub record: Digest,
-    /// The step.
+    /// Whether to retire or destroy the key.
     pub end: KeyEnd,
     /// Tenant of the key and of the request.
     pub tenant: Tenant,
@@ -208,10 +209,10 @@ impl KeyEndVote {
         Statement::sign(KEY_END_TYPE, self.to_bytes(), boot_key, boot_cert)
     }
 
-    /// Checks one node's vote; gives the node and what it votes for.
+    /// Verifies one node's signed vote, and returns the node and the vote.
     ///
     /// # Errors
-    /// [`BadStatement`]; a vote of another cluster is one.
+    /// [`BadStatement`], including for a vote from another cluster.
     pub fn open(statement: &Statement, roster: &Roster) -> Result<(NodeName, Self), BadStatement> {
         let (cert, bytes) = statement.open(KEY_END_TYPE, roster)?;
         let vote = Self::from_bytes(bytes)?;
@@ -219,7 +220,7 @@ impl KeyEndVote {
     }
 }
 
-/// The votes of a majority of nodes. They prove to any node that a key is retired, or is to be destroyed.
+/// A quorum certificate from a majority of nodes. It proves to any node that a key is retired, or is to be destroyed.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct KeyEndCertificate {
     /// One vote of each node.
@@ -228,12 +229,13 @@ pub struct KeyEndCertificate {
 }
 
 impl KeyEndCertificate {
-    /// The votes that it takes: a majority, and more than the nodes that may lie if the roster reckons with that many.
+    /// The number of votes required: a majority, and always more than the number of malicious nodes that the roster
+    /// tolerates.
     pub fn votes_needed(roster: &Roster) -> usize {
         roster.majority().max(usize::from(roster.tolerance.faulty) + 1)
     }
 
-    /// Checks that enough distinct nodes vote for the same; gives that.
+    /// Verifies that enough distinct nodes cast the same vote, and returns that vote.
     ///
     /// # Errors
     /// [`BadStatement`].
@@ -249,7 +251,7 @@ impl KeyEndCertificate {
         if voters.len() >= Self::votes_needed(roster) { Ok(claimed) } else { Err(BadStatement::Malformed) }
     }
 
-    /// What the first vote says, without a check of any signature.
+    /// Returns the first vote without verifying any signature.
     ///
     /// # Errors
     /// [`BadStatement::Malformed`].

@@ -1,5 +1,5 @@
-//! The certificate by which a key goes over to new shares: every new holder has signed their record, and a quorum of all
-//! nodes has voted for it, each by its own policy.
+//! The quorum certificate that switches a key to new shares. Every new holder signs the new key record. A quorum of all
+//! nodes votes for it, each applying the policy independently.
 
 use super::{KeyCertificate, KeyRecord};
 use crate::boot::{BadStatement, Statement};
@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 /// DSSE payload type of a node's vote for a key's next epoch.
 pub const EPOCH_TYPE: &str = "application/vnd.tally.key-epoch.v1+protobuf";
 
-/// What nodes vote for. Its bytes are the request's result.
+/// A vote for a key's next epoch. Its bytes are the request's result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EpochVote {
     /// The record of the new shares.
@@ -57,10 +57,10 @@ impl EpochVote {
         Statement::sign(EPOCH_TYPE, self.to_bytes(), boot_key, boot_cert)
     }
 
-    /// Checks one node's vote; gives the node and what it votes for.
+    /// Verifies one node's signed vote, and returns the node and the vote.
     ///
     /// # Errors
-    /// [`BadStatement`]; a vote of another cluster is one.
+    /// [`BadStatement`], including for a vote from another cluster.
     pub fn open(statement: &Statement, roster: &Roster) -> Result<(NodeName, Self), BadStatement> {
         let (cert, bytes) = statement.open(EPOCH_TYPE, roster)?;
         let vote = Self::from_bytes(bytes)?;
@@ -71,16 +71,17 @@ impl EpochVote {
 /// Proves to any node that a key has new shares.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct EpochCertificate {
-    /// Each new holder has its share on its disk, and keeps it until a later epoch is certified.
+    /// The new holders' signatures. Each holder has its share on disk, and retains it until a later epoch is certified.
     #[prost(message, required, tag = "1")]
     pub holders: KeyCertificate,
-    /// A node votes for one record of an epoch, and two quorums share an honest node: an epoch has one record.
+    /// The quorum's votes. A node votes for one record per epoch and any two quorums share an honest node, so each
+    /// epoch has a single record.
     #[prost(message, repeated, tag = "2")]
     pub votes: Vec<Statement>,
 }
 
 impl EpochCertificate {
-    /// Checks both parts; gives what was voted for.
+    /// Verifies the holders' signatures and the quorum's votes, and returns the vote.
     ///
     /// # Errors
     /// [`BadStatement`].
@@ -99,7 +100,7 @@ impl EpochCertificate {
         }
     }
 
-    /// What the first vote says, without a check of any signature.
+    /// Returns the first vote without verifying any signature.
     pub fn claimed(&self) -> Option<EpochVote> {
         EpochVote::from_bytes(&self.votes.first()?.signed.as_ref()?.payload).ok()
     }

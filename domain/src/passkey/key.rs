@@ -23,7 +23,7 @@ enum Algorithm {
 }
 
 impl CredentialKey {
-    /// Reads a SubjectPublicKeyInfo, as a browser's `getPublicKey()` gives it, in its one encoding.
+    /// Decodes a canonical SubjectPublicKeyInfo, as returned by a browser's `getPublicKey()`.
     pub fn from_spki(der: &[u8]) -> Option<Self> {
         let algorithm = match PublicKey::from_spki(der) {
             Ok(PublicKey::P256(key)) => Algorithm::Curve(Box::new(VerifyingKey::P256(key))),
@@ -42,12 +42,12 @@ impl CredentialKey {
         &self.spki
     }
 
-    /// SHA-256 of that.
+    /// SHA-256 of the SubjectPublicKeyInfo.
     pub fn fingerprint(&self) -> Digest {
         Digest::of(&self.spki)
     }
 
-    /// The same key as one in a file, if there can be such a one.
+    /// Returns the equivalent file-based key, or `None` for RSA.
     pub fn as_file_key(&self) -> Option<&VerifyingKey> {
         match &self.algorithm {
             Algorithm::Curve(key) => Some(key),
@@ -55,14 +55,15 @@ impl CredentialKey {
         }
     }
 
-    /// An authenticator's signature in the one form that nodes accept: it writes ES256 in DER, and with either s.
+    /// Converts an authenticator's signature to the canonical form that nodes accept. Authenticators encode ES256 in
+    /// DER, with either high or low s.
     pub fn canonical(&self, signature: Vec<u8>) -> Vec<u8> {
         let is_ecdsa = matches!(self.as_file_key(), Some(VerifyingKey::P256(_)));
         let read = p256::ecdsa::Signature::from_der(&signature).ok().filter(|_| is_ecdsa);
         read.map_or(signature, |read| read.normalize_s().to_bytes().to_vec())
     }
 
-    /// Checks a signature in that form.
+    /// Verifies a signature in canonical form.
     ///
     /// # Errors
     /// [`BadSignature`].

@@ -1,4 +1,4 @@
-//! A digest as words that one person can tell another.
+//! Renders a digest as words that people can read aloud and compare.
 
 use crate::digest::Digest;
 
@@ -6,7 +6,7 @@ use crate::digest::Digest;
 const ENGLISH: &str = include_str!("english.txt");
 const WORD_BITS: u32 = 11;
 
-/// 66 bits: another key with the same words takes more tries than anybody makes while an enrolment is under way.
+/// Six words carry 66 bits, so finding another key with the same words is infeasible during an enrolment.
 const WORDS: u32 = 6;
 
 /// The first bits of a digest, as six words.

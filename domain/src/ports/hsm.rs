@@ -1,5 +1,5 @@
-//! The HSM port: the node's identity, the sealing of shares, signing keys and key-encryption keys. `hsm/vault.rs` has
-//! the part for card numbers.
+//! The HSM port: the node's identity key, share encryption, signing keys and key-encryption keys. Operations on card
+//! numbers are in `hsm/vault.rs`.
 
 mod backup;
 mod kek;
@@ -17,13 +17,14 @@ use crate::scheme::HsmScheme;
 use crate::secret::SecretBytes;
 use crate::spki::PublicKey;
 
-/// Id of a sealing key on the token (`CKA_ID`); each (key, epoch) has one. Destroying the sealing key shreds the epoch.
+/// The `CKA_ID` of a sealing key: the HSM key that encrypts a node's share for one key and epoch. Destroying it
+/// crypto-shreds that share.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct SealingKeyId(pub [u8; 16]);
 
 impl SealingKeyId {
-    /// The sealing key of one creation of one key. The id covers the request, so that a failed creation leaves nothing
-    /// that a later one could collide with.
+    /// Derives the ID for one key creation. It includes the request ID, so a later creation cannot collide with the
+    /// leftovers of a failed one.
     pub fn of(key: &KeyName, epoch: Epoch, request: &RequestId) -> Self {
         let d = TaggedHash::new("tally/v1/sealing-key")
             .field(key.as_str().as_bytes())
@@ -36,13 +37,13 @@ impl SealingKeyId {
     }
 }
 
-/// Id of a signing key on the token (`CKA_ID`).
+/// The ID of a signing key in the HSM (`CKA_ID`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct ObjectId(pub [u8; 16]);
 
 impl ObjectId {
-    /// The signing key of one creation of one key. The id covers the request: a creation that is tried again finds the
-    /// key that its first try made, and never another request's.
+    /// Derives the ID for one key creation. It includes the request ID, so a retry finds the key from its first attempt
+    /// and never another request's key.
     pub fn of(key: &KeyName, request: &RequestId) -> Self {
         let d = TaggedHash::new("tally/v1/signing-key").field(key.as_str().as_bytes()).field(&request.0).finish();
         let mut id = [0; 16];
@@ -51,7 +52,7 @@ impl ObjectId {
     }
 }
 
-/// A node's own token.
+/// A node's own HSM.
 pub trait Hsm: VaultHsm + BackupHsm + Send + Sync {
     /// Public half of the identity key.
     fn identity(&self) -> VerifyingKey;
@@ -59,75 +60,75 @@ pub trait Hsm: VaultHsm + BackupHsm + Send + Sync {
     /// Signs with the identity key (Ed25519, or ECDSA over P-256 with SHA-256).
     fn sign_identity(&self, message: Vec<u8>) -> Pending<Result<Vec<u8>, HsmError>>;
 
-    /// Makes a sealing key that never leaves the token. Fails if the id exists.
+    /// Creates a sealing key that never leaves the HSM. Fails if the ID exists.
     fn create_sealing_key(&self, id: SealingKeyId) -> Pending<Result<(), HsmError>>;
 
     /// Encrypts the plaintext and binds it to `aad`.
     fn seal(&self, id: SealingKeyId, aad: Vec<u8>, plaintext: SecretBytes) -> Pending<Result<Vec<u8>, HsmError>>;
 
-    /// Decrypts what [`Hsm::seal`] gave, if `aad` is the same and no byte has changed.
+    /// Decrypts the output of [`Hsm::seal`]. Fails if `aad` differs or the ciphertext was modified.
     fn open(&self, id: SealingKeyId, aad: Vec<u8>, sealed: Vec<u8>) -> Pending<Result<SecretBytes, HsmError>>;
 
-    /// Destroys a sealing key, and with it everything that it sealed.
+    /// Destroys a sealing key, which makes everything encrypted under it unrecoverable.
     fn destroy_sealing_key(&self, id: SealingKeyId) -> Pending<Result<(), HsmError>>;
 
-    /// Makes a signing key that never leaves the token, or finds the one that an earlier try made under this id. Gives
-    /// its public half, after a test signature of the private half.
+    /// Creates a signing key that never leaves the HSM, or finds the one that an earlier attempt created under this ID.
+    /// Returns the public key after a test signature.
     fn create_signing_key(&self, id: ObjectId, scheme: HsmScheme) -> Pending<Result<PublicKey, HsmError>>;
 
     /// Destroys both halves of a signing key. Succeeds if the key is not there. A standby never has a signing key.
     fn destroy_signing_key(&self, id: ObjectId, scheme: HsmScheme) -> Pending<Result<(), HsmError>>;
 
-    /// Signs the 32-byte digest (ECDSA and RSA) or the message (Ed25519). ECDSA gives r and s, 64 bytes, low s; Ed25519
-    /// gives 64 bytes; RSA is PSS with SHA-256 and a salt of 32 bytes. The caller verifies the signature before it goes
-    /// any further.
+    /// Signs the 32-byte digest (ECDSA and RSA) or the message (Ed25519). ECDSA returns r and s in 64 bytes, with low
+    /// s. Ed25519 returns 64 bytes. RSA uses PSS with SHA-256 and a 32-byte salt. The caller verifies the signature
+    /// before releasing it.
     fn sign(&self, id: ObjectId, scheme: HsmScheme, to_sign: Vec<u8>) -> Pending<Result<Vec<u8>, HsmError>>;
 
-    /// Makes a KEK that never leaves the node's tokens: AES-256, for encryption and decryption by GCM alone. Only the
-    /// primary token makes KEKs. If the outcome of a call is unknown, the caller draws another id for the next.
+    /// Creates an AES-256 KEK that never leaves the node's HSMs and is restricted to GCM. Only the primary HSM creates
+    /// KEKs. If the outcome of a call is unknown, the caller retries with a new ID.
     fn create_kek(&self, id: KekId) -> Pending<Result<KekMade, HsmError>>;
 
-    /// Gives the standby token a KEK that the primary made; repeating it changes nothing. Returns the check value that
-    /// the standby computes, for the caller to compare.
+    /// Copies a KEK from the primary to the standby HSM. The call is idempotent. Returns the standby's check value, for
+    /// the caller to compare.
     fn replicate_kek(&self, id: KekId, transfer: Vec<u8>) -> Pending<Result<KeyCheckValue, HsmError>>;
 
-    /// Generates a data key of so many bytes in the token and seals it.
+    /// Generates a data key of `bytes` bytes in the HSM and encrypts it under a KEK.
     fn generate_data_key(&self, bytes: usize, under: Seal) -> Pending<Result<DataKey, HsmError>>;
 
     /// Encrypts under a KEK and binds to the AAD.
     fn wrap(&self, under: Seal, plaintext: SecretBytes) -> Pending<Result<Vec<u8>, HsmError>>;
 
-    /// Decrypts what [`Hsm::wrap`] or [`Hsm::generate_data_key`] sealed on either token of the node. If the AAD differs
-    /// or a byte has changed: [`HsmError::Integrity`].
+    /// Decrypts the output of [`Hsm::wrap`] or [`Hsm::generate_data_key`] from either of the node's HSMs. Fails with
+    /// [`HsmError::Integrity`] if the AAD differs or the ciphertext was modified.
     fn unwrap(&self, under: Seal, sealed: Vec<u8>) -> Pending<Result<SecretBytes, HsmError>>;
 
     /// Decrypts under one KEK and encrypts under another, without giving out the plaintext.
     fn rewrap(&self, from: Seal, sealed: Vec<u8>, to: Seal) -> Pending<Result<Vec<u8>, HsmError>>;
 
-    /// Destroys a KEK on every token of the node, and with it everything that it sealed. Succeeds if the KEK is not
-    /// there.
+    /// Destroys a KEK in all of the node's HSMs, which makes everything encrypted under it unrecoverable. Succeeds if
+    /// the KEK does not exist.
     fn destroy_kek(&self, id: KekId) -> Pending<Result<(), HsmError>>;
 
-    /// Tries the token and gives its status. Answers even if the token does not.
+    /// Probes the HSM and returns its status. Completes even if the HSM does not respond.
     fn status(&self) -> Pending<HsmStatus>;
 }
 
-/// Status of a token.
+/// The status of an HSM.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HsmStatus {
     /// Path of the PKCS#11 module.
     pub module: String,
-    /// Manufacturer and model, as the token gives them.
+    /// Manufacturer and model, as the HSM reports them.
     pub model: String,
-    /// Token label.
+    /// The PKCS#11 token label.
     pub label: String,
-    /// Token serial number.
+    /// The PKCS#11 token serial number.
     pub serial: String,
-    /// Hardware version, as the token gives it.
+    /// Hardware version, as the HSM reports it.
     pub hardware: String,
-    /// Firmware version, as the token gives it.
+    /// Firmware version, as the HSM reports it.
     pub firmware: String,
-    /// Version of PKCS#11, as the module gives it.
+    /// PKCS#11 version, as the module reports it.
     pub cryptoki: String,
     /// Where the module runs.
     pub isolation: Isolation,
@@ -135,7 +136,7 @@ pub struct HsmStatus {
     pub process: Option<u32>,
     /// How often the module's process has been replaced since the start of the node.
     pub restarts: u32,
-    /// The capabilities known of this kind of token, in one line.
+    /// A one-line summary of the known capabilities of this kind of HSM.
     pub capabilities: String,
     /// Workers that can take work.
     pub sessions: u32,
@@ -143,17 +144,17 @@ pub struct HsmStatus {
     pub hung: u32,
     /// Operations that wait for a worker.
     pub queued: u32,
-    /// Whether operations reach the token.
+    /// The circuit breaker's state.
     pub breaker: BreakerState,
     /// State of the user PIN.
     pub pin: PinState,
-    /// Why the identity key did not sign when it was tried just now; nothing if it signed.
+    /// The error from this probe's test signature with the identity key, or `None` if it succeeded.
     pub fault: Option<HsmError>,
     /// How long ago the identity key last signed, in milliseconds.
     pub proven_ms_ago: Option<u64>,
     /// Latencies of successful operations, for each operation that has been asked for.
     pub latencies: Vec<Latency>,
-    /// Status of the node's other token, if it has one.
+    /// The status of the standby HSM, if the node has one.
     pub standby: Option<Box<HsmStatus>>,
 }
 
@@ -175,14 +176,14 @@ impl std::fmt::Display for Isolation {
     }
 }
 
-/// State of the circuit breaker in front of a token.
+/// The state of an HSM's circuit breaker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BreakerState {
-    /// Operations reach the token.
+    /// Operations reach the HSM.
     Closed,
-    /// Operations fail at once, until the token has been tried again.
+    /// Operations fail immediately, until the HSM is probed again.
     Open,
-    /// The token is being tried again.
+    /// The HSM is being probed.
     HalfOpen,
 }
 
@@ -196,18 +197,18 @@ impl std::fmt::Display for BreakerState {
     }
 }
 
-/// State of a token's user PIN, from the token's flags. If several hold, the worst.
+/// The state of an HSM's user PIN, from the PKCS#11 token flags. If several apply, the worst is reported.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PinState {
-    /// The token reports no trouble.
+    /// The HSM reports no problem.
     Good,
     /// Somebody has tried a wrong PIN since the last right one (`CKF_USER_PIN_COUNT_LOW`).
     CountLow,
-    /// One more wrong PIN locks the token (`CKF_USER_PIN_FINAL_TRY`).
+    /// One more wrong PIN locks the HSM (`CKF_USER_PIN_FINAL_TRY`).
     FinalTry,
-    /// The token refused our PIN; we do not try again.
+    /// The HSM rejected the node's PIN. The node does not retry.
     Refused,
-    /// The token is locked (`CKF_USER_PIN_LOCKED`).
+    /// The HSM is locked (`CKF_USER_PIN_LOCKED`).
     Locked,
 }
 
@@ -223,7 +224,7 @@ impl std::fmt::Display for PinState {
     }
 }
 
-/// Latency of an operation at the token, over the most recent calls.
+/// The latency of an HSM operation, over the most recent calls.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Latency {
     /// Name of the operation.
@@ -236,40 +237,40 @@ pub struct Latency {
     pub p99_us: u64,
 }
 
-/// Why a call to the token failed, split by who has to act.
+/// The error of an HSM call, classified by who has to act.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum HsmError {
-    /// The sealed bytes were changed, or belong to another AAD.
+    /// The ciphertext was modified, or is bound to a different AAD.
     #[error("the sealed data does not check: it was changed, or belongs elsewhere")]
     Integrity,
-    /// No such key on the token.
+    /// The key does not exist in the HSM.
     #[error("the token has no {what}; it may be another token, or the key was destroyed")]
     KeyNotFound {
         /// Description of the key.
         what: String,
     },
-    /// The token has such a key already.
+    /// The key already exists in the HSM.
     #[error("the token already has a {what}")]
     KeyExists {
         /// Description of the key.
         what: String,
     },
-    /// The token does not support this kind of key.
+    /// The HSM does not support this kind of key.
     #[error("the token does not offer {what}")]
     NotOffered {
         /// Description of the kind of key.
         what: String,
     },
-    /// Module, token or PIN are not as configured. Needs an operator; is not retried.
+    /// The module, HSM or PIN does not match the configuration. This needs an operator and is not retried.
     #[error("{what}")]
     Configuration {
-        /// What is wrong and what to do, without secrets.
+        /// The problem and its remedy, without secrets.
         what: String,
     },
-    /// The token refused the PIN. The adapter does not try again, because a token locks after a few tries.
+    /// The HSM rejected the PIN. The adapter does not retry, because an HSM locks after a few failures.
     #[error("the token refused the PIN; check the PIN file and restart the node (it will not try again by itself)")]
     PinRefused,
-    /// The token or its session is gone, or answers with a device error.
+    /// The HSM or its session is gone, or it returned a device error.
     #[error("the token does not work: {operation} failed with {code}")]
     Device {
         /// Name of the operation.
@@ -277,20 +278,20 @@ pub enum HsmError {
         /// The PKCS#11 return code's name.
         code: String,
     },
-    /// No answer in time. An operation that had not started never will, and may be asked for again. The outcome of one
-    /// that had started is unknown.
+    /// The call timed out. An operation that had not started never will, and is safe to retry. The outcome of one that
+    /// had started is unknown.
     #[error("the token did not answer {operation} in time ({})", if *.started { "outcome unknown" } else { "not started" })]
     Deadline {
         /// Name of the operation.
         operation: &'static str,
-        /// Whether the operation had started at the token.
+        /// Whether the operation had started in the HSM.
         started: bool,
     },
-    /// The operation was not tried: the token has failed too often, or hangs in too many calls. The node tries the
-    /// token again in the background.
+    /// The operation was not attempted, because the HSM has failed too often or too many calls are hung. The node
+    /// probes the HSM in the background.
     #[error("the token is down: {why}")]
     Down {
-        /// What is wrong.
+        /// A description of the problem.
         why: String,
     },
     /// More operations are queued than allowed.

@@ -1,5 +1,5 @@
-//! The store port. A node writes in steps: all writes of a step become durable, or none does. The log leaves that
-//! record a step are in the same transaction.
+//! The store port. A node writes in atomic write batches (`Step`). The audit log entries that record a batch are
+//! committed in the same transaction.
 
 mod approvals;
 mod bundle;
@@ -36,9 +36,9 @@ use crate::detached::ContentId;
 use crate::ids::{Incarnation, KeyName, NodeName, RequestId, Tenant};
 use crate::limit::LineId;
 
-/// Durable state of one node. Reads see every step whose future was ready before they began.
+/// The durable state of one node. A read sees every write batch whose future completed before the read began.
 pub trait Store: Approvals + Freezes + HandOvers + Bundles + Send + Sync {
-    /// Applies a step. The future is ready when the step is on the disk or refused.
+    /// Commits a write batch. The future completes when the batch is on disk or rejected.
     fn commit(&self, step: Step) -> Pending<Result<Committed, StoreError>>;
 
     /// One request.
@@ -47,7 +47,7 @@ pub trait Store: Approvals + Freezes + HandOvers + Bundles + Send + Sync {
     /// [`StoreError`], here and in all reads below.
     fn request(&self, tenant: &Tenant, request: &RequestId) -> Result<Option<RequestRow>, StoreError>;
 
-    /// A tenant's requests, newest first, those before a [place](RequestRow::place), at most `limit`.
+    /// Returns up to `limit` of a tenant's requests, newest first, from before the given [position](RequestRow::place).
     ///
     /// # Errors
     /// [`StoreError`].
@@ -59,13 +59,13 @@ pub trait Store: Approvals + Freezes + HandOvers + Bundles + Send + Sync {
     /// [`StoreError`].
     fn attempts(&self, tenant: &Tenant, request: &RequestId) -> Result<Vec<AttemptRow>, StoreError>;
 
-    /// The claims on a line that this node remembers.
+    /// The reservations that this node has recorded in a limit bucket.
     ///
     /// # Errors
     /// [`StoreError`].
     fn line(&self, line: &LineId) -> Result<LineMemory, StoreError>;
 
-    /// Lines that have a name and remembered claims, at most `limit` of them.
+    /// Returns up to `limit` limit buckets that have a name and recorded reservations.
     ///
     /// # Errors
     /// [`StoreError`].
@@ -83,7 +83,7 @@ pub trait Store: Approvals + Freezes + HandOvers + Bundles + Send + Sync {
     /// [`StoreError`].
     fn keys(&self) -> Result<Vec<KeyRow>, StoreError>;
 
-    /// The epochs of a key whose shares were ever to change, in order.
+    /// A key's epochs, in order. They are recorded only once a change of its shares has been started.
     ///
     /// # Errors
     /// [`StoreError`].
@@ -125,25 +125,25 @@ pub trait Store: Approvals + Freezes + HandOvers + Bundles + Send + Sync {
     /// [`StoreError`].
     fn pending_checks(&self) -> Result<Vec<PendingCheck>, StoreError>;
 
-    /// The peers whose checks were cut off, for which key and how often, ordered by key and peer.
+    /// The number of interrupted checks for each key and peer, ordered by key and peer.
     ///
     /// # Errors
     /// [`StoreError`].
     fn interrupted_checks(&self) -> Result<Vec<InterruptedCheck>, StoreError>;
 
-    /// Last recorded start of this node; 0 before the first.
+    /// This node's last recorded incarnation (start count), or 0 before its first start.
     ///
     /// # Errors
     /// [`StoreError`].
     fn incarnation(&self) -> Result<Incarnation, StoreError>;
 
-    /// Highest start of a peer that was seen.
+    /// The highest incarnation seen from a peer.
     ///
     /// # Errors
     /// [`StoreError`].
     fn peer_incarnation(&self, node: &NodeName) -> Result<Option<Incarnation>, StoreError>;
 
-    /// The longest log that a peer has shown, if any.
+    /// The furthest audit log position that a peer has reported, if any.
     ///
     /// # Errors
     /// [`StoreError`].
@@ -155,25 +155,26 @@ pub trait Store: Approvals + Freezes + HandOvers + Bundles + Send + Sync {
     /// [`StoreError`].
     fn peer_kept(&self, node: &NodeName) -> Result<Option<Vec<u8>>, StoreError>;
 
-    /// The first of the leaves that hold a detached content.
+    /// The index of the first audit log entry that holds this detached content.
     ///
     /// # Errors
     /// [`StoreError`].
     fn content_leaf(&self, id: &ContentId) -> Result<Option<u64>, StoreError>;
 
-    /// Number of leaves.
+    /// The number of audit log entries.
     ///
     /// # Errors
     /// [`StoreError`].
     fn log_size(&self) -> Result<u64, StoreError>;
 
-    /// Leaves from index `from`, at most `limit`.
+    /// Returns up to `limit` audit log entries, starting at index `from`.
     ///
     /// # Errors
     /// [`StoreError`].
     fn leaves(&self, from: u64, limit: u32) -> Result<Vec<Vec<u8>>, StoreError>;
 
-    /// A frontier of the log at no more than `size` leaves, and not many fewer; none if no checkpoint was so short.
+    /// Returns a Merkle frontier of the audit log at or shortly before `size` entries, or `None` if no checkpoint is
+    /// that early.
     ///
     /// # Errors
     /// [`StoreError`].

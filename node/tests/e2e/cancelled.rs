@@ -1,4 +1,4 @@
-//! Requests that their own client takes back: no node signs them any more, whoever approves and whoever was away.
+//! Cancelled requests. No node signs one, even if approvals arrive later or the node was down during the cancellation.
 
 use crate::harness::cluster::Cluster;
 use crate::harness::orders::*;
@@ -29,7 +29,7 @@ async fn cancelled(cluster: &Cluster, i: usize, id: RequestId) {
     until(cluster, i, "it must be cancelled", is_cancelled).await;
 }
 
-/// `tally`, beside the node, with this client's profile: its exit code and what it prints.
+/// Runs the `tally` binary next to `tallyd` with this client's profile. Returns its exit code and output.
 fn tally(cluster: &Cluster, args: &[&str]) -> (Option<i32>, String) {
     let program = Path::new(env!("CARGO_BIN_EXE_tallyd")).with_file_name("tally");
     let profile = cluster.dir.path().join("payouts-1/profile.toml");
@@ -43,7 +43,7 @@ pub fn tally_json(cluster: &Cluster, args: &[&str]) -> (Option<i32>, Value) {
     (code, serde_json::from_str(&printed).unwrap_or_else(|e| panic!("{e}: {printed}")))
 }
 
-/// What is shown before anything is taken back, and what cannot be.
+/// Checks a dry run of the cancellation, and the cancellation of an unknown request.
 async fn looked_at_first(cluster: &Cluster, id: RequestId) {
     let id = id.to_string();
     let (code, plan) = tally_json(cluster, &["request", "cancel", &id, "--dry-run"]);
@@ -53,7 +53,7 @@ async fn looked_at_first(cluster: &Cluster, id: RequestId) {
     assert_eq!((code, &unknown["reason"]), (Some(1), &"REQUEST_NOT_FOUND".into()), "{unknown}");
 }
 
-/// By the program, twice; then what it tells of the request, and what a node tells from its first request on.
+/// Cancels twice with the CLI. Then checks `policy explain`, and `request watch` from the node's first request.
 fn cancelled_by_hand(cluster: &Cluster, id: RequestId) {
     let id = id.to_string();
     let (code, printed) = tally(cluster, &["request", "cancel", &id]);
@@ -86,10 +86,10 @@ async fn a_cancelled_request_is_signed_nowhere_and_a_signed_one_is_not_cancelled
     let shown = holds(&cluster, 1, id, 0).await;
     approves(&cluster.at(0), id, "alice").await.unwrap();
 
-    // Nobody else's, and nobody's in another's name.
+    // A client cannot cancel another client's request.
     assert_eq!(reason(cluster.client("payouts-2").cancel_request(id).await), Reason::Acl);
     looked_at_first(&cluster, id).await;
-    // A node that is away is not needed: two of three are enough, and hear of it first from each other.
+    // Two of three nodes are enough to cancel. They exchange the cancellation while the third is down.
     cluster.kill(2);
     cancelled_by_hand(&cluster, id);
     for i in [1, 0] {
@@ -112,7 +112,7 @@ async fn a_cancelled_request_is_signed_nowhere_and_a_signed_one_is_not_cancelled
         cluster.serving(0).await;
     }
 
-    // What is signed stays signed.
+    // A signed request cannot be cancelled.
     let intent = asked(&client, minute("the minutes")).await;
     let id = intent.request_id();
     approves(&cluster.at(0), id, "alice").await.unwrap();
@@ -125,7 +125,7 @@ async fn a_cancelled_request_is_signed_nowhere_and_a_signed_one_is_not_cancelled
     }
     let (code, late) = tally_json(&cluster, &["request", "cancel", &id.to_string()]);
     assert_eq!((code, &late["reason"]), (Some(1), &"ALREADY_SIGNED".into()), "{late}");
-    // A node alone cannot promise it for the others.
+    // A single node cannot guarantee that the others will not sign.
     let intent = asked(&client, minute("alone")).await;
     holds(&cluster, 1, intent.request_id(), 0).await;
     cluster.kill(1);
@@ -147,13 +147,13 @@ async fn a_cancellation_beside_the_last_approval_has_one_outcome() {
     let client = cluster.at(0);
     let board = create_board(&client).await;
     let places = [("vote.before", true), ("release.before", true), ("complete.before", false)];
-    // The leader takes the cancellation, and then another node.
+    // Send the cancellation to the leader in one case, and to another node in the next.
     for ((place, cancellation_wins), canceller) in places.into_iter().flat_map(|place| [(place, 0), (place, 2)]) {
         let case = format!("{place}, cancelled at node {canceller}");
         let intent = asked(&client, minute(&case)).await;
         let id = intent.request_id();
         approves(&client, id, "alice").await.unwrap();
-        // The leader draws its partner, and another node may take the request over, so all nodes pause.
+        // Pause all nodes, because the leader picks its co-signer at random and another node may take over the request.
         let paused = [0, 1, 2].map(|i| cluster.hold(i, place));
         approves(&client, id, "bob").await.unwrap();
         select_all(paused.iter().map(|hold| Box::pin(hold.reached()))).await;
@@ -183,7 +183,7 @@ async fn a_request_that_was_never_begun_is_cancelled_before_it_comes() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     create_fast(&client).await;
-    // Its node has no partner, and knows the request; then it is taken back.
+    // The node records the request but has no co-signer. The client then cancels it.
     cluster.kill(1);
     cluster.kill(2);
     let intent = client.seal(say("not begun")).unwrap();

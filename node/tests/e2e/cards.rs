@@ -1,4 +1,4 @@
-//! Card numbers kept under tokens: every call, in every mode, from any node, the same again, and in no file.
+//! Card tokenization: every call in every mode through any node, idempotent retries, and no card number in any file.
 
 use crate::harness::cards::*;
 use crate::harness::cluster::Cluster;
@@ -58,7 +58,7 @@ async fn a_card_is_kept_found_shown_and_deleted_whichever_node_is_asked_and_is_i
         let anew = tokenize(&client, name, CANARY).await.unwrap();
         assert!(anew.created && anew.token != given.token);
     }
-    // Domains know nothing of each other.
+    // Token domains are isolated from each other.
     let token = tokenize(&client, "fast-cards", CANARY).await.unwrap().token;
     assert_eq!(reason(reveal(&client, "safe-cards", &token).await), Reason::TokenNotFound);
     let reports = verified(&cluster).await;
@@ -69,7 +69,7 @@ async fn a_card_is_kept_found_shown_and_deleted_whichever_node_is_asked_and_is_i
     for secret in [CANARY, "4000 0566-5566 5556", "4111111111111111"] {
         assert_eq!(found_in_files(&cluster, secret.as_bytes()), Vec::<String>::new());
     }
-    // What is stored is found: the search can find.
+    // Positive control: the file search does find a stored value.
     assert!(!found_in_files(&cluster, token.as_str().as_bytes()).is_empty());
 }
 
@@ -89,7 +89,7 @@ async fn the_same_intent_gives_the_same_token_and_counts_as_one_use() {
         assert_eq!(client.rotated(i).tokenize(&intent, &card).await.unwrap(), given);
     }
     assert!(tokenize(&client, "single", CANARY).await.unwrap().token != given.token, "a random domain");
-    // The id names this intent for ever.
+    // The request ID is permanently bound to this intent.
     let other = Order::tokens(key("single"), "x", Call::Tokenize { card: card.commitment() }).request_id(id);
     assert_eq!(reason(client.tokenize(&client.seal(other).unwrap(), &card).await), Reason::RequestIdConflict);
 
@@ -101,7 +101,7 @@ async fn the_same_intent_gives_the_same_token_and_counts_as_one_use() {
     let last = client.seal(reveal_order("single", &given.token, Form::Masked, "refund")).unwrap();
     client.reveal(&last).await.unwrap();
     assert_eq!(reason(reveal(&client, "single", &given.token).await), Reason::TokenUsedUp);
-    // Shown again to who has seen it, and to nobody else.
+    // Only a retry of a successful intent can reveal the card again.
     assert_eq!(text(&client.reveal(&last).await.unwrap()), "************5556");
     assert_eq!(show(&client, "single", &given.token).await.unwrap().state, "used-up");
     assert_eq!(show(&client, "single", &given.token).await.unwrap().subject.as_deref(), Some("customer-7"));
@@ -118,7 +118,7 @@ async fn a_stream_that_uses_a_token_up_logs_the_rows_that_it_refuses() {
     let call = Call::RevealMany { rows_max: 10, form: Form::Full };
     let intent = client.seal(Order::tokens(key("single"), "refund", call)).unwrap();
     let mut stream = client.reveal_many(&intent).await.unwrap();
-    // The first row uses up what the last one asks for.
+    // The first row consumes the card token's only use, so the last row fails.
     stream.send(vec![token.clone(), Token::parse("tok_unknown").unwrap(), token]).await.unwrap();
     let answered = stream.next().await.unwrap().unwrap();
     let reasons: Vec<_> = answered.iter().map(|row| row.outcome.as_ref().err().map(|r| r.reason)).collect();
@@ -144,7 +144,7 @@ async fn many_cards_go_in_and_come_out_in_streams_and_a_bad_row_is_named() {
         let cards: Vec<String> = (0..600).map(nth_card).collect();
         let tokens = many(&client, name, &cards).await;
         assert_eq!(tokens.iter().collect::<std::collections::BTreeSet<_>>().len(), 600);
-        // Again, in another order, one twice in a message, and three bad ones among them.
+        // Resend cards in another order, with one duplicate and three invalid rows in the message.
         let call = Call::TokenizeMany { rows_max: 10, import: None };
         let intent = client.seal(Order::tokens(key(name), "", call)).unwrap();
         let mut stream = client.tokenize_many(&intent).await.unwrap();
@@ -160,7 +160,7 @@ async fn many_cards_go_in_and_come_out_in_streams_and_a_bad_row_is_named() {
             assert_eq!(refused.reason, Reason::CardInvalid);
             assert!(refused.detail.contains(word), "{}", refused.detail);
         }
-        // More rows than the opening allows.
+        // Send more rows than the stream's intent allows.
         stream.send((0..4).map(|n| row(&nth_card(n))).collect()).await.unwrap();
         assert_eq!(reason(stream.next().await.map(drop)), Reason::BatchRows);
         // An intent opens one stream.

@@ -35,7 +35,7 @@ async fn what_is_no_card_or_not_taken_is_said_to_be_so_and_is_not_repeated() {
         assert_eq!(reason(search(&client, "visa", card).await), Reason::CardInvalid, "{card}");
     }
     assert_eq!(reason(tokenize(&client, "visa", "5555555555554444").await), Reason::CardBrand);
-    // Too few digits for tokens of this format, with the arithmetic.
+    // The card has too few digits for this card token format. The error shows the calculation.
     let short = tokenize(&client, "kept", "4222222222222").await.unwrap_err();
     assert_eq!(short.refused().unwrap().reason, Reason::ParameterRange);
     assert!(detail(&short).contains("10^3"), "{}", detail(&short));
@@ -49,10 +49,11 @@ async fn what_is_no_card_or_not_taken_is_said_to_be_so_and_is_not_repeated() {
     }
 }
 
-/// A test card of a network, which somebody puts where it does not belong.
+/// A card network's test number, used in fields that must not contain one.
 const IN_TEXT: &str = "4012888888881881";
 
-/// Whoever signs without the SDK is refused by the nodes, which keep nothing of it, not even in the log of what they refuse.
+/// Bypasses the SDK's check for card numbers in text. The nodes reject such intents and do not store the number, even
+/// in the audit log.
 async fn in_text(cluster: &Cluster, client: &tally_client::Client) {
     let show = |token: &str, purpose: &str| {
         let call = Call::Show { token: Token::parse(token).unwrap() };
@@ -70,7 +71,7 @@ async fn in_text(cluster: &Cluster, client: &tally_client::Client) {
     ] {
         let request = v1::GetTokenRequest { intent: Some(raw::signed(cluster, &bad)) };
         assert_eq!(raw::typed(service.get_token(request).await.map(drop)).1, Reason::CardInText);
-        // By a signature that is not the client's, too.
+        // Repeat with an invalid signature.
         let mut forged = raw::signed(cluster, &bad);
         forged.signatures[0].signature[7] ^= 1;
         let request = v1::GetTokenRequest { intent: Some(forged) };
@@ -98,7 +99,7 @@ async fn tokens_purposes_and_domains_that_do_not_fit_are_refused_with_a_reason()
     make_domain(&client, &spec("cards", hybrid())).await.unwrap();
     make_domain(&client, &spec("others", hybrid())).await.unwrap();
     let token = tokenize(&client, "cards", CANARY).await.unwrap().token;
-    // Unknown, and another domain's, are the same.
+    // An unknown card token and one from another domain return the same error.
     let foreign = reveal(&client, "others", &token).await.unwrap_err();
     let unknown = reveal(&client, "others", &Token::parse("tok_nobody").unwrap()).await.unwrap_err();
     assert_eq!(foreign.refused().unwrap(), unknown.refused().unwrap());
@@ -118,7 +119,7 @@ async fn tokens_purposes_and_domains_that_do_not_fit_are_refused_with_a_reason()
     assert_eq!(reason(tokenize(&reader, "cards", CANARY).await), Reason::PolicyDenied);
     assert_eq!(reason(make_domain(&reader, &spec("mine", hybrid())).await), Reason::PolicyDenied);
     assert_eq!(reason(change(&reader, "cards", DomainChange::Delete).await), Reason::PolicyDenied);
-    // A name is a key's or a domain's; a domain never changes what it is.
+    // Keys and domains share one namespace, and a domain's specification never changes.
     create_fast(&client).await;
     assert_eq!(reason(make_domain(&client, &spec("fast", hybrid())).await), Reason::KeyExists);
     for other in [spec("cards", strict()), DomainSpec { format: Format::Uuid, ..spec("cards", hybrid()) }] {
@@ -128,7 +129,7 @@ async fn tokens_purposes_and_domains_that_do_not_fit_are_refused_with_a_reason()
     assert_eq!(reason(client.key(&key("cards")).await), Reason::KeyPurpose);
     assert!(client.keys().await.unwrap().iter().all(|k| k.name != key("cards")));
     assert_eq!(client.domains().await.unwrap().len(), 2);
-    // Specifications that cannot be, with what is wrong.
+    // Invalid specifications are rejected with an explanation.
     let one_use = Keeping::Reversible { mode: tally_tokenization::spec::Mode::Hybrid, uses: NonZeroU32::new(1) };
     let fits_no_amex =
         DomainSpec { format: Format::Bin8Last4Alnum, brands: [Brand::Amex].into(), ..spec("amex", hybrid()) };
@@ -187,7 +188,8 @@ async fn whoever_feels_their_way_along_card_numbers_is_stopped() {
     assert_eq!(refused.reason, Reason::EnumerationGuard);
     assert!(refused.metadata["retry_at_ms"].parse::<u64>().unwrap() > 0);
     assert_eq!(reason(tokenize(&client, "cards", &neighbours[20]).await), Reason::EnumerationGuard);
-    // What was asked about before costs nothing; others, and domains that tell nothing, are not concerned.
+    // Repeated queries do not count. Other clients are unaffected, as are domains with random card tokens, which leak
+    // nothing.
     search(&client, "cards", &neighbours[3]).await.unwrap();
     search(&other, "cards", &neighbours[20]).await.unwrap();
     tokenize(&client, "free", &neighbours[20]).await.unwrap();
@@ -215,7 +217,8 @@ async fn rows_that_were_swapped_restored_or_edited_are_data_loss() {
         rotated(&client, name).await;
         rows(&mut cluster, |c| {
             let (one, other) = (row_of(c, &tokens[1]), row_of(c, &tokens[2]));
-            // Swapped; restored from before the rotation, under the key of then and under that of now; metadata edited.
+            // Swap two rows, restore one from before the rotation under the current key version, and edit the metadata
+            // of a fourth.
             put_row(c, &tokens[1], &other);
             put_row(c, &tokens[2], &one);
             put_row(c, &tokens[0], &(one.0, old.1.clone(), old.2.clone()));
@@ -226,7 +229,7 @@ async fn rows_that_were_swapped_restored_or_edited_are_data_loss() {
         for token in &tokens[..3] {
             assert_eq!(reason(reveal(&client, name, token).await), Reason::Tampered, "{name}");
         }
-        // What is shown comes out of the card number itself.
+        // The revealed digits come from the decrypted card number, not from the metadata.
         let shown = reveal_as(&client, name, &tokens[3], Form::BinLast4, "support").await.unwrap();
         let card = nth_card(3);
         assert_eq!((shown.get(..8), shown.get(12..)), (card.get(..8), card.get(12..)));

@@ -1,5 +1,5 @@
-//! A file of card numbers is imported by the program, which is killed, as the node is: every line ends up in one of its two
-//! files, once.
+//! Imports a file of card numbers while the CLI and the node are killed. Each line must appear exactly once, in the
+//! output or in the rejects file.
 
 use crate::harness::cards::*;
 use crate::harness::cluster::Cluster;
@@ -16,7 +16,7 @@ fn lines() -> u64 {
     std::env::var("TALLY_IMPORT_LINES").map_or(6_000, |lines| lines.parse().unwrap())
 }
 
-/// A line that is refused, and what for.
+/// The invalid lines: line number, content and expected error.
 const BAD: [(u64, &str, &str); 5] = [
     (17, "4111111111111112", "CARD_INVALID,\"the card number's check digit"),
     (700, "nothing", "CARD_INVALID,\"a card number has digits only"),
@@ -55,7 +55,7 @@ fn import_into(cluster: &Cluster, files: [&str; 2]) -> Child {
 }
 
 fn import_with(cluster: &Cluster, [out, rejects]: [&str; 2], more: &[&str]) -> Child {
-    // Beside the node, where all programs of the workspace are built.
+    // All binaries of the workspace are built into the same directory.
     let program = Path::new(env!("CARGO_BIN_EXE_tallyd")).with_file_name("tally");
     let dir = cluster.dir.path();
     Command::new(program)
@@ -119,7 +119,7 @@ async fn an_import_goes_on_after_the_node_and_the_program_were_killed_and_each_l
     assert!(!stopped.status.success() && said.contains("the same command goes on where it was"), "{said}");
     cluster.launch(0, &[]);
     cluster.serving(0).await;
-    // What was answered before the kill is there, and what its output does not have yet is asked again.
+    // Rows acknowledged before the kill are durable. Rows missing from the output are resent.
     let before = told(&cluster, "out.csv");
     for (line, token) in before.iter().step_by(239) {
         assert_eq!(reveal(&client, "cards", &Token::parse(token).unwrap()).await.unwrap(), cards[line]);
@@ -142,17 +142,18 @@ async fn an_import_goes_on_after_the_node_and_the_program_were_killed_and_each_l
     }
     let (deleted, of_one) =
         (delete_subject(&client, "cards", "s-3").await.unwrap().deleted, subjects(&cards, 3) as u64);
-    // Of very many a call that ran out of time is asked again, and tells of the rest only. None is left either way.
+    // With very many cards, the call may time out, and its retry counts only the remainder. No card is left in either
+    // case.
     assert!(deleted == of_one || (lines() > 100_000 && deleted < of_one), "{deleted} of {of_one}");
     assert_eq!(delete_subject(&client, "cards", "s-3").await.unwrap().deleted, 0);
 
-    // Once more, it has nothing to do; with other files it gives the same tokens.
+    // Rerunning a finished import does nothing and leaves the output unchanged.
     let again = ended(import(&cluster)).await;
     let document: serde_json::Value = serde_json::from_slice(&again.stdout).unwrap();
     assert_eq!((&document["tokens"], &document["created"]), (&0.into(), &0.into()));
     assert_eq!((document["rejected"].as_u64(), again.status.code()), (Some(BAD.len() as u64), Some(1)));
     assert_eq!(told(&cluster, "out.csv"), out);
-    // Another file is another import: its answers are not taken to be there already, and nothing is written over.
+    // A different input file is a different import. It must neither reuse nor overwrite existing files.
     let (cards, other) = (cluster.dir.path().join("cards.csv"), format!("{}\n", nth_card(1)));
     for text in [other.as_str(), other.trim_end()] {
         std::fs::write(&cards, text).unwrap();

@@ -1,5 +1,5 @@
-//! Keys of token domains on nodes that are killed at every durable step: rotated, paused, retired, shredded, deleted; and
-//! what an old copy of the database is worth afterwards.
+//! Rotation, pausing, retirement, shredding and deletion of token domain keys, with the node killed at every durable
+//! write. Also tests what an old copy of the database reveals afterwards.
 
 use crate::harness::cards::*;
 use crate::harness::cluster::Cluster;
@@ -20,7 +20,7 @@ use tally_store::SqliteStore;
 use tally_tokenization::bind::{data_key_aad, row_aad};
 use tally_tokenization::{DomainChange, RotatedKey};
 
-/// Waits until nothing of the domain is on its way, and nothing is left that was to go.
+/// Waits until all rotations of the domain have finished and, if `shred` is set, the old keys are destroyed.
 async fn settled(client: &Client, domain: &str, shred: bool) -> DomainInfo {
     wait_for(&format!("the rotations of {domain} finish"), async || {
         let told = client.domain(&key(domain)).await.unwrap();
@@ -118,7 +118,7 @@ async fn s_3_3_a_rotation_goes_on_after_a_kill_at_any_durable_step() {
         cluster.kill(0);
         cluster.launch(0, &[("TALLY_FAILPOINT", place)]);
         cluster.serving(0).await;
-        // Killed in the middle of the call, or after it.
+        // The node dies during or after this call.
         let asked = change(&cluster.at(0), "cards", DomainChange::Shred).await;
         cluster.died(0).await;
         cluster.launch(0, &[]);
@@ -131,7 +131,7 @@ async fn s_3_3_a_rotation_goes_on_after_a_kill_at_any_durable_step() {
         assert_eq!(told.keys.iter().filter(|key| key.state == "current").count(), 3, "{place}");
         all_there(&client, "cards", &tokens, &cards).await;
     }
-    // What was acknowledged before a kill is there after it.
+    // A card is not stored if the node dies before the write.
     cluster.kill(0);
     cluster.launch(0, &[("TALLY_FAILPOINT", "keep.before")]);
     cluster.serving(0).await;
@@ -179,8 +179,8 @@ async fn a_rotation_is_paused_and_goes_on_also_after_a_restart() {
     verified(&cluster).await;
 }
 
-/// What somebody can do who has an old copy of a database and the node's live token: opens the row of a token, if the
-/// keys are there.
+/// Acts as an attacker with an old copy of the database and the node's live HSM. Decrypts a card token's row if the
+/// keys still exist.
 fn stolen(hsm: &RemoteHsm, copy: &std::path::Path, name: &str, token: &Token) -> Result<Option<String>, HsmError> {
     let store = SqliteStore::open(copy).unwrap();
     let domain = spec(name, hybrid()).domain;
@@ -216,8 +216,8 @@ fn wait<T>(future: tally_domain::ports::Pending<T>) -> T {
     tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(future))
 }
 
-/// Whoever else has the token, a thief for one, in a process of their own. It is connected to anew, because what a session has
-/// unwrapped while it might it keeps.
+/// Connects to the HSM from a separate process, as an attacker would. Each call opens a new connection, because a
+/// session retains the keys that it has already unwrapped.
 pub fn at_token(token: &SoftHsmToken) -> RemoteHsm {
     let program = std::path::Path::new(env!("CARGO_BIN_EXE_tallyd")).with_file_name("hsmd");
     RemoteHsm::connect(RemoteConfig {
@@ -252,7 +252,7 @@ async fn an_old_copy_of_the_database_opens_nothing_that_was_shredded_even_with_t
         given.push((name, deleted, tokenize(&client, name, &nth_card(1)).await.unwrap().token));
     }
     let data = cluster.nodes[0].dir.join("data");
-    // Stopped for the copy, so that it is whole.
+    // Stop the node so that the copy is consistent.
     cluster.stop(0);
     let copy = copies.path().join("old.db");
     std::fs::copy(data.join("tally.db"), &copy).unwrap();
@@ -263,7 +263,7 @@ async fn an_old_copy_of_the_database_opens_nothing_that_was_shredded_even_with_t
     }
     let thief = || at_token(&cluster.nodes[0].token);
     let hsm = tokio::task::block_in_place(thief);
-    // Deleted only: the copy still opens it, which is why there is shredding.
+    // After deletion alone, the old copy can still be decrypted. This is why shredding exists.
     for (name, deleted, _) in &given {
         assert_eq!(stolen(&hsm, &copy, name, deleted).unwrap().as_deref(), Some(CANARY), "{name}");
     }

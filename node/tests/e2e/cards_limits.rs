@@ -1,4 +1,4 @@
-//! How many cards are shown: limits that hold exactly, whether one by one or in streams, and streams that persons must approve.
+//! Exact velocity limits on card reveals, singly and in streams, and streams that need approval.
 
 use crate::harness::cards::*;
 use crate::harness::cluster::{Cluster, Makeup};
@@ -25,7 +25,7 @@ per = "24h"
 by = ["client"]
 "#;
 
-/// What persons are asked about.
+/// A rule that requires approval.
 const MANY: &str = r#"
 @id("audits") @approvals("2 of treasury")
 permit (principal in Group::"payouts", action == Action::"reveal", resource)
@@ -59,7 +59,7 @@ fn short_stream_of(client: &Client, rows_max: u32) -> SealedIntent {
     client.seal(Order::tokens(key("cards"), "refund", call)).unwrap()
 }
 
-/// Opens a stream and shows these in it.
+/// Opens a stream and reveals these card tokens.
 async fn shown(client: &Client, intent: &SealedIntent, tokens: &[Token]) -> Result<Vec<String>, ClientError> {
     let mut stream = client.reveal_many(intent).await?;
     stream.send(tokens.to_vec()).await?;
@@ -86,10 +86,10 @@ async fn i4_cards_are_shown_within_a_limit_whichever_way_and_a_stream_takes_what
 
     let first = client.seal(reveal_order("cards", &tokens[0], Form::Full, "refund")).unwrap();
     for i in 0..3 {
-        // Shown again, it takes nothing more.
+        // A retry uses no additional budget.
         assert_eq!(text(&client.rotated(i).reveal(&first).await.unwrap()), cards[0]);
     }
-    // What is refused before it is begun takes nothing.
+    // A request that is rejected before it starts uses no budget.
     assert_eq!(reason(reveal(&client, "cards", &other).await), Reason::TokenNotFound);
     assert_eq!(reveal_as(&client, "cards", &tokens[1], Form::Masked, "support").await.unwrap().len(), 16);
     full(client.reveal_many(&short_stream_of(&client, 4)).await);
@@ -100,7 +100,7 @@ async fn i4_cards_are_shown_within_a_limit_whichever_way_and_a_stream_takes_what
     full(reveal_as(&client, "cards", &tokens[2], Form::BinLast4, "support").await);
     assert_eq!(certified(&cluster).await, 3);
 
-    // Another client has a line of its own, another domain has none, and nothing else is limited.
+    // Each client has its own limit bucket. Other domains and other operations are not limited.
     assert_eq!(reveal(&cluster.client("payouts-2"), "cards", &tokens[2]).await.unwrap(), cards[2]);
     for _ in 0..6 {
         reveal(&client, "others", &other).await.unwrap();
@@ -116,7 +116,7 @@ async fn i4_cards_are_shown_within_a_limit_whichever_way_and_a_stream_takes_what
     let line = limit.lines.iter().find(|line| line.by == [field("client", "payouts-1")]).unwrap();
     assert_eq!(line.taken.iter().map(|(piece, _)| piece.units()).sum::<u128>(), 5);
 
-    // Without voters nothing is shown, and all else goes on.
+    // Without a quorum, reveals fail but other operations continue.
     cluster.kill(1);
     cluster.kill(2);
     let alone = cluster.at(0);
@@ -149,7 +149,7 @@ async fn a_stream_over_a_size_opens_once_two_persons_have_approved_it_and_for_it
                     of tokens that it names later, shown full, for purpose `audit`";
         assert_eq!(text, asks, "node {i}");
     }
-    // What is short-lived, and what asks nobody, is as it was; and what asks nobody may not live for long.
+    // A stream that needs no approval still works, but only with a short validity period.
     assert_eq!(shown(&client, &short_stream_of(&client, 3), &tokens).await.unwrap(), cards);
     let long = stream_of(&client, 3, "refund");
     assert_eq!(reason(client.reveal_many(&long).await.map(drop)), Reason::ValidityTooLong);
@@ -161,7 +161,7 @@ async fn a_stream_over_a_size_opens_once_two_persons_have_approved_it_and_for_it
     assert_eq!(approves(&cluster.at(2), id, "bob").await.unwrap().state, "approved");
     holds(&cluster, 0, id, 2).await;
     assert_eq!(shown(&client, &intent, &tokens).await.unwrap(), cards);
-    // Once, and then it waits nowhere.
+    // The approved intent opens only one stream, and is then no longer pending at any node.
     assert_eq!(reason(client.reveal_many(&intent).await.map(drop)), Reason::RequestIdConflict);
     for i in 0..3 {
         until(&cluster, i, "it must wait no longer", async |c: Client| {

@@ -1,5 +1,5 @@
-//! What tokens are worth that are expired or suspended, and that a search leaves the same behind whether it has found something. What
-//! other tenants are told of cards is in `tenants.rs`.
+//! Expired and suspended card tokens. Also checks that a search writes as many audit log entries for a hit as for a
+//! miss. Tenant isolation is tested in `tenants.rs`.
 
 use crate::harness::cards::*;
 use crate::harness::cluster::Cluster;
@@ -34,7 +34,7 @@ async fn an_expired_or_suspended_token_shows_nothing_and_a_search_leaves_the_sam
     assert_eq!(set_suspended(&client, "cards", &tokens[2], false).await.unwrap(), "active");
     let nobody = Token::parse("tok_nobody").unwrap();
     assert_eq!(reason(set_suspended(&client, "cards", &nobody, true).await), Reason::TokenNotFound);
-    // What stops more goes on in a domain that is stopped, and nothing else does.
+    // In a suspended domain, a card token can be suspended but not resumed.
     change(&client, "cards", DomainChange::Suspend).await.unwrap();
     assert_eq!(set_suspended(&client, "cards", &tokens[1], true).await.unwrap(), "suspended");
     assert_eq!(reason(set_suspended(&client, "cards", &tokens[1], false).await), Reason::DomainSuspended);

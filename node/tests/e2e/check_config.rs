@@ -1,4 +1,4 @@
-//! Looking at a configuration without starting: what is wrong is said in words, and what to do about it.
+//! `tallyd --check-config` reports each fault and its remedy without starting the node.
 
 use crate::harness::admins;
 use crate::harness::certs::{Authority, write_secret};
@@ -51,7 +51,7 @@ fn all_faults_of_a_configuration_are_told_at_once_and_nothing_is_started() {
     assert!(said.contains("8 faults") && said.matches("\n- ").count() == 8, "{said}");
 }
 
-/// Node 1's files, one fault at a time.
+/// A fixture that injects one fault at a time into node 1's files.
 struct Desk {
     cluster: Cluster,
     text: String,
@@ -67,7 +67,7 @@ impl Desk {
         &self.cluster.nodes[0].dir
     }
 
-    /// A configuration with one change has one fault, and what is said of it has these words.
+    /// Changes the configuration once, and asserts that exactly one fault is reported and contains `words`.
     fn fault(&self, from: &str, to: &str, words: &[&str]) {
         assert!(self.text.contains(from), "{from}");
         let file = self.dir().join("changed.toml");
@@ -198,7 +198,7 @@ fn each_fault_of_the_policy_and_the_roster_says_what_to_do() {
     );
     let cluster = format!("cluster = \"{CLUSTER}\"");
     desk.fault(&cluster, "cluster = \"another\"", &["the configuration for `another`", "correct `cluster`"]);
-    // A wrong pin.
+    // A wrong pinned bundle digest.
     let wrong = format!("sha256:{}", "ab".repeat(32));
     let digest = first.digest().to_string();
     let pinned = format!("sha256:{digest}");

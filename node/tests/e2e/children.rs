@@ -1,4 +1,4 @@
-//! Keys below a key: of Ed25519, and outputs of keys for Taproot, with and without scripts.
+//! Derived keys: Ed25519 children, and Taproot output keys with and without scripts.
 
 use crate::harness::cluster::Cluster;
 use crate::harness::orders::*;
@@ -14,7 +14,7 @@ pub fn tagged(tag: &str, bytes: &[u8]) -> [u8; 32] {
     Sha256::new().chain_update(tag).chain_update(tag).chain_update(bytes).finalize().into()
 }
 
-/// The output that libsecp256k1 makes of the child that a stock BIP-32 derives from the key's xpub.
+/// Computes the expected Taproot output key from the key's xpub, using a third-party BIP-32 library and libsecp256k1.
 pub async fn output(client: &Client, name: &str, steps: &[u32], merkle_root: &[u8]) -> XOnlyPublicKey {
     let xpub: bip32::XPub = client.key(&key(name)).await.unwrap().xpub().unwrap().parse().unwrap();
     let child = steps.iter().fold(xpub, |k, i| k.derive_child(bip32::ChildNumber(*i)).unwrap());
@@ -23,7 +23,7 @@ pub async fn output(client: &Client, name: &str, steps: &[u32], merkle_root: &[u
     internal.add_tweak(SECP256K1, &Scalar::from_be_bytes(tweak).unwrap()).unwrap().0
 }
 
-/// Signs, and has libsecp256k1 verify that it is what the output's key signed.
+/// Signs, and verifies the signature against the output key with libsecp256k1.
 pub async fn signs(client: &Client, order: Order, digest: [u8; 32], output: &XOnlyPublicKey) {
     let signed = sign(client, order).await.unwrap();
     assert_eq!(signed.public_key, output.serialize());
@@ -44,7 +44,7 @@ async fn children_of_ed25519_and_outputs_of_taproot_keys_sign_and_the_logs_prove
     assert_ne!(child, fast);
     verified_ed25519(&child, b"hello", &sign(&client, say("hello").path(path.clone())).await.unwrap().signature);
 
-    // Messages: under the tag, with the key's own output and a child's.
+    // Sign a message's tagged hash with the key's own output key, then with a child's.
     let said = || Order::sign_message(key("tap"), b"hello".to_vec());
     let digest = tagged("tally/message", b"hello");
     let own = output(&client, "tap", &[], &[]).await;
@@ -54,7 +54,7 @@ async fn children_of_ed25519_and_outputs_of_taproot_keys_sign_and_the_logs_prove
     assert_eq!(cluster.at(1).derive(&key("tap"), &path).await.unwrap().public_key, below.serialize());
     signs(&client, said().path(path.clone()), digest, &below).await;
 
-    // Digests of transactions, for an output that only the key spends and for one with scripts.
+    // Sign transaction digests for a key-path-only output and for one with scripts.
     let raw = || Order::sign_raw(key("root"), [7; 32]).path(path.clone());
     signs(&client, raw(), [7; 32], &output(&client, "root", &[0, 7], &[]).await).await;
     let scripts = output(&client, "root", &[0, 7], &[9; 32]).await;
@@ -63,10 +63,10 @@ async fn children_of_ed25519_and_outputs_of_taproot_keys_sign_and_the_logs_prove
     assert_eq!(reason(sign(&client, Order::sign_raw(key("root"), [0; 32])).await), Reason::ParameterRange);
     assert_eq!(reason(sign(&client, Order::sign_raw(key("tap"), [7; 32])).await), Reason::KeyPurpose);
 
-    // Under the first edition nodes may run that read no lists.
+    // Edition 1 rejects digest lists, because some nodes may not support them.
     assert_eq!(reason(sign(&client, crate::lists::order(&crate::lists::digests(2))).await), Reason::ParameterRange);
 
-    // From sealed shares.
+    // Restart all nodes, so that they sign from their encrypted shares on disk.
     for i in 0..3 {
         cluster.kill(i);
         cluster.launch(i, &[]);

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Command;
 use tally_node::timings::TEST_TIMINGS;
 
-/// Most bytes of all the page's files together, compressed.
+/// Maximum total size of the console's files, compressed.
 const PAGE_MAX_BYTES: usize = 100_000;
 
 fn passes(command: &mut Command) -> Vec<u8> {

@@ -1,4 +1,4 @@
-//! A cluster on three kinds of tokens: `p11fault` as a Luna 7 in FIPS mode and as a CloudHSM, and SoftHSM as it is.
+//! A cluster on three kinds of HSM: `p11fault` emulating a Luna 7 in FIPS mode and a CloudHSM, and plain SoftHSM.
 
 use crate::harness::cards::*;
 use crate::harness::cluster::{Cluster, tallyd};
@@ -8,7 +8,7 @@ use crate::harness::vault::{create_kek, opened, verified, wrap};
 use crate::tokens::Faults;
 use tally_hsm_adapter::testing::SoftHsmToken;
 
-/// Gives node `i`, which has never run, a new token that behaves as `device`, and the roster its identity.
+/// Moves node `i`, which has never run, to a new HSM that emulates `device`. Updates its identity key in the roster.
 fn move_to(cluster: &Cluster, i: usize, device: &str) {
     let node = &cluster.nodes[i];
     let (config, roster) = (node.dir.join("node.toml"), cluster.dir.path().join("policy/roster.toml"));
@@ -49,7 +49,7 @@ async fn nodes_on_a_luna_and_a_cloudhsm_make_keys_sign_after_a_restart_and_pass_
         make_domain(&client, &spec(domain, keeping)).await.unwrap();
         cards.push((domain, tokenize(&client, domain, CANARY).await.unwrap().token));
     }
-    // A KEK is answered only after a whole round of backups, which takes the cards along.
+    // Creating a KEK returns only after a full backup round, which also covers the cards.
     create_kek(&client, "luna-vault", 0).await.unwrap();
     cluster.backups_are(0, |backups| (backups.item_count, backups.missing_count) == (5, 0)).await;
 
@@ -62,7 +62,7 @@ async fn nodes_on_a_luna_and_a_cloudhsm_make_keys_sign_after_a_restart_and_pass_
     assert!(drilled.contains("ok      key luna-vault") && !drilled.contains("NOT backed up"), "{drilled}");
     (0..3).for_each(|i| cluster.launch(i, &[]));
     cluster.all_serving().await;
-    // A leader is always among the signers, so each device opens its shares.
+    // A leader is always among the signers, so each HSM decrypts its node's shares.
     for (i, profile) in [(0, "luna-7"), (1, "cloudhsm-5")] {
         let leader = cluster.at(i);
         assert!(leader.node().await.unwrap().hsm.capabilities.contains(profile));

@@ -1,4 +1,5 @@
-//! A bundle of a newer edition: taken once every node is known to read it; and what the second one changes.
+//! A bundle with a newer edition is accepted once every node is known to support it. Also tests the changes in edition
+//! 2.
 
 mod older_peers;
 
@@ -12,7 +13,7 @@ use tally_chains::{Eip1559, eip1559_unsigned, erc20_transfer_input, parse_evm_ad
 use tally_client::{Client, Order};
 use tally_domain::Reason;
 
-/// What the first bundle lacks.
+/// The edit that moves a bundle to edition 2.
 const NEWER: (&str, &str, &str) = ("bundle.toml", "version = 2", "version = 2\nedition = 2");
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -42,7 +43,7 @@ async fn a_newer_edition_waits_until_every_node_has_said_that_it_reads_it() {
 
 const DAY: &str = "[[limit]]\nid = \"day\"\nkey = \"hot\"\nasset = \"USDC\"\nmax = \"100\"\nper = \"24h\"\n";
 
-/// So many USDC with this fee.
+/// A transfer of `whole` USDC with the given gas price.
 fn paid(nonce: u64, whole: u128, gwei: u128) -> Order {
     use crate::harness::cluster::{USDC, VENDOR};
     let payload = eip1559_unsigned(&Eip1559 {
@@ -58,7 +59,7 @@ fn paid(nonce: u64, whole: u128, gwei: u128) -> Order {
     Order::sign_evm(key("hot"), "eip155:1", payload)
 }
 
-/// So many USDC for whoever hands it in (EIP-3009).
+/// An authorization for `whole` USDC that anyone can submit (EIP-3009).
 fn authorized(nonce: u8, whole: u64) -> Order {
     use crate::harness::cluster::{USDC, VENDOR};
     let member = |(kind, name): (&str, &str)| serde_json::json!({ "type": kind, "name": name });
@@ -89,7 +90,8 @@ async fn a_payment_that_is_sent_again_takes_of_a_limit_once_at_its_largest() {
     (0..3).for_each(|i| cluster.launch(i, &[]));
     cluster.all_serving().await;
     create_hot(&cluster.client("payouts-1")).await;
-    // Stuck, and sent again with more for the miners, by whichever node; then with more for the payee, and with less.
+    // Replace a stuck transaction through different nodes: first with higher fees, then with a larger and a smaller
+    // amount.
     for (leader, whole, gwei) in [(0, 60, 20), (1, 60, 25), (2, 60, 30), (0, 60, 40), (1, 90, 50), (2, 10, 60)] {
         sign(&cluster.at(leader), paid(7, whole, gwei)).await.unwrap_or_else(|e| panic!("{whole} at {gwei}: {e}"));
     }
@@ -100,7 +102,7 @@ async fn a_payment_that_is_sent_again_takes_of_a_limit_once_at_its_largest() {
     let simulated = cluster.at(0).simulate(&next, None).await.unwrap();
     assert_eq!(simulated.charges[0].stands.map(|s| (s.taken, s.full)), Some((90_000_000, true)));
     assert_eq!(reason(cluster.at(0).sign(&next).await), Reason::VelocityLimit);
-    // By authorization, and once more under another request; the next one is another payment.
+    // Two requests for the same authorization are charged once. A new nonce is a separate payment.
     for leader in [1, 2] {
         sign(&cluster.at(leader), authorized(1, 10)).await.unwrap_or_else(|e| panic!("at {leader}: {e}"));
     }

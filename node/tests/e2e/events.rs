@@ -1,4 +1,4 @@
-//! What happens in a cluster reaches a webhook, NATS, two chats and the command line, the same at each.
+//! Cluster events are delivered consistently to a webhook, NATS, Slack, Teams and the CLI.
 
 mod faults;
 
@@ -21,7 +21,7 @@ use tally_domain::{Purpose, Reason, RequestId, Scheme, Scope};
 
 const LIMITS: &str = "[[limit]]\nid = \"hot-day\"\nkey = \"hot\"\nasset = \"USDC\"\nmax = \"1_000\"\nper = \"24h\"\n";
 
-/// What a client says in its own words.
+/// Free text supplied by a client.
 const NOTE: &str = "invoice-of-<!channel>";
 const MESSAGE: &str = "a message that may be a credential";
 
@@ -70,7 +70,7 @@ async fn what_happens_reaches_every_sink_in_order_and_without_secrets() {
     let token = the_rest_happens(&cluster, &first).await;
     let told = sinks::read(&cluster, 0, from_the_beginning(&["*", "kek.used", "domain.used"])).await;
     let last = told.last().unwrap();
-    // Under another bundle than most of them were sent under: a replay has the same bytes.
+    // A replay has the same bytes, although most events were first sent under a different bundle.
     assert_eq!(receiver.up_to("all", last).await[..told.len()], told);
     assert!(receiver.got("all").iter().all(|one| one.verifies(SECRET) && one.header("webhook-id") == one.json()["id"]));
     let (subjects, bodies): (Vec<_>, Vec<_>) = nats.up_to(last).await.into_iter().unzip();
@@ -96,7 +96,7 @@ async fn what_happens_reaches_every_sink_in_order_and_without_secrets() {
     the_example_receiver_takes_a_replay(&cluster, &told).await;
 }
 
-/// Gives the request that persons have approved, and its transaction's hash.
+/// Returns the ID of the approved request and its transaction hash.
 async fn requests_take_each_way(cluster: &Cluster, receiver: &Receiver) -> (RequestId, String) {
     let client = cluster.at(0);
     create_hot(&client).await;
@@ -128,7 +128,7 @@ async fn requests_take_each_way(cluster: &Cluster, receiver: &Receiver) -> (Requ
     (id, hash)
 }
 
-/// Gives a card's token.
+/// Triggers the remaining event types, and returns a card token.
 async fn the_rest_happens(cluster: &Cluster, first: &admins::Signed) -> String {
     let client: &Client = &cluster.at(0);
     vault::create_kek(client, "vault", 0).await.unwrap();
@@ -169,7 +169,7 @@ async fn a_payment_tells_its_story_at_every_node(cluster: &Cluster, id: RequestI
             [&paid["amount"], &paid["units"], &paid["asset"], &paid["to"]],
             ["2500", "2500000000", "USDC", VENDOR]
         );
-        // This one has only heard of a signature that two others made, or was one of them.
+        // Every node reports the signature, whether or not it was one of the two signers.
         let message = sinks::read(cluster, i, from_the_beginning(&["request.signed"])).await;
         assert!(message.iter().any(|event| event.contains("\"content\":\"message\"")), "node {i}");
     }
@@ -247,7 +247,7 @@ async fn the_command_line_reads_from_any_place(cluster: &Cluster, told: &[String
         String::from_utf8(output.stdout).unwrap().lines().map(str::to_owned).collect::<Vec<_>>()
     };
     let every = "--type * --type kek.used --type domain.used";
-    // Behind `asked`, which shares its leaf with the verdict.
+    // Resume after `asked`, which shares its audit log entry with the verdict.
     let at = told.iter().position(|event| event.contains("tally.request.asked.v1")).unwrap();
     let cursor = told[at].parse::<Value>().unwrap()["cursor"].as_str().unwrap().to_owned();
     assert_eq!(lines(&format!("--json --since {cursor} --count 9 {every}")), told[at + 1..at + 10]);
@@ -275,7 +275,7 @@ async fn the_command_line_reads_from_any_place(cluster: &Cluster, told: &[String
     }
 }
 
-/// The example checks with the specification's library for Python.
+/// The example verifies webhook signatures with the specification's Python library.
 async fn the_example_receiver_takes_a_replay(cluster: &Cluster, told: &[String]) {
     let (port, printed) = (ports::free(), cluster.dir.path().join("received"));
     let mut example = tokio::process::Command::new(stock::events());

@@ -1,4 +1,5 @@
-//! A leader that lies about limits, with a real peer's certificate: each node that it asks says no, by name of the reason.
+//! A malicious leader with a valid peer TLS certificate sends false limit reservations. Each node rejects them with a
+//! specific reason.
 
 use crate::harness::cluster::Cluster;
 use crate::harness::orders::*;
@@ -22,7 +23,7 @@ use tonic_types::StatusExt;
 /// Three messages an hour.
 const LIMITS: &str = "[[limit]]\nid = \"three\"\nkey = \"fast\"\ncount = 3\nper = \"1h\"\n";
 
-/// Three signers and a witness that hold a limit, with the key `fast`.
+/// Starts three signers and a witness, with a velocity limit on the key `fast`.
 async fn limited() -> Cluster {
     start_limited(Cluster::prepare(4)).await
 }
@@ -56,13 +57,13 @@ fn charge() -> Charge {
     Charge { line: LineId::of(&limit, &[]), limit, max: 3, window_ms: 3_600_000, amount: 1 }
 }
 
-/// A claim on so many units from `from` on.
+/// A reservation of the charged amount, starting at unit `from`.
 fn claims(charge: &Charge, from: u128, issued_at: UnixMillis) -> Claims {
     let piece = Interval::new(from, from + charge.amount).unwrap();
     Claims::new(issued_at, vec![LineClaim::new(charge, vec![piece]).unwrap()]).unwrap()
 }
 
-/// Node 1, in person, at another node.
+/// A peer connection to another node, acting as node 1.
 struct Leader {
     peer: PeerServiceClient<Channel>,
     bundle: Bundle,
@@ -97,7 +98,7 @@ impl Leader {
         admit::subject(opened, Some((&record, KeyState::Active))).unwrap()
     }
 
-    /// The vote of nodes 1 and 2 for a request with these claims.
+    /// The vote body for a request that nodes 1 and 2 sign under these reservations.
     fn body(&self, intent: &SealedIntent, claims: Claims) -> VoteBody {
         let subject = self.subject(intent);
         VoteBody {
@@ -145,7 +146,7 @@ impl Leader {
     }
 }
 
-/// The code, the reason and the facts of a refusal, whose text is the reason's.
+/// Returns an error's gRPC code, reason and metadata. Its message must be the reason's standard text.
 fn refused<T: std::fmt::Debug>(outcome: Result<T, Status>) -> (Code, Reason, HashMap<String, String>) {
     let facts = outcome.as_ref().err().and_then(StatusExt::get_details_error_info).map(|info| info.metadata);
     let (code, reason) = raw::typed(outcome);
@@ -156,7 +157,7 @@ fn order(cluster: &Cluster, id: u8) -> SealedIntent {
     cluster.client("payouts-1").seal(say(&format!("message {id}")).request_id(RequestId([id; 16]))).unwrap()
 }
 
-/// Bytes of claims with another piece than the type allows: outside the line.
+/// Encodes reservations with a range outside the bucket's budget, which the type does not allow.
 fn outside(claims: &Claims) -> Vec<u8> {
     let good = [0u128.to_be_bytes(), 1u128.to_be_bytes()].concat();
     let bad = [3u128.to_be_bytes(), 4u128.to_be_bytes()].concat();
@@ -199,7 +200,8 @@ async fn s_2_1_a_voter_says_no_to_each_lie_of_a_leader_and_yes_to_what_it_charge
     assert_eq!((code, reason), (Code::Unavailable, Reason::ClockSkew));
     assert!(facts["detail"].starts_with("the claims were issued 1 day"), "{facts:?}");
 
-    // After all these lies the honest question is answered, again with the same vote; who comes second is told what is taken.
+    // A valid request still gets a vote, and a retry gets the same one. A conflicting request gets the reserved ranges
+    // instead.
     let good = witness.body(&first, claims(&charge(), 0, now()));
     let vote = witness.ask(&cluster, &first, good.to_bytes()).await.unwrap();
     assert!(vote.vote.is_some() && vote.in_the_way.is_empty());
@@ -244,7 +246,7 @@ async fn s_2_1_a_signer_says_no_to_each_lie_of_a_leader_and_signs_the_request_af
     assert_eq!((code, reason), (Code::Aborted, Reason::BundleMismatch));
     assert_eq!((facts["ours"].clone(), facts["theirs"].clone()), (ours.to_string(), stale.to_string()));
 
-    // Asked without a session it would vote twice for one attempt, and be called a liar for it.
+    // A signer that voted outside a session could vote twice for one attempt, which would look like equivocation.
     let body = signer.body(&intent, good);
     let (code, reason, facts) = refused(signer.ask(&cluster, &intent, body.to_bytes()).await);
     assert_eq!((code, reason), (Code::InvalidArgument, Reason::ProtocolViolation));
@@ -253,8 +255,8 @@ async fn s_2_1_a_signer_says_no_to_each_lie_of_a_leader_and_signs_the_request_af
     assert!(!cluster.client("payouts-1").sign(&intent).await.unwrap().signature.is_empty());
 }
 
-/// Two signatures under one id would take a limit twice, with one compromised node of four: see `sim/tests/it/forgotten_votes.rs`, which
-/// plays the schedule to its end.
+/// With one compromised node of four, two signatures under one request ID would spend a limit's budget twice.
+/// `sim/tests/it/forgotten_votes.rs` runs the full schedule.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_voter_is_not_made_to_forget_which_intent_a_request_id_stands_for() {
     let mut cluster = Cluster::prepare(4);
@@ -263,11 +265,11 @@ async fn a_voter_is_not_made_to_forget_which_intent_a_request_id_stands_for() {
     let client = cluster.client("payouts-1");
     let of_one_id = |text| client.seal(say(text).request_id(RequestId([7; 16]))).unwrap();
     let (first, second) = (of_one_id("one"), of_one_id("another"));
-    // Node 1 has node 3 vote for the first intent, which nodes 1 and 2 sign. It keeps the signature to itself.
+    // Node 1 gets node 3's vote for the first intent, with nodes 1 and 2 as signers. It never announces a signature.
     let mut leader = Leader::at(&cluster, 2).await;
     let body = leader.body(&first, claims(&charge(), 0, now()));
     assert!(leader.ask(&cluster, &first, body.to_bytes()).await.unwrap().vote.is_some());
-    // Alone, it takes the id for the second one.
+    // While isolated, node 1 binds the request ID to the second intent.
     cluster.kill(1);
     for i in [2, 3] {
         cluster.freeze(i, true);
@@ -276,8 +278,8 @@ async fn a_voter_is_not_made_to_forget_which_intent_a_request_id_stands_for() {
     for i in [2, 3] {
         cluster.freeze(i, false);
     }
-    // Node 3 leads the first and hears from node 1 that the id is another's.
+    // Node 3 leads the first intent, and node 1 reports that the ID belongs to another intent.
     assert_eq!(reason(cluster.at(2).sign(&first).await), Reason::RequestIdConflict);
-    // It has voted, and has not forgotten it.
+    // Node 3 still remembers its vote, so the second intent fails too.
     assert_eq!(reason(cluster.at(0).sign(&second).await), Reason::RequestIdConflict);
 }

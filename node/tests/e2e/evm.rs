@@ -22,7 +22,7 @@ pub const MAIL: &str = r#"{"types":{"EIP712Domain":[{"name":"name","type":"strin
     "to":{"name":"Bob","wallet":"0xbBbBBBBbbBBBbbbBbbBbbbbBBbBbbbbBbBbbBBbB"},"contents":"Hello, Bob!"}}"#;
 pub const MAIL_DIGEST: &str = "be609aee343fb3c4b28e1df9e632fca64fcfaede20f02e86244efddf30957bd2";
 
-/// What is moved and what others may move take of the same line.
+/// Transfers and allowances are charged to the same limit bucket.
 const LIMITS: &str =
     "[[limit]]\nid = \"cold-usdc-day\"\nkey = \"cold\"\nasset = \"USDC\"\nmax = \"5_000\"\nper = \"24h\"\n";
 
@@ -48,7 +48,7 @@ fn tx(payload: Vec<u8>) -> Order {
     Order::sign_evm(key("hot"), "eip155:1", payload)
 }
 
-/// Wei to the vendor would need a rule for ETH; nothing of it needs one as well: these are calls of USDC.
+/// A call to the USDC contract. A plain ETH transfer would need an ETH rule, even for a zero amount.
 fn with(fees: EvmFees, input: Vec<u8>) -> Order {
     let to = Some(parse_evm_address(USDC).unwrap());
     tx(evm_unsigned(&EvmFields { chain_id: 1, nonce: 1, fees, gas_limit: 60_000, to, value: amount(0), input }))
@@ -139,7 +139,7 @@ async fn every_kind_of_evm_content_is_signed_by_its_rule_and_recovered_by_anothe
     batched(&cluster);
 }
 
-/// `tally batch`: one that is denied stops no other, and the program ends as it does.
+/// In `tally batch`, a denied item does not stop the others, but it determines the exit code.
 fn batched(cluster: &Cluster) {
     let item = |micro: u64| format!("\"0x{}\"", hex::encode(usdc(1, micro, micro.into())));
     let file = cluster.dir.path().join("batch.json");
@@ -191,7 +191,7 @@ async fn refusals(client: &Client) {
     ] {
         assert_eq!(self::reason(sign(client, order.clone()).await), reason, "{order:?}");
     }
-    // A person reads what to build instead.
+    // The error tells the user what to send instead.
     let refused = sign(client, tx(vec![4, 0xc0])).await.unwrap_err();
     assert!(refused.refused().unwrap().metadata["detail"].contains("EIP-1559"), "{refused:?}");
     let refused = sign(client, typed("hot", "eip155:1", &narrow)).await.unwrap_err();
@@ -223,7 +223,7 @@ async fn leave_waits_for_persons_is_shown_to_them_and_takes_of_limits() {
         let signed = done(&cluster, 0, id).await;
         assert_eq!((signed.rule.as_str(), recovered(&signed)), ("vendors-collect-large", cold.clone()));
     }
-    // To the last unit, whichever rule permits the rest.
+    // The limit is exact to the last unit, whichever rule permits the remainder.
     assert_eq!(sign(&client, collect("1000000000")).await.unwrap().rule, "vendors-collect");
     assert_eq!(reason(sign(&client, collect("1")).await), Reason::VelocityLimit);
 }

@@ -1,4 +1,5 @@
-//! Freezes on real nodes: one stops all, who was away learns it, a majority lifts it, and nothing leaves in between.
+//! Freezes on real nodes. One node stops all of them, a node that was down catches up, and a majority lifts the freeze.
+//! No signature is released in between.
 
 use crate::harness::cluster::{Cluster, Makeup};
 use crate::harness::orders::*;
@@ -32,7 +33,7 @@ pub async fn unfreeze(client: &Client, scope: &Scope, freezes: &[&Frozen]) -> Re
     client.unfreeze(&lift_of(client, scope, freezes)).await
 }
 
-/// Waits until a node knows of so many freezes in force.
+/// Waits until node `i` knows of `count` active freezes.
 pub async fn knows(cluster: &Cluster, i: usize, count: usize) {
     let has_all = async |c: Client| (c.freezes().await.unwrap().len() == count).then_some(());
     until(cluster, i, &format!("knows {count} freezes"), has_all).await;
@@ -52,7 +53,7 @@ fn token(text: &str) -> Order {
     Order::sign_message(key("jwt"), text.as_bytes().to_vec())
 }
 
-/// A node's freezes in force, as it tells other nodes.
+/// Fetches a node's active freezes through the peer API.
 pub async fn statements(cluster: &Cluster, from: usize, of: usize) -> Vec<v1::Statement> {
     let mut service = PeerServiceClient::new(raw::as_node(cluster, from, of).await);
     service.fetch_freezes(v1::FetchFreezesRequest { skip: 0 }).await.unwrap().into_inner().freezes
@@ -92,10 +93,10 @@ async fn a_key_frozen_at_one_node_signs_through_none_until_a_majority_lifts_just
         let node = cluster.at(i);
         assert_eq!(node.key(&key("fast")).await.unwrap().state, "frozen");
         assert_eq!(node.node().await.unwrap().freezes, std::slice::from_ref(&frozen.freeze));
-        // What was signed before can still be read, and asked for again.
+        // Retrying a request that was signed earlier still returns its result.
         assert_eq!(node.sign(&before).await.unwrap(), signed);
     }
-    // The same request is the same freeze; another key is left alone.
+    // Retrying the freeze request returns the same freeze. Other keys are unaffected.
     let again = cluster.at(1).freeze(&intent).await.unwrap();
     let others = ["node-1", "node-3"].map(|n| NodeName::parse(n).unwrap());
     assert_eq!((&again.freeze, again.rule, &again.told.acknowledged[..]), (&frozen.freeze, None, &others[..]));
@@ -112,13 +113,13 @@ async fn a_key_frozen_at_one_node_signs_through_none_until_a_majority_lifts_just
         let text = format!("thawed {i}");
         verified_ed25519(&fast, text.as_bytes(), &sign(&cluster.at(i), say(&text)).await.unwrap().signature);
     }
-    // The old statement again, whoever shows it, freezes nothing; nor does the old request.
+    // Replaying the old signed freeze from any peer has no effect, and neither does replaying the old request.
     for (from, to) in [(0, 1), (1, 2), (2, 0)] {
         announce(&cluster, from, to, Some(old[0].clone()), vec![]).await.unwrap();
     }
     assert_eq!(reason(cluster.at(1).freeze(&intent).await), Reason::FreezeNotFound);
     sign(&client, say("replayed")).await.unwrap();
-    // A later freeze has a name of its own, and the old lift does nothing to it.
+    // A later freeze has its own ID, so the old unfreeze does not lift it.
     let later = freeze(&cluster.at(0), &scope).await.unwrap();
     assert_ne!(later.freeze.name, frozen.freeze.name);
     assert_eq!(cluster.at(2).unfreeze(&lift).await.unwrap().rule, None);
@@ -181,7 +182,7 @@ async fn everything_frozen_signs_and_makes_nothing_and_only_who_may_freezes_and_
     assert_eq!(reason(create_hsm(&client, "new", &resident).await), Reason::Frozen);
 
     assert_eq!(reason(unfreeze(&reader, &Scope::All, &[&frozen]).await), Reason::PolicyDenied);
-    // Everything is not a key: its freeze is not lifted under one's name.
+    // A cluster freeze cannot be lifted with a key's scope.
     assert_eq!(reason(unfreeze(&client, &of_key("fast"), &[&frozen]).await), Reason::FreezeNotFound);
     let unheard = FreezeName { by: frozen.freeze.name.by.clone(), id: FreezeId([9; 16]) };
     let order = Order::unfreeze(&Scope::All, BTreeSet::from([unheard, frozen.freeze.name.clone()])).unwrap();
@@ -204,13 +205,13 @@ async fn who_was_away_learns_a_freeze_before_it_serves_and_its_lift_soon_after()
     let frozen = freeze(&cluster.at(0), &scope).await.unwrap();
     let named = |n: &str| vec![NodeName::parse(n).unwrap()];
     assert_eq!((frozen.told.acknowledged.clone(), frozen.told.waiting.clone()), (named("node-2"), named("node-3")));
-    // Who has made it is gone; another node tells it.
+    // The node that imposed the freeze is down, so another node forwards it.
     cluster.kill(0);
     cluster.launch(2, &[]);
     cluster.serving(2).await;
     assert_eq!(cluster.at(2).freezes().await.unwrap(), std::slice::from_ref(&frozen.freeze));
     assert_eq!(reason(sign(&cluster.at(2), say("was away")).await), Reason::Frozen);
-    // A majority lifts it without the one that made it, which hears of that when it is back.
+    // A majority lifts the freeze without the node that imposed it. That node catches up when it returns.
     let lifted = unfreeze(&cluster.at(1), &scope, &[&frozen]).await.unwrap();
     assert_eq!((lifted.signers, lifted.told.waiting), (2, named("node-1")));
     sign(&cluster.at(2), say("two are enough")).await.unwrap();
@@ -218,7 +219,7 @@ async fn who_was_away_learns_a_freeze_before_it_serves_and_its_lift_soon_after()
     cluster.serving(0).await;
     knows(&cluster, 0, 0).await;
     sign(&cluster.at(0), say("back")).await.unwrap();
-    // All start again from their disks.
+    // A freeze survives a restart of all nodes.
     let again = freeze(&cluster.at(2), &Scope::All).await.unwrap();
     for i in 0..3 {
         cluster.kill(i);
@@ -252,7 +253,7 @@ async fn fewer_than_a_majority_lift_nothing() {
     assert_eq!(reason(sign(&alone, say("still frozen")).await), Reason::Frozen);
     cluster.launch(1, &[]);
     cluster.serving(1).await;
-    // The same request, once there are enough.
+    // The same request succeeds once a majority is reachable.
     assert_eq!(alone.unfreeze(&intent).await.unwrap().signers, 2);
     sign(&alone, say("two of three")).await.unwrap();
     cluster.launch(2, &[]);
@@ -290,7 +291,7 @@ async fn a_request_that_is_running_gives_nothing_once_its_key_is_frozen() {
     logs_verify(&cluster).await;
 }
 
-/// A partial that is on a disk, and that nobody has, is as good as none while its key is frozen.
+/// A partial signature that is on disk but was never delivered is withheld while its key is frozen.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_was_released_and_never_arrived_does_not_leave_a_frozen_node() {
     let mut cluster = Cluster::start().await;
@@ -312,7 +313,7 @@ async fn what_was_released_and_never_arrived_does_not_leave_a_frozen_node() {
     for i in 0..3 {
         assert_eq!(reason(cluster.at(i).sign(&intent).await), Reason::Frozen, "node {i}");
     }
-    // Nor does any other node get it by asking.
+    // Peers cannot fetch it through recovery either.
     let recover = async || {
         let mut peer = PeerServiceClient::new(raw::as_node(&cluster, 2, 1).await);
         let request = v1::RecoverRequest { intent: Some(raw::signed(&cluster, intent.intent())), epoch: 0 };
@@ -348,7 +349,7 @@ async fn s_3_3_a_node_killed_as_it_freezes_or_lifts_has_done_it_or_not() {
         restarted(&mut cluster, 0).await;
         let done = usize::from(place == "freeze.after");
         assert_eq!(cluster.at(0).freezes().await.unwrap().len(), done, "{place}");
-        // The others hear of it from the node that had no time to tell them; or from the same request again.
+        // The others receive the freeze from the restarted node, or through the retried request.
         let frozen = cluster.at(0).freeze(&intent).await.unwrap();
         assert_eq!(frozen.rule.is_none(), done == 1, "{place}");
         for i in 0..3 {
@@ -371,7 +372,8 @@ async fn s_3_3_a_node_killed_as_it_freezes_or_lifts_has_done_it_or_not() {
             sign(&cluster.at(i), say(&format!("{place} {i}"))).await.unwrap();
         }
     }
-    // One that is killed as it hears of it does not say that it has; it learns it before it serves again.
+    // A node that is killed while receiving the freeze does not acknowledge it. It fetches the freeze before it serves
+    // again.
     armed(&mut cluster, 1, "freeze.before").await;
     let frozen = freeze(&cluster.at(0), &scope).await.unwrap();
     assert_eq!(frozen.told.waiting, [NodeName::parse("node-2").unwrap()]);
@@ -381,7 +383,7 @@ async fn s_3_3_a_node_killed_as_it_freezes_or_lifts_has_done_it_or_not() {
     logs_verify(&cluster).await;
 }
 
-/// It has forgotten which keys there are, and whose: it asks the others.
+/// A restarted witness no longer knows the keys and their tenants, so it queries its peers.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn witnesses_that_were_started_anew_help_to_lift_the_freeze_of_a_key() {
     let mut cluster = Cluster::prepare_as(Makeup { signers: 3, witnesses: 2, limits: None });

@@ -1,5 +1,5 @@
-//! Frozen KEKs on real nodes: nothing is wrapped, opened, changed or destroyed until a majority lifts it, and a call that the
-//! token is at work on gives nothing.
+//! Frozen KEKs on real nodes. Nothing is wrapped, unwrapped, changed or destroyed until a majority lifts the freeze.
+//! The result of an HSM call that was already running is withheld.
 
 use crate::freezes::{freeze, of_key, unfreeze};
 use crate::harness::cluster::Cluster;
@@ -16,7 +16,7 @@ async fn destroyed(client: &Client, name: &str, number: u32) {
     wait_until(&what, async || state(client, name, number).await == "destroyed").await;
 }
 
-/// How many keys of KEKs a node's token has destroyed since the node's start.
+/// The number of KEK versions that a node's HSM has destroyed since the node started.
 async fn gone(node: &Client) -> u64 {
     let hsm = node.node().await.unwrap().hsm;
     hsm.latencies.iter().find(|l| l.operation == "destroying a KEK").map_or(0, |l| l.count)
@@ -54,7 +54,7 @@ async fn a_frozen_kek_does_nothing_and_changes_nothing_until_a_majority_lifts_it
         KekChange::Cancel(second),
         KekChange::Replicate(first),
     ];
-    // It is frozen at another node than its home.
+    // Impose the freeze at a node other than the home node.
     for scope in [of_key("vault"), Scope::All] {
         let frozen = freeze(&cluster.at(1), &scope).await.unwrap();
         assert_eq!(client.kek(&key("vault")).await.unwrap().state, "frozen");
@@ -67,7 +67,7 @@ async fn a_frozen_kek_does_nothing_and_changes_nothing_until_a_majority_lifts_it
         for wanted in changes {
             assert_eq!(reason(change(&client, "vault", wanted).await), Reason::Frozen, "{wanted:?}");
         }
-        // What was shown is not shown again; what was wrapped is no secret, and can still be asked for.
+        // A retry does not return a plaintext data key again. It does return a wrapped blob, which is not secret.
         assert_eq!(reason(client.generate_data_key(&showing).await.map(drop)), Reason::Frozen);
         assert_eq!(client.wrap(&wrapping, &plain).await.unwrap(), wrapped);
         if scope == Scope::All {
@@ -112,7 +112,7 @@ async fn what_the_token_is_at_work_on_when_its_kek_is_frozen_does_not_leave() {
 
     let (order, plain) = plain(&home, "vault", home.draw_request_id().unwrap(), b"secret");
     let wrapping = home.seal(order).unwrap();
-    // One whose outcome would be written down, and one that was done before and would only be shown again.
+    // Test a new request, whose result would be stored, and a retry, which would only return an earlier result.
     for function in ["C_Encrypt", "C_Decrypt"] {
         faults.order(&format!("{function} hang"));
         let at_work = async {
@@ -149,7 +149,7 @@ async fn no_version_of_a_frozen_kek_is_destroyed_though_its_time_has_come() {
             change(&client, name, KekChange::Rotate).await.unwrap();
         }
     }
-    // The home dies when it has said that version 1 has no way back, and hears of the freeze before it goes on.
+    // The home node dies after marking version 1 as destroying, and receives the freeze before it resumes.
     cluster.kill(0);
     cluster.launch(0, &[("TALLY_FAILPOINT", "destroying.after")]);
     cluster.serving(0).await;
@@ -158,7 +158,7 @@ async fn no_version_of_a_frozen_kek_is_destroyed_though_its_time_has_come() {
     let frozen = freeze(&cluster.at(1), &of_key("vault")).await.unwrap();
     cluster.launch(0, &[]);
     cluster.serving(0).await;
-    // A round has gone by when another KEK's version is destroyed that was not due before; and one more for its next.
+    // Each newly scheduled destruction of another KEK's version proves that one more background round has run.
     for number in [1, 2] {
         change(&client, "other", KekChange::Destroy(KekNumber(number), 1)).await.unwrap();
         destroyed(&client, "other", number).await;
@@ -168,7 +168,7 @@ async fn no_version_of_a_frozen_kek_is_destroyed_though_its_time_has_come() {
     destroyed(&client, "vault", 1).await;
     assert_eq!(gone(&cluster.at(0)).await, 3);
 
-    // One that was not due yet waits, too. Its home is away when it is frozen.
+    // A destruction that was not yet due is also blocked. The home node is down when the KEK is frozen.
     change(&client, "vault", KekChange::Destroy(KekNumber(2), 5)).await.unwrap();
     cluster.kill(0);
     let frozen = freeze(&cluster.at(1), &of_key("vault")).await.unwrap();
@@ -177,7 +177,7 @@ async fn no_version_of_a_frozen_kek_is_destroyed_though_its_time_has_come() {
     for _ in 0..2 {
         change(&client, "other", KekChange::Rotate).await.unwrap();
     }
-    // The first of these is due after it.
+    // The first of these destructions is due later than the frozen KEK's.
     for (number, seconds) in [(3, 5), (4, 1)] {
         change(&client, "other", KekChange::Destroy(KekNumber(number), seconds)).await.unwrap();
         destroyed(&client, "other", number).await;

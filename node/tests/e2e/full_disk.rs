@@ -1,5 +1,5 @@
-//! A disk that is full where something must be written down before it leaves: nothing leaves, the node says why, and goes on
-//! when there is room.
+//! A full disk at each write that must precede a response. The node sends nothing that it could not store, reports the
+//! cause, and resumes when there is space.
 
 use crate::harness::cards::*;
 use crate::harness::cluster::Cluster;
@@ -28,7 +28,7 @@ impl Disks {
         Self { cluster, files }
     }
 
-    /// Exactly these nodes refuse the steps named in `with` from now on. Earlier sessions end first.
+    /// Makes exactly these nodes fail the write batches named in `with`. Waits for earlier sessions to end first.
     async fn fill(&self, nodes: &[usize], with: &str) {
         self.idle().await;
         self.make_room();
@@ -59,7 +59,7 @@ impl Disks {
         rusqlite::Connection::open(file).unwrap().query_row(sql, [], |row| row.get(0)).unwrap()
     }
 
-    /// A node whose disk has refused a step; the others' may not have been asked any more.
+    /// Finds a node whose disk rejected a write batch. The others may not have attempted it.
     fn that_refused(&self, place: &str) -> usize {
         (0..3).find(|i| self.cluster.log_of(*i).contains(&format!("says so of {place}"))).unwrap()
     }
@@ -82,7 +82,7 @@ async fn s_5_1_a_full_disk_keeps_shares_votes_partials_promises_and_tokens_in_an
     let disks = Disks::start().await;
     let client = disks.cluster.at(0);
 
-    // A share: the key is made when all can keep theirs, by the same request.
+    // Shares: the same request creates the key once all nodes can store theirs.
     let fast = KeySpec { scheme: Scheme::Ed25519, threshold: Threshold::new(2, 3).unwrap(), purpose: Purpose::Message };
     let intent = client.seal(Order::create_key(key("fast"), fast)).unwrap();
     for full in [1, 0] {
@@ -95,7 +95,7 @@ async fn s_5_1_a_full_disk_keeps_shares_votes_partials_promises_and_tokens_in_an
     disks.make_room();
     client.create_key(&intent).await.unwrap();
 
-    // Votes: nobody can give one, so nothing is promised to anyone.
+    // Votes: no node can store one, so none is sent.
     disks.fill(&[0, 1, 2], "vote").await;
     let id = RequestId([1; 16]);
     let intent = client.seal(say("votes").request_id(id)).unwrap();
@@ -110,14 +110,14 @@ async fn s_5_1_a_full_disk_keeps_shares_votes_partials_promises_and_tokens_in_an
     disks.fill(&[1, 2], "vote").await;
     let named = disks.refused(client.sign(&intent).await).await;
     assert!(matches!(named.as_deref(), Some("node-2" | "node-3")), "{named:?}");
-    // One that has no room is left out.
+    // A node with a full disk is left out of the signer set.
     disks.fill(&[1], "vote").await;
     sign(&client, say("without node 2")).await.unwrap();
     disks.make_room();
     client.sign(&intent).await.unwrap();
 
-    // Partials: all have voted, and not one of the two signatures' halves exists.
-    // Promises too, from here on: else whoever hears of the failure first would write one.
+    // Partial signatures: all signers vote, but neither partial is released. Promises to abandon the attempt must fail
+    // too, or the first node to see the failure would write one.
     disks.fill(&[0, 1, 2], "release promise").await;
     let (released, promised) = (at_all(PARTIALS), at_all(PROMISES));
     let intent = client.seal(say("partials")).unwrap();
@@ -125,7 +125,7 @@ async fn s_5_1_a_full_disk_keeps_shares_votes_partials_promises_and_tokens_in_an
     assert_eq!(at_all(PARTIALS), released);
     disks.says_why(0, "release");
 
-    // A promise: what all have voted for is not begun anew before somebody has promised in writing to let it be.
+    // Promises: no new attempt starts until a signer has stored its promise to abandon the fully voted one.
     let voted = at_all(VOTES);
     assert_eq!(disks.refused(client.sign(&intent).await).await, None);
     assert_eq!((at_all(PROMISES), at_all(VOTES)), (promised, voted));
@@ -140,7 +140,7 @@ async fn s_5_1_a_full_disk_keeps_shares_votes_partials_promises_and_tokens_in_an
     disks.make_room();
     client.sign(&intent).await.unwrap();
 
-    // A token: no row, no answer that says one.
+    // Card tokens: none is returned unless its row was stored.
     make_domain(&client, &spec("cards", hybrid())).await.unwrap();
     disks.fill(&[0], "keep").await;
     assert_eq!(reason(tokenize(&client, "cards", CANARY).await), Reason::Storage);

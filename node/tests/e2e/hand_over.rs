@@ -1,5 +1,5 @@
-//! The hand-over among three signers: the new machine is killed at each write, and then holds a limit, request ids, names and
-//! persons' words by itself, with its tellers away.
+//! State sync among three signers. The new machine is killed at each write. Afterwards it enforces a limit, request
+//! IDs, key names and approvers' verdicts by itself, while its sync sources are down.
 
 use crate::freezes::{freeze, of_key};
 use crate::harness::admins;
@@ -21,7 +21,7 @@ const NEW: usize = 2;
 const LIMITS: &str =
     "[[limit]]\nid = \"fast-hour\"\nkey = \"fast\"\naction = \"sign_message\"\ncount = 3\nper = \"1h\"\n";
 
-/// Requests that the second node is given beside the real ones, for several full pages.
+/// Extra request IDs inserted at the second node, to fill several pages.
 const MORE_IDS: u32 = 2_500;
 
 fn database(cluster: &Cluster, i: usize) -> rusqlite::Connection {
@@ -52,21 +52,22 @@ async fn make_keys(cluster: &Cluster) {
     create(client, "tap", Scheme::Taproot, Purpose::Message).await;
     create_hsm(client, "anchor", &in_hsm_of(1, HsmScheme::EcdsaP256, Purpose::Message)).await.unwrap();
     create_kek(client, "vault", 0).await.unwrap();
-    // Homes spread certificates in the background, and the new machine must hear the same from both tellers.
+    // Home nodes gossip quorum certificates in the background. Wait, so that both sync sources report the same keys.
     for i in 0..2 {
         let has_all = async |c: Client| {
             c.keys().await.ok().filter(|keys| keys.iter().filter(|key| key.state == "active").count() == 5)
         };
         until(cluster, i, "has all keys", has_all).await;
     }
-    // With the second node's vote in it, the first node's word is enough for the new machine to believe the certificate.
+    // The quorum certificate includes the second node's vote, so the new machine can accept it from the first node
+    // alone.
     retire(&cluster.at(1), "tap").await.unwrap();
     let is_retired = async |c: Client| c.key(&key("tap")).await.ok().filter(|tap| tap.state == "retired");
     until(cluster, 0, "knows of the retirement", is_retired).await;
     freeze(&cluster.at(0), &of_key("vault")).await.unwrap();
 }
 
-/// With the second node away, the new machine hears the first and takes part in nothing.
+/// While the second node is down, the new machine syncs from the first and takes part in nothing.
 async fn waits_for_the_second_teller(cluster: &Cluster) {
     until(cluster, NEW, "hears node-1", async |c| c.node().await.ok()?.learning.filter(|l| l.tellers[0].done)).await;
     until(cluster, 0, "sees it learn", async |c| c.node().await.ok().filter(|node| node.peers[1].learning)).await;
@@ -77,7 +78,7 @@ async fn waits_for_the_second_teller(cluster: &Cluster) {
     assert_eq!(reason(sign(&cluster.at(NEW), say("too early")).await), Reason::Learning);
     let refused = sign(&cluster.at(0), say("no quorum")).await.unwrap_err();
     assert_eq!(refused.refused().unwrap().metadata["node"], "node-2,node-3");
-    // Its TLS key alone gets nothing told.
+    // The new machine's TLS key alone is not enough to obtain sync data.
     let mut teller = PeerServiceClient::new(raw::as_node(cluster, NEW, 0).await);
     assert_eq!(typed(teller.hand_over(v1::HandOverRequest::default()).await).1, Reason::BundleMismatch);
 }
@@ -98,7 +99,7 @@ async fn learns_between_kills(cluster: &mut Cluster) {
         assert_eq!(stored(cluster, "SELECT pages FROM teller WHERE teller = 'node-2'"), pages);
     }
     assert_eq!(stored(cluster, "SELECT COUNT(*) FROM bound_request WHERE tenant = 'past'"), MORE_IDS);
-    // It needs no teller for the rest, so what it knows afterwards is not from their announcements.
+    // The rest needs no sync source. Stop both, so that the new machine's state cannot come from their announcements.
     (0..2).for_each(|i| cluster.kill(i));
     killed_at(cluster, &["adopt.before", "adopt.after", "learnt.before", "learnt.after"]).await;
     start(cluster, NEW).await;
@@ -125,7 +126,7 @@ async fn s_2_5_a_limit_and_request_ids_stay_exact_across_a_replacement() {
 
     let second = cluster.seat_machine(NEW, "signer", &first).await;
     cluster.kill(1);
-    // A vote that gets no majority leaves an attempt that is not one of a signature.
+    // A vote without a majority leaves behind an attempt that is not a signing attempt.
     assert_eq!(reason(retire(&cluster.at(0), "board").await), Reason::Participants);
     killed_at(&mut cluster, &["start.before", "start.after", "freeze.after", "key-end.after"]).await;
     start(&mut cluster, NEW).await;
@@ -147,7 +148,7 @@ async fn s_2_5_a_limit_and_request_ids_stay_exact_across_a_replacement() {
 
     start(&mut cluster, 0).await;
     start(&mut cluster, 1).await;
-    // A leader that asks for the spent units all the same gets no vote.
+    // A malicious leader that tries to reserve the spent units gets no vote.
     let mut liar = Asker::new(&cluster, 0, NEW).await;
     liar.bundle = admins::Signed::of(second.envelope.clone()).bundle;
     for (piece, _) in &limits[0].lines[0].taken {

@@ -1,4 +1,4 @@
-//! A home is lost with its folder and its token, and all that it held comes back on a new machine.
+//! A home node is lost with its data directory and HSM, and its keys and cards are restored on a new machine.
 
 mod restore;
 
@@ -21,16 +21,16 @@ use tally_node::timings::Task;
 use tally_tokenization::spec::{Keeping, Mode};
 use tally_tokenization::{DomainChange, DomainSpec};
 
-/// More than one page.
+/// Enough cards for more than one backup page.
 const CARDS: u64 = 1_100;
 
-/// What clients have of the home's keys.
+/// Data held by clients that depends on the home node's keys.
 struct Kept {
-    /// Tokens in `cards`, by [`nth_card`].
+    /// Card tokens in `cards`, indexed as by [`nth_card`].
     tokens: Vec<Token>,
-    /// The canary's tokens in `twice`, `by-subject` and `one-way`.
+    /// The canary's card tokens in `twice`, `by-subject` and `one-way`.
     canaries: Vec<Token>,
-    /// What versions 1, 2 and 3 of `vault` have wrapped.
+    /// Blobs wrapped by versions 1, 2 and 3 of `vault`.
     blobs: Vec<Vec<u8>>,
     signing: Vec<(String, PublicKey)>,
 }
@@ -59,7 +59,7 @@ async fn a_lost_home_comes_back_with_its_cards_keks_and_resident_keys() {
     sinks::assert_told(&cluster, 0, &["backup.restored"]).await;
     the_new_machine_takes_over(&mut cluster, &kept).await;
 
-    // A third machine, which restores before its first start, has what the second one has changed.
+    // A third machine, restored before its first start, includes the second machine's changes.
     let last = cluster.seat_machine(0, "signer", &next).await;
     cluster.back_up(0);
     restore::grant(&cluster);
@@ -133,7 +133,7 @@ async fn fill(cluster: &Cluster, kept: &mut Kept) {
 
 async fn nothing_is_answered_or_wrapped_without_its_backup(cluster: &mut Cluster, kept: &mut Kept) {
     let (there, away) = (cluster.file(&medium(0)), cluster.file("away"));
-    // The node has stored version 3 and dies before its backup; then the medium is away.
+    // The node stores version 3 and dies before backing it up. Then the backup directory disappears.
     dies_at(cluster, 0, "rotate.after", async |client| {
         vault::change(&client, "vault", KekChange::Rotate).await.unwrap_err();
         std::fs::rename(&there, &away).unwrap();
@@ -155,7 +155,7 @@ async fn nothing_is_answered_or_wrapped_without_its_backup(cluster: &mut Cluster
     let before = lag();
     let grown = wait_for("the lag grows by a second", async || Some(lag()).filter(|lag| *lag > before + 1.0)).await;
 
-    // An empty medium takes its place, and gets everything again.
+    // An empty backup directory replaces it and receives a full backup.
     std::fs::create_dir(&there).unwrap();
     says(cluster, "cards", "backed-up", "").await;
     wait_until("a complete backup resets the lag", async || lag() < grown).await;
@@ -210,13 +210,13 @@ async fn the_new_machine_takes_over(cluster: &mut Cluster, kept: &Kept) {
     start(cluster).await;
     assert_eq!(reason(reveal(&cluster.at(0), "cards", &kept.tokens[3]).await), Reason::TokenShredded);
     says(cluster, "cards", "backed-up", "").await;
-    // The node tells of its old files after its keys, and frees the old manifest only when all of them are whole.
+    // The node reports old files after its keys, and releases the old manifest only when all keys are fully backed up.
     cluster.backups_are(0, all_may_go).await;
     cluster.answer(0, &format!("tally recovery prune {} --node node-1 --yes", medium(0)));
     cluster.stop(0);
     assert_eq!(cluster.backup_files(0, "home.").len(), 1);
 
-    // An older database does not write over the backup, even if that lacks its manifest.
+    // An older database does not overwrite the backup, even if the backup's manifest is missing.
     rusqlite::Connection::open(&store).unwrap().execute_batch("PRAGMA wal_checkpoint(TRUNCATE)").unwrap();
     std::fs::copy(older, store).unwrap();
     let manifest = cluster.file(&cluster.backup_files(0, "home.")[0]);

@@ -1,5 +1,5 @@
-//! Limits on what one node does alone: exact whoever is asked and however many at once, durable through every kill, and
-//! provable from the logs.
+//! Velocity limits on operations that a home node performs alone. They are exact through any node and under
+//! concurrency, survive every kill, and can be verified from the audit logs.
 
 use crate::freezes::{freeze, unfreeze};
 use crate::harness::cluster::Cluster;
@@ -61,7 +61,7 @@ async fn limited_with(roster: impl FnOnce(String) -> String) -> Cluster {
     cluster
 }
 
-/// A key in the HSM of a node, once every node knows it.
+/// Creates an HSM key, and waits until it is active at every node.
 async fn key_of(cluster: &Cluster, name: &str, node: usize, scheme: HsmScheme, purpose: Purpose) {
     create_hsm(&cluster.client("payouts-1"), name, &in_hsm_of(node, scheme, purpose)).await.unwrap();
     known(cluster, name).await;
@@ -86,7 +86,7 @@ fn token(text: &str) -> Order {
     Order::sign_message(key("jwt"), text.as_bytes().to_vec())
 }
 
-/// The limit that has no room; any other outcome fails the test.
+/// Returns the name of the exhausted limit. Any other outcome fails the test.
 fn no_room<T: std::fmt::Debug>(outcome: Result<T, ClientError>) -> String {
     let error = outcome.expect_err("the limit is used up");
     let refused = error.refused().unwrap_or_else(|| panic!("not a typed refusal: {error:?}"));
@@ -94,7 +94,7 @@ fn no_room<T: std::fmt::Debug>(outcome: Result<T, ClientError>) -> String {
     refused.metadata["limit"].clone()
 }
 
-/// How many more tokens the limit of `jwt` allows.
+/// Measures the remaining budget of `jwt` by signing until the limit is reached.
 async fn headroom(client: &Client) -> usize {
     for n in 0..=5 {
         let signed = sign(client, token(&format!("headroom {n}"))).await;
@@ -106,7 +106,7 @@ async fn headroom(client: &Client) -> usize {
     panic!("the limit does not hold");
 }
 
-/// How many certificates of its own work a node's log holds, and how many votes.
+/// Counts two things in a node's audit log: quorum certificates for its own operations, and votes.
 async fn certified(cluster: &Cluster, node: usize) -> (usize, usize) {
     let leaves = &logs_of(cluster).await[node].entries;
     let count = |is: fn(&What) -> bool| leaves.iter().filter(|l| is(&Event::from_leaf(l).unwrap().what)).count();
@@ -125,11 +125,11 @@ async fn i4_a_key_in_an_hsm_signs_within_its_limits_whichever_node_is_asked() {
         let id = RequestId([n + 1; 16]);
         let intent = client.seal(token(&format!("token {n}")).request_id(id)).unwrap();
         let first = client.rotated(n.into()).sign(&intent).await.unwrap();
-        // Again, from anywhere: the same bytes, and nothing more is taken.
+        // A retry through any node returns the same bytes and uses no more budget.
         for i in 0..3 {
             assert_eq!(client.rotated(i).sign(&intent).await.unwrap(), first);
         }
-        // Voters have heard of the request; its home tells of it.
+        // Voters know of the request, but only its home node reports the result.
         for i in 0..3 {
             let found = client.rotated(i).find_request(id).await.unwrap();
             assert!(matches!(found.state, RequestState::Completed(Some(s)) if *s == first), "asked at {i}");
@@ -169,7 +169,7 @@ async fn opens(caller: &Client, vault: &str, blob: &[u8]) -> Result<Vec<u8>, Cli
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn i4_sixteen_callers_at_once_open_as_much_as_the_limit_of_each_client_and_no_more() {
-    // A witness votes on what others do alone, too.
+    // A witness also votes on the operations of home nodes.
     let witness =
         |roster: String| roster.replacen("\"node-3\"\nrole = \"signer\"", "\"node-3\"\nrole = \"witness\"", 1);
     let cluster = limited_with(witness).await;
@@ -185,11 +185,11 @@ async fn i4_sixteen_callers_at_once_open_as_much_as_the_limit_of_each_client_and
     for refused in outcomes.into_iter().filter(Result::is_err) {
         assert_eq!(no_room(refused), "unwraps");
     }
-    // The line is the client's, whichever KEK opens; wrapping is not limited, and another client has a line of its own.
+    // Each client has one limit bucket, shared by all KEKs. Wrapping is not limited.
     assert_eq!(no_room(opens(&client, "other", &beside).await), "unwraps");
     wrap(&client, "vault", b"more").await.unwrap();
 
-    // Two homes and one line at the same time: sometimes less, never more.
+    // Two home nodes contend for one bucket. They may use less than the limit, but never more.
     let second = cluster.client("payouts-2");
     let callers: Vec<_> = (0..16).map(|n| (second.rotated(n), n % 2 == 0)).collect();
     let open = async |(caller, first): &(Client, bool)| match first {
@@ -222,7 +222,7 @@ async fn what_is_limited_needs_voters_and_what_is_not_works_alone() {
     assert_eq!(reason(bytes(open_with(&home, "vault", ledger(), &blob).await)), Reason::Voters);
     sign(&home, Order::sign_message(key("free"), b"alone".to_vec())).await.unwrap();
     wrap(&home, "vault", b"alone").await.unwrap();
-    // What was opened before is shown again; that takes nothing.
+    // Retrying an earlier unwrap returns its result and uses no budget.
     assert_eq!(home.unwrap(&shown, &blob).await.unwrap().plaintext.expose(), b"secret");
 
     cluster.launch(1, &[]);
@@ -234,7 +234,7 @@ async fn what_is_limited_needs_voters_and_what_is_not_works_alone() {
     verified(&cluster).await;
 }
 
-/// A node that is killed at a place while `jwt`'s home works on an intent, which is then asked for again.
+/// Kills a node at a failpoint while the home node of `jwt` processes an intent, then retries the intent.
 async fn killed_at(cluster: &mut Cluster, victim: usize, place: &str) {
     let client = cluster.client("payouts-1");
     let intent = client.seal(token(place)).unwrap();
@@ -292,7 +292,7 @@ async fn a_frozen_key_takes_nothing_of_its_limit() {
     verified(&cluster).await;
 }
 
-/// What `jwt`'s home asks others to vote for.
+/// The vote body that the home node of `jwt` sends to its peers.
 fn asked_for(bundle: &Bundle, intent: &Intent, from_unit: u128) -> VoteBody {
     let facts = Facts::Message(MessageFacts { bytes: intent.content.len() as u64, text: true, on_behalf: None });
     let request = DecisionRequest {
@@ -349,7 +349,7 @@ async fn a_voter_votes_on_anothers_work_only_if_its_home_asks_for_what_the_voter
         let body = other.body(Attempt(1), good.claims.clone().unwrap());
         assert_eq!(raw::typed(ask(0, intent, &body).await).1, Reason::ProtocolViolation, "{body:?}");
     }
-    // Of a KEK's work the home has to tell what only it knows.
+    // For a KEK operation, the home node must include the facts that only it knows.
     let drawn = client.seal(Order::unwrap(key("vault"), ledger(), b"wrapped")).unwrap();
     let untold = HomeTask { request_id: drawn.request_id(), ..task_of(&good) };
     let untold = untold.body(Attempt(1), good.claims.clone().unwrap());

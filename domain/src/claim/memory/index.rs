@@ -1,5 +1,5 @@
-//! An index of remembered claims by claimant, by position on the line and by age. A lookup reads only the claims that
-//! it concerns, however many the line holds.
+//! An index of a limit bucket's reservations by claimant, range and age. A lookup reads only the relevant reservations,
+//! however many the bucket has.
 
 use super::units::{Units, most};
 use super::{Claimant, Voted};
@@ -8,19 +8,18 @@ use crate::digest::Digest;
 use crate::time::UnixMillis;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Number of a claim in this index.
+/// The ID of a reservation within this index.
 type Slot = u64;
 
-/// Class of pieces with similar length. A piece that begins further before a position than the longest of its class
-/// cannot reach it. Pieces that exclude each other are disjoint, so few of a class begin within one length of a
-/// position.
+/// A size class: ranges of similar length. A range can cover a position only if it starts within the class's maximum
+/// length of it. Few ranges of a class do, because mutually exclusive ranges are disjoint.
 type Size = u32;
 
-/// Lengths of one class differ by less than a factor of two to this power. Fewer classes are fewer lookups; more
-/// classes are fewer pieces that are read in vain.
+/// Lengths in one size class differ by less than a factor of two to this power. Fewer classes mean fewer lookups, but
+/// more irrelevant ranges to scan.
 const BITS_PER_SIZE: u32 = 4;
 
-/// Remembered claims, at most one for each request and number.
+/// The recorded reservations, at most one for each request and number.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Index {
     next: Slot,
@@ -32,17 +31,17 @@ pub(super) struct Index {
 }
 
 impl Index {
-    /// All claims, ordered by claimant, request and number.
+    /// All reservations, ordered by claimant, request and number.
     pub(super) fn iter(&self) -> impl Iterator<Item = &Voted> {
         self.claimants.values().flatten().filter_map(|slot| self.claims.get(slot))
     }
 
-    /// How many claims there are.
+    /// The number of reservations.
     pub(super) fn len(&self) -> usize {
         self.claims.len()
     }
 
-    /// Claims of a claimant, ordered by request and number.
+    /// A claimant's reservations, ordered by request and number.
     pub(super) fn of(&self, by: &Claimant) -> impl Iterator<Item = &Voted> + Clone {
         self.of_once(&by.once)
     }
@@ -51,23 +50,23 @@ impl Index {
         self.claimants.get(once).into_iter().flatten().filter_map(|slot| self.claims.get(slot))
     }
 
-    /// Pieces that share a unit with this one.
+    /// Ranges that overlap this one.
     pub(super) fn overlapping(&self, piece: Interval) -> impl Iterator<Item = (Interval, &Voted)> {
         self.begun(move |longest| piece.from().saturating_sub(longest), piece.to())
             .filter(move |(other, _)| other.overlaps(piece))
     }
 
-    /// Pieces that begin within this one.
+    /// Ranges that start within this one.
     pub(super) fn within(&self, piece: Interval) -> impl Iterator<Item = (Interval, &Voted)> {
         self.begun(move |_| piece.from(), piece.to())
     }
 
-    /// Pieces that end after this unit.
+    /// Ranges that end after this unit.
     pub(super) fn beyond(&self, unit: u128) -> impl Iterator<Item = (Interval, &Voted)> {
         self.begun(move |longest| unit.saturating_sub(longest), u128::MAX).filter(move |(piece, _)| piece.to() > unit)
     }
 
-    /// Pieces that begin before `to` and not before `from`, which gets the longest length of each size class.
+    /// Ranges that start in `from(longest)..to`, where `longest` is the length bound of their size class.
     fn begun(&self, from: impl Fn(u128) -> u128, to: u128) -> impl Iterator<Item = (Interval, &Voted)> {
         let starts = self.places.iter().flat_map(move |(size, places)| {
             let from = from(longest(*size)).min(to);
@@ -76,14 +75,14 @@ impl Index {
         starts.filter_map(|((from, slot), to)| Some((Interval::new(*from, *to)?, self.claims.get(slot)?)))
     }
 
-    /// Claims that were not issued near this time.
+    /// Reservations issued at least a horizon away from `at`.
     fn apart(&self, at: UnixMillis, horizon_ms: u64) -> impl Iterator<Item = &Voted> {
         let early = self.ages.range(..=(at.minus(horizon_ms), Slot::MAX));
         let late = self.ages.range((at.plus(horizon_ms), 0)..);
         early.chain(late).filter_map(|(_, slot)| self.claims.get(slot)).filter(move |v| !v.is_near(at, horizon_ms))
     }
 
-    /// Units that others hold near this time. Of each claimant the largest claim counts.
+    /// Units that others reserved within a horizon of `at`. Only each claimant's largest reservation counts.
     pub(super) fn held(&self, by: &Claimant, at: UnixMillis, horizon_ms: u64) -> u128 {
         let apart: BTreeSet<&Digest> =
             self.apart(at, horizon_ms).map(|v| &v.by.once).filter(|other| **other != by.once).collect();
@@ -95,7 +94,7 @@ impl Index {
         held.saturated()
     }
 
-    /// Inserts a claim, in place of the one with the same request and number.
+    /// Inserts a reservation, replacing any with the same request and number.
     pub(super) fn put(&mut self, voted: Voted) {
         let before = most(self.of(&voted.by));
         let place = |voted: &Voted| (voted.by.request, voted.nth);
@@ -119,7 +118,7 @@ impl Index {
         self.total = self.total.less(before).and(most(self.of(&by)));
     }
 
-    /// Drops claims that were last issued before `time`.
+    /// Drops reservations that were last issued before `time`.
     pub(super) fn drop_before(&mut self, time: UnixMillis) {
         while let Some((last, slot)) = self.ages.first().copied()
             && last < time
@@ -131,7 +130,7 @@ impl Index {
         }
     }
 
-    /// Removes a claim from all orders; the caller updates `total`.
+    /// Removes a reservation from all indexes. The caller updates `total`.
     fn take_out(&mut self, slot: Slot) {
         let Some(voted) = self.claims.remove(&slot) else { return };
         self.ages.remove(&(voted.last, slot));
@@ -156,7 +155,7 @@ fn size(piece: Interval) -> Size {
     piece.units().checked_ilog2().unwrap_or(0) / BITS_PER_SIZE
 }
 
-/// One more than the longest piece of a size class.
+/// The exclusive upper bound on the length of a range in a size class.
 fn longest(size: Size) -> u128 {
     1_u128.checked_shl((size + 1) * BITS_PER_SIZE).unwrap_or(u128::MAX)
 }

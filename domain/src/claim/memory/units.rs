@@ -1,16 +1,16 @@
-//! Sums of claimed units.
+//! Sums of reserved units.
 
 use super::Voted;
 
-/// A sum of units that may exceed a `u128`: claims of different times share units, so they can sum to more than a line
-/// holds.
+/// A sum of units that may exceed a `u128`. Reservations made at different times reuse units, so their sum can exceed
+/// the bucket's budget.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Units {
     low: u128,
     high: u64,
 }
 
-/// Units of the largest of one request's claims. The others do not count, because a request is signed once.
+/// Returns the size of a request's largest reservation. The others do not count, because a request is signed once.
 pub fn most<'a>(claims: impl IntoIterator<Item = &'a Voted>) -> u128 {
     claims.into_iter().map(Voted::units).max().unwrap_or(0)
 }

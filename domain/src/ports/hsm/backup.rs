@@ -1,4 +1,4 @@
-//! The token's part in backups: it wraps a new key to the recovery key, and takes such a copy back.
+//! HSM key backup: wraps a new key to the recovery key, and restores a key from such a copy.
 
 use super::super::Pending;
 use super::{HsmError, KekId, KeyCheckValue, ObjectId, VaultKey};
@@ -6,7 +6,7 @@ use crate::scheme::HsmScheme;
 use crate::secret::SecretBytes;
 use crate::spki::PublicKey;
 
-/// A key on a token that clients' data or signatures depend on.
+/// A key in the home node's HSM that clients' data or signatures depend on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HomeKey {
     /// A version of a KEK, or the KEK of a hybrid token domain.
@@ -18,7 +18,7 @@ pub enum HomeKey {
 }
 
 impl HomeKey {
-    /// Its id on the token (`CKA_ID`).
+    /// The key's ID in the HSM (`CKA_ID`).
     pub fn object(self) -> [u8; 16] {
         match self {
             Self::Kek(id) | Self::Vault(VaultKey::Wrapping(id)) => id.0,
@@ -28,21 +28,22 @@ impl HomeKey {
     }
 }
 
-/// A key that a token has unwrapped and will not give out.
+/// A key that the HSM has unwrapped and will not export.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Installed {
     /// The check value, of a [`HomeKey::Kek`].
     pub check_value: Option<KeyCheckValue>,
-    /// The key under the transfer key, if a standby token is to get it.
+    /// The key wrapped under the transfer key, if it must be copied to a standby HSM.
     pub transfer: Option<Vec<u8>>,
 }
 
-/// A new key with its only copy. The copy has the two parts of `CKM_RSA_AES_KEY_WRAP`, which few tokens offer.
+/// A new key and its only backup copy. The copy has the two parts of `CKM_RSA_AES_KEY_WRAP`, a mechanism that few HSMs
+/// offer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Recoverable {
-    /// The key on the token.
+    /// The key in the HSM.
     pub installed: Installed,
-    /// The public half, of a signing key.
+    /// The public key, for a signing key.
     pub public_key: Option<PublicKey>,
     /// An AES-256 key for this one copy, under the recovery key: RSA-OAEP with SHA-1 and no label.
     pub carrier: Vec<u8>,
@@ -50,13 +51,13 @@ pub struct Recoverable {
     pub wrapped: Vec<u8>,
 }
 
-/// The token's operations for backups. Only the primary token does them.
+/// The HSM operations for key backup. Only the primary HSM performs them.
 pub trait BackupHsm {
-    /// Makes a key, and wraps it to the RSA key with this modulus and the exponent 65537. Fails if the id exists.
-    /// [`HsmError::NotOffered`] if the token does not wrap such a signing key; nothing is left on it then.
+    /// Creates a key, and wraps it to the RSA key with this modulus and exponent 65537. Fails if the ID exists. Returns
+    /// [`HsmError::NotOffered`], leaving nothing behind, if the HSM cannot wrap this kind of signing key.
     fn create_recoverable(&self, key: HomeKey, modulus: Vec<u8>) -> Pending<Result<Recoverable, HsmError>>;
 
-    /// Unwraps a copy, given its opened carrier. A key that is there already stays.
+    /// Unwraps a backup copy, given its decrypted carrier key. An existing key is left unchanged.
     fn restore_key(&self, key: HomeKey, carrier: SecretBytes, wrapped: Vec<u8>)
     -> Pending<Result<Installed, HsmError>>;
 }

@@ -1,14 +1,14 @@
-//! Key-encryption keys (KEKs): they wrap other keys and never leave the token.
+//! Key-encryption keys (KEKs), which wrap other keys and never leave the HSM.
 
 use crate::secret::SecretBytes;
 
-/// Id of a KEK on the token (`CKA_ID`). It is drawn anew for each creation: if one is tried again, or its outcome is
-/// unknown, the next makes another object, and two creations never share one.
+/// The ID of a KEK in the HSM (`CKA_ID`). Each creation attempt uses a fresh random ID, so two attempts never share an
+/// object, even if the first one's outcome is unknown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct KekId(pub [u8; 16]);
 
-/// Check value of a KEK. It tells whether two tokens, or a token and a written record, hold the same KEK, and says
-/// nothing useful about the key. For how it is computed, and why not as by ANSI X9.24, see docs/adr/0006.
+/// The check value of a KEK. It shows whether two HSMs, or an HSM and a written record, have the same KEK, and reveals
+/// nothing useful about the key. docs/adr/0006 explains how it is computed and why it differs from ANSI X9.24.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct KeyCheckValue(pub [u8; 3]);
 
@@ -18,17 +18,17 @@ impl std::fmt::Display for KeyCheckValue {
     }
 }
 
-/// A KEK that the token has just made.
+/// A KEK that the HSM has just created.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KekMade {
     /// Its check value.
     pub check_value: KeyCheckValue,
-    /// The KEK under the transfer key that the node's two tokens share (AES-KW, RFC 3394), for
-    /// [`super::Hsm::replicate_kek`]. A node with one token has none: the KEK stays on that token for ever.
+    /// The KEK wrapped under the transfer key that the node's two HSMs share (AES-KW, RFC 3394), for
+    /// [`super::Hsm::replicate_kek`]. `None` on a node with one HSM, which the KEK then never leaves.
     pub transfer: Option<Vec<u8>>,
 }
 
-/// How to seal data: the KEK, and the AAD to bind it to.
+/// Encryption parameters: the KEK, and the AAD to bind the ciphertext to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Seal {
     /// The KEK.
@@ -37,10 +37,10 @@ pub struct Seal {
     pub aad: Vec<u8>,
 }
 
-/// A new data key, in plain and sealed under a KEK.
+/// A new data key, both in plaintext and encrypted under a KEK.
 pub struct DataKey {
     /// The key.
     pub plaintext: SecretBytes,
-    /// The key, sealed.
+    /// The encrypted key.
     pub sealed: Vec<u8>,
 }

@@ -1,4 +1,4 @@
-//! Writes and rows of requests that wait for approval, and of persons' verdicts on them.
+//! Writes and rows for requests that are pending approval, and for approvers' verdicts on them.
 
 use super::StoreError;
 use crate::approval::Verdict;
@@ -6,33 +6,34 @@ use crate::digest::Digest;
 use crate::ids::{NodeName, PersonName, RequestId, Tenant};
 use crate::time::UnixMillis;
 
-/// Most requests of a tenant that are kept after they have ended, for people to look through.
+/// Maximum number of ended requests that are retained per tenant for review.
 pub const ENDED_MAX: u32 = 1_000;
 
 /// One write about approvals.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ApprovalWrite {
-    /// A request waits for approval. Its id must be reserved. Written again, it replaces the summary and the bundle. A
-    /// completed request does not wait, and nothing changes.
+    /// Marks a request as pending approval. Its ID must be reserved. Repeating the write replaces the summary and the
+    /// bundle. It has no effect on a completed request.
     Await(WaitingRow),
-    /// A person's verdict. An approval replaces the person's former one. A rejection is final and refuses the request;
-    /// an approval after any rejection: [`super::Conflict::Rejected`].
+    /// Stores an approver's verdict. An approval replaces that approver's earlier one. A rejection is final and denies
+    /// the request. Any later approval fails with [`super::Conflict::Rejected`].
     Put(ApprovalRow),
-    /// The request no longer waits: it expired longer ago than clocks may be apart. It is kept among the ended requests
-    /// of its tenant, at most [`ENDED_MAX`] of them.
+    /// Ends a pending request that has been expired for longer than the tolerated clock skew. It is retained among its
+    /// tenant's ended requests, up to [`ENDED_MAX`].
     End {
         /// Tenant.
         tenant: Tenant,
         /// Request.
         request: RequestId,
-        /// When. The store takes a request for ended if its last write is that long after its expiry.
+        /// The time of this write. The store treats a request as ended if its last write follows its expiry by that
+        /// margin.
         at: UnixMillis,
     },
-    /// The client takes the request back, for good. The request's id must be reserved. Written again, the first
-    /// cancellation stays. After completion: [`super::Conflict::Completed`].
+    /// Stores the client's cancellation, which is permanent. The request's ID must be reserved. If repeated, the first
+    /// cancellation is retained. Fails with [`super::Conflict::Completed`] after completion.
     Cancel(CancellationRow),
-    /// Writes nothing. The step needs a request that nobody has rejected or cancelled: otherwise
-    /// [`super::Conflict::Rejected`] or [`super::Conflict::Cancelled`].
+    /// A precondition that writes nothing. The write batch fails with [`super::Conflict::Rejected`] or
+    /// [`super::Conflict::Cancelled`] if the request was rejected or cancelled.
     NotRejected {
         /// Tenant.
         tenant: Tenant,
@@ -41,7 +42,7 @@ pub enum ApprovalWrite {
     },
 }
 
-/// A request that waits for approval, or that a person has rejected and that has not expired yet.
+/// A request that is pending approval, or that an approver has rejected and that has not expired yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WaitingRow {
     /// Tenant.
@@ -50,36 +51,37 @@ pub struct WaitingRow {
     pub request: RequestId,
     /// Encoded envelope of the client's intent.
     pub intent: Vec<u8>,
-    /// The node that the client asked, as far as this node knows. It leads once enough persons have approved.
+    /// The node that the client called, as far as this node knows. It leads the request once there are enough
+    /// approvals.
     pub owner: NodeName,
     /// The bundle under which this node last evaluated it.
     pub bundle: Digest,
-    /// Digest of the summary that this node shows of it under that bundle.
+    /// Digest of the approval summary that this node shows under that bundle.
     pub summary: Digest,
     /// When the intent expires.
     pub expires_at: UnixMillis,
-    /// When this node wrote it down.
+    /// When this node stored it.
     pub at: UnixMillis,
 }
 
-/// A person's verdict on a request. This node checked its signature when it came.
+/// An approver's verdict on a request. This node verified its signature on receipt.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ApprovalRow {
     /// Tenant.
     pub tenant: Tenant,
     /// Request.
     pub request: RequestId,
-    /// The person.
+    /// The approver.
     pub person: PersonName,
     /// The verdict.
     pub verdict: Verdict,
     /// Encoded envelope.
     pub envelope: Vec<u8>,
-    /// When this node wrote it down.
+    /// When this node stored it.
     pub at: UnixMillis,
 }
 
-/// A client's cancellation of a request. This node checked its signature when it came.
+/// A client's cancellation of a request. This node verified its signature on receipt.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CancellationRow {
     /// Tenant.
@@ -88,37 +90,37 @@ pub struct CancellationRow {
     pub request: RequestId,
     /// Encoded envelope.
     pub envelope: Vec<u8>,
-    /// When this node wrote it down.
+    /// When this node stored it.
     pub at: UnixMillis,
 }
 
-/// The approvals and cancellations that a store remembers.
+/// Reads of stored approvals and cancellations.
 pub trait Approvals {
-    /// One request that waits for approval.
+    /// One request that is pending approval.
     ///
     /// # Errors
     /// [`StoreError`], here and below.
     fn waiting(&self, tenant: &Tenant, request: &RequestId) -> Result<Option<WaitingRow>, StoreError>;
 
-    /// All requests that wait for approval, those that expire first at the beginning.
+    /// All requests that are pending approval, earliest expiry first.
     ///
     /// # Errors
     /// [`StoreError`].
     fn all_waiting(&self) -> Result<Vec<WaitingRow>, StoreError>;
 
-    /// A tenant's requests that have ended, the last one at the beginning.
+    /// A tenant's ended requests, most recent first.
     ///
     /// # Errors
     /// [`StoreError`].
     fn ended_waiting(&self, tenant: &Tenant) -> Result<Vec<WaitingRow>, StoreError>;
 
-    /// Persons' verdicts on a request, ordered by person.
+    /// The verdicts on a request, ordered by approver.
     ///
     /// # Errors
     /// [`StoreError`].
     fn approvals(&self, tenant: &Tenant, request: &RequestId) -> Result<Vec<ApprovalRow>, StoreError>;
 
-    /// The cancellation of a request, if its client has taken it back.
+    /// The request's cancellation, if any.
     ///
     /// # Errors
     /// [`StoreError`].

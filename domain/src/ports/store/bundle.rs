@@ -9,18 +9,18 @@ use crate::time::UnixMillis;
 /// One write about bundles.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum BundleWrite {
-    /// The node starts with the bundle of its configuration. If a signed bundle is active already, it must be the same
-    /// one: otherwise [`super::Conflict::OtherBundle`].
+    /// Records the configured bundle at startup. Fails with [`super::Conflict::OtherBundle`] if a different signed
+    /// bundle is already active.
     Begin {
         /// The bundle.
         bundle: BundleName,
         /// Encoded signed bundle. None for a directory of rules, which any other directory may replace.
         envelope: Option<Vec<u8>>,
-        /// When.
+        /// The time of the write.
         at: UnixMillis,
     },
-    /// A bundle that may become the active one. If it is known already, nothing changes. Another one of the same
-    /// number: [`super::Conflict::BundleForked`].
+    /// Stores a proposed bundle. Has no effect if it is already known. Fails with [`super::Conflict::BundleForked`] if
+    /// a different bundle has the same version.
     Propose {
         /// The bundle.
         bundle: BundleName,
@@ -28,39 +28,40 @@ pub enum BundleWrite {
         previous: Digest,
         /// Encoded signed bundle.
         envelope: Vec<u8>,
-        /// Whether it only tightens the bundle before it.
+        /// Whether it is a restrictive change to the previous bundle.
         tightens: bool,
         /// When this node first saw it.
         at: UnixMillis,
         /// When this node votes for it, unless it is vetoed.
         due: UnixMillis,
     },
-    /// This node's one vote for the successor of a bundle, which must be the active one: otherwise
-    /// [`super::Conflict::OtherBundle`]. Writing the same vote again changes nothing. A vote for another successor:
-    /// [`super::Conflict::Voted`]. A vote for a vetoed one: [`super::Conflict::BundleVetoed`].
+    /// Stores this node's single vote for the successor of the active bundle. Repeating the same vote has no effect.
+    ///
+    /// Fails with [`super::Conflict::OtherBundle`] if `previous` is not active, [`super::Conflict::Voted`] if the node
+    /// voted for another successor, or [`super::Conflict::BundleVetoed`] if the bundle was vetoed.
     Vote {
         /// Digest of the bundle before it.
         previous: Digest,
         /// The bundle.
         bundle: BundleName,
-        /// Encoded statement.
+        /// The encoded signed vote.
         statement: Vec<u8>,
-        /// Nodes whose machines the bundle unseats. Their vetoes do not count.
+        /// Nodes whose machines the bundle removes or replaces. Their vetoes do not count.
         unseated: Vec<NodeName>,
     },
-    /// This or another node vetoes a bundle, which this node need not know. A node's first veto stays.
+    /// Stores any node's veto, even of a bundle that this node has not seen. Only each node's first veto is retained.
     Veto {
         /// The bundle.
         bundle: BundleName,
         /// The node.
         by: NodeName,
-        /// Encoded statement.
+        /// The encoded signed veto.
         statement: Vec<u8>,
-        /// When this node wrote it down.
+        /// When this node stored it.
         at: UnixMillis,
     },
-    /// A quorum has voted for a bundle, which becomes the active one. The bundle before it must be active, and the
-    /// number must go up: otherwise [`super::Conflict::OtherBundle`] or [`super::Conflict::Backwards`].
+    /// Activates a bundle that a quorum has voted for. Fails with [`super::Conflict::OtherBundle`] if `previous` is not
+    /// active, or [`super::Conflict::Backwards`] if the version does not increase.
     Activate {
         /// The bundle.
         bundle: BundleName,
@@ -68,14 +69,15 @@ pub enum BundleWrite {
         previous: Digest,
         /// Encoded signed bundle.
         envelope: Vec<u8>,
-        /// Encoded certificate.
+        /// The encoded quorum certificate.
         certificate: Vec<u8>,
-        /// When this node wrote it down.
+        /// When this node stored it.
         at: UnixMillis,
     },
-    /// Writes nothing. The step needs this bundle to be the active one: otherwise [`super::Conflict::OtherBundle`].
+    /// A precondition that writes nothing. The write batch fails with [`super::Conflict::OtherBundle`] unless this
+    /// bundle is active.
     StillActive {
-        /// Digest of the bundle that decided.
+        /// Digest of the bundle under which the decision was made.
         digest: Digest,
     },
 }
@@ -91,26 +93,26 @@ pub struct BundleRow {
     pub first_seen: UnixMillis,
     /// When this node votes for it, unless it is vetoed.
     pub due: UnixMillis,
-    /// Whether it only tightens the bundle before it.
+    /// Whether it is a restrictive change to the previous bundle.
     pub tightens: bool,
     /// Encoded vote of this node, if it has voted for it.
     pub vote: Option<Vec<u8>>,
-    /// Encoded certificate and when it was written down, if it has become active.
+    /// The encoded quorum certificate and the time it was stored, if the bundle was activated.
     pub activated: Option<(Vec<u8>, UnixMillis)>,
 }
 
 /// A veto as one node knows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VetoRow {
-    /// Which bundle.
+    /// The vetoed bundle.
     pub bundle: BundleName,
     /// The node that vetoed it.
     pub by: NodeName,
-    /// Encoded statement.
+    /// The encoded signed veto.
     pub statement: Vec<u8>,
 }
 
-/// The bundles, votes and vetoes that a store remembers.
+/// Reads of stored bundles, votes and vetoes.
 pub trait Bundles {
     /// The active bundle; none before the first start.
     ///

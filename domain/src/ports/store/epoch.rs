@@ -6,19 +6,20 @@ use crate::{Epoch, RequestId, UnixMillis};
 /// One write about an epoch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum EpochWrite {
-    /// Keeps a new share beside the active one. It replaces one of the same epoch that this node has not voted for.
+    /// Stores a new share beside the active one. It replaces any share of the same epoch that this node has not voted
+    /// for.
     Prepare {
-        /// The active epoch; otherwise [`super::Conflict::StaleEpoch`].
+        /// The epoch that must be active. Otherwise the write fails with [`super::Conflict::StaleEpoch`].
         from: Epoch,
         /// The request that asks for it.
         request: RequestId,
         /// When that request expires.
         expires_at: UnixMillis,
-        /// The share.
+        /// The encrypted share.
         sealed_share: Vec<u8>,
     },
-    /// This node's one vote for the epoch. After a vote for another record of it, or for a later epoch:
-    /// [`super::Conflict::EpochTaken`].
+    /// Stores this node's single vote for the epoch. Fails with [`super::Conflict::EpochTaken`] after a vote for a
+    /// different record of this epoch, or for a later epoch.
     Vote {
         /// As in `Prepare`.
         from: Epoch,
@@ -31,16 +32,16 @@ pub enum EpochWrite {
         holders: Vec<u8>,
         /// Encoded [`crate::key::epoch::EpochCertificate`].
         certificate: Vec<u8>,
-        /// When.
+        /// The time of the switch.
         at: UnixMillis,
     },
     /// Overwrites a prepared share, unless this node has voted for it.
     Discard,
-    /// The token no longer has the sealing key of a discarded or replaced epoch.
+    /// Records that the sealing key of a discarded or replaced epoch is gone from the HSM.
     Erased,
     /// This node has copied the request ids that the holders of a replaced epoch know.
     IdsCopied {
-        /// When.
+        /// The time of the copy.
         at: UnixMillis,
     },
 }
@@ -50,49 +51,51 @@ pub enum EpochWrite {
 pub struct EpochRow {
     /// Its record.
     pub record: KeyRecord,
-    /// How far it has come.
+    /// Its lifecycle state.
     pub state: EpochState,
 }
 
-/// How far an epoch has come at one node.
+/// The lifecycle state of an epoch at one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum EpochState {
-    /// The share is on the disk, and this node has promised nothing.
+    /// The share is on disk, but this node has not voted for the epoch.
     Prepared {
         /// The request that asks for it.
         request: RequestId,
         /// When that request expires.
         expires_at: UnixMillis,
-        /// The share.
+        /// The encrypted share.
         sealed_share: Vec<u8>,
     },
-    /// A certificate may exist anywhere, so the share stays until this epoch or a later one is active.
+    /// This node has voted, so a quorum certificate may exist elsewhere. The share is retained until this epoch or a
+    /// later one is active.
     Voted {
-        /// The share; empty if this node is no holder.
+        /// The encrypted share, or empty if this node is not a holder.
         sealed_share: Vec<u8>,
     },
-    /// It signs.
+    /// The epoch's shares are in use for signing.
     Active {
         /// Encoded [`crate::key::epoch::EpochCertificate`].
         certificate: Vec<u8>,
     },
-    /// It never signed here. The token may still have its sealing key.
+    /// The epoch never became active at this node. The HSM may still have its sealing key.
     Discarded,
-    /// It has signed. Its record stays, for the results and partial signatures of that time.
+    /// The epoch was active earlier. Its record is retained for the results and partial signatures from that time.
     Replaced {
         /// Whether its sealing key is destroyed.
         erased: bool,
-        /// Set if the next epoch has other signer sets, which need not meet these: a leader asks these holders about
-        /// requests that it first saw up to this time. [`UNTIL_COPIED`] until it has copied their request ids.
+        /// Set if the next epoch has different signer sets, which may not intersect this epoch's. A leader then queries
+        /// this epoch's holders about requests that it first saw up to this time. The value is [`UNTIL_COPIED`] until
+        /// the node has copied their request IDs.
         ask_until: Option<UnixMillis>,
     },
 }
 
-/// Later than every request.
+/// A sentinel time that is later than every request.
 pub const UNTIL_COPIED: UnixMillis = UnixMillis(u64::MAX);
 
 impl EpochRow {
-    /// The sealed share of an epoch that may yet become active; empty if this node is no holder.
+    /// The encrypted share of an epoch that may still become active. It is empty if this node is not a holder.
     pub fn open_share(&self) -> Option<&[u8]> {
         match &self.state {
             EpochState::Prepared { sealed_share, .. } | EpochState::Voted { sealed_share } => Some(sealed_share),

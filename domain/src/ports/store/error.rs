@@ -1,4 +1,4 @@
-//! Why the store refuses or fails a step.
+//! The errors of a write batch.
 
 use super::tokens;
 use crate::claim::Excluded;
@@ -6,19 +6,19 @@ use crate::freeze::{FreezeName, Scope};
 use crate::ids::PersonName;
 use crate::limit::LineId;
 
-/// A write whose condition does not hold. The store kept nothing of the step.
+/// A failed precondition of a write. Nothing of the write batch was stored.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Conflict {
-    /// The request id names another intent.
+    /// The request ID is bound to a different intent.
     #[error("the request id names another intent")]
     RequestDigest,
-    /// The request was never claimed here.
+    /// The request ID was never reserved at this node.
     #[error("the request was never claimed")]
     NoRequest,
     /// Another vote was given for the attempt.
     #[error("another vote was given for the attempt")]
     Voted,
-    /// The presignature has served a vote.
+    /// The presignature was already used for a vote.
     #[error("the presignature has served a vote")]
     Spent,
     /// No vote was given for the attempt.
@@ -36,7 +36,7 @@ pub enum Conflict {
     /// The name is taken.
     #[error("the key name is taken")]
     KeyExists,
-    /// There is no such key, or its record is another.
+    /// The key does not exist, or has a different record.
     #[error("there is no such key with that record")]
     NoKey,
     /// The key is retired or destroyed.
@@ -51,7 +51,7 @@ pub enum Conflict {
     /// This node has voted for another record of that epoch or for a later one, or its new share is of another record.
     #[error("the epoch belongs to another change of the shares")]
     EpochTaken,
-    /// The KEK's versions do not go on with this one.
+    /// This version does not continue the KEK's sequence of versions.
     #[error("the KEK's versions do not go on with this one")]
     KekVersion,
     /// The KEK's version is in another state.
@@ -60,13 +60,13 @@ pub enum Conflict {
     /// A freeze in force covers the key.
     #[error("freeze {0} stops {1}")]
     Frozen(FreezeName, Scope),
-    /// A person has rejected the request.
+    /// An approver has rejected the request.
     #[error("{0} has rejected the request")]
     Rejected(PersonName),
-    /// The client has taken the request back.
+    /// The client has cancelled the request.
     #[error("its client has cancelled the request")]
     Cancelled,
-    /// This machine is new, and too few nodes have told it what binds them.
+    /// This machine is new and has not completed state sync with enough nodes.
     #[error("this machine has not learnt what binds the others")]
     Learning,
     /// Another bundle is the active one.
@@ -78,20 +78,20 @@ pub enum Conflict {
     /// The bundle has been vetoed.
     #[error("the bundle has been vetoed")]
     BundleVetoed,
-    /// A counter would go back.
+    /// A monotonic counter would decrease.
     #[error("a counter would go back")]
     Backwards,
-    /// Another claim, or this node's memory of the line, excludes the claim.
+    /// The reservation conflicts with another one, or with this node's record of the limit bucket.
     #[error("the claim on line {}: {why}", .line.0)]
     Claim {
-        /// On which line.
+        /// The limit bucket.
         line: LineId,
         /// The reason.
         why: Excluded,
     },
 }
 
-/// Why the store did not apply a step.
+/// Why the store did not commit a write batch.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum StoreError {
@@ -101,16 +101,16 @@ pub enum StoreError {
     /// The condition of a write to the vault does not hold.
     #[error(transparent)]
     Vault(#[from] tokens::VaultConflict),
-    /// The disk or engine fails. The store kept nothing of the step.
+    /// The disk or storage engine failed. Nothing of the write batch was stored.
     #[error("the store cannot write: {what}")]
     Unavailable {
-        /// For the operator.
+        /// A description for the operator.
         what: String,
     },
     /// A stored row is corrupt.
     #[error("stored data is damaged: {what}")]
     Damaged {
-        /// Which table and row.
+        /// The affected table and row.
         what: String,
     },
 }

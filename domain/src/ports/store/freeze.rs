@@ -14,26 +14,27 @@ pub enum FreezeWrite {
     Put {
         /// The freeze.
         name: FreezeName,
-        /// What it stops.
+        /// The scope of the freeze.
         scope: Scope,
-        /// Encoded statement of the node that made it.
+        /// The encoded signed message of the node that imposed it.
         statement: Vec<u8>,
-        /// When this node wrote it down.
+        /// When this node stored it.
         at: UnixMillis,
     },
-    /// A majority has lifted freezes. Those that this node has not heard of yet will never be in force either.
+    /// Records that a majority has lifted freezes. Any of them that this node receives later will not take effect.
     Lift {
-        /// Digest of the intent that asked for it. Written again with the same intent, the first certificate stays.
+        /// Digest of the unfreeze intent. If the write is repeated for the same intent, the first quorum certificate is
+        /// retained.
         intent: Digest,
         /// The freezes.
         lifts: BTreeSet<FreezeName>,
-        /// Encoded certificate.
+        /// The encoded quorum certificate.
         certificate: Vec<u8>,
-        /// When this node wrote it down.
+        /// When this node stored it.
         at: UnixMillis,
     },
-    /// Writes nothing. The step needs that no freeze in force covers the key: otherwise [`super::Conflict::Frozen`].
-    /// A retirement stops a key as a freeze does, for ever: [`super::Conflict::Retired`].
+    /// A precondition that writes nothing. The write batch fails with [`super::Conflict::Frozen`] if an active freeze
+    /// covers the key. Retirement acts as a permanent freeze, and fails it with [`super::Conflict::Retired`].
     Unfrozen {
         /// The key.
         key: KeyName,
@@ -54,25 +55,25 @@ pub struct FreezeRow {
 pub enum FreezeState {
     /// It is in force.
     InForce {
-        /// What it covers.
+        /// The scope of the freeze.
         scope: Scope,
-        /// Encoded statement of the node that made it.
+        /// The encoded signed message of the node that imposed it.
         statement: Vec<u8>,
     },
-    /// It was lifted, for ever.
+    /// It was permanently lifted.
     Lifted,
 }
 
-/// The certificate by which a majority lifted freezes.
+/// The quorum certificate with which a majority lifted freezes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UnfreezeRow {
     /// Digest of the intent that asked for it.
     pub intent: Digest,
-    /// Encoded certificate.
+    /// The encoded quorum certificate.
     pub certificate: Vec<u8>,
 }
 
-/// The freezes that a store remembers.
+/// Reads of stored freezes.
 pub trait Freezes {
     /// All freezes, ordered by node and id.
     ///
@@ -80,7 +81,7 @@ pub trait Freezes {
     /// [`StoreError`].
     fn freezes(&self) -> Result<Vec<FreezeRow>, StoreError>;
 
-    /// All certificates that lifted freezes.
+    /// All quorum certificates that lifted freezes.
     ///
     /// # Errors
     /// [`StoreError`].

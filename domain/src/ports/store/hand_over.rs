@@ -1,4 +1,5 @@
-//! Writes and rows of the hand-over, in which the nodes that stay tell a new machine what binds them.
+//! Writes and rows of state sync, in which a new machine copies the used request IDs, limit reservations and key names
+//! from its peers. In identifiers, "hand-over" is state sync and a "teller" is a sync source.
 
 use super::rules::{Read, RequestRef};
 use super::{HsmKeyRow, NamedLine};
@@ -6,89 +7,93 @@ use crate::bound::BoundRequest;
 use crate::claim::Voted;
 use crate::{Action, Digest, KeyName, LineId, NodeName, RequestId, Tenant, UnixMillis};
 
-/// One write of a new machine.
+/// One state sync write at a new machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum HandOverWrite {
-    /// This machine is new. Until [`Self::Finish`] the store refuses, with [`super::Conflict::Learning`], every request
-    /// but a freeze or veto, and every vote, promise, new name and use of a key. Written again, nothing changes.
+    /// Starts state sync. Repeating the write has no effect.
+    ///
+    /// Until [`Self::Finish`], the store returns [`super::Conflict::Learning`] for every request except freezes and
+    /// vetoes, and for every vote, promise to abandon an attempt, new key name and key use.
     Begin {
-        /// How many nodes must tell.
+        /// The number of sync sources required.
         needed: u32,
     },
-    /// How far a teller has come with the other writes of the step. After [`Self::Finish`], or unless it has one page
-    /// more than before: [`super::Conflict::Backwards`].
+    /// Records a sync source's progress, including the other writes in this batch. Fails with
+    /// [`super::Conflict::Backwards`] after [`Self::Finish`], or unless the page count increases by exactly one.
     Progress(TellerRow),
-    /// Adds to what binds a request. Nothing takes it back.
+    /// Adds constraints on a request. They are never removed.
     Request(BoundRequest),
-    /// Keeps a claim as if this node had voted for it, whatever it overlaps. The store numbers it anew.
+    /// Stores a reservation as if this node had voted for it, even if it overlaps others. The store renumbers it.
     Claim(LineId, Voted),
-    /// A teller may have forgotten claims on the line that were last issued before this time.
+    /// Records that a sync source may have pruned this bucket's reservations that were last issued before this time.
     Forgotten(LineId, UnixMillis),
-    /// A teller has given a name to a key; its first word stays. This node gives the name to no other key:
-    /// [`super::Conflict::KeyExists`].
+    /// Records a sync source's assignment of a name to a key. Only its first report is retained. Assigning the name to
+    /// another key then fails with [`super::Conflict::KeyExists`].
     Name(ToldName),
-    /// Stores a certified key of an HSM. That is no vote, so it passes while the machine learns, and whatever names were
-    /// told. The name must be free here, or have this very record: otherwise [`super::Conflict::KeyExists`].
+    /// Stores a certified HSM key. This is not a vote, so it is allowed during state sync and regardless of the names
+    /// that sync sources reported. Fails with [`super::Conflict::KeyExists`] if the name has a different record at this
+    /// node.
     AdoptHsmKey {
         /// Name.
         name: KeyName,
         /// The key.
         row: HsmKeyRow,
-        /// When.
+        /// The time of the write.
         at: UnixMillis,
     },
-    /// The machine votes from now on. Unless enough tellers have told all: [`super::Conflict::Learning`].
+    /// Ends state sync, so that the machine can vote. Fails with [`super::Conflict::Learning`] unless enough sync
+    /// sources have sent everything.
     Finish,
 }
 
-/// The hand-over to this machine. A founder of the cluster has none.
+/// The status of this machine's state sync. A founding node of the cluster has none.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct HandOverRow {
-    /// How many nodes must tell.
+    /// The number of sync sources required.
     pub needed: u32,
-    /// Whether they have, and the machine votes.
+    /// Whether state sync is complete, so that the machine votes.
     pub finished: bool,
 }
 
-/// How much one node has told.
+/// The progress of one sync source.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TellerRow {
     /// The node.
     pub teller: NodeName,
-    /// Where its next page begins, in its own encoding; none once it has told all.
+    /// The cursor of its next page, in its own encoding. `None` once it has sent everything.
     pub next: Option<Vec<u8>>,
     /// Pages so far.
     pub pages: u64,
     /// Request ids so far.
     pub ids: u64,
-    /// Claims so far.
+    /// Reservations so far.
     pub claims: u64,
     /// Names so far.
     pub names: u64,
 }
 
 impl TellerRow {
-    /// A node that has told nothing yet.
+    /// A sync source that has sent nothing yet.
     pub fn new(teller: NodeName) -> Self {
         Self { teller, next: Some(Vec::new()), pages: 0, ids: 0, claims: 0, names: 0 }
     }
 
-    /// Whether it has told all.
+    /// Whether it has sent everything.
     pub fn is_done(&self) -> bool {
         self.next.is_none()
     }
 }
 
-/// A key's name as one teller has it, unchecked.
+/// A key name as one sync source reported it, unverified.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ToldName {
     /// The name.
     pub name: KeyName,
-    /// The teller.
+    /// The sync source.
     pub teller: NodeName,
-    /// Encoded record, of a threshold key or of a key in an HSM; empty if the name is disputed at the teller.
+    /// The encoded record of a threshold or HSM key. Empty if the name is disputed at the sync source.
     pub record: Vec<u8>,
-    /// Encoded certificate; empty unless the key is active at the teller.
+    /// The encoded quorum certificate. Empty unless the key is active at the sync source.
     pub certificate: Vec<u8>,
     /// As [`HsmKeyRow::intent`]; empty for a threshold key.
     pub intent: Vec<u8>,
@@ -105,7 +110,7 @@ pub struct RequestIdRow {
     pub intent: Digest,
     /// Whether it has a result.
     pub completed: bool,
-    /// Whether it was refused last.
+    /// Whether its latest outcome was a denial or error.
     pub refused: bool,
     /// The action in its intent.
     pub action: Action,
@@ -113,18 +118,18 @@ pub struct RequestIdRow {
     pub voted: bool,
 }
 
-/// Orders the claims of all lines: claimant, line, request and number.
+/// The sort key of reservations across all limit buckets: claimant, bucket, request and number.
 pub type ClaimPlace = (Digest, LineId, RequestId, u32);
 
-/// The place of a claim.
+/// Returns the sort key of a reservation.
 pub fn claim_place(line: LineId, voted: &Voted) -> ClaimPlace {
     (voted.by.once, line, voted.by.request, voted.nth)
 }
 
-/// A line without its claims.
+/// A limit bucket without its reservations.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LineRow {
-    /// The line.
+    /// The bucket's ID.
     pub line: LineId,
     /// As [`crate::claim::LineMemory::forgotten`].
     pub forgotten: UnixMillis,
@@ -132,26 +137,26 @@ pub struct LineRow {
     pub named: Option<NamedLine>,
 }
 
-/// What a store has been told, and what it can tell. Each list gives at most `limit` rows that follow `after`, in the
-/// order of their keys, so rows that are written between two pages hide no other.
+/// Reads for both sides of state sync. Each list returns at most `limit` rows after `after`, in key order, so writes
+/// between two pages cannot cause other rows to be skipped.
 pub trait HandOvers {
-    /// The hand-over to this machine.
+    /// The status of this machine's state sync.
     fn hand_over(&self) -> Read<Option<HandOverRow>>;
-    /// The nodes that have told anything, by name.
+    /// The sync sources that have sent data, ordered by name.
     fn tellers(&self) -> Read<Vec<TellerRow>>;
-    /// What was told of a request.
+    /// The constraints received for a request.
     fn bound_request(&self, request: RequestRef<'_>) -> Read<Option<BoundRequest>>;
-    /// What was told of a name, by teller.
+    /// The reports received for a key name, ordered by sync source.
     fn told_name(&self, name: &KeyName) -> Read<Vec<ToldName>>;
 
     /// This node's own requests.
     fn list_request_ids(&self, after: Option<RequestRef<'_>>, limit: u32) -> Read<Vec<RequestIdRow>>;
-    /// The requests that it was told of.
+    /// The requests received in state sync.
     fn list_bound_requests(&self, after: Option<RequestRef<'_>>, limit: u32) -> Read<Vec<BoundRequest>>;
-    /// The claims of all lines.
+    /// The reservations in all limit buckets.
     fn list_claims(&self, after: Option<ClaimPlace>, limit: u32) -> Read<Vec<(LineId, Voted)>>;
-    /// The lines that have ever had a claim.
+    /// The limit buckets that have ever had a reservation.
     fn list_lines(&self, after: Option<LineId>, limit: u32) -> Read<Vec<LineRow>>;
-    /// The names of threshold keys and of keys in HSMs, and the names that it was told.
+    /// The names of threshold and HSM keys, and the names received in state sync.
     fn list_names(&self, after: Option<&KeyName>, limit: u32) -> Read<Vec<KeyName>>;
 }

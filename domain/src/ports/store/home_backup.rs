@@ -1,7 +1,7 @@
-//! The part of the store port for backups of what has one home: what has changed since it was saved, and its way back.
+//! The store port for HSM key backups. It tracks changes since the last backup, and restores from one.
 //!
-//! Each row of a token domain belongs to one page. A row that changes moves to the last page, and leaves an outdated
-//! copy in the file of its former one. So of two copies the one on the higher page counts.
+//! Each row of a token domain belongs to one backup page. A changed row moves to the last page, leaving a stale copy in
+//! its former page's file. The copy on the higher page therefore takes precedence.
 
 mod image;
 
@@ -14,22 +14,22 @@ use crate::ids::KeyName;
 use crate::ports::hsm::KekId;
 use crate::time::UnixMillis;
 
-/// Rows of one page: about 200 kB, which every change of the last page writes again.
+/// Rows per backup page, about 200 kB. Every change to the last page rewrites the whole page.
 pub const PAGE_ROWS: u32 = 1024;
 
-/// What a restore adds to the count of a current data key's encryptions, for those that the lost machine made after its
-/// last backup. Under 1% of the key's allowance, and half an hour at 10,000 cards a second.
+/// The margin that a restore adds to a current data key's encryption count, for encryptions after the lost machine's
+/// last backup. It is under 1% of the key's usage limit, and covers half an hour at 10,000 cards per second.
 pub const SEALS_LOST_MAX: u64 = 1 << 24;
 
 /// A write about backups.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum BackupWrite {
-    /// Keeps the copy of a new key until the key is destroyed.
+    /// Stores the backup copy of a new key until the key is destroyed.
     PutCopy(KeyCopy),
-    /// Tracks a key from now on, and does one page's worth of upkeep: takes in rows that are older than the tracking,
-    /// or empties the lowest page whose file has outdated rows.
+    /// Starts tracking a key, and does one page of maintenance. It either adds rows that predate the tracking, or
+    /// empties the lowest page whose file has stale rows.
     Tend(KeyName),
-    /// Files are on the medium.
+    /// Records files that were written to the backup directory.
     Saved {
         /// The key.
         name: KeyName,
@@ -47,7 +47,7 @@ pub enum BackupWrite {
     },
     /// Files of keys and a manifest with this number are about to be written.
     Generation(u64),
-    /// A manifest that was read back covers the copies of these keys.
+    /// Records that a manifest covering the backup copies of these keys was read back.
     Proven(Vec<[u8; 16]>),
     /// Begins to restore a key whose record the store has: writes its versions.
     Restore {
@@ -57,7 +57,7 @@ pub enum BackupWrite {
         file: Digest,
         /// As in [`RestoreRow`].
         seen: UnixMillis,
-        /// What that file holds.
+        /// The contents of that file.
         image: Box<KeyImage>,
         /// Versions of a KEK under this machine's transfer key.
         transfers: Vec<(KekId, Vec<u8>)>,
@@ -74,7 +74,7 @@ impl From<BackupWrite> for Write {
     }
 }
 
-/// A file on the medium.
+/// A file in the backup directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SavedFile {
     /// Its digest.
@@ -83,7 +83,7 @@ pub struct SavedFile {
     pub changes: u64,
 }
 
-/// A key whose secrets are, or were, on this machine's token.
+/// A key whose secrets are, or were, in this machine's HSM.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TrackedKey {
     /// Its name.
@@ -96,7 +96,7 @@ pub struct TrackedKey {
     pub untended: bool,
 }
 
-/// What is not saved of a key, read at one instant.
+/// A consistent snapshot of a key's changes that are not backed up yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Unsaved {
     /// Changed pages: number, count of changes, rows.
@@ -114,7 +114,7 @@ pub struct RestoreRow {
     pub file: Digest,
     /// The time of the newest manifest of a former machine that the restore has read.
     pub seen: UnixMillis,
-    /// Whether all of it is here.
+    /// Whether the restore is complete.
     pub done: bool,
 }
 
@@ -126,13 +126,13 @@ pub trait HomeBackupStore: Send + Sync {
     /// [`StoreError`], here and in all reads below.
     fn tracked_keys(&self) -> Result<Vec<TrackedKey>, StoreError>;
 
-    /// What is not saved of a tracked key, up to so many pages.
+    /// Returns a tracked key's changes that are not backed up yet, up to `pages_max` pages.
     fn unsaved(&self, name: &KeyName, pages_max: u32) -> Result<Unsaved, StoreError>;
 
-    /// A tracked key as it is now, whatever is saved of its pages.
+    /// Returns a tracked key's current image, whether or not its pages are backed up.
     fn key_image(&self, name: &KeyName) -> Result<KeyImage, StoreError>;
 
-    /// The copy of a key of the token, and whether it is [`BackupWrite::Proven`].
+    /// Returns the backup copy of a key in the HSM, and whether it is [`BackupWrite::Proven`].
     fn key_copy(&self, object: &[u8; 16]) -> Result<Option<(KeyCopy, bool)>, StoreError>;
 
     /// The number of the last manifest; 0 before the first.

@@ -1,4 +1,4 @@
-//! Writes and rows of KEK versions. Only a KEK's home stores them.
+//! Writes and rows of KEK versions. Only a KEK's home node stores them.
 
 use crate::ids::KeyName;
 use crate::kek::{KekNumber, KekState, KekVersion};
@@ -7,48 +7,48 @@ use crate::time::UnixMillis;
 /// One write about a version of a KEK.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum KekWrite {
-    /// A version that the token has made. Its number must be the next, and no other version may have its key: otherwise
-    /// [`super::Conflict::KekVersion`].
+    /// Stores a version that the HSM has created. Fails with [`super::Conflict::KekVersion`] if its number is not the
+    /// next one, or another version has the same key.
     Put {
         /// The KEK.
         kek: KeyName,
         /// The version.
         version: KekVersion,
-        /// Its key under the transfer key of the node's two tokens, if it has two.
+        /// Its key wrapped under the transfer key, if the node has two HSMs.
         transfer: Option<Vec<u8>>,
     },
-    /// The next state of a version, which must be in the state `from`: otherwise [`super::Conflict::KekState`].
+    /// Changes a version's state. Fails with [`super::Conflict::KekState`] unless it is in the state `from`.
     Change {
         /// The KEK.
         kek: KeyName,
-        /// Which version.
+        /// The version number.
         number: KekNumber,
         /// Its present state.
         from: KekState,
         /// Its next state.
         to: KekState,
-        /// When.
+        /// The time of the change.
         at: UnixMillis,
     },
-    /// A use of a version, which must be enabled: otherwise [`super::Conflict::KekState`].
+    /// Records a use of a version. Fails with [`super::Conflict::KekState`] unless it is enabled.
     Use {
         /// The KEK.
         kek: KeyName,
-        /// Which version.
+        /// The version number.
         number: KekNumber,
         /// Whether it wrapped something, which the store counts.
         wrapped: bool,
     },
 }
 
-/// A version of a KEK as its home knows it.
+/// A KEK version as stored at its home node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KekVersionRow {
     /// The KEK.
     pub kek: KeyName,
     /// The version.
     pub version: KekVersion,
-    /// Its key under the transfer key of the node's two tokens, if it has two.
+    /// Its key wrapped under the transfer key, if the node has two HSMs.
     pub transfer: Option<Vec<u8>>,
     /// How often it has wrapped something.
     pub wraps: u64,

@@ -3,33 +3,35 @@
 use crate::ids::KeyName;
 use crate::key::end::{EndState, KeyEnd};
 
-/// One write about the end of a key. The node need not hold the key: a witness stores these too.
+/// One write for a key's retirement or destruction. The node need not hold the key: a witness stores these too.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum KeyEndWrite {
-    /// Nodes have certified a step. From here on [`super::FreezeWrite::Unfrozen`] refuses the key. The certificate of a
-    /// destruction replaces that of a retirement; otherwise the first stays.
+    /// Stores the quorum certificate of a retirement or destruction. From then on, [`super::FreezeWrite::Unfrozen`]
+    /// fails for the key. A destruction certificate replaces a retirement certificate. Otherwise the first one is
+    /// retained.
     Certified {
-        /// The step.
+        /// Retirement or destruction.
         end: KeyEnd,
-        /// Encoded certificate.
+        /// The encoded quorum certificate.
         certificate: Vec<u8>,
     },
-    /// Writes nothing. The step needs a key that is retired and not frozen: otherwise [`super::Conflict::NotRetired`] or
-    /// [`super::Conflict::Frozen`].
+    /// A precondition that writes nothing. Unless the key is retired and not frozen, the write batch fails with
+    /// [`super::Conflict::NotRetired`] or [`super::Conflict::Frozen`].
     Destroyable,
-    /// Overwrites the sealed share, if there is one. Needs a certified destruction, and no freeze; conflicts as above.
+    /// Overwrites the encrypted share, if there is one. Requires a certified destruction and no freeze, with the same
+    /// conflicts as `Destroyable`.
     EraseShare,
-    /// No file and no token of this node holds the secret any more. Needs a certified destruction.
+    /// Records that the secret is gone from this node's files and HSMs. Requires a certified destruction.
     Erased,
 }
 
-/// A key's end as one node knows it.
+/// One node's record of a key's retirement or destruction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyEndRow {
     /// The key.
     pub key: KeyName,
-    /// How far this node has come.
+    /// This node's progress.
     pub state: EndState,
-    /// Encoded certificate of the last step.
+    /// The encoded quorum certificate of the latest transition.
     pub certificate: Vec<u8>,
 }

@@ -1,13 +1,13 @@
-//! Names of lines for people: votes know a line by its hash only, and people want to know which limit it belongs to,
-//! and for whom.
+//! Readable names for limit buckets. Votes identify a bucket only by its hash, but users need to see its limit and whom
+//! it applies to.
 
 use crate::ids::LimitId;
 use crate::limit::LineId;
 
-/// A line with the names of its limit and of what the limit counts by.
+/// A limit bucket with its limit's name and the field values that select it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NamedLine {
-    /// The line.
+    /// The bucket's ID.
     pub line: LineId,
     /// The limit.
     pub limit: LimitId,

@@ -1,4 +1,4 @@
-//! The log as the outbox of events: how far each sink has come, and the reads that events need.
+//! The audit log as the event outbox: each sink's delivery position, and the reads needed to build events.
 
 use super::StoreError;
 use crate::digest::Digest;
@@ -7,22 +7,22 @@ use crate::ids::{ClientId, KeyName, RequestId, SinkName, Tenant};
 use crate::intent::Action;
 use crate::time::UnixMillis;
 
-/// How far a sink has come.
+/// The delivery position of an event sink.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SinkRow {
     /// The sink.
     pub name: SinkName,
-    /// The leaf of the first event that it has not acknowledged.
+    /// The audit log entry of the first event that it has not acknowledged.
     pub leaf: u64,
-    /// The slot of that event in the leaf.
+    /// The slot of that event within the entry.
     pub slot: u32,
-    /// The `since` of its configuration when it was last moved there; empty if that has none.
+    /// The configured `since` value to which the sink was last repositioned. Empty if none is configured.
     pub since: String,
-    /// Since when it has only failed.
+    /// The start of its current run of failures.
     pub failing_since: Option<UnixMillis>,
 }
 
-/// What a request id was taken for, and where.
+/// The intent that a request ID was reserved for, and the audit log position of that write.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RequestOrigin {
     /// Digest of its intent.
@@ -33,29 +33,29 @@ pub struct RequestOrigin {
     pub key: KeyName,
     /// Its action.
     pub action: Action,
-    /// The first leaf of the step that took the id; `None` if that was before store schema 23.
+    /// The first audit log entry of the write batch that reserved the ID. `None` if that was before store schema 23.
     pub first_leaf: Option<u64>,
 }
 
-/// Reads for sinks. They must not hold up those of requests, however far behind a sink is.
+/// Reads for event sinks. They must not delay reads for requests, however far behind a sink is.
 #[expect(clippy::missing_errors_doc, reason = "all reads fail alike")]
 pub trait Outbox: Send + Sync {
-    /// How far a sink has come.
+    /// The delivery position of a sink.
     fn sink(&self, name: &SinkName) -> Result<Option<SinkRow>, StoreError>;
 
-    /// Number of leaves.
+    /// The number of audit log entries.
     fn log_end(&self) -> Result<u64, StoreError>;
 
-    /// Leaves from index `from`, at most `limit`.
+    /// Returns up to `limit` audit log entries, starting at index `from`.
     fn log_page(&self, from: u64, limit: u32) -> Result<Vec<Vec<u8>>, StoreError>;
 
-    /// What a request id was taken for.
+    /// The intent that a request ID was reserved for.
     fn origin(&self, tenant: &Tenant, request: &RequestId) -> Result<Option<RequestOrigin>, StoreError>;
 
     /// A request's result.
     fn result(&self, tenant: &Tenant, request: &RequestId) -> Result<Option<Vec<u8>>, StoreError>;
 
-    /// What a freeze has stopped, also after it is lifted. `None` if this node heard of its lift first.
+    /// The scope of a freeze, even after it is lifted. `None` if this node received the unfreeze first.
     fn freeze_scope(&self, name: &FreezeName) -> Result<Option<Scope>, StoreError>;
 
     /// The tenants that have a request of this id, by name.

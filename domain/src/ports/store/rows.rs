@@ -7,10 +7,10 @@ use crate::key::KeyState;
 use crate::reason::Reason;
 use crate::time::UnixMillis;
 
-/// The outcome of a step that is durable.
+/// The result of a committed write batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Committed {
-    /// Log index of the step's first leaf; the log's size where the step had none.
+    /// The index of the batch's first audit log entry, or the log's size if the batch had none.
     pub first_leaf: u64,
 }
 
@@ -21,7 +21,7 @@ pub struct AttemptId {
     pub tenant: Tenant,
     /// The request.
     pub request: RequestId,
-    /// The try.
+    /// The attempt number.
     pub attempt: Attempt,
 }
 
@@ -47,7 +47,7 @@ pub struct ReserveId {
 /// A request as one node knows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RequestRow {
-    /// What its id is reserved for.
+    /// The intent that its ID is reserved for.
     pub claim: ReserveId,
     /// Its state.
     pub state: RequestState,
@@ -58,9 +58,9 @@ pub struct RequestRow {
 }
 
 impl RequestRow {
-    /// Whether another intent of this client may take over the id. It may if the request was only refused because its
-    /// intent was valid for too long: that says nothing of what was asked, and the client signs anew, for a shorter
-    /// time.
+    /// Whether another intent of this client may reuse the request ID. This is allowed only if the request was rejected
+    /// because its validity period was too long. That is not a decision on the content, and the client signs again with
+    /// a shorter period.
     pub fn yields_to(&self, client: &ClientId) -> bool {
         let too_long = |word: &String| word == Reason::ValidityTooLong.as_str();
         self.claim.client == *client && matches!(&self.state, RequestState::Refused(word) if too_long(word))
@@ -70,9 +70,9 @@ impl RequestRow {
 /// State of a request at one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RequestState {
-    /// Claimed; no result yet.
+    /// The request ID is reserved, and there is no result yet.
     Received,
-    /// Refused, with the reason's word. Not final: the same intent may be permitted later.
+    /// Denied or failed, with the reason code. This is not final: the same intent may be permitted later.
     Refused(String),
     /// Done, with the encoded result.
     Completed(Vec<u8>),
@@ -81,27 +81,27 @@ pub enum RequestState {
 /// An attempt as one node knows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AttemptRow {
-    /// The try.
+    /// The attempt number.
     pub attempt: Attempt,
     /// Encoded vote body, if this node voted.
     pub vote_body: Option<Vec<u8>>,
-    /// What this node did last.
+    /// This node's latest action in the attempt.
     pub state: AttemptState,
 }
 
-/// What a node did last in an attempt. `Released` and `Abandoned` exclude each other for ever.
+/// A node's latest action in an attempt. `Released` and `Abandoned` are permanent and mutually exclusive.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AttemptState {
-    /// Voted, with the encoded statement.
+    /// The node voted. Contains the encoded signed vote.
     Voted(Vec<u8>),
-    /// Released a partial signature under a certificate.
+    /// The node released a partial signature under a quorum certificate.
     Released {
         /// Encoded partial signature.
         partial: Vec<u8>,
-        /// Encoded certificate.
+        /// The encoded quorum certificate.
         certificate: Vec<u8>,
     },
-    /// Promised never to release, with the encoded statement.
+    /// The node promised never to release a partial signature. Contains the encoded signed promise.
     Abandoned(Vec<u8>),
 }
 
@@ -112,11 +112,11 @@ pub struct KeyRow {
     pub record: Vec<u8>,
     /// Request that made it.
     pub request: RequestId,
-    /// Sealed share; empty if this node has none, or has erased it.
+    /// The encrypted share. Empty if this node has none, or has erased it.
     pub sealed_share: Vec<u8>,
     /// Pending or active.
     pub state: KeyState,
-    /// Encoded certificate once active.
+    /// The encoded quorum certificate, once the key is active.
     pub certificate: Option<Vec<u8>>,
     /// Last change.
     pub updated_at: UnixMillis,
@@ -142,7 +142,7 @@ pub struct HsmKeyRow {
     pub record: Vec<u8>,
     /// Encoded envelope of the client's intent to make it.
     pub intent: Vec<u8>,
-    /// Encoded certificate once active.
+    /// The encoded quorum certificate, once the key is active.
     pub certificate: Option<Vec<u8>>,
 }
 
@@ -155,7 +155,7 @@ pub struct BanRow {
     pub epoch: Epoch,
     /// The peer.
     pub peer: NodeName,
-    /// Which check failed.
+    /// The check that failed.
     pub what: String,
 }
 
@@ -177,37 +177,37 @@ pub struct PendingCheck {
 /// too, so the bound leaves room for many of them between two refreshes.
 pub const INTERRUPTIONS_MAX: u32 = 16;
 
-/// Checks of one peer's messages that were cut off, by a crash of the node or of the check itself.
+/// Checks of one peer's messages that were interrupted by a crash of the node or of the check itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InterruptedCheck {
     /// Key.
     pub key: KeyName,
     /// The peer whose messages were checked.
     pub peer: NodeName,
-    /// How often since the key last got new shares.
+    /// The number of interruptions since the key last got new shares.
     pub times: u32,
     /// When it was last noticed.
     pub last_at: UnixMillis,
 }
 
-/// The longest log that a peer has shown.
+/// The furthest audit log position that a peer has reported.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PeerHead {
-    /// Leaves.
+    /// The number of audit log entries.
     pub size: u64,
-    /// Root over them.
+    /// The Merkle root of those entries.
     pub root: Digest,
-    /// Whether it is fenced.
+    /// Whether the peer is fenced.
     pub fenced: bool,
 }
 
 /// The last checkpoint.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CheckpointRow {
-    /// Leaves covered.
+    /// The number of audit log entries covered.
     pub size: u64,
     /// Signed note.
     pub note: String,
-    /// Encoded frontier.
+    /// The encoded Merkle frontier.
     pub frontier: Vec<u8>,
 }

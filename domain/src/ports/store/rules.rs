@@ -1,8 +1,9 @@
-//! The store's rules: which write may follow which rows, and what it changes. They are pure functions. SQLite and the
-//! simulator's journal ask them inside a step's transaction, and themselves only read and write rows.
+//! The store's rules: pure functions that check each write's preconditions and compute its changes. The SQLite engine
+//! and the simulator's journal call them inside a write batch's transaction, and otherwise only read and write rows.
 //!
-//! [`edits`] decides a write from what [`Tables`] reads. Lines of limits and the vault are too large to hand over: an
-//! engine selects the rows that matter while it stores such a write, and asks [`claim`] or [`vault`] about them.
+//! [`edits`] validates a write against the rows that [`Tables`] reads. Limit buckets and the card vault are too large
+//! to pass in whole. For those, the engine selects the relevant rows while it stores the write, and passes them to
+//! [`claim`] or [`vault`].
 
 mod approvals;
 mod attempts;
@@ -25,7 +26,7 @@ use crate::claim::{Claimant, LineClaim, LineMemory, Voted};
 use crate::ids::{Epoch, KeyName, RequestId, Tenant};
 use crate::time::UnixMillis;
 
-/// One frontier is kept for so many leaves: they are read again in a tenth of a second.
+/// The number of audit log entries between stored Merkle frontiers. Rereading that many takes a tenth of a second.
 pub const FRONTIER_EVERY: u64 = 1 << 14;
 
 /// A change of rows that the rules have allowed.
@@ -33,20 +34,20 @@ pub const FRONTIER_EVERY: u64 = 1 << 14;
 pub enum Edit<'a> {
     /// Store the rows that the write itself carries, or delete those that it names.
     Store,
-    /// Give a reserved id to another intent, and clear its refusal. The request keeps its place.
+    /// Bind a reserved request ID to another intent, and clear its error. The request keeps its position.
     ReplaceIntent(&'a ReserveId),
     /// Set or clear the reason for which a request is refused.
     SetRefusal {
         /// The request.
         request: RequestRef<'a>,
-        /// The reason's word.
+        /// The reason code.
         reason: Option<&'a str>,
-        /// When.
+        /// The time of the change.
         at: UnixMillis,
     },
-    /// Delete the row of a request that waits, if there is one. Persons' verdicts stay.
+    /// Delete a request's pending-approval row, if there is one. Approvers' verdicts are retained.
     StopWaiting(RequestRef<'a>),
-    /// Store the sum of what a new machine was told of a request.
+    /// Store the merged constraints on a request that a new machine received in state sync.
     Bind(BoundRequest),
     /// Store the new count of a peer's interrupted checks.
     CountInterrupted(InterruptedCheck),
@@ -65,7 +66,8 @@ pub type RequestRef<'a> = (&'a Tenant, &'a RequestId);
 
 type Edits<'a> = Result<Vec<Edit<'a>>, StoreError>;
 
-/// Decides a write, and gives the edits to make in order: none if the write repeats what is stored or is only a condition.
+/// Validates a write, and returns the edits to apply in order. There are none if the write repeats stored data or is
+/// only a precondition.
 ///
 /// # Errors
 /// The [`Conflict`] that refuses the write, or the error of a read.
@@ -99,7 +101,7 @@ pub fn edits<'a>(tables: &dyn Tables, write: &'a Write) -> Result<Vec<Edit<'a>>,
         Write::PeerIncarnation { node, incarnation } => counters::peer_start(tables, node, *incarnation),
         Write::PeerHead { node, size, root } => counters::peer_head(tables, node, *size, root),
         Write::Checkpoint { size, .. } => counters::checkpoint(tables, *size),
-        // The engine asks `claim` and `vault` row by row.
+        // The engine calls `claim` and `vault` row by row.
         Write::Claim { .. } | Write::Vault(_) => store(),
         Write::NameLine(_)
         | Write::IndexContent(_)
@@ -114,7 +116,8 @@ pub fn edits<'a>(tables: &dyn Tables, write: &'a Write) -> Result<Vec<Edit<'a>>,
     }
 }
 
-/// Decides a [`Write::Claim`] on one line, and gives the record to keep. `memory` may be a [part](LineMemory::part).
+/// Validates a [`Write::Claim`] for one limit bucket, and returns the record to store. `memory` may be a [partial
+/// view](LineMemory::part).
 ///
 /// # Errors
 /// [`Conflict::Claim`].

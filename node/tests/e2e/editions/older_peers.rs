@@ -1,7 +1,8 @@
-//! How today's nodes treat peers that read only edition 1, as nodes of 0.1.0 do.
+//! Behaviour towards peers that support only edition 1, as version 0.1.0 does.
 //!
-//! The gate builds only the newest release. The older peers here are therefore today's program, told to announce edition 1
-//! in its greetings. These tests check the decisions that follow from the announcement, not the behaviour of 0.1.0 itself.
+//! Of the past releases, the test gate builds only the newest. The older peers here therefore run the current code,
+//! configured to announce edition 1 in heartbeats. These tests check the decisions that follow from the announcement,
+//! not the behaviour of 0.1.0 itself.
 
 use super::NEWER;
 use crate::harness::admins::{self, ALICE, BOB, Signed, TIGHTER, decides_by};
@@ -23,7 +24,7 @@ async fn start_with_two_older(cluster: &mut Cluster) {
     }
 }
 
-/// Waits until node `i` has heard these editions from its two peers.
+/// Waits until node `i` has received these editions from its two peers.
 async fn knows_editions(cluster: &Cluster, i: usize, editions: [u32; 2]) {
     let heard = async |c: Client| {
         c.node().await.ok().filter(|node| node.peers.iter().map(|peer| peer.edition).eq(editions.map(Some)))
@@ -68,8 +69,8 @@ fn passkeys_are_not_signed_into_a_bundle(cluster: &Cluster, first: &Signed) {
     assert!(said.contains("nothing is signed: node-2, node-3 cannot read console.toml"), "{said}");
 }
 
-/// Nodes of 0.1.0 apply the loosening delay to the loss of a right. A node that voted before them would let no other bundle
-/// follow the active one until the delay is over.
+/// Version 0.1.0 time-locks the removal of a right. A node that voted earlier than those peers would block every other
+/// successor of the active bundle until the time lock expired.
 async fn the_loss_of_a_right_waits_and_blocks_no_other_bundle(cluster: &Cluster, first: &Signed) {
     let without_reader = |before: &Signed, version| {
         let roster = String::from_utf8(before.files["roster.toml"].clone()).unwrap();

@@ -1,4 +1,4 @@
-//! Sinks that are away, slow, misplaced or gone, and nodes and servers that die while events leave.
+//! Sinks that are unavailable, slow, misconfigured or gone, and nodes and servers that crash during delivery.
 
 use crate::harness::certs::write_secret;
 use crate::harness::cluster::Cluster;
@@ -21,7 +21,7 @@ async fn start(cluster: &mut Cluster, ahead_ms: u64) {
     cluster.serving(0).await;
 }
 
-/// Makes two events of each, and gives all events of requests so far.
+/// Sends `count` failing requests, each producing two events. Returns all request events so far.
 async fn refusals(cluster: &Cluster, count: usize) -> Vec<String> {
     let client = cluster.at(0);
     for _ in 0..count {
@@ -41,7 +41,7 @@ async fn fault(cluster: &Cluster, name: &str) -> String {
     once(cluster, name, |sink| sink.failing.is_some()).await.failing.unwrap().1
 }
 
-/// In the order of their first arrival.
+/// Removes duplicates, preserving the order of first arrival.
 fn each_once(bodies: &[String]) -> Vec<String> {
     let mut seen = BTreeSet::new();
     bodies.iter().filter(|body| seen.insert(*body)).cloned().collect()
@@ -146,7 +146,7 @@ async fn a_reload_moves_a_sink_and_changes_its_secret(cluster: &mut Cluster, rec
     let again = receiver.at_least("gone", before + told.len() - 2).await.split_off(before);
     assert!(again.iter().map(|one| &one.body).eq(&told[2..]));
     assert!(again.iter().all(|one| one.verifies(SECRET) && one.verifies(next)));
-    // The same `since` moves it once.
+    // An unchanged `since` does not reposition the sink again after a restart.
     once(cluster, "gone", |sink| sink.behind_leaves == 0).await;
     cluster.stop(0);
     start(cluster, 0).await;
@@ -172,7 +172,7 @@ async fn no_event_is_lost_when_the_node_or_the_server_is_killed_while_they_leave
             fault(&cluster, "nats").await;
             nats.launch().await;
         }
-        // With one under way, whose answer the node never gets.
+        // Kill the node while a delivery is in flight and unacknowledged.
         receiver.answer("ledger", Answer::Late(Duration::from_secs(3_600)));
         let count = receiver.got("ledger").len();
         refusals(&cluster, 5).await;

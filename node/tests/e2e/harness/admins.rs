@@ -30,7 +30,7 @@ pub fn now() -> UnixMillis {
     UnixMillis(u64::try_from(since.as_millis()).unwrap())
 }
 
-/// A bundle with what its nodes need to open the next one.
+/// A signed bundle, with the data needed to build and verify its successor.
 pub struct Signed {
     pub envelope: SignedBundle,
     pub bundle: Bundle,
@@ -56,7 +56,7 @@ impl Signed {
         self.envelope.digest()
     }
 
-    /// The next one of a number, with one text in one file replaced, signed by these.
+    /// Builds a successor with the given version and one text replacement, signed by `signers`.
     pub fn next(&self, version: u64, (file, from, to): (&str, &str, &str), signers: &[u8]) -> Self {
         self.next_within(version, (file, from, to), signers, 30 * DAY_MS)
     }
@@ -85,7 +85,7 @@ pub fn valid(ms: u64) -> Validity {
     Validity { not_before, not_after: not_before.plus(ms) }
 }
 
-/// What tightens, and what loosens.
+/// A restrictive policy edit. `LOOSER` is a permissive one.
 pub const TIGHTER: (&str, &str, &str) = (
     "policy.cedar",
     "@id(\"raw\")",
@@ -105,7 +105,7 @@ pub fn prepare_within(valid_ms: u64) -> (Cluster, Signed) {
     (cluster, first)
 }
 
-/// Signs the policy directory of a cluster, and has its nodes pin that.
+/// Signs the cluster's policy directory, and pins the bundle at every node.
 pub fn sign_first(cluster: &Cluster, valid_ms: u64) -> Signed {
     let dir = cluster.dir.path().join("policy");
     let mut files = Files::new();
@@ -168,7 +168,7 @@ pub async fn propose(client: &Client, bundle: &Signed) -> Result<Proposed, Clien
     client.propose(bundle.bytes()).await
 }
 
-/// Every node's log checks offline, under these bundles, the first of them pinned.
+/// Verifies every node's audit log offline against these bundles. The first bundle is the pinned one.
 pub async fn logs_verify(cluster: &Cluster, chain: &[&Signed]) -> Vec<Report> {
     let logs = logs_of(cluster).await;
     verify_together(Basis::from(chain[0].bundle.roster()).under(&bundles(chain)), &logs).unwrap()
@@ -184,13 +184,13 @@ pub fn bundles(chain: &[&Signed]) -> Bundles {
     Bundles::after(chain[0].digest(), facts)
 }
 
-/// Waits until a node decides by a bundle.
+/// Waits until the bundle is active at node `i`.
 pub async fn decides_by(cluster: &Cluster, i: usize, bundle: &Signed) {
     let is_active = async |c: Client| c.policy().await.ok().filter(|active| active.digest == bundle.digest());
     until(cluster, i, &format!("bundle {} must be active", bundle.bundle.version()), is_active).await;
 }
 
-/// Where a version stands at a node.
+/// The state of a bundle version at node `i`.
 pub async fn state(cluster: &Cluster, i: usize, version: u64) -> String {
     let history = cluster.at(i).policy_history().await.unwrap();
     history.iter().find(|p| p.name.version == version).map_or("unknown".into(), |p| p.state.clone())

@@ -1,4 +1,4 @@
-//! A chain of its own for a test: anvil, and the token of `token/Token.sol` on it.
+//! A private anvil chain for one test, with the ERC-20 token from `token/Token.sol`.
 
 use super::json_rpc::{call, exchange, result};
 use super::wait::{wait_for, wait_until};
@@ -9,7 +9,8 @@ use tokio::net::TcpStream;
 
 pub const CHAIN: u64 = 31_337;
 
-/// What the first transaction of anvil's first account creates, on every anvil.
+/// The address of the contract that the first transaction of anvil's first account deploys. It is the same on every
+/// run.
 pub const TOKEN: &str = "0x5fbdb2315678afecb367f032d93f642f64180aa3";
 
 pub struct Anvil {
@@ -19,7 +20,7 @@ pub struct Anvil {
 }
 
 impl Anvil {
-    /// Starts it and creates the token.
+    /// Starts anvil and deploys the ERC-20 token.
     pub async fn start() -> Self {
         let port = ports::free();
         let child = Command::new(stock::anvil())
@@ -48,20 +49,20 @@ impl Anvil {
         result(serde_json::from_str(&answer).unwrap()).unwrap_or_else(|error| panic!("{method}: {error}"))
     }
 
-    /// Gives an account a coin for fees, and so many millionths of the token.
+    /// Funds an account with 1 ETH for fees and `micro` millionths of the ERC-20 token.
     pub async fn fund(&self, address: &str, micro: u64) {
         self.send_rich(json!({ "to": address, "value": "0xde0b6b3a7640000" })).await;
         let data = format!("0xa9059cbb{:0>64}{micro:064x}", address.trim_start_matches("0x"));
         self.send_rich(json!({ "to": TOKEN, "data": data })).await;
     }
 
-    /// Sends what others have signed; gives the receipt.
+    /// Submits a signed transaction and returns its receipt.
     pub async fn send(&self, raw: &str) -> Value {
         let hash = self.ask("eth_sendRawTransaction", json!([raw])).await;
         self.receipt(hash).await
     }
 
-    /// Millionths of the token.
+    /// The ERC-20 balance, in millionths.
     pub async fn balance(&self, address: &str) -> u64 {
         let data = format!("0x70a08231{:0>64}", address.trim_start_matches("0x"));
         let answer = self.ask("eth_call", json!([{ "to": TOKEN, "data": data }, "latest"])).await;

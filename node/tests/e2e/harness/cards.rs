@@ -23,7 +23,7 @@ pub fn strict() -> Keeping {
     Keeping::Reversible { mode: Mode::Strict, uses: None }
 }
 
-/// A domain at the first node that gives a card its token again.
+/// A token domain at the first node that always returns the same card token for a card.
 pub fn spec(name: &str, keeping: Keeping) -> DomainSpec {
     DomainSpec {
         domain: TokenDomain { tenant: Tenant::parse("acme").unwrap(), name: DomainName::parse(name).unwrap() },
@@ -45,7 +45,7 @@ pub async fn change(client: &Client, domain: &str, change: DomainChange) -> Resu
     client.change_domain(&client.seal(Order::change_domain(key(domain), change)).unwrap()).await
 }
 
-/// A card bound to a new request, and the order that has it.
+/// Returns a new request ID and the card bound to it.
 pub fn bound(client: &Client, card: &str, whose: Option<&str>) -> (tally_domain::RequestId, BoundCard) {
     let id = client.draw_request_id().unwrap();
     let subject = whose.map(|whose| Subject::parse(whose).unwrap());
@@ -87,7 +87,7 @@ pub async fn reveal_as(
     client.reveal(&client.seal(reveal_order(domain, token, form, purpose)).unwrap()).await.map(|r| text(&r))
 }
 
-/// In full, for a refund.
+/// Reveals the full card number, with the purpose `refund`.
 pub async fn reveal(client: &Client, domain: &str, token: &Token) -> Result<String, ClientError> {
     reveal_as(client, domain, token, Form::Full, "refund").await
 }
@@ -101,7 +101,7 @@ pub async fn show(client: &Client, domain: &str, token: &Token) -> Result<TokenI
     Ok(client.token(&client.seal(order).unwrap()).await?.0)
 }
 
-/// Suspends a token, or resumes it; its state then.
+/// Suspends or resumes a card token, and returns its new state.
 pub async fn set_suspended(client: &Client, domain: &str, token: &Token, on: bool) -> Result<String, ClientError> {
     let token = token.clone();
     let call = if on { Call::Suspend { token } } else { Call::Resume { token } };
@@ -122,7 +122,8 @@ pub async fn delete_subject(client: &Client, domain: &str, whose: &str) -> Resul
     client.delete_token(&client.seal(order).unwrap(), Some(&whose)).await
 }
 
-/// The n-th of many card numbers, over many issuers: the guard lets a client ask about a few of one BIN and last four.
+/// The n-th test card number. The numbers span many issuers, because the enumeration guard allows only a few queries
+/// with the same BIN and last four digits.
 pub fn nth_card(n: u64) -> String {
     let body = format!("4{:05}{:09}", n % 60_013, n);
     let sum: u32 = body.bytes().rev().enumerate().map(|(at, b)| doubled(at, u32::from(b - b'0'))).sum();
@@ -138,7 +139,7 @@ pub fn row(card: &str) -> CardRow {
     CardRow { number: SecretBytes::new(card.as_bytes().to_vec()), subject: None, line: 0 }
 }
 
-/// Tokens of cards, given in one stream.
+/// Tokenizes the cards in one stream.
 pub async fn many(client: &Client, domain: &str, cards: &[String]) -> Vec<Token> {
     let call = Call::TokenizeMany { rows_max: 100_000, import: None };
     let mut stream = client.tokenize_many(&client.seal(Order::tokens(key(domain), "", call)).unwrap()).await.unwrap();

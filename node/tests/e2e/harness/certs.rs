@@ -1,4 +1,4 @@
-//! An authority, and certificates of nodes and clients.
+//! A test certificate authority, and TLS certificates for nodes and clients.
 
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
@@ -41,7 +41,7 @@ impl Authority {
         self.renew_as(uri, old, |_| {})
     }
 
-    /// The same, changed.
+    /// Renews a certificate with modified parameters.
     pub fn renew_as(&self, uri: &str, old: &Issued, change: impl FnOnce(&mut CertificateParams)) -> Issued {
         self.certify(uri, KeyPair::from_pem(&old.key).unwrap(), change)
     }

@@ -24,7 +24,7 @@ pub const HOLD_FILE: &str = "hold";
 /// How many lines of each node's log a failed test prints. The files have the rest.
 const LOG_LINES_SHOWN: usize = 15;
 
-/// Most tests stop a session at one of its rounds, so their nodes make nothing ahead of time unless [`Cluster::presign`] says so.
+/// Most tests stop a session at one of its rounds, so presignatures are off unless [`Cluster::presign`] enables them.
 const NO_PRESIGNATURES: &str = "[signing]\npresignatures = 0\n";
 
 pub struct Cluster {
@@ -36,7 +36,7 @@ pub struct Cluster {
     has_test_timings: bool,
 }
 
-/// What a cluster is made of.
+/// The composition of a test cluster.
 #[derive(Clone, Copy)]
 pub struct Makeup<'a> {
     pub signers: usize,
@@ -52,7 +52,7 @@ pub struct NodeProcess {
     pub dir: PathBuf,
     pub tls: Issued,
     pub token: SoftHsmToken,
-    /// `tallyd`: today's, unless a test says otherwise.
+    /// The `tallyd` binary: the current build, unless a test overrides it.
     pub program: PathBuf,
     pub(super) child: Option<Child>,
 }
@@ -118,17 +118,17 @@ impl Cluster {
         cluster
     }
 
-    /// Everything on disk, nothing running.
+    /// Writes the files for `n` signers, without starting them.
     pub fn prepare(n: usize) -> Self {
         Self::prepare_as(Makeup { signers: n, witnesses: 0, limits: None })
     }
 
-    /// The same, made otherwise.
+    /// Like `prepare`, with a custom composition.
     pub fn prepare_as(makeup: Makeup<'_>) -> Self {
         Self::prepare_by(Path::new(env!("CARGO_BIN_EXE_tallyd")), makeup)
     }
 
-    /// The same, with nodes that run this program.
+    /// Like `prepare_as`, with nodes that run `program`.
     pub fn prepare_by(program: &Path, makeup: Makeup<'_>) -> Self {
         let dir = TempDir::new().unwrap();
         let authority = Authority::new();
@@ -145,7 +145,7 @@ impl Cluster {
         cluster
     }
 
-    /// Three signers that were made before, in this directory. Their clients are there as files.
+    /// Reopens an existing cluster of three signers in this directory. Its clients exist only as files.
     pub fn again(dir: TempDir) -> Self {
         let nodes = (1..=3).map(|i| NodeProcess::again(dir.path(), &format!("node-{i}"))).collect();
         Self { nodes, dir, authority: Authority::new(), clients: BTreeMap::new(), has_test_timings: true }
@@ -203,7 +203,7 @@ impl Cluster {
         std::fs::write(dir.join("profile.toml"), profile).unwrap();
     }
 
-    /// Makes a client of another tenant, or has one that is there be of it, before the nodes start.
+    /// Creates a client in another tenant, or moves an existing one there. Call this before the nodes start.
     pub fn of_tenant(&mut self, id: &str, tenant: &str, groups: &str) {
         let root = self.dir.path().to_owned();
         if !self.clients.contains_key(id) {
@@ -244,7 +244,7 @@ impl Cluster {
         self.client(id).pinned(i).unwrap()
     }
 
-    /// Starts a node, with more environment.
+    /// Starts a node with additional environment variables.
     pub fn launch(&mut self, i: usize, env: &[(&str, &str)]) {
         let node = &mut self.nodes[i];
         let log = std::fs::OpenOptions::new().create(true).append(true).open(node.dir.join("tallyd.log")).unwrap();
@@ -292,7 +292,7 @@ impl Cluster {
         std::fs::read_to_string(self.proc(i, name))
     }
 
-    /// A node's process.
+    /// A node's process ID.
     pub fn pid(&self, i: usize) -> u32 {
         self.nodes[i].child.as_ref().unwrap().id()
     }
@@ -302,7 +302,7 @@ impl Cluster {
         std::fs::read_dir(self.proc(i, "fd")).unwrap().count()
     }
 
-    /// Stops a node's processor time (SIGSTOP) or gives it back (SIGCONT): it is there, and says nothing.
+    /// Pauses (SIGSTOP) or resumes (SIGCONT) a node's process. A paused node stays connected but does not respond.
     pub fn freeze(&self, i: usize, frozen: bool) {
         use rustix::process::{Pid, Signal, kill_process};
         let pid = Pid::from_child(self.nodes[i].child.as_ref().unwrap());
@@ -315,7 +315,7 @@ impl Cluster {
         kill_process(Pid::from_child(self.nodes[i].child.as_ref().unwrap()), Signal::HUP).unwrap();
     }
 
-    /// SIGABRT: what a node that finds itself broken does. How it has ended.
+    /// Sends SIGABRT, as when a node detects an internal fault. Returns the exit status.
     pub fn abort(&mut self, i: usize) -> std::process::ExitStatus {
         use rustix::process::{Pid, Signal, kill_process};
         let mut child = self.nodes[i].child.take().unwrap();
@@ -323,7 +323,7 @@ impl Cluster {
         child.wait().unwrap()
     }
 
-    /// SIGTERM, and waits for a clean end.
+    /// Sends SIGTERM and waits for a clean exit.
     pub fn stop(&mut self, i: usize) {
         use rustix::process::{Pid, Signal, kill_process};
         let mut child = self.nodes[i].child.take().unwrap();
@@ -331,7 +331,7 @@ impl Cluster {
         assert!(child.wait().unwrap().success());
     }
 
-    /// Starts a node that must refuse to; gives what it says.
+    /// Asserts that a node refuses to start, and returns its error output.
     pub fn refuses_to_start(&self, i: usize) -> String {
         refuses(self.nodes[i].tallyd())
     }
@@ -342,7 +342,7 @@ impl Cluster {
         self.nodes[i].child = None;
     }
 
-    /// What a node has logged.
+    /// The contents of a node's `tallyd.log`.
     pub fn log_of(&self, i: usize) -> String {
         std::fs::read_to_string(self.nodes[i].dir.join("tallyd.log")).unwrap()
     }
@@ -447,7 +447,7 @@ pub fn tallyd(config: &Path) -> Command {
     command
 }
 
-/// Runs a node that must refuse to start; gives what it says.
+/// Runs a node that must refuse to start, and returns its error output.
 pub fn refuses(mut command: Command) -> String {
     let mut node = KillOnDrop(command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap());
     let status = wait_blocking(&format!("this node refuses to start: {command:?}"), || node.0.try_wait().unwrap());

@@ -1,4 +1,5 @@
-//! Recovery keys, custodians and media of a cluster's nodes. All lie outside the nodes' folders.
+//! Recovery keys, recovery shares and backup directories of a cluster's nodes. All are outside the nodes' own
+//! directories.
 
 use super::cluster::Cluster;
 use super::people::until;
@@ -10,12 +11,12 @@ use std::path::PathBuf;
 use std::process::Command;
 use tally_client::BackupsInfo;
 
-/// The arguments with which two custodians open the key of node `i`.
+/// The arguments that supply two recovery shares for the recovery key of node `i`.
 pub fn parts(i: usize) -> String {
     format!("--part node-{0}.part-1 --part node-{0}.part-3", i + 1)
 }
 
-/// The medium of node `i`.
+/// The backup directory of node `i`.
 pub fn medium(i: usize) -> String {
     format!("medium-{}", i + 1)
 }
@@ -25,7 +26,7 @@ impl Cluster {
         self.dir.path().join(name)
     }
 
-    /// A line that begins with one of today's programs, in the cluster's directory.
+    /// Builds a command from a line that starts with a binary of the current build. It runs in the cluster's directory.
     pub fn command_line(&self, line: &str) -> Command {
         let mut words = line.split(' ');
         let mut command = Command::new(todays(words.next().unwrap()));
@@ -34,7 +35,7 @@ impl Cluster {
         command
     }
 
-    /// Runs a line that must end with `code`; gives its JSON.
+    /// Runs a command line that must exit with `code`, and returns its JSON output.
     #[track_caller]
     pub fn answer(&self, code: i32, line: &str) -> Value {
         let done = self.command_line(line).arg("--json").output().unwrap();
@@ -42,7 +43,7 @@ impl Cluster {
         serde_json::from_slice(&done.stdout).unwrap()
     }
 
-    /// Runs a line that must end with `code`; gives all that it prints.
+    /// Runs a command line that must exit with `code`, and returns stdout and stderr.
     #[track_caller]
     pub fn printed(&self, code: i32, line: &str) -> String {
         let done = self.command_line(line).output().unwrap();
@@ -50,7 +51,8 @@ impl Cluster {
         String::from_utf8([done.stdout, done.stderr].concat()).unwrap()
     }
 
-    /// Gives node `i` its `[recovery]`, from its next start on. A new machine gets the key and medium of the old one.
+    /// Configures `[recovery]` for node `i`, from its next start on. A replacement machine reuses the recovery key and
+    /// backup directory.
     pub fn back_up(&self, i: usize) {
         let (name, medium) = (&self.nodes[i].name, medium(i));
         if !self.file(&medium).exists() {
@@ -67,19 +69,20 @@ impl Cluster {
             .unwrap();
     }
 
-    /// The files on the medium of node `i` whose names begin so.
+    /// The files in the backup directory of node `i` whose names begin with `start`.
     pub fn backup_files(&self, i: usize, start: &str) -> Vec<String> {
         let names = tally_medium::Medium::at(&self.file(&medium(i))).list().unwrap().into_keys();
         names.filter(|name| name.starts_with(start)).map(|name| format!("{}/{name}", medium(i))).collect()
     }
 
-    /// Copies the backups and the recovery key's file of node `i` into a new folder, but for those with `without` in their names.
+    /// Copies the backups and the recovery key file of node `i` to a new directory, skipping files whose names contain
+    /// `without`.
     pub fn copy_backups(&self, i: usize, to: &str, without: &str) {
         let key = tally_medium::read_key(&self.file(&format!("{}.pem", self.nodes[i].name))).unwrap();
         let key = format!("{}/{}", medium(i), tally_recovery::RecoveryKey::file_name(key.id()));
         let stamps = || tally_medium::Medium::at(&self.file(&medium(i))).list().unwrap();
         let copy = |file: &String| std::fs::copy(self.file(file), self.file(&file.replace(&medium(i), to))).map(drop);
-        // A running node replaces files after each use of a KEK; a copy from such a moment is not whole.
+        // A running node replaces files after each use of a KEK, so retry until the copy is consistent.
         loop {
             std::fs::create_dir(self.file(to)).unwrap();
             let (before, files) = (stamps(), self.backup_files(i, ""));
@@ -91,7 +94,8 @@ impl Cluster {
         }
     }
 
-    /// Waits until all nodes are at the same epochs, with shares and certificates on their media. All must hold every key.
+    /// Waits until all nodes have backed up shares and quorum certificates of the same epochs. All nodes must hold
+    /// every key.
     pub async fn shares_are_backed_up(&self) {
         let everywhere = async |_| {
             let mut told = Vec::new();
@@ -106,7 +110,7 @@ impl Cluster {
         until(self, 0, "all nodes must back up the latest epochs", everywhere).await;
     }
 
-    /// Waits until node `i` says so of its backups.
+    /// Waits until the backup status of node `i` satisfies `wanted`.
     pub async fn backups_are(&self, i: usize, wanted: impl Fn(&BackupsInfo) -> bool) -> BackupsInfo {
         let (client, mut last) = (self.at(i), String::new());
         wait_for(&format!("node {i} reports the expected backups"), async || {

@@ -1,4 +1,4 @@
-//! JSON-RPC by hand: what a library would send, byte for byte, and what it would not.
+//! A raw JSON-RPC client. It sends the exact bytes that a library would, and also requests that no library would send.
 
 use super::certs::Issued;
 use super::cluster::Cluster;
@@ -14,7 +14,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-/// Gives a node, which does not run yet, an endpoint for `payouts-1`; gives its port.
+/// Configures a JSON-RPC endpoint for `payouts-1` on a node that is not running yet. Returns its port.
 pub fn provide(cluster: &Cluster, node: usize, chain: u64, accounts: &str) -> u16 {
     let port = ports::free();
     let path = cluster.nodes[node].dir.join("node.toml");
@@ -29,7 +29,7 @@ pub fn provide(cluster: &Cluster, node: usize, chain: u64, accounts: &str) -> u1
     port
 }
 
-/// Somebody with a certificate at an endpoint.
+/// A TLS client of a JSON-RPC endpoint.
 pub struct Caller {
     port: u16,
     tls: TlsConnector,
@@ -54,7 +54,7 @@ impl Caller {
         Self { port, tls: TlsConnector::from(Arc::new(config)) }
     }
 
-    /// The status and body of an answer to a request whose head is given without its length.
+    /// Sends a request and returns the response's status and body. `head` omits the content length.
     pub async fn http(&self, head: &str, body: &[u8]) -> std::io::Result<(u16, String)> {
         exchange(self.connect().await?, head, body).await
     }
@@ -116,7 +116,7 @@ pub async fn exchange(
     Ok((head.split(' ').nth(1).unwrap().parse().unwrap(), body.to_owned()))
 }
 
-/// The same answer with its head.
+/// Like `exchange`, but returns the whole response, including its headers.
 pub async fn whole(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     head: &str,
@@ -132,9 +132,9 @@ fn full_head(head: &str, length: usize) -> String {
 
 /// Sends the body of a request whose head has been sent, and returns the answer with its head.
 pub async fn finish(mut stream: impl AsyncRead + AsyncWrite + Unpin, body: &[u8]) -> std::io::Result<String> {
-    // A server that has refused reads no further.
+    // Ignore write errors, because a server stops reading once it has rejected the request.
     let _ = stream.write_all(body).await;
-    // What TLS has in its buffer is sent by nothing else: reading does not.
+    // Flush explicitly, because reading does not send buffered TLS data.
     let _ = stream.flush().await;
     let mut answer = Vec::new();
     if let Err(error) = stream.read_to_end(&mut answer).await

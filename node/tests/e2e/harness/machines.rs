@@ -48,7 +48,7 @@ impl Signed {
         Self::of(envelope)
     }
 
-    /// The nodes of its roster, with this one instead of any of its name.
+    /// The roster's nodes, with `node` replacing any node of the same name.
     pub fn nodes_with(&self, node: &RosterNode) -> Vec<RosterNode> {
         let mut nodes = self.nodes_without(node.name.as_str());
         nodes.push(node.clone());
@@ -61,8 +61,8 @@ impl Signed {
 }
 
 impl Cluster {
-    /// Kills node `i`, deletes its folder and token, and gives its seat to a new machine, which then serves. Gives the
-    /// bundle that is active then.
+    /// Kills node `i`, deletes its directory and HSM, and starts a new machine in its place. Returns the new active
+    /// bundle.
     pub async fn replace_node(&mut self, i: usize, active: &Signed) -> Signed {
         let next = self.seat_machine(i, self.nodes[i].role, active).await;
         self.launch(i, &[]);
@@ -79,7 +79,7 @@ impl Cluster {
         next
     }
 
-    /// As the two above, but the new machine has never been started.
+    /// Puts a new machine in the roster, like `replace_node` and `add_node`, but does not start it.
     pub async fn seat_machine(&mut self, i: usize, role: &'static str, active: &Signed) -> Signed {
         let machine = self.new_machine(i, role);
         let next = active.with_nodes(active.bundle.version() + 1, &active.nodes_with(&machine), &[]);
@@ -88,7 +88,7 @@ impl Cluster {
         next
     }
 
-    /// Makes a machine with new keys for node `i`. One that was there is destroyed, and leaves its port.
+    /// Creates a machine with new keys for node `i`. Any existing machine is destroyed, and its port is reused.
     pub fn new_machine(&mut self, i: usize, role: &'static str) -> RosterNode {
         let port = (i < self.nodes.len()).then(|| {
             let old = self.nodes.remove(i);
@@ -126,7 +126,7 @@ impl Cluster {
         until(self, i, "learns", async |c| c.node().await.ok().filter(|n| n.learning.is_none())).await;
     }
 
-    /// Has a new machine begin with this bundle.
+    /// Pins this bundle as a new machine's first one.
     pub fn pin(&self, i: usize, bundle: &Signed) {
         let config = self.nodes[i].dir.join("node.toml");
         std::fs::write(self.nodes[i].dir.join("first.bundle"), bundle.bytes()).unwrap();
@@ -143,7 +143,7 @@ impl Cluster {
         }
     }
 
-    /// The operators of all running nodes that stay accept a change, and it becomes active there.
+    /// Accepts a roster change at all running nodes that remain, and waits until it is active there.
     pub async fn change_nodes(&self, active: &Signed, next: &Signed) {
         let stays = |name: &str| next.bundle.roster().nodes.iter().any(|node| node.name.as_str() == name);
         let running = |i: &usize| self.nodes[*i].child.is_some() && stays(&self.nodes[*i].name);

@@ -1,4 +1,4 @@
-//! What tests ask for, and how they check what they get.
+//! Request builders and result checks for tests.
 
 use super::cluster::{USDC, VENDOR};
 use tally_chains::{Eip1559, eip1559_unsigned, erc20_transfer_input, parse_evm_address};
@@ -53,7 +53,7 @@ pub async fn create_hot(client: &Client) -> Vec<u8> {
     create(client, "hot", Scheme::EcdsaSecp256k1, Purpose::Transaction).await
 }
 
-/// A key in shares, 2 of 3.
+/// Creates a 2-of-3 threshold key.
 pub async fn create(client: &Client, name: &str, scheme: Scheme, purpose: Purpose) -> Vec<u8> {
     let spec = KeySpec { scheme, threshold: Threshold::new(2, 3).unwrap(), purpose };
     let intent = client.seal(Order::create_key(key(name), spec)).unwrap();
@@ -69,7 +69,7 @@ pub async fn create_hsm(client: &Client, name: &str, spec: &HsmKeySpec) -> Resul
     Ok(public_key)
 }
 
-/// A key for the HSM of the node at an index.
+/// The specification of a key in the HSM of the node with this index.
 pub fn in_hsm_of(node: usize, scheme: HsmScheme, purpose: Purpose) -> HsmKeySpec {
     HsmKeySpec { scheme, purpose, home: NodeName::parse(&format!("node-{}", node + 1)).unwrap() }
 }
@@ -84,7 +84,7 @@ pub fn reason<T: std::fmt::Debug>(outcome: Result<T, ClientError>) -> Reason {
     error.refused().unwrap_or_else(|| panic!("not a typed refusal: {error:?}")).reason
 }
 
-/// Ed25519 by a library that has not signed.
+/// Verifies an Ed25519 signature with an independent library.
 pub fn verified_ed25519(public_key: &[u8], message: &[u8], signature: &[u8]) {
     let key = aws_lc_rs::signature::UnparsedPublicKey::new(&aws_lc_rs::signature::ED25519, public_key);
     key.verify(message, signature).expect("the signature must verify with another library");

@@ -1,4 +1,4 @@
-//! Persons who approve: alice has two keys, carol operates the client that asks, dora is not asked by every rule.
+//! Test approvers. Alice has two keys, Carol operates the requesting client, and only some rules require Dora.
 
 use super::cluster::{CLUSTER, Cluster};
 use super::orders::*;
@@ -16,7 +16,7 @@ use tally_domain::{
 };
 use tally_policy::Bundle;
 
-/// What a bundle says of persons, for the check of logs.
+/// A bundle's approvers, for audit log verification.
 pub struct OfBundle<'a>(pub &'a Bundle);
 
 impl Approvers for OfBundle<'_> {
@@ -37,7 +37,7 @@ impl Approvers for OfBundle<'_> {
     }
 }
 
-/// A person's key; alice's second one is `alice-2`.
+/// An approver's key. Alice's second key is `alice-2`.
 pub fn key_of(person: &str) -> SigningKey {
     SigningKey::ed25519(&seed_of(person))
 }
@@ -71,14 +71,14 @@ pub fn minute(text: &str) -> Order {
     Order::sign_message(key("board"), text.as_bytes().to_vec()).valid_for(8 * 60 * 60 * 1_000)
 }
 
-/// Asks for a signature that must wait.
+/// Submits a signing request and asserts that it is pending approval.
 pub async fn asked(client: &Client, order: Order) -> SealedIntent {
     let intent = client.seal(order).unwrap();
     assert_eq!(reason(client.sign(&intent).await), Reason::ApprovalsRequired);
     intent
 }
 
-/// What a person says of what a node shows.
+/// Builds an approver's verdict on the summary that a node shows.
 pub fn statement(shown: &PendingInfo, person: &str, verdict: Verdict) -> Approval {
     Approval {
         cluster: ClusterId::parse(CLUSTER).unwrap(),
@@ -106,13 +106,13 @@ pub async fn approves(client: &Client, id: RequestId, person: &str) -> Result<Pe
     says(client, id, person, Verdict::Approve).await
 }
 
-/// Waits until a node has what `of` reads out of it.
+/// Polls node `i` until `of` returns a value.
 pub async fn until<T>(cluster: &Cluster, i: usize, what: &str, mut of: impl AsyncFnMut(Client) -> Option<T>) -> T {
     let client = cluster.at(i);
     wait_for(&format!("node {i}: {what}"), async || of(client.clone()).await).await
 }
 
-/// Waits until a node holds a request of which so many persons have said something.
+/// Waits until node `i` has the request with exactly `said` verdicts.
 pub async fn holds(cluster: &Cluster, i: usize, id: RequestId, said: usize) -> PendingInfo {
     let said_by = async |c: Client| c.summary(id).await.ok().filter(|p| p.said.len() == said);
     until(cluster, i, "it must hold the request", said_by).await

@@ -15,7 +15,7 @@ pub async fn connect(cluster: &Cluster, node: usize, who: &Issued) -> Result<Cha
     connect_under(&cluster.authority, cluster, node, who).await
 }
 
-/// The same, under another authority.
+/// Like `connect`, but trusts another certificate authority.
 pub async fn connect_under(
     authority: &Authority,
     cluster: &Cluster,
@@ -48,7 +48,7 @@ pub fn envelope(cluster: &Cluster, client: &str, payload: Vec<u8>) -> v1::Envelo
     wire(cluster.clients[client].intent_key().seal(tally_domain::intent::PAYLOAD_TYPE, payload))
 }
 
-/// What the SDK would send.
+/// The envelope as the SDK would send it.
 pub fn envelope_of(intent: &tally_client::SealedIntent) -> v1::Envelope {
     wire(intent.envelope().clone())
 }
@@ -84,7 +84,7 @@ pub fn typed<T: std::fmt::Debug>(outcome: Result<T, Status>) -> (Code, Reason) {
     (status.code(), reason)
 }
 
-/// Messages as they are on the wire.
+/// A codec that passes messages through as raw bytes.
 #[derive(Default)]
 struct Bytes;
 

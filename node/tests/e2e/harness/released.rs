@@ -1,4 +1,5 @@
-//! The last release beside today's main: its programs, clusters that it makes, and what must work whoever made it.
+//! Helpers for compatibility with the last release: its binaries, clusters that it creates, and checks that must pass
+//! with either version.
 
 use super::admins::{self, Signed};
 use super::cards::*;
@@ -25,12 +26,12 @@ pub fn newest() -> &'static str {
     VERSIONS.lines().next_back().unwrap()
 }
 
-/// A file that is recorded of a release.
+/// The path of a file recorded for a release.
 pub fn recorded(version: &str, name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../released").join(version).join(name)
 }
 
-/// Permits what the usual rules of the tests leave out: changing a key's shares, and ending a key.
+/// Permits actions that the usual test rules omit: changing a key's shares, and retiring or destroying a key.
 pub const KEY_RULES: &str = r#"
 @id("key-life")
 permit (principal in Group::"operators",
@@ -38,7 +39,7 @@ permit (principal in Group::"operators",
                    Action::"destroy_key"], resource);
 "#;
 
-/// A program of the last release.
+/// A binary of the last release.
 pub fn program(name: &str) -> PathBuf {
     let commit = include_str!("../../../../released/commit").trim();
     let debug = Path::new(env!("CARGO_BIN_EXE_tallyd")).parent().unwrap();
@@ -47,14 +48,14 @@ pub fn program(name: &str) -> PathBuf {
     path
 }
 
-/// A program of today.
+/// A binary of the current build.
 pub fn todays(name: &str) -> PathBuf {
     let path = Path::new(env!("CARGO_BIN_EXE_tallyd")).with_file_name(name);
     assert!(path.is_file(), "{} is missing; to build it: cargo build --workspace --bins", path.display());
     path
 }
 
-/// Three nodes of the release with the release's policy under edition 2, which nobody has signed; nothing runs.
+/// Prepares three nodes of the release, with its policy unsigned and at edition 2. Does not start them.
 pub fn prepare_unsigned() -> Cluster {
     let read = |name: &str| std::fs::read_to_string(recorded(newest(), "policy").join(name)).unwrap();
     let limits = read("limits.toml");
@@ -74,7 +75,7 @@ pub fn prepare() -> (Cluster, Signed) {
     (cluster, first)
 }
 
-/// What has been made of each kind.
+/// The keys and data that `make` created.
 #[derive(Clone)]
 pub struct Made {
     pub hot: Vec<u8>,
@@ -84,13 +85,14 @@ pub struct Made {
     pub jwt: PublicKey,
     pub wrapped: Vec<u8>,
     pub cards: Vec<(String, Token)>,
-    /// One that has been signed.
+    /// The ID of a signed request.
     pub request: String,
 }
 
 const DOMAINS: [&str; 2] = ["fast-cards", "safe-cards"];
 
-/// A key of each scheme, one in the first node's HSM, a KEK there that has wrapped something, and two domains with a card each.
+/// Creates a threshold key of each scheme, an HSM key and a KEK at the first node, a wrapped blob, and two token
+/// domains with a card each.
 pub async fn make(client: &Client) -> Made {
     let hot = create_hot(client).await;
     let fast = create_fast(client).await;
@@ -109,7 +111,7 @@ pub async fn make(client: &Client) -> Made {
     Made { hot, fast, tap, board, jwt, wrapped, cards, request: intent.request_id().to_string() }
 }
 
-/// Every key signs, asked for at a node; nothing here counts towards a limit.
+/// Signs a message with `fast`, `tap` and `jwt`. None of this counts towards a limit.
 pub async fn signs_all(client: &Client, made: &Made, text: &str) {
     verified_ed25519(&made.fast, text.as_bytes(), &sign(client, say(text)).await.unwrap().signature);
     let order = |name: &str| Order::sign_message(key(name), text.as_bytes().to_vec());
@@ -119,12 +121,12 @@ pub async fn signs_all(client: &Client, made: &Made, text: &str) {
     made.jwt.verify(&Digest::of(text.as_bytes()).0, &signed.signature).unwrap();
 }
 
-/// Pays, which the limit counts.
+/// Signs a payment, which counts towards the limit.
 pub async fn pays(client: &Client, made: &Made, nonce: u64, whole: u128) {
     assert_eq!(recovered(&sign(client, pay(nonce, whole)).await.unwrap()), made.hot);
 }
 
-/// What was wrapped and kept before is given back, and more is taken.
+/// Checks that earlier blobs and cards can still be read, and that wrapping and tokenizing still work.
 pub async fn keeps(client: &Client, made: &Made, text: &str) {
     assert_eq!(opened(client, "vault", &made.wrapped).await, b"wrapped by the release");
     let blob = wrap(client, "vault", text.as_bytes()).await.unwrap().blob;
@@ -136,7 +138,7 @@ pub async fn keeps(client: &Client, made: &Made, text: &str) {
     }
 }
 
-/// One node is asked, persons speak at two others, and all have what they permit.
+/// Submits a request at one node and approves it at the other two. All three must then have the signature.
 pub async fn waits_for_persons(cluster: &Cluster, made: &Made, first: usize, text: &str) {
     let id = asked(&cluster.at(first), minute(text)).await.request_id();
     let others = [(first + 1) % 3, (first + 2) % 3];

@@ -28,15 +28,15 @@ pub fn section(dir: &Path, name: &str, url: &str, advertise: &str) -> String {
     )
 }
 
-/// Runs `tallyd --store-to`; gives its proof.
+/// Runs `tallyd --store-to` and returns its JSON report.
 pub fn move_store(config: &Path, to: &str) -> serde_json::Value {
     let done = tallyd(config).args(["--store-to", to, "--json"]).output().unwrap();
     assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
     serde_json::from_slice(&done.stdout).unwrap()
 }
 
-/// Makes a replica for each URL, and moves the store in. The roster's address leads to each of them by turns, as a name with
-/// several addresses would. Nothing runs yet.
+/// Prepares a replica for each URL and migrates the store, without starting them. The roster's address is proxied to
+/// the replicas round-robin, like a host name with several addresses.
 pub async fn prepare(cluster: &Cluster, urls: &[String]) -> Vec<Replica> {
     let node = &cluster.nodes[0];
     let usual = std::fs::read_to_string(node.dir.join("node.toml")).unwrap();
@@ -73,14 +73,14 @@ async fn spread(listener: TcpListener, ports: Arc<[u16]>) {
     }
 }
 
-/// A client of `id` that knows only this port, and asks once.
+/// A client for `id` that uses only this port and does not retry.
 pub fn client_at(cluster: &Cluster, id: &str, port: u16) -> Client {
     let mut profile = Profile::load(&cluster.dir.path().join(id).join("profile.toml")).unwrap();
     profile.endpoints = vec![format!("https://127.0.0.1:{port}")];
     Client::new(profile).unwrap().once()
 }
 
-/// Waits for an owner other than `not`, of which so many followers say that they are level. Gives its index and status.
+/// Waits for an owner other than `not` with at least `followers` caught-up followers. Returns its index and status.
 pub async fn owner(
     cluster: &Cluster,
     replicas: &[Replica],
@@ -119,7 +119,7 @@ impl Replica {
         self.child.take().map(|mut child| (child.kill(), child.wait()));
     }
 
-    /// SIGTERM, and waits for a clean end.
+    /// Sends SIGTERM and waits for a clean exit.
     pub fn stop(&mut self) {
         self.signal(Signal::TERM);
         assert!(self.child.take().unwrap().wait().unwrap().success(), "{}", self.log());
@@ -134,7 +134,7 @@ impl Replica {
         wait_until(&format!("a replica logs `{words}`"), async || self.log().contains(words)).await;
     }
 
-    /// Its disk is lost.
+    /// Simulates the loss of the replica's disk.
     pub fn wipe(&mut self) {
         self.kill();
         std::fs::remove_dir_all(self.config.with_extension("")).unwrap();

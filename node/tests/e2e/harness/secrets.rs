@@ -1,32 +1,33 @@
-//! What is secret, and the search for it: as bytes, and in all ways in which programs write bytes.
+//! Searches for leaked secrets, as raw bytes and in the encodings that programs commonly use.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD};
 use std::collections::HashSet;
 
-/// Bytes that are looked for together: what is shorter is found by chance.
+/// The length of a search window in bytes. Shorter ones would match by chance.
 pub const WINDOW: usize = 24;
 
-/// A window with as many public bytes together is not looked for: what is public stands in many places, beside other bytes
-/// than in a share, and one or two of those agree by chance.
+/// Windows with this many consecutive public bytes are ignored. Public values appear in many places, and one or two
+/// adjacent bytes can match those in a share by chance.
 const PUBLIC: usize = 12;
 
 /// A window with fewer different bytes is padding or a length, not a secret.
 const DIFFERENT_MIN: usize = 14;
 
-/// How much of a place is taken to show that the search works there.
+/// The size of the excerpt used to confirm that the search works on given data.
 const SAMPLE_BYTES: usize = 4 * 1024;
 
-/// Everything secret, as windows; what is public and stands beside it; and what is too short for windows, as it is written.
+/// The search set: windows of secrets, public values stored next to them, and the encodings of secrets too short for a
+/// window.
 pub struct Secrets {
     windows: HashSet<Vec<u8>>,
-    /// Whether a window begins with these two bytes: most places of most files need no more than this look.
+    /// Whether any window begins with a given pair of bytes. This prefilter rules out most positions.
     firsts: Vec<bool>,
     public: HashSet<Vec<u8>>,
     texts: Vec<(&'static str, Vec<Vec<u8>>)>,
     /// As `firsts`, for texts.
     text_firsts: Vec<bool>,
-    /// One of the secrets, for showing that it would be found.
+    /// One of the secrets, used as a positive control.
     sample: Vec<u8>,
 }
 
@@ -42,7 +43,7 @@ impl Default for Secrets {
 }
 
 impl Secrets {
-    /// At least a window of bytes that nobody guesses.
+    /// Registers a secret, which must contain at least one high-entropy window.
     pub fn plant(&mut self, bytes: &[u8]) {
         let random = |w: &&[u8]| w.iter().collect::<HashSet<_>>().len() >= DIFFERENT_MIN;
         let mut windows = bytes.windows(WINDOW).filter(random).peekable();
@@ -56,16 +57,16 @@ impl Secrets {
         }
     }
 
-    /// A number: libraries write it from either end.
+    /// Registers a secret number in both byte orders.
     pub fn plant_number(&mut self, bytes: &[u8]) {
         self.plant(bytes);
         self.plant(&bytes.iter().rev().copied().collect::<Vec<_>>());
     }
 
-    /// A word, which is looked for as a whole.
+    /// Registers a text, which is searched for as a whole.
     pub fn plant_text(&mut self, name: &'static str, text: &str) {
         let mut forms = written(text.as_bytes());
-        // Within more base64 its ends are written with what stands beside them.
+        // Inside a longer base64 string, the first and last characters depend on the neighbouring bytes.
         for skip in 1..3 {
             let padded = [&vec![0; skip], text.as_bytes()].concat();
             let inner = STANDARD_NO_PAD.encode(padded);
@@ -79,7 +80,7 @@ impl Secrets {
         self.public.extend(bytes.windows(PUBLIC).map(<[u8]>::to_vec));
     }
 
-    /// Whether a secret is in the bytes as it is.
+    /// Whether the bytes contain an unencoded secret.
     pub fn holds(&self, bytes: &[u8]) -> bool {
         let is_public = |w: &[u8]| w.windows(PUBLIC).any(|piece| self.public.contains(piece));
         bytes.windows(WINDOW).any(|w| self.firsts[first(w)] && self.windows.contains(w) && !is_public(w))
@@ -94,7 +95,7 @@ impl Secrets {
         likely.map(|(at, _)| at).find_map(begins)
     }
 
-    /// Which secret is in `place`, as it is or written in letters.
+    /// Returns the name of a secret found in `place`, raw or encoded as text.
     pub fn found_in(&self, place: &[u8]) -> Option<&'static str> {
         if let Some(name) = self.text_in(place) {
             return Some(name);
@@ -113,7 +114,8 @@ impl Secrets {
         found.then_some("a secret")
     }
 
-    /// That the search would find what is looked for in this very place, however it was written into the middle of it.
+    /// A positive control: inserts secrets into the middle of `place` in every encoding, and asserts that they are
+    /// found.
     pub fn would_be_found_in(&self, what: &str, place: &[u8]) {
         let middle = place.len() / 2;
         let half = SAMPLE_BYTES / 2;
@@ -155,12 +157,12 @@ pub fn written(bytes: &[u8]) -> Vec<Vec<u8>> {
     ]
 }
 
-/// The longest pieces that are made of such bytes.
+/// The maximal runs of bytes that satisfy `of` and are longer than `min`.
 fn runs(bytes: &[u8], min: usize, of: impl Fn(u8) -> bool + 'static) -> impl Iterator<Item = &[u8]> {
     bytes.split(move |b| !of(*b)).filter(move |run| run.len() > min)
 }
 
-/// Lists of numbers that are bytes.
+/// Decodes lists of decimal byte values.
 fn numbers(place: &[u8]) -> impl Iterator<Item = Vec<u8>> {
     let lists = runs(place, WINDOW * 2, |b| b.is_ascii_digit() || b", \n".contains(&b));
     lists.map(|list| {
@@ -208,7 +210,7 @@ fn a_secret_is_found_in_whichever_way_it_is_written_and_nothing_else_is() {
         secrets.would_be_found_in("a place", place);
         assert_eq!(secrets.found_in(place), None);
     }
-    // What is public beside it does not count.
+    // Bytes registered as public are ignored.
     secrets.publish(&secret);
     assert_eq!(secrets.found_in(&secret), None);
 }

@@ -1,4 +1,4 @@
-//! What nodes send events to: a receiver of webhooks that answers as it is told, and a real `nats-server`.
+//! Event sinks for tests: a webhook receiver with scripted responses, and a real `nats-server`.
 
 use super::certs::{Issued, write_secret};
 use super::cluster::Cluster;
@@ -23,15 +23,15 @@ use std::time::{Duration, Instant};
 use tally_client::EventQuery;
 use tokio::net::TcpListener;
 
-/// The example of Standard Webhooks' libraries.
+/// The example secret from the Standard Webhooks libraries.
 pub const SECRET: &str = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
 
 pub const PASSWORD: &str = "a-password-of-nats";
 
-/// Only turns a stream that lacks an event into a message. No test relies on the value.
+/// Turns a hang on a missing event into a test failure. No test relies on the value.
 const MESSAGE_WAIT_MAX: Duration = Duration::from_secs(120);
 
-/// Gives a node these sinks in place of those that it has, from its next start or reload on.
+/// Replaces a node's sinks, from its next start or reload on.
 pub fn configure(cluster: &Cluster, i: usize, sinks: &str) {
     let (dir, mark) = (&cluster.nodes[i].dir, "# sinks\n");
     if !dir.join("secret").exists() {
@@ -58,7 +58,8 @@ pub fn from_the_beginning(types: &[&str]) -> EventQuery {
     EventQuery { since: "beginning".into(), types, ..EventQuery::default() }
 }
 
-/// Checks that a node has told these types, and that all its events are as the schema and the SDK of CloudEvents say.
+/// Asserts that a node has emitted these event types, and that all its events validate against the schema and the
+/// CloudEvents SDK.
 pub async fn assert_told(cluster: &Cluster, i: usize, words: &[&str]) {
     let events = read(cluster, i, from_the_beginning(&["*", "kek.used", "domain.used"])).await;
     let file = cluster.dir.path().join("events.jsonl");
@@ -99,7 +100,7 @@ impl Delivery {
 pub enum Answer {
     Status(u16),
     WithHeader(u16, &'static str, String),
-    /// 200, after so long.
+    /// Responds with 200 after this delay.
     Late(Duration),
 }
 
@@ -109,7 +110,7 @@ struct Paths {
     answers: BTreeMap<String, Answer>,
 }
 
-/// A server on loopback that keeps what each path gets. It answers 200 unless told otherwise.
+/// A loopback server that records the requests to each path. It responds with 200 by default.
 #[derive(Clone)]
 pub struct Receiver {
     pub port: u16,
@@ -199,7 +200,7 @@ impl Receiver {
         .await
     }
 
-    /// The bodies that a path has got, once the last is among them.
+    /// Waits until a path has received `last`, and returns all bodies received there.
     pub async fn up_to(&self, path: &str, last: &str) -> Vec<String> {
         let bodies = || self.got(path).into_iter().map(|one| one.body).collect::<Vec<_>>();
         wait_for(&format!("{last} reaches /{path}"), async || {

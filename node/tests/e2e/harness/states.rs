@@ -23,8 +23,8 @@ pub async fn all_meet(cluster: &Cluster) {
     }
 }
 
-/// Waits until these nodes work on no session and no request. A client has its refusal before every member has left the
-/// failed session, and a member that has not left refuses the next attempt.
+/// Waits until these nodes have no active sessions or requests. A client gets its error before every member has left
+/// the failed session, and a member that has not left rejects the next attempt.
 pub async fn sessions_end(cluster: &Cluster, nodes: impl IntoIterator<Item = usize>) {
     for i in nodes {
         wait_until(&format!("the sessions of node {i} end"), async || {

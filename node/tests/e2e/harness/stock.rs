@@ -1,4 +1,5 @@
-//! Programs in other languages: what they need is installed once into the build cache, exactly as their lock files say.
+//! Programs in other languages. Their dependencies are installed once into the build cache, as pinned by their lock
+//! files.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
@@ -27,7 +28,7 @@ pub fn proto() -> PathBuf {
     root().join("proto").canonicalize().unwrap()
 }
 
-/// A Python with the client that is generated from the contract.
+/// A Python environment with the client generated from the proto files.
 pub fn python() -> PathBuf {
     needs("python3");
     let mut sources = vec![example("python/requirements.txt"), example("python/setup.sh"), example("errors.proto")];
@@ -58,7 +59,7 @@ pub fn events() -> PathBuf {
     venv("events", example("events/requirements.txt"))
 }
 
-/// A Python with what the package `tigertally` needs, and with its linter and type checker.
+/// A Python environment with the dependencies, linter and type checker of the `tigertally` package.
 pub fn for_packages() -> PathBuf {
     venv("packages", root().join("clients/test/requirements.txt"))
 }
@@ -79,7 +80,7 @@ pub fn pay_py() -> PathBuf {
     example("web3py/pay.py")
 }
 
-/// `examples/typescript`, compiled; gives `sign.js`.
+/// Compiles `examples/typescript` and returns the path of `sign.js`.
 pub fn sign_js() -> PathBuf {
     let build = |dir: &Path| done(Command::new("npm").args(["run", "--silent", "build"]).current_dir(dir));
     npm(
@@ -106,7 +107,7 @@ pub fn console() -> PathBuf {
     npm("console", &from, &sources, |dir| done(Command::new("npm").args(["run", "--silent", "build"]).current_dir(dir)))
 }
 
-/// anvil: its package, which npm has installed if this is x86-64, or what is on the PATH.
+/// The anvil binary: from its npm package on x86-64, otherwise from the PATH.
 pub fn anvil() -> PathBuf {
     let packaged = ethers().join("node_modules/@foundry-rs/anvil-linux-amd64/bin/anvil");
     if packaged.is_file() {
@@ -130,7 +131,7 @@ fn npm(name: &str, from: &Path, sources: &[&str], build: impl Fn(&Path)) -> Path
     })
 }
 
-/// A directory for these sources, made when they change. Other tests of this kind wait.
+/// Returns a cached directory that is rebuilt when these sources change. Concurrent tests wait on a lock.
 fn prepared(name: &str, sources: &[PathBuf], make: impl Fn(&Path)) -> PathBuf {
     let content: Vec<u8> = sources.iter().flat_map(|source| std::fs::read(source).unwrap()).collect();
     let cache = std::env::var_os("TALLY_CACHE").filter(|path| !path.is_empty());

@@ -1,4 +1,4 @@
-//! KEKs as tests use them: `vault`, and what is wrapped for the ledger.
+//! KEK helpers for tests, which use the KEK `vault` and a ledger application's encryption context.
 
 use super::cluster::Cluster;
 use super::orders::key;
@@ -29,7 +29,7 @@ pub async fn change(client: &Client, name: &str, change: KekChange) -> Result<Ch
     client.change_kek(&client.seal(Order::change_kek(key(name), change)).unwrap()).await
 }
 
-/// A plaintext bound to a request, and the order to wrap it.
+/// Returns a wrap request and the plaintext bound to it.
 pub fn plain(client: &Client, name: &str, id: RequestId, bytes: &[u8]) -> (Order, Plain) {
     let plain = Plain::new(client.profile(), id, SecretBytes::new(bytes.to_vec())).unwrap();
     (Order::wrap(key(name), ledger(), &plain).request_id(id), plain)
@@ -54,7 +54,7 @@ pub async fn open_with(
     client.unwrap(&client.seal(Order::unwrap(key(name), context, blob)).unwrap(), blob).await
 }
 
-/// What was wrapped.
+/// Unwraps a blob and returns the plaintext.
 pub async fn opened(client: &Client, name: &str, blob: &[u8]) -> Vec<u8> {
     open_with(client, name, ledger(), blob).await.unwrap().plaintext.expose().to_vec()
 }
@@ -64,18 +64,19 @@ pub async fn rewrap(client: &Client, name: &str, blob: &[u8], to: Option<u32>) -
     client.rewrap(&client.seal(order).unwrap(), blob).await
 }
 
-/// The outcome of opening as tests compare it: an error, or bytes.
+/// Reduces an unwrap result to an error or plain bytes, which tests can compare.
 pub fn bytes(outcome: Result<Unwrapped, ClientError>) -> Result<Vec<u8>, ClientError> {
     outcome.map(|unwrapped| unwrapped.plaintext.expose().to_vec())
 }
 
-/// The state of a version, as its home tells it.
+/// The state of a KEK version, as its home node reports it.
 pub async fn state(client: &Client, name: &str, number: u32) -> String {
     let kek = client.kek(&key(name)).await.unwrap();
     kek.versions.into_iter().find(|v| v.number == KekNumber(number)).unwrap().state
 }
 
-/// Checks the logs of all nodes against each other; and that no scrubber had to take a card number out of what they tell.
+/// Verifies all audit logs against each other. Also checks that no node had to scrub a card number from its diagnostic
+/// log.
 pub async fn verified(cluster: &Cluster) -> Vec<Report> {
     for i in 0..cluster.nodes.len() {
         assert!(!cluster.log_of(i).contains("were about to be logged"), "node {i}");
@@ -84,7 +85,7 @@ pub async fn verified(cluster: &Cluster) -> Vec<Report> {
     verify_together(bundle.roster(), &logs_of(cluster).await).unwrap()
 }
 
-/// Whether a file of any node holds these bytes, as they are or in hex or base64.
+/// Returns the nodes' files that contain these bytes, raw or in hex, base64 or `Debug` form.
 pub fn found_in_files(cluster: &Cluster, secret: &[u8]) -> Vec<String> {
     use base64::prelude::{BASE64_STANDARD, Engine as _};
     let digits = |upper: bool| {
@@ -96,7 +97,7 @@ pub fn found_in_files(cluster: &Cluster, secret: &[u8]) -> Vec<String> {
         secret.to_vec(),
         digits(false).into_bytes(),
         digits(true).into_bytes(),
-        // Without its end, which depends on what follows.
+        // Drop the last base64 group, which depends on the following bytes.
         base64.get(..base64.len() - 4).unwrap().as_bytes().to_vec(),
         format!("{secret:?}").into_bytes(),
     ];

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-/// When a wait fails. No test relies on this value: it only turns a hang into a message. The slowest thing that nodes
-/// do by themselves is a second takeover of a request, after twenty seconds.
+/// The timeout of every wait. No test relies on this value, which only turns a hang into a failure. The slowest
+/// background action of a node is a second takeover of a request, after twenty seconds.
 const WAIT_MAX: Duration = Duration::from_secs(120);
 
 /// The first pause between two polls. Most conditions hold almost immediately.

@@ -1,4 +1,4 @@
-//! What watches a cluster: a collector of traces in this process, and a reader of metrics.
+//! Observability helpers: an in-process trace collector and a metrics reader.
 
 use super::cluster::Cluster;
 use opentelemetry_proto::tonic::collector::trace::v1::trace_service_server::{TraceService, TraceServiceServer};
@@ -13,7 +13,7 @@ use std::io::{Read as _, Write as _};
 use std::sync::{Arc, Mutex};
 use tonic::{Request, Response, Status};
 
-/// A span and the node that it is of.
+/// A span and the node that emitted it.
 #[derive(Debug, Clone)]
 pub struct Seen {
     pub node: String,
@@ -33,7 +33,7 @@ impl Seen {
 #[derive(Default)]
 struct State {
     seen: Vec<Seen>,
-    /// Everything as it came.
+    /// The encoded bytes of all received exports.
     bytes: Vec<u8>,
 }
 
@@ -61,7 +61,7 @@ impl TraceService for Collector {
 }
 
 impl Collector {
-    /// Listens; gives its endpoint.
+    /// Starts the collector, and returns it with its endpoint.
     pub async fn start() -> (Self, String) {
         let collector = Self::default();
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -75,7 +75,7 @@ impl Collector {
         self.0.lock().unwrap().seen.clone()
     }
 
-    /// Takes a span as a node would send it.
+    /// Injects a span as if a node had sent it.
     pub async fn take(&self, span: Span) {
         let attribute = |key: &str, value: &str| KeyValue {
             key: key.into(),
@@ -101,14 +101,14 @@ pub fn watch(cluster: &Cluster, i: usize, endpoint: &str) {
     std::fs::write(&file, text).unwrap();
 }
 
-/// Where a node that serves shows its metrics.
+/// The metrics port of a running node.
 pub fn port(cluster: &Cluster, i: usize) -> u16 {
     let log = cluster.log_of(i);
     let line = log.lines().rev().find_map(|line| line.split_once("shows metrics address=127.0.0.1:")).unwrap();
     line.1.trim().parse().unwrap()
 }
 
-/// What a node answers to a plain HTTP request.
+/// Sends a plain HTTP request and returns the response.
 pub fn http(port: u16, request: &str) -> String {
     let mut stream = std::net::TcpStream::connect(("127.0.0.1", port)).unwrap();
     stream.write_all(request.as_bytes()).unwrap();
@@ -121,7 +121,7 @@ pub fn metrics(port: u16) -> String {
     http(port, "GET /metrics HTTP/1.1\r\nhost: 127.0.0.1\r\n\r\n")
 }
 
-/// What a node shows now.
+/// A node's current metrics.
 pub fn shown(cluster: &Cluster, i: usize) -> String {
     metrics(port(cluster, i))
 }

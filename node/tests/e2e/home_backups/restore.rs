@@ -1,4 +1,4 @@
-//! The lost home's medium in the hands of custodians and of the new machine's operator.
+//! Custodians and the new machine's operator verify and restore the lost home node's backup directory.
 
 use super::{says, start};
 use crate::harness::cards::CANARY;
@@ -11,7 +11,8 @@ use tally_domain::{KekChange, Reason, SecretBytes};
 use tally_node::timings::Task;
 use tally_recovery::{Backup, Draft};
 
-/// Runs `check` while the file that begins so is missing, or is what anybody could have made in its place.
+/// Runs `check` while the file whose name begins with `start` is missing, or is replaced by a forgery that anyone could
+/// make.
 fn with_bad_file(cluster: &Cluster, start: &str, forged: bool, check: impl FnOnce()) {
     let path = cluster.file(&cluster.backup_files(0, start)[0]);
     let good = std::fs::read(&path).unwrap();
@@ -46,7 +47,7 @@ pub fn the_medium_proves_itself_offline(cluster: &Cluster) {
     with_bad_file(cluster, "home.", false, || verify(1, "domain.twice.", "no signed manifest"));
 }
 
-/// The stopped node asks, and its custodians grant.
+/// Creates a restore request at the stopped node, and has its custodians grant it.
 pub fn grant(cluster: &Cluster) {
     ["request", "grant"].iter().for_each(|earlier| drop(std::fs::remove_file(cluster.file(earlier))));
     let asked = cluster.nodes[0].tallyd().arg("--restore-request").arg(cluster.file("request")).output().unwrap();
@@ -62,7 +63,7 @@ pub fn grant(cluster: &Cluster) {
     );
 }
 
-/// Runs the restore; gives all that it prints.
+/// Runs the restore, and returns stdout and stderr.
 pub fn run(cluster: &Cluster, succeeds: bool) -> String {
     let done = cluster.nodes[0].tallyd().arg("--restore").arg(cluster.file("grant")).output().unwrap();
     assert_eq!(done.status.success(), succeeds, "{done:?}");

@@ -1,4 +1,5 @@
-//! What backup files hold of a home's store, as protobuf. Times are Unix milliseconds; states are their stored numbers.
+//! The protobuf format of a home node's data in backup files. Times are Unix milliseconds, and states use their stored
+//! numbers.
 
 use crate::hsm_key::HsmKeyRecord;
 use crate::kek::{KekNumber, KekState, KekVersion};
@@ -12,13 +13,13 @@ pub struct KeyImage {
     /// The encoded [`HsmKeyRecord`].
     #[prost(bytes = "vec", tag = "1")]
     pub record: Vec<u8>,
-    /// The client's signed wish for the key.
+    /// The client's signed intent to create the key.
     #[prost(bytes = "vec", tag = "2")]
     pub intent: Vec<u8>,
-    /// The certificate of its name, once it is active.
+    /// The quorum certificate for its name, once it is active.
     #[prost(bytes = "vec", optional, tag = "3")]
     pub certificate: Option<Vec<u8>>,
-    /// Copies of those of its keys on the token that have one.
+    /// The backup copies of its keys in the HSM, where they exist.
     #[prost(message, repeated, tag = "4")]
     pub copies: Vec<KeyCopy>,
     /// The versions of a KEK.
@@ -35,19 +36,19 @@ pub struct KeyImage {
     pub ended: bool,
 }
 
-/// A key of the token, wrapped to a recovery key; see [`crate::ports::hsm::Recoverable`].
+/// The backup copy of a key in the HSM, wrapped to a recovery key. See [`crate::ports::hsm::Recoverable`].
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct KeyCopy {
-    /// Its id on the token.
+    /// Its object ID in the HSM.
     #[prost(bytes = "vec", tag = "1")]
     pub object: Vec<u8>,
     /// The id of the recovery key.
     #[prost(bytes = "vec", tag = "2")]
     pub recovery_key: Vec<u8>,
-    /// The carrier under the recovery key.
+    /// The single-use AES carrier key, wrapped under the recovery key.
     #[prost(bytes = "vec", tag = "3")]
     pub carrier: Vec<u8>,
-    /// The key under the carrier.
+    /// The key, wrapped under the carrier key.
     #[prost(bytes = "vec", tag = "4")]
     pub wrapped: Vec<u8>,
     /// The SubjectPublicKeyInfo of a signing key.
@@ -72,7 +73,7 @@ pub struct VersionImage {
     /// Its number.
     #[prost(uint32, tag = "1")]
     pub number: u32,
-    /// Its id on the token.
+    /// Its object ID in the HSM.
     #[prost(bytes = "vec", tag = "2")]
     pub object: Vec<u8>,
     /// Its check value.
@@ -121,13 +122,13 @@ pub struct DomainImage {
     pub rotations: Vec<RotationImage>,
 }
 
-/// A version of a domain's key on the token.
+/// A version of a token domain's key in the HSM.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct DomainKeyImage {
     /// Its number.
     #[prost(uint32, tag = "1")]
     pub number: u32,
-    /// Its id on the token.
+    /// Its object ID in the HSM.
     #[prost(bytes = "vec", tag = "2")]
     pub object: Vec<u8>,
     /// A [`VersionState`].
@@ -136,7 +137,7 @@ pub struct DomainKeyImage {
     /// When it was made.
     #[prost(int64, tag = "4")]
     pub made_at: i64,
-    /// Whether it is a KEK whose data keys stay in the token.
+    /// Whether it is a KEK whose data keys stay inside the HSM.
     #[prost(bool, tag = "5")]
     pub strict: bool,
 }
@@ -156,7 +157,7 @@ pub struct DataKeyImage {
     /// The key under that KEK.
     #[prost(bytes = "vec", optional, tag = "4")]
     pub wrapped: Option<Vec<u8>>,
-    /// Its encryptions that no row holds any more.
+    /// The number of its encryptions whose ciphertext is no longer in any row.
     #[prost(int64, tag = "5")]
     pub spent: i64,
     /// When it was made.
@@ -164,7 +165,7 @@ pub struct DataKeyImage {
     pub made_at: i64,
 }
 
-/// How far a rotation is.
+/// The progress of a key rotation.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct RotationImage {
     /// 1 for the data key, 2 for the index key.
@@ -176,16 +177,16 @@ pub struct RotationImage {
     /// 1 running, 2 paused, 3 finished.
     #[prost(uint32, tag = "3")]
     pub state: u32,
-    /// The last token that is done.
+    /// The last card token processed.
     #[prost(string, optional, tag = "4")]
     pub after: Option<String>,
-    /// How many are done.
+    /// The number of card tokens processed.
     #[prost(int64, tag = "5")]
     pub done: i64,
     /// Whether old versions are destroyed at the end.
     #[prost(bool, tag = "6")]
     pub shred: bool,
-    /// When it last moved.
+    /// The time of the last progress.
     #[prost(int64, tag = "7")]
     pub updated_at: i64,
 }
@@ -193,10 +194,10 @@ pub struct RotationImage {
 /// The rows of one page.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct PageImage {
-    /// Tokens.
+    /// Card tokens.
     #[prost(message, repeated, tag = "1")]
     pub cards: Vec<CardImage>,
-    /// Counts of drawn tokens.
+    /// Counts of generated card tokens.
     #[prost(message, repeated, tag = "2")]
     pub buckets: Vec<BucketImage>,
     /// Cursors of imports.
@@ -204,16 +205,16 @@ pub struct PageImage {
     pub imports: Vec<ImportImage>,
 }
 
-/// A token with its sealed card number. A deleted one has only its name, state and time.
+/// A card token with its encrypted card number. A deleted one has only its value, state and time.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct CardImage {
-    /// The token.
+    /// The card token.
     #[prost(string, tag = "1")]
     pub token: String,
     /// A [`crate::token::StoredState`].
     #[prost(uint32, tag = "2")]
     pub state: u32,
-    /// The data key that sealed the number.
+    /// The version of the data key that encrypted the number.
     #[prost(uint32, optional, tag = "3")]
     pub data_key: Option<u32>,
     /// The IV.
@@ -234,10 +235,10 @@ pub struct CardImage {
     /// How many digits the number has.
     #[prost(uint32, optional, tag = "9")]
     pub digits: Option<u32>,
-    /// Whose card it is.
+    /// The customer that the card belongs to.
     #[prost(string, optional, tag = "10")]
     pub subject: Option<String>,
-    /// When the token expires.
+    /// When the card token expires.
     #[prost(int64, optional, tag = "11")]
     pub expires_at: Option<i64>,
     /// How often it may still be revealed.
@@ -260,12 +261,12 @@ pub struct FingerprintImage {
     /// The HMAC.
     #[prost(bytes = "vec", tag = "2")]
     pub fingerprint: Vec<u8>,
-    /// Tells the tokens of one card apart.
+    /// Distinguishes multiple card tokens of the same card.
     #[prost(int64, tag = "3")]
     pub draw: i64,
 }
 
-/// How many tokens with the same kept digits were ever drawn.
+/// The number of card tokens ever generated with the same preserved digits.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct BucketImage {
     /// The digits.
@@ -276,7 +277,7 @@ pub struct BucketImage {
     pub drawn: i64,
 }
 
-/// How far an import is.
+/// The progress of an import.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct ImportImage {
     /// Its id.
@@ -291,13 +292,14 @@ pub struct ImportImage {
     /// Lines that were refused.
     #[prost(int64, tag = "4")]
     pub rejected: i64,
-    /// When it last moved.
+    /// The time of the last progress.
     #[prost(int64, tag = "5")]
     pub updated_at: i64,
 }
 
 impl KeyImage {
-    /// Its keys on the token that are not destroyed, each with its version; `None` if the image is malformed.
+    /// Returns its keys in the HSM that are not destroyed, each with its version. Returns `None` if the image is
+    /// malformed.
     pub fn live_keys(&self) -> Option<Vec<(HomeKey, u32)>> {
         let record = HsmKeyRecord::from_bytes(&self.record).ok()?;
         let signing = record.public_key().filter(|_| !self.ended);
