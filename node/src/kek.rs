@@ -1,4 +1,4 @@
-//! Changes this node's KEKs. `wrap` uses them, `maintain` does what they need without a request.
+//! Changes this node's KEKs. `wrap` uses the KEKs, and `maintain` does their background maintenance.
 
 pub mod maintain;
 pub mod wrap;
@@ -16,11 +16,11 @@ use tally_signer::admit::Opened;
 use tally_signer::kek::{KekChanging, KekView, Plan, admit_change_kek, new_version};
 use tally_signer::request::Started;
 
-/// How often the token is asked for a new key. A try that timed out may have made one; it has wrapped nothing, and
-/// nobody knows its id.
+/// Maximum attempts to generate a key in the HSM. An attempt that timed out may have left a key behind. That key has
+/// wrapped nothing, and its ID is not recorded anywhere.
 const TOKEN_TRIES_MAX: u32 = 3;
 
-/// Changes a KEK for a client and returns the answer's bytes. The same intent gets the same bytes, for ever.
+/// Changes a KEK for a client and returns the encoded response. The same intent always gets the same bytes.
 ///
 /// # Errors
 /// A [`Refusal`]; `HOME_NODE` when another node has the KEK: this node then logs nothing.
@@ -44,7 +44,7 @@ impl Work for ChangeKek {
     type Ask = KekChanging;
     type Answer = Vec<u8>;
 
-    /// [`TOKEN_TRIES_MAX`] tries, each as long as the token may take.
+    /// Covers [`TOKEN_TRIES_MAX`] attempts that each run until the HSM's deadline.
     const TIME_MAX: Duration = Duration::from_secs(20);
 
     async fn prepare<'a>(node: &'a Arc<Node>, _: &Intent) -> Turn<'a> {
@@ -80,7 +80,7 @@ impl Work for ChangeKek {
     }
 }
 
-/// Copies a version to the standby token. If the check values differ, that token holds another key under its id.
+/// Copies a version to the standby HSM. If the check values differ, that HSM holds a different key under the same ID.
 async fn replicate(node: &Arc<Node>, kek: &KeyName, version: &KekVersion) -> Result<(), Refusal> {
     let rows = node.store.kek_versions(Some(kek))?;
     let transfer = rows.into_iter().find(|row| row.version.number == version.number).and_then(|row| row.transfer);
@@ -102,10 +102,10 @@ async fn replicate(node: &Arc<Node>, kek: &KeyName, version: &KekVersion) -> Res
     }
 }
 
-/// Has `admit` decide with the KEK that an intent names.
+/// Calls `admit` with the KEK that the intent names.
 ///
 /// # Errors
-/// `KEY_NOT_FOUND`; `KEY_PURPOSE` when the name is a threshold key's; as `admit`.
+/// `KEY_NOT_FOUND`; `KEY_PURPOSE` when the name belongs to a threshold key; any error of `admit`.
 fn with_kek<T>(
     node: &Node,
     opened: Opened,
@@ -122,7 +122,7 @@ fn with_kek<T>(
     admit(opened, KekView { record: &held.record, state: held.state(), versions: &versions, freezes: &freezes })
 }
 
-/// Has the token make a key for a KEK.
+/// Generates the key for a KEK version in the HSM.
 ///
 /// # Errors
 /// `HSM`.

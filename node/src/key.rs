@@ -1,5 +1,5 @@
-//! Creates keys. For a threshold key, all signer nodes of the roster admit the request, generate and certify the key;
-//! otherwise there is no key. Keys in an HSM are in `hsm`, the side of a node that another one leads in `join`.
+//! Creates keys. A threshold key exists only if all signers of the roster admit the request, generate the key and
+//! certify it. `hsm` creates HSM keys. `join` takes part in a key generation that another node leads.
 
 pub mod end;
 pub mod erase;
@@ -36,7 +36,7 @@ use tally_signer::session::{Members, SessionError};
 /// Longest time for one key generation; DKLs23 among 16 nodes computes for many seconds.
 const CREATE_DEADLINE: Duration = Duration::from_secs(120);
 
-/// Pause between two questions to a peer.
+/// Interval at which a peer is polled for a key's activation.
 const ACTIVE_POLL: Duration = Duration::from_millis(10);
 
 /// Creates a key for a client, or returns the one that the same intent has created already.
@@ -107,7 +107,7 @@ async fn lead(node: &Arc<Node>, permit: Started<KeySpec>) -> Result<Held, Refusa
     let has_joined =
         |answer: &Result<v1::ProposeKeyResponse, _>| answer.as_ref().is_ok_and(|a| a.certificate.is_empty());
     if !answers.iter().all(has_joined) {
-        // Who has joined would hold the request until its time-out, and refuse the next try.
+        // Dismiss the peers that joined. They would otherwise hold the request until it times out, and reject a retry.
         let joined = others.iter().zip(&answers).filter(|(_, answer)| has_joined(answer));
         let dismiss = |(peer, _)| deliver(node, &name, peer, key, members.me().get(), SessionError::dismissal());
         join_all(joined.map(dismiss).collect::<Vec<_>>()).await;
@@ -128,8 +128,8 @@ async fn lead(node: &Arc<Node>, permit: Started<KeySpec>) -> Result<Held, Refusa
     Ok(Held { record: Arc::new(created.record), state: KeyState::Active })
 }
 
-/// Waits until a peer has activated the key too, so that a client that was told of the key finds it at every node. A
-/// peer that is slower fetches the certificate when it is next asked for the key.
+/// Waits until a peer has activated the key too, so that the client finds the new key at every node. A peer that takes
+/// too long fetches the quorum certificate on the next request for the key.
 async fn active_at(node: &Arc<Node>, peer: &NodeName, name: &KeyName) {
     let until = Instant::now() + timings().key_activation;
     while Instant::now() < until {
@@ -141,7 +141,7 @@ async fn active_at(node: &Arc<Node>, peer: &NodeName, name: &KeyName) {
     }
 }
 
-/// Why a new threshold key cannot have the name in the intent; it can if this very request left the name pending.
+/// Returns an error if the intent's key name is taken. A name that this same request left pending counts as free.
 fn taken(node: &Node, intent: &Intent) -> Option<Refusal> {
     if node.hsm_keys.get(&intent.key).is_some() {
         return Some(Reason::KeyExists.into());
@@ -192,7 +192,7 @@ pub async fn take_part(
     Ok(created)
 }
 
-/// The certificate of an active key, for the request that created it.
+/// Returns the quorum certificate of an active key to the request that created the key.
 ///
 /// # Errors
 /// `KEY_EXISTS` when another request created it.
@@ -207,7 +207,7 @@ pub fn certificate_for(node: &Node, opened: &Opened, held: &Held) -> Result<v1::
     Ok(v1::ProposeKeyResponse { certificate: certificate.statements.iter().map(wire::statement_out).collect() })
 }
 
-/// Activates a pending key with a certificate from another node, which proves that all nodes have signed the record.
+/// Activates a pending key with a peer's quorum certificate, which proves that all nodes have signed the record.
 async fn adopt(node: &Arc<Node>, name: &KeyName, certificate: KeyCertificate) -> Result<Held, Refusal> {
     let bad = || Refusal::new(Reason::ProtocolViolation).with("round", "certify");
     let record: KeyRecord = node.bundle().roster().open_past(|then| certificate.open(then)).map_err(|_| bad())?;
@@ -220,7 +220,7 @@ async fn adopt(node: &Arc<Node>, name: &KeyName, certificate: KeyCertificate) ->
     Ok(Held { record: Arc::new(record), state: KeyState::Active })
 }
 
-/// Fetches the certificate of a key that is pending here from the peers; does nothing for other keys.
+/// Fetches a key's quorum certificate from the peers if the key is pending on this node.
 pub async fn sync_key(node: &Arc<Node>, name: &KeyName) {
     let row = match node.store.key(name) {
         Ok(Some(row)) if row.state == KeyState::Pending => row,

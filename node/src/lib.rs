@@ -1,9 +1,8 @@
-//! `tallyd`, one node: reads its configuration, opens its token, store and bundle, and serves.
+//! `tallyd`, the node daemon. It reads its configuration, opens its HSM, store and bundle, and serves requests.
 //!
-//! Does: terminates mTLS and identifies the caller, converts wire types, drives the sessions of `tally-signer` with
-//! real parts (tokio, SQLite, PKCS#11, peer links), and keeps the log's checkpoints.
-//! Does not: decide requests (`tally-signer` does, with `tally-policy`), nor trust what another node says about a
-//! request.
+//! This crate terminates mTLS, identifies the caller, converts wire types and maintains the audit log's checkpoints. It
+//! drives the sessions of `tally-signer` with real I/O (tokio, SQLite, PKCS#11, peer links). It does not decide
+//! requests: `tally-signer` does that, with `tally-policy`. It never trusts another node's claims about a request.
 //!
 //! Each folder holds one concept and uses only the folders after it in the order of `cargo xtask tidy`.
 

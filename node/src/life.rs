@@ -1,5 +1,6 @@
-//! The life of a request: open, decide (persons included), hold against limits, work, record, answer. [`run`] walks it
-//! for every action but threshold signing. An action brings a function that admits it, and its [`Work`].
+//! The request pipeline: verify the intent, evaluate the policy (including approvals), reserve limit budget, do the
+//! work, record the outcome, respond. [`run`] drives it for every action except threshold signing. Each action supplies
+//! an admission function and its [`Work`].
 
 pub mod majority;
 mod open;
@@ -30,34 +31,34 @@ pub type Admitted<W> = Result<(Permit<<W as Work>::Ask>, W), Refusal>;
 /// The lock of an action whose requests run one at a time.
 pub type Turn<'a> = Option<MutexGuard<'a, ()>>;
 
-/// An answer that may show a secret.
+/// A response that may contain a secret.
 pub struct Reply {
-    /// The encoded answer without the secret.
+    /// The encoded response without the secret.
     pub message: Vec<u8>,
     /// A plaintext or a card number, which no node stores.
     pub secret: Option<SecretBytes>,
 }
 
-/// When a permit goes into the log.
+/// The point at which a permit is written to the audit log.
 #[derive(PartialEq, Eq)]
 pub enum LogPermit {
-    /// In a step of its own, before the work.
+    /// In its own write batch, before the work.
     First,
-    /// In the step that records the outcome, which saves a wait for the disk. Only for work that leaves no trace before
-    /// that step. A permit with charges is still logged first, because other nodes vote on it.
+    /// In the write batch that records the outcome, which saves a wait for the disk. Only for work that has no side
+    /// effects before that write. A permit with limit charges is still logged first, because other nodes vote on it.
     WithOutcome,
 }
 
 /// The work of one action at this node.
 pub trait Work: Sized + Send {
-    /// The action as policy decides it.
+    /// The action in the form that the policy evaluates.
     type Ask: Ask + Send + Sync;
     /// The answer to the client.
     type Answer;
 
     /// Longest time for one request, all waits included.
     const TIME_MAX: Duration;
-    /// When the permit goes into the log.
+    /// The point at which the permit is written to the audit log.
     const LOG_PERMIT: LogPermit = LogPermit::First;
 
     /// Readies the state that the decision reads: fetches it from peers, or locks it until the request ends.
@@ -65,11 +66,11 @@ pub trait Work: Sized + Send {
         async { None }
     }
 
-    /// The answer to an intent that was completed before with this `result`. `None` has it decided and worked again:
-    /// secrets are not stored, and a client may have lost the right to see them.
+    /// Returns the response to a repeated intent that completed earlier with this `result`. With `None`, the request is
+    /// decided and executed again: secrets are not stored, and the client may have lost the right to see them.
     fn repeat(node: &Node, intent: &Intent, result: &[u8]) -> Result<Option<Self::Answer>, Refusal>;
 
-    /// Does the work, records the outcome with [`Running::record`], and gives the answer.
+    /// Does the work, records the outcome with [`Running::record`], and returns the response.
     fn work(
         self,
         node: &Arc<Node>,
@@ -77,7 +78,7 @@ pub trait Work: Sized + Send {
         running: &Running,
     ) -> impl Future<Output = Result<Self::Answer, Refusal>> + Send;
 
-    /// Whether work that ends with this reason has refused the request, which is then logged, or has only failed.
+    /// Whether this error from the work is a denial, which is logged, rather than a failure.
     fn is_refusal(_reason: Reason) -> bool {
         false
     }
@@ -99,7 +100,8 @@ pub async fn run<W: Work>(
         deadline::check()?;
         let _turn = W::prepare(node, intent).await;
         let before = request.or_log(request::stored_result(node, &request.opened)).await?;
-        // The owner checks a follower's work when it writes the step, and an answer that is given again has none.
+        // The owner replica checks a follower's work when it commits the write batch. A repeated response has no write
+        // batch, so only the owner may serve it.
         before.iter().try_for_each(|_| node.check_owner())?;
         if let Some(result) = &before
             && let Some(answer) = W::repeat(node, intent, result)?
@@ -119,7 +121,8 @@ pub async fn run<W: Work>(
     tokio::time::timeout(W::TIME_MAX, life).await.unwrap_or_else(|_| Err(Reason::Deadline.into()))
 }
 
-/// Decides, with the approvals that this node has. A request that lacks some waits for them; other refusals are logged.
+/// Decides the request with the approvals that this node has. A request that lacks approvals becomes pending. Other
+/// denials are logged.
 async fn decide<W: Work>(
     Request { node, opened, origin }: &Request,
     before: Option<&[u8]>,
@@ -130,11 +133,11 @@ async fn decide<W: Work>(
     } else {
         admit(node, opened.clone(), before)
     };
-    // A completed request does not wait again, so a refusal now is final.
+    // A completed request cannot become pending again, so a denial now is final.
     let may_wait = W::Ask::MAY_WAIT && before.is_none();
     match admitted {
         Ok(admitted) => Ok(admitted),
-        // A follower's copy may be old; the owner decides anew.
+        // A follower's state may be stale, so the owner replica decides again.
         Err(refusal) if node.check_owner().is_err() => Err(refusal),
         Err(refusal) if refusal.reason == Reason::HomeNode => Err(refusal),
         Err(refusal) if may_wait => Err(approval::wait_or_refuse(node, opened, origin.clone(), refusal).await),
@@ -142,7 +145,7 @@ async fn decide<W: Work>(
     }
 }
 
-/// Logs the permit, unless it goes with the outcome, and gets the leave of every limit that applies.
+/// Logs the policy decision, unless that is deferred to the final write. Then reserves budget on every matching limit.
 async fn hold_against_limits<A: Ask>(
     Request { node, opened, origin }: &Request,
     permit: Permit<A>,

@@ -1,6 +1,6 @@
-//! Spending limits at this node: the charges of a request, the memory of the claims on them, and the calls for votes.
-//! Each limit counts on lines (`LineId`): one for each value that it counts separately by. Work that one node does alone
-//! is in `home`, reports of the usage are in `usage`.
+//! Velocity limits at this node: a request's charges, the known reservations, and the calls for votes. A limit has one
+//! bucket (`LineId`) for each value that it counts separately. `home` covers work that a home node does alone, and
+//! `usage` reports usage.
 
 pub mod home;
 pub mod usage;
@@ -34,7 +34,7 @@ pub fn charges(bundle: &Bundle, subject: &Subject) -> Result<Vec<Charge>, Refusa
         .map_err(|over| Refusal::over_limit(over.limit().clone(), None).with("detail", over.to_string()))
 }
 
-/// Writes that store the names of the lines that a request is charged on, except those stored since this start.
+/// Returns the writes that store the names of a request's limit buckets, except names already stored since startup.
 pub fn names(node: &Node, permit: &Permit) -> Vec<Write> {
     if permit.charges().iter().all(|charge| node.named_lines.has(&charge.line)) {
         return Vec::new();
@@ -48,14 +48,14 @@ pub fn names(node: &Node, permit: &Permit) -> Vec<Write> {
     named.into_iter().map(Write::NameLine).collect()
 }
 
-/// As [`names`], for work that one node does alone, this one or another.
+/// As [`names`], for work that a home node (this node or another) does alone.
 pub fn names_of(node: &Node, work: &HomeWork) -> Vec<Write> {
     let new = work.lines().iter().filter(|named| node.named_lines.note(named.line));
     new.cloned().map(Write::NameLine).collect()
 }
 
-/// Claims room for this node's own work, by its memory and the claims that voters have reported to `room_search`.
-/// Nothing is held: `home` makes one such search at a time.
+/// Finds free ranges of budget for this node's own work, from its known reservations and those that voters have
+/// reported to `room_search`. The ranges are not locked, because `home` runs one search at a time.
 ///
 /// # Errors
 /// [`NoRoom`]; `STORAGE`.
@@ -67,8 +67,9 @@ pub fn find_room(
     lines::find_room(node, by, room_search, now(), &mut fresh_rng())
 }
 
-/// The refusal for a full line: which limit, and in how many seconds there is room for the request (`room_in_s`), if
-/// nothing else takes it and as far as this node remembers. If very much has to come free, that is the least time.
+/// Builds the denial for an exhausted limit bucket. It names the limit and the seconds until the request fits
+/// (`room_in_s`), based on the reservations that this node knows and assuming no new ones. If many reservations must
+/// expire first, the time is a lower bound.
 ///
 /// # Errors
 /// `STORAGE`.
@@ -84,7 +85,7 @@ pub fn in_the_way_of(node: &Node, by: &Claimant, claims: &Claims) -> Result<Vec<
     lines::in_the_way(node, by, Some(claims))
 }
 
-/// Builds the request for the vote of a node outside S.
+/// Builds the vote request for a node outside the signer set S.
 pub fn vote_request(node: &Node, envelope: &Envelope, approvals: &[Envelope], vote: Vec<u8>) -> v1::VoteRequest {
     v1::VoteRequest {
         intent: Some(wire::envelope_out(envelope)),
@@ -121,7 +122,7 @@ fn answered(voter: NodeName, answer: Result<v1::VoteResponse, Refusal>) -> Inbou
     }
 }
 
-/// Conflicting claims, on the wire.
+/// Converts conflicting reservations to the wire format.
 pub fn in_the_way_out(found: &[ClaimConflict]) -> Vec<v1::InTheWay> {
     let piece = |i: &Interval| [i.from().to_be_bytes(), i.to().to_be_bytes()].concat();
     let one =
@@ -129,7 +130,7 @@ pub fn in_the_way_out(found: &[ClaimConflict]) -> Vec<v1::InTheWay> {
     found.iter().map(one).collect()
 }
 
-/// Conflicting claims that a voter reports. They are only a hint, so malformed ones are left out.
+/// Parses the conflicting reservations that a voter reports. They are only a hint, so malformed ones are skipped.
 pub fn in_the_way_in(found: &[v1::InTheWay]) -> Vec<ClaimConflict> {
     let number = |bytes: &[u8]| bytes.try_into().ok().map(u128::from_be_bytes);
     let piece = |bytes: &Vec<u8>| {

@@ -117,17 +117,18 @@ impl Args {
 /// Cedar recurses over a rule's expression: a debug build takes up to 50 KiB a level, of at most 24 levels.
 const THREAD_STACK_BYTES: usize = 4 * 1024 * 1024;
 
-/// Longest wait for threads at the end: one that reads a medium which hangs never comes back.
+/// Maximum wait for threads at shutdown. A thread that reads from a hung backup directory never returns.
 const THREADS_END_MAX: std::time::Duration = std::time::Duration::from_secs(10);
 
-/// `EX_NOPERM` of sysexits.h. The unit does not start the node again after it: a few more tries would lock the token.
+/// `EX_NOPERM` of sysexits.h. The systemd unit does not restart the node after this exit code, because a few more wrong
+/// PINs would lock the HSM.
 const PIN_REFUSED: u8 = 77;
 
 fn main() -> ExitCode {
     match start(&Args::parse()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            // One line with all its causes; a log that is read by machines stays readable.
+            // Print the error and all its causes on one line, so that the log stays machine-readable.
             let line = format!("tallyd: {error:#}\n");
             let _ = std::io::Write::write_all(&mut std::io::stderr(), line.as_bytes());
             let is_pin = error.chain().any(|cause| matches!(cause.downcast_ref(), Some(HsmError::PinRefused)));
@@ -160,7 +161,7 @@ fn start(args: &Args) -> anyhow::Result<()> {
     rustix::process::set_dumpable_behavior(rustix::process::DumpableBehavior::NotDumpable)
         .context("cannot refuse debuggers")?;
     allow_descriptors();
-    // The text of a panic may hold what was being computed with; where it happened does not.
+    // Log only the location of a panic. Its message may contain the data that was being processed.
     std::panic::set_hook(Box::new(|info| {
         let place = info.location().map(ToString::to_string).unwrap_or_default();
         tracing::error!(place, "panic");
@@ -177,14 +178,15 @@ fn start(args: &Args) -> anyhow::Result<()> {
     };
     start_log(&config, traces.as_ref())?;
     tally_node::keep_in_memory(&config)?;
-    // Now: after an update the running program has no path any more. A PIN from a descriptor cannot be read again.
+    // Read the program's path now, because the running binary has none after an upgrade. A PIN passed by file
+    // descriptor cannot be read twice, which rules out re-executing.
     let pin_fds = [config.hsm.pin_fd, config.hsm.standby.as_ref().and_then(|standby| standby.pin_fd)];
     let program = std::env::current_exe().ok().filter(|_| pin_fds == [None; 2] && args.runs_node());
     let ended = runtime.block_on(with_secrets(args, config));
     if let (Err(error), Some(program)) = (&ended, program)
         && tally_node::must_start_again(error)
     {
-        // Sessions, caches and boot key are another owner's past. Nothing of them outlives this.
+        // The sessions, caches and boot key date from an earlier term as owner. Re-executing discards them all.
         tracing::warn!(%error, "starts again, as a follower");
         let error = std::process::Command::new(program).args(std::env::args_os().skip(1)).exec();
         return Err(error).context("cannot start again");
@@ -196,7 +198,7 @@ fn start(args: &Args) -> anyhow::Result<()> {
     ended
 }
 
-/// Records or withdraws the operator's consent to a change of nodes. Neither store nor token is opened.
+/// Records or withdraws the operator's consent to a change of nodes. Opens neither the store nor the HSM.
 fn consent_to_nodes(args: &Args, config: &Config) -> anyhow::Result<()> {
     let mut all: Vec<_> = args.accept_node.iter().map(|seat| Consent::Seat(Box::new(seat.clone()))).collect();
     if let [faulty, restored] = args.accept_voting[..] {
@@ -208,7 +210,7 @@ fn consent_to_nodes(args: &Args, config: &Config) -> anyhow::Result<()> {
     })
 }
 
-/// What has secrets in memory: a move of the store, a restore, or the node itself.
+/// Runs the modes that hold secrets in memory: moving the store, restoring, or the node itself.
 async fn with_secrets(args: &Args, config: Config) -> anyhow::Result<()> {
     if let Some(to) = args.store_to {
         let moved = tally_node::move_store(&config, to, args.dry_run).await?;
@@ -232,7 +234,7 @@ async fn with_secrets(args: &Args, config: Config) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// What a shell and `man` are told, from the same definitions that read the arguments.
+/// Prints a completion script or the man page, generated from the argument definitions.
 fn described(args: &Args) -> anyhow::Result<()> {
     let mut text = Vec::new();
     match args.completion {
@@ -246,7 +248,8 @@ fn checked(file: &std::path::Path) -> anyhow::Result<()> {
     let (faults, shown) = (tally_node::faults(file), file.display());
     if faults.is_empty() {
         print_line(&format!("{shown} is good; the token has not been tried (`tally hsm doctor` does)"))?;
-        // Of this shell, not of the configuration: a service may have other limits.
+        // Only a note, because it concerns this shell and not the configuration. A service may have other resource
+        // limits.
         let here = tally_node::would_be_swapped()
             .map(|why| format!("started from here it would not run in production: {why}"));
         return here.map_or(Ok(()), |note| print_line(&note));
@@ -256,7 +259,7 @@ fn checked(file: &std::path::Path) -> anyhow::Result<()> {
     anyhow::bail!("{shown}: {count}{}", lines.concat())
 }
 
-/// What is done while the node does not run.
+/// Runs the maintenance commands for a stopped node.
 fn at_rest(args: &Args, config: &Config) -> anyhow::Result<()> {
     start_log(config, None)?;
     if args.init {
@@ -286,16 +289,16 @@ fn node_name(name: &str) -> anyhow::Result<NodeName> {
     NodeName::parse(name).with_context(|| format!("`{name}` is no name of a node"))
 }
 
-/// A node under attack has many connections; what the operator allows is used in full.
+/// Raises the file descriptor limit to the hard limit, because a node under attack has many connections.
 fn allow_descriptors() {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
-    // Where it is not allowed, the usual number has to do.
+    // If this is not permitted, the current limit stays.
     let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
 }
 
-/// Sets what the PKCS#11 module reads from its environment by starting this program again with it: a running process
-/// cannot change its environment safely. A module in a process of its own is started with it.
+/// Re-executes this program with the environment variables that the PKCS#11 module needs, because a running process
+/// cannot change its environment safely. A module that runs in its own process gets them when that process starts.
 fn with_module_environment(config: &Config) -> anyhow::Result<()> {
     let missing = config.hsm.env.iter().any(|(k, v)| std::env::var_os(k).as_deref() != Some(v.as_os_str()));
     if !missing || config.hsm.isolation == Isolation::Process {

@@ -1,5 +1,5 @@
-//! Connections: TLS, who is at the other end (`caller`), links to the other nodes (`links`), and how many calls this
-//! node takes on (`load`).
+//! Networking: TLS, caller identification (`caller`), links to the other nodes (`links`) and admission control
+//! (`load`).
 
 pub mod caller;
 pub mod calls;
@@ -18,7 +18,7 @@ pub mod turn;
 pub mod typed_errors;
 pub mod vouched;
 
-/// Ready when the node is told to stop.
+/// Completes when the node receives a signal to stop.
 pub async fn stop_signal() {
     use tokio::signal::unix::{SignalKind, signal};
     let terminate = async {

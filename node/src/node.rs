@@ -1,5 +1,5 @@
-//! The state of one node: what it holds in memory, and its handles to the store, the token and its peers. The other
-//! folders hold the operations on this state.
+//! The state of one node: its in-memory data and its handles to the store, the HSM and its peers. The other folders
+//! hold the operations on this state.
 
 pub mod activity;
 pub mod approvals;
@@ -93,13 +93,13 @@ pub struct Node {
     pub boot: Arc<BootIdentity>,
     /// Durable state.
     pub store: Arc<dyn Store>,
-    /// What this process is among the node's replicas.
+    /// This process's role among the node's replicas.
     pub replication: Replication,
-    /// The token.
+    /// The HSM.
     pub hsm: Arc<dyn Hsm>,
     /// Keys and the shares that are in memory.
     pub keys: Keys,
-    /// Changes of their shares.
+    /// Refreshes, repairs and reshares of keys.
     pub epochs: epochs::Epochs,
     /// Presignatures that were made ahead of time.
     pub pool: Arc<Pool>,
@@ -107,9 +107,9 @@ pub struct Node {
     pub bans: Bans,
     /// Checks of peers' messages: interrupted ones and open ones.
     pub checks: checks::Checks,
-    /// Whether this node's and its peers' key shares can still be opened.
+    /// Whether this node's and its peers' key shares can still be decrypted.
     pub shares: Shares,
-    /// This node's medium and recovery key, and what is backed up.
+    /// This node's backup directory, recovery key and backup status.
     pub backups: Backups,
     /// Keys in HSMs, this node's own and those of others.
     pub hsm_keys: HsmKeys,
@@ -117,7 +117,7 @@ pub struct Node {
     pub keks: Keks,
     /// The vault of card numbers.
     pub vaults: Vaults,
-    /// Requests that wait for the backup of a key at home here.
+    /// Requests that wait for the backup of a key in this node's HSM.
     pub home_backups: HomeBackups,
     /// Freezes, this node's own and those of others.
     pub freezes: Freezes,
@@ -140,7 +140,7 @@ pub struct Node {
     pub learning: Learning,
     /// The last starts of this node before this one.
     pub earlier_starts: Vec<Start>,
-    /// The last leaf of the log.
+    /// The last audit log entry.
     pub last_written: LastWritten,
     /// Sessions that this node takes part in.
     pub sessions: Arc<Sessions>,
@@ -148,15 +148,15 @@ pub struct Node {
     pub contents: Contents,
     /// Requests that are being worked on.
     pub inflight: Arc<Inflight>,
-    /// Lets one request at a time look for room within limits, for what this node does alone.
+    /// Serializes the searches for limit budget, for work that this node does alone.
     pub room_search: tokio::sync::Mutex<()>,
-    /// Room within limits that sessions of this node are about to vote for.
+    /// Limit budget that this node's sessions are about to vote for.
     pub holds: Arc<Holds>,
-    /// Cache of the claims on limits' lines.
+    /// Cache of the reservations in limit buckets.
     pub lines: Lines,
-    /// Lines whose names are in the store.
+    /// Limit buckets whose names are in the store.
     pub named_lines: NamedLines,
-    /// The last decisions that this start has logged, so that repeated ones are not logged again.
+    /// The latest decisions logged since startup, so that repeats are not logged again.
     pub logged_decisions: LoggedDecisions,
     /// The log's checkpoints.
     pub checkpoints: Checkpoints,
@@ -172,14 +172,14 @@ pub struct Node {
     pub reload: LastReload,
     /// Bounds the calls that the node works on and those that wait.
     pub load: Arc<Load>,
-    /// When this start began.
+    /// When this process started.
     pub started_at: UnixMillis,
     /// This node was restored from an older copy, and its peers' operators have not accepted it.
     pub recovering: AtomicBool,
 }
 
 impl Node {
-    /// Gives `read` this node's record of a key, whatever backs the key.
+    /// Calls `read` with this node's record of a key, whether it is an HSM key or a threshold key.
     pub fn with_key<T>(&self, name: &KeyName, read: impl FnOnce(KeyView<'_>) -> T) -> T {
         match (self.hsm_keys.get(name), self.keys.get(name)) {
             (Some(held), _) => read(KeyView::Hsm(&held.record)),
@@ -193,7 +193,7 @@ impl Node {
         self.bundles.active()
     }
 
-    /// Forgets what a peer's machine has said and acknowledged, when it loses its seat.
+    /// Discards the reports and acknowledgements of a peer's machine when it is replaced or removed.
     pub fn forget_machine(&self, peer: &NodeName) {
         self.vouchers.forget(peer);
         self.freezes.forget(peer);
@@ -212,8 +212,8 @@ impl Node {
         self.metrics.count(&names::SIGNATURES, &[part.as_str()]);
     }
 
-    /// The last durable leaf of the log, signed. It accompanies votes, partial signatures and results, so that peers
-    /// can tell if this node is later restored from an older copy.
+    /// Returns the last durable audit log entry, signed. It accompanies votes, partial signatures and results, so that
+    /// peers can detect if this node is later restored from an older copy.
     pub fn last_leaf(&self) -> Option<v1::Statement> {
         self.last_written.signed(&self.boot)
     }
@@ -227,7 +227,7 @@ impl Node {
         if self.recovering.load(Ordering::Relaxed) { Err(Reason::Recovering.into()) } else { Ok(()) }
     }
 
-    /// Refuses requests while this node is fenced, or is a new machine that still learns.
+    /// Refuses requests while this node is fenced, or is a new machine that has not finished state sync.
     ///
     /// # Errors
     /// `RECOVERING`, `LEARNING`.
@@ -235,15 +235,16 @@ impl Node {
         self.check_not_fenced().and_then(|()| self.learning.check_over())
     }
 
-    /// Ends a follower's try at what needs peers, or what the node must count in one place. The owner is asked instead.
+    /// Fails on a follower, so that the call goes to the owner replica. Call this before contacting peers or updating
+    /// shared counters.
     ///
     /// # Errors
-    /// `STORAGE`, which no client gets.
+    /// `STORAGE`, which never reaches a client.
     pub fn check_owner(&self) -> Result<(), Refusal> {
         if matches!(self.replication, Replication::Follower { .. }) { Err(Reason::Storage.into()) } else { Ok(()) }
     }
 
-    /// Refuses what needs a key share if this node holds none. The refusal names the nodes that do.
+    /// Fails if this node is not a signer. The error names the nodes that are.
     ///
     /// # Errors
     /// `NOT_A_SIGNER`.
@@ -251,7 +252,7 @@ impl Node {
         member::check_signer(self.bundle().roster(), self.name())
     }
 
-    /// Encodes an event as a leaf of this node's log, with the current time.
+    /// Encodes an event as an entry of this node's audit log, with the current time.
     pub fn leaf(&self, what: What) -> Vec<u8> {
         self.boot.leaf(now(), what)
     }

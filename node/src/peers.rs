@@ -1,9 +1,12 @@
-//! Greetings between nodes. Each shows its identity, which start of it this is, its bundle, and its log's length.
+//! Heartbeats (`Greeting`) between nodes. Each carries the sender's identity, incarnation (start counter), bundle and
+//! audit log size.
 //!
-//! A node that shows an earlier start, or a log that does not continue the one before, was restored from an older copy:
-//! it may have forgotten votes, and would give others for the same objects. It is fenced, durably, until an operator of
-//! this node accepts it (S-3.5, S-3.6). With each greeting a node gets its own latest signatures back; if its log lacks
-//! anything that they cover, it stops by itself.
+//! A node that shows an earlier incarnation, or a log that does not extend its previous one, was restored from an older
+//! copy. It may have lost votes and could cast conflicting ones. It is fenced durably until an operator of this node
+//! accepts it (S-3.5, S-3.6).
+//!
+//! Each heartbeat also returns the recipient's own latest signatures to it. A node whose log lacks anything that they
+//! cover stops itself.
 
 pub mod bans;
 pub mod epochs;
@@ -30,8 +33,8 @@ use tally_domain::{Edition, NodeName, Reason, Refusal, UnixMillis};
 use tally_proto::v1;
 use tally_signer::fence::{GreetingContent, GreetingVerdict};
 
-/// Greetings in a row. The first tells a node how much of its log the peer has seen; with the second it proves that the
-/// log continues from there.
+/// Maximum consecutive heartbeats. From the first, a node learns how much of its log the peer has seen. With the
+/// second, it proves that the log extends that prefix.
 const ROUNDS_MAX: usize = 2;
 
 /// The newest edition that this node tells its peers it reads. In a debug build `TALLY_TEST_EDITION` lowers it, so that
@@ -41,13 +44,14 @@ fn announced_edition() -> Edition {
     if cfg!(debug_assertions) { lowered().unwrap_or(Edition::NEWEST) } else { Edition::NEWEST }
 }
 
-/// This node's greeting for a peer that has seen `seen` leaves of its log, as far as this node knows.
+/// Builds this node's heartbeat for a peer that is known to have seen `seen` entries of its audit log.
 ///
 /// # Errors
 /// `HSM`, `STORAGE`, `TAMPERED`: there is no checkpoint to show.
 async fn own(node: &Arc<Node>, seen: u64) -> Result<v1::Greeting, Refusal> {
     let (size, checkpoint, sequence) = checkpoint::numbered(node).await?;
-    // Before the clock is read: a proof for a peer that was away may take a second, which the peer would take for a slow clock.
+    // Build the proof before reading the clock. It may take a second for a peer that is far behind, which would look
+    // like clock skew.
     let proof = log::proof::proof(node, seen, size).await?;
     Ok(v1::Greeting {
         boot_cert: Some(wire::envelope_out(node.boot.cert())),
@@ -64,7 +68,8 @@ async fn own(node: &Arc<Node>, seen: u64) -> Result<v1::Greeting, Refusal> {
     })
 }
 
-/// Greets a peer. The answer tells its state, what it has seen of this node, and whether it has fenced this node.
+/// Sends a heartbeat to a peer. The response carries the peer's state, what it has seen of this node, and whether it
+/// has fenced this node.
 pub async fn greet(node: &Arc<Node>, peer: &NodeName) {
     for _ in 0..ROUNDS_MAX {
         match exchange(node, peer).await {
@@ -78,7 +83,7 @@ pub async fn greet(node: &Arc<Node>, peer: &NodeName) {
     }
 }
 
-/// Whether another greeting should follow at once.
+/// Whether another heartbeat should follow immediately.
 enum FollowUp {
     None,
     GreetAgain,
@@ -150,7 +155,8 @@ pub fn settle(node: &Node, why: &str) {
     }
 }
 
-/// Answers a peer's greeting. A peer refused as restored gets its own signatures as proof, if its release reads them.
+/// Answers a peer's heartbeat. A peer that is refused as rolled back gets its own signatures as proof, if its release
+/// supports that.
 ///
 /// # Errors
 /// As [`check_greeting`]; `HSM`.
@@ -187,14 +193,14 @@ pub async fn answer(
     })
 }
 
-/// Checks a peer's greeting, and stores what it shows.
+/// Verifies a peer's heartbeat and stores its content.
 ///
 /// # Errors
-/// `MALFORMED`, `UNKNOWN_NODE`; `ROLLED_BACK` when the peer shows less than before, or once did and has not been
-/// accepted since; `STALE_INCARNATION` when a later start has overtaken it; `STORAGE`.
+/// `MALFORMED`, `UNKNOWN_NODE`; `ROLLED_BACK` when the peer has lost state, now or earlier, and has not been accepted
+/// since; `STALE_INCARNATION` when a later incarnation has superseded it; `STORAGE`.
 async fn check_greeting(node: &Arc<Node>, peer: &NodeName, greeting: Option<v1::Greeting>) -> Result<(), Refusal> {
     let greeting = greeting.ok_or_else(|| Refusal::new(Reason::Malformed).with("field", "greeting"))?;
-    // Before any wait for a lock or the disk, which says nothing about the peer's clock.
+    // Measure the offset first, because waiting for a lock or the disk would distort it.
     let clock_offset_ms = offset(UnixMillis(greeting.time_ms), now());
     let bundle = node.bundle();
     let roster = bundle.roster();
@@ -206,10 +212,10 @@ async fn check_greeting(node: &Arc<Node>, peer: &NodeName, greeting: Option<v1::
     if cert.node != *peer {
         return Err(Reason::UnknownNode.into());
     }
-    // Greetings of a peer are taken one at a time. One that a later greeting of the same start has overtaken says
-    // nothing new, and must not look like a log that shrinks.
+    // A peer's heartbeats are processed one at a time. One that was overtaken by a later heartbeat of the same
+    // incarnation is ignored, so that it does not look like a shrinking log.
     let mut last = node.peers.last_greeting(peer)?.lock_owned().await;
-    // The machine may have lost its seat meanwhile.
+    // The machine may have been replaced or removed meanwhile.
     if node.bundle().roster().node(peer).is_none_or(|seated| seated.identity != *identity) {
         return Err(Reason::UnknownNode.into());
     }
@@ -241,7 +247,7 @@ async fn check_greeting(node: &Arc<Node>, peer: &NodeName, greeting: Option<v1::
     kept
 }
 
-/// A greeting whose signatures have been checked.
+/// A heartbeat whose signatures have been verified.
 struct CheckedGreeting<'a> {
     cert: &'a BootCert,
     envelope: Envelope,
@@ -249,7 +255,7 @@ struct CheckedGreeting<'a> {
     greeting: &'a v1::Greeting,
 }
 
-/// Stores what a peer has shown, or fences the peer.
+/// Stores the state in a peer's heartbeat, or fences the peer.
 async fn store_greeting(node: &Arc<Node>, peer: &NodeName, checked: &CheckedGreeting<'_>) -> Result<(), Refusal> {
     let CheckedGreeting { cert, envelope, log, greeting } = checked;
     let last_start = node.store.peer_incarnation(peer)?;

@@ -1,4 +1,4 @@
-//! Randomness that is fresh from the operating system each time it matters.
+//! Random generators that are freshly seeded by the operating system for each sensitive use.
 //!
 //! A virtual machine that is restored from a snapshot of its memory, or that runs twice, repeats the state of its
 //! random generators. Nonces drawn from them would repeat, and two signatures with one nonce reveal the key. `rand`'s
@@ -20,7 +20,7 @@ pub fn fresh_rng() -> StdRng {
 /// one as an argument.
 ///
 /// # Errors
-/// `BUG`: the operating system gives no randomness, and nothing may be computed.
+/// `BUG` when the operating system provides no randomness. The caller must not compute anything.
 pub fn for_this_turn() -> Result<StdRng, Refusal> {
     let seeded = rand::rng().reseed().and_then(|()| StdRng::try_from_rng(&mut SysRng));
     seeded.map_err(|_| Refusal::new(Reason::Bug).with("detail", "the operating system gives no randomness"))
@@ -41,14 +41,14 @@ mod tests {
     /// restored from a snapshot.
     #[expect(unsafe_code, reason = "a copy of a process is what `fork` makes")]
     fn twice(draw: impl Fn() -> [u8; 32]) -> [[u8; 32]; 2] {
-        // The thread has its generator before the copy is made, and has drawn from it.
+        // Initialize and use the thread's generator before the fork.
         let _before = drawn(rand::rng());
         let (mut from_copy, mut to_first) = std::io::pipe().unwrap();
-        // SAFETY: the copy draws, writes to a pipe and ends. It waits for no other thread, which it does not have.
+        // SAFETY: the child draws, writes to a pipe and exits. It has no other threads and waits for none.
         let copy = unsafe { libc::fork() };
         if copy == 0 {
             let done = to_first.write_all(&draw()).is_ok();
-            // SAFETY: ends the copy at once, without what the first process would do at its end.
+            // SAFETY: exits the child immediately, without running the parent's exit handlers.
             unsafe { libc::_exit(i32::from(!done)) };
         }
         let mut other = [0; 32];

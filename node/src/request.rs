@@ -1,5 +1,5 @@
-//! Steps that all kinds of requests share: opening a signed intent, logging the decision about it, and finding or
-//! keeping its result.
+//! Steps shared by all kinds of request: verifying a signed intent, logging the decision, and looking up or storing the
+//! result.
 
 mod aside;
 pub mod auditors;
@@ -27,7 +27,7 @@ use tally_proto::v1;
 use tally_signer::admit::Opened;
 use tally_signer::recovery;
 
-/// Opens a client's intent that a peer has sent. If it cannot be opened, logs it with the refusal.
+/// Verifies a client's intent that a peer has sent. If that fails, logs the intent with the error.
 ///
 /// # Errors
 /// A [`Refusal`].
@@ -58,8 +58,8 @@ pub async fn learn_key(node: &Arc<Node>, name: &KeyName) {
     }
 }
 
-/// Asks the reachable peers for a threshold key of this name, if this node knows no key by it. Only the holders of
-/// shares store such a key, so the others would take its name for free.
+/// Asks the reachable peers for a threshold key with this name, if this node knows none. Only share holders store such
+/// a key, so other nodes would consider its name free.
 pub async fn look_up_key(node: &Arc<Node>, name: &KeyName) {
     if node.hsm_keys.get(name).is_none() && matches!(node.store.key(name), Ok(None)) {
         let mut peers = node.peers.by_reachability();

@@ -24,7 +24,7 @@ use tally_signer::lead;
 /// Longest time for one call, all attempts included.
 const SIGN_DEADLINE: Duration = Duration::from_secs(20);
 
-/// Signs for a client and returns the result's bytes. The same intent gets the same bytes, for ever.
+/// Signs for a client and returns the encoded result. The same intent always gets the same bytes.
 ///
 /// # Errors
 /// A [`Refusal`].
@@ -33,7 +33,7 @@ pub async fn sign(node: &Arc<Node>, caller: ClientId, envelope: Envelope) -> Res
     sign_opened(node, opened, origin).await
 }
 
-/// Signs a request whose intent has been opened: for [`sign`], or, once people have approved it, without its client.
+/// Signs a request whose intent is verified. Called by [`sign`], or without the client once the request is approved.
 ///
 /// # Errors
 /// A [`Refusal`].

@@ -1,4 +1,4 @@
-//! Opens this crate's private decoders to the fuzz targets.
+//! Exposes this crate's private decoders to the fuzz targets.
 
 use crate::api::parse_cursor;
 use crate::json_rpc::{Body, Call, Item, answer};
@@ -13,13 +13,13 @@ use tally_domain::token::{Token, TokenDomain};
 use tally_domain::{ClientId, NodeName};
 use tally_tokenization::Pan;
 
-/// How the node reads one call of a JSON-RPC body, before it asks anybody to sign.
+/// The result of parsing one call of a JSON-RPC body, before any signing.
 pub enum Spoken {
     /// A transaction to sign.
     Transaction(Box<TransactionRequest>),
     /// Another valid call or notification, by its kind.
     Understood(&'static str),
-    /// The error that answers an invalid call at once.
+    /// The error response to an invalid call.
     Told(Value),
 }
 
@@ -61,7 +61,7 @@ pub fn caller(certificate: &[u8], roster: &Roster) -> (Option<NodeName>, Option<
     (node.map(|node| node.name.clone()), client.map(|client| client.id.clone()), caller.key().to_owned())
 }
 
-/// Encrypts a card number under this data key, as a hybrid domain stores it beside its token.
+/// Encrypts a card number under this data key, as a hybrid domain stores it with its card token.
 pub fn vault_row(key: [u8; 32], domain: &TokenDomain, token: &Token, pan: &Pan) -> Option<Sealed> {
     vault::testing::sealed(key, domain, token, pan)
 }

@@ -32,7 +32,7 @@ pub fn domain_of(record: &HsmKeyRecord) -> Result<TokenDomain, Refusal> {
     Ok(TokenDomain { tenant: record.tenant.clone(), name })
 }
 
-/// Has `admit` decide with the domain that an intent names. Only the domain's home can load it; `admit` must refuse at
+/// Calls `admit` with the domain that the intent names. Only the home node can load the domain, so `admit` must fail on
 /// any other node.
 fn with_domain<T>(
     node: &Node,
@@ -60,7 +60,7 @@ pub fn shown(pan: Pan, form: Form) -> SecretBytes {
     }
 }
 
-/// Removes overwritten data from the store's write-ahead log. If a reader is in the way, the next round tries again.
+/// Removes overwritten data from the store's write-ahead log. If a reader blocks this, the next round retries.
 pub async fn forget_log(node: &Arc<Node>) {
     let store = node.vaults.store.clone();
     match tokio::task::spawn_blocking(move || store.forget()).await {

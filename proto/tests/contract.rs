@@ -1,4 +1,4 @@
-//! What the generated code and the descriptor set promise to the crates that use them.
+//! Guarantees of the generated code and the descriptor set that other crates rely on.
 #![allow(clippy::unwrap_used, missing_docs, reason = "tests fail loudly")]
 
 use prost::Message as _;
@@ -30,7 +30,7 @@ fn the_descriptor_set_names_every_service() {
     assert_eq!(v1::signing_service_server::SERVICE_NAME, "tally.v1.SigningService");
 }
 
-/// What a client signs contains no map and no float, so that one meaning has one encoding.
+/// Signed messages contain no map and no float, so that each value has exactly one encoding.
 #[test]
 fn no_message_has_a_map_or_a_float() {
     use prost_types::field_descriptor_proto::Type;

@@ -1,4 +1,4 @@
-//! What programs that were written against a release rely on is still in the contract: `released/<version>/tally.bin`.
+//! Checks that the protobuf contract is backward compatible with each release's `released/<version>/tally.bin`.
 #![allow(clippy::unwrap_used, missing_docs, reason = "tests fail loudly")]
 
 use prost::Message as _;
@@ -8,7 +8,7 @@ use prost_types::{
 use std::collections::BTreeSet;
 use tally_proto::FILE_DESCRIPTOR_SET;
 
-/// One line for each thing that somebody may rely on, with all of it that may not change.
+/// One line for each element of the contract, with all of its properties that must not change.
 type Facts = BTreeSet<String>;
 
 fn facts(set: &FileDescriptorSet) -> Facts {
@@ -33,7 +33,7 @@ fn message(facts: &mut Facts, parent: &str, one: &DescriptorProto) {
         let oneof = f.oneof_index.and_then(|at| one.oneof_decl.get(usize::try_from(at).ok()?)).map(|o| o.name());
         facts.insert(field(&name, f, oneof.unwrap_or("-")));
     }
-    // A number that was taken out of use may be in somebody's files.
+    // A retired field number may still occur in stored files.
     facts.extend(one.reserved_range.iter().map(|r| format!("{name} reserves {} to {}", r.start(), r.end())));
     facts.extend(one.reserved_name.iter().map(|reserved| format!("{name} reserves {reserved}")));
     one.nested_type.iter().for_each(|nested| message(facts, &name, nested));
@@ -109,7 +109,7 @@ fn signed_bodies_have_the_fields_that_nodes_of_the_release_know() {
     assert!(unnamed.is_empty(), "nodes of the last release refuse bodies with these: {unnamed:#?}");
 }
 
-/// Each kind of change that breaks somebody is seen.
+/// The check detects each kind of breaking change.
 #[test]
 fn a_change_of_each_kind_is_seen() {
     type Change = fn(&mut FileDescriptorSet);

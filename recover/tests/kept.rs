@@ -1,5 +1,5 @@
-//! Backups lie in safes for years, so files of format 1 must always open. These are of a throw-away Taproot key. BDK 3.1
-//! imports the descriptors and WIFs in `exported.txt`, and shows the addresses beside them.
+//! Backups stay in safes for years, so files of format 1 must always be readable. The fixtures are of a throw-away
+//! Taproot key. BDK 3.1 imports the descriptors and WIFs in `exported.txt`, and shows the addresses listed beside them.
 #![allow(clippy::unwrap_used, reason = "tests fail loudly")]
 
 #[test]

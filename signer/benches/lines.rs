@@ -1,4 +1,4 @@
-//! What a voter's and a leader's look at a line cost while it holds a hundred, ten thousand and a hundred thousand claims.
+//! Measures a voter's and a leader's operations on a limit bucket with 100, 10,000 and 100,000 reservations.
 //!
 //! `cargo bench -p tally-signer --bench lines`
 #![allow(missing_docs, clippy::unwrap_used, clippy::indexing_slicing, reason = "a bench fails loudly")]
@@ -16,10 +16,10 @@ const CLAIMS: [u32; 3] = [100, 10_000, 100_000];
 const NOW: UnixMillis = UnixMillis(1_795_298_460_000);
 const WINDOW_MS: u64 = 24 * 3_600_000;
 
-/// Units of every claim.
+/// The units in each reservation.
 const AMOUNT: u128 = 10;
 
-/// A line with room for twice what is claimed; every other place is taken, so that it has as many gaps as claims.
+/// A bucket with twice the reserved budget. Every second range is taken, so it has as many gaps as reservations.
 fn charge(claims: u32) -> Charge {
     let max = 2 * AMOUNT * u128::from(claims);
     let limit = LimitId::parse("day").unwrap();
@@ -28,7 +28,7 @@ fn charge(claims: u32) -> Charge {
 
 fn who(n: u32) -> Claimant {
     let mut request = [0; 16];
-    // Request ids are random: neighbours in time are none in any order.
+    // Request IDs are random, so consecutive requests must not sort next to each other.
     request[..4].copy_from_slice(&n.wrapping_mul(0x9e37_79b1).to_be_bytes());
     Claimant::of_intent(&Tenant::parse("acme").unwrap(), RequestId(request), &Digest([0; 32]))
 }
@@ -38,12 +38,12 @@ fn claim(charge: &Charge, place: u32) -> LineClaim {
     LineClaim::new(charge, vec![Interval::new(from, from + AMOUNT).unwrap()]).unwrap()
 }
 
-/// Time from one claim to the next: a place comes free when its turn comes again.
+/// The interval between reservations, chosen so that a range expires just before it is reused.
 fn pace(claims: u32) -> u64 {
     horizon_ms(WINDOW_MS) / u64::from(claims) + 1
 }
 
-/// As after a window of steady use: with every further vote one more claim is forgotten.
+/// A bucket after a window of steady use, in which each further vote expires one reservation.
 fn memory(claims: u32) -> LineMemory {
     let charge = charge(claims);
     let mut memory = LineMemory::default();
@@ -66,7 +66,7 @@ fn bench(c: &mut Criterion) {
         c.bench_function(&format!("a voter says what is in the way/{claims}"), |b| {
             b.iter(|| find_conflict(black_box(&by), &taken, NOW, &memory).unwrap().unwrap());
         });
-        // Half of what is held is beyond the end, and the other half within it.
+        // Half of the reserved units lie beyond the lowered limit, and half within it.
         let lowered = Charge { max: AMOUNT * u128::from(claims) + AMOUNT, ..charge.clone() };
         let lowered = claim(&lowered, 1);
         c.bench_function(&format!("a voter sums up a lowered limit/{claims}"), |b| {

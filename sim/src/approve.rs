@@ -1,7 +1,7 @@
-//! Requests that wait for persons, as in `node/src/approval.rs` and `approval/gossip.rs`. The node that the client
-//! asked has the request wait and tells the others, whose packets may be lost. Persons bring their statements to nodes,
-//! which check them, write them down and pass them on. The node that the client asked signs when enough persons have
-//! approved.
+//! Simulates requests that are pending approval, as in `node/src/approval.rs` and `approval/gossip.rs`. The node that
+//! the client called stores the request as pending and announces it to the others, in packets that may be lost.
+//! Approvers submit statements (signed approvals or rejections) to nodes, which verify, store and forward them. The
+//! node that the client called signs once there are enough approvals.
 
 use crate::cluster::{Cluster, Stop};
 use crate::decisions::request_key;
@@ -18,10 +18,10 @@ use tally_signer::approval::{
     ApprovalState, Question, check_not_rejected, envelope_of, new_approvals_step, statement_step,
 };
 
-/// Tries of one person at one node: it may not have heard of the request yet, or be down.
+/// Maximum attempts of one approver at one node, which may be down or may not know the request yet.
 const TRIES_MAX: u32 = 20;
 
-/// A person's statement on its way to a node.
+/// An approval or rejection on its way to a node.
 pub(crate) struct PendingStatement {
     at: NodeName,
     request: Envelope,
@@ -30,13 +30,13 @@ pub(crate) struct PendingStatement {
 }
 
 impl Cluster {
-    /// A person will bring a signed statement about a request to `at`, at some moment.
+    /// Schedules an approver's signed statement about a request, to reach `at` at a random time.
     pub fn say(&mut self, at: &NodeName, request: &Envelope, statement: &Envelope) {
         let (request, statement) = (request.clone(), statement.clone());
         self.words.push(PendingStatement { at: at.clone(), request, statement, tries: 0 });
     }
 
-    /// Draws whether a person comes now; returns whether one did.
+    /// Randomly delivers a scheduled statement. Returns whether it tried to.
     pub(crate) fn maybe_bring_statement(&mut self, calm: bool) -> bool {
         let soon = if calm { 0.3 } else { 0.05 };
         if self.words.is_empty() || !self.rng.random_bool(soon) {
@@ -51,14 +51,14 @@ impl Cluster {
         true
     }
 
-    /// Brings the statement to its node; returns whether the node's answer is final.
+    /// Submits the statement to its node. Returns whether the node's response is final.
     fn bring(&mut self, word: &PendingStatement) -> bool {
         let at = &word.at;
         if !self.is_up(at) {
             return false;
         }
         if self.is_astray(at) {
-            // A lying leader does not pass the statement on.
+            // A malicious leader does not forward the statement.
             return true;
         }
         let opened = admit::open(&self.world.bundle, word.request.clone()).expect("clients are honest");
@@ -82,7 +82,7 @@ impl Cluster {
         }
     }
 
-    /// Writes down a person's statement, unless this very one is known; returns whether it was new.
+    /// Stores an approver's statement unless it is already known. Returns whether it was new.
     fn learn_statement(&mut self, at: &NodeName, opened: &Opened, statement: &Envelope) -> Result<bool, Stop> {
         let known = self.nodes[at].journal.statements(&request_key(opened));
         if known.iter().filter_map(envelope_of).any(|e| e == *statement) {
@@ -96,7 +96,7 @@ impl Cluster {
         Ok(true)
     }
 
-    /// Signs when enough persons have approved, if this is the node that the client asked.
+    /// Signs if there are enough approvals and this is the node that the client called.
     fn look(&mut self, at: &NodeName, opened: &Opened) {
         let key = request_key(opened);
         let journal = &self.nodes[at].journal;
@@ -110,7 +110,7 @@ impl Cluster {
         }
     }
 
-    /// Tells the other nodes of a request that waits here, with the persons' statements about it.
+    /// Announces a pending request to the other nodes, with its approvals and rejections.
     pub(crate) fn gossip_statements(&mut self, at: &NodeName, opened: &Opened) {
         let key = request_key(opened);
         let Some(row) = self.nodes[at].journal.waiting(&key) else { return };
@@ -121,7 +121,7 @@ impl Cluster {
         self.gossip(at, &body);
     }
 
-    /// Takes another node's message about a waiting request and the persons' statements.
+    /// Handles another node's announcement of a pending request and its approvals and rejections.
     pub(crate) fn receive_statements(
         &mut self,
         at: &NodeName,
@@ -139,7 +139,7 @@ impl Cluster {
         }
         let Ok(mut news) = self.waits_here(at, from, &opened, owner) else { return };
         for statement in statements {
-            // A statement that does not count here may count elsewhere, so the others go on.
+            // A statement that is invalid here may be valid elsewhere, so continue with the others.
             match self.learn_statement(at, &opened, statement) {
                 Ok(learnt) => news |= learnt,
                 Err(Stop::Refused(_)) => {}
@@ -152,7 +152,7 @@ impl Cluster {
         }
     }
 
-    /// Has a request wait here, if this node itself decides that persons must approve it; returns whether that is new.
+    /// Stores a request as pending if this node's own evaluation requires approvals. Returns whether it is new.
     fn waits_here(&mut self, at: &NodeName, from: &NodeName, opened: &Opened, owner: &NodeName) -> Result<bool, Stop> {
         let key = request_key(opened);
         if self.nodes[at].journal.waiting(&key).is_some() {
@@ -180,7 +180,7 @@ impl Cluster {
         step.leaves.extend(leaves);
     }
 
-    /// Has a client's request wait for approvals, unless it waits already, and tells the other nodes.
+    /// Stores a client's request as pending approval, unless it already is, and announces it to the other nodes.
     pub(crate) fn wait(
         &mut self,
         at: &NodeName,
@@ -198,7 +198,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// A client's request with the approvals on this node's disk that count.
+    /// Returns a client's request with the valid approvals that this node has stored.
     ///
     /// # Errors
     /// `REJECTED`.
@@ -213,8 +213,8 @@ impl Cluster {
         Ok(opened.clone().with_approvals(question(&subject).valid_approvals(&self.world.bundle, &statements, now)))
     }
 
-    /// Keeps the approvals by which this node has permitted another leader's request: they are in its log before its
-    /// vote.
+    /// Stores the approvals under which this node permitted another leader's request, so that they are logged before
+    /// its vote.
     pub(crate) fn store_statements(
         &mut self,
         at: &NodeName,

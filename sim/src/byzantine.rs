@@ -1,4 +1,4 @@
-//! A member that cheats: a correct node whose outgoing session messages are changed.
+//! A malicious session member, built from a correct node whose outgoing session messages are altered.
 
 use crate::cluster::Cluster;
 use crate::packet::Body;
@@ -13,8 +13,8 @@ use tally_domain::{Attempt, Digest, Incarnation, NodeName};
 use tally_signer::boot::Uncertified;
 use tally_signer::member::ProposalAnswer;
 
-/// The messages of sessions as the signer encodes them after its version byte. They are defined again here, so that a
-/// cheat can write its own.
+/// Session messages, as the signer encodes them after its version byte. They are redefined here, so that a malicious
+/// member can write its own.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) enum Message {
     Hello { nonce: [u8; 32], about: [u8; 32] },
@@ -44,7 +44,7 @@ pub(crate) fn write(message: &Message) -> Vec<u8> {
 /// The stages of a session, by the kind of message that is due.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Stage {
-    /// Greetings.
+    /// The handshake.
     Hello,
     /// The threshold protocol.
     Offline,
@@ -54,32 +54,32 @@ pub enum Stage {
     Combine,
 }
 
-/// The way in which the cheat misbehaves.
+/// The way in which the malicious member misbehaves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Behaviour {
-    /// Nothing yet; it remembers the messages that it sends and gets.
+    /// Behaves correctly, and records the messages that it sends and receives.
     Watch,
-    /// Another greeting to each member.
+    /// Sends a different handshake to each member.
     EquivocateHello,
-    /// Another seed than the one that it has committed to.
+    /// Reveals a different seed from the one that it committed to.
     WrongSeed,
     /// Proposes the first presignature that it has proposed, every time.
     SamePresignature,
-    /// A greeting for something else.
+    /// Sends a handshake for a different subject.
     WrongAbout,
-    /// Claims to have seen other greetings.
+    /// Claims to have seen different handshakes.
     FlipEcho,
-    /// Bytes that are no message.
+    /// Sends bytes that are not a valid message.
     Malformed,
-    /// A protocol message with a kilobyte too many.
+    /// Sends a protocol message that exceeds the size limit.
     Oversized,
     /// The end of the protocol message is changed.
     FlipProtocol,
-    /// A greeting where the vote is due.
+    /// Sends a handshake instead of the vote.
     HelloForVote,
-    /// A partial where the greeting is due.
+    /// Sends a partial signature instead of the handshake.
     PartialForHello,
-    /// Everything twice.
+    /// Sends every message twice.
     Twice,
     /// Many messages of a far later stage.
     Flood,
@@ -89,23 +89,24 @@ pub enum Behaviour {
     VoteDigest,
     /// A vote for another attempt.
     VoteAttempt,
-    /// A vote for another S.
+    /// A vote for a different signer set.
     VoteSigners,
     /// A vote for another bundle.
     VoteBundle,
-    /// A vote for other one-time material.
+    /// A vote for a different nonce.
     VoteNonce,
     /// Another member's vote.
     VoteOfAnother,
     /// A vote whose boot certificate the identity has not signed.
     VoteForgedBoot,
-    /// A statement of another kind than a vote.
+    /// A signed message that is not a vote.
     VoteOtherType,
-    /// A bit of the partial is changed.
+    /// Flips a bit of the partial signature.
     FlipPartial,
-    /// The partial of an earlier session.
+    /// The partial signature of an earlier session.
     PartialOfAnother,
-    /// Leads a next attempt although all of an earlier one have released, and without a promise.
+    /// Leads a new attempt without an abandonment, although all signers of an earlier one have released their partial
+    /// signatures.
     StartAnew,
     /// Votes for everything that it is asked for, and remembers none of it.
     VoteForAll,
@@ -113,13 +114,13 @@ pub enum Behaviour {
     SilentAt(Stage),
     /// Says nothing from this round of the threshold protocol on.
     SilentInRound(u8),
-    /// Leaves at this stage, with a reason that correct members use.
+    /// Aborts at this stage, with a reason that correct members use.
     AbortAt(Stage),
-    /// Leaves at this stage, with a reason that correct members never use.
+    /// Aborts at this stage, with a reason that correct members never use.
     BabbleAt(Stage),
 }
 
-/// The cheat and what it remembers.
+/// The malicious member and its recorded messages.
 pub(crate) struct Cheat {
     pub(crate) node: NodeName,
     behaviour: Behaviour,
@@ -131,7 +132,7 @@ pub(crate) struct Cheat {
 }
 
 impl Cluster {
-    /// Makes this node the cheat; it only watches until it gets a behaviour.
+    /// Makes this node the malicious member. It only observes until it is given a behaviour.
     pub fn corrupt(&mut self, node: &NodeName) {
         self.cheat = Some(Cheat {
             node: node.clone(),
@@ -149,7 +150,7 @@ impl Cluster {
         self.cheat.as_ref().is_some_and(|cheat| cheat.node == *at && cheat.behaviour == Behaviour::VoteForAll)
     }
 
-    /// Sets the cheat's behaviour.
+    /// Sets the malicious member's behaviour.
     pub fn misbehave(&mut self, behaviour: Behaviour) {
         if let Some(cheat) = &mut self.cheat {
             (cheat.behaviour, cheat.silent) = (behaviour, false);
@@ -158,7 +159,7 @@ impl Cluster {
 }
 
 impl Cheat {
-    /// The cheat receives a message.
+    /// Handles a message to the malicious member.
     pub(crate) fn receives(&mut self, body: &mut Body) {
         if let (Behaviour::StartAnew, Body::Recovered { answer: Ok(reports), .. }) = (self.behaviour, &mut *body) {
             reports.attempts.clear();
@@ -170,7 +171,7 @@ impl Cheat {
         }
     }
 
-    /// The messages that the cheat sends instead of the correct one.
+    /// Returns the messages that the malicious member sends instead of the correct one.
     pub(crate) fn send(&mut self, cluster: &Cluster, to: &NodeName, mut body: Body) -> Vec<Body> {
         if let (Behaviour::StartAnew, Body::Propose { request, .. }) = (self.behaviour, &mut body) {
             Arc::make_mut(request).proposal.attempt.0 += 1;
@@ -322,7 +323,7 @@ impl Cheat {
     }
 }
 
-/// The round of the threshold protocol that a message belongs to: 0 for the greeting, `None` after the protocol.
+/// The round of the threshold protocol that a message belongs to: 0 for the handshake, `None` after the protocol.
 pub(crate) fn round_of(message: &Message) -> Option<u8> {
     match message {
         Message::Hello { .. } | Message::Commitments { .. } => Some(0),

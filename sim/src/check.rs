@@ -1,4 +1,4 @@
-//! The rules that must hold when a run is over, and the way to bring a run to a good end.
+//! The invariants that must hold after a run, and the procedure that drives its requests to completion.
 
 use crate::cluster::Cluster;
 use crate::faults::Faults;
@@ -23,7 +23,7 @@ use tally_signer::result::check;
 const RETRIES_MAX: usize = 8;
 
 impl Cluster {
-    /// Checks all rules that hold whenever the cluster is at rest. `honest` says whose disks count.
+    /// Checks all invariants that hold when the cluster is at rest. `honest` selects the nodes whose disks are checked.
     pub fn verify(&mut self, genesis: &Genesis, requests: &[Envelope], honest: impl Fn(&NodeName) -> bool) {
         let honest: BTreeSet<NodeName> = self.world.names.iter().filter(|n| honest(n)).cloned().collect();
         self.verify_certificates(&honest);
@@ -38,7 +38,7 @@ impl Cluster {
         }
     }
 
-    /// I1 and I3 over all certificates on honest disks.
+    /// Checks I1 and I3 over all quorum certificates on honest nodes' disks.
     fn verify_certificates(&mut self, honest: &BTreeSet<NodeName>) {
         let mut digests = BTreeMap::new();
         let mut nonces: BTreeMap<_, VoteBody> = BTreeMap::new();
@@ -68,14 +68,14 @@ impl Cluster {
         self.verify_order(honest);
     }
 
-    /// I4: the certified claims of two requests within a horizon share no unit of a line.
+    /// I4: the certified reservations of two requests within one horizon share no unit of a limit bucket.
     fn verify_claims(&mut self, honest: &BTreeSet<NodeName>) {
         let mut certified: Vec<VoteBody> = Vec::new();
         for journal in honest.iter().map(|n| self.journal(n)) {
             for (_, row) in journal.all_attempts() {
                 let AttemptState::Released { certificate, .. } = &row.state else { continue };
                 let certificate = Certificate::decode(certificate.as_slice()).expect("a stored certificate");
-                // `verify_certificates` reports those that cannot be opened.
+                // `verify_certificates` reports those that fail verification.
                 certified.extend(self.world.bundle.roster().open_past(|then| certificate.open(then)));
             }
         }
@@ -87,7 +87,8 @@ impl Cluster {
         self.history.violations.extend(broken);
     }
 
-    /// G4: an honest node releases in a later attempt only when a node that the earlier one needed has given it up.
+    /// G4: an honest node releases a partial signature in a later attempt only if a signer of the earlier attempt has
+    /// abandoned it.
     fn verify_order(&mut self, honest: &BTreeSet<NodeName>) {
         let mut broken = Vec::new();
         let gave_up = |n: &NodeName, request: &RequestKey, attempt| {
@@ -132,7 +133,7 @@ impl Cluster {
         self.history.violations.extend(broken);
     }
 
-    /// The result belongs to the request, and a verifier that has nothing to do with the protocol accepts it.
+    /// Whether the result belongs to the request and an independent verifier accepts it.
     fn verifies(&self, genesis: &Genesis, envelope: &Envelope, bytes: &[u8]) -> bool {
         let record = &genesis.created.record;
         let opened = admit::open(&self.world.bundle, envelope.clone()).expect("an honest intent");
@@ -141,14 +142,14 @@ impl Cluster {
         subject.jobs().iter().zip(result.each()).all(|(job, (signature, public_key, _))| match record.scheme {
             Scheme::Ed25519 => VerifyingKey::ed25519(public_key)
                 .is_ok_and(|key| key.verify(job.to_sign.message(), &signature.bytes).is_ok()),
-            // The audit's verifier looks at these again, together with the logs.
+            // The audit verifier checks these again, together with the logs.
             Scheme::EcdsaSecp256k1 => !result.signed_payload.is_empty(),
             Scheme::Taproot => bip340_verifies(public_key, job.to_sign.message(), &signature.bytes),
         })
     }
 
-    /// Stops all faults and asks for every request again until it is done. A request may stay in doubt as long as a
-    /// node stays down that may have released.
+    /// Stops all faults and retries every request until it is done. A request may stay in doubt while a node that may
+    /// have released its partial signature stays down.
     pub fn settle(&mut self, requests: &[Envelope], stay_down: Option<&NodeName>) {
         self.set_faults(Faults::NONE);
         self.mend(stay_down);
@@ -179,7 +180,7 @@ impl Cluster {
         }
     }
 
-    /// I14: every signer that is up gives the same bytes ever after. A witness may not have been told.
+    /// I14: every running signer returns the same bytes from then on. A witness may not have received the result.
     fn replay(&mut self, envelope: &Envelope, first: Option<Vec<u8>>) {
         let Some(first) = first else { return };
         let signers = self.world.names[..self.world.signers].to_vec();
@@ -213,7 +214,7 @@ impl Cluster {
     }
 }
 
-/// A result, or a limit that is used up.
+/// Whether the call ended with a result or with an exhausted limit.
 fn good_end(answer: Option<&Result<Vec<u8>, Refusal>>) -> bool {
     answer
         .is_some_and(|answer| answer.as_ref().map_or_else(|refusal| refusal.reason == Reason::VelocityLimit, |_| true))

@@ -1,4 +1,4 @@
-//! The cluster and its scheduler: it plays one event at a time, and draws from the seed which one.
+//! The cluster and its scheduler, which runs one event at a time, chosen at random from the seed.
 
 use crate::approve::PendingStatement;
 use crate::byzantine::{Cheat, Message, read};
@@ -65,28 +65,28 @@ pub struct Cluster {
     pub(crate) now: UnixMillis,
     pub(crate) cheat: Option<Cheat>,
     pub(crate) evil: Option<Evil>,
-    /// Whether nodes greet each other and keep each other's signatures.
+    /// Whether nodes exchange heartbeats and keep each other's signatures.
     pub(crate) greets: bool,
     /// Whether nodes make presignatures ahead of time.
     pub(crate) presigns: bool,
-    /// Whether nodes change bundles and learn by themselves.
+    /// Whether nodes activate bundles and run state sync on their own.
     pub(crate) catches_up: bool,
-    /// The disks of machines whose seats others have.
+    /// The disks of machines that were replaced.
     pub(crate) unplugged: Vec<(NodeName, Journal)>,
-    /// How tellers lie.
+    /// The behaviour of each malicious sync source.
     pub(crate) tales: BTreeMap<NodeName, Tale>,
     pub(crate) net: Vec<Packet>,
     pub(crate) loan: Loan,
-    /// Whether a task has got further since all were last polled.
+    /// Whether any task has made progress since all were last polled.
     pub(crate) progress: bool,
-    /// Tasks that wait for other nodes, and can lose patience.
+    /// The timeouts of tasks that wait for other nodes.
     pub(crate) timeouts: Timers,
-    /// Tasks that wait for a moment.
+    /// The timers of sleeping tasks.
     pub(crate) pauses: Timers,
     arrivals: Vec<Arrival>,
     /// Freezes that clients will ask for, each with the node.
     pub(crate) frosts: Vec<(NodeName, Envelope)>,
-    /// Statements that persons will bring, each with the node.
+    /// Scheduled approvals and rejections, each with its target node.
     pub(crate) words: Vec<PendingStatement>,
     answers: BTreeMap<Call, Result<Vec<u8>, Refusal>>,
     pub(crate) faults: Faults,
@@ -139,7 +139,7 @@ impl Cluster {
         }
     }
 
-    /// A client will call `at` at some moment; returns the id of the call.
+    /// Schedules a client's call to `at` for a random time. Returns the call's ID.
     pub fn call(&mut self, at: &NodeName, envelope: &Envelope) -> Call {
         let call = self.fresh_id();
         self.arrivals.push(Arrival { call, at: at.clone(), envelope: envelope.clone() });
@@ -151,12 +151,12 @@ impl Cluster {
         self.answers.get(&call)
     }
 
-    /// Sets how often things go wrong from now on.
+    /// Sets the fault rates from now on.
     pub fn set_faults(&mut self, faults: Faults) {
         self.faults = faults;
     }
 
-    /// Mends the network and the clocks, and starts everyone but `stay_down`.
+    /// Heals the network and the clocks, and starts every node except `stay_down`.
     pub fn mend(&mut self, stay_down: Option<&NodeName>) {
         self.cut.clear();
         self.skew_ms.clear();
@@ -197,12 +197,12 @@ impl Cluster {
         self.now.plus(self.skew_ms.get(at).copied().unwrap_or_default())
     }
 
-    /// Moves the clock of all nodes on.
+    /// Advances the clock of all nodes.
     pub fn skip_to(&mut self, moment: UnixMillis) {
         self.now = self.now.max(moment);
     }
 
-    /// Plays until nothing is left to happen.
+    /// Runs until no events are left.
     pub fn run(&mut self) {
         while self.step() {
             self.run_tasks();
@@ -222,7 +222,7 @@ impl Cluster {
             return true;
         }
         let (arrivals, pauses) = (self.arrivals.len(), self.pauses.count());
-        // Time-outs are much longer than pauses and the ways of packets.
+        // Timeouts are much longer than pauses and network delays.
         let impatient = calm && pauses == 0 || self.rng.random_bool(self.faults.hasty);
         let timeouts = if impatient { self.timeouts.count() } else { 0 };
         let soon = if calm { 0.3 } else { 0.05 };
@@ -261,7 +261,7 @@ impl Cluster {
         true
     }
 
-    /// Nodes that go down and come back, and the network.
+    /// Randomly crashes and restarts nodes, and partitions and heals the network.
     fn weather(&mut self) {
         for name in self.world.names.clone() {
             self.maybe_catch_up(&name);
@@ -285,7 +285,7 @@ impl Cluster {
         if self.nodes[&packet.to].live.is_none() || !self.works_with(&packet.to, &packet.from) {
             return;
         }
-        // A teller's own check of the machine must do without TLS.
+        // State sync skips the simulated TLS check, so that the sync source's own check of the machine must suffice.
         let is_hand_over = matches!(packet.body, Body::HandOver { .. } | Body::HandedOver { .. });
         if !is_hand_over && !self.know_each_other(&packet.from, &packet.to) {
             return;
@@ -350,12 +350,12 @@ impl Cluster {
         }
     }
 
-    /// Sends a packet of a lying node, unchecked.
+    /// Sends a malicious node's packet, unchecked.
     pub(crate) fn post(&mut self, from: &NodeName, to: &NodeName, body: Body) {
         self.net.push(Packet { from: from.clone(), to: to.clone(), body });
     }
 
-    /// Makes a step durable, or crashes before or after, or finds the disk full.
+    /// Commits a write batch. May inject a crash before or after it, or a full disk.
     pub(crate) fn commit(&mut self, at: &NodeName, mut step: Step) -> Result<(), Stop> {
         if self.votes_for_all(at) {
             step.writes.retain(|write| !matches!(write, Write::Claim { .. }));
@@ -400,7 +400,7 @@ impl Cluster {
         evil || self.cheat.as_ref().is_some_and(|cheat| cheat.node == *at)
     }
 
-    /// A node goes down.
+    /// Crashes a node.
     pub fn crash(&mut self, at: &NodeName) {
         self.nodes.get_mut(at).expect("a node").crash();
     }
@@ -412,7 +412,7 @@ impl Cluster {
         self.give_pool(at);
     }
 
-    /// The call is over.
+    /// Records the response to a call.
     pub(crate) fn conclude(&mut self, call: Call, answer: Result<Vec<u8>, Refusal>) {
         self.answers.insert(call, answer);
     }

@@ -15,7 +15,7 @@ pub(crate) fn request_key(opened: &Opened) -> RequestKey {
 }
 
 impl Cluster {
-    /// The step that takes the request id and logs the intent.
+    /// Returns the write batch that reserves the request ID and logs the intent.
     pub(crate) fn received_step(&mut self, at: &NodeName, opened: &Opened, from: &Origin) -> Step {
         let (envelope, digest, now) = (opened.envelope().clone(), opened.digest(), self.clock(at));
         let leaf = self.live(at).boot.leaf(now, What::IntentReceived { envelope, from: from.clone(), digest });
@@ -61,7 +61,7 @@ impl Cluster {
         done
     }
 
-    /// Logs a refusal, and takes the request id all the same.
+    /// Logs a denial and still reserves the request ID.
     pub(crate) fn log_refusal(
         &mut self,
         at: &NodeName,

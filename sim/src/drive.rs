@@ -20,10 +20,10 @@ use tally_signer::result::SignResult;
 use tally_signer::session::{self, Action, Exit, Failed, Failure, Members, SessionError, ban_step};
 use tally_signer::sign_session::{Event, Quorum, SignSession, Start};
 
-/// Largest message that is kept for a session that is not open yet: a greeting.
+/// Maximum size of a message that is buffered for a session that is not open yet. It fits a handshake.
 const STRAY_BYTES_MAX: usize = 256;
 
-/// What arrives for a session.
+/// An event in a session's inbox.
 pub(crate) enum Inbound {
     Message(Vec<u8>),
     Voted(Box<Result<VoteAnswer, Refusal>>),
@@ -98,7 +98,7 @@ type Actions<M> = Vec<Action<<M as Machine>::Output>>;
 trait Machine {
     type Output;
     fn take(&mut self, event: Event<'_>, now: UnixMillis, rng: &mut StdRng) -> Result<Actions<Self>, SessionError>;
-    /// The stage, the nodes that it waits for, and whether those are voters outside S.
+    /// Returns the stage, the nodes that it waits for, and whether those are voters outside the signer set.
     fn waits(&self) -> ((&'static str, Vec<NodeName>), bool);
     fn end(self, trouble: &SessionError, now: UnixMillis) -> Failure;
 }
@@ -139,7 +139,7 @@ struct Drive<'a, M> {
     in_the_way: Vec<ClaimConflict>,
 }
 
-/// Runs a session that signs to its end.
+/// Runs a signing session to completion.
 pub(crate) async fn drive(
     host: &SimHost,
     seat: Seat,
@@ -158,7 +158,7 @@ pub(crate) async fn drive(
     Drive { host, seat, key, machine, rng, in_the_way: Vec::new() }.finish(first).await
 }
 
-/// Runs a session that makes presignatures to its end.
+/// Runs a presigning session to completion.
 pub(crate) async fn drive_presigning(host: &SimHost, seat: Seat, start: presign::Start) -> Result<(), Failed> {
     let key = start.record.name.clone();
     host.with(|cluster, _| cluster.history.is_about(seat.session, &key));

@@ -1,7 +1,6 @@
-//! A leader that cheats. It is not a correct node whose messages are changed, but a player of its own with a real
-//! node's keys. It leads as many sessions as it likes at once, is bound by no memory, computes the charges that suit
-//! it, and tells each node something else. Its own machines believe its lies, so only the checks of honest nodes can
-//! stop it.
+//! A malicious leader. It is a separate actor with a real node's keys, rather than a correct node with altered
+//! messages. It leads any number of concurrent sessions, ignores its earlier votes, computes charges that suit it, and
+//! equivocates. Its own state machines accept its false inputs, so only the checks of honest nodes can stop it.
 
 mod claims;
 mod hand;
@@ -21,16 +20,16 @@ use tally_domain::{Claims, NodeName, Reason, Refusal};
 use tally_signer::session::Members;
 use tally_signer::sign_session::{SignSession, Start};
 
-/// An honest node's answer to the evil leader.
+/// An honest node's response to the malicious leader.
 #[derive(Debug, Clone)]
 pub struct Heard {
-    /// Who.
+    /// The responding node.
     pub from: NodeName,
     /// The refusal; `None` if the node agreed.
     pub no: Option<Refusal>,
 }
 
-/// The evil leader and what it remembers.
+/// The malicious leader and its state.
 pub(crate) struct Evil {
     pub(crate) node: NodeName,
     /// `None` while it behaves correctly.
@@ -39,9 +38,9 @@ pub(crate) struct Evil {
     spare: Vec<Envelope>,
     tables: BTreeMap<SessionKey, Table>,
     rpcs: BTreeMap<u64, SessionKey>,
-    /// The first unit of the limit's line that it has placed no claim on.
+    /// The first unit of the limit bucket that it has not reserved.
     free: u128,
-    /// The true approvals of the desk's request that it leads, and the ones that it shows others.
+    /// The genuine approvals of the request that it leads, and the ones that it shows to others.
     statements: Vec<Envelope>,
     shown: Vec<Envelope>,
     seen: Seen,
@@ -66,16 +65,16 @@ struct Table {
     waiting: BTreeSet<NodeName>,
     /// Messages of members that came before all had agreed.
     early: Vec<(NodeName, Vec<u8>)>,
-    /// The number of unanswered questions for votes, and the proposals that wait for the answers.
+    /// The number of unanswered vote requests, and the proposals that wait for the responses.
     questions: usize,
     held_back: Vec<(NodeName, Body)>,
-    /// Votes of voters outside S; then those that it got before the session began.
+    /// The votes of voters outside the signer set, and those that it obtained before the session began.
     votes: Vec<Statement>,
     strange_votes: Vec<Vec<u8>>,
 }
 
 impl Cluster {
-    /// Makes this node the evil leader; `spare` are intents of clients that it may misuse.
+    /// Makes this node the malicious leader. `spare` holds client intents that it may misuse.
     pub fn corrupt_leader(&mut self, node: &NodeName, spare: Vec<Envelope>) {
         self.evil = Some(Evil {
             node: node.clone(),
@@ -91,7 +90,7 @@ impl Cluster {
         });
     }
 
-    /// Sets the evil leader's lie. With `None` it leads as the correct node that it was, on the disk that it has.
+    /// Sets the malicious leader's attack. With `None`, it leads as a correct node again, from its current disk.
     pub fn lie(&mut self, lie: Option<Lie>) {
         if let Some(evil) = &mut self.evil {
             evil.lie = lie;
@@ -100,20 +99,21 @@ impl Cluster {
         }
     }
 
-    /// Gives the evil leader the true approvals of the desk's request that it is to lead, and the ones that it shows
-    /// others when it lies about them.
+    /// Gives the malicious leader the genuine approvals of the request that it will lead, and the false ones to show to
+    /// others.
     pub fn arm(&mut self, statements: Vec<Envelope>, shown: Vec<Envelope>) {
         if let Some(evil) = &mut self.evil {
             (evil.statements, evil.shown) = (statements, shown);
         }
     }
 
-    /// Whether this node is the evil leader and lies now. Then it does not pass on persons' statements.
+    /// Whether this node is the malicious leader and is currently attacking. If so, it forwards no approvals or
+    /// rejections.
     pub(crate) fn is_astray(&self, at: &NodeName) -> bool {
         self.evil.as_ref().is_some_and(|evil| evil.node == *at && evil.lie.is_some())
     }
 
-    /// The answers of honest nodes to the evil leader so far.
+    /// Returns the honest nodes' responses to the malicious leader so far.
     pub fn heard(&self) -> &[Heard] {
         self.evil.as_ref().map_or(&[], |evil| &evil.heard)
     }
@@ -131,7 +131,7 @@ impl Cluster {
         }
     }
 
-    /// Gives the evil leader the packets of its own sessions; returns any other packet.
+    /// Routes the packets of the malicious leader's own sessions to it. Returns any other packet.
     pub(crate) fn lure(&mut self, packet: Packet) -> Option<Packet> {
         let evil = match &mut self.evil {
             Some(evil) if evil.node == packet.to && evil.lie.is_some() => evil,

@@ -1,5 +1,5 @@
-//! Maintains KEKs in the background: destroys versions whose time has come, and copies keys to the standby token. A
-//! frozen KEK is left as it is until the freeze is lifted.
+//! Maintains KEKs in the background: destroys versions that are due for destruction, and copies keys to the standby
+//! HSM. A frozen KEK is skipped until the freeze is lifted.
 
 use crate::disk::commit;
 use crate::node::backoff::Backoff;
@@ -11,10 +11,10 @@ use tally_domain::ports::hsm::HsmError;
 use tally_domain::{KekEvent, KekState, KekVersion, KeyName, Refusal};
 use tally_signer::kek::end_step;
 
-/// Most keys copied in one round: each takes some milliseconds, and must not hold up the rest of the round.
+/// Maximum keys copied in one round. Each copy takes a few milliseconds and must not delay the rest of the round.
 const TRANSFERS_MAX: usize = 32;
 
-/// Maintains KEKs, and remembers from round to round what has failed.
+/// The KEK maintenance task, with the backoff state that it carries between rounds.
 #[derive(Default)]
 pub struct KekMaintenance {
     ends: Backoff,
@@ -22,7 +22,7 @@ pub struct KekMaintenance {
 }
 
 impl KekMaintenance {
-    /// Runs one round. What fails is tried again in a later one, ever less often.
+    /// Runs one round. Failed work is retried in later rounds, with backoff.
     pub async fn round(&mut self, node: &Arc<Node>) {
         if self.ends.is_due(Instant::now()) {
             self.end_due(node).await;
@@ -73,11 +73,11 @@ impl KekMaintenance {
     }
 }
 
-/// Destroys a version: stores that there is no way back, destroys the key on every token, and stores that it is gone.
-/// After a crash in between this is simply repeated: destroying a key that is gone succeeds.
+/// Destroys a version. Records that the destruction is irreversible, destroys the key in every HSM, and records
+/// completion. The sequence is repeated after a crash, which is safe because destroying a missing key succeeds.
 async fn end(node: &Arc<Node>, kek: &KeyName, version: KekVersion) -> Result<(), String> {
     let _changing = node.keks.change().await;
-    // The destruction may have been cancelled while this waited.
+    // The destruction may have been cancelled while this task waited for the lock.
     let current = node.keks.versions(kek).iter().find(|v| v.number == version.number).copied();
     let Some(version) = current.filter(|v| v.state == version.state) else { return Ok(()) };
     let told = |refusal: Refusal| refusal.reason.as_str().to_owned();
@@ -102,7 +102,7 @@ async fn moved(node: &Arc<Node>, kek: &KeyName, version: KekVersion, event: KekE
     Ok(next)
 }
 
-/// Copies a key to the standby token, and compares the check values.
+/// Copies a key to the standby HSM and compares the check values.
 async fn transferred(node: &Arc<Node>, transfer: Transfer) -> Result<(), HsmError> {
     let Transfer { kek, version, wrapped } = transfer;
     match node.hsm.replicate_kek(version.id, wrapped).await {
@@ -112,7 +112,7 @@ async fn transferred(node: &Arc<Node>, transfer: Transfer) -> Result<(), HsmErro
         Ok(check_value) => {
             tracing::error!(kek = %kek, version = %version.number, %check_value, "the standby token holds another key");
         }
-        // The configuration has no standby, or one that does not fit: only the next start can change that.
+        // No suitable standby HSM is configured. Only a restart can change that.
         Err(error @ HsmError::Configuration { .. }) => {
             tracing::warn!(kek = %kek, version = %version.number, %error, "the version is on one token only");
         }

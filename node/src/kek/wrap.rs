@@ -1,5 +1,5 @@
-//! Wraps and unwraps with this node's KEKs. One step stores who asked, the decision and the outcome. If a crash comes
-//! before that step, the token's output has never left the node, and the work is done again.
+//! Wraps and unwraps with this node's KEKs. One write batch stores the caller, the decision and the outcome. If the
+//! node crashes before that write, the HSM's output has not left the node, and the work is done again.
 
 use crate::disk::commit;
 use crate::home_backup;
@@ -24,7 +24,7 @@ use tally_signer::wrap::{AttachedData, Job, Wrapping, admit_wrap, shows_plaintex
 /// # Errors
 /// A [`Refusal`]; `HOME_NODE` when another node has the KEK: this node then logs nothing.
 pub async fn call(call: Call, action: Action, attached: AttachedData) -> Result<Reply, Refusal> {
-    // Wrapping waits for no person, so it is admitted once.
+    // Wrapping never waits for approval, so the request is admitted only once.
     let mut attached = Some(attached);
     let request = call.open(action).await?;
     life::run(request, |node, opened, before| admit(node, opened, before, attached.take().ok_or(Reason::Bug)?)).await
@@ -45,8 +45,8 @@ impl Work for Wrap {
     type Ask = Wrapping;
     type Answer = Reply;
 
-    /// First the votes, where a limit applies, and then the token, whose own, shorter deadline starts when it is asked.
-    /// A slow disk may take the rest.
+    /// Covers the votes, if a limit applies, and then the HSM call, which starts its own shorter deadline. The
+    /// remainder allows for a slow disk.
     const TIME_MAX: Duration = Duration::from_secs(20);
     const LOG_PERMIT: LogPermit = LogPermit::WithOutcome;
 
@@ -69,7 +69,8 @@ impl Work for Wrap {
         let done = match (&running.before, sealed, &plaintext) {
             (Some(result), _, Some(again)) => {
                 in_progress.check(again)?;
-                // There is nothing to write, but an empty step still fails if the KEK was frozen while the token worked.
+                // There is nothing to write, but an empty write batch still fails if the KEK was frozen during the HSM
+                // call.
                 commit(node, unless_frozen(Step::default(), &kek)).await?;
                 return Ok(Reply { message: result.clone(), secret: plaintext });
             }
@@ -86,7 +87,7 @@ impl Work for Wrap {
     }
 }
 
-/// The token's output.
+/// The HSM's output.
 struct Output {
     sealed: Option<Vec<u8>>,
     plaintext: Option<SecretBytes>,
@@ -107,7 +108,7 @@ async fn ask_token(node: &Node, job: Job) -> Result<Output, Refusal> {
         Job::Reseal { sealed: bytes, from, to } => sealed(node.hsm.rewrap(from, bytes, to).await),
     };
     outcome.map_err(|error| match error {
-        // The caller's bytes are at fault, not the token.
+        // The caller's bytes are at fault, not the HSM.
         HsmError::Integrity => Reason::BlobTampered.into(),
         error => reply::of_hsm(&error),
     })

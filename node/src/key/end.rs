@@ -1,5 +1,5 @@
-//! Retires and destroys keys for clients. A majority of nodes votes, each by its own policy. The leader then gives every node
-//! the certificate, and answers with how far each has come.
+//! Retires and destroys keys for clients. A majority of nodes must vote, and each evaluates the policy itself. The
+//! leader then sends the quorum certificate to every node and returns each node's progress.
 
 use super::erase::erase;
 use crate::approval::{cancel, stored_approvals};
@@ -25,7 +25,8 @@ use tally_signer::approval::{Question, check_not_rejected};
 use tally_signer::key_end::{EndKey, admit_end};
 use tally_signer::request::Started;
 
-/// Retires or destroys a key for a client. If that step is certified already, only finishes it at the nodes that are behind.
+/// Retires or destroys a key for a client. If the operation is already certified, only completes it on the nodes that
+/// are behind.
 ///
 /// # Errors
 /// A [`Refusal`]; `PARTICIPANTS` when fewer than a majority of nodes permit it.
@@ -40,8 +41,8 @@ pub async fn end(call: Call, end: KeyEnd) -> Result<v1::KeyEnd, Refusal> {
     Ok(v1::KeyEnd { rule, request_id: ended.vote.request_id.0.to_vec(), certificate: Some(certificate), nodes })
 }
 
-/// Whether the step is certified already, and the client is one that may ask for it. Nothing is left to vote on or to
-/// approve then.
+/// Whether the operation is already certified and the client may request it. If so, it needs no more votes or
+/// approvals.
 async fn is_certified(Request { node, opened, .. }: &Request, end: KeyEnd) -> bool {
     let intent = opened.intent();
     if node.key_ends.state(&intent.key) < Some(end.certified()) || check_stands(node, opened).is_err() {
@@ -53,7 +54,7 @@ async fn is_certified(Request { node, opened, .. }: &Request, end: KeyEnd) -> bo
     decided.err().is_none_or(|refusal| refusal.reason == Reason::ApprovalsRequired)
 }
 
-/// Checks that a request is completed, or else is in time and neither cancelled nor rejected.
+/// Checks that a request is either completed, or within its validity period and neither cancelled nor rejected.
 fn check_stands(node: &Node, opened: &Opened) -> Result<(), Refusal> {
     if request::stored_result(node, opened)?.is_some() {
         return Ok(());
@@ -67,7 +68,7 @@ fn check_stands(node: &Node, opened: &Opened) -> Result<(), Refusal> {
 fn admit(node: &Node, opened: Opened, _: Option<&[u8]>) -> Admitted<Certify> {
     let (name, freezes) = (opened.intent().key.clone(), node.freezes.known());
     let permit = node.with_key(&name, |key| admit_end(opened, key, &freezes, node.name(), &node.bundle(), now()))?;
-    // The name of a pending key may yet go to another record.
+    // The name of a pending key may still be assigned to a different key record.
     let state = node.hsm_keys.get(&name).map(|held| held.state()).or_else(|| Some(node.keys.get(&name)?.state));
     if state == Some(KeyState::Active) { Ok((permit, Certify)) } else { Err(Reason::KeyNotActive.into()) }
 }
@@ -76,12 +77,12 @@ struct Certify;
 
 impl Work for Certify {
     type Ask = EndKey;
-    /// The rule that permitted it.
+    /// The rule that permitted the request.
     type Answer = String;
 
     const TIME_MAX: Duration = life::UNLIMITED;
 
-    /// Learns the record of a threshold key: a witness has none of its own.
+    /// Fetches the record of a threshold key, because a witness has none of its own.
     async fn prepare<'a>(node: &'a Arc<Node>, intent: &Intent) -> Turn<'a> {
         if node.hsm_keys.get(&intent.key).is_none() {
             request::learn_key(node, &intent.key).await;
@@ -113,7 +114,7 @@ impl Work for Certify {
             return Err(Refusal::new(Reason::Participants).because(Cause::TooFew { needed, available: votes.len() }));
         }
         learn(node, KeyEndCertificate { votes }).await?;
-        // `learn` has completed the request, unless another request for the same step came first.
+        // `learn` has completed the request, unless another request for the same operation came first.
         running.complete(Default::default(), vote.to_bytes()).await?;
         Ok(started.rule().to_owned())
     }
@@ -147,7 +148,7 @@ async fn cast(node: &Node, started: &Started<EndKey>) -> Result<Statement, Refus
     Ok(vote)
 }
 
-/// Has one node act on a certificate, and gives its own report, or why there is none.
+/// Asks one node to apply a quorum certificate. Returns the state that the node reports, or the reason for the failure.
 async fn announce(
     node: &Arc<Node>,
     to: &NodeName,
@@ -174,7 +175,7 @@ async fn announce(
     v1::KeyEndAtNode { node: to.to_string(), state, reason }
 }
 
-/// Acts on a certificate that a peer has sent, and answers with how far this node has come.
+/// Applies a quorum certificate from a peer and returns this node's progress.
 ///
 /// # Errors
 /// As [`learn`].
@@ -191,7 +192,7 @@ async fn finish(node: &Node, key: &KeyName) -> v1::AnnounceKeyEndResponse {
     v1::AnnounceKeyEndResponse { state: node.key_ends.state(key).map_or("", EndState::as_str).into(), reason }
 }
 
-/// Refuses for a peer of the first release, which lacks these calls and would pass for one that is away.
+/// Fails for a peer that runs the first release. It lacks these calls and would otherwise appear unreachable.
 fn check_updated(node: &Node, peer: &NodeName) -> Result<(), Refusal> {
     let is_older = node.peers.status(peer).edition == Some(Edition::One.number());
     if is_older { Err(Reason::BundleEdition.into()) } else { Ok(()) }

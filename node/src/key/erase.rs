@@ -1,5 +1,5 @@
-//! Erases this node's part of a key whose destruction is certified: the share and its sealing key, or the key on the token.
-//! Every step can be repeated, and the key counts as destroyed only after the last. So a crash leaves nothing behind.
+//! Erases this node's material of a key whose destruction is certified: the share and its sealing key, or the HSM key.
+//! Every step is idempotent, and the key counts as destroyed only after the last one, so a crash leaves nothing behind.
 
 use crate::disk::commit;
 use crate::node::Node;
@@ -33,11 +33,11 @@ pub async fn maintain(node: Arc<Node>) {
     }
 }
 
-/// Erases what this node holds of a key, if that is certified and not done yet.
+/// Erases this node's material of a key, if the destruction is certified and not yet complete.
 ///
 /// # Errors
-/// `FROZEN`, `HSM`, `STORAGE`; `KEY_EXISTS` when the name is another key's here; `KEY_NOT_FOUND` while no node gives the
-/// key's record.
+/// `FROZEN`, `HSM`, `STORAGE`; `KEY_EXISTS` when the name belongs to a different key on this node; `KEY_NOT_FOUND`
+/// while no node supplies the key's record.
 pub async fn erase(node: &Node, key: &KeyName) -> Result<(), Refusal> {
     let due = || node.key_ends.get(key).filter(|ended| ended.state == EndState::Destroying);
     if due().is_none() {
@@ -45,14 +45,15 @@ pub async fn erase(node: &Node, key: &KeyName) -> Result<(), Refusal> {
     }
     let _erasing = node.key_ends.erasing.lock().await;
     let Some(ended) = due() else { return Ok(()) };
-    // The certificate may come from the disk, where it must not be enough to change a row.
+    // Verify the quorum certificate again. It may come from disk, and editing a row must not be enough to destroy a
+    // key.
     let vote = node.bundle().roster().open_past(|then| ended.certificate.open(then)).map_err(|_| Reason::Tampered)?;
     let record = match own_record(node, &vote)? {
         Some(record) => record,
         None => fetch_record(node, &vote).await.ok_or(Reason::KeyNotFound)?,
     };
     let step = |write, leaves| Step { writes: vec![Write::KeyEnd(key.clone(), write)], leaves };
-    // The store refuses this step during a freeze, so it also guards the token.
+    // The store rejects this write during a freeze, which also protects the key in the HSM.
     commit(node, step(KeyEndWrite::EraseShare, Vec::new())).await?;
     destroy_on_token(node, &record).await?;
     super::shares::after::erase_old(node, key).await?;
@@ -64,8 +65,8 @@ pub async fn erase(node: &Node, key: &KeyName) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// The key's record from any peer; the certified digest vouches for it. A node that was restored from an older database
-/// has no record, and its token may hold the key all the same.
+/// Fetches the key's record from any peer and checks it against the certified digest. A node restored from an older
+/// database has no record, although its HSM may still hold the key.
 async fn fetch_record(node: &Node, vote: &KeyEndVote) -> Option<Vec<u8>> {
     for peer in node.peers.by_reachability() {
         let request = v1::FetchKeyRequest { name: vote.key.to_string() };
@@ -78,10 +79,10 @@ async fn fetch_record(node: &Node, vote: &KeyEndVote) -> Option<Vec<u8>> {
     None
 }
 
-/// Destroys what the token holds of a key, unless the record shows that it holds nothing.
+/// Destroys the key's objects in the HSM, unless the record shows that this HSM has none.
 async fn destroy_on_token(node: &Node, record: &[u8]) -> Result<(), Refusal> {
     let outcome = match (KeyRecord::from_bytes(record), HsmKeyRecord::from_bytes(record)) {
-        // Without its sealing key the share opens from no copy of the database either.
+        // Without its sealing key, the share cannot be decrypted from any copy of the database.
         (Ok(key), _) if key.participants.contains(node.name()) => {
             node.hsm.destroy_sealing_key(SealingKeyId::of(&key.name, key.epoch, &key.request_id)).await
         }

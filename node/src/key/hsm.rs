@@ -1,5 +1,5 @@
-//! Creates a key in this node's HSM: a signing key, a KEK or a token domain. The node admits the request, makes the key
-//! on the token, records its name, and has a majority of nodes record the same name (`names` is their side).
+//! Creates a key in this node's HSM: a signing key, a KEK or a token domain. The node admits the request, generates the
+//! key and records its name. A majority of nodes must then record the same name. `names` implements the peers' side.
 
 use crate::disk::commit;
 use crate::home_backup;
@@ -26,8 +26,8 @@ use tally_signer::hsm_key::{RequestedKey, activate_step, admit_create_hsm, name_
 use tally_signer::kek::{new_version, with_first_version};
 use tally_signer::request::Started;
 
-/// How often the token is asked for one key. Making an RSA key may exceed the deadline of one operation. The node then
-/// does not know whether the key was made; asking again finds it.
+/// Maximum attempts to generate one key in the HSM. RSA key generation may exceed the deadline of one operation. The
+/// node then does not know whether the key exists. If it does, a retry finds it.
 const TOKEN_TRIES_MAX: u32 = 5;
 
 /// Creates a key for a client, or returns the one that the same intent has created already.
@@ -37,12 +37,12 @@ const TOKEN_TRIES_MAX: u32 = 5;
 pub async fn create(request: Request) -> Result<(HsmHeld, String), Refusal> {
     let node = request.node.clone();
     let (held, rule) = life::run(request, admit).await?;
-    // Once more, for the certificate.
+    // Wait for the backup again, so that it includes the quorum certificate.
     home_backup::saved(&node, &held.record.name).await?;
     Ok((held, rule))
 }
 
-/// The name must be free, or that of this request's key.
+/// Admits the request if the name is free or already belongs to this request's key.
 fn admit(node: &Node, opened: Opened, _: Option<&[u8]>) -> Admitted<CreateHsmKey> {
     let intent = opened.intent();
     let own = |held: &HsmHeld| (&held.record.tenant, held.record.request_id) == (&intent.tenant, intent.request_id);
@@ -89,7 +89,7 @@ impl Work for CreateHsmKey {
     }
 }
 
-/// Makes the key on the token, and records its name at this node.
+/// Generates the key in the HSM and records its name on this node.
 async fn make_and_name(node: &Arc<Node>, started: &Started<RequestedKey>) -> Result<HsmKeyRecord, Refusal> {
     match started.ask() {
         RequestedKey::Signing(spec) => {
@@ -139,7 +139,7 @@ async fn signing_key(node: &Arc<Node>, id: ObjectId, scheme: HsmScheme) -> Resul
     outcome.map_err(|e| reply::of_hsm(&e))
 }
 
-/// Collects the signed statements of a majority of nodes, this one included, that the name is this key's.
+/// Collects signed messages from a majority of nodes, including this one, that the name belongs to this key.
 async fn certify(node: &Arc<Node>, opened: &Opened, record: &HsmKeyRecord) -> Result<HsmKeyCertificate, Refusal> {
     let own = record.sign(node.boot.key(), node.boot.cert());
     let announcement = &names::request(opened.envelope(), std::slice::from_ref(&own));

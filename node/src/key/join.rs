@@ -1,4 +1,4 @@
-//! Takes part in making threshold keys that other nodes lead. This node admits each request again, by itself.
+//! Takes part in threshold key generations that other nodes lead. This node admits each request independently.
 
 use crate::bundle;
 use crate::key;
@@ -13,7 +13,7 @@ use tally_domain::{NodeName, Reason, Refusal};
 use tally_proto::v1;
 use tracing::Instrument as _;
 
-/// Answers a proposal to create a key: joins, returns the certificate if there is one already, or refuses.
+/// Handles a proposal to create a key. Joins the session, or returns the quorum certificate if one exists.
 ///
 /// # Errors
 /// A [`Refusal`].
@@ -47,13 +47,13 @@ pub async fn propose_key(
     Ok(v1::ProposeKeyResponse { certificate: Vec::new() })
 }
 
-/// The certificate of an active key, for a peer.
+/// Returns the quorum certificate of an active key to a peer.
 ///
 /// # Errors
 /// `KEY_NOT_FOUND`, `KEY_NOT_ACTIVE`, `STORAGE`, `TAMPERED`.
 pub fn fetch_key(node: &Node, request: &v1::FetchKeyRequest) -> Result<v1::FetchKeyResponse, Refusal> {
     let name = tally_domain::KeyName::parse(&request.name).map_err(|_| Reason::KeyNotFound)?;
-    // A home that has lost the record of an ended key needs it to find the key on its token.
+    // A home node that has lost the record of a retired or destroyed key needs it to find the key in its HSM.
     if let Some(certificate) = node.key_ends.get(&name).and_then(|_| node.hsm_keys.get(&name)?.certificate) {
         return Ok(v1::FetchKeyResponse {
             certificate: certificate.statements.iter().map(wire::statement_out).collect(),

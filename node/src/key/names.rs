@@ -1,5 +1,5 @@
-//! Announces names of keys in HSMs among nodes. The key's home announces it; every other node gives a name to one key
-//! only, once and for ever; the home spreads the certificate once a majority has signed.
+//! Registers the names of HSM keys across the cluster. The home node announces the name. Every other node assigns a
+//! name to only one key, permanently. Once a majority has signed, the home node distributes the quorum certificate.
 
 use crate::disk::commit;
 use crate::node::hsm_keys::HsmHeld;
@@ -19,7 +19,7 @@ use tally_proto::v1;
 use tally_signer::admit::Opened;
 use tally_signer::hsm_key::{activate_step, name_step};
 
-/// Announcements in one round of housekeeping: each takes some milliseconds, and must not hold up the rest.
+/// Maximum announcements in one housekeeping round. Each takes a few milliseconds and must not delay the other work.
 const SPREAD_MAX: usize = 64;
 
 /// Builds an announcement.
@@ -30,7 +30,7 @@ pub fn request(intent: &Envelope, statements: &[Statement]) -> v1::AnnounceKeyRe
     }
 }
 
-/// Answers an announcement: gives the name to the key if it is free here, and stores the certificate if there is one.
+/// Handles an announcement. Assigns the name to the key if it is free here, and stores the quorum certificate, if any.
 ///
 /// # Errors
 /// `KEY_EXISTS`, `PROTOCOL_VIOLATION`, or why the intent is refused.
@@ -67,7 +67,7 @@ pub async fn on_announcement(
     Ok(v1::AnnounceKeyResponse { statement: Some(wire::statement_out(&statement)) })
 }
 
-/// Gives the name to the key, durably, unless the key has it already.
+/// Durably assigns the name to the key, unless the key already has it.
 async fn give_name(
     node: &Arc<Node>,
     opened: &Opened,
@@ -114,7 +114,8 @@ pub async fn spread_one(node: &Arc<Node>, held: &HsmHeld) {
         match node.peers.call(&peer, |mut p| async move { p.announce_key(request).await }).await {
             Ok(_) => node.hsm_keys.note_answered(name, &peer),
             Err(refusal) => {
-                // A peer that has given the name to another key refuses every time; it is asked again after a restart.
+                // A peer that has assigned the name to another key always refuses. It is asked again only after a
+                // restart.
                 if refusal.reason == Reason::KeyExists {
                     node.hsm_keys.note_answered(name, &peer);
                 }
@@ -128,7 +129,7 @@ fn reachable(node: &Node) -> impl Iterator<Item = NodeName> {
     node.peers.by_reachability().into_iter().filter(|peer| node.peers.status(peer).reachable)
 }
 
-/// The certificate's statements with the home's first, as an announcement needs them.
+/// Returns the quorum certificate's signed messages with the home node's first, as an announcement requires.
 fn home_first(node: &Node, held: &HsmHeld, certificate: &HsmKeyCertificate) -> Vec<Statement> {
     let by_home = |statement: &Statement| {
         node.bundle()

@@ -1,5 +1,5 @@
-//! Leads a refresh, repair or reshare for a client. `tally_signer::shares` makes the choices; `member` is each node's part,
-//! and `after` what is left to do after a switch.
+//! Leads a refresh, repair or reshare for a client. `tally_signer::shares` makes the decisions. `member` implements
+//! each participant's side, and `after` cleans up after the switch to a new epoch.
 
 pub mod after;
 pub mod ids;
@@ -35,8 +35,8 @@ use tally_signer::shares::plan::{Next, Proposal, Report};
 use tally_signer::shares::switch::{Assent, Certified};
 use tally_signer::shares::{ChangeShares, admit_change, check_epoch, check_stands};
 
-/// Tries in one call. Two leaders that keep each other out both try again, after a random pause that is long against a
-/// proposal's round trip.
+/// Maximum attempts in one call. Two leaders that block each other both retry after a random pause, which is long
+/// compared with a proposal's round trip.
 const TRIES_MAX: usize = 4;
 const PAUSE_MS: Range<u64> = 50..600;
 
@@ -74,7 +74,7 @@ impl Work for Change {
 
     const TIME_MAX: Duration = life::UNLIMITED;
 
-    /// Learns the key's active epoch: this node may have been away, or may never have held a share.
+    /// Fetches the key's active epoch. This node may have been unreachable, or may never have held a share.
     async fn prepare<'a>(node: &'a Arc<Node>, intent: &Intent) -> Turn<'a> {
         sync_key(node, &intent.key).await;
         epochs::catch_up(node, node.peers.by_reachability(), &intent.key).await;
@@ -100,7 +100,7 @@ impl Work for Change {
                 Ok(answer) => return Ok(answer),
                 Err(failed) => failed,
             };
-            // A dealer that leaves the key must not be able to hold the change up.
+            // A dealer that is being removed from the key's holders must not be able to block the change.
             let leaving: Vec<_> = left_out.into_iter().filter(|peer| !permit.ask().holders().contains(peer)).collect();
             let may_pass =
                 matches!(refusal.reason, Reason::KeyChanging | Reason::SessionAborted) || !leaving.is_empty();
@@ -140,7 +140,7 @@ impl Change {
         }
         let _leading = node.epochs.lead(key, permit.intent().request_id);
         epochs::switch(node, certify(node, permit, &record, voters).await?).await?;
-        // The switch completes the request, unless another change has taken this node further meanwhile.
+        // The switch completes the request, unless another change has meanwhile moved this node to a later epoch.
         let Some(result) = stored_result(node, permit.opened())? else {
             check_epoch(&node.keys.get(key).ok_or(Refusal::new(Reason::KeyNotFound))?.record, record.epoch)?;
             return Err(Refusal::new(Reason::StaleEpoch).into());
@@ -149,7 +149,7 @@ impl Change {
     }
 }
 
-/// The answer to a change with this result, unless a later one has undone it.
+/// Builds the response from a change's stored result. Fails if a later change has undone it.
 fn switched(node: &Node, result: &[u8]) -> Result<v1::ChangeSharesResponse, Refusal> {
     let made = EpochVote::from_bytes(result).map_err(|_| Refusal::malformed("action"))?.record;
     if let Some(later) = node.keys.get(&made.name).filter(|held| held.record.epoch > made.epoch) {
@@ -191,7 +191,8 @@ async fn deal(node: &Arc<Node>, permit: &Permit, proposal: Proposal) -> Result<K
     Err(Failed { left_out: left_out.collect(), ..first.clone().with("node", alike).into() })
 }
 
-/// Collects the votes for prepared shares. It waits for no more than it needs: until it switches, rivals are kept out.
+/// Collects the votes for prepared shares. Returns as soon as it has enough, because competing changes are blocked
+/// until the switch.
 async fn certify(
     node: &Arc<Node>,
     permit: &Permit,
@@ -223,7 +224,7 @@ async fn certify(
     }
 }
 
-/// Has every node switch and erase its old share; gives those that have not confirmed it.
+/// Asks every node to switch epochs and erase its old share. Returns the nodes that have not confirmed.
 async fn announce(node: &Arc<Node>, certificate: &EpochCertificate) -> Vec<String> {
     let (bundle, request) = (node.bundle(), &v1::AnnounceEpochRequest { certificate: certificate.encode_to_vec() });
     let telling = bundle.roster().nodes.iter().map(|to| async move {

@@ -81,7 +81,7 @@ pub fn hsm_key_out(held: &HsmHeld) -> v1::Key {
     }
 }
 
-/// A KEK as clients see it. Only its home knows the versions.
+/// A KEK as clients see it. Only its home node knows the versions.
 pub fn kek_out(held: &HsmHeld, versions: &[KekVersionRow]) -> v1::Kek {
     v1::Kek {
         name: held.record.name.to_string(),

@@ -1,4 +1,4 @@
-//! Collects signed statements for work that takes a majority of nodes.
+//! Collects signed messages for operations that need a majority of nodes.
 
 use crate::node::Node;
 use crate::wire;
@@ -11,9 +11,9 @@ use tally_proto::v1;
 
 /// Too few nodes have signed.
 pub struct Minority {
-    /// `PARTICIPANTS`, with the numbers.
+    /// The `PARTICIPANTS` error, with the number of nodes needed and available.
     pub too_few: Refusal,
-    /// The peers that have answered without a valid statement, and why.
+    /// The peers that responded without a valid signed message, each with the reason.
     pub refusals: Vec<(NodeName, Refusal)>,
 }
 
@@ -27,8 +27,8 @@ impl From<Minority> for Refusal {
     }
 }
 
-/// Asks all peers at once, and gives their statements after this node's `own`. `signer` checks a statement, and names
-/// the node that signed it if it says the same as `own`.
+/// Asks all peers concurrently, and returns this node's `own` signed message followed by theirs. `signer` verifies a
+/// message, and returns the node that signed it if its content matches `own`.
 ///
 /// # Errors
 /// [`Minority`].

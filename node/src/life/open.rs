@@ -1,4 +1,4 @@
-//! Opens a request: a client's own, or one that a leader has passed on.
+//! Verifies an incoming request, which comes directly from a client or is forwarded by a leader.
 
 use crate::node::Node;
 use crate::node::inflight::Guard;
@@ -10,19 +10,19 @@ use tally_domain::{Action, ClientId, NodeName, Reason, Refusal};
 use tally_proto::v1;
 use tally_signer::admit::Opened;
 
-/// A client's call with a signed statement that is not checked yet.
+/// A client's call, with a signed message that is not yet verified.
 #[derive(Clone)]
 pub struct Call {
     /// The node that is called.
     pub node: Arc<Node>,
     /// The client that TLS has identified.
     pub client: ClientId,
-    /// The signed statement.
+    /// The signed message.
     pub envelope: Envelope,
 }
 
 impl Call {
-    /// Opens the caller's intent, which must be for `action`.
+    /// Verifies the caller's intent, which must be for `action`.
     ///
     /// # Errors
     /// As [`decisions::open_intent`]; `MALFORMED`. The refusal is logged.
@@ -34,7 +34,7 @@ impl Call {
         request.or_log(Err(Refusal::malformed("action"))).await
     }
 
-    /// Opens the caller's intent, for a call that serves several actions.
+    /// Verifies the caller's intent, for a call that serves several actions.
     ///
     /// # Errors
     /// As [`decisions::open_intent`].
@@ -55,7 +55,7 @@ pub struct Request {
 }
 
 impl Request {
-    /// Opens an intent that a leader has passed on, and takes the right to work on it.
+    /// Verifies an intent that a leader has forwarded, and takes the request's in-flight lock.
     ///
     /// # Errors
     /// As [`request::open`]; `CONTENTION` when another task has the request: two leaders must not wait for each other.
@@ -72,7 +72,7 @@ impl Request {
         Ok((Self { node: node.clone(), opened, origin }, guard))
     }
 
-    /// Passes an outcome on, and logs it if it is a refusal.
+    /// Returns the outcome, and logs it first if it is an error.
     pub(super) async fn or_log<T>(&self, outcome: Result<T, Refusal>) -> Result<T, Refusal> {
         match outcome {
             Ok(value) => Ok(value),

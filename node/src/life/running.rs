@@ -19,7 +19,7 @@ pub struct Running {
     pub(super) was_approved: bool,
     /// The stored result, if the same intent was completed before.
     pub before: Option<Vec<u8>>,
-    /// The right to work on the request. A stream keeps it after the first answer.
+    /// The request's in-flight lock. A streaming call holds it beyond the first response.
     pub guard: Arc<Guard>,
 }
 
@@ -30,7 +30,7 @@ pub(super) struct UnloggedPermit {
 }
 
 impl Running {
-    /// Makes a step of the work durable.
+    /// Commits a write batch of the work durably.
     ///
     /// # Errors
     /// As [`commit`].
@@ -38,7 +38,7 @@ impl Running {
         commit(&self.request.node, self.with_permit(step)).await
     }
 
-    /// As [`Self::record`], and completes the request with `result` in the same step.
+    /// As [`Self::record`], and completes the request with `result` in the same write batch.
     ///
     /// # Errors
     /// As [`commit`].
@@ -47,7 +47,7 @@ impl Running {
         self.record(step).await
     }
 
-    /// Puts the request and its permit in front of a step, unless they were logged first.
+    /// Prepends the request and its permit to a write batch, unless they are already logged.
     pub fn with_permit(&self, mut step: Step) -> Step {
         let Request { node, opened, origin } = &self.request;
         if let Some(UnloggedPermit { rule, summary }) = &self.unlogged {
@@ -57,7 +57,7 @@ impl Running {
         step
     }
 
-    /// Announces a durable result if the request needed approvals: the other nodes still hold it as waiting.
+    /// Announces a durable result if the request needed approvals, because the other nodes still list it as pending.
     pub fn end_wait(&self, result: &[u8]) {
         if self.was_approved {
             approval::tell_result(&self.request.node, Audience::All, &self.request.opened, result);

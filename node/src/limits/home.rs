@@ -1,6 +1,5 @@
-//! Limits on work that one node, the key's home, does alone with its HSM for a client. Where a limit applies, the home
-//! needs a certificate of a quorum's votes on its disk before it asks its token for anything. Every other node decides
-//! on its vote by itself.
+//! Velocity limits on work that a key's home node does alone with its HSM. If a limit applies, the home node must have
+//! a quorum certificate on disk before it calls the HSM. Every other node decides on its vote independently.
 
 use crate::approval;
 use crate::disk::commit;
@@ -32,19 +31,20 @@ use tally_signer::veto::while_active;
 use tally_signer::wrap::{FactsFromHome, admit_wrap_as_voter, describe};
 use tokio::sync::mpsc;
 
-/// Tries of one call: one for each time that a request may claim other pieces, and one more with the last pieces.
+/// Attempts in one call: one for each time that a request may reserve different ranges, and one more with the last
+/// ranges.
 const TRIES_MAX: u32 = 4;
 
 /// Pause after a collision, in which the other requests can finish.
 const PAUSE_MS: std::ops::Range<u64> = 20..160;
 
-/// Gets leave from all limits that apply to what this node is about to do alone; at once if none does. The leave is for
-/// the very next step, so anything that takes time comes before. Before this asks voters, the request id must be taken
-/// for the intent, and the permit be logged.
+/// Obtains clearance from every limit that applies to this node's next operation. Returns immediately if none applies.
+/// The clearance is for immediate use, so do any slow work first. Before voters are asked, the request ID must be
+/// reserved for the intent and the permit must be logged.
 ///
 /// # Errors
-/// `VELOCITY_LIMIT` with the limit when there is no room, `VOTERS` when too few nodes can be reached, `CONTENTION` when
-/// others were faster every time, or why a voter will not vote.
+/// `VELOCITY_LIMIT`, naming the limit, when the budget is exhausted; `VOTERS` when too few nodes are reachable;
+/// `CONTENTION` when other requests won every attempt; or a voter's reason for refusing.
 pub async fn certify(
     node: &Arc<Node>,
     opened: &Opened,
@@ -74,8 +74,8 @@ pub async fn certify(
     Err(last)
 }
 
-/// Begins a search for room in this node's own part of each line. Two homes that began at the same end would each vote
-/// for the same pieces, and neither would get them.
+/// Starts the search for budget in this node's own part of each limit bucket. Two home nodes that started at the same
+/// end would each vote for the same ranges, and neither would get them.
 fn room_search(node: &Node, work: &HomeWork) -> RoomSearch {
     let bundle = node.bundle();
     let nodes = &bundle.roster().nodes;
@@ -84,8 +84,8 @@ fn room_search(node: &Node, work: &HomeWork) -> RoomSearch {
     RoomSearch::new(work.charges()).beginning_with(LinePart { number, of })
 }
 
-/// Logs the refusal if a limit is full or the key is frozen or retired. Other reasons for missing votes pass, and are
-/// no decision.
+/// Logs the denial if a limit is exhausted or the key is frozen or retired. Other reasons for missing votes are
+/// transient and do not count as decisions.
 pub async fn log_refusal(
     node: &Arc<Node>,
     opened: &Opened,
@@ -118,7 +118,7 @@ pub async fn log_permit(
     decisions::log_permit_with_usage(node, opened, origin, &work.task().rule, summary, Vec::new(), usage).await
 }
 
-/// Logs that the limits have room again, if the last log entry about the request says that they had none.
+/// Logs that the limits have budget again, if the request's last audit log entry says that they had none.
 ///
 /// # Errors
 /// `STORAGE`.
@@ -135,15 +135,16 @@ pub async fn log_room_found(
 
 /// How a round of votes ended.
 enum VoteRound {
-    /// It ended with a certificate, which is on the disk.
+    /// A quorum certificate was formed and is on disk.
     Cleared(Box<Cleared>),
-    /// Claims of other requests were in the way; another place on the line may be free.
+    /// Other requests have conflicting reservations. Another range of the bucket may be free.
     Met(Vec<ClaimConflict>),
     /// A voter could not vote just now.
     Later(Refusal),
 }
 
-/// Finds room, and votes for it. A node makes one search at a time, so that its own requests do not collide.
+/// Finds free budget and votes to reserve it. A node runs one search at a time, so that its own requests do not
+/// collide.
 async fn claimed(
     node: &Arc<Node>,
     opened: &Opened,
@@ -232,7 +233,7 @@ impl Refusals {
         self.found.extend(found);
         match why.reason {
             Reason::Voters => {
-                // The voter may not have heard yet of a key that was made a moment ago.
+                // The voter may not yet know a key that was just created.
                 self.unready |= matches!(
                     why.voter_reason(),
                     Some(Reason::KeyNotFound | Reason::DomainNotFound | Reason::KeyNotActive)
@@ -262,7 +263,7 @@ impl Refusals {
     }
 }
 
-/// Answers the home of a key that asks for this node's vote on work that the home does alone.
+/// Handles a home node's request for this node's vote on work that the home node does alone.
 ///
 /// # Errors
 /// A [`Refusal`].
@@ -295,8 +296,8 @@ pub async fn vote(
     Ok(v1::VoteResponse { vote, in_the_way: Vec::new(), leaf: node.last_leaf() })
 }
 
-/// This node's own decision on the home's work, and a summary of the work for the log. Each kind of work that a home
-/// does for a client has its arm here.
+/// Returns this node's own decision on the home node's work, with a summary for the audit log. Each kind of work that a
+/// home node does for a client has a match arm here.
 fn admitted(node: &Node, opened: &Opened, told: Option<v1::ToldByHome>) -> Result<(HomeWork, String), Refusal> {
     match opened.intent().action {
         Action::Sign => signature(node, opened),
@@ -326,7 +327,7 @@ fn wrapping(node: &Node, opened: &Opened, told: Option<v1::ToldByHome>) -> Resul
 fn cards(node: &Node, opened: &Opened) -> Result<(HomeWork, String), Refusal> {
     let held = node.hsm_keys.get(&opened.intent().key).ok_or(Reason::DomainNotFound)?;
     let known = node.freezes.known();
-    // Only the home knows whether the domain is suspended, and it asks for votes only if it is not.
+    // Only the home node knows whether the domain is suspended, and it asks for votes only if it is not.
     let doing = Some(DomainState::Active);
     let domain = DomainView { record: &held.record, state: held.state(), doing, freezes: &known };
     let permit = admit_token(opened.clone(), domain, false, &held.record.home, &node.bundle(), now())?;

@@ -9,18 +9,18 @@ use tally_audit::merkle::{Frontier, leaf_hash};
 use tally_domain::ports::store::{CheckpointRow, Step, Write};
 use tally_domain::{Reason, Refusal};
 
-/// Leaves read from the store at once.
+/// Audit log entries read from the store in one batch.
 const READ_BATCH: u32 = 512;
 
 /// A signed checkpoint over everything that is in the log now, and the log's size.
 ///
 /// # Errors
-/// `HSM`, `STORAGE`, or `TAMPERED` when the stored frontier does not read.
+/// `HSM`, `STORAGE`, or `TAMPERED` when the stored frontier cannot be parsed.
 pub async fn note(node: &Node) -> Result<(u64, String), Refusal> {
     numbered(node).await.map(|(size, note, _)| (size, note))
 }
 
-/// As [`note`], with a number that grows with every checkpoint that was given out since this start.
+/// As [`note`], with a sequence number that increases with every checkpoint handed out since startup.
 ///
 /// # Errors
 /// As [`note`].
@@ -30,7 +30,7 @@ pub async fn numbered(node: &Node) -> Result<(u64, String, u64), Refusal> {
         Some(last) => last,
         None => load(node)?,
     };
-    // Back in its place before anything waits: a caller that hangs up must not make the count begin again.
+    // Put the state back before the next await, so that a caller that disconnects cannot reset the counter.
     let last = guard.insert(loaded);
     let outcome = advance(last, node).await;
     last.shown += 1;

@@ -1,4 +1,4 @@
-//! Explains from this node's own log why it decided about a request as it did, and tells where the request stands.
+//! Explains this node's decisions on a request from its own audit log, and reports the request's status.
 
 use crate::bundle;
 use crate::bundle::judge::{Sight, judged, judgement_out, lines_out};
@@ -15,7 +15,8 @@ use tally_policy::Bundle;
 use tally_proto::v1;
 use tally_signer::judge::ApprovalInput;
 
-/// How far around a request's own times the log is searched for its decisions: clocks step, and other nodes ask again.
+/// Margin around a request's timestamps within which the log is searched for its decisions. Clocks can jump, and other
+/// nodes retry.
 const SLACK_MS: u64 = 10 * 60 * 1_000;
 
 /// The log entries about one request.
@@ -26,7 +27,7 @@ struct Story {
     last: Option<(Intent, Digest, Digest, UnixMillis)>,
 }
 
-/// A person's signed approval or rejection, and where the log has it.
+/// An approver's signed approval or rejection, with its position in the audit log.
 struct Statement {
     leaf: u64,
     time: UnixMillis,
@@ -34,8 +35,8 @@ struct Statement {
     envelope: Envelope,
 }
 
-/// Every decision of this node about a request, what the bundle of that time says of it in full, and the approvals and
-/// rejections. While the request waits, these are checked against the active bundle.
+/// Returns every decision of this node on a request, its full evaluation under the bundle of that time, and the
+/// approvals and rejections. While the request is pending approval, these are checked against the active bundle.
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
@@ -118,7 +119,7 @@ impl Story {
             out.again = again.map(|(judged, bundle)| judgement_out(bundle, &judged, None, sight));
             let is_large = logged.intent.as_ref().is_some_and(|intent| intent.detached.is_some());
             if let Some(again) = out.again.as_mut().filter(|_| is_large && !self.decisions.is_empty()) {
-                // The first decision has the line of each transfer.
+                // The first decision already lists each transfer.
                 again.facts.clear();
             }
         }
@@ -155,7 +156,7 @@ pub fn asked_about(node: &Node, tenant: &Tenant, request: RequestId) -> Result<R
     row.ok_or_else(|| Reason::RequestNotFound.into())
 }
 
-/// Where a request stands, in one word and a reason.
+/// Returns a request's status as one word and a reason.
 pub fn outcome(request: &v1::Request) -> v1::Outcome {
     let refused = |reason: &str| match Reason::parse(reason) {
         Some(Reason::Rejected) => "rejected",

@@ -1,4 +1,4 @@
-//! Reads from this node's own log what happened to requests.
+//! Reads the history of requests from this node's own audit log.
 
 use crate::net::deadline;
 use crate::node::Node;
@@ -6,12 +6,12 @@ use tally_audit::event::{Event, LineStood, Origin, Verdict, What};
 use tally_domain::dsse::{Envelope, content_digest};
 use tally_domain::{Approval, Digest, Intent, Reason, Refusal, RequestId, Tenant, UnixMillis};
 
-/// Leaves read from the store at once.
+/// Audit log entries read from the store in one batch.
 const BATCH: u32 = 256;
 
 /// A log entry about a request.
 pub struct RequestEntry {
-    /// Index of the leaf.
+    /// The entry's index in the audit log.
     pub leaf: u64,
     /// When it was written.
     pub time: UnixMillis,
@@ -19,17 +19,17 @@ pub struct RequestEntry {
     pub tenant: Tenant,
     /// The request's id.
     pub request: RequestId,
-    /// What happened to the request.
+    /// The event that the entry records.
     pub what: RequestEvent,
 }
 
-/// What happened to a request.
+/// An event in the history of a request.
 pub enum RequestEvent {
     /// The node decided on it.
     Decided(Box<Logged>),
-    /// A person approved or rejected it.
+    /// An approver approved or rejected it.
     Approval(Box<(Approval, Envelope)>),
-    /// It was signed, or done at the home of a token domain.
+    /// It was signed, or carried out by the home node of a token domain.
     Completed,
 }
 
@@ -41,7 +41,7 @@ pub struct Logged {
     pub digest: Digest,
     /// The intent, unless it is too far back in the log.
     pub intent: Option<Intent>,
-    /// What was decided.
+    /// The verdict.
     pub verdict: Verdict,
     /// The bundle that decided.
     pub bundle: Digest,
@@ -51,14 +51,14 @@ pub struct Logged {
     pub limits: Vec<LineStood>,
 }
 
-/// An intent that came in.
+/// A received intent.
 struct Brought {
     digest: Digest,
     envelope: Envelope,
     from: Origin,
 }
 
-/// Passes the log's entries about requests, from `since` on and before leaf `end`, to `see` until it returns `false`.
+/// Passes each log entry about a request, from time `since` and before index `end`, to `see` until it returns `false`.
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`, and the errors of `see`.
@@ -90,7 +90,7 @@ pub fn scan_requests(
     Ok(())
 }
 
-/// How many leaves the log has.
+/// Returns the number of entries in the audit log.
 ///
 /// # Errors
 /// `STORAGE`.
@@ -129,8 +129,9 @@ fn to_entry(leaf: u64, event: Event, last: &mut Option<Brought>) -> Option<Reque
     Some(RequestEntry { leaf, time, tenant, request, what })
 }
 
-/// The rule under which this node permitted a completed request; empty if the log has no permit shortly before its end.
-/// Only as much of the log is read as the longest call may take: a request that waited for persons may be a day old.
+/// Returns the rule under which this node permitted a completed request, or an empty string if no permit was logged
+/// shortly before completion. The search goes back only by the maximum call duration, because a request that waited for
+/// approvers may be a day old.
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
@@ -154,7 +155,8 @@ pub fn rule_of(node: &Node, tenant: &Tenant, request: RequestId) -> Result<Strin
     Ok(last)
 }
 
-/// The first leaf that is not before a time, by binary search: leaves are in the order of the node's clock.
+/// Returns the index of the first entry at or after `since`. Entries are ordered by the node's clock, which allows a
+/// binary search.
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`.

@@ -1,4 +1,4 @@
-//! Proofs of this node's own log: the root over any number of its first leaves, and that the whole log continues them.
+//! Merkle proofs for this node's own audit log: the root of any prefix, and the proof that the whole log extends it.
 
 use crate::node::Node;
 use std::ops::Range;
@@ -6,11 +6,11 @@ use tally_audit::merkle::{Frontier, consistency_ranges, leaf_hash};
 use tally_domain::{Digest, Reason, Refusal};
 use tally_proto::v1;
 
-/// Leaves read from the store at once: its other readers wait for less than a millisecond.
+/// Leaves read from the store in one batch, which blocks other readers for less than a millisecond.
 const READ_BATCH: u32 = 128;
 
-/// Most leaves that are read for a proof: a second of reading. A peer that was away for longer gets the log's length
-/// alone; this node has compared its log with what it had signed for that peer in any case.
+/// Maximum leaves read for one proof, which takes a second. A peer that is further behind gets only the log's size. In
+/// either case, this node has compared its log with what it had signed for that peer.
 const PROOF_LEAVES_MAX: u64 = 1 << 18;
 
 /// The root over the first `size` leaves of the log, which must have that many.

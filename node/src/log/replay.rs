@@ -1,6 +1,6 @@
-//! Replays past requests under a draft bundle. Each request counts once, at the time of the decision that counted and
-//! with the approvals and rejections that it had. The order is the log's, so that the draft's limits fill as they would
-//! have.
+//! Replays past requests under a draft bundle. Each request is evaluated once, at the time of its effective decision
+//! and with the approvals and rejections that it had. Requests are replayed in log order, so that the draft's limits
+//! fill as they would have.
 
 mod story;
 mod windows;
@@ -24,7 +24,7 @@ use tokio::sync::mpsc;
 use tonic::Status;
 use windows::Windows;
 
-/// What a replay assumes, for the reader of its result.
+/// The assumptions of a replay, which are shown with its result.
 const ASSUMES: [&str; 5] = [
     "Each request is decided once, at the time and with the intent of the decision that counted in this node's log.",
     "Limits of the draft are filled in the order of the log, with what was signed before the time asked for, too: each \
@@ -53,7 +53,7 @@ struct Replay<'a> {
 /// blocks, so it needs a thread of its own.
 ///
 /// # Errors
-/// `STORAGE`, `TAMPERED`; `ACL`, `UNKNOWN_CLIENT` when the caller is no auditor any more.
+/// `STORAGE`, `TAMPERED`; `ACL`, `UNKNOWN_CLIENT` when the caller is no longer an auditor.
 pub fn replay(
     node: &Node,
     draft: &Arc<Bundle>,
@@ -68,7 +68,7 @@ pub fn replay(
     still_auditor(node, caller).map(|()| counts)
 }
 
-/// Gives each decision that the draft changes to `take`, until that returns `false`. This blocks.
+/// Passes each decision that the draft changes to `take`, until that returns `false`. This blocks.
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`, and the errors of `take`.
@@ -79,7 +79,7 @@ pub fn replay_with(
     mut take: impl FnMut(v1::ReplayChange) -> Result<bool, Refusal>,
 ) -> Result<v1::ReplayCounts, Refusal> {
     let longest_ms = draft.limits_shown().iter().map(|limit| horizon_ms(limit.window_ms)).max().unwrap_or(0);
-    // Leaves that are written later change no story.
+    // Fix the end now, so that later log entries do not change any request's history.
     let (from, end) = (since.minus(longest_ms), history::size(node)?);
     let stories = stories(node, from, end)?;
     let mut replay = Replay { node, draft, windows: Windows::default(), counts: v1::ReplayCounts::default() };
@@ -162,7 +162,7 @@ impl Replay<'_> {
         Some(Drafted { outcome, full: Vec::new(), missing: missing(&judged.decision) })
     }
 
-    /// Charges the draft's limits if there is room, and returns the lines that have none.
+    /// Charges the draft's limits if all have enough budget. Returns the buckets that do not.
     fn fill(&mut self, at: UnixMillis, judged: &Judged, takes: bool) -> Vec<LineStood> {
         let mut usage = self.windows.usage(&judged.charges, &judged.claimant, at);
         usage.retain(|line| line.room_at.is_some());

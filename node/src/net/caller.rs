@@ -15,15 +15,15 @@ use tokio_rustls::server::TlsStream;
 use tonic::transport::server::Connected;
 use x509_parser::prelude::{FromDer as _, GeneralName, ParsedExtension, X509Certificate};
 
-/// How long calls on a connection whose certificate has expired get a refusal that says so. Then the connection is
-/// closed: while it is open, a client that has a new certificate would not use it.
+/// Period after a certificate expires during which calls on its connection get an error that explains the expiry. The
+/// connection is then closed, because a client does not use its new certificate while the old connection is open.
 const TOLD_MS: u64 = 10_000;
 
-/// How often a stream whose certificate is valid for long looks at the clock again.
+/// How often a stream rechecks the clock while its certificate is far from expiry.
 const LOOK_AGAIN: Duration = Duration::from_secs(60);
 
 /// The name and key in the verified certificate at the other end of a connection. Every call checks them against the
-/// roster and the time of its moment: a connection outlives a bundle, and may outlive the certificate that made it.
+/// current roster and time, because a connection can outlive both a bundle and its own certificate.
 ///
 /// INVARIANT: a caller whose certificate has expired is unknown.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -60,7 +60,7 @@ impl Caller {
         }
     }
 
-    /// As a line of text, for a follower that vouches for it.
+    /// Encodes the caller as one line of text, for a follower replica that vouches for it.
     pub fn to_line(&self) -> String {
         let uri = match &self.name {
             Some(CertificateName::Node(cluster, name)) => format!("spiffe://{cluster}/node/{name}"),
@@ -92,7 +92,7 @@ impl Caller {
         self.ends <= now()
     }
 
-    /// Ready when the certificate has expired.
+    /// Completes when the certificate has expired.
     pub async fn over(&self) {
         while !self.is_over() {
             let left = self.ends.0.saturating_sub(now().0).saturating_add(1);
@@ -134,13 +134,13 @@ impl Caller {
         self.client_then(roster).filter(|_| !self.is_over())
     }
 
-    /// The roster's node that this caller is, or was before its certificate expired: only for telling people of it.
+    /// Returns the caller's node in the roster, even if its certificate has expired. Only for reporting.
     pub fn node_then<'a>(&self, roster: &'a Roster) -> Option<&'a RosterNode> {
         let Some(CertificateName::Node(cluster, name)) = &self.name else { return None };
         roster.node(name).filter(|n| *cluster == roster.cluster && n.has_tls_key(&self.spki_sha256))
     }
 
-    /// The roster's client that this caller is or was, in the same way.
+    /// Returns the caller's client in the roster, even if its certificate has expired. Only for reporting.
     pub fn client_then<'a>(&self, roster: &'a Roster) -> Option<&'a RosterClient> {
         let Some(CertificateName::Client(cluster, id)) = &self.name else { return None };
         roster.client(id).filter(|c| *cluster == roster.cluster && c.tls_spki_sha256.contains(&self.spki_sha256))
@@ -163,14 +163,14 @@ impl CertificateName {
     }
 }
 
-/// When a certificate expires. An end before 1970 becomes 0, which is always over.
+/// Returns a certificate's expiry time. A time before 1970 becomes 0, which has always passed.
 fn end_of(cert: &X509Certificate<'_>) -> UnixMillis {
     UnixMillis(u64::try_from(cert.validity().not_after.timestamp()).unwrap_or_default().saturating_mul(1_000))
 }
 
 #[cfg(test)]
 impl Caller {
-    /// Somebody with this key.
+    /// A caller with this TLS key.
     pub fn for_tests(key: &str, is_node: bool) -> Self {
         let cluster = ClusterId::parse("test").unwrap();
         let name = match is_node {
@@ -180,7 +180,7 @@ impl Caller {
         Self { name: Some(name), spki_sha256: key.into(), ends: UnixMillis(u64::MAX) }
     }
 
-    /// The same with a certificate that expires.
+    /// Sets the expiry time of the caller's certificate.
     pub fn until(self, ends: UnixMillis) -> Self {
         Self { ends, ..self }
     }
@@ -256,7 +256,7 @@ impl Connected for CallerStream {
 impl AsyncRead for CallerStream {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<std::io::Result<()>> {
         if self.caller.ends.plus(TOLD_MS) <= now() {
-            // As if the caller had hung up.
+            // Report end of stream, as if the caller had disconnected.
             return Poll::Ready(Ok(()));
         }
         Pin::new(&mut self.inner).poll_read(cx, buf)

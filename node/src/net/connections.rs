@@ -1,8 +1,8 @@
 //! Accepts connections. Each handshake has a task of its own, and the number of connections is bounded.
 //!
-//! A connection that says nothing is cheap to make and costs a descriptor. So the oldest unfinished handshake gives way
-//! to a new connection: an honest handshake ends within milliseconds. A known caller can use up its own slots, and no
-//! others.
+//! A silent connection is cheap for an attacker and costs the node a file descriptor. The oldest unfinished handshake
+//! is therefore evicted for a new connection, since an honest handshake completes within milliseconds. An identified
+//! caller can exhaust only its own slots.
 
 mod certificates;
 
@@ -19,23 +19,25 @@ use tokio::task::AbortHandle;
 use tokio_rustls::TlsAcceptor;
 use tokio_stream::wrappers::ReceiverStream;
 
-/// Longest handshake: a slow one must not hold a place.
+/// Handshake timeout, so that a slow handshake does not hold a slot.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Handshakes at once at one address. At 10,000 new connections a second an honest one still has 50 ms, and needs a
-/// few.
+/// Maximum concurrent handshakes per listening address. At 10,000 new connections a second, an honest handshake still
+/// has 50 ms and needs only a few.
 const HANDSHAKES_MAX: usize = 512;
 
-/// Connections of one caller. A client needs one, a fleet that shares a certificate one each.
+/// Maximum connections per caller. A client needs one, and a fleet that shares a certificate needs one per instance.
 const PER_CALLER_MAX: usize = 128;
 
-/// Connections of all clients together; nodes find room whatever clients do. Each costs a descriptor and some 30 KiB.
+/// Maximum connections of all clients together. Nodes are exempt, so clients cannot lock them out. Each connection
+/// costs a file descriptor and about 30 KiB.
 const CLIENTS_MAX: usize = 2_048;
 
-/// Connections that are handshaken and not yet taken by the server.
+/// Maximum connections that have completed the handshake and wait for the server to take them.
 const ACCEPTED_MAX: usize = 32;
 
-/// Why a connection was closed at once: too many unfinished handshakes, or too many of one caller or of all clients.
+/// The reasons for shedding a connection: too many unfinished handshakes, or too many connections from one caller or
+/// from all clients.
 pub const WHY: [&str; 3] = ["handshakes", "caller", "clients"];
 
 /// The connections of a node.
@@ -100,7 +102,7 @@ impl Connections {
     }
 }
 
-/// Unfinished handshakes at one address, the oldest first. A flood at one address keeps nobody out of another.
+/// Unfinished handshakes at one listening address, oldest first. A flood at one address does not block another address.
 #[derive(Default)]
 struct Handshakes(Mutex<Shaking>);
 
@@ -148,8 +150,8 @@ impl Drop for ConnectionSlot {
     }
 }
 
-/// Accepts connections and handshakes each in its own task, with the certificates of that moment, so that a slow peer
-/// does not hold up the others. Ends when the returned stream is dropped.
+/// Accepts connections, using the current certificates for each. Every handshake runs in its own task, so that a slow
+/// peer does not delay others. Stops when the returned stream is dropped.
 pub fn accept(
     listener: TcpListener,
     certificates: impl Fn() -> Arc<ServerConfig> + Send + 'static,
@@ -166,7 +168,7 @@ pub fn accept(
             let tcp = match next {
                 Ok((tcp, _)) => tcp,
                 Err(error) => {
-                    // Out of descriptors, most likely; a pause lets some be given back.
+                    // The process is probably out of file descriptors. A pause lets some be released.
                     tracing::warn!(%error, "cannot accept a connection");
                     tokio::time::sleep(Duration::from_millis(50)).await;
                     continue;

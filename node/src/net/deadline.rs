@@ -1,5 +1,5 @@
-//! Each call's deadline and slot. For a caller that has gone nothing new is begun, here or at a peer. The slot is freed
-//! when all work for the call has ended, not when the caller goes.
+//! Tracks each call's deadline and slot. No new work starts after the caller's deadline, here or at a peer. The slot is
+//! freed when all work for the call has ended, not when the caller disconnects.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -11,36 +11,36 @@ tokio::task_local! {
     static CALL_CONTEXT: CallContext;
 }
 
-/// A call's deadline and slot, as every task that works for the call has them.
+/// A call's deadline and slot, shared by every task that works for the call.
 #[derive(Clone)]
 struct CallContext {
     until: Instant,
     slot: Slot,
 }
 
-/// A call's slot; freed when all who hold it have dropped it.
+/// A call's slot. It is freed when the last reference is dropped.
 pub type Slot = Arc<dyn Any + Send + Sync>;
 
-/// Longest call. Making a key takes longest: up to 20 s of silence in each of its rounds.
+/// Maximum duration of a call. Key generation takes longest, with up to 20 s of silence in each round.
 pub const CALL_MAX: Duration = Duration::from_secs(120);
 
-/// Most digits of a time-out, as gRPC has it.
+/// Maximum digits in a timeout, as gRPC specifies.
 const DIGITS_MAX: usize = 8;
 
-/// Does `work` for a caller that waits until the given time, in that call's slot.
+/// Runs `work` with the caller's deadline and slot.
 pub async fn run_until<T>(until: Instant, slot: Slot, work: impl Future<Output = T>) -> T {
     CALL_CONTEXT.scope(CallContext { until, slot }, work).await
 }
 
-/// Takes the caller's deadline and slot along into a task of its own.
+/// Propagates the caller's deadline and slot to a separate task.
 pub fn propagate<T>(work: impl Future<Output = T>) -> impl Future<Output = T> {
     let nobodys = || CallContext { until: Instant::now() + CALL_MAX, slot: Arc::new(()) };
     let context = CALL_CONTEXT.try_with(CallContext::clone).unwrap_or_else(|_| nobodys());
     CALL_CONTEXT.scope(context, work)
 }
 
-/// Takes only the caller's slot along into a task of its own. This is for work that goes on when the caller has gone:
-/// it must be finished, or has no end that a caller could know.
+/// Propagates only the caller's slot to a separate task. Use this for work that continues after the caller has left,
+/// because it must finish or because the caller cannot know its duration.
 pub fn keep_slot<T>(work: impl Future<Output = T>) -> impl Future<Output = T> {
     let slot = CALL_CONTEXT.try_with(|context| context.slot.clone()).unwrap_or_else(|_| Arc::new(()));
     async move {
@@ -50,20 +50,20 @@ pub fn keep_slot<T>(work: impl Future<Output = T>) -> impl Future<Output = T> {
     }
 }
 
-/// How long the caller still waits; `None` for work that no caller waits for.
+/// Returns the time until the caller's deadline, or `None` for background work.
 pub fn remaining() -> Option<Duration> {
     CALL_CONTEXT.try_with(|context| context.until.saturating_duration_since(Instant::now())).ok()
 }
 
-/// Whether the caller has gone.
+/// Whether the caller's deadline has passed.
 fn is_over() -> bool {
     remaining().is_some_and(|left| left.is_zero())
 }
 
-/// Refuses to begin anything for a caller that has gone.
+/// Fails if the caller's deadline has passed. Call this before starting new work.
 ///
 /// # Errors
-/// `DEADLINE`, which nobody reads.
+/// `DEADLINE`, although the caller is no longer waiting for it.
 pub fn check() -> Result<(), Refusal> {
     if is_over() { Err(Reason::Deadline.into()) } else { Ok(()) }
 }

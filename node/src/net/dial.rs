@@ -6,13 +6,13 @@ use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::net::TcpStream;
 
-/// How long an address is tried alone, before the next is tried beside it (RFC 8305, section 5).
+/// Delay before the next address is tried in parallel (RFC 8305, section 5).
 const HEAD_START: Duration = Duration::from_millis(250);
 
 /// The first connection whose `handshake` succeeds.
 ///
 /// # Errors
-/// That of the last try, if all fail.
+/// The last attempt's error, if all fail.
 pub async fn first<T, F: Future<Output = Result<T>>>(
     addresses: impl Iterator<Item = SocketAddr>,
     handshake: impl Fn(TcpStream) -> F,

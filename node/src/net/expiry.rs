@@ -1,5 +1,5 @@
-//! Ends what was connected with a certificate when that expires: calls are refused, streams end, and this node sends
-//! nothing more to a peer. TLS checks certificates only when a connection is made.
+//! Enforces certificate expiry on open connections, because TLS checks certificates only at the handshake. After
+//! expiry, calls are rejected, streams end, and this node sends nothing more to the peer.
 
 use crate::clock::now;
 use crate::net::caller::Caller;
@@ -17,7 +17,7 @@ use tower::{Layer, Service};
 
 type Over = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// Wraps a service: a caller whose certificate has expired gets a refusal that says so instead of the answer.
+/// A layer that rejects calls from a caller whose certificate has expired, with an error that says so.
 #[derive(Debug, Clone, Copy)]
 pub struct Expiring;
 
@@ -69,7 +69,7 @@ fn expired(caller: &Caller) -> Status {
 struct Answer {
     body: Option<Body>,
     caller: Caller,
-    /// Completes at that time. Made when the body is first waited for, which only streams do.
+    /// Completes at expiry. Created the first time that the body is not ready, which happens only with streams.
     over: Option<Over>,
 }
 
@@ -104,16 +104,16 @@ impl hyper::body::Body for Answer {
     }
 }
 
-/// How long before its end a node stops using a certificate that has been renewed: by the clock of a peer, which
-/// refuses expired certificates, the end may have come already.
+/// How long before expiry a node stops using a certificate that has been renewed. A peer whose clock is ahead may
+/// already reject it as expired.
 const RENEWED_MS: u64 = 60_000;
 
-/// A connection to a peer that sends nothing once one of the two certificates that it was made with has expired. The
-/// next call makes a new connection, with the certificates of that time.
+/// A connection to a peer that stops sending once either side's certificate has expired. The next call reconnects with
+/// the current certificates.
 pub struct Ending<S> {
     inner: S,
     called: Caller,
-    /// When this node's certificate expires that the connection was made with. `own` has the present ones.
+    /// The expiry of the certificate that this node presented on this connection. `own` holds the current certificates.
     shown: UnixMillis,
     own: Tls,
 }
@@ -191,7 +191,7 @@ mod tests {
         let told = ended.unwrap().get_details_error_info().unwrap();
         assert_eq!((data.as_slice(), told.reason.as_str()), (b"first".as_slice(), "UNKNOWN_CLIENT"));
         assert!(told.metadata["detail"].contains("expired at"), "{told:?}");
-        // One that never pauses, too.
+        // A stream that never pauses also ends.
         let endless = futures_util::stream::repeat_with(|| Ok::<_, Status>(Frame::data(Bytes::from_static(b"."))));
         assert!(answered(until(50), Body::new(StreamBody::new(endless))).await.0.is_some());
     }

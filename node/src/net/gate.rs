@@ -1,13 +1,13 @@
-//! Holds calls back while the node starts. A starting node first asks its peers what they know of it and what it has
-//! missed. It answers the same questions of theirs meanwhile, or two nodes that start together would wait for each
-//! other. All other calls wait until it serves.
+//! Delays calls while the node starts. A starting node first asks its peers what they know of it and what it has
+//! missed. It answers the same calls from them meanwhile, because two nodes that start together would otherwise
+//! deadlock. All other calls wait until startup is complete.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use tokio::sync::watch;
 use tower::{Layer, Service};
 
-/// What peers ask at their start: who this node is, and what it has that they may have missed.
+/// The calls that a starting peer makes: the heartbeat, and fetches of state that it may have missed.
 const GREET: &str = "/tally.v1.PeerService/Greet";
 const FETCH: &str = "/tally.v1.PeerService/Fetch";
 
@@ -56,7 +56,7 @@ where
         }
         let mut open = self.open.clone();
         Box::pin(async move {
-            // Without a sender the node is on its way down; the connection goes with it.
+            // If the sender is gone, the node is shutting down and the connection will close.
             let _ = open.wait_for(|open| *open).await;
             inner.call(request).await
         })

@@ -8,11 +8,11 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, BufWriter, ReadBuf};
 
-/// How often a flush lets other tasks go first: for a message's data, and for its end. More would let a busy connection
-/// hold its bytes back.
+/// Maximum times that a flush yields to other tasks: once for a message's data and once for its end. More would let a
+/// busy connection delay its bytes.
 const YIELDS_MAX: u8 = 2;
 
-/// A stream whose flush lets tasks that are ready run first, and takes along what they add. It waits for no timer.
+/// A stream whose flush first yields to ready tasks, and then includes their writes. It uses no timer.
 pub struct Gathering<S> {
     inner: BufWriter<S>,
     /// Whether something was written since a flush was last asked for.
@@ -60,7 +60,7 @@ mod tests {
     use futures_util::FutureExt as _;
     use tokio::io::AsyncWriteExt as _;
 
-    /// Keeps each write by itself.
+    /// Records each write separately.
     #[derive(Default)]
     struct Writes(Vec<Vec<u8>>);
 

@@ -24,24 +24,24 @@ use tonic::Code;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
 
-/// A node that does not accept a connection in this time is away. Nodes are in one or a few data centres.
+/// A node that does not accept a connection in this time is unreachable. Nodes are in one or a few data centres.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Longest wait for a peer's answer to one call; admission and one fsync take milliseconds.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Silence after which a connection is probed. One to a replica that hangs is given up before another has taken over.
+/// Idle time before a keepalive ping. A connection to a hung replica is dropped before another replica has taken over.
 const PING_AFTER: Duration = Duration::from_secs(3);
 
-/// Nodes greet each other every two seconds, both ways: a peer that has not been heard for longer may hang.
+/// Nodes exchange heartbeats every two seconds in each direction. A peer that is silent for longer may be hung.
 const HEARD_LATELY_MS: u64 = 2_500;
 
 /// Largest message between nodes, with room for its frame. A proposal carries a client's envelope (64 KiB),
 /// a round of DKLs23 between two nodes some 100 KiB.
 pub const PEER_MESSAGE_MAX_BYTES: usize = 256 * 1024 + 1024;
 
-/// Most results that are being announced to one peer. If it does not answer, announcements pile up for as long as a
-/// call may take; it gets the results beyond these when it asks.
+/// Maximum result announcements in flight to one peer. If the peer does not respond, they accumulate until the calls
+/// time out. The peer gets any further results when it asks for them.
 const ANNOUNCEMENTS_MAX: usize = 1_024;
 
 /// A client for a peer's service.
@@ -56,34 +56,34 @@ fn prepared(mut request: tonic::Request<()>) -> Result<tonic::Request<()>, tonic
     Ok(request)
 }
 
-/// What this node has seen of a peer.
+/// This node's view of a peer.
 #[derive(Debug, Clone, Default)]
 pub struct PeerStatus {
     /// Whether the last call went through.
     pub reachable: bool,
-    /// The peer's present start.
+    /// The peer's current incarnation, which identifies its latest start.
     pub incarnation: Option<Incarnation>,
-    /// Number of the newest edition of bundles that the peer reads; `None` until it has greeted this node.
+    /// The newest bundle edition that the peer supports, or `None` before its first heartbeat.
     pub edition: Option<u32>,
     /// Digest of its bundle.
     pub bundle_digest: Vec<u8>,
     /// Its clock minus ours.
     pub clock_offset_ms: i64,
-    /// Whether the peer has shown less of its log than before, and is left out of everything.
+    /// Whether the peer is fenced: it has shown a shorter audit log than before, and is excluded from all work.
     pub fenced: bool,
     /// Whether the peer says that it is a new machine, which does not vote yet.
     pub learning: bool,
-    /// The bans that the peer reports, as key and banned node. People are shown them; they ban nobody here.
+    /// The bans that the peer reports, as key and banned node. They are only displayed and have no effect on this node.
     pub bans: Vec<(KeyName, NodeName)>,
     /// When the peer was last reachable.
     pub heard: Option<UnixMillis>,
 }
 
-/// The last greeting that was taken from a peer.
+/// The last heartbeat accepted from a peer.
 pub struct LastGreeting {
-    /// The key of its start.
+    /// The boot key of the peer's incarnation.
     pub boot_key: VerifyingKey,
-    /// Its number within the start.
+    /// The heartbeat's sequence number within that incarnation.
     pub sequence: u64,
 }
 
@@ -127,8 +127,8 @@ impl Peers {
             .map(Channels)
     }
 
-    /// Uses these channels from now on; calls that are under way end on the old ones. What is known of a peer stays,
-    /// unless its machine is `gone`.
+    /// Switches to these channels. Calls in flight finish on the old ones. A peer's status is kept unless its machine
+    /// is in `gone`.
     pub fn follow(&self, channels: Channels, gone: &BTreeSet<NodeName>) {
         let mut links = self.0.write().unwrap_or_else(PoisonError::into_inner);
         let old = std::mem::take(&mut *links);
@@ -178,8 +178,8 @@ impl Peers {
         self.call_unless(std::future::pending(), peer, call).await
     }
 
-    /// As [`Peers::call`], for a client that waits and that other peers could serve: gives up a hanging peer within a
-    /// second.
+    /// As [`Peers::call`], but gives up on a hung peer within a second. Use it when a client is waiting and other peers
+    /// could serve it.
     ///
     /// # Errors
     /// As [`Peers::call`].
@@ -202,7 +202,7 @@ impl Peers {
         C: FnOnce(PeerClient) -> F,
         F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
     {
-        // If the caller's time ends before the usual time-out, that says nothing about the peer.
+        // A caller's deadline that expires before the normal timeout says nothing about the peer's health.
         let left = deadline::remaining().unwrap_or(CALL_TIMEOUT);
         if left.is_zero() {
             return Err(Reason::Deadline.into());
@@ -256,7 +256,7 @@ impl Peers {
         self.link(peer)?.announcements.clone().try_acquire_owned().ok()
     }
 
-    /// What this node has seen of a peer.
+    /// Returns this node's view of a peer.
     pub fn status(&self, peer: &NodeName) -> PeerStatus {
         self.link(peer).map(|l| l.status.lock().unwrap_or_else(PoisonError::into_inner).clone()).unwrap_or_default()
     }
@@ -264,7 +264,7 @@ impl Peers {
     /// Reads from the store which peers are fenced.
     ///
     /// # Errors
-    /// When the store does not read.
+    /// When the store cannot be read.
     pub fn load_fences(&self, store: &dyn Store) -> Result<(), StoreError> {
         for peer in &self.names() {
             let fenced = store.peer_head(peer)?.is_some_and(|h| h.fenced);
@@ -273,7 +273,7 @@ impl Peers {
         Ok(())
     }
 
-    /// The last greeting that was taken from a peer. Its lock is held while the next one is taken.
+    /// Returns the last heartbeat accepted from a peer. Its lock is held while the next one is processed.
     ///
     /// # Errors
     /// `UNKNOWN_NODE` when the roster has no such peer.
@@ -293,8 +293,8 @@ impl Peers {
         }
     }
 
-    /// All peers, best first: those that the last call reached, of these those that have been heard lately, and
-    /// otherwise in random order to spread the work.
+    /// Returns all peers, best first. Reachable peers come first, and among them those seen recently. Ties are ordered
+    /// randomly to spread the load.
     pub fn by_reachability(&self) -> Vec<NodeName> {
         let mut names = self.names();
         let since = now().minus(HEARD_LATELY_MS);
@@ -305,7 +305,7 @@ impl Peers {
         names
     }
 
-    /// Changes what is known of a peer.
+    /// Updates a peer's status.
     pub fn note(&self, peer: &NodeName, change: impl FnOnce(&mut PeerStatus)) {
         if let Some(link) = self.link(peer) {
             let mut status = link.status.lock().unwrap_or_else(PoisonError::into_inner);
@@ -348,7 +348,7 @@ pub fn channel(node: &RosterNode, address: &str, roster: &Arc<Roster>, tls: &Tls
 mod tests {
     use super::*;
 
-    /// What a peer is told of how long the caller waits.
+    /// Returns the timeout that is sent to a peer when the caller has `left` remaining.
     async fn told(left: Duration) -> Duration {
         deadline::run_until(Instant::now() + left, Arc::new(()), async {
             deadline::from_headers(&prepared(tonic::Request::new(())).unwrap().into_parts().0.into_headers())
@@ -362,7 +362,7 @@ mod tests {
         assert!(told(short).await <= short && told(short).await > short / 2);
         assert_eq!(told(deadline::CALL_MAX).await, CALL_TIMEOUT);
         assert_eq!(told(Duration::ZERO).await, Duration::ZERO);
-        // Nobody waits for what the node does by itself.
+        // Background work has no caller's deadline.
         let own = prepared(tonic::Request::new(())).unwrap();
         assert_eq!(deadline::from_headers(&own.into_parts().0.into_headers()), CALL_TIMEOUT);
     }
@@ -373,7 +373,7 @@ mod tests {
         let asked = peers.call(&peer, |_| async { Err::<tonic::Response<()>, _>(tonic::Status::unknown("asked")) });
         let refused = deadline::run_until(Instant::now(), Arc::new(()), asked).await.unwrap_err();
         assert_eq!(refused.reason, Reason::Deadline);
-        // With time left it would have been: there is no such peer.
+        // With time left, the call is attempted, and fails because there is no such peer.
         let asked = peers.call(&peer, |_| async { Err::<tonic::Response<()>, _>(tonic::Status::unknown("asked")) });
         assert_eq!(asked.await.unwrap_err().reason, Reason::UnknownNode);
     }

@@ -1,10 +1,10 @@
-//! Limits how much a node takes on: bounded work, a bounded queue, and a share for each caller. Calls beyond that are
-//! refused at once, before their bodies are read.
+//! Admission control: bounded concurrent work, a bounded queue, and a quota for each caller. Excess calls are rejected
+//! immediately, before their bodies are read.
 //!
-//! A slot is freed when the work begun in it has ended: a caller that hangs up early and comes again makes no room.
+//! A slot is freed only when its work has ended, so a caller gains no capacity by disconnecting and calling again.
 //!
-//! INVARIANT: a peer's call never waits for a client's, and a freeze never waits for anything: both would stop what
-//! must go on.
+//! INVARIANT: a peer's call never queues behind a client's, and a freeze never queues at all. Both must make progress
+//! under load.
 
 mod pace;
 mod slots;
@@ -26,22 +26,22 @@ use tokio::time::Instant;
 use tonic::body::Body;
 use tower::{Layer, Service};
 
-/// Most sessions at once. One costs some 5 ms of processor and 200 KiB; more would only make all slower.
+/// Maximum concurrent sessions. Each costs about 5 ms of CPU time and 200 KiB. More would only slow them all down.
 pub const SESSIONS_MAX: usize = 64;
 
-/// Requests of clients that wait for a slot.
+/// Maximum client requests that wait for a slot.
 const QUEUE_MAX: usize = 256;
 
-/// Calls of one client at once, waiting ones among them: half of what there is room for.
+/// Maximum concurrent calls per client, including queued ones. This is half of the total capacity.
 const CALLS_OF_ONE_MAX: usize = (WORK_MAX + QUEUE_MAX) / 2;
 
-/// Calls of one peer at once: for each session that there can be a proposal or a vote, a round and the result.
+/// Maximum concurrent calls per peer. It allows a proposal or vote, a round and the result for every possible session.
 const CALLS_OF_A_PEER_MAX: usize = 4 * SESSIONS_MAX;
 
 /// One signature.
 const SIGN: &str = "/tally.v1.SigningService/Sign";
 
-/// Calls that take rounds, a token or both. All others are answered from memory or the store.
+/// The calls that need protocol rounds, the HSM or both. All others are answered from memory or the store.
 const WORK: [&str; 19] = [
     SIGN,
     "/tally.v1.KeyService/CreateKey",
@@ -64,7 +64,7 @@ const WORK: [&str; 19] = [
     "/tally.v1.TokenService/ChangeDomain",
 ];
 
-/// Calls of nodes.
+/// The path prefix of calls between nodes.
 const PEER: &str = "/tally.v1.PeerService/";
 
 /// Counts the calls of all callers, and gives out slots for work.
@@ -76,7 +76,7 @@ pub struct Load {
     queued: Arc<AtomicUsize>,
 }
 
-/// Counts one more for as long as it lives.
+/// A guard that adds one to a counter until it is dropped.
 struct Held(Arc<AtomicUsize>);
 
 impl Held {
@@ -86,7 +86,7 @@ impl Held {
     }
 }
 
-/// What a call holds until it ends: one of its caller's calls, and, if it is work, a slot.
+/// The resources that a call holds until it ends: one unit of its caller's quota, and a work slot if it needs one.
 struct CallSlot {
     _call: Held,
     _work: Option<WorkSlot>,
@@ -104,19 +104,19 @@ impl Load {
         Self { metrics, callers: Mutex::default(), work: Arc::default(), queued: Arc::default() }
     }
 
-    /// How many calls are being answered or wait, and how many of them wait.
+    /// Returns the number of calls that are running or queued, and the number that are queued.
     pub fn counts(&self) -> (usize, usize) {
         let callers = self.callers.lock().unwrap_or_else(PoisonError::into_inner);
         let calls = callers.values().map(|calls| calls.load(Ordering::Relaxed)).sum();
         (calls, self.queued.load(Ordering::Relaxed))
     }
 
-    /// Notes how long a session's turn took, which decides how many calls are worked on at once.
+    /// Records the timing of a session's turn on the CPU, which drives the concurrency limit.
     pub fn turn_took(&self, took: Took) {
         self.work.turn_took(took);
     }
 
-    /// How many calls may be worked on at once, as busy as the node is now.
+    /// Returns the current concurrency limit, which depends on the node's load.
     pub fn room(&self) -> usize {
         self.work.limit()
     }
@@ -138,7 +138,7 @@ impl Load {
     /// Takes a slot for one signature that comes over a stream or by JSON-RPC, as if it were a call of its own.
     ///
     /// # Errors
-    /// `OVERLOADED` at once, when the queue is full, too.
+    /// `OVERLOADED`, immediately, when the queue is also full.
     pub async fn take_signature_slot(&self, caller: &Caller) -> Result<deadline::Slot, Refusal> {
         self.take_slot(caller.key(), SIGN).await.map(|slot| Arc::new(slot) as deadline::Slot)
     }
@@ -146,7 +146,7 @@ impl Load {
     /// Takes a slot for a call, after a wait if there is none.
     ///
     /// # Errors
-    /// `OVERLOADED` at once, when the queue is full, too.
+    /// `OVERLOADED`, immediately, when the queue is also full.
     async fn take_slot(&self, caller: &str, path: &str) -> Result<CallSlot, Refusal> {
         let max = if path.starts_with(PEER) { CALLS_OF_A_PEER_MAX } else { CALLS_OF_ONE_MAX };
         let call = Held::below(&self.calls_of(caller), max).ok_or_else(|| self.shed(path))?;
@@ -210,7 +210,7 @@ where
             let late = || Ok(reply::status(&Reason::Deadline.into()).into_http());
             let work = async {
                 match load.take_slot(&caller, &path).await {
-                    // The slot came too late: the caller has gone.
+                    // The caller's deadline passed before a slot became free.
                     Ok(_) if Instant::now() >= end => late(),
                     Ok(slot) => deadline::run_until(end, Arc::new(slot), inner.call(request)).await,
                     Err(refusal) => Ok(reply::status(&refusal).into_http()),
@@ -233,14 +233,14 @@ mod tests {
         Arc::new(Load::new(Arc::default()))
     }
 
-    /// Lets all tasks come as far as they can.
+    /// Lets all tasks run until they block.
     async fn settle() {
         for _ in 0..100 {
             tokio::task::yield_now().await;
         }
     }
 
-    /// Calls that never end: those that have or wait for a slot, and how many were refused.
+    /// Starts calls that never end. Returns their tasks and the number that were rejected.
     async fn flood(load: &Arc<Load>, caller: &'static str, path: &'static str, calls: usize) -> (JoinSet<()>, usize) {
         let (mut tasks, refused) = (JoinSet::new(), Arc::new(AtomicUsize::new(0)));
         for _ in 0..calls {
@@ -265,7 +265,7 @@ mod tests {
         let (_hog, refused) = flood(&load, "hog", SIGN, 1_000).await;
         assert_eq!(refused, 1_000 - CALLS_OF_ONE_MAX);
         assert_eq!(load.counts(), (CALLS_OF_ONE_MAX, CALLS_OF_ONE_MAX - WORK_OF_ONE_MAX));
-        // At once: not after what waits.
+        // These calls are admitted immediately, ahead of the queued ones.
         let now = |caller, path| load.take_slot(caller, path).now_or_never().expect("this waits").map(drop);
         now("honest", SIGN).unwrap();
         now("node-2", "/tally.v1.PeerService/ProposeSign").unwrap();
@@ -312,15 +312,15 @@ mod tests {
             let response = service.clone().call(request).await.unwrap();
             tonic::Status::from_header_map(response.headers()).map(|status| status.code())
         };
-        // Its time is over when it comes.
+        // The deadline has passed on arrival.
         assert_eq!(call("0n").await, Some(tonic::Code::DeadlineExceeded));
-        // Its time is over while it waits for a slot.
+        // The deadline passes while the call waits for a slot.
         let (busy, _) = flood(&load, "", SIGN, WORK_OF_ONE_MAX).await;
         assert_eq!(call("20m").await, Some(tonic::Code::DeadlineExceeded));
         drop(busy);
         settle().await;
         assert_eq!((begun.load(Ordering::Relaxed), load.counts()), (0, (0, 0)));
-        // Whoever still waits is worked for, until then.
+        // A call with time left is served, under its deadline.
         assert_eq!(call("9S").await, None);
         let left = seen.lock().unwrap().unwrap();
         assert!(begun.load(Ordering::Relaxed) == 1 && !left.is_zero() && left.as_secs() < 9, "{left:?}");

@@ -1,7 +1,9 @@
-//! A follower's link to the owner: it carries the steps that the follower has prepared, and the calls that it passes on.
+//! A follower's link to the owner replica. It carries the write batches (`Step`) that the follower has prepared, and
+//! the calls that it forwards.
 //!
-//! Both ends show the node's TLS key, but that key alone proves nothing here: a thief of it must not write steps, or call
-//! as a client. So all that a follower says is sealed with the journal's key, which only the node's token opens.
+//! Both ends present the node's TLS key, but that is not sufficient: a stolen TLS key must not allow writing to the
+//! store or impersonating a client. A follower therefore encrypts its write batches and callers' identities with the
+//! journal key, which only the node's HSM can decrypt.
 
 use crate::clock::now;
 use crate::net::caller::Caller;
@@ -23,17 +25,17 @@ use tonic::body::Body;
 use tonic::transport::Channel;
 use tower::ServiceExt as _;
 
-/// Connections for calls that are passed on. The owner takes 100 calls on each.
+/// Number of connections for forwarded calls. The owner accepts 100 calls on each.
 const CONNECTIONS: usize = 8;
 
-/// Steps in one call, and the bytes of one. A larger step is the owner's work.
+/// Maximum write batches in one call, and maximum size of one batch. The owner does larger work itself.
 pub const BATCH_STEPS_MAX: usize = 64;
 pub const STEP_BYTES_MAX: usize = 32 * 1024;
 
-/// What sealed steps are bound to.
+/// The encryption context of write batches.
 pub const STEPS: &[u8] = b"tally/v1/steps";
 
-/// What the answer to these sealed steps is bound to.
+/// Returns the encryption context of the response to these encrypted write batches.
 pub fn answer_context(sealed: &[u8]) -> Vec<u8> {
     [b"tally/v1/steps-taken", &Digest::of(sealed).0[..]].concat()
 }
@@ -67,7 +69,7 @@ impl OwnerLink {
         Ok(Self { key, calls, next: AtomicUsize::new(0), steps })
     }
 
-    /// Has the owner write a step that was prepared at `revision`; whether it is known to be durable.
+    /// Asks the owner to commit a write batch prepared at `revision`. Returns whether it is known to be durable.
     pub async fn commit(&self, step: &Step, revision: u64) -> bool {
         let Some(step) = PreparedStep::of(step, revision).filter(|step| step.encoded_len() <= STEP_BYTES_MAX) else {
             return false;
@@ -76,7 +78,7 @@ impl OwnerLink {
         self.steps.send((step, durable)).await.is_ok() && told.await.is_ok()
     }
 
-    /// Has the owner answer a call as if `caller` had come to it; none if the owner is not reached.
+    /// Forwards a call to the owner on behalf of `caller`. Returns `None` if the owner is unreachable.
     pub async fn pass_on(&self, caller: &Caller, mut call: http::Request<Body>) -> Option<http::Response<Body>> {
         call.headers_mut().insert(vouched::HEADER, vouched::header(&self.key, caller)?);
         let channel = self.calls.get(self.next.fetch_add(1, Ordering::Relaxed) % CONNECTIONS)?.clone();
@@ -84,7 +86,7 @@ impl OwnerLink {
     }
 }
 
-/// One call at a time, with all steps that have gathered meanwhile: the owner writes them as one group.
+/// Sends one call at a time, with all write batches queued meanwhile. The owner commits them as one group.
 async fn send(channel: Channel, key: Arc<JournalKey>, mut waiting: mpsc::Receiver<Waiting>) {
     let mut gathered = Vec::new();
     while waiting.recv_many(&mut gathered, BATCH_STEPS_MAX).await > 0 {

@@ -1,5 +1,5 @@
-//! Passes connections from a follower on to the owner, byte for byte. TLS ends at the owner, so callers and peers are who
-//! they are.
+//! Relays connections from a follower to the owner replica, byte for byte. TLS terminates at the owner, so it
+//! authenticates callers and peers directly.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,14 +8,15 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 
-/// Connections at once: more than the owner keeps, which closes those that say nothing.
+/// Maximum concurrent connections. This exceeds the limit of the owner, which closes silent connections.
 const CONNECTIONS_MAX: usize = 4_096;
 
 /// Replicas are in one or a few data centres.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Passes each connection to the address that `target` finds in the latest `owner`. When the owner changes, its
-/// connections end, so that nobody waits for one that hangs. Without an owner new ones are closed at once.
+/// Relays each connection to the address that `target` finds in the latest `owner`. A change of owner closes the
+/// relayed connections, so that no caller waits for a hung owner. Without an owner, new connections are closed
+/// immediately.
 pub async fn relay<T: Send + Sync + 'static>(
     listener: TcpListener,
     owner: watch::Receiver<T>,
@@ -52,7 +53,7 @@ async fn pass(mut caller: TcpStream, address: &str) -> std::io::Result<()> {
         to_owner.shutdown().await?;
         std::future::pending().await
     };
-    // The owner says when it is over: a caller that keeps its half open holds no place.
+    // The relay ends when the owner closes, so a caller cannot hold a slot with a half-open connection.
     tokio::select! {
         broken = asks => broken,
         answered = copy(&mut from_owner, &mut to_caller) => answered.map(drop),

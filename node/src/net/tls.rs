@@ -1,4 +1,4 @@
-//! TLS 1.3, mutual, with one authority; and links to peers pinned to the key that the roster names.
+//! Mutual TLS 1.3 under one certificate authority. Links to peers are pinned to the key that the roster names.
 
 use crate::config;
 use anyhow::{Context as _, anyhow, bail};
@@ -23,7 +23,7 @@ use crate::net::caller::Caller;
 use crate::net::dial;
 use crate::net::expiry::Ending;
 
-/// Both sides of this node's TLS, with its present certificates. Open connections keep those that they were made with.
+/// This node's TLS server and client, with its current certificates. Open connections keep their original certificates.
 #[derive(Clone)]
 pub struct Tls {
     paths: config::Tls,
@@ -48,8 +48,8 @@ impl Tls {
         Ok(Self { paths: paths.clone(), now: Arc::new(RwLock::new(Arc::new(Loaded::read(paths)?))) })
     }
 
-    /// Reads the files again, for connections that are made from now on. Peers must accept the new certificate now: it
-    /// must have the name (`name`) and key that the roster has for this node, under the authority of the new files.
+    /// Reloads the certificate files for new connections. The new certificate must be acceptable to peers now: it must
+    /// have the `name` and key that the roster lists for this node, and be valid under the reloaded authority.
     ///
     /// # Errors
     /// When peers would not accept it; the old certificates then stay in use.
@@ -63,7 +63,7 @@ impl Tls {
     /// Whether peers and clients accept the certificate as that of `node`.
     ///
     /// # Errors
-    /// A sentence for the operator.
+    /// A message for the operator.
     pub fn check(&self, roster: &Roster, node: &RosterNode) -> anyhow::Result<()> {
         let (shown, loaded) = (self.paths.cert.display(), self.loaded());
         if !node.has_tls_key(&self.spki_sha256()?) {
@@ -113,15 +113,15 @@ impl Tls {
     /// SHA-256 of this node's own public key info, in hex, as the roster has it.
     ///
     /// # Errors
-    /// When the certificate does not read.
+    /// When the certificate cannot be parsed.
     pub fn spki_sha256(&self) -> anyhow::Result<String> {
         let loaded = self.loaded();
         let own = loaded.chain.first().context("the node has no certificate")?;
         crate::net::caller::spki_sha256(own).context("the node's certificate does not read")
     }
 
-    /// Connects to a peer at `address`, which is the roster's or a replica's, and refuses any other node and any other key
-    /// than the roster has for it. The connection ends when the first of both certificates expires.
+    /// Connects to a peer at `address`, which is the roster's address or a replica's. The peer must have the name and
+    /// key that the roster lists. The connection ends when either side's certificate expires.
     ///
     /// # Errors
     /// When the peer cannot be reached, or somebody else answers.
@@ -147,7 +147,7 @@ impl Tls {
 /// The name that the certificate of the node at `host:port` must be for.
 fn server_name(address: &str) -> Result<ServerName<'static>, rustls::pki_types::InvalidDnsNameError> {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-    // An address of IPv6 is in brackets only beside a port.
+    // An IPv6 address has brackets only when a port follows.
     let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
     ServerName::try_from(host.to_owned())
 }
@@ -209,7 +209,7 @@ impl Loaded {
 const NO_PAIR: &str =
     "the node's certificate and its key do not fit: `cert` and `key` under [tls] must belong together";
 
-/// What to do about a certificate that peers would refuse.
+/// Returns advice for the operator about a certificate that peers would reject.
 fn todo(error: &rustls::Error) -> &'static str {
     use rustls::{CertificateError as Bad, Error};
     match error {
@@ -241,7 +241,7 @@ pub fn check_private(path: &std::path::Path) -> anyhow::Result<()> {
     let metadata = std::fs::metadata(path)
         .with_context(|| format!("cannot read {shown}; put the key there, or correct the path in the configuration"))?;
     if !is_private(metadata.mode(), metadata.uid()) {
-        // If the path is wrong, hiding the file that is there does not help.
+        // Check for a wrong path first, because advice to run `chmod` would not help then.
         let start = std::fs::read(path).unwrap_or_default();
         let has = |words: &str| start.windows(words.len()).any(|at| at == words.as_bytes());
         if has("-----BEGIN") && !has("PRIVATE KEY-----") {
@@ -252,10 +252,10 @@ pub fn check_private(path: &std::path::Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The certificates of a file, one at least.
+/// Reads the certificates in a file, which must contain at least one.
 ///
 /// # Errors
-/// A sentence for the operator.
+/// A message for the operator.
 pub fn certificates(path: &std::path::Path, field: &str) -> anyhow::Result<Vec<CertificateDer<'static>>> {
     let shown = path.display();
     let all: Vec<_> = CertificateDer::pem_file_iter(path).and_then(Iterator::collect).with_context(|| {

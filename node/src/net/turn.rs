@@ -1,10 +1,10 @@
-//! Measures how long a session's turn runs on a processor, and how long it waits for one: until a thread takes it up,
-//! and whenever the thread is suspended.
+//! Measures the CPU time and the wait time of a turn, which is one stretch of a session's computation. The wait time
+//! covers the time until a thread picks the turn up, and any time during which that thread is descheduled.
 
 use rustix::time::{ClockId, clock_gettime};
 use std::time::{Duration, Instant};
 
-/// A turn that was asked for, and has not begun.
+/// A turn that is queued and has not started.
 pub struct Turn(Instant);
 
 /// A turn that has begun, on the thread that began it.
@@ -23,7 +23,7 @@ pub struct Took {
 }
 
 impl Turn {
-    /// Asks for a turn now.
+    /// Marks a turn as queued now.
     pub fn begin() -> Self {
         Self(Instant::now())
     }

@@ -1,5 +1,5 @@
-//! Gives a typed reason to errors that the gRPC library makes by itself, before a handler runs: bodies that are no
-//! protobuf, and messages over the limit. Without it they would be INTERNAL and OUT_OF_RANGE without a reason.
+//! Adds a typed reason to errors that the gRPC library raises before a handler runs: invalid protobuf bodies and
+//! oversized messages. They would otherwise be plain INTERNAL and OUT_OF_RANGE.
 
 use crate::wire::reply;
 use std::pin::Pin;
@@ -51,7 +51,7 @@ where
     }
 }
 
-/// The reason behind a status that came without details: only statuses without a body stand in the headers.
+/// Infers the reason for a status without details. The status is in the headers only if the response has no body.
 fn reason(headers: &http::HeaderMap) -> Option<Reason> {
     let status = Status::from_header_map(headers)?;
     if !status.details().is_empty() {

@@ -1,4 +1,5 @@
-//! Calls that a follower passes on to the owner. The follower has made the TLS handshake, and says with whom.
+//! Identifies the caller of a call that a follower forwards to the owner replica. The follower did the TLS handshake,
+//! so it vouches for the caller.
 
 use crate::net::caller::{Caller, CertificateName};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -6,7 +7,7 @@ use http::{HeaderValue, Request};
 use tally_domain::NodeName;
 use tally_replica::JournalKey;
 
-/// The header with the sealed caller.
+/// The header that carries the caller's encrypted identity.
 pub const HEADER: &str = "tally-caller";
 
 const CONTEXT: &[u8] = b"tally/v1/caller";
@@ -16,8 +17,8 @@ pub fn header(key: &JournalKey, caller: &Caller) -> Option<HeaderValue> {
     BASE64_STANDARD.encode(key.seal(CONTEXT, caller.to_line().into_bytes()).ok()?).try_into().ok()
 }
 
-/// Puts the caller that a replica of `own` vouches for in the place of that replica. Whoever else sends the header is
-/// nobody.
+/// Replaces the sender's identity with the caller that it vouches for, if the sender is a replica of `own`. Any other
+/// sender of the header becomes an unknown caller.
 pub fn replace_caller<B>(mut call: Request<B>, own: &NodeName, key: Option<&JournalKey>) -> Request<B> {
     let Some(sealed) = call.headers_mut().remove(HEADER) else { return call };
     let sender =

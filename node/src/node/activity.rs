@@ -1,14 +1,14 @@
-//! The index of the log, once somebody has asked for it.
+//! The search index of the audit log, which is opened on first use.
 
 use std::sync::Mutex;
 use std::sync::atomic::AtomicU64;
 use tally_activity::Index;
 
-/// The index and its use.
+/// The index and the time of its last use.
 #[derive(Default)]
 pub struct Activity {
     /// `None` until the first search, and after a fault of its file.
     pub index: Mutex<Option<Index>>,
-    /// When it was last asked for, in Unix milliseconds.
+    /// When the index was last queried, in Unix milliseconds.
     pub asked_at: AtomicU64,
 }

@@ -1,5 +1,5 @@
-//! Requests that wait for approvals: which peers have their latest state, and when this node looks at each again. Kept
-//! in memory only; the requests and their approvals are in the store.
+//! Tracks requests that are pending approval: which peers have their latest state, and when this node re-evaluates
+//! each. This state is only in memory. The requests and their approvals are in the store.
 
 use crate::node::backoff::Backoff;
 use std::collections::{BTreeMap, HashMap};
@@ -10,7 +10,7 @@ use tally_domain::{NodeName, Refusal, RequestId, Tenant, UnixMillis};
 /// Identifies a request.
 pub type RequestName = (Tenant, RequestId);
 
-/// How often a waiting request is decided anew without a new approval: a rule may depend on the hour.
+/// How often a pending request is re-evaluated without a new approval, because a rule may depend on the time of day.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(60);
 
 /// All requests that wait for approvals at this node.
@@ -27,12 +27,12 @@ pub struct Approvals {
 struct WaitingRequest {
     /// Grows with each new approval, rejection or other change.
     version: u64,
-    /// What each peer has answered when this node sent it the request.
+    /// Each peer's response to this node's announcement of the request.
     peers: BTreeMap<NodeName, PeerProgress>,
     next_review: Instant,
-    /// Since when this node has seen enough approvals.
+    /// When this node first saw that the request has enough approvals.
     ready: Option<Instant>,
-    /// Before this, the node has nothing to do with the approved request: it is not its turn to lead or to announce it.
+    /// The node does not act on the approved request before this time, when it is due to lead or announce it.
     idle_until: Instant,
     announced_at: Instant,
     leading: Backoff,
@@ -44,16 +44,16 @@ struct WaitingRequest {
 /// Why a request is not signed although it has enough approvals.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct WhyNot {
-    /// The reason's word.
+    /// The reason code.
     pub reason: String,
-    /// The limit that has no room.
+    /// The exhausted limit.
     pub limit: String,
-    /// When that limit has room again.
+    /// When that limit has enough budget again.
     pub room_at: Option<UnixMillis>,
 }
 
 impl WhyNot {
-    /// Takes the reason out of a refusal; its wait in seconds counts from `now`.
+    /// Extracts the reason from an error. The error's wait in seconds counts from `now`.
     pub fn of(refusal: &Refusal, now: UnixMillis) -> Self {
         Self {
             reason: refusal.reason.as_str().into(),
@@ -63,13 +63,12 @@ impl WhyNot {
     }
 }
 
-/// How far a peer has taken a request's state.
+/// A peer's progress in storing a request's state.
 #[derive(Debug, Default)]
 struct PeerProgress {
     /// The last version that the peer has on its disk; 0 for none.
     acknowledged: u64,
-    /// A peer that refuses may only not know the key yet, or have another bundle for a moment: it is asked again, ever
-    /// less often.
+    /// Backoff for a peer that refuses. It may just not know the key yet, or briefly have a different bundle.
     refusing: Backoff,
 }
 
@@ -94,7 +93,7 @@ impl WaitingRequest {
 }
 
 impl Approvals {
-    /// The right to write down approvals: one task at a time, until the guard is dropped.
+    /// Takes the lock that serializes the recording of approvals.
     pub async fn learning(&self) -> tokio::sync::MutexGuard<'_, ()> {
         self.learning.lock().await
     }
@@ -118,7 +117,7 @@ impl Approvals {
         }
     }
 
-    /// Requests to send to a peer now, because it does not have their latest version; with that version.
+    /// Returns the requests that are due to be sent to a peer that lacks their latest version, each with that version.
     pub fn unannounced_to(&self, peer: &NodeName) -> Vec<(RequestName, u64)> {
         let now = Instant::now();
         let due = |waiting: &WaitingRequest| {
@@ -136,15 +135,15 @@ impl Approvals {
         }
     }
 
-    /// Notes that a peer refuses a request; gives whether it is the first time for this reason.
+    /// Records that a peer refused a request. Returns whether the reason is new.
     pub fn note_refused(&self, name: &RequestName, peer: &NodeName, why: &str) -> bool {
         let mut all = self.all();
         let Some(waiting) = all.get_mut(name) else { return true };
         waiting.peers.entry(peer.clone()).or_default().refusing.failed(why, Instant::now())
     }
 
-    /// Whether to decide a request anew: when its time has come, which sets the next one, and when it has enough
-    /// approvals and this node could act on them.
+    /// Whether to re-evaluate a request now. True when its periodic review is due, which also schedules the next one,
+    /// or when it has enough approvals and this node could act on them.
     pub fn is_review_due(&self, name: &RequestName) -> bool {
         let now = Instant::now();
         match self.all().get_mut(name) {
@@ -157,7 +156,7 @@ impl Approvals {
         }
     }
 
-    /// Notes whether a request has enough approvals; gives since when it has.
+    /// Records whether a request has enough approvals. Returns the time since which it has had them.
     pub fn ready(&self, name: &RequestName, ready: bool) -> Option<Instant> {
         let mut all = self.all();
         let waiting = all.get_mut(name)?;
@@ -165,7 +164,7 @@ impl Approvals {
         waiting.ready
     }
 
-    /// Has the request sent to every peer once more if the last such round is long enough ago.
+    /// Schedules the request to be resent to every peer, if the last such round is old enough.
     pub fn tell_again(&self, name: &RequestName) {
         let now = Instant::now();
         let mut all = self.all();
@@ -177,8 +176,8 @@ impl Approvals {
         waiting.idle_until = waiting.announced_at + REVIEW_INTERVAL;
     }
 
-    /// Claims the lead of a request that has enough approvals. Gives `false` before its `turn`, while this node leads it
-    /// already, and while it must wait after a failure.
+    /// Takes the lead of a request that has enough approvals. Returns `false` before `turn`, while this node already
+    /// leads it, and during the backoff after a failure.
     pub fn begin_leading(&self, name: &RequestName, turn: Instant) -> bool {
         let mut all = self.all();
         let Some(waiting) = all.get_mut(name) else { return false };
@@ -193,7 +192,8 @@ impl Approvals {
         self.all().get(name).and_then(|waiting| waiting.why_not.clone())
     }
 
-    /// Notes that this node no longer leads a request, and why it failed; gives whether that reason is new.
+    /// Records that this node no longer leads a request, with the reason for any failure. Returns whether that reason
+    /// is new.
     pub fn end_leading(&self, name: &RequestName, failed: Option<WhyNot>) -> bool {
         let mut all = self.all();
         let Some(waiting) = all.get_mut(name) else { return failed.is_some() };

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 /// First wait: one round of housekeeping, so that the next round tries again what has failed once.
 const WAIT_FIRST: Duration = Duration::from_secs(2);
 
-/// Longest wait: short enough for an operator who has repaired a token, long enough to keep the log readable.
+/// Maximum wait. It is short enough for an operator who has repaired an HSM, and long enough to keep the log readable.
 const WAIT_MAX: Duration = Duration::from_secs(5 * 60);
 
 /// Whether an operation works, and when to try it again if it does not.
@@ -27,7 +27,7 @@ impl Backoff {
         self.failing.as_ref().is_none_or(|failing| failing.next <= now)
     }
 
-    /// Notes a failure; gives whether it is news: the operation worked before, or failed for another reason.
+    /// Records a failure. Returns `true` if the previous attempt succeeded or failed for a different reason.
     pub fn failed(&mut self, why: &str, now: Instant) -> bool {
         let before = self.failing.take();
         let wait = before.as_ref().map_or(WAIT_FIRST, |failing| failing.wait.saturating_mul(2).min(WAIT_MAX));
@@ -36,7 +36,7 @@ impl Backoff {
         is_news
     }
 
-    /// Notes a success; gives whether the operation failed before.
+    /// Records a success. Returns whether the previous attempt failed.
     pub fn worked(&mut self) -> bool {
         self.failing.take().is_some()
     }
@@ -59,7 +59,7 @@ mod tests {
             }
             now += WAIT_FIRST;
         }
-        // 2, 4, .. 256 s are 8 waits of 510 s together; what is left of the hour goes by five minutes.
+        // The 8 waits of 2, 4, .. 256 s total 510 s. The rest of the hour passes in waits of five minutes.
         assert_eq!((tries, told), (19, 1));
         assert!(backoff.failed("another reason", now), "another reason is news");
         assert!(backoff.worked() && !backoff.worked());

@@ -1,4 +1,4 @@
-//! What a node knows of backups: the files on its medium, what it lacks, and what its peers say of theirs.
+//! A node's backup status: the files in its backup directory, the missing backups, and its peers' reports.
 
 use crate::config::Config;
 use std::collections::{BTreeMap, HashMap};
@@ -11,13 +11,13 @@ use tally_recovery::{Backup, Kind, Label, RecoveryKey, share};
 
 /// Where a node with `[recovery]` backs up.
 pub struct Target {
-    /// Its medium.
+    /// The backup directory.
     pub medium: Medium,
     /// Its recovery key.
     pub key: RecoveryKey,
 }
 
-/// A backup that has been read from the medium.
+/// A backup that has been read from the backup directory.
 #[derive(Debug, Clone)]
 pub struct Stored {
     /// The name of its file.
@@ -26,9 +26,9 @@ pub struct Stored {
     pub digest: Digest,
     /// When it was made.
     pub made: UnixMillis,
-    /// What it is of.
+    /// Identifies the item that is backed up.
     pub label: Label,
-    /// The recovery key that opens it.
+    /// The ID of the recovery key that decrypts it.
     pub recovery_key: Digest,
     /// The record, if it is about a threshold key.
     pub record: Option<Arc<KeyRecord>>,
@@ -53,23 +53,23 @@ pub struct Item {
     pub state: State,
 }
 
-/// Whether something is backed up; the worst first.
+/// The backup state of an item. The variants are ordered worst first.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum State {
-    /// It is not, and should be.
+    /// The item needs a backup and has none.
     Missing { why: String },
-    /// Its token does not give it out.
+    /// The HSM does not allow the key to be exported.
     CannotLeave { why: String },
-    /// Its file has been read back.
+    /// The backup file has been written and read back.
     BackedUp { made: UnixMillis },
 }
 
-/// A file that the node no longer needs, and that still opens.
+/// A backup file that the node no longer needs, but that can still be decrypted.
 #[derive(Debug, Clone)]
 pub struct Old {
     /// Its name.
     pub file: String,
-    /// Why it is old.
+    /// The reason why it is obsolete.
     pub why: String,
     /// Why it must stay for now; `None` if it may be destroyed.
     pub keep: Option<String>,
@@ -80,13 +80,13 @@ pub struct Old {
 pub enum Has {
     /// Nothing.
     Nothing,
-    /// The share: enough for the way out.
+    /// Only the share, which is enough to recover the key offline.
     Share,
-    /// The share and its record's certificate: enough for a restore.
+    /// The share and the key record's quorum certificate, which are enough to restore the node.
     Both,
 }
 
-/// What a peer has said of its backups.
+/// A peer's report of its backups.
 #[derive(Default)]
 pub struct PeerBackups {
     /// Its recovery key, if it has one.
@@ -95,24 +95,24 @@ pub struct PeerBackups {
     pub keys: HashMap<(String, u32), Has>,
 }
 
-/// All that changes.
+/// The mutable backup state.
 #[derive(Default)]
 pub struct Known {
-    /// Each file on the medium, or why it is no backup of this node.
+    /// Each file in the backup directory, with its backup or the reason why it is not a valid backup of this node.
     pub files: BTreeMap<String, (Stamp, Result<Stored, String>)>,
-    /// Whether the medium has been looked at since the start.
+    /// Whether the backup directory has been listed since startup.
     pub listed: bool,
-    /// Why the medium does not work.
+    /// The reason why the backup directory is unusable.
     pub fault: Option<String>,
     /// The last drill.
     pub drill: (Stamp, Option<Receipt>),
-    /// Why its receipt does not read. The drill counts as failed then.
+    /// The reason why the drill's receipt is unreadable. The drill then counts as failed.
     pub drill_fault: Option<String>,
-    /// Why the last try to back a share up has failed.
+    /// The error of the last failed attempt to back up each share.
     pub failed: HashMap<KeyName, String>,
-    /// What the keepers of other kinds than shares have reported.
+    /// The status reported by the tasks that back up items other than shares.
     pub reported: BTreeMap<Kind, (Vec<Item>, Vec<Old>)>,
-    /// What peers have said.
+    /// The peers' reports.
     pub peers: BTreeMap<NodeName, PeerBackups>,
 }
 
@@ -120,15 +120,17 @@ pub struct Known {
 pub struct Backups {
     target: Option<Arc<Target>>,
     known: Mutex<Known>,
-    /// Held while a file is written or read, until the outcome is noted. So a medium that hangs holds one thread only.
+    /// Held while a file is written or read, until the outcome is recorded. A hung backup directory therefore blocks
+    /// only one thread.
     pub busy: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Backups {
-    /// Reads the recovery key, if one is configured. A medium that is away does not keep a node from signing.
+    /// Reads the recovery key, if one is configured. An unavailable backup directory does not stop the node from
+    /// signing.
     ///
     /// # Errors
-    /// When the key does not read.
+    /// When the key cannot be read.
     pub fn new(config: &Config) -> anyhow::Result<Self> {
         let target = config.recovery.as_ref().map(|recovery| {
             anyhow::Ok(Arc::new(Target { medium: Medium::at(&recovery.medium), key: recovery.read_key(config.mode)? }))
@@ -136,7 +138,7 @@ impl Backups {
         Ok(Self { target: target.transpose()?, known: Mutex::default(), busy: Arc::default() })
     }
 
-    /// Medium and recovery key; `None` without `[recovery]`.
+    /// Returns the backup directory and recovery key, or `None` without `[recovery]`.
     pub fn target(&self) -> Option<&Arc<Target>> {
         self.target.as_ref()
     }
@@ -146,7 +148,7 @@ impl Backups {
         self.target().map(|target| target.key.id())
     }
 
-    /// All that changes. Call no other method while it is held.
+    /// Locks the mutable state. Call no other method while the guard is held.
     pub fn known(&self) -> MutexGuard<'_, Known> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -161,12 +163,12 @@ impl Backups {
         self.known().files.get(file)?.1.clone().ok()
     }
 
-    /// This node's backups on the medium, under any recovery key.
+    /// Returns this node's backups in the backup directory, under any recovery key.
     pub fn files(&self) -> Vec<Stored> {
         self.known().files.values().filter_map(|(_, stored)| stored.clone().ok()).collect()
     }
 
-    /// Notes all that there is to back up of one kind, and its old files.
+    /// Records all items of one kind that need a backup, and that kind's obsolete files.
     pub fn report(&self, kind: Kind, items: Vec<Item>, old: Vec<Old>) {
         self.known().reported.insert(kind, (items, old));
     }

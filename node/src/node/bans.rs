@@ -1,6 +1,6 @@
-//! Bans of peers, for a key each (S-3.15). A ban is in force in memory before it is on the disk, and every session asks
-//! here before it sends to a peer. Otherwise a peer whose check has failed in one session could learn a bit of this
-//! node's long-lived secrets from each other session.
+//! Per-key bans of peers (S-3.15). A ban takes effect in memory before it is on disk, and every session checks here
+//! before it sends to a peer. Otherwise a peer that failed a check in one session could learn a bit of this node's
+//! long-lived secrets from each other session.
 //!
 //! A ban covers the key in every epoch of its shares.
 
@@ -15,7 +15,7 @@ impl Bans {
     /// Reads the bans from the store.
     ///
     /// # Errors
-    /// When the store does not read.
+    /// When the store cannot be read.
     pub fn load(store: &dyn Store) -> Result<Self, StoreError> {
         Ok(Self(watch::Sender::new(store.bans()?)))
     }

@@ -1,20 +1,21 @@
-//! The active policy bundle, and which peers this node has told of proposed ones.
+//! The active policy bundle, and which peers have acknowledged the proposed ones.
 
 use std::collections::{BTreeSet, HashSet, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use tally_domain::{Digest, NodeName};
 use tally_policy::Bundle;
 
-/// Successors that stay loaded. Changes of nodes that wait for operators are looked at every few seconds, and few compete.
+/// Maximum cached successor bundles. Membership changes that wait for operators' consent are rechecked every few
+/// seconds, and few compete.
 const FOLLOWERS_MAX: usize = 4;
 
-/// The active bundle, and this start's memory of proposed ones.
+/// The active bundle and the in-memory state of proposed ones.
 pub struct Bundles {
     active: RwLock<Arc<Bundle>>,
     /// The last bundles that were verified as successors of the active one. Seeing, voting for and activating a bundle
     /// each need it, soon after each other.
     follower: Mutex<VecDeque<Follower>>,
-    /// What peers have acknowledged since this start.
+    /// The bundle states that each peer has acknowledged since startup.
     acknowledged: Mutex<HashSet<(AnnouncedState, NodeName)>>,
     /// Forks that have been logged since this start: each is logged once.
     forks: Mutex<BTreeSet<Digest>>,
@@ -32,10 +33,10 @@ struct Follower {
     bundle: Arc<Bundle>,
 }
 
-/// A bundle's state as peers are told it: that the bundle exists, and how many vetoes it has.
+/// A bundle's state as announced to peers: its digest and its number of vetoes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct AnnouncedState {
-    /// Which bundle.
+    /// The bundle's digest.
     pub digest: Digest,
     /// How many vetoes it has.
     pub vetoes: usize,
@@ -73,7 +74,7 @@ impl Bundles {
         last.iter().find(|f| (f.after, f.envelope) == (after, envelope)).map(|f| f.bundle.clone())
     }
 
-    /// Notes that a bundle follows another, by its admins' signatures and its number.
+    /// Caches a bundle whose admin signatures and number were verified as a successor of `after`.
     pub fn note_follower(&self, after: Digest, envelope: Digest, bundle: Arc<Bundle>) {
         let mut last = self.follower.lock().unwrap_or_else(PoisonError::into_inner);
         last.retain(|f| f.after == after && f.envelope != envelope);
@@ -81,17 +82,17 @@ impl Bundles {
         last.truncate(FOLLOWERS_MAX);
     }
 
-    /// The right to write down what is new about bundles: one task at a time, until the guard is dropped.
+    /// Takes the lock that serializes the recording of bundles, votes and vetoes.
     pub async fn learning(&self) -> tokio::sync::MutexGuard<'_, ()> {
         self.learning.lock().await
     }
 
-    /// The right to ask a peer for newer active bundles: one task at a time, until the guard is dropped.
+    /// Takes the lock that serializes fetching newer active bundles from peers.
     pub async fn catching_up(&self) -> tokio::sync::MutexGuard<'_, ()> {
         self.catching_up.lock().await
     }
 
-    /// Notes a fork; gives whether it is the first time since this start.
+    /// Records a fork. Returns whether it is new since startup.
     pub fn is_new_fork(&self, digest: Digest) -> bool {
         self.forks.lock().unwrap_or_else(PoisonError::into_inner).insert(digest)
     }

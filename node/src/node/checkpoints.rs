@@ -6,14 +6,14 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use tally_audit::merkle::Frontier;
 use tally_domain::Digest;
 
-/// Frontiers that are kept. A proof starts at the checkpoint that the peer saw last, and 16 nodes make about 30 between
-/// two greetings of one peer.
+/// Maximum cached frontiers. A proof starts at the checkpoint that the peer saw last. With 16 nodes, about 30
+/// checkpoints are made between two heartbeats of one peer.
 const FRONTIERS_MAX: usize = 256;
 
-/// Leaf hashes that are kept, 1 MiB: more than the busiest node writes between two greetings of a peer.
+/// Maximum cached leaf hashes (1 MiB). This is more than the busiest node writes between two heartbeats of a peer.
 const HASHES_MAX: usize = 1 << 15;
 
-/// The checkpoints of this start.
+/// The checkpoints since startup.
 #[derive(Default)]
 pub struct Checkpoints {
     /// The last one, if there is any.
@@ -28,23 +28,23 @@ impl Checkpoints {
     }
 }
 
-/// A checkpoint, and the state from which the next one goes on.
+/// A checkpoint, with the state from which the next one is computed.
 pub struct Signed {
     /// Merkle frontier over the leaves that the checkpoint covers.
     pub frontier: Frontier,
     /// The number of those leaves and the signed note; none if the log has no checkpoint yet.
     pub note: Option<(u64, String)>,
-    /// How often a note was given out since the start.
+    /// How many times a signed note has been handed out since startup.
     pub shown: u64,
 }
 
-/// The end of the log. Every greeting proves that the log continues an earlier checkpoint, and would otherwise read and
-/// hash thousands of leaves again.
+/// A cache of the log's tail. Every heartbeat proves that the log extends an earlier checkpoint, and would otherwise
+/// reread and hash thousands of leaves.
 #[derive(Default)]
 pub struct LogEnd {
-    /// Of the last checkpoints.
+    /// The frontiers of the latest checkpoints.
     frontiers: VecDeque<Frontier>,
-    /// Of the leaves before `size`, without a gap.
+    /// The hashes of the contiguous leaves that end at `size`.
     hashes: VecDeque<Digest>,
     size: u64,
 }

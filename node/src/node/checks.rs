@@ -1,5 +1,5 @@
-//! What this node keeps in memory about OT checks (`tally_signer::checks`): how often they were interrupted, the locks
-//! that let one run at a time, and how many sessions a shutdown must wait for.
+//! The in-memory state of oblivious transfer (OT) checks (`tally_signer::checks`): interruption counts, the locks that
+//! serialize checks, and the number of sessions that a shutdown must wait for.
 
 use super::keys::Keys;
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,7 +26,7 @@ impl Checks {
     /// Reads the counts from the store, which holds those of each key's active epoch.
     ///
     /// # Errors
-    /// When the store does not read.
+    /// When the store cannot be read.
     pub fn load(store: &dyn Store, keys: &Keys) -> Result<Self, StoreError> {
         let entry = |row: InterruptedCheck| {
             let epoch = keys.get(&row.key)?.record.epoch;
@@ -111,7 +111,7 @@ impl Checks {
     }
 }
 
-/// Has the reason that a caller gets from a node that is already down.
+/// The error during shutdown. It has the same reason code that a caller gets for a node that is already down.
 fn shutting_down() -> Refusal {
     Refusal::new(Reason::Signers).with("detail", "a signer is shutting down")
 }

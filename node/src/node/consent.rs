@@ -1,6 +1,6 @@
-//! What this node's operator has confirmed by hand. Each consent is a file in the data directory, so it can be given
-//! while the node runs, outlives restarts, and takes the same rights as changing the store. Nothing on the network
-//! writes one.
+//! Consents that this node's operator has given manually. Each is a file in the data directory. It can therefore be
+//! given while the node runs, survives restarts, and needs the same permissions as changing the store. No network call
+//! can write one.
 
 use crate::clock::now;
 use crate::config::Config;
@@ -11,7 +11,8 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use tally_domain::UnixMillis;
 
-/// How long a consent holds: enough for all operators to act, and a forgotten one does not serve an attacker later.
+/// How long a consent is valid. All operators have time to act, but an attacker cannot use a forgotten consent much
+/// later.
 pub const VALID_DAYS: u64 = 7;
 
 const DAY_MS: u64 = 24 * 3_600_000;
@@ -29,7 +30,7 @@ fn path(config: &Config, subject: &str) -> PathBuf {
 /// Records a consent, in place of an earlier one on the same subject.
 ///
 /// # Errors
-/// A sentence for the operator.
+/// A message for the operator.
 pub fn give(config: &Config, subject: &str, text: &str) -> anyhow::Result<()> {
     let dir = &config.data_dir;
     let has_run = dir.join("tally.db").try_exists();
@@ -57,10 +58,10 @@ pub fn given(config: &Config, subject: &str) -> Option<String> {
     (now() < UnixMillis(until.parse().ok()?)).then(|| text.trim_end().to_owned())
 }
 
-/// Removes the consent on a subject; gives whether there was one.
+/// Removes the consent on a subject. Returns whether there was one.
 ///
 /// # Errors
-/// A sentence for the operator.
+/// A message for the operator.
 pub fn withdraw(config: &Config, subject: &str) -> anyhow::Result<bool> {
     let path = path(config, subject);
     match std::fs::remove_file(&path).and_then(|()| File::open(&config.data_dir)?.sync_all()) {

@@ -15,10 +15,10 @@ const UPLOAD_LIFE: Duration = Duration::from_secs(60);
 const ALL_MAX_BYTES: usize = 8 * CONTENT_MAX_BYTES;
 const OF_CLIENT_MAX_BYTES: usize = 2 * CONTENT_MAX_BYTES;
 
-/// What an upload counts as at least, which bounds their number.
+/// The minimum size that an upload is counted as, which bounds the number of uploads.
 const COUNTED_MIN_BYTES: usize = UPLOAD_PIECE_BYTES / 4;
 
-/// Large requests that are decoded or decided at once. One takes a core, and some ten times its size in memory.
+/// Maximum large requests decoded or decided concurrently. Each takes a core and about ten times its size in memory.
 const TURNS: usize = 2;
 
 /// Detached content that is not in the log yet.
@@ -26,9 +26,9 @@ const TURNS: usize = 2;
 pub struct Contents {
     uploads: Mutex<HashMap<ContentId, Upload>>,
     fetching: Mutex<HashMap<NodeName, Arc<tokio::sync::Mutex<()>>>>,
-    /// Held from the look into the log to the write, so that the log gets each content once.
+    /// Held from the lookup in the log until the write, so that each content is logged once.
     pub logging: tokio::sync::Mutex<()>,
-    /// Held while a large request is computed on.
+    /// Held while a large request is processed.
     pub turns: Turns,
 }
 
@@ -46,7 +46,7 @@ struct Upload {
     size: usize,
     bytes: Vec<u8>,
     touched: Instant,
-    /// Whether a call has read it. It then gives way to new uploads.
+    /// Whether a call has read the upload. If so, it can be evicted for new uploads.
     used: bool,
 }
 
@@ -61,10 +61,11 @@ pub struct Piece<'a> {
 }
 
 impl Contents {
-    /// Adds a piece if it is the next one, and gives the number of bytes that the upload has.
+    /// Appends a piece if it is the next one. Returns the number of bytes received so far.
     ///
     /// # Errors
-    /// `OVERLOADED` without room for a new upload. `MALFORMED` when the whole has another size or hash; it is dropped.
+    /// `OVERLOADED` when a new upload does not fit. `MALFORMED` when the complete content has the wrong size or hash,
+    /// which also drops the upload.
     pub fn put(&self, id: ContentId, client: &ClientId, piece: &Piece<'_>, now: Instant) -> Result<usize, Refusal> {
         let (mut uploads, size) = (self.uploads(), piece.of.size());
         let mut bytes = match uploads.remove(&id) {
@@ -96,12 +97,13 @@ impl Contents {
         self.uploads().remove(&id);
     }
 
-    /// Drops the uploads whose time is over.
+    /// Drops expired uploads.
     pub fn expire(&self, now: Instant) {
         self.uploads().retain(|_, upload| now.duration_since(upload.touched) < UPLOAD_LIFE);
     }
 
-    /// The right to fetch from a peer. One content at a time bounds the memory, and a slow peer delays no other.
+    /// Takes the lock for fetching from a peer. One fetch at a time per peer bounds memory, and a slow peer delays no
+    /// other.
     pub async fn fetch_from(&self, peer: &NodeName) -> OwnedMutexGuard<()> {
         let lock =
             self.fetching.lock().unwrap_or_else(PoisonError::into_inner).entry(peer.clone()).or_default().clone();
@@ -113,7 +115,7 @@ impl Contents {
     }
 }
 
-/// The buffer for a new upload, if there is room for it, at the cost of uploads that have been used.
+/// Allocates the buffer for a new upload if it fits, evicting used uploads if necessary.
 fn make_room(uploads: &mut HashMap<ContentId, Upload>, client: &ClientId, size: usize) -> Result<Vec<u8>, Refusal> {
     let fits = |uploads: &HashMap<ContentId, Upload>| {
         let counted = |upload: &Upload| upload.size.max(COUNTED_MIN_BYTES);

@@ -19,7 +19,7 @@ use tally_tokenization::bind::data_key_aad;
 /// How long a data key is kept: five minutes, less the two rounds of maintenance that may pass before it is purged.
 const KEPT_MAX: Duration = Duration::from_secs(5 * 60 - 4);
 
-/// How often a data key is used before the token is asked for it again.
+/// Maximum uses of a data key before the HSM must unwrap it again.
 const USES_MAX: u64 = 1 << 20;
 
 /// Most data keys in the cache. Each takes a page of locked memory: 4 MiB together, half of what Linux lets a process
@@ -30,8 +30,7 @@ const KEYS_MAX: usize = 1_000;
 #[derive(Default)]
 pub struct DataKeys {
     held: Mutex<HashMap<(TokenDomain, DataKeyNumber), Held>>,
-    /// Held while the token unwraps a key, so that tasks that need the same key wait for it instead of asking the token
-    /// too.
+    /// Held while the HSM unwraps a key, so that other tasks that need the key wait instead of also calling the HSM.
     missing: tokio::sync::Mutex<()>,
 }
 
@@ -45,10 +44,10 @@ struct Held {
 }
 
 impl DataKeys {
-    /// A data key, from the cache or unwrapped by the token; counts `uses` against its limit.
+    /// Returns a data key from the cache, or unwraps it with the HSM. Counts `uses` against its limit.
     ///
     /// # Errors
-    /// `HSM`; `TAMPERED` when the KEK does not open it.
+    /// `HSM`; `TAMPERED` when the KEK cannot unwrap it.
     pub async fn get(
         &self,
         hsm: &dyn Hsm,
@@ -81,7 +80,7 @@ impl DataKeys {
         Ok(key)
     }
 
-    /// Does what needs locked memory; if the system locks no more, drops all cached keys and does it again.
+    /// Runs `lock`, which needs locked memory. If it fails, drops all cached keys and retries once.
     fn with_room<T>(&self, lock: impl Fn() -> Result<T, std::io::Error>) -> Result<T, std::io::Error> {
         lock().or_else(|_| {
             self.all().clear();

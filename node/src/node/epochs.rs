@@ -1,4 +1,4 @@
-//! Changes of keys' shares: which are under way, and which keys need a look afterwards.
+//! Tracks the changes of shares that are in progress, and the keys that need follow-up work.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -8,13 +8,13 @@ use tally_domain::ports::store::{EpochRow, Store};
 use tally_domain::{Epoch, KeyName, NodeName, Refusal, RequestId};
 use tokio::time::Instant;
 
-/// What this node keeps in memory about epochs.
+/// The in-memory state of key epochs.
 #[derive(Default)]
 pub struct Epochs {
-    /// One switch at a time, so that memory follows the disk in order.
+    /// Serializes epoch switches, so that memory is updated in the same order as the disk.
     pub switching: tokio::sync::Mutex<()>,
     changing: Mutex<HashMap<KeyName, Arc<tokio::sync::Mutex<()>>>>,
-    /// When to look at a key, and the highest epoch that a peer has claimed for it.
+    /// For each key, when its follow-up work is due, and the highest epoch that a peer has claimed.
     due: Mutex<BTreeMap<KeyName, (Instant, Option<Epoch>)>>,
     reshared: Mutex<HashMap<KeyName, Arc<[EpochRow]>>>,
     /// This node's last vote for each key, and when it was first given.
@@ -31,11 +31,11 @@ pub struct Backed {
     pub from: Epoch,
     /// The epoch of its shares.
     pub to: Epoch,
-    /// The node that has the vote.
+    /// The leader that received the vote.
     pub leader: NodeName,
 }
 
-/// While it lives, this node says that it leads the last step of a change.
+/// A guard. Until it is dropped, this node reports that it leads the last step of a change.
 pub struct Leading<'a>(&'a Epochs, (KeyName, RequestId));
 
 impl Drop for Leading<'_> {
@@ -56,7 +56,7 @@ impl Epochs {
         self.leading.lock().unwrap_or_else(PoisonError::into_inner).contains(&(key.clone(), request))
     }
 
-    /// Notes a vote. It gets no younger by being asked for again.
+    /// Records a vote. Repeating the same vote does not reset its age.
     pub fn back(&self, key: &KeyName, change: Backed) {
         let mut backed = self.backed.lock().unwrap_or_else(PoisonError::into_inner);
         if backed.get(key).is_none_or(|(known, _)| *known != change) {
@@ -64,18 +64,19 @@ impl Epochs {
         }
     }
 
-    /// This node's last vote for a key, if it is at most so old.
+    /// Returns this node's last vote for a key, if it is no older than `within`.
     pub fn backed(&self, key: &KeyName, within: Duration) -> Option<Backed> {
         let backed = self.backed.lock().unwrap_or_else(PoisonError::into_inner);
         backed.get(key).filter(|(_, at)| at.elapsed() <= within).map(|(change, _)| change.clone())
     }
 
-    /// The lock that a session, a vote and the destruction of sealing keys take: two tries of one epoch share a sealing key.
+    /// Returns the per-key lock for sessions, votes and the destruction of sealing keys. Two attempts at one epoch
+    /// share a sealing key, so these must not overlap.
     pub fn lock_of(&self, key: &KeyName) -> Arc<tokio::sync::Mutex<()>> {
         self.changing.lock().unwrap_or_else(PoisonError::into_inner).entry(key.clone()).or_default().clone()
     }
 
-    /// Has a key looked at after a while; `claimed` is an epoch that a peer says it has.
+    /// Schedules follow-up work on a key after a delay. `claimed` is an epoch that a peer reports having.
     pub fn look_at(&self, key: &KeyName, after: Duration, claimed: Option<Epoch>) {
         let at = Instant::now() + after;
         let mut due = self.due.lock().unwrap_or_else(PoisonError::into_inner);
@@ -83,13 +84,14 @@ impl Epochs {
         *entry = (entry.0.min(at), entry.1.max(claimed));
     }
 
-    /// Takes the keys whose time has come.
+    /// Removes and returns the keys that are due.
     pub fn take_due(&self) -> Vec<(KeyName, Option<Epoch>)> {
         let (mut due, now) = (self.due.lock().unwrap_or_else(PoisonError::into_inner), Instant::now());
         due.extract_if(.., |_, (at, _)| *at <= now).map(|(key, (_, claimed))| (key, claimed)).collect()
     }
 
-    /// A key's epochs that other signer sets have followed. Every signature asks, so the store is read once.
+    /// Returns a key's past epochs that were followed by different signer sets. Every signature needs this, so it is
+    /// cached.
     ///
     /// # Errors
     /// `STORAGE`, `TAMPERED`.
@@ -102,7 +104,8 @@ impl Epochs {
         Ok(all.entry(key.clone()).or_insert(rows).clone())
     }
 
-    /// The key's earlier records whose holders may have signed a request without a node of today's signer sets.
+    /// Returns the key's earlier records whose holders may have signed a request without any node of the current signer
+    /// sets.
     ///
     /// # Errors
     /// `STORAGE`, `TAMPERED`.
@@ -115,12 +118,12 @@ impl Epochs {
         let reshared = self.reshared(key, store)?;
         let Some(any) = reshared.first() else { return Ok(Vec::new()) };
         let first_seen = store.request(&any.record.tenant, &request)?.map(|row| row.claim.at);
-        // An id that this node was told of is older than its row.
+        // An ID that a peer reported is older than its local row.
         let first_seen = if store.bound_request((&any.record.tenant, &request))?.is_some() { None } else { first_seen };
         Ok(reshared.iter().filter(|row| first_seen <= row.ask_until()).map(|row| row.record.clone()).collect())
     }
 
-    /// Has [`Self::reshared`] read the store again.
+    /// Invalidates the cache of [`Self::reshared`] for a key.
     pub fn changed(&self, key: &KeyName) {
         self.reshared.lock().unwrap_or_else(PoisonError::into_inner).remove(key);
     }

@@ -1,6 +1,6 @@
-//! Detects nodes that were restored from an older copy. For each peer, keeps what the peer has signed about its own log
-//! and starts, and whether the peer has seen more of this node than this node has. The memory is as new as the last
-//! message; the disk is as new as this node's last step.
+//! Detects nodes that were restored from an older copy. For each peer, tracks what the peer has signed about its own
+//! log and incarnations, and whether it has seen state of this node that this node has lost. The in-memory state is
+//! current as of the last message, and the stored state as of this node's last write batch.
 
 use prost::Message as _;
 use std::collections::HashMap;
@@ -13,12 +13,12 @@ use tally_domain::roster::Roster;
 use tally_domain::{Digest, NodeName};
 use tally_signer::fence::{self, Kept, Signed};
 
-/// What this node remembers of one peer.
+/// The rollback detection state for one peer.
 #[derive(Default)]
 pub struct PeerMemory {
-    /// The part that is stored and outlives this start.
+    /// The part that is stored and survives a restart.
     pub kept: Kept,
-    /// How many leaves of this node's log the peer had seen when it last said so.
+    /// The number of this node's audit log entries that the peer last reported having seen.
     pub has_seen: u64,
     /// Digest of the peer's own signatures that this node last sent back to it.
     pub given: Option<Digest>,
@@ -30,7 +30,7 @@ pub struct PeerMemory {
     unsaved: bool,
 }
 
-/// What this node remembers of all peers.
+/// The rollback detection state for all peers.
 pub struct Fences {
     peers: Mutex<HashMap<NodeName, PeerMemory>>,
     nodes: AtomicUsize,
@@ -40,7 +40,7 @@ impl Fences {
     /// Reads the stored part for every other node of the roster.
     ///
     /// # Errors
-    /// When the store does not read.
+    /// When the store cannot be read.
     pub fn load(store: &dyn Store, me: &NodeName, roster: &Roster) -> Result<Self, StoreError> {
         let known = |peer: &NodeName| -> Result<PeerMemory, StoreError> {
             let kept = store.peer_kept(peer)?.map_or(Ok(Kept::default()), |bytes| Kept::decode(bytes.as_slice()));
@@ -53,7 +53,7 @@ impl Fences {
         Ok(Self { peers: Mutex::new(peers), nodes: roster.nodes.len().into() })
     }
 
-    /// Forgets a machine that loses its seat. The caller clears the stored part.
+    /// Forgets a machine that is replaced or removed. The caller clears the stored part.
     pub fn forget(&self, peer: &NodeName) {
         self.peers().remove(peer);
     }
@@ -67,7 +67,7 @@ impl Fences {
         self.peers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Reads or changes what is known of a peer. Changes to the stored part reach the disk with this node's next step.
+    /// Reads or updates a peer's state. Changes to the stored part reach the disk with this node's next write batch.
     pub fn with_peer<T>(&self, peer: &NodeName, look: impl FnOnce(&mut PeerMemory) -> T) -> T {
         let mut peers = self.peers();
         let known = peers.entry(peer.clone()).or_default();
@@ -77,8 +77,8 @@ impl Fences {
         seen
     }
 
-    /// Keeps the log leaf that came with a vote, a partial signature or a result, if it is the peer's highest. Its
-    /// signature is checked when it is used: a peer that sends a false one harms only itself.
+    /// Keeps the signed log position that came with a vote, a partial signature or a result, if it is the peer's
+    /// highest. The signature is verified only on use, because a peer that sends a false one harms only itself.
     pub fn keep_leaf(&self, peer: &NodeName, leaf: Option<Statement>) {
         let index = |leaf: &Statement| LastLeaf::read_unverified(leaf).map(|leaf| leaf.index);
         let Some((new, leaf)) = leaf.and_then(|leaf| Some((index(&leaf)?, leaf))) else { return };
@@ -90,8 +90,8 @@ impl Fences {
         }
     }
 
-    /// Adds all unsaved changes to the step that `queue` puts in the store's queue. The lock is held meanwhile, so that
-    /// changes are queued in their order.
+    /// Passes all unsaved changes to `queue`, which adds them to a write batch and enqueues it. The lock is held
+    /// meanwhile, so that changes are queued in order.
     pub fn saving<T>(&self, queue: impl FnOnce(Vec<Write>) -> T) -> (T, Vec<NodeName>) {
         let mut peers = self.peers();
         let kept = |(peer, known): (&NodeName, &mut PeerMemory)| {
@@ -103,14 +103,14 @@ impl Fences {
         (queued, names)
     }
 
-    /// Marks peers as unsaved again after the store has refused the step that held their changes.
+    /// Marks peers as unsaved again after the store has rejected the write batch with their changes.
     pub fn not_saved(&self, peers: &[NodeName]) {
         let mut known = self.peers();
         peers.iter().for_each(|peer| known.entry(peer.clone()).or_default().unsaved = true);
     }
 
-    /// Notes that a peer has proof, in this node's own signatures, of more than this node has. If that peer's operator
-    /// had accepted this node before, it was restored once more, and all earlier acceptances are void.
+    /// Records that a peer holds this node's signatures over state that this node has lost. If that peer's operator had
+    /// already accepted this node, it has been restored again, and all earlier acceptances are void.
     pub fn found_ahead(&self, peer: &NodeName, signed: &Signed) {
         let mut peers = self.peers();
         let again = peers.get(peer).is_some_and(|known| known.kept.agrees);

@@ -1,4 +1,4 @@
-//! Freezes and their liftings as this node knows them, and which peers have been told of each.
+//! The freezes and unfreezes that this node knows, and which peers have received each.
 
 use prost::Message as _;
 use std::collections::{BTreeMap, HashMap};
@@ -9,41 +9,42 @@ use tally_domain::ports::store::{FreezeState, Store};
 use tally_domain::{Digest, Freeze, FreezeName, KeyName, NodeName, Reason, Refusal};
 use tally_signer::freeze::{Freezes as Ledger, Frozen};
 
-/// A statement that every node must have.
+/// A freeze or unfreeze, which must reach every node.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum FreezeItem {
     /// A freeze.
     Freeze(FreezeName),
-    /// A certificate that lifts freezes, by the digest of the intent that asked for it.
+    /// A quorum certificate that lifts freezes, identified by the digest of the unfreeze intent.
     Lift(Digest),
 }
 
-/// How a peer has answered to an item.
+/// A peer's response to an item.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PeerAnswer {
     /// The peer has the item on its disk.
     Took,
-    /// The peer refuses the item, and would again.
+    /// The peer rejects the item permanently.
     Refused,
 }
 
-/// All freezes and their liftings.
+/// All freezes and unfreezes.
 #[derive(Default)]
 pub struct Freezes {
     ledger: RwLock<Arc<Ledger>>,
     lifts: RwLock<BTreeMap<Digest, Arc<UnfreezeCertificate>>>,
-    /// What peers have answered since this start.
+    /// The peers' responses since startup.
     answers: Mutex<HashMap<(FreezeItem, NodeName), PeerAnswer>>,
-    /// Held while a freeze or lifting is checked and written, so that it is written once even if several peers send it.
+    /// Held while a freeze or unfreeze is checked and written, so that it is written once even if several peers send
+    /// it.
     learning: tokio::sync::Mutex<()>,
 }
 
 impl Freezes {
-    /// Reads all from the store. Signatures are not checked again: they were when the statements came, and a node that
-    /// signed one may have left the roster since.
+    /// Loads the freezes and unfreezes from the store. Their signatures were verified on arrival and are not verified
+    /// again, because a signing node may since have left the roster.
     ///
     /// # Errors
-    /// When a stored row does not read.
+    /// When a stored row cannot be read.
     pub fn load(store: &dyn Store) -> Result<Self, Refusal> {
         let mut ledger = Ledger::default();
         for row in store.freezes()? {
@@ -89,12 +90,12 @@ impl Freezes {
         lifts.entry(unfreeze.intent).or_insert_with(|| Arc::new(certificate));
     }
 
-    /// The right to write down freezes and liftings: one task at a time, until the guard is dropped.
+    /// Takes the lock that serializes the recording of freezes and unfreezes.
     pub async fn learning(&self) -> tokio::sync::MutexGuard<'_, ()> {
         self.learning.lock().await
     }
 
-    /// The certificate that an intent to lift freezes has led to, if this node has it.
+    /// Returns the quorum certificate for an unfreeze intent, if this node has it.
     pub fn lift(&self, intent: &Digest) -> Option<Arc<UnfreezeCertificate>> {
         self.lifts.read().unwrap_or_else(PoisonError::into_inner).get(intent).cloned()
     }
@@ -114,7 +115,7 @@ impl Freezes {
         answers.get(&(item.clone(), peer.clone())).copied()
     }
 
-    /// Forgets a peer's answers, so that it is told everything again.
+    /// Forgets a peer's responses, so that every item is sent to it again.
     pub fn forget(&self, peer: &NodeName) {
         self.answers.lock().unwrap_or_else(PoisonError::into_inner).retain(|(_, by), _| by != peer);
     }

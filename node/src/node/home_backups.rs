@@ -1,4 +1,4 @@
-//! Requests that wait for the backup of a key at home here, and how far those backups are.
+//! Tracks the backups of keys in this node's HSM, and the requests that wait for them.
 
 use crate::clock::now;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,7 +9,7 @@ use tokio::sync::{Notify, oneshot};
 /// A request that waits for a key's backup. Dropping the sender tells it that the backup has failed.
 pub type Waiter = (KeyName, oneshot::Sender<()>);
 
-/// What requests and the task that backs up share.
+/// The state shared between requests and the backup task.
 #[derive(Default)]
 pub struct HomeBackups {
     waiting: Mutex<Vec<Waiter>>,
@@ -19,7 +19,7 @@ pub struct HomeBackups {
 }
 
 impl HomeBackups {
-    /// Is answered when the medium has all that the store has of a key now.
+    /// Returns a receiver that completes when the backup directory has all of the key's currently stored data.
     pub fn wait(&self, key: &KeyName) -> oneshot::Receiver<()> {
         let (answer, answered) = oneshot::channel();
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner).push((key.clone(), answer));
@@ -32,12 +32,13 @@ impl HomeBackups {
         std::mem::take(&mut self.waiting.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Notes that the medium has every change before this time.
+    /// Records that the backup directory has every change before this time.
     pub fn note_complete(&self, at: UnixMillis) {
         self.complete_at.store(at.0, Ordering::Relaxed);
     }
 
-    /// Milliseconds of changes that the medium may lack, counted from the node's start at most.
+    /// Returns the backup lag: the milliseconds of changes that the backup directory may lack, capped at the node's
+    /// uptime.
     pub fn lag_ms(&self, started_at: UnixMillis) -> u64 {
         now().0.saturating_sub(self.complete_at.load(Ordering::Relaxed).max(started_at.0))
     }

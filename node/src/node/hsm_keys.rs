@@ -13,7 +13,7 @@ use tally_domain::{HsmKeyRecord, KeyName, Material, NodeName, Reason, Refusal, T
 pub struct HsmHeld {
     /// The key's record.
     pub record: Arc<HsmKeyRecord>,
-    /// The statements of a majority of nodes, once there are enough.
+    /// The quorum certificate, once a majority of nodes has signed the record.
     pub certificate: Option<Arc<HsmKeyCertificate>>,
 }
 
@@ -23,7 +23,7 @@ impl HsmHeld {
         if self.certificate.is_some() { KeyState::Active } else { KeyState::Pending }
     }
 
-    /// Whether this is a token domain: it shares the names of keys, but is none.
+    /// Whether this is a token domain, which shares the namespace of keys but is not a key.
     pub fn is_domain(&self) -> bool {
         matches!(self.record.material, Material::Tokens { .. })
     }
@@ -41,7 +41,7 @@ impl HsmKeys {
     /// Reads all keys from the store.
     ///
     /// # Errors
-    /// When a stored record or certificate does not read.
+    /// When a stored record or quorum certificate cannot be read.
     pub fn load(store: &dyn Store) -> Result<Self, Refusal> {
         let keys = Self::default();
         for row in store.hsm_keys()? {
@@ -89,7 +89,7 @@ impl HsmKeys {
         self.answered.lock().unwrap_or_else(PoisonError::into_inner).contains(&(key.clone(), peer.clone()))
     }
 
-    /// Forgets a peer's answers, so that it is told everything again.
+    /// Forgets a peer's responses, so that every key is announced to it again.
     pub fn forget(&self, peer: &NodeName) {
         self.answered.lock().unwrap_or_else(PoisonError::into_inner).retain(|(_, by)| by != peer);
     }

@@ -1,4 +1,4 @@
-//! Versions of this node's own KEKs (key-encryption keys), in memory as they are on the disk.
+//! An in-memory copy of the stored versions of this node's own KEKs (key-encryption keys).
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
@@ -10,12 +10,12 @@ use tally_domain::{KekState, KekVersion, KeyName, Refusal};
 #[derive(Default)]
 pub struct Keks {
     versions: RwLock<HashMap<KeyName, Arc<Vec<KekVersion>>>>,
-    /// Keys, wrapped by the transfer key, that the standby token is not known to hold since this start.
+    /// Keys, wrapped by the transfer key, whose presence in the standby HSM has not been confirmed since startup.
     untransferred: Mutex<BTreeMap<KekId, Transfer>>,
     changing: tokio::sync::Mutex<()>,
 }
 
-/// A key on its way to the standby token.
+/// A key to be copied to the standby HSM.
 #[derive(Debug, Clone)]
 pub struct Transfer {
     /// The KEK.
@@ -65,18 +65,18 @@ impl Keks {
         }
     }
 
-    /// The right to change versions: one change at a time, so that each sees the result of the one before.
+    /// Takes the lock that serializes changes of versions, so that each sees the result of the previous one.
     pub async fn change(&self) -> tokio::sync::MutexGuard<'_, ()> {
         self.changing.lock().await
     }
 
-    /// A key that the standby token is not known to hold, of a KEK that `may` permits to use.
+    /// Returns a key that the standby HSM is not known to hold, from a KEK for which `may` returns `true`.
     pub fn untransferred(&self, may: impl Fn(&KeyName) -> bool) -> Option<Transfer> {
         let untransferred = self.untransferred.lock().unwrap_or_else(PoisonError::into_inner);
         untransferred.values().find(|transfer| may(&transfer.kek)).cloned()
     }
 
-    /// Removes a key from those to transfer: the standby token holds it, or never will.
+    /// Removes a key from the transfer queue, because the standby HSM holds it or never will.
     pub fn note_transferred(&self, id: KekId) {
         self.untransferred.lock().unwrap_or_else(PoisonError::into_inner).remove(&id);
     }

@@ -8,14 +8,14 @@ use tally_domain::key::end::{EndState, KeyEndCertificate, KeyEndVote};
 use tally_domain::ports::store::Store;
 use tally_domain::{Digest, KeyName, NodeName, Reason, Refusal};
 
-/// The last certified step of a key's end.
+/// The latest certified retirement or destruction of a key.
 #[derive(Clone)]
 pub struct Ended {
-    /// How far this node has come.
+    /// This node's progress in carrying it out.
     pub state: EndState,
-    /// What the certificate says.
+    /// The content of the certified vote.
     pub vote: KeyEndVote,
-    /// The certificate.
+    /// The quorum certificate.
     pub certificate: KeyEndCertificate,
 }
 
@@ -27,7 +27,7 @@ pub struct KeyEnds {
     fetched: RwLock<BTreeMap<NodeName, Digest>>,
     /// Held while a certificate is checked and written, so that it is logged once even if several peers send it.
     pub learning: tokio::sync::Mutex<()>,
-    /// Held while a secret is erased. A lock of its own, so that a slow token delays no retirement.
+    /// Held while a secret is erased. It is a separate lock, so that a slow HSM does not delay retirements.
     pub erasing: tokio::sync::Mutex<()>,
 }
 
@@ -35,7 +35,7 @@ impl KeyEnds {
     /// Reads all from the store.
     ///
     /// # Errors
-    /// When a stored row does not read, or does not fit its certificate.
+    /// When a stored row cannot be read, or does not match its quorum certificate.
     pub fn load(store: &dyn Store) -> Result<Self, Refusal> {
         let ends = Self::default();
         for row in store.key_ends()? {
@@ -49,7 +49,7 @@ impl KeyEnds {
         Ok(ends)
     }
 
-    /// Notes a step, after it is durable.
+    /// Records a key's new state, after it is durable.
     pub fn put(&self, ended: Ended) {
         self.ended.write().unwrap_or_else(PoisonError::into_inner).insert(ended.vote.key.clone(), Arc::new(ended));
     }
@@ -59,12 +59,12 @@ impl KeyEnds {
         self.ended.read().unwrap_or_else(PoisonError::into_inner).get(key).cloned()
     }
 
-    /// How far this node has come with a key's end.
+    /// Returns this node's progress in retiring or destroying a key.
     pub fn state(&self, key: &KeyName) -> Option<EndState> {
         self.get(key).map(|ended| ended.state)
     }
 
-    /// Whether a key of this name has ended whose record is not `record`.
+    /// Whether a key with this name but a record other than `record` was retired or destroyed.
     pub fn is_of_other(&self, key: &KeyName, record: Digest) -> bool {
         self.get(key).is_some_and(|ended| ended.vote.record != record)
     }
@@ -80,12 +80,12 @@ impl KeyEnds {
         self.fetched.write().unwrap_or_else(PoisonError::into_inner).insert(peer.clone(), digest);
     }
 
-    /// All of them by name.
+    /// Returns all retired and destroyed keys, ordered by name.
     pub fn all(&self) -> Vec<Arc<Ended>> {
         self.ended.read().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
     }
 
-    /// A digest that is the same at all nodes that know of the same steps.
+    /// Returns a digest that is equal on all nodes that know the same retirements and destructions.
     pub fn digest(&self) -> Digest {
         let add = |hash: TaggedHash, ended: &Arc<Ended>| {
             hash.field(ended.vote.key.as_str().as_bytes()).field(ended.vote.end.as_str().as_bytes())

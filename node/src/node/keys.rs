@@ -1,4 +1,5 @@
-//! Threshold keys of this node: their records, and its shares, each opened once and kept until it is replaced or its key is retired.
+//! This node's threshold keys: their records and its shares. A share is decrypted once and cached until it is replaced
+//! or its key is retired.
 
 use crate::wire::reply;
 use std::collections::HashMap;
@@ -33,7 +34,7 @@ impl Keys {
     /// Reads all keys from the store.
     ///
     /// # Errors
-    /// When a stored record does not read.
+    /// When a stored record cannot be read.
     pub fn load(store: &dyn Store) -> Result<Self, Refusal> {
         let keys = Self::default();
         for row in store.keys()? {
@@ -55,7 +56,7 @@ impl Keys {
         all.entry(record.name.clone()).or_insert(Held { record: Arc::new(record), state: KeyState::Active }).clone()
     }
 
-    /// Notes a key's new epoch, after it is durable, and drops the opened share of the old one.
+    /// Records a key's new epoch, after it is durable, and drops the old epoch's decrypted share.
     pub fn switch(&self, record: &KeyRecord) {
         self.put(record.clone(), KeyState::Active);
         let mut shares = self.shares.write().unwrap_or_else(PoisonError::into_inner);
@@ -74,10 +75,11 @@ impl Keys {
         all
     }
 
-    /// This node's share of a key: from memory, or opened by the token and checked against the record (S-4.1).
+    /// Returns this node's share of a key from the cache, or decrypts it with the HSM and checks it against the record
+    /// (S-4.1).
     ///
     /// # Errors
-    /// `HSM`, or `TAMPERED` when the sealed share or the record are not what was stored.
+    /// `HSM`, or `TAMPERED` when the encrypted share or the record has been altered.
     pub async fn share(
         &self,
         record: &KeyRecord,
@@ -92,7 +94,7 @@ impl Keys {
         }
         let share = Arc::new(self.unseal(record, me, store, hsm).await?);
         let mut shares = self.shares.write().unwrap_or_else(PoisonError::into_inner);
-        // A share that was replaced or retired while the token opened it is not kept.
+        // Do not cache a share that was replaced or retired while the HSM decrypted it.
         check_epoch(&self.get(&record.name).ok_or(Reason::KeyNotFound)?.record, record.epoch)?;
         if matches!(shares.get(&record.name), Some(None)) {
             return Err(Reason::KeyRetired.into());
@@ -101,13 +103,13 @@ impl Keys {
         Ok(share)
     }
 
-    /// Drops the opened share of a retired key, also one that the token is opening now. A running session drops its own when
-    /// the store refuses its next step.
+    /// Drops the decrypted share of a retired key, including one that the HSM is decrypting now. A running session
+    /// drops its own copy when the store rejects its next write.
     pub fn close(&self, name: &KeyName) {
         self.shares.write().unwrap_or_else(PoisonError::into_inner).insert(name.clone(), None);
     }
 
-    /// Like [`Self::share`], but always reads and opens the stored share, and does not keep it.
+    /// Like [`Self::share`], but always reads and decrypts the stored share, and does not cache it.
     ///
     /// # Errors
     /// [`NoShare`].
@@ -127,7 +129,8 @@ impl Keys {
         }
     }
 
-    /// Like [`Self::unseal`], for a backup or a dealer, which a share from a backup serves too.
+    /// Like [`Self::unseal`], but also accepts a share restored from a backup. That suffices to make a backup or to
+    /// deal new shares.
     ///
     /// # Errors
     /// [`NoShare`].
@@ -143,7 +146,7 @@ impl Keys {
     }
 }
 
-/// Has the token open the share of a record: the active one, or one that is prepared.
+/// Decrypts the share of an active or prepared record with the HSM.
 async fn open(record: &KeyRecord, me: &NodeName, store: &dyn Store, hsm: &dyn Hsm) -> Result<SecretBytes, NoShare> {
     let sealed = sealed_share(record, store).map_err(NoShare::Store)?;
     if sealed.is_empty() {
@@ -162,12 +165,12 @@ fn sealed_share(record: &KeyRecord, store: &dyn Store) -> Result<Vec<u8>, Refusa
     Ok(epoch.and_then(|row| row.open_share().map(<[u8]>::to_vec)).ok_or(Reason::KeyChanging)?)
 }
 
-/// Why a share cannot be opened.
+/// The reason why a share is unusable.
 #[derive(Debug)]
 pub enum NoShare {
     /// The store cannot read the share, or has the key with another record.
     Store(Refusal),
-    /// The token does not open the share.
+    /// The HSM fails to decrypt the share.
     Token(HsmError),
     /// The share does not match the key's record.
     Damaged,

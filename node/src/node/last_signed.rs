@@ -1,4 +1,4 @@
-//! When each key last signed: noted since this node's start, and read from the end of its log before that.
+//! The time at which each key last signed. It is initialized from the tail of the audit log and then updated in memory.
 
 use std::collections::HashMap;
 use std::sync::{PoisonError, RwLock};
@@ -6,16 +6,16 @@ use tally_audit::event::{Event, What};
 use tally_domain::ports::store::{Store, StoreError};
 use tally_domain::{KeyName, UnixMillis};
 
-/// Leaves that are read back at a start: some of the last thousand signatures, in well under a second.
+/// Audit log entries read at startup. They cover about the last thousand signatures and take well under a second.
 const LEAVES_BACK_MAX: u64 = 8_192;
 
-/// Leaves read at once, so that a start needs no more memory than what follows it.
+/// Entries read in one batch, so that startup needs no more memory than normal operation.
 const LEAVES_AT_ONCE: u32 = 256;
 
-/// A node's part in a signature.
+/// A node's role in a signature.
 #[derive(Debug, Clone, Copy)]
 pub enum Part {
-    /// The node led, or its own token signed.
+    /// The node led, or its own HSM signed.
     Led,
     /// The node signed, and another led.
     Took,
@@ -39,10 +39,10 @@ impl Part {
 pub struct LastSigned(RwLock<HashMap<KeyName, UnixMillis>>);
 
 impl LastSigned {
-    /// Reads the times from the end of the log. Skips leaves that do not read: the log's own check judges those.
+    /// Reads the times from the tail of the audit log. Unparsable entries are skipped and left to log verification.
     ///
     /// # Errors
-    /// When the store does not read.
+    /// When the store cannot be read.
     pub fn load(store: &dyn Store) -> Result<Self, StoreError> {
         let (signed, size) = (Self::default(), store.log_size()?);
         let mut next = size.saturating_sub(LEAVES_BACK_MAX);
@@ -116,7 +116,7 @@ mod tests {
         let none = LastSigned::load(&store).unwrap();
         assert_eq!((last(&none, "hot"), none.latest()), (None, None));
 
-        // Longer ago than what is read back.
+        // This entry is older than the part of the log that is read.
         let old = std::iter::once(completed("ancient", 1));
         let others = std::iter::repeat_n(leaf(failed.clone(), 2), usize::try_from(LEAVES_BACK_MAX).unwrap() - 4);
         let new = [completed("hot", 5), completed("cold", 7), completed("hot", 9), leaf(failed, 10)];

@@ -1,4 +1,5 @@
-//! Whether this machine is new and still learns. The store refuses its votes; this only spares callers the way there.
+//! Tracks whether this machine is new and still in state sync. The store itself rejects votes during state sync. This
+//! check only makes calls fail earlier.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -6,28 +7,28 @@ use std::sync::{Mutex, PoisonError};
 use tally_domain::ports::store::{Store, StoreError};
 use tally_domain::{NodeName, Reason, Refusal};
 
-/// The state of this machine's hand-over.
+/// The status of this machine's state sync.
 pub struct Learning {
     goes_on: AtomicBool,
-    /// Why the last call to each teller has failed.
+    /// The error of the last call to each sync source, if it failed.
     troubles: Mutex<BTreeMap<NodeName, Reason>>,
 }
 
 impl Learning {
-    /// Reads it from the store.
+    /// Loads the status from the store.
     ///
     /// # Errors
-    /// When the store does not read.
+    /// When the store cannot be read.
     pub fn load(store: &dyn Store) -> Result<Self, StoreError> {
         Ok(Self { goes_on: store.hand_over()?.is_some_and(|row| !row.finished).into(), troubles: Mutex::default() })
     }
 
-    /// Whether this machine still learns.
+    /// Whether state sync is still in progress.
     pub fn goes_on(&self) -> bool {
         self.goes_on.load(Ordering::Acquire)
     }
 
-    /// Refuses while it does.
+    /// Fails while state sync is in progress.
     ///
     /// # Errors
     /// `LEARNING`.
@@ -35,17 +36,17 @@ impl Learning {
         if self.goes_on() { Err(Reason::Learning.into()) } else { Ok(()) }
     }
 
-    /// Notes the end, after it is durable.
+    /// Records that state sync is complete, after that is durable.
     pub fn note_over(&self) {
         self.goes_on.store(false, Ordering::Release);
     }
 
-    /// Why a teller does not go on.
+    /// Returns the reason why a sync source is stalled.
     pub fn trouble(&self, teller: &NodeName) -> Option<Reason> {
         self.troubles.lock().unwrap_or_else(PoisonError::into_inner).get(teller).copied()
     }
 
-    /// Notes how a call to a teller has ended; gives whether that is news.
+    /// Records the outcome of a call to a sync source. Returns whether it differs from the previous one.
     pub fn note_trouble(&self, teller: &NodeName, trouble: Option<Reason>) -> bool {
         let mut troubles = self.troubles.lock().unwrap_or_else(PoisonError::into_inner);
         let before = troubles.remove(teller);

@@ -1,5 +1,5 @@
-//! Cache of the claims on limits' lines, and of the room left on them. A line in heavy use has thousands of claims,
-//! which each voter would otherwise read from the store for every request. The cache only guides: the store decides, in
+//! Cache of the reservations and remaining budget of limit buckets. A busy bucket has thousands of reservations, which
+//! each voter would otherwise read from the store for every request. The cache is only advisory: the store decides, in
 //! its own transaction.
 
 use std::collections::HashMap;
@@ -10,27 +10,27 @@ use tally_domain::ports::store::{Step, Store, StoreError, Write};
 use tally_domain::{Charge, LineId, UnixMillis};
 use tally_signer::claims::Room;
 
-/// Most lines in the cache. A limit for each destination may have more; those are read again when they are needed.
+/// Maximum cached buckets. A per-destination limit may have more, which are reread on demand.
 const LINES_MAX: usize = 256;
 
-/// The cached lines.
+/// The cached limit buckets.
 #[derive(Default)]
 pub struct Lines(Mutex<HashMap<LineId, Line>>);
 
-/// A line's claims, and its free room once a leader has looked for some.
+/// A limit bucket's reservations, and its remaining budget once a leader has searched it.
 struct Line {
     memory: LineMemory,
     room: Option<Room>,
 }
 
-/// The claims that a step writes, to add to the cache once the step is durable.
+/// The reservations in a write batch, to be added to the cache once the batch is durable.
 pub struct Taking(Vec<(Claimant, Claims)>);
 
 impl Lines {
-    /// Gives `look` the claims on a line.
+    /// Calls `look` with a bucket's reservations.
     ///
     /// # Errors
-    /// When the store does not read.
+    /// When the store cannot be read.
     pub fn look<T>(
         &self,
         store: &dyn Store,
@@ -40,10 +40,10 @@ impl Lines {
         Ok(look(&known(&mut self.lock(), store, line)?.memory))
     }
 
-    /// Gives `look` the claims on a line, and its free room at a time.
+    /// Calls `look` with a bucket's reservations and its remaining budget at `at`.
     ///
     /// # Errors
-    /// When the store does not read.
+    /// When the store cannot be read.
     pub fn room<T>(
         &self,
         store: &dyn Store,
@@ -59,7 +59,7 @@ impl Lines {
         Ok(look(memory, room.insert(free)))
     }
 
-    /// Adds the claims of a durable step to the cache.
+    /// Adds the reservations of a durable write batch to the cache.
     pub fn note(&self, taking: Taking) {
         let mut lines = self.lock();
         for (by, claims) in taking.0 {
@@ -70,15 +70,15 @@ impl Lines {
                         memory.keep(voted.clone(), claim.window_ms());
                         room.iter_mut().for_each(|room| room.note(&voted));
                     }
-                    // The store has accepted a claim that the cache would refuse: the cache is wrong, and the line is
-                    // read again.
+                    // The store accepted a reservation that the cache would reject. The cache is wrong, so the bucket
+                    // must be reread.
                     Err(_) => drop(lines.remove(&claim.line())),
                 }
             }
         }
     }
 
-    /// Empties the cache, after claims were written that are no votes of this node.
+    /// Empties the cache. Call this after writing reservations that are not this node's own votes.
     pub fn clear(&self) {
         self.lock().clear();
     }
@@ -88,8 +88,8 @@ impl Lines {
     }
 }
 
-/// A line, from the cache or the store. The caller holds the cache's lock, so that a claim that is written during the
-/// read is noted after it, and none is missed.
+/// Returns a bucket from the cache or the store. The caller holds the cache's lock, so that a reservation written
+/// during the read is added afterwards and not missed.
 fn known<'a>(
     lines: &'a mut HashMap<LineId, Line>,
     store: &dyn Store,
@@ -105,7 +105,7 @@ fn known<'a>(
 }
 
 impl Taking {
-    /// The claims that a step writes.
+    /// Collects the reservations in a write batch.
     pub fn of(step: &Step) -> Self {
         let claims = step.writes.iter().filter_map(|write| match write {
             Write::Claim { by, claims, .. } => Some((by.clone(), claims.clone())),

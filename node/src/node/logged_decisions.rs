@@ -1,5 +1,5 @@
-//! Which decisions this start of the node has logged. A request that is tried again and again, while voters are away or
-//! a limit is full, is decided anew each time, but logged only when the verdict, the bundle or the approvals differ.
+//! Deduplicates the decisions logged since startup. A request may be retried many times while voters are unreachable or
+//! a limit is exhausted. It is decided each time, but logged only when the verdict, the bundle or the approvals differ.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -8,7 +8,7 @@ use tally_domain::dsse::content_digest;
 use tally_domain::{Digest, Reason, Refusal, RequestId, Tenant};
 use tally_signer::admit::{Opened, verdict};
 
-/// Most requests to remember, some megabytes. The decision about a forgotten request is logged once more.
+/// Maximum requests tracked, which take a few megabytes. The decision on an evicted request is logged again.
 const REQUESTS_MAX: usize = 10_000;
 
 /// The last logged decisions about requests.
@@ -57,13 +57,13 @@ impl Decision {
 }
 
 impl LoggedDecisions {
-    /// Whether a decision differs from the last one that was logged. A request that was permitted and found no room is
-    /// permitted again on its next try, before it looks for room: that is no news.
+    /// Whether a decision differs from the last one logged. A permitted request that hit a limit is permitted again on
+    /// each retry, before the limit is checked. That repeated permit does not count as new.
     pub fn is_news(&self, opened: &Opened, decision: &Decision) -> bool {
         self.is_news_of(&name(opened), decision)
     }
 
-    /// Whether the last logged decision is that a limit has no room.
+    /// Whether the last logged decision is a denial by a velocity limit.
     pub fn had_no_room(&self, opened: &Opened) -> bool {
         self.had_no_room_for(&name(opened))
     }
@@ -137,7 +137,7 @@ mod tests {
         assert!(tell(1, &permit(1, &[])) && !tell(1, &permit(1, &[])) && tell(2, &permit(1, &[])));
         assert!(tell(1, &permit(2, &[])) && tell(1, &permit(2, &[7])), "another bundle, another approval");
         assert!(tell(2, &full) && written.had_no_room_for(&name(2)));
-        // Permitted and without room again and again.
+        // The request is repeatedly permitted and then denied by the limit.
         assert!(!tell(2, &permit(1, &[])) && !tell(2, &full) && tell(2, &permit(2, &[])) && tell(2, &full));
         let denied = decision(refused(Reason::PolicyDenied), 1, &[]);
         assert!(tell(1, &denied) && tell(1, &permit(2, &[7])) && tell(1, &denied), "a verdict that changes is news");

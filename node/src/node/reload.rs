@@ -8,7 +8,7 @@ use tally_domain::UnixMillis;
 pub struct Reloaded {
     /// When it ended.
     pub at: UnixMillis,
-    /// Why the former files stay in use; none if the new ones are.
+    /// The error that kept the previous files in use, or `None` on success.
     pub fault: Option<String>,
 }
 
@@ -17,12 +17,12 @@ pub struct Reloaded {
 pub struct LastReload(Mutex<Option<Reloaded>>);
 
 impl LastReload {
-    /// How it ended, if there was one since the start.
+    /// Returns the outcome of the last reload since startup, if any.
     pub fn get(&self) -> Option<Reloaded> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Notes how one has ended.
+    /// Records the outcome of a reload.
     pub fn note(&self, reloaded: Reloaded) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(reloaded);
     }

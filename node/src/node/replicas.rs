@@ -1,37 +1,39 @@
-//! What this process is among the replicas of its node (docs/operate/replicas.md).
+//! This process's role among the replicas of its node (docs/operate/replicas.md).
 
 use crate::net::owner::OwnerLink;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use tally_replica::{JournalKey, Ownership};
 
-/// This process's part.
+/// This process's role.
 pub enum Replication {
-    /// The node has no other.
+    /// The node has no other replica.
     Alone,
-    /// It runs the node.
+    /// This replica runs the node.
     Owner {
         /// Its lease.
         ownership: Arc<Ownership>,
-        /// Steps that it has written for followers.
+        /// The number of write batches that it has committed for followers.
         steps_of_followers: AtomicU64,
     },
-    /// It tries simple calls on its copy. Whatever fails here for any reason is asked of the owner anew.
+    /// This replica attempts simple calls on its copy of the store. A call that fails for any reason is forwarded to
+    /// the owner.
     Follower {
-        /// Where its steps go.
+        /// The link that carries its write batches.
         owner: Arc<OwnerLink>,
-        /// The revision of the store that its memory was read at. The owner takes steps of the present one only.
+        /// The store revision at which its in-memory state was loaded. The owner accepts only write batches of the
+        /// current revision.
         revision: u64,
     },
 }
 
 impl Replication {
-    /// The lease, at an owner.
+    /// Returns the lease, if this replica is the owner.
     pub fn ownership(&self) -> Option<&Arc<Ownership>> {
         if let Self::Owner { ownership, .. } = self { Some(ownership) } else { None }
     }
 
-    /// The journal's key, at an owner.
+    /// Returns the journal key, if this replica is the owner.
     pub fn key(&self) -> Option<&JournalKey> {
         self.ownership().map(|ownership| &*ownership.replica().key)
     }

@@ -11,25 +11,26 @@ use tally_signer::claims::ClaimConflict;
 use tally_signer::session::Members;
 use tokio::sync::mpsc;
 
-/// Most undelivered messages of one session: 15 peers, each at most a round, a vote and what the leader passes on ahead.
+/// Maximum undelivered messages of one session. Each of 15 peers can be ahead by at most a round, a vote and a message
+/// that the leader forwards.
 const INBOX_MAX: usize = 48;
 
-/// A greeting may overtake the proposal that it belongs to. It is kept this long and in this number, and only if it is
-/// no larger than a greeting.
+/// A session's handshake message may arrive before its proposal. These constants bound the age, number and size of such
+/// early messages.
 const STRAY_AGE_MAX: Duration = Duration::from_secs(5);
 const STRAYS_MAX: usize = 256;
 const STRAY_BYTES_MAX: usize = 256;
 
-/// What arrives for a session.
+/// An event in a session's inbox.
 #[derive(Debug)]
 pub enum Inbound {
     /// A member's message.
     Message(NodeName, Vec<u8>),
     /// A message to this member could not be delivered.
     Unreachable(NodeName),
-    /// A voter outside S has voted.
+    /// A voter outside the signer set S has voted.
     Vote(Statement),
-    /// A voter outside S refuses to vote: its reason, and the claims that are in the way.
+    /// A voter outside the signer set S refuses to vote, with its reason and the conflicting reservations.
     NoVote(NodeName, Refusal, Vec<ClaimConflict>),
 }
 
@@ -73,7 +74,7 @@ struct Stray {
 /// An open session; closed on drop.
 pub struct Seat {
     sessions: Arc<Sessions>,
-    /// Which session.
+    /// The session's ID.
     pub key: SessionKey,
     /// Messages that arrive for the session.
     pub inbox: mpsc::Receiver<Inbound>,
@@ -99,7 +100,8 @@ impl Sessions {
         state.strays = others;
         let open = Open { members: members.clone(), inbox: outbox.clone() };
         for stray in mine as Vec<Stray> {
-            // A greeting that does not fit is refused here as it would have been on arrival; nobody waits for the answer.
+            // An invalid handshake is rejected here as it would have been on arrival. The sender no longer waits for a
+            // response.
             let _ = open.take(stray.from, stray.index, stray.bytes);
         }
         state.open.insert(key, open);
@@ -110,8 +112,8 @@ impl Sessions {
     ///
     /// # Errors
     /// `OVERLOADED` when the inbox is full, `UNKNOWN_NODE` when the sender is not a member, `PROTOCOL_VIOLATION` when
-    /// it claims another's index. A message for a session that is not open is kept if it can be a greeting, and dropped
-    /// otherwise: it is late, or its session has ended.
+    /// it claims another member's index. A message for a session that is not open is buffered if it could be a
+    /// handshake. Otherwise it is late or its session has ended, and it is dropped.
     pub fn deliver(&self, key: SessionKey, from: NodeName, index: u32, bytes: Vec<u8>) -> Result<(), Refusal> {
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(open) = state.open.get(&key) {
@@ -125,7 +127,7 @@ impl Sessions {
         Ok(())
     }
 
-    /// How many are open.
+    /// Returns the number of open sessions.
     pub fn count(&self) -> usize {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).open.len()
     }

@@ -1,5 +1,4 @@
-//! Which key shares can still be opened: this node's own as it has found them, and its peers' as they have reported
-//! them.
+//! Tracks which key shares can still be decrypted: this node's own by testing them, and its peers' from their reports.
 
 use crate::timings::timings;
 use std::collections::HashMap;
@@ -10,8 +9,8 @@ use tally_domain::share::ShareState;
 use tally_domain::{KeyName, NodeName};
 use tokio::time::Instant;
 
-/// When to try a share again that has opened: a token opens it in milliseconds, and shares are lost by people, in
-/// hours.
+/// Interval between tests of a healthy share. An HSM decrypts it in milliseconds, and shares are lost through human
+/// action, on a scale of hours.
 const AGAIN: Duration = Duration::from_secs(60 * 60);
 
 /// The last known state of one of this node's shares, and when to try it again.
@@ -22,7 +21,7 @@ struct Tried {
 
 /// The states of its shares that a peer has reported.
 pub struct PeerShares {
-    /// Number of the peer's list; it changes with the list.
+    /// The version of the peer's list.
     pub list: u64,
     /// The state of each share; none if the peer does not know it.
     pub shares: HashMap<KeyName, Option<ShareState>>,
@@ -31,8 +30,8 @@ pub struct PeerShares {
 /// The states of this node's and its peers' shares.
 pub struct Shares {
     own: RwLock<HashMap<KeyName, Tried>>,
-    /// Number of the list in `own`; peers ask for the list when it changes. It begins at random, so that no two starts
-    /// of a node use one number for two lists.
+    /// The version of the list in `own`. Peers fetch the list when it changes. It starts at a random value, so that a
+    /// restarted node does not reuse a version for a different list.
     list: AtomicU64,
     peers: Mutex<HashMap<NodeName, PeerShares>>,
 }
@@ -56,8 +55,8 @@ impl Shares {
         peers.get(peer)?.shares.get(key).copied().flatten()
     }
 
-    /// Takes the number of a peer's list; gives whether the peer must be asked for a new one. Nodes of older versions
-    /// have no list and send 0.
+    /// Returns whether a peer's list must be fetched, given the version that it announces. Older releases have no list
+    /// and send 0.
     pub fn is_news(&self, peer: &NodeName, list: u64) -> bool {
         let mut peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
         if list == 0 {
@@ -76,7 +75,7 @@ impl Shares {
         self.peers.lock().unwrap_or_else(PoisonError::into_inner).insert(peer.clone(), reported);
     }
 
-    /// The number of this node's own list.
+    /// Returns the version of this node's own list.
     pub fn list(&self) -> u64 {
         self.list.load(Ordering::Relaxed)
     }
@@ -86,7 +85,7 @@ impl Shares {
         self.list.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Forgets what is known of a key's old shares. The new number of the list tells peers of the new epoch.
+    /// Forgets the state of a key's old shares. The list's new version alerts peers to the new epoch.
     pub fn replaced(&self, key: &KeyName) {
         self.own.write().unwrap_or_else(PoisonError::into_inner).remove(key);
         self.changed();
@@ -96,13 +95,13 @@ impl Shares {
         }
     }
 
-    /// Whether it is time to try a share.
+    /// Whether a share is due to be tested.
     pub fn is_due(&self, key: &KeyName) -> bool {
         let own = self.own.read().unwrap_or_else(PoisonError::into_inner);
         own.get(key).is_none_or(|tried| tried.next <= Instant::now())
     }
 
-    /// Notes the result of a trial. Without an answer of the token the known state stays.
+    /// Records the result of a test. If the HSM did not respond, the previous state stays.
     pub fn note(&self, key: &KeyName, found: Option<ShareState>) {
         let next = Instant::now() + if found == Some(ShareState::Opens) { AGAIN } else { timings().share_retry };
         let mut own = self.own.write().unwrap_or_else(PoisonError::into_inner);

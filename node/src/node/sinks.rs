@@ -1,4 +1,4 @@
-//! The sinks of events that run, and how each one fares.
+//! The running event sinks and their status.
 
 use crate::config::SinkKind;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -10,14 +10,14 @@ use tokio::sync::watch;
 
 /// All sinks.
 pub struct Sinks {
-    /// Their own way to the store.
+    /// The sinks' own handle to the store.
     pub outbox: Arc<dyn Outbox>,
     running: Mutex<Vec<Running>>,
 }
 
 /// A sink's thread.
 pub struct Running {
-    /// What the thread last said.
+    /// The thread's latest status.
     pub progress: watch::Receiver<Progress>,
     /// Tells it to stop.
     pub stop: watch::Sender<bool>,
@@ -25,7 +25,7 @@ pub struct Running {
     pub thread: JoinHandle<()>,
 }
 
-/// How a sink fares.
+/// A sink's delivery status.
 #[derive(Debug, Clone)]
 pub struct Progress {
     /// The sink.
@@ -36,14 +36,14 @@ pub struct Progress {
     pub next: Position,
     /// The time of that event, if there is one.
     pub oldest: Option<UnixMillis>,
-    /// What is wrong with it.
+    /// The sink's current failure, if any.
     pub trouble: Option<Trouble>,
 }
 
 /// A sink that fails.
 #[derive(Debug, Clone)]
 pub struct Trouble {
-    /// Since when it has only failed.
+    /// When the consecutive failures began.
     pub since: UnixMillis,
     /// The last fault, for the operator. It has neither the path of the URL nor the body of an answer.
     pub fault: String,
@@ -52,12 +52,12 @@ pub struct Trouble {
 }
 
 impl Sinks {
-    /// None runs yet.
+    /// Starts with no running sinks.
     pub fn new(outbox: Arc<dyn Outbox>) -> Self {
         Self { outbox, running: Mutex::default() }
     }
 
-    /// How each one fares, in the order of the configuration.
+    /// Returns each sink's status, in the order of the configuration.
     pub fn progress(&self) -> Vec<Progress> {
         let of = |sink: &Running| {
             let progress = sink.progress.borrow().clone();
@@ -69,12 +69,12 @@ impl Sinks {
         self.running().iter().map(of).collect()
     }
 
-    /// Adds one that has started.
+    /// Adds a sink that has started.
     pub fn add(&self, sink: Running) {
         self.running().push(sink);
     }
 
-    /// Takes all out, to stop them.
+    /// Removes and returns all sinks, so that they can be stopped.
     pub fn take(&self) -> Vec<Running> {
         std::mem::take(&mut self.running())
     }

@@ -28,7 +28,7 @@ pub struct Vaults {
     pub work: Notify,
 }
 
-/// A domain as it is on the disk, without its tokens.
+/// A token domain as stored, without its card tokens.
 pub struct Loaded {
     /// Its name.
     pub domain: TokenDomain,
@@ -58,8 +58,8 @@ impl Loaded {
         }
     }
 
-    /// Refuses a subject (the card's owner) in a domain that gives each card one token: all later owners would be taken
-    /// for the first one.
+    /// Rejects a subject (the card's owner) in a domain with one card token per card, where all later owners would be
+    /// mistaken for the first.
     ///
     /// # Errors
     /// `SUBJECT_NOT_KEPT`.
@@ -85,7 +85,7 @@ impl Loaded {
         self.keks.iter().find(|kek| kek.state == VersionState::Current)
     }
 
-    /// The index key by which tokens are found.
+    /// The index key by which card tokens are looked up.
     pub fn current_index(&self) -> Option<&IndexKeyRow> {
         self.index_keys.iter().find(|key| key.state == VersionState::Current)
     }
@@ -155,13 +155,12 @@ impl Vaults {
         self.keys.expire();
     }
 
-    /// The right to change domains: one change at a time.
+    /// Takes the lock that serializes changes of domains.
     pub async fn change(&self) -> tokio::sync::MutexGuard<'_, ()> {
         self.changing.lock().await
     }
 
-    /// Counts a client's question that reveals something about a card number, and refuses it when the client asks about
-    /// too many.
+    /// Counts a client's query that reveals something about a card number. Fails when the client has queried too many.
     ///
     /// # Errors
     /// `ENUMERATION_GUARD`.

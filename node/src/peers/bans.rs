@@ -1,4 +1,4 @@
-//! Reports this node's bans to its peers, which show them to operators. Only a node's own checks ban anyone there.
+//! Reports this node's bans to its peers, which show them to operators. A node bans a peer only on its own checks.
 
 use crate::disk::commit;
 use crate::node::{Node, now};
@@ -9,19 +9,20 @@ use tally_domain::{Digest, KeyName, NodeName};
 use tally_proto::v1;
 use tally_signer::session::ban_step;
 
-/// Pause between tries to write a ban. A restart before that forgets it; a session leaves its pending check behind.
+/// Pause between attempts to store a ban. A restart before the write loses the ban, but a session leaves its pending
+/// check on disk.
 const WRITE_PAUSE: Duration = Duration::from_secs(5);
 
-/// Most bans in one greeting: more than a few have one cause.
+/// Maximum bans in one heartbeat. More than a few bans point to a common cause.
 const TOLD_MAX: usize = 64;
 
-/// This node's bans, for a greeting.
+/// Returns this node's bans, for a heartbeat.
 pub fn for_greeting(node: &Node) -> Vec<v1::ToldBan> {
     let out = |ban: BanRow| v1::ToldBan { key: ban.key.to_string(), node: ban.peer.to_string() };
     node.bans.all().into_iter().take(TOLD_MAX).map(out).collect()
 }
 
-/// The bans that a peer reports. They are only shown to people: no node must be able to make others ban each other.
+/// Parses the bans that a peer reports. They are only displayed, because no node may make others ban each other.
 pub fn heard(told: &[v1::ToldBan]) -> Vec<(KeyName, NodeName)> {
     let read = |ban: &v1::ToldBan| Some((KeyName::parse(&ban.key).ok()?, NodeName::parse(&ban.node).ok()?));
     told.iter().take(TOLD_MAX).filter_map(read).collect()

@@ -21,7 +21,8 @@ use tally_signer::shares::switch::Certified;
 pub fn report(node: &Node, request: &v1::FetchEpochRequest) -> Result<v1::FetchEpochResponse, Refusal> {
     let key = KeyName::parse(&request.key).map_err(|_| Refusal::malformed("key"))?;
     let request = RequestId::from_slice(&request.request_id);
-    // Before the store is read: a leader that is done has switched, and so shows the certificate.
+    // Check this before reading the store. A leader that has finished has switched, so the report then includes the
+    // quorum certificate.
     let leads = request.is_some_and(|request| node.epochs.leads(&key, request));
     let own = Report::own(&*node.store, &key, request)?;
     Ok(v1::FetchEpochResponse {
@@ -33,7 +34,7 @@ pub fn report(node: &Node, request: &v1::FetchEpochRequest) -> Result<v1::FetchE
     })
 }
 
-/// The reports of those of these peers that answer. Nodes of the first release lack the call.
+/// Returns the reports of the given peers that respond. Nodes of the first release lack this call.
 pub async fn reports(node: &Node, mut peers: Vec<NodeName>, key: &KeyName, request: Option<RequestId>) -> Reports {
     peers.retain(|peer| node.peers.status(peer).edition != Some(Edition::One.number()));
     let request_id = request.map(|id| id.0.to_vec()).unwrap_or_default();
@@ -48,7 +49,8 @@ pub async fn reports(node: &Node, mut peers: Vec<NodeName>, key: &KeyName, reque
     join_all(asking).await.into_iter().flatten().collect()
 }
 
-/// Switches to the newest epoch of a key that these peers prove. Gives how many it has heard and is not behind.
+/// Switches to the newest epoch of a key that these peers can prove. Returns how many peers responded and are not ahead
+/// of this node.
 pub async fn catch_up(node: &Arc<Node>, peers: Vec<NodeName>, key: &KeyName) -> usize {
     follow(node, &reports(node, peers, key, None).await, key).await
 }
@@ -68,7 +70,7 @@ pub async fn follow(node: &Arc<Node>, reports: &Reports, key: &KeyName) -> usize
     reports.values().filter(|report| report.last <= own).count()
 }
 
-/// Checks that a leader signs in the epoch that is active here. If it is ahead, this node follows first.
+/// Checks that a leader signs in this node's active epoch. If the leader is ahead, this node catches up first.
 ///
 /// # Errors
 /// `STALE_EPOCH`.
@@ -77,7 +79,7 @@ pub async fn check_same(node: &Arc<Node>, leader: &NodeName, key: &KeyName, thei
     node.keys.get(key).map_or(Ok(()), |held| check_epoch(&held.record, theirs))
 }
 
-/// Checks that this node has left all epochs before a leader's. If it has not, it follows first.
+/// Checks that this node's epoch is not behind the leader's, catching up first if necessary.
 ///
 /// # Errors
 /// `STALE_EPOCH`.
@@ -94,7 +96,8 @@ pub async fn check_not_behind(
     behind().map_or(Ok(()), |held| check_epoch(&held.record, theirs))
 }
 
-/// Asks a leader for a newer epoch if its signers are no signer set of the key here. A voter's record matters no further.
+/// Asks the leader for a newer epoch if its signers are not a valid signer set in this node's key record. Beyond that,
+/// a voter's record does not matter.
 pub async fn follow_signers(node: &Arc<Node>, leader: &NodeName, key: &KeyName, signers: &[NodeName]) {
     let fit = |record: &KeyRecord| {
         signers.len() == usize::from(record.threshold.t())
@@ -111,7 +114,7 @@ pub async fn follow_signers(node: &Arc<Node>, leader: &NodeName, key: &KeyName, 
 /// `STORAGE`; `KEY_EXISTS` when the name is another key's here.
 pub async fn switch(node: &Arc<Node>, certified: Certified) -> Result<(), Refusal> {
     let node = node.clone();
-    // In a task of its own: a caller that gives up must not leave memory behind the disk.
+    // Run in a separate task, so that a cancelled caller cannot leave the in-memory state behind the disk.
     let work = tokio::spawn(async move {
         let (_switching, record) = (node.epochs.switching.lock().await, certified.record());
         let Some(step) = certified.step(&*node.store, &node.boot, now())? else { return Ok(()) };

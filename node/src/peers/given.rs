@@ -1,4 +1,4 @@
-//! Gives nodes their own latest signatures back, which show a node that it was restored from an older copy, and
+//! Returns each node's latest signatures to it, so that it can detect that it was restored from an older copy. Also
 //! exchanges operators' acceptances of such nodes.
 
 use super::{fence, head};
@@ -15,7 +15,7 @@ use tally_domain::{Digest, NodeName, Refusal};
 use tally_proto::v1;
 use tally_signer::fence::{CurrentState, VerifiedSignatures, find_lost_state};
 
-/// The latest signatures of a peer that this node has kept, for the peer.
+/// Returns the peer's latest signatures that this node holds, to be sent back to the peer.
 ///
 /// # Errors
 /// `STORAGE`.
@@ -27,8 +27,8 @@ pub fn signatures_for(node: &Node, peer: &NodeName) -> Result<v1::SignedByNode, 
     }))
 }
 
-/// Checks that this node still has everything that its own signatures cover, which a peer gives back. Only its own
-/// signatures count: a peer's mere word that there was more stops nobody.
+/// Checks that this node still has all state covered by its own signatures, which a peer has sent back. Only those
+/// signatures count, so a peer cannot stop a node with an unproven claim.
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`: the log cannot be read.
@@ -38,7 +38,7 @@ pub async fn check_own_signatures(node: &Node, peer: &NodeName, signed: v1::Sign
     let own_size = node.store.log_size()?;
     let leaf = opened.leaf.as_ref().map(|(_, leaf)| log::proof::leaf(node, leaf.index)).transpose()?.flatten();
     let mut own = CurrentState { start: node.boot.start(), size: own_size, leaf, root: None };
-    // Starts and leaf are compared first, at no cost; for the root a part of the log must be read.
+    // Compare the incarnations and the last entry first, which is cheap. Computing the root reads part of the log.
     let mut lacks = find_lost_state(&VerifiedSignatures { log: None, ..opened.clone() }, &own);
     if let (None, Some(log)) = (lacks, &opened.log) {
         if log.size <= own_size {
@@ -60,7 +60,7 @@ pub async fn check_own_signatures(node: &Node, peer: &NodeName, signed: v1::Sign
     Ok(())
 }
 
-/// Fences a peer that says itself that it lacks something of what it was given back.
+/// Fences a peer that reports lacking state covered by the signatures that were sent back to it.
 ///
 /// # Errors
 /// `STORAGE`.
@@ -116,6 +116,6 @@ pub async fn log_acceptance(node: &Arc<Node>, peer: &NodeName, said: Option<v1::
     tracing::info!(peer = %peer, "the peer's operator has accepted this node as it is");
     let leaves = vec![node.leaf(What::Accepted { statement })];
     let written = commit(node, Step { writes: Vec::new(), leaves }).await;
-    // If it was not logged, the peer sends the acceptance again with the next greeting.
+    // If logging failed, the peer sends the acceptance again with the next heartbeat.
     written.map(drop).inspect_err(|_| node.fences.with_peer(peer, |known| known.kept.heard.clear()))
 }

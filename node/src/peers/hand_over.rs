@@ -1,4 +1,5 @@
-//! The node's side of `tally_signer::hand_over`: tells a new machine what binds this node, or learns that as one.
+//! The node's side of state sync (`tally_signer::hand_over`). An existing node serves its used request IDs, limit
+//! reservations and key names, and a new machine fetches them.
 
 use super::{greet, key_ends};
 use crate::disk::commit;
@@ -14,10 +15,11 @@ use tally_proto::v1;
 use tally_signer::boot::BootIdentity;
 use tally_signer::hand_over::{self, CertifiedKey, LearnerHost, PAGE_ROWS, Progress, Stop};
 
-/// Pause before a teller or the disk is tried again. Limited requests may be waiting for this machine's vote.
+/// Pause before retrying a sync source or the disk. Requests under velocity limits may be waiting for this machine's
+/// vote.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
-/// A page for a new machine.
+/// Returns a page of state for a new machine.
 ///
 /// # Errors
 /// As [`hand_over::tell`].
@@ -27,7 +29,7 @@ pub fn page(node: &Node, asker: &NodeName, request: &v1::HandOverRequest) -> Res
     Ok(v1::HandOverResponse { page })
 }
 
-/// Learns from all tellers at once, for as long as it takes. Ends at once on a machine that votes already.
+/// Syncs from all sync sources concurrently, without a timeout. Returns immediately if this machine already votes.
 pub async fn learn(node: Arc<Node>) {
     if !node.learning.goes_on() {
         return;
@@ -37,7 +39,7 @@ pub async fn learn(node: Arc<Node>) {
     let host = Learner(&node);
     loop {
         join_all(node.peers.by_reachability().iter().map(|peer| hear(&host, peer))).await;
-        // No key changes its epoch here between the look at its row and the note in memory.
+        // Prevent epoch switches between reading a key's row and updating the in-memory state.
         let switching = node.epochs.switching.lock().await;
         let finished = hand_over::finish(&host).await;
         drop(switching);
@@ -57,7 +59,7 @@ pub async fn learn(node: Arc<Node>) {
     join_all(node.peers.by_reachability().iter().map(|peer| greet(&node, peer))).await;
 }
 
-/// Logs once that too few tellers are left. That may show only in a bundle that this machine gets later.
+/// Logs once if too few sync sources are left. This may become apparent only from a bundle that arrives later.
 async fn report_dead_end(node: Arc<Node>) {
     while node.learning.goes_on() {
         if let Ok(Some(progress)) = Progress::read(&*node.store, node.bundle().roster(), node.name())
@@ -74,7 +76,7 @@ async fn report_dead_end(node: Arc<Node>) {
     }
 }
 
-/// Takes a peer's pages until no more are needed of it.
+/// Fetches pages from one sync source until no more are needed from it.
 async fn hear(host: &Learner<'_>, teller: &NodeName) {
     loop {
         let learnt = hand_over::learn_page(host, teller).await;
@@ -89,12 +91,12 @@ async fn hear(host: &Learner<'_>, teller: &NodeName) {
     }
 }
 
-/// Who has told how much; none unless this machine learns.
+/// Returns the progress of each sync source, or `None` if state sync is not running.
 ///
 /// # Errors
 /// As [`Progress::read`].
 pub fn status(node: &Node) -> Result<Option<v1::Learning>, Refusal> {
-    // The flag that refuses calls decides. The store says a moment earlier that the hand-over is finished.
+    // Use the flag that rejects calls. The store shows state sync as finished slightly earlier.
     if !node.learning.goes_on() {
         return Ok(None);
     }
@@ -136,7 +138,8 @@ impl LearnerHost for Learner<'_> {
 
     async fn fetch(&self, teller: &NodeName, cursor: Vec<u8>) -> Result<Vec<u8>, Refusal> {
         let node = self.0;
-        // A greeting comes first: it proves the teller's identity key, shows its bans, and shows whether it was restored.
+        // Require a heartbeat first. It proves the sync source's identity key, and shows its bans and whether it was
+        // restored.
         node.peers.status(teller).incarnation.ok_or(Reason::Signers)?;
         node.peers.check_fence(teller)?;
         let request = v1::HandOverRequest { identity: node.hsm.identity().to_string(), cursor };
@@ -150,7 +153,8 @@ impl LearnerHost for Learner<'_> {
             Stop::KeyEnd(certificate) => key_ends::learn_listed(self.0, teller, certificate).await,
         };
         match kept {
-            // A third node has too many freezes, or has had two keys given one name. That must not hold the teller up.
+            // A third node has too many freezes, or has had one name assigned to two keys. That must not stall this
+            // sync source.
             Err(refusal) if matches!(refusal.reason, Reason::Overloaded | Reason::KeyExists) => Ok(()),
             kept => kept,
         }

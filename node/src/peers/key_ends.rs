@@ -1,5 +1,6 @@
-//! Learns the certificates that retire and destroy keys. Each greeting shows a digest of those that a peer has, so a node that
-//! was away, or was restored from an older copy, fetches them before it serves.
+//! Syncs the quorum certificates that retire and destroy keys. Each heartbeat carries a digest of a peer's
+//! certificates. A node that was unreachable, or was restored from an older copy, therefore fetches them before it
+//! serves.
 
 use crate::disk::commit;
 use crate::freeze;
@@ -18,8 +19,8 @@ use tally_proto::v1;
 /// Certificates on one page: with 16 votes of 1 KiB each they take half of the largest message between nodes.
 const PAGE: usize = 8;
 
-/// Checks a certificate and stores it, unless this node knows of that step; gives the key. From then on the key signs nothing
-/// here.
+/// Verifies and stores a quorum certificate, unless its operation is already known, and returns the key's name. From
+/// then on, the key does not sign on this node.
 ///
 /// # Errors
 /// `PROTOCOL_VIOLATION`; as [`own_record`].
@@ -73,8 +74,9 @@ async fn store(node: &Arc<Node>, vote: KeyEndVote, certificate: KeyEndCertificat
     Ok(key)
 }
 
-/// This node's encoded record of the key that a vote ends, if it has one. A lying node can have two keys given one
-/// name, so the name alone ends nothing. A pending key counts: it may be active at its other nodes.
+/// Returns this node's encoded record of the key that a vote retires or destroys, if it has one. A malicious node can
+/// get one name assigned to two keys, so a matching name is not enough. A pending key counts, because it may be active
+/// on its other nodes.
 ///
 /// # Errors
 /// `KEY_EXISTS` when the name is another key's here; `STORAGE`.
@@ -102,7 +104,7 @@ pub async fn heard(node: &Arc<Node>, peer: &NodeName, digest: &[u8]) {
 }
 
 async fn fetch(node: &Arc<Node>, peer: &NodeName) -> Result<(), Refusal> {
-    // A node that has missed a destruction may also have missed the freeze that holds it up.
+    // A node that has missed a destruction may also have missed the freeze that blocks it.
     freeze::gossip::fetch(node, peer).await;
     let mut after = String::new();
     loop {
@@ -116,7 +118,7 @@ async fn fetch(node: &Arc<Node>, peer: &NodeName) -> Result<(), Refusal> {
             {
                 return Err(refusal);
             }
-            // Each key has really ended and names must ascend, so a peer cannot make this endless.
+            // Each key really is retired or destroyed, and names must ascend, so a peer cannot make this loop endless.
             if key <= after {
                 return Err(violation());
             }
@@ -136,12 +138,12 @@ pub fn page(node: &Node, after: &str) -> v1::FetchKeyEndsResponse {
     }
 }
 
-/// A certificate from the wire, unchecked.
+/// Converts a quorum certificate from the wire format, without verifying it.
 pub fn certificate_in(certificate: v1::KeyEndCertificate) -> KeyEndCertificate {
     KeyEndCertificate { votes: certificate.votes.into_iter().map(wire::statement_in).collect() }
 }
 
-/// A certificate for the wire.
+/// Converts a quorum certificate to the wire format.
 pub fn certificate_out(certificate: &KeyEndCertificate) -> v1::KeyEndCertificate {
     v1::KeyEndCertificate { votes: certificate.votes.iter().map(wire::statement_out).collect() }
 }

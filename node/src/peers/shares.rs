@@ -1,6 +1,5 @@
-//! Watches which shares of keys still exist. This node tries to open its own at its start and from time to time; its
-//! peers report theirs. Otherwise a lost share would be noticed only when one more node is away, and then the key is
-//! gone.
+//! Monitors which key shares still exist. This node test-decrypts its own at startup and periodically, and its peers
+//! report theirs. Otherwise a lost share would be noticed only when another node fails, and the key would then be lost.
 
 mod signers;
 
@@ -23,17 +22,17 @@ use tally_proto::v1;
 /// Shares on one page: with names of 64 bytes they take a third of the largest message between nodes.
 const PAGE: usize = 1_000;
 
-/// Most keys that a peer may report, more than any cluster has: a bound on what it makes this node remember.
+/// Maximum keys that a peer may report. It exceeds any real cluster, and bounds the memory that a peer can consume.
 const KEYS_MAX: usize = 100_000;
 
-/// Tries this node's shares whenever they are due, one after the other, until the runtime ends.
+/// Tests this node's shares one at a time as they become due, until the runtime ends.
 pub async fn maintain(node: Arc<Node>) {
     loop {
         for held in signers::active(&node) {
             if held.record.party(node.name()).is_some() && node.shares.is_due(&held.record.name) {
-                // The opened share is dropped at once.
+                // The decrypted share is dropped immediately.
                 let opened = node.keys.unseal(&held.record, node.name(), &*node.store, &*node.hsm).await.map(drop);
-                // A share that was replaced or destroyed during the trial is not lost.
+                // A share that was replaced or destroyed during the test is not lost.
                 let is_active = node.keys.get(&held.record.name).is_some_and(|now| now.record == held.record);
                 if is_active && node.key_ends.get(&held.record.name).is_none() {
                     node.shares.note(&held.record.name, found(&opened));
@@ -45,7 +44,7 @@ pub async fn maintain(node: Arc<Node>) {
     }
 }
 
-/// What a trial tells of the share; `None` if only the token or the disk failed.
+/// Maps a test result to the share's state. Returns `None` if the HSM or the disk failed, rather than the share.
 fn found(opened: &Result<(), NoShare>) -> Option<ShareState> {
     match opened {
         Ok(()) => Some(ShareState::Opens),
@@ -71,14 +70,14 @@ pub fn page(node: &Node, after: &str) -> v1::FetchSharesResponse {
     v1::FetchSharesResponse { list, shares: shares.collect(), recovery_key }
 }
 
-/// Fetches a peer's list of shares if the greeting names another list than the last. Nodes of older versions have none.
+/// Fetches a peer's list of shares if its heartbeat announces a new version. Older releases have no list.
 pub async fn heard(node: &Arc<Node>, peer: &NodeName, list: u64) {
     if !node.shares.is_news(peer, list) {
         return;
     }
     match fetch(node, peer).await {
         Ok(Some(reported)) => node.shares.note_reported(peer, reported),
-        // The list changed while it was read; the next greeting starts another try.
+        // The list changed while it was read. The next heartbeat triggers a retry.
         Ok(None) => {}
         Err(refusal) => tracing::debug!(peer = %peer, %refusal, "the peer does not tell of its shares"),
     }

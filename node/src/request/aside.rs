@@ -1,5 +1,5 @@
-//! Keeps work on large requests off the runtime's workers. To decode and decide a payroll takes tenths of a second. A
-//! worker that is busy for so long delays every other call, freezes too, and callers take the node for one that hangs.
+//! Keeps work on large requests off the runtime's workers. Decoding and deciding a payroll file takes tenths of a
+//! second. A worker blocked for that long delays all other calls, including freezes, and makes the node appear hung.
 
 use crate::node::Node;
 use futures_util::future::Either;
@@ -13,28 +13,28 @@ use tokio::sync::Semaphore;
 use tokio::task::block_in_place;
 
 tokio::task_local! {
-    /// Set while work runs aside, so that its parts do not wait for a second turn.
+    /// Set while offloaded work runs, so that nested work does not wait for a second semaphore permit.
     static HAS_TURN: ();
 }
 
-/// Does `work` on a request, aside if the request has detached content.
+/// Runs `work`, offloading it if the request has detached content.
 pub fn aside<W: Future>(node: &Node, intent: &Intent, work: W) -> impl Future<Output = W::Output> {
     aside_if(node, intent.detached.is_some(), work)
 }
 
-/// The same for a request that waits for approvals.
+/// Like `aside`, for a request that is pending approval.
 pub fn aside_for_row<W: Future>(node: &Node, row: &WaitingRow, work: W) -> impl Future<Output = W::Output> {
     let intent = Envelope::decode(row.intent.as_slice()).ok().and_then(|sealed| Intent::read_unverified(&sealed).ok());
     aside_if(node, intent.is_some_and(|intent| intent.detached.is_some()), work)
 }
 
-/// The same, if `is_large`.
+/// Runs `work`, offloading it if `is_large`.
 pub fn aside_if<W: Future>(node: &Node, is_large: bool, work: W) -> impl Future<Output = W::Output> {
     if is_large { Either::Left(by_turns(&node.contents.turns.0, Box::pin(work))) } else { Either::Right(work) }
 }
 
-/// Gives the thread's other tasks away while `work` computes. It holds a turn only that long, never while it waits for
-/// a peer, so two nodes that lead large requests cannot block each other.
+/// Moves the thread's other tasks to another worker while `work` computes. The semaphore permit is held only during
+/// computation, never while waiting for a peer, so two nodes that lead large requests cannot deadlock.
 async fn by_turns<W: Future>(turns: &Semaphore, mut work: std::pin::Pin<Box<W>>) -> W::Output {
     if HAS_TURN.try_with(|()| ()).is_ok() {
         return work.await;

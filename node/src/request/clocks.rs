@@ -6,9 +6,9 @@ use tally_domain::claim::ISSUED_AT_TOLERANCE_MS;
 use tally_domain::time::{most_are_apart, offset_between, offset_words};
 use tally_domain::{NodeName, Reason, Refusal};
 
-/// Adds to a refusal for a request's time whose clock is wrong. If most nodes' clocks differ from this node's, this
-/// node's is wrong, and the reason becomes `CLOCK_SKEW`. Otherwise the client is told this node's time, and can compare
-/// its own clock. The request stays refused in any case.
+/// Adds a clock diagnosis to an error about a request's validity period. If most nodes' clocks differ from this node's,
+/// this node's is wrong, and the reason becomes `CLOCK_SKEW`. Otherwise the error includes this node's time, so that
+/// the client can compare its own clock. The request is refused in either case.
 pub fn explained(node: &Node, refusal: Refusal, from: &Origin) -> Refusal {
     match (refusal.reason, from) {
         (Reason::Expired | Reason::TooEarly, _) => {}

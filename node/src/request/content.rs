@@ -1,6 +1,6 @@
-//! Content that travels beside its intent. A client uploads it to one node; every other node fetches it from the peer
-//! that brought the intent. A node checks it against the hash that the client signed, writes it into its log once, and
-//! reads it from there ever after.
+//! Detached content, which is sent separately from its intent. A client uploads it to one node. Every other node
+//! fetches it from the peer that sent the intent. A node checks it against the hash that the client signed, writes it
+//! to its audit log once, and then always reads it from there.
 
 use super::aside_if;
 use crate::disk::commit;
@@ -16,15 +16,15 @@ use tally_domain::{ClientId, Digest, Edition, Intent, NodeName, Reason, Refusal}
 use tally_proto::v1;
 use tally_signer::admit::{self, Opened};
 
-/// Leaves in one answer to a peer.
+/// Content pieces in one response to a peer. Each piece is one audit log entry.
 const FETCH_PIECES: usize = PEER_MESSAGE_MAX_BYTES / CONTENT_PIECE_BYTES;
 
-/// Calls to a peer at once: the largest content takes eight round trips. Their 2 MiB must arrive within the
-/// time of one call, which takes a link of 4 Mbit/s.
+/// Concurrent calls to a peer, with which the largest content takes eight round trips. Their 2 MiB must arrive within
+/// one call timeout, which needs a link of 4 Mbit/s.
 const FETCHES_AT_ONCE: usize = 8;
 
-/// Opens an intent, which must be the sender's own if that is a client. Puts its detached content in if it names any;
-/// the content is in the log afterwards.
+/// Verifies an intent. If the sender is a client, the intent must be its own. Attaches any detached content and makes
+/// sure that it is in the audit log.
 ///
 /// # Errors
 /// As [`admit::open`]; `CONTENT_MISSING`, `OVERSIZED`, `SIGNERS`, `STORAGE`, `TAMPERED`.
@@ -48,7 +48,7 @@ async fn attach(
     if node.store.content_leaf(&id)?.is_none() {
         check_edition(opened.edition())?;
         match from {
-            // The client is sent on to the key's home, and this node keeps nothing of the request.
+            // The client is redirected to the key's home node, and this node stores nothing of the request.
             Origin::Client(_) if has_other_home(node, opened.intent()) => {
                 node.contents.forget(id);
                 return Ok(opened);
@@ -74,8 +74,8 @@ fn has_other_home(node: &Node, intent: &Intent) -> bool {
     node.hsm_keys.of(&intent.tenant, &intent.key).is_some_and(|held| held.record.home != *node.name())
 }
 
-/// A copy of an intent with its detached content, for a question to policy; `None` if it lacks none. The content is
-/// the one that `sender` has uploaded or had logged.
+/// Returns a copy of an intent with its detached content attached, for a policy query, or `None` if no content is
+/// missing. Uses the content that `sender` uploaded, from memory or from the log.
 ///
 /// # Errors
 /// `CONTENT_MISSING`, `STORAGE`, `TAMPERED`.
@@ -133,8 +133,8 @@ async fn log(node: &Arc<Node>, id: ContentId, content: impl FnOnce() -> Option<V
     Ok(())
 }
 
-/// Fetches a content into the log. That goes on if the peer's call ends first, so that over a slow link its next call
-/// finds the content here.
+/// Fetches content into the audit log. The fetch continues if the peer's call ends first, so that over a slow link the
+/// peer's retry finds the content here.
 async fn fetch(node: &Arc<Node>, peer: NodeName, named: ContentRef, id: ContentId) -> Result<(), Refusal> {
     let (node, turn) = (node.clone(), node.contents.fetch_from(&peer).await);
     if node.store.content_leaf(&id)?.is_some() {
@@ -148,7 +148,7 @@ async fn fetch(node: &Arc<Node>, peer: NodeName, named: ContentRef, id: ContentI
             node.peers.call(&peer, |mut p| async move { p.fetch_content(request).await })
         });
         let fetched = answers.buffered(FETCHES_AT_ONCE).map_ok(|answer| answer.pieces).try_concat().await;
-        // The client can mend nothing here: this node is one that cannot take part for now.
+        // The client cannot fix this, so report this node as temporarily unavailable.
         let away = |why: Reason| {
             tracing::warn!(%peer, reason = why.as_str(), "cannot fetch a request's content");
             Refusal::new(Reason::Signers).with("detail", format!("the content did not arrive from {peer}"))

@@ -1,4 +1,4 @@
-//! Logs each received intent and the decision about it, refusals too, before the node answers.
+//! Logs each received intent and its decision, including denials, before the node responds.
 
 use super::clocks;
 use super::content::open_with_content;
@@ -24,7 +24,7 @@ use tally_tokenization::plain::{card_field, holds_card};
 /// Longest summary of a request in the log.
 const SUMMARY_MAX_CHARS: usize = 512;
 
-/// Opens an intent that a client has sent, which must be its own. If it cannot be opened, logs it with the refusal.
+/// Verifies an intent that a client has sent, which must be its own. If that fails, logs the intent with the error.
 ///
 /// # Errors
 /// As [`open_with_content`].
@@ -39,8 +39,8 @@ pub async fn open_intent(node: &Arc<Node>, caller: ClientId, envelope: Envelope)
     }
 }
 
-/// Logs an intent that could not be opened, and gives the refusal back. If its text has a card number, logs the refusal
-/// only.
+/// Logs an intent that failed verification, and returns the error. If the intent contains a card number, only the error
+/// is logged.
 pub async fn refuse_unopened(node: &Arc<Node>, envelope: &Envelope, from: Origin, refusal: Refusal) -> Refusal {
     let received = What::IntentReceived { envelope: envelope.clone(), from, digest: content_digest(envelope) };
     let has_card = match Intent::read_unverified(envelope) {
@@ -61,8 +61,8 @@ pub async fn refuse_unopened(node: &Arc<Node>, envelope: &Envelope, from: Origin
     }
 }
 
-/// Logs a permit and takes the request id for this intent. Writes `also` in the same step: what else must be durable
-/// before the work begins. `limits` gives the usage of the request's limits, for the log.
+/// Logs a permit and reserves the request ID for this intent. `also` holds other writes that must be durable before the
+/// work begins, and goes into the same write batch. `limits` returns the usage of the request's limits, for the log.
 ///
 /// # Errors
 /// `REQUEST_ID_CONFLICT` when the id names another intent; `STORAGE`.
@@ -79,7 +79,7 @@ pub async fn log_permit_with_usage(
     commit_permit(node, opened, from, rule, step).await
 }
 
-/// Makes a step durable that contains a [`permit_step`]; logs the conflict if the store refuses it.
+/// Commits a write batch that contains a [`permit_step`]. Logs the conflict if the store rejects it.
 ///
 /// # Errors
 /// `REQUEST_ID_CONFLICT` when the id names another intent; `BUNDLE_MISMATCH`, `STORAGE`.
@@ -100,9 +100,9 @@ pub async fn commit_permit(
     }
 }
 
-/// The step of [`log_permit_with_usage`], for a caller that adds to it. The store accepts it only while the bundle that
-/// decided is active. The caller makes it durable with [`commit_permit`]. A permit that is in the log
-/// already is not logged again.
+/// Builds the write batch of [`log_permit_with_usage`], for a caller that extends it and commits it with
+/// [`commit_permit`]. The store accepts it only while the deciding bundle is active. A permit that is already in the
+/// log is not logged again.
 pub fn permit_step(
     node: &Node,
     opened: &Opened,
@@ -128,8 +128,8 @@ fn note_permit(node: &Node, opened: &Opened, rule: &str) {
     }
 }
 
-/// Logs the permit once more, with the present usage of `limits`, if the last logged decision was that there is no
-/// room.
+/// Logs the permit again, with the current usage of `limits`, if the last logged decision was a denial by a velocity
+/// limit.
 ///
 /// # Errors
 /// `STORAGE`.
@@ -150,13 +150,13 @@ pub async fn log_room_found(
     Ok(())
 }
 
-/// Logs a refusal, and takes the request id all the same: it does not become free for another intent. Gives the refusal
-/// back, or the error that kept it from being logged.
+/// Logs a denial and still reserves the request ID, so that it does not become free for another intent. Returns the
+/// denial, or the error that prevented logging it.
 pub async fn log_refusal(node: &Arc<Node>, opened: &Opened, from: Origin, refusal: Refusal) -> Refusal {
     log_refusal_with_usage(node, opened, from, refusal, Vec::new()).await
 }
 
-/// Like [`log_refusal`], for a request that finds no room within limits; `limits` gives their usage for the log.
+/// Like [`log_refusal`], for a request that exceeds a velocity limit. `limits` is the usage to log.
 pub async fn log_refusal_with_usage(
     node: &Arc<Node>,
     opened: &Opened,
@@ -201,8 +201,8 @@ fn count(node: &Node, refusal: &Refusal, from: &Origin) {
     node.metrics.count(&REFUSALS, &[refusal.reason.as_str(), decided, from]);
 }
 
-/// Logs that a request waits for approvals, and writes `step`, which makes it wait. The caller answers the client with
-/// `missing`.
+/// Logs that a request is pending approval, and commits `step`, which stores it as pending. The caller returns
+/// `missing` to the client.
 ///
 /// # Errors
 /// `REQUEST_ID_CONFLICT` when the id names another intent; `STORAGE`.
@@ -262,7 +262,7 @@ fn summary(node: &Node, opened: &Opened) -> String {
     admit::subject(opened.clone(), key).map(|s| tally_policy::summary(&node.bundle(), s.facts())).unwrap_or_default()
 }
 
-/// Logs that a request id could not be taken, and gives the refusal back.
+/// Logs that a request ID could not be reserved, and returns the error.
 pub async fn log_conflict(node: &Arc<Node>, opened: &Opened, from: Origin, conflict: Refusal) -> Refusal {
     let leaves = leaves(node, opened, from, Err(&conflict), "", Vec::new());
     match commit(node, while_active(Step { writes: Vec::new(), leaves }, opened.bundle())).await {
@@ -271,7 +271,7 @@ pub async fn log_conflict(node: &Arc<Node>, opened: &Opened, from: Origin, confl
     }
 }
 
-/// The write that takes a request id for an intent.
+/// Returns the write that reserves a request ID for an intent.
 pub fn reserve_id(opened: &Opened) -> Write {
     let intent = opened.intent();
     Write::ReserveId(ReserveId {
@@ -285,12 +285,12 @@ pub fn reserve_id(opened: &Opened) -> Write {
     })
 }
 
-/// The log's leaf for a received intent.
+/// Returns the audit log entry for a received intent.
 pub fn received(node: &Node, opened: &Opened, from: Origin) -> Vec<u8> {
     node.leaf(What::IntentReceived { envelope: opened.envelope().clone(), from, digest: opened.digest() })
 }
 
-/// The log's leaves for an intent that was received and permitted.
+/// Returns the audit log entries for an intent that was received and permitted.
 pub fn permit_leaves(node: &Node, opened: &Opened, from: Origin, rule: &str, summary: &str) -> Vec<Vec<u8>> {
     leaves(node, opened, from, Ok(rule), summary, Vec::new())
 }

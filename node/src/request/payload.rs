@@ -1,5 +1,6 @@
-//! Puts the signatures of a result into the PSBT, or other content of Bitcoin and Solana, when a client asks for it. The
-//! stored result has only what is needed for that: a PSBT may be larger than a message between nodes, and the log has it.
+//! Inserts a result's signatures into the PSBT, or other Bitcoin or Solana content, when a client asks for the result.
+//! The stored result holds only the data needed for that, because a PSBT may be larger than a message between nodes and
+//! is already in the audit log.
 
 use super::{aside_if, content};
 use crate::node::Node;
@@ -9,7 +10,7 @@ use tally_domain::{Reason, Refusal};
 use tally_proto::v1;
 use tally_signer::result::SignResult;
 
-/// A stored result of signing, in full.
+/// Expands a stored signing result into the full response.
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`, `CONTENT_MISSING`.

@@ -1,4 +1,4 @@
-//! Checks and keeps the results of requests that other nodes have completed.
+//! Verifies and stores the results of requests that other nodes have completed.
 
 use super::{aside, decisions, open, stored_result};
 use crate::disk::commit;
@@ -15,7 +15,7 @@ use tally_signer::hsm_sign;
 use tally_signer::member;
 use tally_signer::request::complete;
 
-/// Keeps the result of a request that another node has completed, if it is valid.
+/// Stores the result of a request that another node has completed, if it is valid.
 ///
 /// # Errors
 /// A [`Refusal`].
@@ -42,14 +42,14 @@ async fn store(node: &Arc<Node>, opened: &Opened, peer: NodeName, result: Vec<u8
         Step { writes: vec![decisions::reserve_id(opened)], leaves: vec![decisions::received(node, opened, origin)] };
     let step = member::result_step(received, opened, key, &result, node.bundle().roster(), &node.boot, now())?;
     commit(node, step).await?;
-    // The member of a signature in one call learns its result here.
+    // A node that took part in a single-call signature receives the result here.
     let attempts = node.store.attempts(&intent.tenant, &intent.request_id)?;
     let released = attempts.last().is_some_and(|row| matches!(row.state, AttemptState::Released { .. }));
     node.note_signed(&intent.key, if released { Part::Took } else { Part::Heard });
     Ok(())
 }
 
-/// Keeps a signature of another node's HSM, if it verifies.
+/// Stores a signature made by another node's HSM, if it verifies.
 ///
 /// # Errors
 /// A [`Refusal`].
@@ -68,11 +68,10 @@ async fn of_hsm(
     Ok(())
 }
 
-/// Keeps the result that a token domain's home gives for a request. The request then no longer waits for approvals
-/// here.
+/// Stores the result that a token domain's home node reports. The request is then no longer pending approval here.
 ///
 /// # Errors
-/// `PROTOCOL_VIOLATION` when the peer is not the domain's home; `STORAGE`.
+/// `PROTOCOL_VIOLATION` when the peer is not the domain's home node; `STORAGE`.
 async fn of_cards(
     node: &Arc<Node>,
     opened: &Opened,

@@ -1,12 +1,12 @@
-//! Tells which tenant owns a key, and shares a node's bounded resources among tenants.
+//! Looks up the tenant that owns a key, and shares a node's bounded resources among tenants.
 
 use crate::node::Node;
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::roster::Roster;
 use tally_domain::{KeyName, Tenant};
 
-/// One in so many places is reserved for the tenants of the roster, in equal parts; the others go to whoever asks
-/// first. So no tenant can take all places, and nearly all can be used when few tenants want any.
+/// One in this many slots is reserved for the roster's tenants, in equal parts. The rest are first come, first served.
+/// No tenant can take all slots, but nearly all are usable when few tenants want any.
 const KEPT_ONE_IN: usize = 2;
 
 /// The tenant that owns a key, KEK or token domain, if this node knows it.
@@ -20,8 +20,8 @@ pub fn of(roster: &Roster) -> BTreeSet<Tenant> {
     roster.clients.iter().map(|client| client.tenant.clone()).collect()
 }
 
-/// Whether a tenant may take one more of `max` places; `taken` names the holder of each taken one. The only tenant of a
-/// roster may take them all.
+/// Whether a tenant may take one more of `max` slots. `taken` lists the holder of each used slot. A roster's only
+/// tenant may take them all.
 pub fn may_take<'a>(
     max: usize,
     taken: impl IntoIterator<Item = &'a Tenant>,
@@ -46,7 +46,7 @@ mod tests {
         names.iter().map(|name| Tenant::parse(name).unwrap()).collect()
     }
 
-    /// Gives places to the tenants in turns until none gets another; returns how many each has.
+    /// Assigns slots to the tenants round-robin until none gets another. Returns each tenant's count.
     fn taken_by(max: usize, askers: &[&str], all: &BTreeSet<Tenant>) -> Vec<usize> {
         let askers: Vec<Tenant> = askers.iter().map(|name| Tenant::parse(name).unwrap()).collect();
         let mut taken: Vec<&Tenant> = Vec::new();
@@ -76,7 +76,7 @@ mod tests {
         }
         assert_eq!(taken.len(), 64);
         assert_eq!(taken_by(64, &["acme"], &tenants(&["acme"])), [64], "alone it has them all");
-        // More tenants than places: first come, first served.
+        // With more tenants than slots, it is first come, first served.
         let crowd: Vec<String> = (0..100).map(|n| format!("t{n}")).collect();
         let crowd = tenants(&crowd.iter().map(String::as_str).collect::<Vec<_>>());
         assert_eq!(taken_by(64, &["t1"], &crowd), [64]);

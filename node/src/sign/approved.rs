@@ -57,7 +57,7 @@ async fn ask_anew(node: &Arc<Node>, row: &WaitingRow) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Leads a request if enough persons have approved it and it is this node's turn.
+/// Leads a request if it has enough approvals and it is this node's turn.
 pub async fn lead_if_approved(node: &Arc<Node>, row: &WaitingRow) {
     let name = name(row);
     if !node.approvals.is_review_due(&name) {
@@ -79,8 +79,8 @@ pub async fn lead_if_approved(node: &Arc<Node>, row: &WaitingRow) {
     };
     let Some(since) = node.approvals.ready(&name, approved) else { return };
     let Some(turn) = turn(node, &read, &row.owner) else {
-        // Another node may have completed the request while this one was away: a peer that is told of it again answers
-        // with the result. The home of a token domain waits for its client instead.
+        // Another node may have completed the request while this one was unreachable. A peer responds with the result
+        // when the request is announced again. The home node of a token domain waits for its client instead.
         if !is_home(node, &read) {
             node.approvals.tell_again(&name);
         }
@@ -102,7 +102,7 @@ fn turn(node: &Node, read: &DecodedRequest, owner: &NodeName) -> Option<Duration
         DecodedRequest::Hsm(subject) => (subject.record().home == *me).then_some(Duration::ZERO),
         // A card number or token goes only to the client, which calls again once the request is approved.
         DecodedRequest::Tokens(_) => None,
-        // The client has the last word on what cannot be undone, and needs the answer of each node.
+        // The client must confirm an irreversible operation by calling again, and needs each node's response.
         DecodedRequest::KeyEnd(..) | DecodedRequest::Shares(..) => None,
         DecodedRequest::Threshold(subject) => {
             let holders = &subject.record().participants;

@@ -1,5 +1,5 @@
-//! Drives a session machine of `tally-signer`: feeds it events, carries out its actions in order, and ends it when its
-//! peers are silent for too long.
+//! Drives a session state machine of `tally-signer`. Feeds it events, carries out its actions in order, and aborts it
+//! when its peers are silent for too long.
 
 mod exit;
 mod machine;
@@ -239,8 +239,9 @@ impl<M: Machine> Drive<M> {
         }
     }
 
-    /// Gives the machine an event on a thread for computing unless the turn is light, and contains a panic. If the machine
-    /// fails, the session is ended within the turn: the driver may have been dropped meanwhile, and the ban must not be lost with it.
+    /// Runs one turn: passes an event to the state machine and catches any panic. Unless the turn is cheap, it runs on
+    /// a blocking thread. A failure ends the session within the turn, because the driver may have been dropped
+    /// meanwhile and a ban must not be lost with it.
     async fn step(self, event: Owned) -> Result<Result<(Self, Vec<Action<M::Output>>), Ending>, Failed> {
         let locks = match &self.mark {
             Some(mark) => mark.begin_check().await,
@@ -269,7 +270,7 @@ impl<M: Machine> Drive<M> {
             };
             let outcome = if gives_way { at_low_priority(handle) } else { catch_unwind(AssertUnwindSafe(handle)) };
             let stage = this.machine.waiting_for().0;
-            // The wait of a turn that gives way is no sign of overload.
+            // The wait time of a low-priority turn does not indicate overload.
             if !gives_way {
                 this.node.load.turn_took(turn.ends());
             }
@@ -280,7 +281,7 @@ impl<M: Machine> Drive<M> {
             }
         };
         if is_light {
-            // Other tasks go first, so that the turn's wait still tells how busy the node is.
+            // Yield first, so that the turn's wait time still measures the node's load.
             tokio::task::yield_now().await;
             return Ok(turn());
         }
@@ -305,8 +306,8 @@ impl<M: Machine> Drive<M> {
         tokio::spawn(work.in_current_span());
     }
 
-    /// Ends the session. A ban is in force when this returns. A task of its own then writes what must be durable, and
-    /// tells the other members.
+    /// Ends the session. Any ban is in force when this returns. A separate task then makes the final writes and
+    /// notifies the other members.
     fn end(self, trouble: &SessionError) -> Ending {
         let Self { node, seat, mut mark, key, members, my_index, machine, in_the_way, silent, .. } = self;
         mark.iter_mut().for_each(|mark| mark.ends_with(trouble));
@@ -319,14 +320,16 @@ impl<M: Machine> Drive<M> {
     }
 }
 
-/// How long a session gives way. On a machine that stays busy it would otherwise run into the silence that its peers allow.
+/// Maximum time for which a session runs at low priority. On a persistently busy machine, it would otherwise exceed its
+/// peers' silence timeout.
 const GIVES_WAY_MAX: Duration = Duration::from_secs(10);
 
-/// Added to the niceness of a turn that gives way: it gets a third of the time of each thread that signs (sched(7)). With
-/// a tenth, a change of shares on a busy machine ran into its deadline.
+/// Niceness added for a low-priority turn, which then gets a third of the CPU time of each signing thread (sched(7)).
+/// With a tenth, a change of shares on a busy machine misses its deadline.
 const NICER: i32 = 5;
 
-/// Runs on a thread of its own. On Linux niceness belongs to the thread, and cannot be taken back (setpriority(2)).
+/// Runs `work` at low priority on a new thread. On Linux, niceness is per thread and cannot be lowered again
+/// (setpriority(2)).
 fn at_low_priority<T: Send>(work: impl FnOnce() -> T + Send) -> std::thread::Result<T> {
     let work = || {
         // Where that is refused, the work runs at the usual priority.
@@ -369,8 +372,8 @@ async fn seal(node: &Arc<Node>, request: SealRequest) -> Result<Vec<u8>, Refusal
         backup::share(node, &request.record, &bare).await?;
     }
     match node.hsm.create_sealing_key(request.id).await {
-        // The key is left from an earlier try of the same request, which failed before all nodes had signed the record;
-        // the share that it sealed is worthless.
+        // An existing key is left from an earlier attempt of the same request, which failed before all nodes had signed
+        // the record. The share that it encrypted is worthless.
         Ok(()) | Err(HsmError::KeyExists { .. }) => {}
         Err(error) => return Err(reply::of_hsm(&error)),
     }

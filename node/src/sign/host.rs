@@ -1,4 +1,5 @@
-//! The node's side of `tally_signer::host`: its clock, memory, disk and log. It carries out effects and chooses nothing.
+//! The node's side of `tally_signer::host`: its clock, memory, disk and log. It carries out effects and makes no
+//! decisions.
 
 mod lead;
 
@@ -89,8 +90,8 @@ impl Host for NodeHost {
     }
 
     async fn compute<T>(&self, work: impl FnOnce() -> T) -> Result<T, Refusal> {
-        // This is less work than admission, and than a way to another thread and back. Other tasks go first, so that the
-        // turn's wait still tells how busy the node is.
+        // Run inline, because this costs less than admission or a hand-off to another thread. Yield first, so that the
+        // turn's wait time still measures the node's load.
         let turn = Turn::begin();
         tokio::task::yield_now().await;
         let (turn, done) = (turn.runs(), catch_unwind(AssertUnwindSafe(work)));

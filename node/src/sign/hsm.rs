@@ -13,8 +13,8 @@ use tally_signer::admit::Opened;
 use tally_signer::hsm_sign::{HsmSubject, admit_hsm_sign};
 use tally_signer::request::Started;
 
-/// Signs for a client and returns the result's bytes. The same intent gets the same bytes, for ever. A signature leaves
-/// the node only after it is stored, so after a crash before that the token makes another one.
+/// Signs for a client and returns the encoded result. The same intent always gets the same bytes. A signature leaves
+/// the node only after it is stored. After a crash before that, the HSM signs again.
 ///
 /// # Errors
 /// A [`Refusal`]; `HOME_NODE` when another node's HSM has the key: this node then logs nothing.
@@ -32,7 +32,7 @@ impl Work for SignInHsm {
     type Ask = HsmSubject;
     type Answer = Vec<u8>;
 
-    /// The caller sets one limit for signatures with either kind of key.
+    /// The caller applies one timeout to both threshold and HSM signatures.
     const TIME_MAX: Duration = life::UNLIMITED;
 
     fn repeat(_: &Node, _: &Intent, result: &[u8]) -> Result<Option<Self::Answer>, Refusal> {

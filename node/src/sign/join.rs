@@ -1,4 +1,5 @@
-//! Answers other nodes that lead: opens the intent, has `tally_signer::member` decide, and puts the answer on the wire.
+//! Handles calls from a leading node: verifies the intent, lets `tally_signer::member` decide, and encodes the
+//! response.
 
 use super::drive::drive_signature;
 use super::host::NodeHost;
@@ -66,7 +67,7 @@ async fn take_part(node: Arc<Node>, Joined { held, seat, start, presigned }: Joi
     drop(held);
 }
 
-/// Answers a leader, or a key's home, that asks for this node's vote on a limit.
+/// Handles a request from a leader or a home node for this node's vote on a limit reservation.
 ///
 /// # Errors
 /// A [`Refusal`].
@@ -103,7 +104,8 @@ pub async fn recover(
     request: v1::RecoverRequest,
 ) -> Result<v1::RecoverResponse, Refusal> {
     let opened = request::open(node, request.intent, &Origin::Peer(peer.clone())).await?;
-    // A report takes no id, so with its old share this node could still sign what it has just denied knowing.
+    // A report does not reserve the request ID. With its old share, this node could still sign a request that it has
+    // just reported as unknown.
     epochs::check_not_behind(node, &peer, &opened.intent().key, Epoch(request.epoch)).await?;
     let reports = member::report(&NodeHost::new(node), &opened).await?;
     let attempts = reports.attempts.into_iter().map(messages::report_out).collect();

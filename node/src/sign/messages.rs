@@ -1,4 +1,4 @@
-//! Proposals and reports on the wire. `tally-signer` checks what they say.
+//! Wire conversions of proposals and reports. `tally-signer` validates their content.
 
 use crate::limits;
 use crate::node::Node;
@@ -45,7 +45,7 @@ pub(super) fn offer_out(node: &Node, offer: &Offer) -> v1::Offer {
     v1::Offer { vote: Some(wire::statement_out(&offer.vote)), opening: offer.opening.to_vec(), leaf: node.last_leaf() }
 }
 
-/// Reads an offer, and keeps the last leaf that came with its vote.
+/// Parses an offer, and keeps the signed log position that came with its vote.
 fn offer_in(node: &Node, peer: &NodeName, offer: v1::Offer) -> Result<Offer, Refusal> {
     node.fences.keep_leaf(peer, offer.leaf.map(wire::statement_in));
     let read = offer.vote.map(wire::statement_in).zip(offer.opening.try_into().ok());

@@ -1,9 +1,9 @@
-//! The marks that sessions keep on the disk while they run OT checks (`tally_signer::checks`, S-3.16): how a session
-//! removes its mark, how a start counts those that are left, and how a shutdown leaves none.
+//! Manages the marks that sessions keep on disk while they run oblivious transfer (OT) checks (`tally_signer::checks`,
+//! S-3.16). A session removes its own mark, startup counts the leftover marks, and a clean shutdown leaves none.
 //!
-//! INVARIANT: at most one check fails for each key and peer between two starts, and its mark leaves the disk only in the
-//! step that records the failure. So one interruption for each start covers every failure that was not recorded, however
-//! many sessions were open.
+//! INVARIANT: at most one check fails per key and peer between two starts, and its mark is removed only in the write
+//! batch that records the failure. Counting one interruption per start therefore covers every unrecorded failure,
+//! however many sessions were open.
 
 use crate::disk::{self, commit};
 use crate::node::sessions::Seat;
@@ -40,13 +40,13 @@ enum State {
     Open,
     /// A check has failed, and that is not on the disk yet.
     Failed,
-    /// A step has removed the mark.
+    /// A write batch has removed the mark.
     Removed,
 }
 
-/// A session's seat, and its mark if the session runs OT checks.
+/// A session's registration and inbox (`Seat`), with its mark if the session runs OT checks.
 pub struct Marked {
-    /// The session's seat.
+    /// The session's registration and inbox.
     pub seat: Seat,
     /// The mark, until the checks are over.
     pub mark: Option<Mark>,
@@ -64,7 +64,7 @@ impl Mark {
     /// # Errors
     /// `SIGNERS` during a shutdown.
     pub fn new(node: &Arc<Node>, record: &KeyRecord, peers: &[NodeName]) -> Result<Self, Refusal> {
-        // The leader chooses the session's id, and could use it again to remove the mark of a failed check.
+        // Use a random ID. The leader chooses the session ID, and could reuse it to remove the mark of a failed check.
         let mut id = Digest([0; 32]);
         fresh_rng().fill_bytes(&mut id.0);
         node.checks.open()?;
@@ -77,7 +77,7 @@ impl Mark {
         self.id
     }
 
-    /// Waits for the right to run a check. The caller holds it until a failure is in force in memory.
+    /// Takes the locks for running a check. The caller holds them until any failure has taken effect in memory.
     ///
     /// # Errors
     /// When a peer was banned or blocked meanwhile, or the node is shutting down.
@@ -103,7 +103,7 @@ impl Mark {
         }
     }
 
-    /// Notes that a durable step has removed the mark.
+    /// Records that a durable write batch has removed the mark.
     pub fn removed(mut self) {
         self.state = State::Removed;
     }
@@ -128,7 +128,7 @@ impl Drop for Mark {
     }
 }
 
-/// Makes a step durable that also removes the session's mark, if it has one.
+/// Commits a write batch together with the removal of the session's mark, if it has one.
 ///
 /// # Errors
 /// As [`commit`]. The session then keeps its mark.

@@ -1,4 +1,4 @@
-//! Keeps the pool of presignatures filled, and takes part in the orders of other nodes.
+//! Keeps the pool of presignatures filled, and takes part in presigning sessions that other nodes lead.
 
 use super::drive::drive_presigning;
 use super::host::NodeHost;
@@ -13,16 +13,18 @@ use tally_domain::{Edition, Epoch, KeyName, NodeName, Reason, Refusal};
 use tally_proto::v1;
 use tally_signer::presign::{self, Order};
 
-/// Pause when no key lacks a whole order: demand adds up meanwhile, so that one session makes several presignatures.
+/// Pause when no key is short by a full batch. Demand accumulates meanwhile, so that one session makes several
+/// presignatures.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// How often the pool is looked through for what must go. Using it is refused at once; this is about its memory.
+/// How often unusable presignatures are removed from the pool. Their use is refused immediately, so this only clears
+/// them from memory.
 const SWEEP_EVERY: Duration = Duration::from_millis(500);
 
-/// Longest order: a slow peer must not keep the other keys from their turn.
+/// Timeout of one presigning session, so that a slow peer cannot starve the other keys.
 const ORDER_MAX: Duration = Duration::from_secs(30);
 
-/// Keeps the pool until the node stops. Nothing that a peer does holds up the sweeping.
+/// Maintains the pool until the node stops. No peer can delay the sweep.
 pub async fn maintain(node: Arc<Node>) {
     let host = NodeHost::new(&node);
     let sweeping = async {
@@ -35,7 +37,7 @@ pub async fn maintain(node: Arc<Node>) {
     tokio::join!(sweeping, fill(&node, &host));
 }
 
-/// Orders what the pool lacks, one session at a time and the keys by turns.
+/// Refills the pool, one session at a time and round-robin over the keys.
 async fn fill(node: &Node, host: &NodeHost) {
     let mut failing = HashMap::new();
     loop {
@@ -52,8 +54,8 @@ async fn fill(node: &Node, host: &NodeHost) {
     }
 }
 
-/// Makes up to `count` presignatures with the best peers; gives how many, if it does. Peers of an order that fails are
-/// left alone for a while.
+/// Makes up to `count` presignatures with the best peers, and returns the number on success. After a failure, the
+/// session's peers are skipped for a backoff period.
 async fn order(
     node: &Node,
     host: &NodeHost,
@@ -86,7 +88,7 @@ async fn order(
     made.ok().map(|()| count)
 }
 
-/// Answers a leader's order, and takes part in the background.
+/// Accepts a leader's presigning request, and takes part in the background.
 ///
 /// # Errors
 /// A [`Refusal`].

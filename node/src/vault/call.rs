@@ -1,5 +1,5 @@
-//! Single calls to one of this node's token domains. One step stores who asked, the decision and the outcome; only then
-//! does the client get an answer.
+//! Single calls to one of this node's token domains. One write batch stores the caller, the decision and the outcome
+//! before the client gets a response.
 
 mod tasks;
 
@@ -23,7 +23,7 @@ use tally_tokenization::pan::Form;
 use tally_tokenization::{Call as Order, TokenCall};
 use tasks::Worker;
 
-/// The data that travels beside an intent, which has only a salted commitment to it.
+/// The data sent alongside an intent. The intent contains only a salted commitment to it.
 pub struct Beside {
     /// The commitment's salt.
     salt: Vec<u8>,
@@ -67,13 +67,13 @@ pub(super) fn decide(
     opened: Opened,
     before: Option<&[u8]>,
 ) -> Result<(Permit<TokenCall>, Arc<Loaded>), Refusal> {
-    // If this is no longer the bundle that `opened` names, the store refuses the step, and the client asks again.
+    // If this is no longer the bundle that `opened` names, the store rejects the write, and the client retries.
     vault::with_domain(node, opened, |opened, domain, _| {
         admit_token(opened, domain, before.is_some(), node.name(), &node.bundle(), now())
     })
 }
 
-/// Decides on a call and checks its input, so that a bad one takes nothing of a limit.
+/// Decides a call and validates its input, so that an invalid call uses no limit budget.
 fn admit(node: &Node, opened: Opened, before: Option<&[u8]>, beside: &Beside) -> Admitted<CardCall> {
     let (permit, loaded) = decide(node, opened, before)?;
     let task = match (&permit.ask().call, before) {
@@ -88,7 +88,7 @@ fn admit(node: &Node, opened: Opened, before: Option<&[u8]>, beside: &Beside) ->
             Task::Search(card)
         }
         (Order::Show { token }, _) => Task::Show(token.clone()),
-        // The calls above read again; those below change the vault, once.
+        // The calls above only read, and run again when repeated. Those below change the vault, and run only once.
         (_, Some(result)) => Task::Repeat(result.to_vec()),
         (Order::Tokenize { card: bound }, None) => Task::Tokenize(beside.card(bound)?),
         (Order::Suspend { token }, None) => Task::Suspend { token: token.clone(), suspended: true },
@@ -123,7 +123,7 @@ impl Work for CardCall {
     type Ask = TokenCall;
     type Answer = Reply;
 
-    /// The HSM's own deadline is shorter by default; a disk that is behind may take the rest.
+    /// The HSM's own deadline is shorter by default. The remainder allows for a slow disk.
     const TIME_MAX: Duration = Duration::from_secs(10);
     const LOG_PERMIT: LogPermit = LogPermit::WithOutcome;
 
@@ -137,7 +137,7 @@ impl Work for CardCall {
         started: Started<Self::Ask>,
         running: &Running,
     ) -> Result<Self::Answer, Refusal> {
-        // A restore must not undo these, so their answers wait for the backup; also when they are repeated.
+        // A restore must not undo these calls, so their responses wait for the backup, even on a retry.
         let lasts =
             matches!(started.ask().call, Order::Suspend { .. } | Order::Delete { .. } | Order::DeleteSubject { .. });
         let worker = Worker { node, loaded: self.loaded, started, running };
@@ -162,7 +162,8 @@ impl Work for CardCall {
     }
 }
 
-/// The row of a token that may be revealed now. If the same intent reveals it `again`, the token may be used up.
+/// Returns the row of a card token that may be revealed now. If the same intent reveals it `again`, a used-up card
+/// token is accepted.
 pub fn usable(node: &Node, loaded: &Loaded, token: &Token, again: bool) -> Result<TokenRow, Refusal> {
     let row = find(node, loaded, token)?;
     if loaded.mode().is_none() {
@@ -175,13 +176,13 @@ pub fn usable(node: &Node, loaded: &Loaded, token: &Token, again: bool) -> Resul
     }
 }
 
-/// The row of a token, whatever its state.
+/// Returns the row of a card token, whatever its state.
 fn find(node: &Node, loaded: &Loaded, token: &Token) -> Result<TokenRow, Refusal> {
     let row = node.vaults.store.token(&loaded.domain, token)?;
     row.ok_or(Reason::TokenNotFound.into())
 }
 
-/// Why a token is not revealed.
+/// Returns the reason why a card token cannot be revealed.
 fn why_unusable(not: NotUsable) -> Reason {
     match not {
         NotUsable::Suspended => Reason::TokenSuspended,

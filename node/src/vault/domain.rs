@@ -1,4 +1,4 @@
-//! Changes this node's token domains. Long work, such as a rotation, then goes on in the background.
+//! Changes this node's token domains. Long work, such as a rotation, continues in the background.
 
 use crate::home_backup;
 use crate::life::{self, Admitted, Call, Running, Turn, Work};
@@ -18,7 +18,7 @@ use tally_signer::request::Started;
 use tally_signer::tokens::{DomainChanging, admit_change_domain};
 use tally_tokenization::{DomainChange, RotatedKey};
 
-/// Changes a domain for a client and returns the answer's bytes. The same intent gets the same bytes, for ever.
+/// Changes a domain for a client and returns the encoded response. The same intent always gets the same bytes.
 ///
 /// # Errors
 /// A [`Refusal`]; `HOME_NODE` when another node has the domain: this node then logs nothing.
@@ -43,7 +43,7 @@ impl Work for ChangeDomain {
     type Ask = DomainChanging;
     type Answer = Vec<u8>;
 
-    /// The token makes or destroys some keys.
+    /// Allows for the HSM to create or destroy several keys.
     const TIME_MAX: Duration = Duration::from_secs(30);
 
     async fn prepare<'a>(node: &'a Arc<Node>, _: &Intent) -> Turn<'a> {
@@ -79,7 +79,7 @@ impl Work for ChangeDomain {
     }
 }
 
-/// Makes the keys that a change needs on the HSM, and gives the writes that store the change.
+/// Creates the keys that a change needs in the HSM, and returns the writes that store the change.
 async fn writes_for(node: &Arc<Node>, change: DomainChange, loaded: &Loaded) -> Result<Vec<Write>, Refusal> {
     let at = now();
     let domain = loaded.domain.clone();
@@ -144,7 +144,7 @@ async fn shred(node: &Arc<Node>, loaded: &Loaded) -> Result<Vec<Write>, Refusal>
     Ok(writes.into_iter().map(|write| Write::Vault(VaultWrite::Key(write))).collect())
 }
 
-/// Does at once what the change leads to. If that fails, the background work does it later.
+/// Does the change's follow-up work immediately. If that fails, background maintenance does it later.
 async fn follow_up(node: &Arc<Node>, change: DomainChange, loaded: &Loaded) -> Result<(), Refusal> {
     let trouble = match change {
         DomainChange::Rotate(RotatedKey::Kek) => vault::rewrap(node, &*node.vaults.load(&loaded.domain)?).await,

@@ -1,5 +1,5 @@
-//! Issues tokens for card numbers: draws, seals and fingerprints them, and then stores them. If some conflict with what
-//! is stored, it settles these and stores again.
+//! Issues card tokens: generates them, encrypts and fingerprints the card numbers, and stores the rows. If some
+//! conflict with stored rows, it resolves the conflicts and retries.
 
 use super::{fingerprints, seal};
 use crate::disk::{CommitError, write};
@@ -14,8 +14,9 @@ use tally_tokenization::Pan;
 use tally_tokenization::format::DrawError;
 use tally_tokenization::plain::holds_card;
 
-/// How often cards are stored before the conflicts count as lasting. A token that is taken is drawn again: where half
-/// of all tokens are taken, which is the most, one card in 64 needs more than six draws.
+/// Maximum attempts to store cards before conflicts count as permanent. A card token that is already in use is
+/// generated again. At most half of all card tokens can be in use, and then one card in 64 needs more than six
+/// attempts.
 const ROUNDS_MAX: u32 = 16;
 
 /// A card number that is to be stored.
@@ -29,14 +30,14 @@ pub struct Card {
 /// The outcome for one card number.
 #[derive(Debug, Clone)]
 pub enum IssueOutcome {
-    /// It has a token.
+    /// The card has a card token.
     Token {
-        /// The token.
+        /// The card token.
         token: Token,
         /// Whether it is new.
         created: bool,
     },
-    /// It has none, for this reason.
+    /// The card was refused, for this reason.
     Refused(Refusal),
 }
 
@@ -49,7 +50,8 @@ pub struct Issue {
 }
 
 impl Issue {
-    /// Draws, seals and fingerprints. For an invalid card number `cards` has the refusal.
+    /// Generates card tokens, and encrypts and fingerprints the card numbers. `cards` holds an error for each invalid
+    /// number.
     ///
     /// # Errors
     /// `HSM`, `TAMPERED`: then no card has an outcome.
@@ -83,8 +85,8 @@ impl Issue {
         Ok(this)
     }
 
-    /// Checks that the domain takes the card. If it gives a known card its token again, every call tells whether a card
-    /// is known, so the enumeration guard counts it.
+    /// Checks that the domain accepts the card. If the domain reuses card tokens, every call reveals whether a card is
+    /// known, so the enumeration guard counts it.
     fn acceptable(&self, node: &Node, client: &ClientId, card: &Card) -> Result<(), Refusal> {
         let brand = card.pan.brand();
         if !self.loaded.checked.takes(brand) {
@@ -156,10 +158,10 @@ impl Issue {
         Ok(())
     }
 
-    /// Stores the cards in the step that `step` makes of their writes and outcomes, and then returns the outcomes.
+    /// Stores the cards and returns their outcomes. `step` builds the write batch from their writes and outcomes.
     ///
     /// # Errors
-    /// A refusal of all: `STORAGE`, `FROZEN`, `TOKEN_DOMAIN_SUSPENDED`...
+    /// An error that applies to all cards, such as `STORAGE`, `FROZEN` or `TOKEN_DOMAIN_SUSPENDED`.
     pub async fn commit(
         mut self,
         node: &Arc<Node>,

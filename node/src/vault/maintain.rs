@@ -1,5 +1,5 @@
-//! Works on token domains in the background: rotates keys page by page, destroys keys whose end is decided, purges
-//! deleted domains, and drops data keys from memory. After a crash all of this continues where it was.
+//! Background maintenance of token domains: rotates keys page by page, destroys keys that are marked for destruction,
+//! purges deleted domains, and evicts data keys from memory. All of this resumes after a crash.
 
 use super::{OpenedRow, domain_of, fingerprints, forget_log, open, seal};
 use crate::disk::commit;
@@ -26,7 +26,7 @@ use tally_tokenization::rotation::{PAGE_TOKENS, Rotation, Running};
 /// Pages of one rotation in one round, so that other rotations get their turn.
 const PAGES_MAX: u32 = 16;
 
-/// Rows of a deleted domain, or fingerprints of an old index key, that one step removes.
+/// Maximum rows of a deleted domain, or fingerprints of an old index key, that one write batch removes.
 const PURGED_MAX: u32 = 1_000;
 
 /// Does the vault's background work for as long as the node runs.
@@ -75,7 +75,7 @@ async fn round(node: &Arc<Node>) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// The name of a domain in the cluster, if this node is its home.
+/// Returns a domain's key name in the cluster, if this node is its home node.
 fn held(node: &Node, domain: &TokenDomain) -> Option<KeyName> {
     let name = KeyName::parse(domain.name.as_str()).ok()?;
     let held = node.hsm_keys.get(&name)?;
@@ -83,7 +83,7 @@ fn held(node: &Node, domain: &TokenDomain) -> Option<KeyName> {
     ours.then_some(name)
 }
 
-/// Has the HSM destroy the keys whose end is decided.
+/// Destroys the HSM's keys that are marked for destruction.
 ///
 /// # Errors
 /// `HSM`, `STORAGE`.
@@ -165,12 +165,13 @@ async fn rotate(node: &Arc<Node>, domain: &TokenDomain, what: Rotated) -> Result
             Rotation::Running(running) => page(node, domain, what, running).await?,
         }
     }
-    // More is left; the next round begins at once.
+    // More pages remain, so start the next round immediately.
     node.vaults.work.notify_one();
     Ok(())
 }
 
-/// Moves one page of rows to the new key, in one step with the cursor behind it; ends the rotation if no rows are left.
+/// Moves one page of rows to the new key, and advances the cursor in the same write batch. Finishes the rotation if no
+/// rows are left.
 async fn page(node: &Arc<Node>, domain: &TokenDomain, what: Rotated, running: Running) -> Result<(), Refusal> {
     let loaded = node.vaults.load(domain)?;
     let name = loaded.name()?;
@@ -207,7 +208,7 @@ async fn reseal(node: &Arc<Node>, loaded: &Loaded, rows: Vec<TokenRow>) -> Resul
     let old = |row: &TokenRow| row.sealed.as_ref().is_some_and(|sealed| Some(sealed.key) != current);
     let rows: Vec<TokenRow> = rows.into_iter().filter(old).collect();
     let opened = open(node, loaded, &rows).await?;
-    // The others stay under their old key, which therefore cannot be retired.
+    // Rows that cannot be decrypted stay under their old key, which therefore cannot be retired.
     let readable = readable(&rows, &opened)?;
     let to_seal: Vec<_> = readable.iter().map(|(row, pan)| (&row.token, *pan)).collect();
     let seals = seal(node, loaded, &to_seal).await?;
@@ -218,7 +219,8 @@ async fn reseal(node: &Arc<Node>, loaded: &Loaded, rows: Vec<TokenRow>) -> Resul
     Ok(KeyWrite::Reseal { domain: loaded.domain.clone(), rows: resealed.collect() })
 }
 
-/// The rows that have a card number and open, each with its number. Of those that do not open an operator is told.
+/// Returns the rows that decrypted to a card number, each with its number. Logs an error for each row that failed to
+/// decrypt.
 fn readable<'a>(rows: &'a [TokenRow], opened: &'a [OpenedRow]) -> Result<Vec<(&'a TokenRow, &'a Pan)>, Refusal> {
     let mut readable = Vec::with_capacity(rows.len());
     for (row, opened) in rows.iter().zip(opened) {
@@ -251,7 +253,7 @@ async fn refingerprint(node: &Arc<Node>, loaded: &Loaded, rows: Vec<TokenRow>) -
 /// # Errors
 /// `HSM`, `STORAGE`.
 pub async fn retire_emptied(node: &Arc<Node>, domain: &TokenDomain) -> Result<(), Refusal> {
-    // Every round comes here, long after the rotation too: the data keys in memory stay until a version is retired.
+    // This runs in every round, even long after the rotation, so keep the cached data keys until a version is retired.
     node.vaults.forget_record(domain);
     let loaded = node.vaults.load(domain)?;
     let name = loaded.name()?;
@@ -309,7 +311,7 @@ fn vault_step(write: VaultWrite) -> Step {
     Step { writes: vec![Write::Vault(write)], leaves: Vec::new() }
 }
 
-/// How far the rotations of a domain are.
+/// Returns the progress of a domain's rotations.
 pub fn rotations(node: &Node, domain: &TokenDomain) -> Result<Vec<RotationRow>, Refusal> {
     let of = |what| node.vaults.store.rotation(domain, what).map_err(Refusal::from);
     Ok([of(Rotated::DataKey)?, of(Rotated::IndexKey)?].into_iter().flatten().collect())

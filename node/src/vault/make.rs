@@ -1,5 +1,5 @@
-//! Makes keys for token domains, on every HSM token that the node has. A key that was made but not stored has wrapped
-//! nothing, and nobody knows its id.
+//! Creates keys for token domains in each of the node's HSMs. A key that was created but not stored has wrapped
+//! nothing, and its ID is not recorded anywhere.
 
 use crate::home_backup;
 use crate::node::vaults::Loaded;
@@ -16,7 +16,7 @@ use tally_tokenization::spec::{Checked, Keeping, Mode};
 /// Bytes of a data key: AES-256.
 const DATA_KEY_BYTES: usize = 32;
 
-/// How often the HSM is asked for one key when it does not answer in time, and may or may not have made one.
+/// Maximum attempts to create one key when the HSM times out. Each such attempt may or may not have created a key.
 const TOKEN_TRIES_MAX: u32 = 3;
 
 /// Makes the first keys of a domain.
@@ -100,11 +100,11 @@ pub async fn new_index_key(node: &Node) -> Result<IndexKeyId, Refusal> {
 
 /// Why no key was made.
 enum Unmade {
-    /// The primary token, which makes keys, has failed.
+    /// The primary HSM, which generates keys, has failed.
     Primary(HsmError),
-    /// The standby token has not taken the copy.
+    /// The standby HSM has not accepted the copy.
     Standby(HsmError),
-    /// The copy for the recovery key cannot be kept.
+    /// The backup copy, encrypted to the recovery key, cannot be stored.
     Backup(Refusal),
 }
 
@@ -121,8 +121,8 @@ impl From<Unmade> for Refusal {
     }
 }
 
-/// Makes a KEK that encrypts, on every token of the node or on none. If only the primary had it, the domain would be
-/// lost with the primary, and nobody would know before.
+/// Creates an encrypting KEK in all of the node's HSMs or in none. If only the primary had it, the domain would be lost
+/// with the primary, without warning.
 async fn sealing_kek(node: &Node, id: KekId) -> Result<(), Unmade> {
     let made = home_backup::make::kek(node, id).await.map_err(Unmade::Backup)?.map_err(Unmade::Primary)?;
     let Some(transfer) = made.transfer else { return Ok(()) };
@@ -144,8 +144,8 @@ async fn vault_key(node: &Node, key: VaultKey) -> Result<(), Unmade> {
     Err(Unmade::Standby(why))
 }
 
-/// Warns if an unused key could not be destroyed: the standby may not answer this either. A key that is left has
-/// wrapped nothing, and nobody knows its id.
+/// Warns if an unused key could not be destroyed, since the standby may fail this call too. A leftover key has wrapped
+/// nothing, and its ID is not recorded anywhere.
 fn undo(destroyed: Result<(), HsmError>) {
     if let Err(error) = destroyed {
         tracing::warn!(%error, "a key that is not used may be left on a token");

@@ -1,5 +1,5 @@
-//! Seals and opens card numbers with data keys, on the HSM in strict domains and in this process in hybrid ones.
-//! Fingerprints them with index keys, on the HSM in both.
+//! Encrypts and decrypts card numbers with data keys: in the HSM for strict domains, and in this process for hybrid
+//! ones. Fingerprints are always computed in the HSM, with index keys.
 
 use super::index_id;
 use crate::node::vaults::Loaded;
@@ -35,7 +35,8 @@ pub async fn fingerprints(
     if all.len() == pans.len() { Ok(all) } else { Err(Reason::Hsm.into()) }
 }
 
-/// Seals card numbers with the current data key, each bound to its token; gives `None`s in a domain that keeps none.
+/// Encrypts card numbers with the current data key, binding each to its card token. Returns `None`s in a one-way
+/// domain.
 ///
 /// # Errors
 /// `HSM`, `TAMPERED`.
@@ -71,11 +72,11 @@ pub async fn seal(node: &Node, loaded: &Loaded, rows: &[(&Token, &Pan)]) -> Resu
     Ok(all)
 }
 
-/// The outcome of opening a row.
+/// The outcome of decrypting a row.
 pub enum OpenedRow {
     /// The row's card number.
     Pan(Pan),
-    /// The row keeps no card number.
+    /// The row stores no card number.
     Nothing,
     /// The row is not what was stored: it was changed, swapped, or restored from an older copy.
     Tampered,
@@ -83,7 +84,7 @@ pub enum OpenedRow {
     OtherKeys,
 }
 
-/// Opens the card numbers of rows, in order.
+/// Decrypts the card numbers of rows, in order.
 ///
 /// # Errors
 /// `HSM`.
@@ -158,7 +159,8 @@ async fn cipher(
     Ok(LessSafeKey::new(key))
 }
 
-/// Seals a card number under a random IV. A data key makes at most 2^31 of these, half of what NIST SP 800-38D allows.
+/// Encrypts a card number under a random IV. A data key does at most 2^31 encryptions, half of what NIST SP 800-38D
+/// allows.
 pub(super) fn sealed(cipher: &LessSafeKey, aad: &[u8], pan: &Pan) -> Result<RowSeal, Refusal> {
     let mut iv = [0; 12];
     fresh_rng().fill_bytes(&mut iv);

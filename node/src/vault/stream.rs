@@ -1,5 +1,5 @@
-//! Streams of cards to tokenize and of tokens to reveal: one signed opening, then one durable step for each message.
-//! Only durable outcomes are answered.
+//! Streaming tokenization and reveal. One signed intent opens the stream, and each message is then one write batch. An
+//! outcome is returned only once it is durable.
 
 use crate::disk::{CommitError, write};
 use crate::home_backup;
@@ -130,7 +130,7 @@ impl Batch {
         Ok(first)
     }
 
-    /// Draws, seals and fingerprints the cards of a message.
+    /// Generates card tokens for a message's cards, and encrypts and fingerprints their numbers.
     ///
     /// # Errors
     /// `HSM`, `TAMPERED`, `STORAGE`.
@@ -156,7 +156,7 @@ impl Batch {
     /// Stores the cards of a message.
     ///
     /// # Errors
-    /// A refusal of all of them.
+    /// An error that applies to all cards of the message.
     pub async fn store(&mut self, node: &Arc<Node>, prepared: Prepared) -> Result<Vec<v1::TokenizedRow>, Refusal> {
         let Prepared { first, issue, line } = prepared;
         let (import, rejected, lines_done) = (self.import(), self.rejected, self.lines_done);
@@ -169,7 +169,7 @@ impl Batch {
                 let made = digest_of(tokens.clone());
                 let refused = given.len() - tokens.count();
                 let [rows, refused] = [given.len(), refused].map(|n| u32::try_from(n).unwrap_or(u32::MAX));
-                // A client that has not seen an answer sends its lines again: these do not set the import back.
+                // A client that missed a response resends its lines. They must not move the import's cursor back.
                 if let Some(Import { id, source }) = import.filter(|_| line > lines_done) {
                     writes.push(Write::Vault(VaultWrite::Cursor(CursorWrite::Imported(ImportRow {
                         domain: self.domain.clone(),
@@ -189,10 +189,10 @@ impl Batch {
         Ok(rows)
     }
 
-    /// Reveals the tokens of a message.
+    /// Reveals the card numbers behind a message's card tokens.
     ///
     /// # Errors
-    /// A refusal of all of them.
+    /// An error that applies to all card tokens of the message.
     pub async fn reveal(
         &mut self,
         node: &Arc<Node>,
@@ -226,15 +226,15 @@ impl Batch {
         }
         let logged = self.log_reveals(node, &shown).await?;
         if is_counted {
-            // A restore must not give the uses back.
+            // A restore must not undo the counted uses.
             home_backup::saved(node, &self.started.intent().key).await?;
         }
         let rows = (first..).zip(shown.into_iter().zip(logged));
         Ok(rows.map(|(index, (row, logged))| revealed(index, logged.and(row), form)).collect())
     }
 
-    /// Logs the tokens that are about to be revealed, and counts their uses: all in one step, or, if one token has just
-    /// been used up, each in its own, and the refused rows in a last one.
+    /// Logs the card tokens that are about to be revealed and counts their uses, in one write batch. If one has just
+    /// been used up, falls back to a batch per card token and a final batch for the refused rows.
     async fn log_reveals(
         &self,
         node: &Arc<Node>,

@@ -1,4 +1,4 @@
-//! Seals and opens rows of hybrid domains with a given data key, for tests.
+//! Encrypts and decrypts rows of hybrid domains with a given data key, for tests.
 
 use super::rows;
 use aws_lc_rs::aead::{AES_256_GCM, LessSafeKey, UnboundKey};
@@ -14,13 +14,13 @@ fn cipher(key: [u8; 32]) -> Option<LessSafeKey> {
     UnboundKey::new(&AES_256_GCM, &key).ok().map(LessSafeKey::new)
 }
 
-/// Seals a card number as the store keeps it beside its token.
+/// Encrypts a card number in the form that is stored with its card token.
 pub fn sealed(key: [u8; 32], domain: &TokenDomain, token: &Token, pan: &Pan) -> Option<Sealed> {
     let seal = rows::sealed(&cipher(key)?, &row_aad(domain, token, KEY).0, pan).ok()?;
     Some(Sealed { key: KEY, iv: seal.iv, ciphertext: seal.ciphertext })
 }
 
-/// Opens a sealed card number.
+/// Decrypts a card number.
 pub fn opened(key: [u8; 32], domain: &TokenDomain, token: &Token, sealed: &Sealed) -> Option<Pan> {
     let plain = rows::opened(&cipher(key)?, &row_aad(domain, token, sealed.key).0, sealed)?;
     Pan::parse(plain.expose()).ok()

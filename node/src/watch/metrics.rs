@@ -22,7 +22,7 @@ const SERIES_MAX: usize = 2_000;
 /// The value of labels beyond [`SERIES_MAX`].
 const OTHER: &str = "other";
 
-/// Buckets of histograms in seconds: from a token's time for one signature to the longest wait of a client.
+/// Histogram buckets in seconds, from the duration of one HSM signature to the longest wait of a client.
 const BUCKETS: [f64; 14] = [0.0005, 0.001, 0.002, 0.004, 0.008, 0.016, 0.032, 0.064, 0.128, 0.25, 0.5, 1.0, 4.0, 20.0];
 
 type Labels = Vec<(&'static str, String)>;
@@ -75,7 +75,7 @@ impl Default for Metrics {
         let (mut registry, mut counters, mut gauges) = (Registry::default(), HashMap::new(), HashMap::new());
         let mut seconds = HashMap::new();
         for metric in TABLE {
-            // The library adds the ending of a counter, and a full stop.
+            // The library appends a counter's `_total` suffix and the help text's full stop.
             let (name, help) = (metric.name.trim_end_matches("_total"), metric.help.trim_end_matches('.'));
             match metric.kind {
                 Kind::Counter => {
@@ -162,7 +162,7 @@ impl Metrics {
         let mut text = String::new();
         // Writing to a string does not fail.
         let _ = prometheus_client::encoding::text::encode(&mut text, &self.registry);
-        // The library writes an empty set of labels, which not every reader takes.
+        // The library writes `{}` for an empty label set, which some parsers reject.
         let bare = TABLE.iter().filter(|metric| metric.labels.is_empty());
         let endings = ["", "_sum", "_count"];
         let names = bare.flat_map(|metric| endings.map(|ending| format!("{}{ending}", metric.name)));

@@ -26,7 +26,7 @@ impl Stages {
         Self { metrics: metrics.clone(), session, stage, since: Instant::now(), request, span }
     }
 
-    /// Notes the session's present stage; ends the one before if it is another.
+    /// Records the session's current stage. If it has changed, ends the previous one.
     pub fn at(&mut self, stage: &'static str) {
         if stage != self.stage {
             self.end();

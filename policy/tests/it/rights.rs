@@ -1,5 +1,5 @@
-//! Whoever loses a right loses it at once, and nobody loses the two powers that protect so: for random bundles and random
-//! changes, what the list of tightenings says is held against what the engine decides.
+//! Removing a right takes effect immediately, except for the two protective rights, freeze and veto. For random bundles
+//! and changes, these tests check the classification of restrictive changes against the engine's decisions.
 
 use crate::common::bundle::*;
 use crate::common::treasury::{change, changed, key, treasury};
@@ -16,13 +16,13 @@ const CLIENTS: [&str; 3] = ["payer", "guard", "helper"];
 const GROUPS: [&str; 3] = ["payouts", "watch", "held"];
 const PERSONS: [(&str, u8); 3] = [("alice", 11), ("bob", 12), ("carol", 14)];
 
-/// Who may do what, as far as these tests change it.
+/// The parts of a policy that these tests vary.
 #[derive(Debug, Clone)]
 struct World {
     /// (client, its groups)
     clients: Vec<(&'static str, BTreeSet<&'static str>)>,
     rules: Vec<(usize, String)>,
-    /// Persons, and who of them is of the treasury.
+    /// The approvers, each with a key seed and whether they are in the group `treasury`.
     persons: Vec<(&'static str, u8, bool)>,
     listed: bool,
     next_rule: usize,
@@ -93,7 +93,7 @@ impl World {
         self.next_rule += 1;
     }
 
-    /// One change, of which many only take away.
+    /// Applies one random change. Many of them only remove rights.
     fn change(&mut self, choices: &Choices) {
         match choices.of(&[0, 0, 1, 2, 3, 3, 4, 5, 6, 7, 8]) {
             0 if !self.rules.is_empty() => {
@@ -101,7 +101,7 @@ impl World {
             }
             1 => self.add_rule(choices),
             2 if !self.clients.is_empty() => {
-                // Rules that name a client go with it, or nothing loads.
+                // Also remove the rules that name the client, or the bundle would not load.
                 let (gone, _) = self.clients.remove(choices.of(&(0..self.clients.len()).collect::<Vec<_>>()));
                 self.rules.retain(|(_, rule)| !rule.contains(&format!("\"{gone}\"")));
             }
@@ -154,7 +154,8 @@ impl World {
     }
 }
 
-/// Everything that is permitted of a few things that every client could ask for: (what, whether it protects).
+/// Returns the permitted requests among a fixed sample for every client, as (description, whether the action is
+/// protective).
 fn permitted(bundle: &Bundle) -> BTreeSet<(String, bool)> {
     let (hot, everything) = (KeyName::parse("hot").unwrap(), Scope::All);
     let frozen = Scope::Key(hot.clone());
@@ -186,7 +187,8 @@ fn permitted(bundle: &Bundle) -> BTreeSet<(String, bool)> {
     all
 }
 
-/// Bundles that come from one by random changes, each held against each other: to load one costs more than all else.
+/// A family is a set of bundles derived from one by random changes. All pairs in it are compared, because loading a
+/// bundle dominates the cost.
 const FAMILIES: u64 = 24;
 const FAMILY: usize = 10;
 
@@ -198,7 +200,7 @@ fn what_only_tightens_permits_nothing_new_and_takes_no_power_that_protects() {
         let mut world = World::any(&choices);
         let mut family = Vec::new();
         for _ in 0..FAMILY {
-            // Some rules can never match, and some groups have too few persons: no such bundle loads.
+            // Skip bundles that do not load because a rule can never match or a group has too few approvers.
             if let Ok(bundle) = Bundle::load(&world.files()) {
                 family.push((permitted(&bundle), bundle, world.clone()));
             }
@@ -229,7 +231,7 @@ fn between(old: &Files, new: &Files) -> Vec<Change> {
     changes(&bundle(old), &bundle(new))
 }
 
-/// `item: words` of what tightens, and of what loosens.
+/// Returns the restrictive and the permissive changes, each as `item: words`.
 fn told(old: &Files, new: &Files) -> (Vec<String>, Vec<String>) {
     let (tighter, looser): (Vec<_>, Vec<_>) =
         between(old, new).into_iter().partition(|change| tightens_only(std::slice::from_ref(change)));
@@ -248,7 +250,7 @@ groups = ["payouts"]
 #[test]
 fn who_goes_is_named_and_goes_at_once() {
     let base = treasury();
-    // With the rule and the limit that were for it alone, and the entry of the person who operates it.
+    // Remove the client together with its own rule and limit, and its mention under the approver who operates it.
     let mut before = base.clone();
     let own = "@id(\"own\") forbid (principal == Client::\"payout-service\", action, resource) when { context.now.hour == 1 };\n";
     change(&mut before, "policy.cedar", "@id(\"deed-seven\")", &format!("{own}@id(\"deed-seven\")"));
@@ -285,7 +287,7 @@ fn who_goes_is_named_and_goes_at_once() {
     assert!(keys("roster.toml", graces, "").0[0].starts_with("grace: key ed25519:66cd608b"));
     let frank = "[[admin]]\nname = \"frank\"\nkeys = [\"ed25519:d04ab232742bb4ab3a1368bd4615e4e6d0224ab71a016baf8520a332c9778737\"]\n";
     assert_eq!(keys("roster.toml", frank, ""), (vec!["frank: the admin is gone".into()], vec![]));
-    // A key in place of another is a gain, too.
+    // Replacing a key is also a permissive change.
     let (tighter, looser) =
         keys("groups.toml", "91a28a0b74381593a4d9469579208926afc8ad82c8839b7644359b9eba9a4b3a", &public(77));
     assert!(tighter[0].ends_with("is gone") && looser[0].ends_with("is new"), "{tighter:?} {looser:?}");
@@ -319,7 +321,7 @@ fn out_of_a_group_that_a_forbid_names_is_no_loss() {
     change(&mut bound, "roster.toml", "groups = [\"payouts\"]", "groups = [\"payouts\", \"held\"]");
     assert_eq!(told(&free, &bound), (vec!["payout-service: the client joins group held".into()], vec![]));
     assert_eq!(told(&bound, &free), (vec![], vec!["payout-service: the client leaves group held".into()]));
-    // Logs of auditors' rights are no rule's matter, and are gained by nobody at once.
+    // Auditors' access to the logs does not come from a rule, but granting it is still never immediate.
     let auditor = changed("roster.toml", "groups = [\"payouts\"]", "groups = [\"payouts\", \"auditors\"]");
     assert_eq!(told(&auditor, &treasury()), (vec!["payout-service: the client leaves group auditors".into()], vec![]));
     assert_eq!(told(&treasury(), &auditor).0, [""; 0]);
@@ -354,12 +356,12 @@ fn the_powers_that_protect_are_taken_from_nobody_at_once() {
         assert!(takes_only_from(&all, &operator), "nobody else has these powers: {n}");
         assert!(!takes_only_from(&all, &ClientId::parse("payout-service").unwrap()), "{n}");
     }
-    // Nodes of the release did not ask, and their logs call a new forbid tighter.
+    // Nodes of release 0.1 do not check for protective rights, so their logs call a new forbid restrictive.
     assert!(tightened_for_0_1(&between(&base, &takes[1])) && !tightened_for_0_1(&between(&base, &left)));
-    // Its keys are stolen: all else stops at once.
+    // If the client's keys are stolen, all its other rights can be removed immediately.
     let stop = "forbid (principal == Client::\"operator\", action, resource)\nunless { action in [Action::\"freeze\", Action::\"veto_policy\"] };";
     assert!(tightens_only(&between(&base, &rule(stop))));
-    // Somebody else's loss, or another loosening beside it, is for the client to veto.
+    // The client may veto a bundle that also takes another client's rights or has another permissive change.
     change(&mut left, "limits.toml", "count = 20", "count = 21");
     assert!(!takes_only_from(&between(&base, &left), &operator));
 }

@@ -1,4 +1,5 @@
-//! Sources: which statements count, what rules make of one that is missing, and what a change of sources is.
+//! Risk providers: which attestations are valid, how rules treat a missing one, and how changes of providers are
+//! classified.
 
 use crate::common::bundle::*;
 use tally_domain::dsse::SigningKey;

@@ -1,4 +1,4 @@
-//! Bitcoin and Solana: networks of keys, bounds that hold whatever the rules say, limits, addresses, and what is shown.
+//! Bitcoin and Solana: keys' networks, safety bounds that override the rules, limits, addresses and approval texts.
 
 use crate::common::bundle::*;
 use crate::common::treasury::change;
@@ -54,7 +54,7 @@ fn usdc(to: &str, payee: Payee) -> SpendFacts {
     SpendFacts { network: Network::Solana, payouts, kept: Vec::new(), terms, ..btc(0, 5_000) }
 }
 
-/// The rule that permits it, or the reason why not.
+/// Returns the permitting rule, the denial's reason, or `waits` if approval is needed.
 fn verdict(files: &Files, key: &str, spend: &SpendFacts) -> String {
     match sign_as(&bundle(files), "payout-service", key, &Facts::Spend(spend.clone()), EVENING) {
         Decision::Permit { rule } => rule,

@@ -70,7 +70,7 @@ fn words_that_never_match_are_refused_when_the_bundle_is_loaded() {
     }
 }
 
-/// What persons are shown of a request of the payout service's, and its digest.
+/// Returns the approval text for a request of the payout service, and its digest.
 fn seen(domain: &str, facts: TokenFacts<'_>) -> (String, tally_domain::Digest) {
     let (client, key) = (ClientId::parse("payout-service").unwrap(), KeyName::parse(domain).unwrap());
     let request = DecisionRequest {
@@ -93,7 +93,7 @@ fn persons_are_shown_the_token_the_domain_the_view_and_the_purpose() {
     let text = "client payout-service asks to reveal up to 300 card numbers of token domain cards\n\
                 of tokens that it names later, shown masked, for purpose `refund`";
     assert_eq!(seen("cards", many).0, text);
-    // What persons sign is over all of it.
+    // The digest that approvers sign covers all of these.
     let others = [
         seen("other", one),
         seen("cards", TokenFacts { token: "tok_b", ..one }),
@@ -104,7 +104,7 @@ fn persons_are_shown_the_token_the_domain_the_view_and_the_purpose() {
     assert!(others.iter().all(|(_, digest)| *digest != seen("cards", one).1));
 }
 
-/// Limits with these fields, and what a request takes of them.
+/// Returns the amounts that a request is charged under a limit with these fields.
 fn taken(fields: &str, domain: &str, action: PolicyAction<'_>) -> Vec<u128> {
     let mut files = treasury();
     let limit = format!("[[limit]]\nid = \"l\"\n{fields}\ncount = 500\nper = \"24h\"\n");

@@ -57,7 +57,7 @@ fn the_call_its_context_length_and_version_decide() {
     );
     let none = EncryptionContext::default();
     assert_eq!(denied(wrap(&b, facts(WrapKind::Wrap, &none))).reason, Reason::PolicyDenied);
-    // Nothing names it.
+    // No rule names `rewrap`.
     assert_eq!(near(&denied(wrap(&b, facts(WrapKind::Rewrap, &ledger)))), vec![]);
     let elsewhere = ask(&b, "payout-service", "other", PolicyAction::Wrap(wrapped), EVENING);
     assert_eq!(near(&denied(elsewhere)), vec![]);
@@ -83,7 +83,7 @@ fn changes_are_permitted_by_what_they_do_and_how_soon() {
     assert_eq!(ask_change(KekChange::Rotate, 2), permit("keep-house"));
     let destroy = |seconds| ask_change(KekChange::Destroy(KekNumber(1), seconds), 1);
     assert_eq!(destroy(24 * 3_600), permit("keep-house"));
-    // A second less is no day.
+    // One second less is under 24 hours.
     assert_eq!(near(&denied(destroy(24 * 3_600 - 1))).len(), 1);
     assert_eq!(denied(ask_change(KekChange::Disable(KekNumber(1)), 1)).reason, Reason::PolicyDenied);
 }
@@ -102,7 +102,7 @@ fn words_that_mean_nothing_are_refused_when_the_bundle_is_loaded() {
         let error = refused_policy(&rule(action, condition));
         assert!(error.contains(says), "{error}");
     }
-    // Neither has the other's facts.
+    // Neither action has the other's context attributes.
     for (action, condition) in [("wrap", "context.kek.version == 1"), ("change_kek", "context.wrap.bytes == 1")] {
         refused(&with("policy.cedar", &rule(action, condition)));
     }

@@ -1,4 +1,4 @@
-//! Manifests, and the files that they vouch for.
+//! Tests backup manifests and the files that they authenticate.
 
 use super::*;
 use tally_domain::Incarnation;
@@ -44,7 +44,7 @@ fn a_manifest_opens_only_as_its_machine_has_signed_it() {
         let (mut changed, mut bytes) = (good.clone(), bytes.clone());
         bytes[at] ^= rng.random_range(1..=255);
         changed.fields.insert("manifest".into(), hex::encode(bytes));
-        // DSSE does not sign the hint at the key, so some changes change nothing.
+        // DSSE does not sign the key ID hint, so some changes have no effect.
         assert!(Manifest::open(&changed).ok().is_none_or(|opened| opened == (machine(1), manifest())), "{at}");
     }
 }

@@ -1,4 +1,4 @@
-//! Parts, keys, backups and grants through the crate's public door.
+//! Tests recovery shares, keys, backups and grants through the crate's public API.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, missing_docs, reason = "tests fail loudly")]
 
 mod home;
@@ -17,7 +17,7 @@ fn rng(seed: u64) -> StdRng {
     StdRng::seed_from_u64(seed)
 }
 
-/// A key that three of five papers unlock.
+/// Returns a recovery key split 3-of-5, and its recovery shares as text.
 fn ceremony(key: usize, seed: u64) -> (RecoveryKey, Vec<String>) {
     let (key, parts) = split(&KEYS[key], 3, 5, &mut rng(seed)).unwrap();
     let paper = |part: &Part| String::from_utf8(part.to_text().unwrap().expose().to_vec()).unwrap();

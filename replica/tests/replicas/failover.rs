@@ -1,4 +1,4 @@
-//! Databases that fail over.
+//! Tests replicas across failovers of the PostgreSQL database.
 
 use crate::*;
 use tally_replica::Loss;
@@ -56,7 +56,7 @@ fn a_copy_with_entries_that_the_journal_went_on_without_is_kept_and_refused() {
         .sql(DB, "DELETE FROM tally_journal WHERE seq > 2; UPDATE tally_owner SET head = 2; DELETE FROM tally_replica");
     let new = take(&server, &other);
     for n in 0..3 {
-        // Shorter than the lost history, as long, and longer.
+        // The new history is first shorter than the lost one, then equally long, then longer.
         commit(&new.replica().store, vec![leaf(100 + n)]).unwrap();
         assert!(matches!(fault(follow(&a.open())), ReplicaError::TwoHistories { seq: 4 }));
     }

@@ -1,4 +1,4 @@
-//! One database that keeps its commits.
+//! Tests the journal on a single database that loses no commits.
 
 use crate::*;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
@@ -40,7 +40,7 @@ fn an_owner_that_was_replaced_writes_nothing_and_confirms_nothing() {
     drop(old);
     new.check().unwrap();
 
-    // A step that changes nothing, as the check for a freeze before a secret is shown again.
+    // An empty write batch must fail too. The freeze check before a secret is returned again uses one.
     let third = take(&server, &a.open());
     assert!(commit(&new.replica().store, Vec::new()).is_err());
     assert_has(third.replica(), 5);
@@ -101,7 +101,7 @@ fn what_the_databases_administrator_changes_is_not_taken() {
     assert_eq!(following(&b.open()), Following::Vacant);
 }
 
-/// Takes the entries of a later release's owner, for the test to hand on.
+/// Captures the journal entries of an owner of a later release, so that the test can forward them.
 struct Kept(std::sync::mpsc::SyncSender<Entry>);
 
 impl Journal for Kept {

@@ -32,7 +32,7 @@ impl Machine {
         Self { name, dir: TempDir::new().unwrap(), url: url(ports, DB), snapshot_after: SNAPSHOT_AFTER_BYTES }
     }
 
-    /// The machine from which a new store has moved in.
+    /// Creates the first machine, which moves a new store into PostgreSQL.
     fn first(ports: &[u16]) -> Self {
         let machine = Self::new("a", ports);
         move_in(&machine.open(), |_| Ok::<_, ReplicaError>(())).unwrap();
@@ -58,7 +58,7 @@ impl Machine {
     }
 }
 
-/// Goes on until the replica has nothing more to read.
+/// Follows the journal until the replica has nothing more to read.
 fn follow(replica: &Arc<Replica>) -> Result<Turn, ReplicaError> {
     let mut follower = Follower::new(replica.clone(), Vec::new());
     loop {
@@ -74,7 +74,7 @@ fn following(replica: &Arc<Replica>) -> Following {
     following
 }
 
-/// Has the lease run out now, instead of waiting for that. The owner renews it by steps only.
+/// Expires the lease now instead of waiting. The owner renews it only by committing write batches.
 fn expire(server: &Postgres) {
     server.sql(DB, "UPDATE tally_owner SET until = clock_timestamp()");
 }
@@ -97,7 +97,7 @@ fn eventually<T>(what: &str, mut found: impl FnMut() -> Option<T>) -> T {
     }
 }
 
-/// Large enough for the relay to know its append.
+/// Returns a log entry large enough for the relay to recognize its append.
 fn leaf(n: u64) -> Vec<u8> {
     format!("<plain leaf {n:08}>").repeat(150).into_bytes()
 }

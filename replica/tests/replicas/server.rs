@@ -1,4 +1,4 @@
-//! Which servers are used at all.
+//! Tests which PostgreSQL server configurations are accepted.
 
 use crate::*;
 use tally_replica::Weakness;

@@ -1,4 +1,4 @@
-//! The rules of claims: searched through whole where that is possible, drawn at random where it is not.
+//! Tests the rules of limit reservations (`Claims`), exhaustively where possible and with random inputs elsewhere.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -36,12 +36,12 @@ pub fn who(n: u8) -> Claimant {
     asking(RequestId([n + 1; 16]))
 }
 
-/// A request for something of its own.
+/// A request for an operation that no other request shares.
 pub fn asking(request: RequestId) -> Claimant {
     Claimant::of_intent(&Tenant::parse("acme").unwrap(), request, &Digest([0; 32]))
 }
 
-/// Another request for what `who(n)` asks for, which happens once.
+/// Another request for the same operation as `who(n)`, which can happen only once.
 pub fn again(n: u8, request: u8) -> Claimant {
     Claimant { request: who(request).request, ..who(n) }
 }
@@ -50,7 +50,7 @@ pub fn piece(from: u128, to: u128) -> Interval {
     Interval::new(from, to).unwrap()
 }
 
-/// A claim of these pieces on a line of this length.
+/// A reservation of these ranges in a bucket of `max` units.
 pub fn claim(max: u128, window_ms: u64, pieces: &[(u128, u128)]) -> LineClaim {
     let intervals: Vec<_> = pieces.iter().map(|(from, to)| piece(*from, *to)).collect();
     let amount = intervals.iter().map(|i| i.units()).sum();

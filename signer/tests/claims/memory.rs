@@ -1,4 +1,5 @@
-//! One voter and one line: what excludes what, and that nothing is forgotten that still excludes something.
+//! Tests one voter and one limit bucket: which reservations conflict, and that none is dropped while it can still
+//! conflict.
 
 use super::*;
 use proptest::prelude::*;
@@ -47,13 +48,13 @@ fn a_lowered_limit_counts_what_is_held_beyond_its_end() {
     let mut memory = LineMemory::default();
     vote(&mut memory, 1, &claim(50, WINDOW, &[(0, 4)]), NOW).unwrap();
     vote(&mut memory, 2, &claim(50, WINDOW, &[(30, 34)]), NOW).unwrap();
-    // A retry elsewhere: the request is signed once.
+    // A retry with another range. It counts once, because the request is signed once.
     vote(&mut memory, 2, &claim(50, WINDOW, &[(40, 44)]), NOW).unwrap();
     for (max, to, outcome) in [(10, 6, Ok(())), (10, 7, Err(Excluded::Lowered)), (8, 5, Err(Excluded::Lowered))] {
         let asked = memory.consider(&who(3), &claim(max, WINDOW, &[(4, to)]), NOW).map(|_| ());
         assert_eq!(asked, outcome, "{max}");
     }
-    // The whole window later they count no more.
+    // After a full window, they no longer count.
     let later = NOW.plus(horizon_ms(WINDOW));
     memory.consider(&who(3), &claim(10, WINDOW, &[(0, 10)]), later).unwrap();
 }
@@ -79,7 +80,8 @@ fn what_happens_once_is_paid_for_at_its_largest_by_whichever_requests() {
     let smaller = memory.consider(&again(1, 3), &claim(10, WINDOW, &[(1, 2)]), NOW.plus(9)).unwrap();
     memory.keep(smaller, WINDOW);
     assert_eq!(memory.held(&who(5), NOW, WINDOW), 6);
-    // Each request has three places of its own, and others are kept from all of them until the last has passed.
+    // Each request has its own three reservations. Other claimants are excluded from a range until its last reservation
+    // expires.
     assert_eq!(memory.own(&who(1)).map(|v| v.nth).collect::<Vec<_>>(), [1, 1, 1]);
     let late = NOW.plus(horizon_ms(WINDOW) + 6);
     assert_eq!(vote(&mut memory, 5, &claim(10, WINDOW, &[(1, 2)]), late), Err(Excluded::Taken(piece(1, 2))));
@@ -134,8 +136,8 @@ fn a_clock_that_ran_ahead_leaves_a_voter_that_holds_back() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(256))]
 
-    /// A voter that forgets as it may says yes to nothing that one with a perfect memory would refuse; and while its
-    /// clock is one that tolerances allow, it says yes to everything that the other does.
+    /// A voter that drops expired reservations accepts nothing that a voter with perfect memory would refuse. While its
+    /// clock is within tolerance, it also accepts everything that the other accepts.
     #[test]
     fn what_is_forgotten_excludes_nothing(
         asked in proptest::collection::vec((0u64..90_000, -6_000i64..=6_000, 0u8..6, 0u128..6, 1u128..4), 1..60),
@@ -152,11 +154,12 @@ proptest! {
             let claim = claim(10, window, &[(from, from + units)]);
             let (a, b) = (forgetful.consider(&who(n), &claim, issued_at), perfect.consider(&who(n), &claim, issued_at));
             prop_assert_ne!(&a, &Err(Excluded::Forgotten));
-            // The perfect one remembers claims of the same request that count against it; that only costs the request.
+            // The perfect voter still counts the same request's old reservations against it, which harms only that
+            // request.
             if b == Err(Excluded::TooMany) {
                 continue;
             }
-            // Of several pieces in the way either names one.
+            // If several ranges conflict, each voter may name any of them.
             let told = |outcome: &Result<Voted, Excluded>| match outcome {
                 Err(Excluded::Taken(_)) => Err(Excluded::Taken(piece(0, 1))),
                 other => other.clone().map(|v| v.intervals),

@@ -1,13 +1,16 @@
-//! Every behaviour of every voter on small lines: with q votes a certificate no limit is ever exceeded, with q - 1 it is.
+//! Model-checks every voter behaviour on small limit buckets. With a quorum of q votes, no limit is ever exceeded. With
+//! q - 1, it is.
 //!
-//! Leaders are the adversary: they make any claims and bring them to any voters in any order. Voters do not talk to each
-//! other, so what a cluster can do is what each voter can do, side by side, and three kinds of voter are searched through
-//! one by one, in every order of arrival, with the very code that nodes run. Then every combination of what they may have
-//! voted for is counted out. Three symmetries keep that small, and none leaves a behaviour out: voters of a kind are
-//! alike, so it only matters how many have voted for what; votes only ever help the adversary, so only the largest sets
-//! of one voter's matter; and a bad voter has voted for everything.
+//! Leaders are the adversary: they send any reservations to any voters in any order. Voters do not communicate, so a
+//! cluster's behaviours are the combinations of its voters' behaviours. Three kinds of voter (honest, restored and
+//! malicious) are explored separately, in every order of arrival, with the production code. Every combination of their
+//! possible votes is then counted.
 //!
-//! `CLAIMS_LONG=1` searches longer lines with more requests.
+//! Three reductions keep the search small without omitting a behaviour. Voters of one kind are interchangeable, so only
+//! the vote counts matter. Votes only help the adversary, so only a voter's maximal sets of votes matter. A malicious
+//! voter votes for everything.
+//!
+//! `CLAIMS_LONG=1` searches larger buckets with more requests.
 
 use super::*;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,17 +18,17 @@ use tally_domain::claim::{CERTIFICATE_LIFE_MS, ISSUED_AT_TOLERANCE_MS, LineMemor
 use tally_domain::quorum::Tolerance;
 use tally_domain::time::CLOCK_TOLERANCE_MS;
 
-/// A line, and what is asked of it: by how many requests, of what amounts, issued when.
+/// A scenario: a limit bucket and its requests, each with an amount and an issue time.
 struct Question {
     name: &'static str,
     max: u128,
     requests: Vec<(u128, u64)>,
     pieces: usize,
-    /// Requests for what the first of them asked for, too, which happens once.
+    /// The requests that repeat the first request's operation, which can happen only once.
     resent: &'static [usize],
 }
 
-/// One claim that a leader may bring to a voter.
+/// One reservation that a leader may send to a voter.
 struct Asked {
     request: usize,
     by: Claimant,
@@ -33,7 +36,7 @@ struct Asked {
     claim: LineClaim,
 }
 
-/// The claims that a voter has voted for, one bit each.
+/// The reservations that a voter has voted for, one bit each.
 type Votes = u64;
 
 const WINDOW: u64 = HOUR;
@@ -83,7 +86,7 @@ fn long_questions() -> Vec<Question> {
     ]
 }
 
-/// Voters, of whom so many are bad and so many are restored from an older copy once.
+/// A cluster of voters, of which `faulty` are malicious and `restored` are restored from an older copy once.
 #[derive(Debug, Clone, Copy)]
 struct Cluster {
     voters: usize,
@@ -91,7 +94,7 @@ struct Cluster {
     restored: u8,
 }
 
-/// Every cluster of up to seven voters of whom any is honest.
+/// Returns every cluster of up to seven voters with at least one honest voter.
 fn clusters() -> Vec<Cluster> {
     let mut clusters = Vec::new();
     for voters in 2..=VOTERS_MAX {
@@ -124,7 +127,7 @@ fn i5_no_limit_is_exceeded_with_q_votes_and_every_one_is_with_one_vote_less() {
     }
 }
 
-/// Without the rule not even all votes together hold a limit.
+/// If voters do not check for conflicts, even a unanimous vote does not enforce a limit.
 #[test]
 fn voters_that_forget_at_once_hold_no_limit() {
     for question in questions() {
@@ -135,17 +138,17 @@ fn voters_that_forget_at_once_hold_no_limit() {
     }
 }
 
-/// What voters can have voted for, of one question.
+/// The possible votes in one scenario.
 struct Search<'a> {
     question: &'a Question,
     asked: Vec<Asked>,
-    /// By how many honest voters there are: all ways in which their votes can be spread over the claims.
+    /// All distributions of honest votes over the reservations, indexed by the number of honest voters.
     tallies: Vec<BTreeSet<Tally>>,
-    /// The same of one voter that is restored once.
+    /// The maximal sets of votes of one voter that is restored once.
     restored: Vec<Votes>,
 }
 
-/// Votes for each claim.
+/// The vote count of each reservation.
 type Tally = Vec<usize>;
 
 impl<'a> Search<'a> {
@@ -156,7 +159,7 @@ impl<'a> Search<'a> {
         Self { question, tallies: tallies(&honest, asked.len()), restored, asked }
     }
 
-    /// Whether so many votes for a certificate let this cluster be brought to exceed the limit.
+    /// Whether the adversary can exceed the limit in this cluster if a quorum is `votes` votes.
     fn exceeded(&self, cluster: Cluster, votes: usize) -> bool {
         let faulty = usize::from(cluster.faulty);
         let honest = cluster.voters - faulty - usize::from(cluster.restored);
@@ -185,7 +188,8 @@ fn bit(votes: Votes, claim: usize) -> usize {
 }
 
 impl Question {
-    /// All claims of all requests: every set of units of the right amount in not too many pieces.
+    /// Returns all possible reservations of all requests: every set of units of the right amount in at most `pieces`
+    /// ranges.
     fn asked(&self) -> Vec<Asked> {
         let mut asked = Vec::new();
         for (request, (amount, after)) in self.requests.iter().enumerate() {
@@ -203,13 +207,13 @@ impl Question {
         asked
     }
 
-    /// The first request that asked for the same.
+    /// Returns the first request for the same operation.
     fn claimant(&self, request: usize) -> usize {
         if self.resent.contains(&request) { 0 } else { request }
     }
 
-    /// Whether signatures under these certificates can fall into one window and sum to more than the line. All claims of
-    /// a request are issued at one time here, so it makes no difference which of them was certified.
+    /// Whether signatures under these quorum certificates can fall into one window and sum to more than the limit. All
+    /// reservations of a request have the same issue time here, so it does not matter which one was certified.
     fn over(&self, asked: &[Asked], certified: impl Fn(usize) -> bool) -> bool {
         let mut signed = vec![false; self.requests.len()];
         for (i, asked) in asked.iter().enumerate() {
@@ -229,16 +233,16 @@ impl Question {
     }
 }
 
-/// Whether what was issued at `a` may be signed so late, and what was issued at `b` so early, that less than a window is
-/// between them: `docs/adr/0009` in so many words, for the rule's distance to be held against.
+/// Whether a request issued at `a` can be signed so late, and one issued at `b` so early, that they are less than a
+/// window apart. This restates `docs/adr/0009` literally, as a check on the horizon that voters use.
 fn share_a_window(a: u64, b: u64) -> bool {
     let latest = i128::from(a) + i128::from(CERTIFICATE_LIFE_MS + CLOCK_TOLERANCE_MS);
     let earliest = i128::from(b) - i128::from(ISSUED_AT_TOLERANCE_MS + CLOCK_TOLERANCE_MS);
     earliest - latest < i128::from(WINDOW)
 }
 
-/// Everything that one voter can have voted for, whatever comes to it in whatever order. One that is restored goes back,
-/// once, to what it knew at some earlier moment.
+/// Returns every set of votes that one voter can cast, for any requests in any order. A restored voter rolls back once
+/// to an earlier state.
 fn reachable(asked: &[Asked], may_be_restored: bool) -> BTreeSet<Votes> {
     #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
     struct Voter {
@@ -272,7 +276,7 @@ fn reachable(asked: &[Asked], may_be_restored: bool) -> BTreeSet<Votes> {
     seen.into_iter().map(|voter| voter.voted).collect()
 }
 
-/// Those sets of votes that are in no other.
+/// Returns the maximal sets of votes.
 fn largest(sets: BTreeSet<Votes>) -> Vec<Votes> {
     let within_another = |set: &Votes| sets.iter().any(|other| other != set && other & set == *set);
     sets.iter().copied().filter(|set| !within_another(set)).collect()

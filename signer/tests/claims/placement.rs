@@ -1,4 +1,4 @@
-//! Where leaders look for room.
+//! Tests how leaders choose free ranges in a limit bucket.
 
 use super::*;
 use proptest::prelude::*;
@@ -10,12 +10,12 @@ use tally_domain::claim::{INTERVALS_MAX, LineMemory, Voted};
 use tally_signer::claims::placement::{HINTS_MAX, find_pieces};
 use tally_signer::claims::{LinePart, LineSearch, NoRoom, Room, RoomSearch};
 
-/// Which units of a small line are taken.
+/// Returns, for each unit of a small bucket, whether it is reserved.
 fn taken(max: u128, occupied: &[Interval]) -> Vec<bool> {
     (0..max).map(|unit| occupied.iter().any(|o| o.overlaps(piece(unit, unit + 1)))).collect()
 }
 
-/// Lengths of the free stretches, the longest first.
+/// Returns the lengths of the free ranges, longest first.
 fn room(taken: &[bool]) -> Vec<usize> {
     let mut room: Vec<_> = taken.split(|t| *t).map(<[bool]>::len).filter(|n| *n > 0).collect();
     room.sort_unstable_by(|a, b| b.cmp(a));
@@ -66,10 +66,10 @@ proptest! {
     }
 }
 
-/// Whose search it is.
+/// The request that searches for budget.
 const ME: u8 = 200;
 
-/// Another request for each piece that is taken, and what the request itself holds.
+/// Builds a bucket with one other request for each range in `taken`, and the searching request's `own` ranges.
 fn memory(taken: &[Interval], own: Option<&[Interval]>) -> LineMemory {
     let voted = |by, intervals| Voted { by, nth: 1, intervals, first: NOW, last: NOW };
     let others = (0_u64..).zip(taken).map(|(n, piece)| {

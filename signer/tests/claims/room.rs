@@ -1,4 +1,4 @@
-//! What a leader sees of a line, held against a walk over everything that is remembered.
+//! Checks a leader's view of a limit bucket's free ranges against a full scan of the reservations.
 
 use super::walk::is_near;
 use super::*;
@@ -11,7 +11,7 @@ use tally_signer::claims::{LineSearch, Room};
 
 const WINDOW: u64 = 60_000;
 
-/// What of `[0, max)` nobody else holds.
+/// Returns the ranges of `[0, max)` that no other request has reserved.
 fn gaps(memory: &LineMemory, by: &Claimant, at: UnixMillis, max: u128, beside: &[Interval]) -> Vec<Interval> {
     let live = |v: &&Voted| v.by != *by && is_near(v, at, horizon_ms(WINDOW));
     let mut taken: Vec<_> = memory.voted().filter(live).flat_map(|v| v.intervals.clone()).collect();
@@ -27,7 +27,7 @@ fn gaps(memory: &LineMemory, by: &Claimant, at: UnixMillis, max: u128, beside: &
     gaps
 }
 
-/// Units of the eight longest.
+/// Returns the total units of the eight longest gaps.
 fn in_eight(gaps: &[Interval]) -> u128 {
     let mut units: Vec<_> = gaps.iter().map(|gap| gap.units()).collect();
     units.sort_unstable_by(|a, b| b.cmp(a));
@@ -39,7 +39,7 @@ struct Deed {
     pass: u64,
     by: u8,
     amount: u128,
-    /// Where it is taken, whatever the search says, as other leaders would.
+    /// A fixed start for the reservation that overrides the search, to simulate other leaders.
     at: Option<u128>,
     beside: Vec<(u128, u128)>,
 }
@@ -56,8 +56,8 @@ fn deeds() -> impl Strategy<Value = Vec<Deed>> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
 
-    /// Kept claim by claim it is what a walk finds: room where there is room, none where there is none, in one piece where
-    /// one fits, and the moment from which there is room.
+    /// The incrementally updated view agrees with a full scan on whether the amount fits, whether it fits in one range,
+    /// and from what time it fits.
     #[test]
     fn a_leader_sees_what_a_walk_over_all_claims_sees(deeds in deeds(), max in 100..900u128, seed in any::<u64>()) {
         let mut memory = LineMemory::default();
@@ -100,7 +100,8 @@ proptest! {
     }
 }
 
-/// Leaders that look among a few of very many gaps find the one that is long enough, and seldom the same short one.
+/// Leaders that sample a few of very many gaps still find the one that is long enough, and rarely pick the same short
+/// one.
 #[test]
 fn of_very_many_gaps_the_longest_are_seen_and_the_rest_by_lot() {
     let max = 100_000;

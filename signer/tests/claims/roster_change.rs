@@ -1,5 +1,6 @@
-//! While machines are replaced, join and leave, no two certificates exclude each other. The [`model`] searches; which roster
-//! may follow, what a quorum is and who must tell are asked of the shipped code. `cargo xtask long rosters` searches all.
+//! No two conflicting quorum certificates can form while machines are replaced, join and leave. The [`model`] does the
+//! search. The production code supplies the allowed roster changes, the quorums and the required sync sources. `cargo
+//! xtask long rosters` searches all cases.
 #![allow(clippy::print_stdout, reason = "the long search reports its size")]
 
 mod model;
@@ -13,10 +14,10 @@ use tally_domain::{ClusterId, NodeName};
 
 /// Two intents under one request id, or two requests for one unit.
 const ONE_UNIT: &[Set] = &[0b10, 0b01];
-/// Requests for the first unit of a line, for the second, and for both.
+/// Requests for the first unit of a limit bucket, for the second, and for both.
 const TWO_UNITS: &[Set] = &[0b100, 0b100, 0b011];
 
-/// What may be wrong with the hand-over.
+/// A fault injected into state sync.
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Fault {
     None,
@@ -64,7 +65,7 @@ fn joiners(rosters: &[Roster], fault: Fault) -> Vec<Joiner> {
             if is_allowed(rosters) {
                 assert_eq!(tellers(&pair[1], &name(machine)).as_ref(), Some(&stay));
             }
-            // A change that is refused gets the best hand-over that there could be.
+            // A change that the rules refuse gets the best possible state sync.
             let Enough { of, needed } = enough(&stay);
             let needed = match fault {
                 Fault::VotesAtOnce => 0,
@@ -77,8 +78,9 @@ fn joiners(rosters: &[Roster], fault: Fault) -> Vec<Joiner> {
     joiners
 }
 
-/// Searches with the liars, and the restored machine, in every place: the number of states, or a counterexample. Across two
-/// changes the restored machine is searched as one more liar, which may do all that it may.
+/// Searches every placement of the malicious machines and the restored one. Returns the number of states, or a
+/// counterexample. Across two changes, the restored machine is modelled as another malicious one, which covers all its
+/// behaviours.
 fn search(rosters: &[Roster], excludes: &'static [Set], fault: Fault) -> Result<usize, String> {
     let quorums: Vec<_> = rosters.iter().map(|roster| enough(&Quorum::of(roster))).collect();
     let (joiners, tell_early) = (joiners(rosters, fault), fault == Fault::ToldTooEarly);
@@ -86,7 +88,8 @@ fn search(rosters: &[Roster], excludes: &'static [Set], fault: Fault) -> Result<
     let Tolerance { faulty, restored } = rosters[0].tolerance;
     let (lying, restores) = if rosters.len() > 2 { (faulty + restored, false) } else { (faulty, restored > 0) };
     let all = quorums.iter().fold(0, |all, quorum| all | quorum.of);
-    // As many as each roster withstands: of a seat that changes hands both machines may lie.
+    // Use as many malicious machines as each roster tolerates. A replaced machine and its replacement may both be
+    // malicious.
     let fits = |liars: Set| quorums.iter().all(|quorum| (quorum.of & liars).count_ones() <= lying.into());
     let is_most = |liars: &Set| fits(*liars) && members(all & !liars).all(|m| !fits(liars | 1 << m));
     // Machines that the same bundles list are alike.
@@ -103,19 +106,21 @@ fn search(rosters: &[Roster], excludes: &'static [Set], fault: Fault) -> Result<
     Ok(states)
 }
 
-/// Replaces so many machines in turn: the rules hold, and each fault breaks them. Gives the number of states.
+/// Replaces `times` machines in turn, and checks that the rules hold and that each fault breaks them. Returns the
+/// number of states.
 fn replace(n: usize, tolerance: (u8, u8), times: usize, claims: &[&'static [Set]]) -> usize {
     let rosters = rosters(n, tolerance, &vec![(1, 1); times]);
     assert!(is_allowed(&rosters));
     for fault in [Fault::VotesAtOnce, Fault::OneTellerTooFew, Fault::ToldTooEarly] {
-        // Among three nodes a certificate needs both others, so one replacement breaks nothing.
+        // With three nodes, a quorum certificate needs both other nodes, so one replacement breaks nothing.
         assert_eq!(search(&rosters, ONE_UNIT, fault).is_ok(), (n, times) == (3, 1), "{n}, {times} times, {fault:?}");
     }
     claims.iter().map(|claims| search(&rosters, claims, Fault::None).unwrap()).sum()
 }
 
-/// Every change by up to `at_once` that go and come, then every one by one, among rosters of 2 to `nodes_max`: those that may
-/// follow hold, and each other one can be broken. Gives how many are allowed, how many refused, and the number of states.
+/// Searches every change in which up to `at_once` machines leave and join, followed by every change of one machine, for
+/// rosters of 2 to `nodes_max` nodes. Allowed sequences must be safe, and each refused one must be breakable. Returns
+/// the numbers of allowed sequences, refused sequences and states.
 fn join_and_leave(first: &[(usize, u8)], at_once: usize, nodes_max: usize) -> [usize; 3] {
     let steps = |most: usize| (0..=most).flat_map(move |gone| (0..=most).map(move |come| (gone, come)));
     let [mut allowed, mut refused, mut states] = [0; 3];
@@ -170,7 +175,7 @@ fn three_nodes_do_not_withstand_a_rollback_beside_a_loss_and_a_liar() {
     assert!(way.contains("IsRestored"), "{way}");
 }
 
-/// Whether two bundles that take these machines out can both get their votes, if those that lie or forget vote twice.
+/// Whether two bundles that remove these machines can both reach a quorum, if malicious and restored nodes vote twice.
 fn both_follow(n: usize, tolerance: (u8, u8), gone: [Set; 2]) -> bool {
     let roster = &rosters(n, tolerance, &[])[0];
     let names = |set| members(set).map(name).collect();
@@ -180,7 +185,7 @@ fn both_follow(n: usize, tolerance: (u8, u8), gone: [Set; 2]) -> bool {
     one.iter().any(|a| other.iter().any(|b| (a & b).count_ones() <= (tolerance.0 + tolerance.1).into()))
 }
 
-/// Where votes do not prevent it, only the admins and the operators' word do.
+/// Where the votes do not prevent this, only the admins and the operators' consent do.
 #[test]
 fn two_nodes_replace_each_other_only_among_three_or_two_at_once() {
     for (n, tolerance) in [(3, (1, 0)), (4, (1, 0)), (5, (2, 0)), (5, (1, 1))] {

@@ -1,5 +1,5 @@
-//! The limit over time: whatever leaders, networks and clocks do within their tolerances, no window of the limit's length
-//! holds more than the limit. Exhaustive where it is small (`model`), drawn here.
+//! Tests limits over time. Whatever leaders, networks and clocks do within their tolerances, no window holds more than
+//! the limit. `model` checks small cases exhaustively, and this module uses random ones.
 
 use super::*;
 use proptest::prelude::*;
@@ -15,10 +15,10 @@ const MAX: u128 = 4;
 /// No longer than a certificate's life, so that late releases weigh heavily.
 const WINDOW: u64 = 60_000;
 
-/// What the world does next, and how long after the last.
+/// An event in the simulation.
 #[derive(Debug, Clone)]
 enum Deed {
-    /// A leader makes a claim, by a clock of its own choice, and brings it to some voters.
+    /// A leader makes a reservation with a timestamp of its choice, and sends it to some voters.
     Ask {
         amount: u128,
         from: u128,
@@ -26,13 +26,13 @@ enum Deed {
         voters: u8,
         clock_ms: i64,
     },
-    /// It brings one of the last to others as well.
+    /// A leader sends a recent reservation to more voters.
     AskMore {
         back: usize,
         voters: u8,
         clock_ms: i64,
     },
-    /// A signer releases whatever has enough votes, by its own clock, but for so many of the last.
+    /// A signer releases, by its own clock, every request that has enough votes, except the last `but`.
     Release {
         but: usize,
         clock_ms: i64,
@@ -67,12 +67,12 @@ struct Asked {
     voted: BTreeSet<usize>,
 }
 
-/// The clusters of the reference's table: voters, bad ones, restored ones.
+/// The clusters in the reference's table, as (voters, malicious, restored).
 const CLUSTERS: [(usize, u8, u8); 6] = [(3, 1, 1), (5, 1, 1), (5, 2, 0), (6, 2, 1), (7, 2, 0), (7, 3, 1)];
 
 struct World {
     now: UnixMillis,
-    /// Of honest voters; the last may be restored.
+    /// The state of each honest voter. The last one may be restored.
     memories: Vec<LineMemory>,
     copy: LineMemory,
     may_be_restored: bool,
@@ -132,7 +132,7 @@ impl World {
         }
     }
 
-    /// Each honest voter that is reached does what a voter does.
+    /// Runs the voting logic at each honest voter that the request reaches.
     fn canvass(&mut self, request: usize, voters: u8, clock_ms: i64) {
         let now = self.clock(clock_ms);
         let Asked { issued_at, claim, voted } = &mut self.asked[request];
@@ -149,7 +149,7 @@ impl World {
         }
     }
 
-    /// The most that any window of the limit's length holds.
+    /// Returns the largest total released within any one window.
     fn most(&self) -> u128 {
         let within = |from: UnixMillis| {
             let inside = self.released.iter().filter(move |(at, _)| (from..from.plus(WINDOW)).contains(at));
@@ -175,8 +175,8 @@ proptest! {
     }
 }
 
-/// The worlds that are drawn do reach the limit, use the line more than once, and break the limit when one vote less
-/// makes a certificate.
+/// The random scenarios do reach the limit and reuse the bucket's units. They also exceed the limit if the quorum is
+/// one vote smaller.
 #[test]
 fn the_worlds_that_are_drawn_press_against_the_limit() {
     let mut runner = TestRunner::deterministic();

@@ -1,4 +1,4 @@
-//! What a voter holds claims against before it looks at what it remembers.
+//! Tests the checks that a voter applies to reservations before it consults its stored ones.
 
 use super::*;
 use tally_domain::claim::{BadClaim, INTERVALS_MAX, ISSUED_AT_TOLERANCE_MS, LINES_MAX};
@@ -108,6 +108,7 @@ fn the_largest_votes_of_all_nodes_fit_a_message_between_nodes() {
         LineClaim::new(&on, pieces.iter().map(|(a, b)| piece(*a, *b)).collect()).unwrap()
     };
     let largest = Claims::new(NOW, (0..LINES_MAX).map(on).collect()).unwrap().to_bytes();
-    // 256 KiB between nodes, sixteen voters; a vote is some 2 KiB without its claims.
+    // A message between nodes holds 256 KiB, and there are up to sixteen voters. A vote is about 2 KiB without its
+    // reservations.
     assert!(16 * (largest.len() + 2_048) <= 256 * 1_024, "{} bytes", largest.len());
 }

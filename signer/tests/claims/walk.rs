@@ -1,12 +1,12 @@
-//! The rule in so many words: a walk over everything that is remembered, for each question. What answers faster is held
-//! against it.
+//! A reference implementation of the voting rule, which scans all reservations for each query. The optimized
+//! implementation is checked against it.
 
 use super::*;
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 use tally_domain::claim::{CLAIMS_MAX, Excluded, LineMemory, Voted, forget_before, horizon_ms};
 
-/// What is remembered, in the order in which it came.
+/// The reservations, in order of arrival.
 #[derive(Default)]
 pub struct Walk {
     pub voted: Vec<Voted>,
@@ -63,7 +63,8 @@ impl Walk {
     }
 }
 
-/// What is asked next: after how long, issued how far from then, by whom, for what another asked for before if so, and where.
+/// The next request: the time that passes before it, its clock skew, its claimant, whether it repeats another request's
+/// operation, and its ranges.
 #[derive(Debug, Clone)]
 struct Ask {
     pass: u64,
@@ -73,7 +74,7 @@ struct Ask {
     pieces: Vec<(u128, u128)>,
 }
 
-/// The line is lowered once, and raised again.
+/// The limit is lowered once, and raised again.
 const MAXIMA: [u128; 3] = [6_000, 1_500, 6_000];
 
 fn asks() -> impl Strategy<Value = Vec<Ask>> {
@@ -88,7 +89,7 @@ fn asks() -> impl Strategy<Value = Vec<Ask>> {
     proptest::collection::vec(ask, 30..240)
 }
 
-/// Pieces one behind the other, as far as the line goes.
+/// Lays out the ranges one after another, as far as they fit in the bucket.
 fn of_line(max: u128, window: u64, pieces: &[(u128, u128)]) -> LineClaim {
     let mut from = 0;
     let mut on_the_line = Vec::new();
@@ -105,8 +106,8 @@ fn of_line(max: u128, window: u64, pieces: &[(u128, u128)]) -> LineClaim {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
-    /// However the memory looks things up: its answers, what it keeps and what it sums up are those of the walk. Only which
-    /// of several pieces in the way it names is its own choice.
+    /// The optimized implementation matches the reference in its answers, its retained reservations and its sums. It
+    /// may differ only in which of several conflicting ranges it names.
     #[test]
     fn the_memory_answers_as_a_walk_over_all_of_it(asked in asks(), window in prop_oneof![Just(5_000u64), Just(60_000)]) {
         let (mut memory, mut walk) = (LineMemory::default(), Walk::default());
@@ -138,7 +139,7 @@ proptest! {
         prop_assert!(memory.voted().eq(&all));
     }
 
-    /// Sums of whole lines, of which there are more at once than one number holds.
+    /// Sums reservations that each nearly fill the largest bucket, so that the total overflows `u128`.
     #[test]
     fn the_longest_lines_sum_up_as_in_a_walk(
         claims in proptest::collection::vec((0u8..8, 0u64..400_000, 0u128..4), 1..40),

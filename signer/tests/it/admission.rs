@@ -1,4 +1,4 @@
-//! Every reason that admission can give (S-2.2 steps 1 to 12), for both kinds of client keys.
+//! Tests every error that admission can return (S-2.2 steps 1 to 12), for both kinds of client keys.
 
 use crate::world::*;
 use tally_audit::event::Verdict;
@@ -100,7 +100,8 @@ fn an_intent_lives_ten_minutes_at_most_by_the_nodes_own_clock() {
 fn an_expired_transaction_of_solana_is_named_by_its_blockhash_unless_it_has_a_nonce() {
     let note = World::new().note();
     let late = |data: [u8; 4]| {
-        // Signer, nonce account, recent blockhashes and the System program; one instruction of it, with these three.
+        // The accounts are the signer, the nonce account, the recent blockhashes and the System program. One System
+        // instruction uses the first three.
         let accounts = [[1; 32], [2; 32], [3; 32], [0; 32]];
         let transaction = [&[1, 0, 2, 4], accounts.as_flattened(), &[9; 32], &[1, 3, 3, 1, 2, 0, 4], &data].concat();
         let content = solana::SolanaTransaction { transaction, ..Default::default() }.to_bytes();
@@ -140,7 +141,7 @@ fn a_key_signs_for_its_one_purpose_with_its_one_scheme() {
     assert_eq!(reason(&w, |i| i.purpose = Purpose::Transaction), Reason::KeyPurpose);
     let child = Intent { path: DerivationPath::parse("m/1").unwrap(), ..w.note() };
     assert!(w.admit(&child).is_ok(), "keys of every scheme have children");
-    // For Taproot there are digests too, and no transactions.
+    // Taproot keys also accept raw digests, but not EVM transactions.
     let raw = |content: &[u8]| Intent {
         kind: ContentKind::RawDigest,
         purpose: Purpose::Raw,

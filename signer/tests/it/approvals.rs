@@ -1,4 +1,4 @@
-//! What persons must approve: which statements a node counts, which of them a vote names, and what it waits for.
+//! Tests approvals: which ones a node counts, which ones a vote names, and which are still missing.
 
 use crate::world::*;
 use tally_domain::approval::Verdict;
@@ -30,7 +30,7 @@ fn admit(w: &World, intent: &Intent, said: &[Envelope], now: UnixMillis) -> Resu
     admit::admit_sign(opened(w, intent, said), key, &Freezes::default(), &w.bundle, now, |_| Ok(Vec::new()))
 }
 
-/// What is decided about, without whether it is.
+/// Calls `about` with the policy question for an intent, without deciding it.
 fn asked<T>(w: &World, intent: &Intent, about: impl FnOnce(Question<'_>) -> T) -> T {
     let record = w.record(&intent.key);
     let subject = admit::subject(opened(w, intent, &[]), Some((&record, KeyState::Active))).unwrap();
@@ -85,7 +85,7 @@ fn enough_persons_make_a_permit_and_a_vote_names_what_they_signed() {
     let body = vote_body(&claim(permit, None, NOW).unwrap(), &binding);
     assert_eq!(body.approvals, [content_digest(&alice), content_digest(&bob)]);
     assert_eq!(tally_domain::vote::VoteBody::from_bytes(&body.to_bytes()), Ok(body));
-    // Where nobody is asked, what was brought along is not voted for.
+    // If no approval is required, the vote names none of the attached approvals.
     let small = w.payout();
     let permit = admit(&w, &small, &[approves(&w, &large(&w), "alice")], NOW).unwrap();
     assert_eq!(permit.approvals(), []);
@@ -138,7 +138,7 @@ fn s_2_2_13_one_void_statement_among_those_proposed_refuses_them_all() {
     );
     let many = vec![alice.clone(); 33];
     assert_eq!(admit(&w, &intent, &many, NOW).unwrap_err().reason, Malformed);
-    // What was enough is not when it has expired.
+    // Approvals no longer suffice once they have expired.
     let at_its_end = intent.expires_at;
     assert_eq!(admit(&w, &intent, &[alice, bob], at_its_end).unwrap_err().reason, ApprovalExpired);
 }
@@ -177,7 +177,7 @@ fn a_statement_is_taken_once_a_person_and_a_rejection_ends_it() {
     let bob = approves(&w, &intent, "bob");
     let two = row(&check(&bob, std::slice::from_ref(&one)).unwrap(), &bob, &w);
     assert_eq!(standing(&[one.clone(), two.clone()]), ApprovalState::Approved);
-    // Whoever has approved may still say no, and nobody can say yes after that.
+    // An approver can still reject after approving, and no approval is accepted after that.
     let no = Approval { verdict: Verdict::Reject, ..statement(&w, &intent, "alice") };
     let rejection = no.sign(&person_key("alice"));
     let rejected = row(&check(&rejection, &[one.clone(), two.clone()]).unwrap(), &rejection, &w);
@@ -185,13 +185,13 @@ fn a_statement_is_taken_once_a_person_and_a_rejection_ends_it() {
     assert_eq!(standing(&all), ApprovalState::Rejected(vec![PersonName::parse("alice").unwrap()]));
     assert_eq!(check(&bob, &all), Err(Reason::Rejected));
     assert_eq!(check(&approves(&w, &intent, "dora"), &[]), Err(Reason::NotAnApprover));
-    // What nobody is asked about takes none.
+    // A request that needs no approval accepts none.
     let small = w.payout();
     let refused = asked(&w, &small, |q| q.check(&w.bundle, &approves(&w, &small, "alice"), &[], NOW));
     assert_eq!(refused.unwrap_err().reason, Reason::NotWaiting);
 }
 
-/// Longer notes than sixteen bytes, which one person approves.
+/// A rule that permits notes longer than sixteen bytes with one approval.
 const LETTERS: &str = r#"
 @id("letters") @approvals("1 of risk")
 permit (principal in Group::"payouts", action == Action::"sign_message", resource == Key::"notes")

@@ -52,7 +52,7 @@ fn the_bytes_of_a_certificate_do_not_depend_on_who_made_it() {
     assert_eq!(made_by(0, 1), made_by(1, 0));
 }
 
-/// Key ids are outside the signatures, and votes are within results, which are the same bytes everywhere.
+/// Signatures do not cover key IDs. Votes are part of results, which must be byte-identical on all nodes.
 #[test]
 fn a_vote_that_names_another_key_than_has_signed_it_does_not_count() {
     let w = World::new();
@@ -121,11 +121,11 @@ fn a_vote_is_believed_only_under_a_boot_key_that_the_nodes_identity_certified() 
     let by_wrong_token = wrong.sign(&forged.to_sign());
     let forged = forged.certified(wrong.verifying_key().to_string(), by_wrong_token);
     assert_eq!(add(by(&forged, &body(&w))), signature);
-    // The certificate of one start with the key of another.
+    // The boot certificate of one incarnation with the key of another.
     let reboot = w.reboot(1, 2);
     assert_eq!(add(body(&w).sign(reboot.key(), w.boots[1].cert())), signature);
     assert_eq!(add(by(&reboot, &body(&w))), Ok(()));
-    // A statement of another kind with the bytes of a vote.
+    // A signed message of another type with the bytes of a vote.
     let other_kind = Statement::sign("application/x", body(&w).to_bytes(), w.boots[1].key(), w.boots[1].cert());
     assert_eq!(add(other_kind), signature);
     let promise = Abandonment { tenant: body(&w).tenant, request_id: body(&w).request_id, attempt: Attempt(2) };

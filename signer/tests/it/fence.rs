@@ -1,4 +1,4 @@
-//! What peers keep of a node, when they fence it, and what stops it: its own signatures and nothing else.
+//! Tests the state that peers keep about a node, when they fence it, and that only its own signatures can stop it.
 
 use crate::world::*;
 use prost::Message as _;
@@ -27,7 +27,7 @@ fn log(w: &World, leaves: &[Digest]) -> (Checkpoint, String) {
     (log, note)
 }
 
-/// What a peer has of node 1 after its fifth start has shown this log.
+/// A peer's state about node 1, after that node's fifth incarnation has shown this log.
 struct Peer {
     kept: Kept,
     head: PeerHead,
@@ -79,7 +79,7 @@ fn a_log_that_has_grown_must_go_on_from_the_one_that_was_shown() {
     assert_eq!(peer.judges(&w, &boot, &old[..12], proof(12, &old[..12])), GreetingVerdict::Good);
     assert_eq!(peer.judges(&w, &boot, &other[..12], None), GreetingVerdict::Fence(FenceReason::OtherLog));
     assert_eq!(peer.judges(&w, &boot, &old[..11], None), GreetingVerdict::Fence(FenceReason::Shorter));
-    // Before a node knows what the peer has, it proves nothing yet, and the peer keeps what it has.
+    // Until a node knows how much the peer has seen, it proves nothing, and the peer keeps its stored state.
     assert_eq!(peer.judges(&w, &boot, &old, proof(0, &old)), GreetingVerdict::Unproven);
     // Nodes of the first release show no proofs.
     assert_eq!(peer.judges(&w, &boot, &other, None), GreetingVerdict::Good);
@@ -91,7 +91,7 @@ fn a_late_greeting_of_an_earlier_start_says_nothing_and_another_key_of_it_is_a_c
     let (fifth, sixth, seventh) = (w.started(0, 5, 50), w.started(0, 6, 60), w.started(0, 7, 70));
     let log = leaves(20, "log");
     let mut peer = Peer::of(&w, &fifth, &log[..12]);
-    // The sixth start was not heard of before the seventh, which tells of it.
+    // The peer learns of the sixth incarnation only from the seventh.
     peer.kept.keep_greeted(&cert(&w, &seventh), seventh.cert(), &[fifth.start(), sixth.start()]);
     peer.last = Incarnation(7);
     for late in [&fifth, &sixth] {
@@ -103,10 +103,11 @@ fn a_late_greeting_of_an_earlier_start_says_nothing_and_another_key_of_it_is_a_c
         let copy = w.started(0, incarnation, 99);
         assert_eq!(peer.judges(&w, &copy, &log, None), GreetingVerdict::Fence(less), "{incarnation}");
     }
-    // A restored node starts until its number is higher than any that the peer has seen: its own starts give it away.
+    // A restored node restarts until its incarnation exceeds any that the peer has seen. Its list of earlier starts
+    // exposes it.
     let (eighth, restored) = (w.started(0, 8, 99), w.started(0, 6, 98).start());
     assert_eq!(peer.told(&w, &eighth, &[restored], &log, None), GreetingVerdict::Fence(FenceReason::EarlierStart));
-    // Of a time when only numbers were kept.
+    // State from a release that stored only incarnation numbers.
     let old = Peer { kept: Kept::default(), ..peer };
     assert_eq!(old.judges(&w, &seventh, &log, None), GreetingVerdict::Good);
     assert_eq!(old.judges(&w, &sixth, &log, None), GreetingVerdict::Fence(FenceReason::EarlierStart));
@@ -119,7 +120,7 @@ fn a_later_start_must_have_the_leaf_that_came_with_the_last_vote() {
     let mut peer = Peer::of(&w, &fifth, &log[..12]);
     let leaf = LastLeaf { index: 14, hash: log[14] };
     peer.kept.signed.leaf = Some(leaf.sign(fifth.key(), fifth.cert()));
-    // A vote may overtake a greeting of its own start.
+    // A vote may overtake a heartbeat of the same incarnation.
     assert_eq!(peer.judges(&w, &fifth, &log[..13], None), GreetingVerdict::Good);
     assert_eq!(peer.judges(&w, &sixth, &log[..13], None), GreetingVerdict::Fence(FenceReason::Shorter));
     assert_eq!(peer.judges(&w, &sixth, &log[..15], None), GreetingVerdict::Good);
@@ -158,7 +159,7 @@ fn only_its_own_signature_over_more_than_it_has_stops_a_node() {
     assert_eq!(own(&sixth, &log_[..3], &Signed { leaf: None, ..signed.clone() }), Some(LostState::Leaves(12)));
     assert_eq!(own(&w.started(0, 5, 99), &log_, &signed), Some(LostState::Start(Incarnation(5))));
 
-    // Whatever the node has not signed, or not so, says nothing.
+    // Evidence that the node did not sign, or that was altered, is ignored.
     let peer = w.started(1, 9, 90);
     let made_up = Signed {
         checkpoint: signed.checkpoint.replace("\n12\n", "\n99\n"),

@@ -1,4 +1,4 @@
-//! Freezes: who may, what they stop before policy is asked, and what a majority lifts.
+//! Tests freezes: who may impose them, what they block before the policy is evaluated, and how a majority lifts them.
 
 use crate::world::*;
 use std::collections::BTreeSet;
@@ -147,14 +147,14 @@ fn a_freeze_is_admitted_like_anything_else() {
     assert_eq!(refused(|i| i.chain = "eip155:1".into()), Reason::Malformed);
     assert_eq!(refused(|i| i.path = DerivationPath::parse("m/0").unwrap()), Reason::Malformed);
     assert_eq!(refused(|i| i.purpose = Purpose::Raw), Reason::Malformed);
-    // The content says one key, the field another: or everything.
+    // The scope in the content must match the intent's key field.
     assert_eq!(refused(|i| i.key = KeyName::parse("hot").unwrap()), Reason::Malformed);
     assert_eq!(refused(|i| i.content = FreezeSpec { scope: Scope::All }.to_bytes()), Reason::Malformed);
     assert_eq!(refused(|i| i.expires_at = i.not_before.plus(INTENT_VALIDITY_MAX_MS + 1)), Reason::ValidityTooLong);
     assert_eq!(refused(|i| i.expires_at = NOW.minus(CLOCK_TOLERANCE_MS)), Reason::Expired);
     assert_eq!(refused(|i| i.not_before = NOW.plus(CLOCK_TOLERANCE_MS + 1)), Reason::TooEarly);
     assert_eq!(refused(|i| i.min_bundle_version = 4), Reason::StalePolicy);
-    // Policy asks who and what.
+    // The policy decides who may freeze which scope.
     let hot = Scope::Key(KeyName::parse("hot").unwrap());
     assert_eq!(admit(&w, &freeze_intent(&w, &hot)).unwrap_err().reason, Reason::PolicyDenied);
     // A key that this node does not know, and one of another tenant, are the same to the caller.
@@ -193,7 +193,7 @@ fn a_node_gives_its_word_only_for_freezes_that_it_knows_of_that_scope() {
     let refused = |lifts: &[&FreezeName], freezes: &Freezes| {
         lift(&w, &unfreeze_intent(&w, &notes(), lifts), freezes).unwrap_err()
     };
-    // Who may lift freezes of one key may not lift that of everything under its name.
+    // Permission to unfreeze one key cannot be used to lift a cluster-wide freeze.
     let refusal = refused(&[&one.name(), &all.name()], &freezes);
     assert_eq!(refusal.reason, Reason::FreezeNotFound);
     let facts = (&*refusal.metadata["frozen_by"], &refusal.metadata["freeze"]);
@@ -203,7 +203,7 @@ fn a_node_gives_its_word_only_for_freezes_that_it_knows_of_that_scope() {
     // The same id of another node is another freeze.
     let unheard = FreezeName { by: name(2), id: one.freeze.id };
     assert_eq!(refused(&[&unheard], &freezes).reason, Reason::FreezeNotFound);
-    // One that is lifted already stands in nobody's way.
+    // Naming a freeze that is already lifted is not an error.
     freezes.note_lifted(unheard.clone());
     assert!(lift(&w, &unfreeze_intent(&w, &notes(), &[&unheard, &one.name()]), &freezes).is_ok());
 
@@ -239,7 +239,7 @@ fn the_words_of_a_majority_lift_just_what_they_name_for_ever() {
     assert_eq!(freezes.check(&key).unwrap_err().metadata["freeze"], "08".repeat(16));
     freezes.note_lifted(second.name());
     assert_eq!(freezes.check(&key), Ok(()));
-    // The old statements freeze nothing; a new one does.
+    // Replaying the old signed freezes has no effect, but a new freeze does.
     freezes.note(first.clone());
     freezes.note(second);
     assert_eq!(freezes.check(&key), Ok(()));
@@ -261,7 +261,7 @@ fn one_node_cannot_fill_the_others_with_freezes() {
         freezes.check_room(&name(0), &notes(), w.bundle.roster(), false).unwrap_err().reason,
         Reason::Overloaded
     );
-    // Neither another node nor a freeze of everything is held up by that.
+    // That blocks neither another node's freezes nor a cluster-wide freeze.
     let mut replaced = w.bundle.roster().clone();
     replaced.nodes[0].identity = tally_domain::dsse::SigningKey::ed25519(&[91; 32]).verifying_key();
     freezes.check_room(&name(0), &notes(), &replaced, false).unwrap();

@@ -1,4 +1,4 @@
-//! Frozen KEKs: nothing is wrapped, opened or changed with them, whether a client asks or the time has come.
+//! A frozen KEK cannot wrap, unwrap or be changed, whether on a client's request or on a schedule.
 
 use crate::frozen::{frozen, knowing, notes};
 use crate::keks::*;
@@ -29,7 +29,7 @@ fn call(
     admit_wrap(opened(w, intent), kek, beside, before, &name(0), &w.bundle, NOW)
 }
 
-/// Asked of version 1 in a state.
+/// Requests a change of a KEK whose version 1 is in `state`.
 fn change(w: &World, change: KekChange, state: KekState, freezes: &Freezes) -> Result<Permit<KekChanging>, Refusal> {
     let (record, versions) = (vault(), [version(1, state)]);
     let kek = KekView { record: &record, state: KeyState::Active, versions: &versions, freezes };
@@ -37,7 +37,7 @@ fn change(w: &World, change: KekChange, state: KekState, freezes: &Freezes) -> R
     admit_change_kek(opened(w, &intent), kek, HOUR, &name(0), &w.bundle, NOW)
 }
 
-/// Every change, with the state that it is asked in.
+/// Every change, with the state in which it is requested.
 fn changes() -> [(KekChange, KekState); 6] {
     let (n, at) = (KekNumber(1), NOW.plus(HOUR));
     [
@@ -50,7 +50,7 @@ fn changes() -> [(KekChange, KekState); 6] {
     ]
 }
 
-/// What is asked of a KEK, with what travels beside it.
+/// Every call to a KEK, with its attached data.
 fn calls() -> Vec<(WrapCall, AttachedData)> {
     let wrapped = || AttachedData::Wrapped(blob(label(1)));
     let digest = Digest::of(&blob(label(1)));
@@ -81,13 +81,13 @@ fn every_call_and_every_change_of_a_frozen_kek_is_refused_before_policy_is_asked
         // Policy would deny it: it is too long.
         let (long, beside) = wrapping(&[9; 65]);
         assert_eq!(reason(call(&w, &wish(&w, long), beside, None, &known)), Reason::Frozen);
-        // What was shown before is not shown again.
+        // A repeated request does not return its plaintext again.
         let shown = wish(&w, WrapCall::GenerateDataKey { bytes: 32, plaintext: true, version: None });
         assert_eq!(reason(call(&w, &shown, AttachedData::Nothing, Some(&blob(label(1))), &known)), Reason::Frozen);
         for (wanted, state) in changes() {
             assert_eq!(reason(change(&w, wanted, state, &known)), Reason::Frozen, "{wanted:?}");
         }
-        // A KEK of the name may be on its way still.
+        // The creation of a KEK with this name may still be in progress.
         assert_eq!(creates(&known), Err(Reason::Frozen));
     }
     for (wanted, beside) in calls() {
@@ -128,7 +128,7 @@ fn no_step_of_a_kek_becomes_durable_once_it_is_frozen() {
     let first = new_version(KekNumber::FIRST, KekId([3; 16]), &made, NOW);
     let named = name_step(&create, &vault(), boot, NOW);
     asks(&with_first_version(named, &create, &first, None, boot, NOW));
-    // Nor does its end, which nobody asks for.
+    // The same holds for the background writes that destroy a version.
     let pending = version(1, KekState::PendingDestruction { at: NOW });
     asks(&end_step(&kek, &pending, KekEvent::Destroying, boot, NOW).unwrap().0);
     asks(&end_step(&kek, &version(1, KekState::Destroying), KekEvent::Destroyed, boot, NOW).unwrap().0);

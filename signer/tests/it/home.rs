@@ -1,5 +1,5 @@
-//! What one node does alone where a limit applies: nothing without leave, no leave without a quorum, and no vote on it that
-//! could pass for a session's.
+//! Tests work that a home node does alone under a velocity limit. It needs limit clearance, clearance needs a quorum,
+//! and its votes cannot pass for those of a threshold session.
 
 use crate::keks::{opened, vault, wish};
 use crate::world::*;
@@ -60,7 +60,7 @@ fn permit(w: &World, id: u8) -> Permit<HsmSubject> {
     admit_hsm_sign(opened, (&jwt(), KeyState::Active), &name(0), &known, &w.bundle, NOW).unwrap()
 }
 
-/// One unit of each line that is charged, from here.
+/// Reserves one unit at offset `from` in each charged limit bucket.
 fn claims(work: &HomeWork, from: u128, at: UnixMillis) -> Claims {
     let piece = Interval::new(from, from + 1).unwrap();
     let lines = work.charges().iter().map(|charge| LineClaim::new(charge, vec![piece]).unwrap());
@@ -175,7 +175,7 @@ fn a_voter_votes_for_what_it_computes_itself_and_only_for_the_home() {
     assert_eq!(too_much, Err(NotAccepted::Differs { limit: charge.limit }));
 }
 
-/// What a session of a threshold key votes for that is charged the same.
+/// Returns the vote of a threshold signing session with the same charges.
 fn of_a_session(w: &World, signers: &[usize]) -> VoteBody {
     let home = permit(w, 1);
     let permit = w.admit_charged(&w.note(), home.work().charges()).unwrap();
@@ -198,15 +198,15 @@ fn s_3_19_votes_of_one_kind_of_work_are_worth_nothing_for_the_other() {
         let session = of_a_session(&w, signers);
         assert_eq!(session.home(), None);
         assert_eq!(votes(&session).open_home(roster), Err(BadCertificate::OtherKind));
-        // Nor with the words of the other around it.
+        // Copying the binding fields of a home node's vote does not help either.
         let dressed = VoteBody { nonce_binding: alone.nonce_binding, session: alone.session, ..session };
         assert_eq!(dressed.home(), None);
     }
-    // A ballot of the session's kind mints no certificate of it.
+    // A threshold session's ballot does not form a quorum certificate from a home node's vote.
     let mut ballot = Ballot::open(alone.clone(), name(0), by(&w, 0, &alone), roster.into());
     (1..3).for_each(|i| ballot.add(&name(i), by(&w, i, &alone), roster).unwrap());
     assert_eq!(ballot.close(NOW).err(), Some(Unclosed::NoSession));
-    // And no voter takes it for a session of a key that it knows.
+    // No voter mistakes it for a session of a threshold key that it knows.
     let charged = permit(&w, 1);
     let session = w.admit_charged(&w.note(), charged.work().charges()).unwrap();
     assert_eq!(reason(concur(session, alone, &name(2), NOW)), Reason::ProtocolViolation);

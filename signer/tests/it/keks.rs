@@ -1,4 +1,4 @@
-//! KEKs: every reason that admission can give, which version does what, and what becomes of the token's answer.
+//! Tests KEKs: every admission error, the choice of version, and the handling of the HSM's output.
 
 use crate::world::*;
 use tally_audit::event::{Event, What};
@@ -65,7 +65,7 @@ fn ask(w: &World, intent: &Intent, versions: &[KekVersion], beside: AttachedData
     admit_wrap(opened(w, intent), kek, beside, None, &name(0), &w.bundle, NOW)
 }
 
-/// Goes on where no limit applies.
+/// Starts work to which no limit applies.
 pub fn started(permit: Permit<Wrapping>) -> (Job, WrapInProgress) {
     let leave = permit.work().uncharged().unwrap();
     permit.start(leave).unwrap().into_job()
@@ -222,7 +222,7 @@ fn what_travels_beside_the_intent_is_what_the_intent_binds() {
         let (call, beside) = wrapping(&vec![1; length]);
         assert_eq!(reason(ask(&w, &wish(&w, call), &both(), beside)), Reason::ParameterRange);
     }
-    // Within what is possible, and more than the rules permit.
+    // The length is valid, but larger than the rules permit.
     let (call, beside) = wrapping(&[1; 65]);
     let denied = ask(&w, &wish(&w, call), &both(), beside).map(drop).unwrap_err();
     assert_eq!((denied.reason, &*denied.metadata["condition"]), (Reason::PolicyDenied, "context.wrap.bytes <= 64"));
@@ -263,13 +263,13 @@ fn one_step_holds_the_use_the_result_and_the_leaf_and_no_plaintext() {
         panic!("another job")
     };
     assert_eq!(sealed, vec![7; 109]);
-    // Rules were asked about 32 bytes.
+    // The policy was evaluated for 32 bytes.
     assert_eq!(underway.check(&SecretBytes::new(vec![1; 31])).unwrap_err().reason, Reason::Bug);
     let step = underway.opened(&SecretBytes::new(vec![0xc5; 32])).unwrap().step(&w.boots[0], NOW);
     assert_eq!(step.writes[1], used(1, false));
 }
 
-/// What was shown once is shown again only to whom it may still be shown.
+/// A repeated request returns its plaintext again only if that is still permitted.
 #[test]
 fn a_data_key_is_shown_again_from_what_was_wrapped_and_only_if_that_is_permitted_now() {
     let w = World::new();
@@ -320,7 +320,7 @@ fn changes_follow_the_versions_states_and_wait_long_enough() {
     assert_eq!(to(KekChange::Enable(n), KekState::Enabled), Err(Reason::KekState));
     assert_eq!(to(KekChange::Enable(n), pending), Err(Reason::KekState));
     assert_eq!(to(KekChange::Cancel(n), KekState::Enabled), Err(Reason::KekState));
-    // A copy leaves a version as it is.
+    // Replication does not change a version's state.
     for state in [KekState::Enabled, KekState::Disabled, pending] {
         assert_eq!(to(KekChange::Replicate(n), state), Ok(state));
     }
@@ -366,7 +366,7 @@ fn a_kek_is_made_and_announced_as_a_signing_key_is() {
     let statement = record.sign(w.boots[0].key(), w.boots[0].cert());
     let told = check_announcement(&opened(&w, &intent), &statement, &name(0), w.bundle.roster()).unwrap();
     assert_eq!((&told, told.purpose), (&record, Purpose::Wrap));
-    // An intent to change a KEK makes none.
+    // An intent to change a KEK cannot create one.
     let rotate = change_wish(&w, &KekSpec::Change(KekChange::Rotate));
     let as_creation = Intent { action: Action::CreateKek, ..rotate.clone() };
     assert_eq!(

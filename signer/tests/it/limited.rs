@@ -1,4 +1,5 @@
-//! Votes and certificates of requests that a limit applies to: all of S, and a quorum of all nodes.
+//! Tests votes and quorum certificates of requests under a limit. They need the whole signer set S and a quorum of all
+//! nodes.
 
 use crate::world::*;
 use tally_domain::boot::Statement;
@@ -41,7 +42,7 @@ fn binding(attempt: u32) -> Binding {
     }
 }
 
-/// What request `id` votes for when it takes ten units from here.
+/// Returns the vote for request `id`, reserving ten units at offset `from`.
 fn body(w: &World, id: u8, from: u128) -> VoteBody {
     vote_body(&claim(permit(w, id), Some(at(from, NOW)), NOW).unwrap(), &binding(2))
 }
@@ -153,7 +154,8 @@ fn a_voter_outside_s_votes_for_what_it_admits_itself_and_nothing_else() {
     assert_eq!(no_limit.unwrap_err().reason, Reason::ProtocolViolation, "nobody outside S is asked without a limit");
 }
 
-/// Its vote in the session would contradict the one that it gave here, and the proof would name a correct node.
+/// A signer's vote in the session would contradict one cast outside it, and the resulting proof would blame an honest
+/// node.
 #[test]
 fn a_signer_does_not_vote_as_if_it_were_none() {
     let w = World::new();

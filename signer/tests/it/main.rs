@@ -1,4 +1,4 @@
-//! The use cases through their public interface. Sessions are proved by `sim/`.
+//! Tests the use cases through their public interface. `sim/` tests the sessions.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

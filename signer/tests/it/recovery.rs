@@ -1,4 +1,4 @@
-//! What is done with what earlier attempts left (G3, G4).
+//! Tests recovery from the state that earlier signing attempts left behind (G3, G4).
 
 use crate::world::*;
 use tally_domain::boot::Statement;
@@ -94,7 +94,7 @@ fn next_depends_on_how_every_attempt_ended() {
     }
 }
 
-/// Node 1 voted for attempt 1 with node 3 and was cut off; node 3, which had not, then made attempt 1 with node 2.
+/// Node 1 voted for attempt 1 with node 3 and was cut off. Node 3 had not voted, and then ran attempt 1 with node 2.
 #[test]
 fn a_promise_ends_only_what_its_maker_was_needed_for() {
     let w = World::new();
@@ -106,10 +106,10 @@ fn a_promise_ends_only_what_its_maker_was_needed_for() {
         assert_eq!(next(&reports), combine(&w, 1, &[1, 2]));
     }
     assert_eq!(next(&[cut_off.clone(), both[0].clone()]), in_doubt(1, &[2]));
-    // Both sets are dead when a node of each has promised, and both promises are shown.
+    // Both signer sets' attempts are dead when a node of each has abandoned, and both abandonments are presented.
     let other = abandoned(&w, 1, 1, &[1, 2]);
     assert_eq!(next(&[cut_off.clone(), other]), start(2, vec![promise(&w, 0, 1), promise(&w, 1, 1)]));
-    // A node that both sets needed ends both with one.
+    // One abandonment by a node that is in both sets ends both attempts.
     let needed = abandoned(&w, 2, 1, &[1, 2]);
     assert_eq!(next(&[both[0].clone(), needed.clone()]), start(2, vec![promise(&w, 2, 1)]));
     assert_eq!(next(&[cut_off, needed]), start(2, vec![promise(&w, 0, 1), promise(&w, 2, 1)]));

@@ -1,4 +1,4 @@
-//! Keys in an HSM: every reason that admission can give, and what becomes of a signature.
+//! Tests HSM keys: every admission error, and the handling of the HSM's signature.
 
 use crate::world::*;
 use p256::ecdsa::signature::hazmat::PrehashSigner as _;
@@ -47,7 +47,7 @@ fn admit(w: &World, intent: &Intent, record: &HsmKeyRecord) -> Result<Permit<Hsm
     admit_hsm_sign(opened, (record, KeyState::Active), &name(0), &Freezes::default(), &w.bundle, NOW)
 }
 
-/// Goes on where no limit applies.
+/// Starts work to which no limit applies.
 fn started(permit: Permit<HsmSubject>) -> Started<HsmSubject> {
     let leave = permit.work().uncharged().unwrap();
     permit.start(leave).unwrap()
@@ -101,7 +101,7 @@ fn another_node_than_the_home_says_where_the_home_is_and_nothing_else() {
     let w = World::new();
     let mut elsewhere = jwt();
     elsewhere.home = name(1);
-    // Not even that the intent has expired: it is the home's to say.
+    // It does not even report that the intent has expired. Only the home node decides that.
     let expired = Intent { expires_at: NOW.minus(MINUTE / 2), ..note(&w) };
     let refusal = admit(&w, &expired, &elsewhere).unwrap_err();
     assert_eq!(refusal.reason, Reason::HomeNode);
@@ -191,7 +191,7 @@ fn a_transaction_gets_its_signature_put_in_and_its_sender_is_the_key() {
     let recovered = k256::ecdsa::VerifyingKey::recover_from_prehash(&digest, &signature, id).unwrap();
     assert_eq!(recovered, *k256().verifying_key());
     assert_eq!((result.home.as_str(), result.certificate), ("node-1", None));
-    // A key of another curve signs no such thing.
+    // A key on another curve cannot sign an EVM transaction.
     let p256_key = record("cold", Purpose::Transaction, PublicKey::P256(*p256().verifying_key()));
     assert_eq!(admit(&w, &payout, &p256_key).unwrap_err().reason, Reason::KeyScheme);
 }
@@ -270,7 +270,7 @@ fn an_announcement_is_the_homes_own_and_what_a_client_asked_for() {
         change(&mut other);
         assert_eq!(told(&by(&other, 0), name(0)), Err(Reason::ProtocolViolation), "{other:?}");
     }
-    // An intent to sign is no wish for a key.
+    // A signing intent does not authorize creating a key.
     let opened = open(&w.bundle, w.seal(&note(&w))).unwrap();
     assert!(check_announcement(&opened, &by(&good, 0), &name(0), roster).is_err());
 }

@@ -1,4 +1,4 @@
-//! What another node says is the result, and what is believed of it.
+//! Tests the verification of results that another node reports.
 
 use crate::world::*;
 use prost::Message as _;

@@ -1,5 +1,5 @@
-//! The order of a signature is proved by types: nothing of the spine can be made up, copied or skipped.
-//! The compiler checks this file. `cargo xtask compile-fail` checks the programs in `tests/ui`.
+//! Types enforce the order of the steps of signing: no intermediate state can be forged, copied or skipped. The
+//! compiler checks this file. `cargo xtask compile-fail` checks the programs in `tests/ui`.
 
 use tally_signer::claims::Certified;
 use tally_signer::hsm_sign::{Completed, HsmSubject};

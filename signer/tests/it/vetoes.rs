@@ -1,4 +1,4 @@
-//! Vetoes: one node that permits one makes it; and steps that need the bundle that decided.
+//! Tests vetoes, which any one node can issue, and write batches that require the deciding bundle to be active.
 
 use crate::world::*;
 use tally_domain::activation::{BundleName, BundleVeto, VetoSpec};
@@ -54,7 +54,7 @@ fn a_veto_in_another_form_or_time_is_refused() {
     assert_eq!(refused(|i| i.content.push(0)), Reason::Malformed);
     assert_eq!(refused(|i| i.action = Action::Freeze), Reason::Malformed);
     assert_eq!(refused(|i| i.min_bundle_version = 99), Reason::StalePolicy);
-    // The world's rule is for numbers below 100.
+    // The test policy permits vetoes only of versions below 100.
     assert_eq!(
         refused(|i| {
             let bundle = BundleName { version: 100, ..vetoed() };
@@ -78,7 +78,7 @@ fn judging_says_what_deciding_does_and_mints_nothing() {
     let judged = judge(&veto_intent(&w), KeyView::None, ApprovalInput::Silent, &w.bundle, NOW).unwrap().unwrap();
     assert_eq!(judged.decision, tally_policy::Decision::Permit { rule: "veto".into() });
     assert!(judged.summary.contains("veto version 7"), "{}", judged.summary);
-    // A key that is not known, and a client that is not.
+    // An unknown key, and an unknown client.
     let refused =
         |intent: &Intent| judge(intent, KeyView::None, ApprovalInput::Silent, &w.bundle, NOW).unwrap_err().reason;
     assert_eq!(refused(&w.note()), Reason::KeyNotFound);

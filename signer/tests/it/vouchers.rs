@@ -1,4 +1,4 @@
-//! Certificates that only former machines have signed need more than one present node's word.
+//! A quorum certificate signed only by former machines needs more than one current node to vouch for it.
 
 use crate::world::{World, name};
 use tally_domain::dsse::SigningKey;

@@ -1,4 +1,5 @@
-//! Three nodes, three clients, and keys whose private half the test holds: no threshold is needed to test what is checked.
+//! The test fixture: three nodes, three clients, and keys whose private half the test holds. Testing the checks needs
+//! no threshold signing.
 
 use std::collections::BTreeMap;
 use tally_domain::dsse::{Envelope, SigningKey};
@@ -86,7 +87,8 @@ pub struct World {
     ed25519: SigningKey,
 }
 
-/// Alice has two keys; carol operates the client that asks; dora is not of the treasury.
+/// Returns an approver's key. Alice has two keys, Carol operates the requesting client, and Dora is not in the group
+/// `treasury`.
 pub fn person_key(person: &str) -> SigningKey {
     let number = ["alice", "alice-2", "bob", "carol", "dora"].iter().position(|name| *name == person).unwrap();
     SigningKey::ed25519(&[60 + u8::try_from(number).unwrap(); 32])
@@ -117,12 +119,12 @@ impl World {
         Self::with_limits("")
     }
 
-    /// The same with `limits.toml`.
+    /// The fixture with this `limits.toml`.
     pub fn with_limits(limits: &str) -> Self {
         Self::with_files(limits, "version = 3\n", POLICY)
     }
 
-    /// The same under the second edition, with more rules.
+    /// The fixture under the second edition, with additional rules.
     pub fn of_edition_two(rules: &str) -> Self {
         Self::with_files("", "version = 3\nedition = 2\n", &format!("{POLICY}{rules}"))
     }
@@ -167,12 +169,12 @@ impl World {
         Self { bundle, boots, clients, identities, ed25519: SigningKey::ed25519(&[21; 32]) }
     }
 
-    /// A boot of a node in another incarnation.
+    /// Returns a node's boot identity for another incarnation.
     pub fn reboot(&self, i: usize, incarnation: u64) -> BootIdentity {
         boot(&self.identities[i], i, incarnation)
     }
 
-    /// The same with a boot key of its own.
+    /// Like `reboot`, with a chosen boot key.
     pub fn started(&self, i: usize, incarnation: u64, key: u8) -> BootIdentity {
         boot_with(&self.identities[i], i, incarnation, &[key; 32])
     }
@@ -276,7 +278,7 @@ impl World {
         })
     }
 
-    /// A permit of a request that is charged.
+    /// Admits a request with these limit charges.
     pub fn admit_charged(&self, intent: &Intent, charges: &[Charge]) -> Result<Permit, Refusal> {
         let record = self.record(&intent.key);
         let opened = admit::open(&self.bundle, self.seal(intent))?;

@@ -1,11 +1,11 @@
-//! The false claims of an evil leader, and the matching false charges that make its own machine accept them.
+//! A malicious leader's false reservations, and the matching false charges that make its own state machine accept them.
 
 use super::{Lie, Seen};
 use prost::Message as _;
 use tally_domain::claim::{INTERVALS_MAX, ISSUED_AT_TOLERANCE_MS};
 use tally_domain::{Charge, Claims, Interval, LimitId, LineClaim, LineId, UnixMillis};
 
-/// Claims, the charges that they match exactly, and the claims as encoded for the members.
+/// Reservations, the charges that they match exactly, and their encoding for the members.
 #[derive(Clone)]
 pub(super) struct Lied {
     pub(super) charges: Vec<Charge>,
@@ -13,7 +13,7 @@ pub(super) struct Lied {
     pub(super) wire: Vec<u8>,
 }
 
-/// The encoding of claims, to write claims that the type does not allow.
+/// The wire format of reservations, for writing ones that the type does not allow.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Body {
     #[prost(uint64, tag = "1")]
@@ -34,7 +34,7 @@ struct Line {
     intervals: Vec<Vec<u8>>,
 }
 
-/// Claims for a charge in one piece, which begins at `from`.
+/// Reserves a charge as one range that starts at `from`.
 pub(super) fn at(charge: &Charge, from: u128, issued_at: UnixMillis) -> Claims {
     let piece = Interval::new(from, from + charge.amount).expect("something is charged");
     of(charge, vec![piece], issued_at)
@@ -45,8 +45,8 @@ fn of(charge: &Charge, pieces: Vec<Interval>, issued_at: UnixMillis) -> Claims {
     Claims::new(issued_at, vec![line]).expect("one line")
 }
 
-/// The claims of a lie for this charge, with room from `free` on. `nth` is the session, if there are several for one
-/// request.
+/// Builds an attack's reservations for this charge, where the free budget starts at `free`. `nth` numbers the session
+/// if one request has several.
 pub(super) fn lied(lie: Lie, charge: &Charge, free: u128, seen: &Seen, now: UnixMillis, nth: usize) -> Lied {
     let charge = charge.clone();
     let earlier = || seen.claims.as_ref().expect("an earlier request").lines()[0].intervals()[0];
@@ -68,7 +68,7 @@ pub(super) fn lied(lie: Lie, charge: &Charge, free: u128, seen: &Seen, now: Unix
         Lie::ClaimsOfThePast => (vec![charge.clone()], Some(at(&charge, free, now.minus(6_000)))),
         Lie::ClaimsOfTheFuture => (vec![charge.clone()], Some(at(&charge, free, now.plus(6_000)))),
         Lie::ClaimsAtTheEdge => {
-            // A second less into the past, because time goes on while the members decide.
+            // Stay one second inside the tolerance for the past, because time passes while the members decide.
             let issued_at = if free.is_multiple_of(2) {
                 now.plus(ISSUED_AT_TOLERANCE_MS)
             } else {
@@ -85,7 +85,7 @@ pub(super) fn lied(lie: Lie, charge: &Charge, free: u128, seen: &Seen, now: Unix
     Lied { wire: spoiled(lie, &plain), charges, claims }
 }
 
-/// Spoils the encoded claims for the members, in ways that the type does not allow.
+/// Corrupts the encoded reservations for the members, in ways that the type does not allow.
 fn spoiled(lie: Lie, plain: &[u8]) -> Vec<u8> {
     let Ok(mut body) = Body::decode(plain) else { return plain.to_vec() };
     let number = |bytes: &[u8]| u128::from_be_bytes(bytes.try_into().expect("sixteen bytes"));

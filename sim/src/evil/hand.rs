@@ -1,4 +1,4 @@
-//! The changed messages, questions and results that an evil leader sends instead of those that its machines made.
+//! The altered messages, vote requests and results that a malicious leader sends instead of its state machines' output.
 
 use super::claims::at;
 use super::{Lie, Table};
@@ -16,7 +16,7 @@ use tally_signer::boot::Uncertified;
 use tally_signer::result::SignResult;
 
 impl Cluster {
-    /// A session's message as this member gets it.
+    /// Returns the messages that member `to` gets instead of a session's message.
     pub(super) fn change(&mut self, key: SessionKey, to: &NodeName, plain: Vec<u8>) -> Vec<Vec<u8>> {
         let lie = self.how();
         let message = read(&plain).expect("an own message");
@@ -38,7 +38,7 @@ impl Cluster {
         members.iter().rfind(|n| **n != at) == Some(to)
     }
 
-    /// The votes that it passes on, after the lie.
+    /// Returns the votes that the leader forwards, as altered by the attack.
     fn votes(&mut self, lie: Lie, key: SessionKey, mut votes: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
         let replaced = match lie {
             Lie::VotesTooFew => None,
@@ -58,7 +58,7 @@ impl Cluster {
         votes
     }
 
-    /// The same vote under the voter's certificate, but signed by the evil leader.
+    /// The same vote under the voter's boot certificate, but signed by the malicious leader.
     fn forged(&mut self, vote: &[u8]) -> Vec<u8> {
         let vote = Statement::decode(vote).expect("a vote");
         let body = VoteBody::from_bytes(&vote.signed.as_ref().expect("a whole statement").payload).expect("a vote");
@@ -80,7 +80,7 @@ impl Cluster {
         body.sign(boot.key(), boot.cert()).encode_to_vec()
     }
 
-    /// The same vote with claims further on the line, by `nth` times the amount.
+    /// The same vote with its reservation shifted by `nth` times the amount.
     fn placed(&self, vote: &VoteBody, nth: u128) -> VoteBody {
         let Some(claims) = vote.claims.as_ref() else { return vote.clone() };
         let claim = &claims.lines()[0];
@@ -129,7 +129,7 @@ impl Cluster {
         self.post(&at, voter, Body::Vote { key, envelope, statements, body });
     }
 
-    /// The result that a node is told, if any.
+    /// Returns the result that is sent to a node, if any.
     pub(super) fn tale(
         &mut self,
         lie: Lie,
@@ -141,7 +141,7 @@ impl Cluster {
         match lie {
             // Only the leader has this result, and keeps it.
             Lie::PartialWithheld => return None,
-            // Each set of signers is told only its own result.
+            // Each signer set receives only its own result.
             Lie::TwoSets if !members.contains(to) => return None,
             Lie::ResultOfAnother => return Some(self.evil().seen.result.clone()),
             Lie::ResultMadeUp => return Some(vec![1, 2, 3]),

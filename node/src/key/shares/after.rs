@@ -1,5 +1,5 @@
-//! What is left to do about a key's epochs: follow peers that are ahead, discard the shares of a stopped change, destroy old
-//! sealing keys, copy request ids. The store says what is open, so a restart loses nothing.
+//! Background work on key epochs: catches up with peers, discards the shares of an abandoned change, destroys old
+//! sealing keys and copies request IDs. Outstanding work is read from the store, so it survives a restart.
 
 use super::{ids, repair};
 use crate::disk::commit;
@@ -38,7 +38,8 @@ pub async fn maintain(node: Arc<Node>) {
     }
 }
 
-/// Gives whether nothing is left to do for the key. Ids are copied beside this, for one key at a time: it may take minutes.
+/// Does a key's outstanding work and returns whether all of it is done. Copying request IDs can take minutes, so it
+/// runs in a separate task, for one key at a time.
 async fn look_at(
     node: &Arc<Node>,
     key: &KeyName,
@@ -55,7 +56,8 @@ async fn look_at(
             EpochState::Prepared { request, expires_at, .. } => {
                 is_done = false;
                 if expires_at < now() || node.store.cancellation(&record.tenant, &request)?.is_some() {
-                    // A node that was restored may have forgotten its vote for this share. A quorum has not.
+                    // A restored node may have lost its vote for this share, so check with a quorum before discarding
+                    // it.
                     let level = epochs::catch_up(node, node.peers.by_reachability(), key).await;
                     if level + 1 >= Quorum::of(node.bundle().roster()).votes() {
                         commit(node, step(record, EpochWrite::Discard, Vec::new())).await?;
@@ -74,7 +76,8 @@ async fn look_at(
     erase_old(node, key).await.map(|()| is_done)
 }
 
-/// Destroys the sealing keys of replaced and discarded shares, which then open from no copy of the database either.
+/// Destroys the sealing keys of replaced and discarded shares, so that they cannot be decrypted from any copy of the
+/// database.
 ///
 /// # Errors
 /// `HSM`, `STORAGE`.

@@ -1,5 +1,6 @@
-//! Copies a key's request ids from its former holders. A signer set after a reshare need not share a node with one before
-//! it, so without them an id could get a second signature. Until it is done, a leader asks them about every request.
+//! Copies a key's used request IDs from its former holders. The signer sets before and after a reshare need not
+//! overlap, so without the copy an ID could get a second signature. Until the copy is complete, a leader asks the
+//! former holders about every request.
 
 use super::after::step;
 use crate::disk::commit;
@@ -16,13 +17,14 @@ use tally_proto::v1;
 /// Requests that are read for one page. Each comes with its result, of up to 90 KB.
 const PAGE: u32 = 256;
 
-/// Most pages of one peer, for a quarter of a billion requests: a bound on what a liar makes this node write.
+/// Maximum pages from one peer, enough for a quarter of a billion requests. It bounds the writes that a malicious node
+/// can cause.
 const PAGES_MAX: usize = 1 << 20;
 
-/// A page of the ids under which this node may have signed with a key, or has learnt that others may have.
+/// Returns a page of the request IDs under which this node may have signed with a key, or knows that others may have.
 ///
 /// # Errors
-/// `KEY_CHANGING` or `LEARNING` while more can come; `MALFORMED`, `KEY_NOT_FOUND`, `STORAGE`.
+/// `KEY_CHANGING` or `LEARNING` while the set of IDs can still grow; `MALFORMED`, `KEY_NOT_FOUND`, `STORAGE`.
 pub fn page(node: &Node, request: &v1::FetchKeyIdsRequest) -> Result<v1::FetchKeyIdsResponse, Refusal> {
     node.learning.check_over()?;
     let key = KeyName::parse(&request.key).map_err(|_| Reason::KeyNotFound)?;
@@ -54,7 +56,8 @@ pub fn page(node: &Node, request: &v1::FetchKeyIdsRequest) -> Result<v1::FetchKe
     Ok(page)
 }
 
-/// A page of the ids that this node was only told of. They name no key, so all of the tenant's count.
+/// Returns a page of the IDs that this node knows only from peers. They name no key, so all of the tenant's are
+/// included.
 fn told_page(node: &Node, tenant: &Tenant, after: &[u8]) -> Result<v1::FetchKeyIdsResponse, Refusal> {
     let lowest = RequestId([0; 16]);
     let (mut rows, after) = if after.is_empty() {
@@ -71,12 +74,12 @@ fn told_page(node: &Node, tenant: &Tenant, after: &[u8]) -> Result<v1::FetchKeyI
     Ok(v1::FetchKeyIdsResponse { ids: ids.collect(), next: 0 })
 }
 
-/// Copies from so many holders of a replaced epoch that each of its signer sets has one.
+/// Copies request IDs from enough holders of a replaced epoch that each of its signer sets contains one of them.
 pub(super) async fn copy(node: Arc<Node>, former: KeyRecord) {
     let bundle = node.bundle();
     let holders = former.participants.iter().filter(|holder| bundle.roster().node(holder).is_some());
     let copies: FuturesUnordered<_> = holders.map(|holder| copy_from(&node, holder, &former)).collect();
-    // A machine that has replaced another knows the requests from before its time only by the word of others.
+    // A replacement machine knows earlier requests only from its peers, so each one adds to the holders needed.
     let new = former.participants.iter().filter(|holder| quorum::tellers(bundle.roster(), holder).is_some()).count();
     let needed = (former.blocking_set() + new).min(copies.len());
     let done = copies.filter(|copied| std::future::ready(copied.is_ok())).take(needed).count().await;
@@ -113,8 +116,8 @@ async fn copy_from(node: &Node, holder: &NodeName, former: &KeyRecord) -> Result
     Err(Reason::ProtocolViolation.into())
 }
 
-/// The write after which this node asks the former holders about an id, whatever intent comes under it; none if it does so
-/// already. Where the id can have no row of its own, this node notes that it was told of it.
+/// Returns the write that makes this node ask the former holders about any intent with this ID, or `None` if it already
+/// does. An ID that cannot have its own request row is recorded as reported by a peer.
 fn write_for(node: &Node, id: &v1::TakenId, former: &KeyRecord, told: bool) -> Result<Option<Write>, Refusal> {
     let (tenant, request) = (&former.tenant, RequestId::from_slice(&id.request_id).ok_or(Reason::ProtocolViolation)?);
     if node.store.bound_request((tenant, &request))?.is_some() {
@@ -123,8 +126,8 @@ fn write_for(node: &Node, id: &v1::TakenId, former: &KeyRecord, told: bool) -> R
     match node.store.request(tenant, &request)?.map(|row| row.state) {
         None if !told => return Ok(Some(Write::ReserveId(claim_in(id, former).ok_or(Reason::ProtocolViolation)?))),
         None => {}
-        // The row may yield to another intent, now or after its next refusal, and would then look new. One that has waited
-        // for persons never yields.
+        // Another intent may replace this row, now or after its next denial, and the ID would then look unused. A row
+        // that has been pending approval is never replaced.
         Some(RequestState::Refused(why)) if why != Reason::ApprovalsRequired.as_str() => {}
         Some(_) => return Ok(None),
     }

@@ -1,4 +1,5 @@
-//! One node's part in a change of shares. It admits the client's order by itself, for the session and again for its vote.
+//! One participant's side of a change of shares. The node admits the client's request independently, once for the
+//! session and again for its vote.
 
 use super::{Change, Permit, admit, after, repair};
 use crate::approval::cancel;
@@ -28,11 +29,11 @@ use tally_signer::shares::switch::{Assent, Certified};
 use tokio::sync::OwnedMutexGuard;
 use tracing::Instrument as _;
 
-/// How often a session looks whether its members still answer greetings, which come every second.
+/// How often a session checks that its members still answer heartbeats, which are sent every second.
 const WATCH: Duration = Duration::from_millis(250);
 
-/// Longest time for which a vote keeps rival changes out. A leader needs one call for the votes and two writes; one that
-/// lies, or is gone, must not hold the key for longer.
+/// Maximum time for which a vote blocks competing changes. A leader needs one call for the votes and two writes. A
+/// malicious or failed leader must not lock the key for longer.
 const HOLD_MAX: Duration = CALL_TIMEOUT.saturating_mul(3);
 
 /// A session that this node has agreed to.
@@ -62,7 +63,8 @@ impl Joined {
         }
         check_no_rival(node, &permit).await?;
         let lock = lock(node, key).await?;
-        // Also a dealer that will not vote holds to its votes: a new machine among the voters knows of none.
+        // A dealer honours its earlier votes even if it will not vote now, because a new machine among the voters knows
+        // of none.
         if Report::own(&*node.store, key, None)?.last >= proposal.epoch.0 {
             return Err(Reason::KeyChanging.into());
         }
@@ -70,7 +72,8 @@ impl Joined {
         Ok(Self { lock, seat, start: Start { permit, boot: node.boot.clone(), proposal, members, share } })
     }
 
-    /// Runs the session. It ends as soon as a member that it waits for is away: the key is locked meanwhile.
+    /// Runs the session. The key is locked meanwhile, so the session aborts as soon as a member that it waits for is
+    /// unreachable.
     pub(super) async fn run(self, node: &Arc<Node>) -> Result<Prepared, Failed> {
         let Self { lock: _lock, seat, start } = self;
         let (key, members, inbox) = (start.permit.intent().key.clone(), start.members.clone(), seat.outbox.clone());
@@ -82,7 +85,7 @@ impl Joined {
                 node.epochs.look_at(&key, Duration::ZERO, None);
                 return outcome;
             }
-            // Only into an empty inbox: members' messages need the room.
+            // Post only to an empty inbox, because the members' messages need the capacity.
             if inbox.capacity() == inbox.max_capacity() {
                 let away = members.others().filter(|(_, peer)| !node.peers.status(peer).reachable);
                 away.for_each(|(_, peer)| drop(inbox.try_send(Inbound::Unreachable(peer.clone()))));
@@ -97,8 +100,9 @@ pub(super) async fn lock(node: &Node, key: &KeyName) -> Result<OwnedMutexGuard<(
         .map_err(|_| Reason::KeyChanging)?)
 }
 
-/// Helps no change while the leader of another, which has this node's vote, may be about to switch: both would be certified,
-/// and the later would undo the earlier. Two quorums share a node that asks this.
+/// Fails while the leader of a competing change that has this node's vote may be about to switch epochs. Otherwise both
+/// changes would be certified, and the later would undo the earlier. Any two quorums share a node that makes this
+/// check.
 async fn check_no_rival(node: &Arc<Node>, permit: &Permit) -> Result<(), Refusal> {
     let (from, own) = (permit.ask().from(), permit.intent().request_id);
     let rival =
@@ -162,7 +166,8 @@ pub async fn on_record(
     })
 }
 
-/// Votes. A holder first reads its new share back through the token: the old one goes on this word.
+/// Votes for the new epoch. A holder first decrypts its stored new share with the HSM, because the old share will be
+/// erased on the strength of this vote.
 pub(super) async fn assent(
     node: &Arc<Node>,
     leader: &NodeName,

@@ -1,4 +1,5 @@
-//! The operator's consent to a repair. A machine that only claims to have lost its share would get a second one.
+//! The operator's consent to a repair. Without it, a machine could obtain a second share by claiming to have lost its
+//! own.
 
 use crate::config::Config;
 use crate::node::consent;
@@ -8,10 +9,11 @@ fn subject(key: Option<&KeyName>, node: &NodeName) -> String {
     format!("repair {} {node}", key.map_or("*", KeyName::as_str))
 }
 
-/// Lets this node deal in a repair of `node`'s share of one key, or of every key; gives a sentence for the operator.
+/// Allows this node to deal in a repair of `node`'s share of one key, or of every key. Returns a message for the
+/// operator.
 ///
 /// # Errors
-/// A sentence for the operator.
+/// A message for the operator.
 pub fn accept_repair(config: &Config, key: Option<&KeyName>, node: &NodeName) -> anyhow::Result<String> {
     anyhow::ensure!(*node != config.name, "this is {node}: the operators of the other holders agree to its repair");
     consent::give(config, &subject(key, node), "")?;
@@ -19,10 +21,10 @@ pub fn accept_repair(config: &Config, key: Option<&KeyName>, node: &NodeName) ->
     Ok(format!("within {} days {} will help {node} to a share of {what}", consent::VALID_DAYS, config.name))
 }
 
-/// Takes [`accept_repair`] back.
+/// Withdraws the consent given by [`accept_repair`].
 ///
 /// # Errors
-/// A sentence for the operator.
+/// A message for the operator.
 pub fn withdraw_repair(config: &Config, key: Option<&KeyName>, node: &NodeName) -> anyhow::Result<String> {
     let subject = subject(key, node);
     Ok(format!("{subject}: {}", if consent::withdraw(config, &subject)? { "withdrawn" } else { "was not accepted" }))

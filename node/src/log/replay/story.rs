@@ -1,5 +1,5 @@
-//! Collects what became of each request in the log: the decision that counted, whether it was signed, and what people
-//! said. Only the log's end tells that.
+//! Collects each request's history from the audit log: its effective decision, whether it was signed, and its approvals
+//! and rejections. These are known only once the log has been read to its end.
 
 use crate::log::history::{Logged, RequestEntry, RequestEvent, scan_requests};
 use crate::node::Node;
@@ -20,7 +20,7 @@ pub struct Outcome {
 }
 
 impl Outcome {
-    /// The logged decision; `None` if the bundle's rules were not asked.
+    /// Converts a logged verdict. Returns `None` if the bundle's rules were not evaluated.
     fn of(verdict: &Verdict) -> Option<Self> {
         let (verdict, reason, rule) = match verdict {
             Verdict::Permitted { rule } => ("permit", String::new(), rule.clone()),
@@ -41,7 +41,7 @@ impl Outcome {
         Some(Self { verdict, reason, rule })
     }
 
-    /// How far it lets a request go.
+    /// Ranks the verdict. A higher number is more permissive.
     pub fn reach(&self) -> u8 {
         match self.verdict {
             "permit" => 2,
@@ -56,9 +56,9 @@ impl Outcome {
     }
 }
 
-/// One request.
+/// The history of one request.
 pub struct Story {
-    /// The leaf of the decision that counted: the last by a rule, or else the first.
+    /// The log index of the effective decision: the last one made by a rule, or else the first.
     pub leaf: u64,
     by_rule: bool,
     /// Whether it was signed, as far as this node knows.
@@ -67,7 +67,8 @@ pub struct Story {
 }
 
 impl Story {
-    /// Who had approved and who had rejected an intent when it was decided, without approvals that had expired by then.
+    /// Returns the approvers who had approved and those who had rejected an intent at `at`. Expired approvals are
+    /// excluded.
     pub fn persons(&self, intent: Digest, at: UnixMillis) -> (BTreeSet<PersonName>, BTreeSet<PersonName>) {
         let by = |verdict| {
             let counts = move |approval: &&Approval| {
@@ -100,7 +101,7 @@ impl Story {
     }
 }
 
-/// All requests that the log has decisions on, from a time on.
+/// Returns the history of every request with a logged decision from `since` on.
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`.

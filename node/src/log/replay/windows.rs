@@ -1,31 +1,32 @@
-//! Counts what past requests would have taken of a draft's limits. Plain sums do, without claims: a replay has one
-//! order of events, and no other node to agree with.
+//! Computes how much of a draft's limits past requests would have used. Plain sums suffice instead of reservations,
+//! because a replay has one order of events and no other node to agree with.
 
 use std::collections::{HashMap, VecDeque};
 use tally_audit::event::LineStood;
 use tally_domain::claim::{Claimant, horizon_ms};
 use tally_domain::{Charge, Digest, LineId, UnixMillis};
 
-/// All lines that were charged.
+/// All limit buckets that were charged.
 #[derive(Debug, Default)]
 pub struct Windows(HashMap<LineId, Window>);
 
 #[derive(Debug, Default)]
 struct Window {
     taken: VecDeque<(UnixMillis, Digest, u128)>,
-    /// What each claimant holds. What can happen only once is charged once, with its largest amount.
+    /// The amount that each claimant holds. An operation that can happen only once is charged once, at its largest
+    /// amount.
     held: HashMap<Digest, u128>,
     sum: u128,
 }
 
 impl Windows {
-    /// The usage of the charged lines at a time, and when those without room have room again. Calls must come in the
-    /// order of the log.
+    /// Returns the usage of the charged buckets at `at`, and the time at which each exhausted one has budget again.
+    /// Calls must come in log order.
     pub fn usage(&mut self, charges: &[Charge], by: &Claimant, at: UnixMillis) -> Vec<LineStood> {
         charges.iter().map(|charge| self.0.entry(charge.line).or_default().usage(charge, by.once, at)).collect()
     }
 
-    /// Charges the lines.
+    /// Charges the limit buckets.
     pub fn take(&mut self, charges: &[Charge], by: &Claimant, at: UnixMillis) {
         for charge in charges {
             let window = self.0.entry(charge.line).or_default();

@@ -1,11 +1,11 @@
-//! Remembers when the certificates of peers and clients expire, as far as connections have shown them.
+//! Tracks the expiry of the certificates that peers and clients have presented.
 
 use crate::net::caller::{Caller, CertificateName};
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
 use tally_domain::UnixMillis;
 
-/// Most names before those without an open connection are dropped: anyone with a certificate can add a name.
+/// Number of names at which those without an open connection are evicted. Anyone with a certificate can add a name.
 const NAMES_MAX: usize = 4_096;
 
 /// A certificate, and how many connections there are with it.
@@ -14,7 +14,7 @@ struct Used {
     open: usize,
 }
 
-/// Certificates by the name in them: those of open connections, and, at the end of each list, the one shown last.
+/// Certificates by subject name. Each list holds those of open connections, and ends with the one presented last.
 #[derive(Default)]
 pub struct Certificates(Mutex<HashMap<CertificateName, Vec<Used>>>);
 
@@ -51,7 +51,7 @@ impl Certificates {
         }
     }
 
-    /// For each caller that `name` has a name for: that name, and when the first of the caller's certificates expires.
+    /// Returns the name and the earliest certificate expiry of each caller for which `name` returns a value.
     pub fn first_ends<T>(&self, name: impl Fn(&Caller) -> Option<T>) -> Vec<(T, UnixMillis)> {
         let first = |used: &Vec<Used>| {
             let known = used.iter().filter_map(|used| Some((name(&used.caller)?, used.caller.ends())));

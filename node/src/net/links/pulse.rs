@@ -1,6 +1,6 @@
-//! Tells a slow peer from one that hangs. A peer that does not answer gets a health check, which costs it nothing
-//! (`grpc.health.v1`, which older releases answer too). A process that is stopped keeps its connections open, and says
-//! nothing on them.
+//! A liveness probe that distinguishes a slow peer from a hung one. A suspended process keeps its connections open but
+//! sends nothing. A peer that does not respond therefore gets a cheap health check (`grpc.health.v1`, which older
+//! releases also serve).
 
 use crate::timings::timings;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -9,19 +9,20 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tonic::transport::Channel;
 use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 
-/// How long to wait for an answer before the peer is asked for a sign of life: most answers come within this.
+/// Wait for a response before the peer is probed. Most responses arrive within this time.
 const WONDER_AFTER: Duration = Duration::from_millis(100);
 
-/// How many times its slowest recent answer a peer is waited for, so that an overloaded peer is not given up.
+/// The probe's timeout as a multiple of the peer's slowest recent response, so that an overloaded peer does not count
+/// as hung.
 const PATIENCE_TIMES: u32 = 3;
 
-/// How fast a slow answer is forgotten: it counts half after this.
+/// The half-life with which the recorded slowest response time decays.
 const HALF_LIFE: Duration = Duration::from_secs(3);
 
-/// How long a sign of life holds.
+/// How long a successful probe remains valid.
 const ALIVE_FOR: Duration = Duration::from_secs(1);
 
-/// When and how fast a peer has answered.
+/// The liveness probe of one peer, with the time and latency of its responses.
 #[derive(Clone, Default)]
 pub(super) struct Pulse(Arc<Mutex<Heard>>);
 
@@ -31,8 +32,8 @@ struct Heard {
     last: Option<Instant>,
     /// How long the peer's slowest recent answer took.
     slowest: Duration,
-    /// Since when a health check is open. There is one at a time, and it is never cancelled: a peer closes a connection
-    /// on which many calls are.
+    /// The start time of the health check in flight. There is at most one. It is never cancelled, because a peer closes
+    /// a connection with many cancelled calls.
     asked: Option<Instant>,
 }
 
@@ -41,7 +42,7 @@ impl Pulse {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Notes an answer to something that was asked at `asked`.
+    /// Records a response to a call that was sent at `asked`.
     pub(super) fn answered(&self, asked: Instant) {
         let (mut heard, now) = (self.lock(), Instant::now());
         heard.slowest = heard.slowest(now).max(now - asked);
@@ -63,7 +64,7 @@ impl Pulse {
         }
     }
 
-    /// Starts a health check unless one is open, and returns since when it is.
+    /// Starts a health check unless one is in flight, and returns its start time.
     fn ask(&self, channel: &Channel) -> Instant {
         let mut heard = self.lock();
         if let Some(since) = heard.asked {
@@ -74,7 +75,7 @@ impl Pulse {
         let (pulse, mut health) = (self.clone(), HealthClient::new(channel.clone()));
         tokio::spawn(async move {
             let answer = health.check(HealthCheckRequest { service: String::new() }).await;
-            // Any answer is a sign of life; a failed connection is none.
+            // Any response shows that the peer is alive. A connection failure does not.
             let lives = answer.err().is_none_or(|status| std::error::Error::source(&status).is_none());
             let mut heard = pulse.lock();
             heard.asked = None;

@@ -1,29 +1,31 @@
-//! Limits how many calls a node works on at once: as many as keep its processors busy. More would finish no signature
-//! earlier, and each of them later.
+//! An adaptive concurrency limit that admits just enough calls to keep the processors busy. More calls would raise the
+//! latency of every signature without raising throughput.
 //!
-//! The measure is how long sessions' turns wait for a processor, compared with how long they run on one. For any kind
-//! of key it depends on how busy the processors are and on nothing else: neither slow peers nor slow disks are in it.
-//! The rule is that of congestion control (RFC 5681): one more while there is room, a part less when there is not.
+//! A turn is one stretch of computation of a session. The load signal is the time that turns wait for a processor,
+//! relative to the time that they run. For any kind of key, it depends only on CPU load, and not on slow peers or
+//! disks. As in congestion control (RFC 5681), the limit grows by one while there is spare capacity and otherwise
+//! shrinks by a fraction.
 
 use crate::net::turn::Took;
 use std::time::{Duration, Instant};
 
-/// Most calls worked on at once. With 2 of 3, three nodes that each lead as many just fill each other's sessions.
+/// Upper bound of the concurrency limit. With 2-of-3 keys, three nodes that each lead this many calls exactly fill each
+/// other's sessions.
 pub const WORK_MAX: usize = super::SESSIONS_MAX / 2;
 
-/// Fewest calls worked on at once, however busy the processors are.
+/// Lower bound of the concurrency limit.
 const WORK_MIN: usize = 1;
 
-/// Turns between two adjustments of the limit: some eight signatures.
+/// Turns between two adjustments of the limit, which is about eight signatures.
 const TURNS: u32 = 64;
 
-/// After this time without an adjustment there is little to do, or no work with turns; then the limit grows by itself.
+/// The limit grows after this long without an adjustment, because the node is nearly idle or its work has no turns.
 const LOOK_MAX: Duration = Duration::from_millis(500);
 
-/// The limit on calls that are worked on at once, and the measurements that it follows from.
+/// The concurrency limit and the measurements that determine it.
 #[derive(Debug)]
 pub struct Pace {
-    /// How long turns may wait for each hundred that they run. Beyond that there is more to do than the processors can.
+    /// The wait time of turns, as a percentage of their run time, above which the processors are overloaded.
     wait_max: u32,
     limit: usize,
     turns: u32,
@@ -32,12 +34,12 @@ pub struct Pace {
 }
 
 impl Pace {
-    /// Starts with the highest limit. `wait_max` is how long turns may wait for each hundred that they run.
+    /// Starts with the highest limit. `wait_max` is the allowed wait time of turns, as a percentage of their run time.
     pub fn new(wait_max: u32) -> Self {
         Self { wait_max, limit: WORK_MAX, turns: 0, took: Took::default(), looked: None }
     }
 
-    /// How many calls may be worked on at once.
+    /// Returns the concurrency limit.
     pub fn limit(&self) -> usize {
         self.limit
     }
@@ -84,7 +86,7 @@ mod tests {
     const LONG: Duration = Duration::from_millis(3);
     const WAIT_MAX: u32 = 50;
 
-    /// So many looks, at each of which turns have waited so long.
+    /// Runs `count` adjustment periods in which every turn waits for `waited`.
     fn looks(pace: &mut Pace, waited: Duration, working: usize, count: usize) {
         for _ in 0..count * TURNS as usize {
             pace.turn(Took { ran: RAN, waited }, working, Instant::now());

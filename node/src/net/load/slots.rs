@@ -1,5 +1,5 @@
-//! Slots for work, and who gets the next one: the client that has the fewest, and of several the one whose last slot
-//! was given longest ago. So a client that asks for ten times what there is stands behind one that asks for little.
+//! Fair scheduling of work slots. The next slot goes to the client that holds the fewest, and on a tie to the one
+//! served longest ago. A client that asks for ten times the capacity therefore queues behind one that asks for little.
 
 use super::pace::{Pace, WORK_MAX};
 use crate::net::turn::Took;
@@ -8,11 +8,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
-/// Clients that ask within this time of each other share what there is.
+/// Clients that call within this time of each other count as sharing the node.
 const SHARED_FOR: Duration = Duration::from_secs(1);
 
-/// How long turns may wait for each hundred that they run, while clients share. With one signature at a time they wait
-/// ten, and with three at once for each processor fifty: then the processors are busy nine tenths of the time.
+/// Allowed wait time of turns, as a percentage of their run time, while clients share the node. It is 10% with one
+/// signature at a time. It is 50% with three concurrent signatures per processor, which keeps the processors 90% busy.
 const SHARED_WAIT_MAX: u32 = 50;
 
 /// All slots of a node.
@@ -20,10 +20,10 @@ const SHARED_WAIT_MAX: u32 = 50;
 pub struct Slots(Mutex<State>);
 
 struct State {
-    /// Limits the work while clients share.
+    /// The concurrency limit that applies while clients share the node.
     pace: Pace,
     last: Option<Asked>,
-    /// Clients share until then: more than one has asked a short while ago.
+    /// The node counts as shared until this time, because more than one client has called recently.
     shared_until: Option<Instant>,
     working: usize,
     /// Counts the slots that were given.
@@ -64,7 +64,7 @@ impl Drop for WorkSlot {
 }
 
 impl Slots {
-    /// Takes a slot, if there is one at once.
+    /// Takes a slot if one is free now.
     pub fn try_take(self: &Arc<Self>, client: &str) -> Option<WorkSlot> {
         // If this raises the limit, the new slots go to clients that wait already.
         self.change(|state| state.asks(client, Instant::now()));
@@ -86,7 +86,7 @@ impl Slots {
         self.change(|state| state.pace.turn(took, state.working, Instant::now()));
     }
 
-    /// How many calls may be worked on at once, as busy as the node is now.
+    /// Returns the current concurrency limit, which depends on the node's load.
     pub fn limit(&self) -> usize {
         self.state().limit()
     }
@@ -148,13 +148,13 @@ impl State {
         self.shared_until = self.shared_until.filter(|until| now < *until);
     }
 
-    /// How many calls may be worked on at once. A client that is alone may have all that the node can do, though each
-    /// signature then takes longer.
+    /// Returns the concurrency limit. A sole client may use the node's full capacity, although each signature then
+    /// takes longer.
     fn limit(&self) -> usize {
         if self.shared_until.is_some() { self.pace.limit() } else { WORK_MAX }
     }
 
-    /// How many of these calls may be one client's: however much it asks, a quarter is left for others.
+    /// Returns the concurrency limit of one client, which leaves a quarter for the others.
     fn limit_of_one(&self) -> usize {
         (self.limit() * 3).div_ceil(4)
     }
@@ -199,13 +199,13 @@ mod tests {
     use super::*;
     use futures_util::FutureExt as _;
 
-    /// Turns wait so long for each hundred that they run, and have for a while.
+    /// Reports many turns that each waited for `waited` percent of their run time.
     fn turns(slots: &Arc<Slots>, waited: u32) {
         let took = Took { ran: Duration::from_millis(100), waited: Duration::from_millis(u64::from(waited)) };
         (0..10_000).for_each(|_| slots.turn_took(took));
     }
 
-    /// The pace is at its least.
+    /// Drives the concurrency limit to its minimum.
     fn overload(slots: &Arc<Slots>) {
         turns(slots, SHARED_WAIT_MAX * 10);
     }
@@ -215,7 +215,7 @@ mod tests {
         let slots = Arc::new(Slots::default());
         let mut hogs: Vec<_> = (0..8).map(|_| slots.try_take("hog").expect("there is room")).collect();
         overload(&slots);
-        // Not after those of the hog that work, nor after those that wait.
+        // The honest client waits for neither the hog's running calls nor its queued ones.
         let first = slots.try_take("honest").expect("who has nothing does not wait");
         assert!(slots.try_take("honest").is_none(), "the second one is for later");
         assert!(slots.try_take("hog").is_none(), "there is room for one at once");
@@ -251,7 +251,7 @@ mod tests {
         let mut stays = Box::pin(slots.take("one"));
         assert!(stays.as_mut().now_or_never().is_none());
         assert_eq!(slots.state().clients["one"].waiting.len(), 1);
-        // Nor do clients that never had a slot.
+        // Clients that never had a slot do not accumulate either.
         let full: Vec<_> = (0..WORK_MAX).map_while(|n| slots.try_take(&format!("other {n}"))).collect();
         assert!(slots.take("gone").now_or_never().is_none());
         drop(full);

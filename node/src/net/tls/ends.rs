@@ -1,4 +1,4 @@
-//! When this node's own certificates end.
+//! The expiry times of this node's own certificates.
 
 use crate::net::caller;
 use rustls::RootCertStore;
@@ -11,15 +11,15 @@ use tally_domain::UnixMillis;
 /// When a node's certificates expire.
 #[derive(Debug, Clone, Copy)]
 pub struct Ends {
-    /// The first expiry in the node's chain: of its own certificate, or of one that came with it.
+    /// The earliest expiry in the node's certificate chain.
     pub own: UnixMillis,
     /// The expiry of the authority above the chain. rustls accepts an expired authority; other libraries do not.
     pub authority: UnixMillis,
 }
 
 impl Ends {
-    /// Finds the expiries for a chain. The file of authorities may have several, while one replaces another. The one
-    /// that counts has certified this chain, and of two with one key it is the later one.
+    /// Finds the expiry times for a chain. During a rotation, the authority file may hold several certificates. The one
+    /// that issued this chain is used. If two have the same key, the later expiry is used.
     pub fn of(
         chain: &[CertificateDer<'_>],
         authorities: &[CertificateDer<'static>],

@@ -1,4 +1,4 @@
-//! Who can sign with which key, as this node sees it now.
+//! This node's current view of which nodes can sign with each key.
 
 use crate::node::Node;
 use crate::node::keys::Held;
@@ -8,11 +8,11 @@ use tally_domain::share::ShareState;
 use tally_domain::{KeyName, NodeName, Tenant};
 use tally_proto::v1;
 
-/// Most names of keys in one answer: an operator looks at the first ones, and a message has a largest size.
+/// Maximum key names in one response. An operator reads only the first ones, and the message size is bounded.
 const NAMES_MAX: usize = 256;
 
-/// What the keys of one group have in common: their standing, the number of signers needed, and for each share-holder
-/// its name, its share's state and what bars it from signing.
+/// The properties by which keys are grouped: health, threshold, and each holder's name, share state and reason for
+/// being barred from signing.
 type Alike = (KeyHealth, u8, Vec<[String; 3]>);
 
 /// How far a key is from being lost.
@@ -20,7 +20,7 @@ type Alike = (KeyHealth, u8, Vec<[String; 3]>);
 pub enum KeyHealth {
     /// Fewer share-holders can sign than are needed.
     None,
-    /// Exactly as many as needed can sign; there were more.
+    /// Exactly the threshold number of holders can sign, and the others cannot.
     Last,
     /// More than needed can sign, but not all.
     Spare,
@@ -67,7 +67,8 @@ fn signers(node: &Node, held: &Held) -> Vec<v1::KeySigner> {
     held.record.participants.iter().map(signer).collect()
 }
 
-/// Why this node does not sign with node `name`, or, if that is itself, with any; empty if it does.
+/// Returns the reason why this node does not sign with node `name`, or an empty string. For its own name, returns the
+/// reason why it does not sign at all.
 fn barred(node: &Node, held: &Held, name: &NodeName) -> &'static str {
     if name == node.name() {
         return if node.check_not_fenced().is_err() { "fenced" } else { "" };
@@ -83,7 +84,7 @@ fn barred(node: &Node, held: &Held, name: &NodeName) -> &'static str {
     }
 }
 
-/// The keys that sign. Nobody misses a share of a retired one.
+/// Returns the keys that can sign. Retired keys are excluded, because losing their shares does not matter.
 pub(super) fn active(node: &Node) -> impl Iterator<Item = Held> {
     node.keys
         .all()
@@ -111,7 +112,7 @@ pub fn key_signers(node: &Node, sees: impl Fn(&Tenant) -> bool) -> Vec<v1::KeySi
     groups.into_iter().map(group).collect()
 }
 
-/// For metrics: the number of keys of each standing, and the number of shares that each node has lost.
+/// Returns, for metrics, the number of keys at each health level and the number of shares that each node has lost.
 pub fn count_by_health(node: &Node) -> (BTreeMap<KeyHealth, usize>, BTreeMap<String, usize>) {
     let (mut keys, mut lost) = (BTreeMap::new(), BTreeMap::new());
     for held in active(node) {
@@ -145,7 +146,7 @@ mod tests {
         assert_eq!(health(2, &[good, good, lost]), KeyHealth::Last);
         assert_eq!(health(2, &[good, ("opens", "away"), ("missing", "")]), KeyHealth::None);
         assert_eq!(health(3, &[good, good, good, good, ("", "banned")]), KeyHealth::Spare);
-        // All of all is how the key was made.
+        // An n-of-n key has no spare holder by design.
         assert_eq!(health(2, &[good, good]), KeyHealth::All);
         assert_eq!(health(2, &[good, lost]), KeyHealth::None);
     }

@@ -1,4 +1,4 @@
-//! Carries out the end of a failed session; `tally_signer::session::end` gives the order.
+//! Carries out the cleanup of a failed session, in the order that `tally_signer::session::end` defines.
 
 use super::deliver;
 use crate::node::Node;

@@ -1,4 +1,4 @@
-//! The interface between the driver and a session machine, and how long a session waits for its peers.
+//! The interface between the driver and a session state machine, with each protocol's timeouts.
 
 use rand::rngs::StdRng;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use tally_signer::session::{Action, Failure, SessionError};
 use tally_signer::shares::session::{Prepared, SharesSession};
 use tally_signer::sign_session::{Event, Quorum, SignSession};
 
-/// A session machine of `tally-signer`.
+/// A session state machine of `tally-signer`.
 pub trait Machine: Send + 'static {
     /// Name of the protocol, in metrics and traces.
     const NAME: &'static str;
@@ -19,12 +19,12 @@ pub trait Machine: Send + 'static {
     /// Longest silence before the members that the session waits for count as gone.
     const SILENCE_MAX: Duration;
 
-    /// Whether its turns, which compute for long, give way to signatures.
+    /// Whether the session's long computations run at a lower priority than signatures.
     fn gives_way(&self) -> bool {
         false
     }
 
-    /// Whether its next turn is about as little work as a way to another thread and back.
+    /// Whether the next turn costs about as little as handing it to another thread and back.
     fn is_light(&self) -> bool {
         false
     }
@@ -41,7 +41,7 @@ pub trait Machine: Send + 'static {
         now: UnixMillis,
         rng: &mut StdRng,
     ) -> Result<Vec<Action<Self::Output>>, SessionError>;
-    /// Continues after the driver has sealed the share that [`Action::Seal`] asked for.
+    /// Continues after the driver has encrypted the share, as [`Action::Seal`] requested.
     fn sealed(&mut self, sealed: Vec<u8>, now: UnixMillis) -> Vec<Action<Self::Output>>;
     /// The present stage, and the members that it waits for.
     fn waiting_for(&self) -> (&'static str, Vec<NodeName>);
@@ -51,8 +51,8 @@ pub trait Machine: Send + 'static {
     fn abort_message(failure: &Failure) -> Vec<u8>;
 }
 
-/// Longest time for voters outside S to answer. Each admits the request and waits for its disk once, which takes
-/// milliseconds; a voter that has not answered by then is away, and another round would wait for the same one.
+/// Timeout for voters outside the signer set S. Each admits the request and waits for its disk once, which takes
+/// milliseconds. A voter that misses the timeout is unreachable, and another round would wait for the same voter.
 const VOTERS_MAX: Duration = Duration::from_secs(4);
 
 /// How much longer members wait for the leader to pass on the quorum, so that the leader gives up first and says why.
@@ -100,10 +100,11 @@ impl Machine for SignSession {
 impl Machine for PresignSession {
     const NAME: &'static str = "presign";
     type Output = ();
-    /// Nobody waits for it, and on a busy machine its turns wait for long.
+    /// No client waits for presigning, and its turns can be delayed for long on a busy machine.
     const SILENCE_MAX: Duration = KeygenSession::SILENCE_MAX;
 
-    /// Nonces of FROST are less work ahead of time than within a signature, so a busy node needs them most.
+    /// FROST presigning keeps normal priority. Its nonces cost less ahead of time than within a signature, so a busy
+    /// node needs them most.
     fn gives_way(&self) -> bool {
         self.record().scheme == Scheme::EcdsaSecp256k1
     }
@@ -155,7 +156,7 @@ impl Machine for KeygenSession {
 impl Machine for SharesSession {
     const NAME: &'static str = "shares";
     type Output = Prepared;
-    /// A leader that holds no share hears nothing during the rounds of key generation.
+    /// A leader that holds no share receives no messages during the rounds of key generation.
     const SILENCE_MAX: Duration = KeygenSession::SILENCE_MAX.saturating_mul(3);
 
     fn gives_way(&self) -> bool {

@@ -1,4 +1,4 @@
-//! The vault's work for each single call. Every task records its outcome, and gives the encoded answer.
+//! The vault's work for each single call. Every task records its outcome and returns the encoded response.
 
 use super::{find, life_of};
 use crate::home_backup;
@@ -19,10 +19,10 @@ use tally_signer::tokens::Done;
 use tally_tokenization::pan::Form;
 use tally_tokenization::{Pan, TokenCall};
 
-/// Most tokens in the answer to a search.
+/// Maximum card tokens in a search response.
 const FOUND_MAX: u32 = 100;
 
-/// Tokens of a subject that are shredded in one step.
+/// Maximum card tokens of a subject that are shredded in one write batch.
 const SHREDDED_MAX: u32 = 1_000;
 
 /// A started call with its domain.
@@ -34,7 +34,7 @@ pub struct Worker<'a> {
 }
 
 impl Worker<'_> {
-    /// Stores a card number and gives a token for it.
+    /// Stores a card number and returns a card token for it.
     pub async fn tokenize(&self, card: Card) -> Result<Vec<u8>, Refusal> {
         let Self { node, loaded, started, running } = self;
         let answer = |token: &Token, created| {
@@ -72,13 +72,13 @@ impl Worker<'_> {
         self.record(first.then_some(count), Done::one(token), first.then(|| message.clone())).await?;
         self.running.end_wait(&message);
         if is_counted {
-            // A restore must not give the use back.
+            // A restore must not undo the counted use.
             home_backup::saved(self.node, &self.started.intent().key).await?;
         }
         Ok(Reply { message, secret: Some(vault::shown(pan, form)) })
     }
 
-    /// Opens a row; once more if the domain's keys have changed since it was loaded.
+    /// Decrypts a row. Retries once if the domain's keys have changed since it was loaded.
     async fn open(&self, row: TokenRow) -> Result<Pan, Refusal> {
         let (rows, mut loaded) = ([row], self.loaded.clone());
         for _ in 0..2 {
@@ -98,20 +98,20 @@ impl Worker<'_> {
     pub async fn search(&self, card: Card) -> Result<Vec<u8>, Refusal> {
         let Self { node, loaded, .. } = self;
         let key = loaded.current_index().ok_or(Reason::Tampered)?;
-        // Whether or not tokens are found, the HSM and the store are asked once each, and one step is written.
+        // Whether or not card tokens are found, there is one HSM call, one store query and one write batch.
         let prints = vault::fingerprints(node, loaded, key, &[&card.pan]).await?;
         let print = (key.number, prints.first().copied().ok_or(Reason::Hsm)?);
         let found = node.vaults.store.tokens_of_card(&loaded.domain, print, card.subject.as_ref(), FOUND_MAX)?;
         let tokens = found.iter().map(ToString::to_string).collect();
         let (rule, home) = self.rule_and_home();
-        // The stored answer leaves the tokens out: they may be shredded, and the same intent finds them again.
+        // The stored response omits the card tokens. They may be shredded later, and a repeated intent searches again.
         let stored = v1::SearchResponse { rule, home, tokens: Vec::new() };
         let done = Done { tokens: found, rows: 1, refused: 0, made: None };
         self.record(None, done, Some(stored.encode_to_vec())).await?;
         Ok(v1::SearchResponse { tokens, ..stored }.encode_to_vec())
     }
 
-    /// Shows a token's row, except the card number.
+    /// Returns a card token's details, without the card number.
     pub async fn show(&self, token: Token) -> Result<Vec<u8>, Refusal> {
         let row = find(self.node, &self.loaded, &token)?;
         let (rule, home) = self.rule_and_home();
@@ -120,7 +120,7 @@ impl Worker<'_> {
         Ok(v1::GetTokenResponse { token: Some(info(&row)), ..stored }.encode_to_vec())
     }
 
-    /// Suspends or resumes a token. A reveal that is not durable before a suspension is refused.
+    /// Suspends or resumes a card token. A reveal that is not durable before the suspension is refused.
     pub async fn suspend(&self, token: Token, suspended: bool) -> Result<Vec<u8>, Refusal> {
         let row = find(self.node, &self.loaded, &token)?;
         if row.state == StoredState::Shredded {
@@ -136,14 +136,14 @@ impl Worker<'_> {
         Ok(answer)
     }
 
-    /// Destroys the card number of a token. If it was destroyed before, the request is completed all the same.
+    /// Destroys the card number behind a card token. The request also completes if it was already destroyed.
     pub async fn delete(&self, token: Token) -> Result<Vec<u8>, Refusal> {
         let is_left = find(self.node, &self.loaded, &token)?.state != StoredState::Shredded;
         self.shred_last(is_left.then_some(token).into_iter().collect(), 0).await
     }
 
-    /// Destroys a subject's card numbers step by step. The same intent resumes after a crash. The answer then counts
-    /// the rows of this run; the log has those of every step.
+    /// Destroys a subject's card numbers in batches. After a crash, the same intent resumes the work. The response then
+    /// counts only the rows of this run, while the audit log has those of every batch.
     pub async fn delete_subject(&self, subject: &Subject) -> Result<Vec<u8>, Refusal> {
         let mut deleted = 0;
         loop {
@@ -156,7 +156,8 @@ impl Worker<'_> {
         }
     }
 
-    /// The last step of a deletion, which stores the answer; `earlier` counts the rows of the steps before.
+    /// Writes the last batch of a deletion, which stores the response. `earlier` counts the rows of the previous
+    /// batches.
     async fn shred_last(&self, tokens: Vec<Token>, earlier: u64) -> Result<Vec<u8>, Refusal> {
         let (rule, home) = self.rule_and_home();
         let answer = v1::DeleteTokenResponse { rule, home, deleted: earlier + tokens.len() as u64 }.encode_to_vec();

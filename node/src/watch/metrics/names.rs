@@ -7,14 +7,14 @@ pub enum Kind {
     Counter,
     /// Goes up and down.
     Gauge,
-    /// Seconds, in buckets.
+    /// A histogram of durations in seconds.
     Seconds,
 }
 
 /// One metric.
 #[derive(Debug)]
 pub struct Metric {
-    /// The metric's name in Prometheus, without the endings of a histogram.
+    /// The metric's name in Prometheus, without a histogram's suffixes.
     pub name: &'static str,
     /// The metric's kind.
     pub kind: Kind,

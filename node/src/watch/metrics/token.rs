@@ -1,4 +1,4 @@
-//! Counts and times the calls to the token, by operation and outcome.
+//! Counts and times the calls to the HSM, by operation and outcome.
 
 use super::Metrics;
 use super::names::{HSM_CALLS, HSM_SECONDS};
@@ -13,7 +13,7 @@ use tally_domain::ports::hsm::{
 use tally_domain::token::Fingerprint;
 use tally_domain::{HsmScheme, PublicKey, SecretBytes};
 
-/// A token whose calls are counted and timed.
+/// An HSM whose calls are counted and timed.
 pub struct Metered {
     inner: Arc<dyn Hsm>,
     metrics: Arc<Metrics>,
@@ -42,7 +42,7 @@ impl Metered {
     }
 }
 
-/// The label for an error's kind. The error's text is no label: it may name keys.
+/// Returns the label for an error's kind. The error's text must not be a label, because it may name keys.
 fn class(error: &HsmError) -> &'static str {
     match error {
         HsmError::Integrity => "integrity",

@@ -1,4 +1,4 @@
-//! Worlds and requests, at random from a seed. Numbers crowd around the thresholds.
+//! Generates random policies (`World`) and requests from a seed. Numbers cluster around the thresholds.
 
 use super::model::{
     ADDRESSES, Action, Asked, Asset, CLIENTS, Expr, GROUPS, KEYS, LISTS, Limit, Move, PERSONS, Rule, What, Who, World,
@@ -75,7 +75,8 @@ fn rule(dice: &mut Dice, i: usize) -> Rule {
     }
 }
 
-/// Quorums that the groups can meet together: of `all` at most what is left of four persons.
+/// Returns approval quorums that the four approvers can meet together. The quorum for `all` needs at most those that
+/// remain.
 fn approvals(dice: &mut Dice) -> Vec<(&'static str, usize)> {
     match dice.below(6) {
         0 => vec![("treasury", 1 + dice.below(3))],
@@ -137,7 +138,7 @@ fn limit(dice: &mut Dice, i: usize, lists: &[Vec<usize>; 2]) -> Limit {
 
 impl Asked {
     pub fn any(dice: &mut Dice, world: &World) -> Self {
-        // Mostly what some rule is about, or nearly everything would be unpermitted.
+        // Pick an action that some rule covers. Otherwise nearly every request would be denied.
         let action = dice.of(&world.rules.iter().map(|rule| rule.action).collect::<Vec<_>>());
         let what = match action {
             Action::Message => What::Message { bytes: dice.of(&BYTES) + dice.below(2) as u64 },

@@ -1,4 +1,4 @@
-//! Rules, people and limits as a tree, and how they are written down for the engine.
+//! A model of rules, approvers and limits as a tree, and its rendering into policy files for the engine.
 
 use std::fmt::Write as _;
 
@@ -14,7 +14,7 @@ pub const LISTS: [&str; 2] = ["vendors", "blocked"];
 /// (id, Cedar group)
 pub const CLIENTS: [(&str, &str); 2] = [("payout-service", "payouts"), ("operator", "operators")];
 pub const KEYS: [&str; 2] = ["hot", "cold"];
-/// (name, seed of the key, client that the person operates)
+/// (name, seed of the key, client that the approver operates)
 pub const PERSONS: [(&str, u8, Option<&str>); 4] =
     [("alice", 11, Some("payout-service")), ("bob", 12, None), ("carol", 14, None), ("dave", 15, Some("operator"))];
 pub const GROUPS: [(&str, &[&str]); 3] = [
@@ -66,7 +66,7 @@ impl Action {
     }
 }
 
-/// What a rule can ask. Amounts are in ten-thousandths.
+/// A condition of a rule. Amounts are in ten-thousandths.
 #[derive(Debug, Clone)]
 pub enum Expr {
     AssetIs(Asset),
@@ -148,7 +148,7 @@ pub enum What {
 #[derive(Debug, Clone)]
 pub struct Move {
     pub asset: Asset,
-    /// None is more than anyone can count.
+    /// `None` is an amount too large to count.
     pub amount: Option<u128>,
     pub to: usize,
 }
@@ -203,7 +203,7 @@ impl Rule {
         text + ";\n"
     }
 
-    /// A condition as people read it.
+    /// Renders a condition as Cedar source text.
     pub fn written(&self, condition: &Expr) -> String {
         condition.cedar(if self.action == Action::Opaque { "opaque" } else { "tx" })
     }

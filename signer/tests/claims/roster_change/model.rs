@@ -1,16 +1,16 @@
-//! Searches every order of votes, changes of bundles, hand-overs and rollbacks for two certificates that exclude each other.
+//! Searches every order of votes, bundle changes, state syncs and rollbacks for two conflicting quorum certificates.
 //!
-//! Votes stay on the network for ever, so a crash, or a lost or late message, is an order in which a vote is not used yet.
-//! Leaders are the adversary: anyone may be asked anything at any time. A machine that was declared lost votes on under the
-//! bundles that list it. A liar votes for everything and tells nothing. One window of a limit is searched; a request id is
-//! the case without an end.
+//! Votes stay on the network for ever, so a crash or a lost or late message is just an order in which a vote is not
+//! used yet. Leaders are the adversary and may ask any node anything at any time. A machine that was declared lost
+//! keeps voting under the bundles that list it. A malicious machine (`liars`) votes for everything and reports nothing
+//! in state sync. The search covers one window of a limit. A request ID is the case of an endless window.
 
 use std::collections::{HashSet, VecDeque};
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
 pub const MACHINES: usize = 8;
 
-/// A set of machines, or of claims, by their bits.
+/// A bit set of machines or of reservations.
 pub type Set = u8;
 
 pub fn has(set: Set, member: usize) -> bool {
@@ -21,14 +21,14 @@ pub fn members(set: Set) -> impl Iterator<Item = usize> + Clone {
     (0..MACHINES).filter(move |member| has(set, *member))
 }
 
-/// Some machines, and how many of them are enough.
+/// A set of machines and its quorum size.
 #[derive(Clone, Copy)]
 pub struct Enough {
     pub of: Set,
     pub needed: u32,
 }
 
-/// A new machine, the first bundle that lists it, and who must tell it.
+/// A new machine, the first bundle that lists it, and its sync sources.
 #[derive(Clone, Copy)]
 pub struct Joiner {
     pub machine: usize,
@@ -41,23 +41,24 @@ pub struct Model {
     /// The voters of each bundle.
     pub quorums: Vec<Enough>,
     pub joiners: Vec<Joiner>,
-    /// For each claim, those that exclude it.
+    /// For each reservation, the reservations that conflict with it.
     pub excludes: &'static [Set],
     pub liars: Set,
-    /// The machine that may be put back to a copy of its disk, once.
+    /// The machine that may be restored once from a copy of its disk.
     pub restored: Option<usize>,
-    /// A fault: nodes tell before they have changed to the bundle that lists the new machine.
+    /// A fault: nodes serve state sync before they have activated the bundle that lists the new machine.
     pub tell_early: bool,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Machine {
     bundle: u8,
-    /// Claims that it voted for or was told of: it votes for nothing that one of them excludes.
+    /// The reservations that it voted for or received in state sync. It votes for nothing that conflicts with them.
     bound: Set,
-    /// How many have told it.
+    /// The number of sync sources that it has synced from.
     heard: u8,
-    /// What it has sent, which no rollback takes back: its votes under each bundle, and the machines that it has told.
+    /// Its sent messages, which no rollback undoes: its votes under each bundle, and the machines that have synced from
+    /// it.
     votes: [Set; 3],
     told: Set,
 }
@@ -70,7 +71,7 @@ struct State {
 }
 
 impl State {
-    /// 64 bits stand for a state: among ten million, two share them in one search of 300,000.
+    /// A 64-bit hash of the state. With ten million states, a collision occurs in one search of 300,000.
     fn fingerprint(&self) -> u64 {
         let bytes = |m: Machine| [m.bundle, m.bound, m.heard, m.votes[0], m.votes[1], m.votes[2], m.told];
         let all = self.machines.map(bytes);
@@ -87,7 +88,7 @@ impl State {
     }
 }
 
-/// What a machine does.
+/// An action of one machine.
 #[derive(Debug, Clone, Copy)]
 #[expect(dead_code, reason = "the fields are printed in a counterexample")]
 pub enum Move {
@@ -112,7 +113,7 @@ impl Model {
             .all(|j| j.machine != machine || u32::from(state.machines[machine].heard) >= j.tellers.needed)
     }
 
-    /// Liars have told their nothing already.
+    /// The initial state, in which malicious sync sources have already reported an empty state.
     fn start(&self) -> State {
         self.joiners.iter().fold(State::default(), |state, j| {
             let heard = (j.tellers.of & self.liars).count_ones().min(j.tellers.needed) as u8;
@@ -120,7 +121,7 @@ impl Model {
         })
     }
 
-    /// The claims that a machine may vote for now.
+    /// Returns the reservations that a machine may vote for now.
     fn free(&self, state: &State, machine: usize) -> Set {
         let free = (0..self.excludes.len()).filter(|claim| state.machines[machine].bound & self.excludes[*claim] == 0);
         if self.has_learnt(state, machine) { free.map(|claim| 1 << claim).sum() } else { 0 }
@@ -149,7 +150,7 @@ impl Model {
         moves
     }
 
-    /// A machine forgets all since the copy. If it had not heard enough by then, it asks everyone again.
+    /// Rolls a machine back to the copy. If its state sync was incomplete then, it asks all sync sources again.
     fn restore(&self, state: State, machine: usize, copy: Machine) -> State {
         let mut state = state.with(machine, |me| *me = Machine { votes: me.votes, told: me.told, ..copy });
         if !self.has_learnt(&state, machine) {
@@ -159,7 +160,8 @@ impl Model {
         State { copy: None, was_restored: true, ..state }
     }
 
-    /// Whoever is bound to a claim votes for it under each bundle as soon as it may: that binds it no further.
+    /// A machine that is bound to a reservation votes for it under each bundle as soon as it may, since that adds no
+    /// constraint.
     fn cast_votes(&self, mut state: State, honest: &[usize]) -> State {
         for &machine in honest {
             let free = self.free(&state, machine);
@@ -169,7 +171,7 @@ impl Model {
         state
     }
 
-    /// Whether two claims that exclude each other are certified, each under whatever bundle.
+    /// Whether two conflicting reservations are certified, each under any bundle.
     fn is_broken(&self, state: &State) -> bool {
         let is_certified = |claim: &usize| {
             self.quorums.iter().enumerate().any(|(bundle, quorum)| {
@@ -181,7 +183,7 @@ impl Model {
         members(certified).any(|claim| certified & self.excludes[claim] != 0)
     }
 
-    /// Breadth first: the number of states, or the shortest way to a broken one.
+    /// Searches breadth first. Returns the number of states, or the shortest schedule that leads to a violation.
     pub fn search(&self) -> Result<usize, Schedule> {
         let honest: Vec<_> =
             members(self.quorums.iter().fold(0, |all, quorum| all | quorum.of) & !self.liars).collect();
