@@ -1,5 +1,5 @@
-//! A signature of two nodes in one call, with a presignature that was made ahead of time (`docs/adr/0023`). Votes,
-//! certificate and partials are those of a session; only fewer writes and messages carry them.
+//! Direct signing: two nodes sign in one call, using a stored presignature (`docs/adr/0023`). The votes, quorum
+//! certificate and partial signatures are the same as in a session, but take fewer writes and messages.
 //!
 //! ```text
 //! leader                                      member
@@ -23,7 +23,7 @@ use tally_domain::vote::VoteBody;
 use tally_domain::{Quorum, Refusal, UnixMillis};
 use tally_mpc::{Opening, Presigned};
 
-/// The stage's name in refusals and metrics.
+/// The stage's name in errors and metrics.
 pub const STAGE: &str = "direct";
 
 /// A signer's vote and its seed.
@@ -44,14 +44,15 @@ pub struct Reply {
     pub partial: Vec<u8>,
 }
 
-/// Whether a request can go this way. With a limit, a vote that came before the member's agreement would hold room
-/// that may be refused; approvals are written before a vote; a third signer would need the second one's vote.
+/// Whether a request is eligible for direct signing. It must have no limit, because voting before the member agrees
+/// would reserve budget for a request that may be refused. It must have no approvals, because those are written before
+/// a vote. It must have two signers, because a third would need the second one's vote.
 pub(crate) fn fits(permit: &Permit) -> bool {
     let subject = permit.subject();
     concerns_only_signers(permit) && subject.jobs().count() == 1 && subject.record().threshold.t() == 2
 }
 
-/// Whether a request has neither limits nor approvals, so that no witness has heard of it.
+/// Whether a request has neither limits nor approvals, in which case no witness knows of it.
 pub(crate) fn concerns_only_signers(permit: &Permit) -> bool {
     permit.charges().is_empty() && permit.approvals().is_empty()
 }
@@ -64,7 +65,7 @@ pub(crate) struct Voted {
 }
 
 impl Voted {
-    /// Votes; gives the step that must be durable before the [`Voted::offer`] leaves.
+    /// Creates the vote. Also returns the write batch that must be durable before the [`Voted::offer`] is sent.
     pub(crate) fn new(start: &Start, presigned: Presigned, now: UnixMillis) -> (Self, Step) {
         let binding = presigned.binding();
         let OwnVote { body, statement, step } = OwnVote::new(start, binding, about(start, Some(binding)), true, now);
@@ -79,13 +80,15 @@ impl Voted {
         Offer { vote: self.vote.clone(), opening: self.presigned.opening() }
     }
 
-    /// Makes the certificate with the other signer's vote, and spends the presignature on this node's partial.
+    /// Completes the quorum certificate with the other signer's vote, and consumes the presignature to compute this
+    /// node's partial signature.
     pub(crate) fn partial(self, start: &Start, theirs: Offer, now: UnixMillis) -> Result<Unreleased, SessionError> {
         let (party, peer) = start.members.others().next().ok_or(SessionError::Crashed { stage: STAGE })?;
         let roster = start.bundle.roster();
         let mut ballot = Ballot::open(self.body, start.boot.node.clone(), self.vote, Quorum::of(roster));
         ballot.add(peer, theirs.vote, roster).map_err(|bad| match bad {
-            // Nobody has compared notes before: around a full hour two honest clocks may find two rules.
+            // The nodes have not compared decisions yet. Near a full hour, two honest clocks may select different
+            // rules.
             BadVote::Differs { .. } => SessionError::Mismatch { stage: STAGE },
             bad => SessionError::Violation { from: peer.clone(), stage: STAGE, what: bad.to_string() },
         })?;
@@ -97,8 +100,8 @@ impl Voted {
     }
 }
 
-/// Puts a failed attempt's ban in force, and writes its step. A ban that is not written now is written later.
-/// Gives why the attempt has failed; the error says why the step is not written.
+/// Enforces a failed attempt's ban and commits its write batch. If the commit fails, the ban is written later. Returns
+/// the reason why the attempt failed, or the commit's error as `Err`.
 pub(crate) async fn record_failure(host: &impl Host, failure: Failure) -> Result<Refusal, Refusal> {
     host.note_failure(&failure);
     let ban = failure.ban();
@@ -106,7 +109,7 @@ pub(crate) async fn record_failure(host: &impl Host, failure: Failure) -> Result
     Ok(failure.refusal)
 }
 
-/// One step of two, in their order.
+/// Concatenates two write batches.
 pub(crate) fn together(mut first: Step, then: Step) -> Step {
     first.writes.extend(then.writes);
     first.leaves.extend(then.leaves);

@@ -1,7 +1,7 @@
-//! Fencing of nodes that were restored from an older copy of themselves: they have forgotten votes, and would give
-//! others for the same objects. Peers keep what a node has shown and signed, and fence it if a greeting shows less.
-//! They give the node its own signatures back, and it stops when one of them covers more than it has. No node stops on
-//! another's word (S-3.5, S-3.6).
+//! Fencing of nodes that were restored from an older copy of their state. Such a node has lost votes and could cast
+//! conflicting ones. Peers store the state that a node has reported and signed, and fence it if a heartbeat shows less.
+//! They also return the node's own signatures to it, and it stops if one covers state that it lacks. A node never stops
+//! on a peer's assertion alone (S-3.5, S-3.6).
 
 use std::fmt;
 use tally_audit::checkpoint::{Checkpoint, origin};
@@ -13,7 +13,7 @@ use tally_domain::restored::{Acceptance, LastLeaf, STARTS_MAX, Start, StartBody}
 use tally_domain::roster::Roster;
 use tally_domain::{Digest, Incarnation, NodeName, UnixMillis};
 
-/// A node's own signatures, as a peer has kept them.
+/// A node's own signatures, as stored by a peer.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Signed {
     /// Checkpoint of the longest log that the peer has accepted as the node's; empty if there is none.
@@ -22,7 +22,7 @@ pub struct Signed {
     /// The highest [`LastLeaf`].
     #[prost(message, optional, tag = "2")]
     pub leaf: Option<Statement>,
-    /// Certificate of the node's last start, and of a start that conflicts with it, if one was seen.
+    /// The boot certificate of the node's last start, and that of a conflicting start if one was seen.
     #[prost(message, repeated, tag = "3")]
     pub boot_certs: Vec<Envelope>,
 }
@@ -42,23 +42,23 @@ pub struct Kept {
     /// Digest of the last acceptance of this node by the peer's operator, which is in this node's log.
     #[prost(bytes = "vec", tag = "4")]
     pub heard: Vec<u8>,
-    /// The peer has shown this node's own signature over more than this node has, and its operator has not accepted
-    /// that.
+    /// The peer has presented this node's own signature over state that this node lacks, and the peer's operator has
+    /// not accepted the loss.
     #[prost(bool, tag = "5")]
     pub ahead: bool,
-    /// The peer's operator has accepted this node since it last found that it was restored.
+    /// The peer's operator has accepted this node since the node last detected a rollback.
     #[prost(bool, tag = "6")]
     pub agrees: bool,
 }
 
-/// The parts of [`Signed`] that the node has really signed.
+/// The parts of [`Signed`] whose signatures verify.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct VerifiedSignatures {
     /// The longest log.
     pub log: Option<Checkpoint>,
-    /// The highest leaf, and in which start it was the last.
+    /// The highest audit log entry, with the certificate of the start in which it was the last one.
     pub leaf: Option<(BootCert, LastLeaf)>,
-    /// Starts.
+    /// The boot certificates of the node's starts.
     pub starts: Vec<BootCert>,
 }
 
@@ -82,24 +82,24 @@ impl Signed {
 pub struct CurrentState {
     /// This start.
     pub start: Start,
-    /// Leaves in the log.
+    /// The number of audit log entries.
     pub size: u64,
-    /// Hash of the leaf at the index that was signed, if there is one.
+    /// The hash of the entry at the signed index, if it exists.
     pub leaf: Option<Digest>,
-    /// Root over as many leaves as were signed, if there are so many.
+    /// The root hash at the signed log size, if the log is that long.
     pub root: Option<Digest>,
 }
 
-/// Something that a node has signed and does not have.
+/// State that a node has signed but no longer has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LostState {
-    /// Another start, as late as this one or later.
+    /// A different start, numbered the same as the current one or higher.
     Start(Incarnation),
-    /// So many leaves.
+    /// An audit log with this many entries.
     Leaves(u64),
-    /// The leaf of this index, which differs now.
+    /// The audit log entry at this index, which now differs.
     Leaf(u64),
-    /// So many first leaves, which differ now.
+    /// The audit log prefix of this length, which now differs.
     Log(u64),
 }
 
@@ -114,8 +114,8 @@ impl fmt::Display for LostState {
     }
 }
 
-/// Finds something that a node has signed and does not have. Read `own` after `signed` came: everything signed was on
-/// the disk before.
+/// Finds state that a node has signed but no longer has. Read `own` after receiving `signed`, because all state is on
+/// disk before it is signed.
 pub fn find_lost_state(signed: &VerifiedSignatures, own: &CurrentState) -> Option<LostState> {
     let other = |cert: &&BootCert| cert.incarnation >= own.start.incarnation && Start::of(cert) != own.start;
     if let Some(cert) = signed.starts.iter().find(other) {
@@ -136,51 +136,51 @@ pub fn find_lost_state(signed: &VerifiedSignatures, own: &CurrentState) -> Optio
     }
 }
 
-/// Shows that a log goes on from where the peer has seen it.
+/// Proves that an audit log extends the one that the peer last saw.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Proof {
-    /// Leaves that the peer had seen, as far as the node knows.
+    /// The log size that the peer last saw, as far as the node knows.
     pub from: u64,
     /// RFC 6962 consistency proof.
     pub hashes: Vec<Digest>,
 }
 
-/// The content of a greeting.
+/// The content of a heartbeat.
 pub struct GreetingContent<'a> {
-    /// Which start.
+    /// The boot certificate of the sender's current start.
     pub cert: &'a BootCert,
-    /// Starts before it, as the node remembers them.
+    /// The earlier starts, according to the sender.
     pub earlier: &'a [Start],
-    /// How long the log is.
+    /// The sender's audit log checkpoint.
     pub log: &'a Checkpoint,
-    /// `None` from nodes that know no proofs, and if the peer was away for very long.
+    /// `None` if the sender does not support proofs, or if the peer was unreachable for a very long time.
     pub proof: Option<&'a Proof>,
 }
 
-/// The judgement on a greeting.
+/// The result of checking a heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum GreetingVerdict {
-    /// The greeting shows all that was known. Keep it.
+    /// The heartbeat covers all known state. Store it.
     Good,
-    /// The greeting may be good, but the node has yet to prove that its log goes on from the known one. Keep the known
+    /// The heartbeat may be valid, but the node has yet to prove that its log extends the known one. Keep the known
     /// one.
     Unproven,
-    /// The greeting comes from an earlier start; one of a later start has overtaken it. Ignore it.
+    /// The heartbeat is from an earlier start and was overtaken by one from a later start. Ignore it.
     Late,
-    /// The node shows less than it had. Fence it.
+    /// The node reports less state than it had. Fence it.
     Fence(FenceReason),
 }
 
 /// Why a node is fenced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FenceReason {
-    /// Two keys for one start: one of them is a copy's.
+    /// One start has two keys, so one of them belongs to a clone of the node.
     Copy,
-    /// It starts again from an earlier start.
+    /// The node has resumed from the state of an earlier start.
     EarlierStart,
-    /// Leaves are gone.
+    /// Audit log entries are missing.
     Shorter,
-    /// Leaves have changed.
+    /// Audit log entries have changed.
     OtherLog,
 }
 
@@ -202,7 +202,7 @@ impl Kept {
         start.try_into().ok()
     }
 
-    /// Judges a greeting by the peer's known past: its last start, its longest log, and this record.
+    /// Checks a heartbeat against the peer's known history: its last start, its longest log, and this record.
     pub fn judge(
         &self,
         roster: &Roster,
@@ -223,7 +223,7 @@ impl Kept {
             }
             _ => {}
         }
-        // Within a start a vote may overtake the greeting that was signed before it.
+        // Within one start, a vote may overtake a heartbeat that was signed before it.
         let leaf = self.signed.leaf.as_ref().and_then(|leaf| LastLeaf::open(leaf, roster).ok());
         let goes_on = leaf.is_none_or(|(of, leaf)| of.incarnation >= cert.incarnation || log.size > leaf.index);
         let Some(head) = head else {
@@ -254,7 +254,7 @@ impl Kept {
         self.starts.iter().filter_map(|start| start.try_into().ok()).collect()
     }
 
-    /// Keeps a start, unless its number is known.
+    /// Records a start, unless its number is already known.
     pub fn keep_start(&mut self, start: Start) {
         if self.start(start.incarnation).is_none() {
             self.starts.push(start.into());
@@ -263,7 +263,7 @@ impl Kept {
         }
     }
 
-    /// Keeps the start of a greeting, and those before it: the first greeting of one of them may still be on its way.
+    /// Records a heartbeat's start and the earlier ones, whose first heartbeats may still be in transit.
     pub fn keep_greeted(&mut self, cert: &BootCert, envelope: &Envelope, earlier: &[Start]) {
         if self.start(cert.incarnation).is_none() {
             earlier
@@ -275,8 +275,8 @@ impl Kept {
         }
     }
 
-    /// Keeps the certificate of a start that conflicts with the last one. Both nodes that run under the name are shown
-    /// it.
+    /// Records the certificate of a start that conflicts with the last one. It is sent to both nodes that run under the
+    /// name.
     pub fn keep_other_start(&mut self, envelope: &Envelope) {
         self.signed.boot_certs.truncate(1);
         if !self.signed.boot_certs.contains(envelope) {
@@ -284,7 +284,7 @@ impl Kept {
         }
     }
 
-    /// The acceptance that an operator gives for a peer: everything that was known of it may be gone.
+    /// Builds an operator's acceptance of a peer, which acknowledges that the peer may have lost all its known state.
     pub fn acceptance(&self, node: &NodeName, head: Option<&PeerHead>, at: UnixMillis) -> Acceptance {
         let leaf = self.signed.leaf.as_ref().and_then(LastLeaf::read_unverified);
         let by_leaf = leaf.map_or(0, |leaf| leaf.index.saturating_add(1));
@@ -297,8 +297,8 @@ impl Kept {
     }
 }
 
-/// Whether a node that found that it was restored may go on: no peer is left that has seen more of it, or the operators
-/// of so many peers have accepted it that together with the node they are a majority. The other peers still refuse it
+/// Whether a node that detected its own rollback may resume. It may if no remaining peer has seen later state of it. It
+/// also may if the node and the peers whose operators have accepted it form a majority. The other peers still refuse it
 /// until their operators accept it too.
 pub fn may_resume<'a>(peers: impl Iterator<Item = &'a Kept>, nodes: usize) -> bool {
     let (mut ahead, mut agree) = (0, 0);

@@ -1,8 +1,8 @@
-//! Freezing keys and lifting freezes. One node that permits a freeze makes it, alone. Lifting it takes a majority of
-//! nodes, each of which decides by itself.
+//! Freezing and unfreezing keys. A single node can impose a freeze that its policy permits. Lifting a freeze takes a
+//! majority of nodes, each of which decides independently.
 //!
-//! A freeze holds from the moment that it is durable, for running sessions too: every vote, release and completion asks
-//! the store about freezes in the same step ([`unless_frozen`]).
+//! A freeze takes effect as soon as it is durable, even for running sessions. Every vote, release and completion checks
+//! for freezes in its own write batch ([`unless_frozen`]).
 
 mod ledger;
 
@@ -23,7 +23,7 @@ use tally_domain::{
 };
 use tally_policy::{Bundle, PolicyAction};
 
-/// Guards a step: the store refuses it if a freeze in force covers the key by then.
+/// Guards a write batch, so that the store rejects it if the key is frozen at commit time.
 #[must_use]
 pub fn unless_frozen(mut step: Step, key: &KeyName) -> Step {
     step.writes.insert(0, Write::Freeze(FreezeWrite::Unfrozen { key: key.clone() }));
@@ -50,19 +50,19 @@ impl Started<FreezeSpec> {
     }
 }
 
-/// A freeze with the statement of the node that made it, which has been checked or is this node's own.
+/// A freeze with the signed message of the node that imposed it. The message is verified or is this node's own.
 #[derive(Debug, Clone)]
 pub struct Frozen {
-    /// Who made it.
+    /// The node that imposed the freeze.
     pub by: NodeName,
     /// Its content.
     pub freeze: Freeze,
-    /// The node's signed statement.
+    /// The node's signed message.
     pub statement: Statement,
 }
 
 impl Frozen {
-    /// Whether its machine has lost its seat.
+    /// Whether the machine that imposed the freeze is no longer a member of the cluster.
     pub fn is_former(&self, roster: &Roster) -> bool {
         self.statement.boot_cert.as_ref().is_some_and(|cert| BootCert::open(cert, roster).is_err())
     }
@@ -72,7 +72,7 @@ impl Frozen {
         FreezeName { by: self.by.clone(), id: self.freeze.id }
     }
 
-    /// The step that puts the freeze into force at this node, with its leaf.
+    /// Returns the write batch that enforces and logs the freeze on this node.
     pub fn step(&self, boot: &BootIdentity, now: UnixMillis) -> Step {
         let write = FreezeWrite::Put {
             name: self.name(),
@@ -112,7 +112,7 @@ impl Ask for UnfreezeSpec {
 }
 
 impl Started<UnfreezeSpec> {
-    /// This node's signed statement for lifting them, and the step that must be durable before it leaves.
+    /// Returns this node's signed unfreeze vote, and the write batch that must be durable before the vote is sent.
     pub fn sign_statement(&self, boot: &BootIdentity, now: UnixMillis) -> (Statement, Step) {
         let (intent, lifts) = (self.opened().digest(), self.ask().lifts.clone());
         let unfreeze = Unfreeze { cluster: boot.cluster.clone(), intent, lifts };
@@ -121,7 +121,7 @@ impl Started<UnfreezeSpec> {
         (statement, Step { writes: Vec::new(), leaves: vec![leaf] })
     }
 
-    /// Whether a node's statement is for exactly this intent and these freezes.
+    /// Whether a node's unfreeze vote is for exactly this intent and these freezes.
     pub fn matches(&self, unfreeze: &Unfreeze) -> bool {
         unfreeze.intent == self.opened().digest() && unfreeze.lifts == self.ask().lifts
     }
@@ -153,7 +153,7 @@ pub fn admit_unfreeze(
     Ok(permit)
 }
 
-/// The step that lifts freezes here, with its leaf.
+/// Returns the write batch that lifts the freezes on this node and logs it.
 pub fn lift_step(unfreeze: &Unfreeze, certificate: &UnfreezeCertificate, boot: &BootIdentity, now: UnixMillis) -> Step {
     let write = FreezeWrite::Lift {
         intent: unfreeze.intent,
@@ -165,7 +165,7 @@ pub fn lift_step(unfreeze: &Unfreeze, certificate: &UnfreezeCertificate, boot: &
     Step { writes: vec![Write::Freeze(write)], leaves: vec![leaf] }
 }
 
-/// Checks an order that uses no key: its purpose has a fixed value, it names `key`, and it is valid now.
+/// Checks a request that uses no key. It must have the fixed purpose, name `key`, and be valid now.
 pub(crate) fn check_keyless(
     intent: &Intent,
     key: Option<KeyName>,
@@ -190,7 +190,7 @@ fn check_scope(
     now: UnixMillis,
 ) -> Result<(), Refusal> {
     check_keyless(intent, scope.intent_key(), bundle, now)?;
-    // A tenant learns nothing about the keys of another, and stops none of them.
+    // A tenant can neither discover nor freeze another tenant's keys.
     match scope {
         Scope::Key(_) if owner != Some(&intent.tenant) => Err(Reason::KeyNotFound.into()),
         Scope::Key(_) | Scope::All => Ok(()),

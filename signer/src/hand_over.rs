@@ -1,5 +1,6 @@
-//! The hand-over: a new machine votes only after enough of the nodes that stay have told it what binds them
-//! (`docs/operate/state-sync.md`). One of them is honest and knows of each certificate, so the machine never votes against one.
+//! State sync: a new machine votes only after it has copied the commitments of enough remaining nodes, its sync sources
+//! (`docs/operate/state-sync.md`). Each quorum certificate is known to at least one honest source, so the machine never
+//! votes against one.
 //!
 //! ```text
 //! teller:  tell -> page
@@ -25,10 +26,10 @@ use tally_domain::roster::Roster;
 use tally_domain::{KeyName, NodeName, Reason, Refusal, UnixMillis};
 use tally_policy::Bundle;
 
-/// The node on which a new machine learns.
+/// The node services that a new machine needs for state sync.
 #[expect(async_fn_in_trait, reason = "the node's futures are `Send`, the simulator's are not")]
 pub trait LearnerHost {
-    /// This start of this node.
+    /// This node's identity for the current start.
     fn boot(&self) -> &BootIdentity;
     /// This node's clock.
     fn now(&self) -> UnixMillis;
@@ -36,38 +37,39 @@ pub trait LearnerHost {
     fn bundle(&self) -> Arc<Bundle>;
     /// Reads this node's disk.
     fn read<T>(&self, read: impl FnOnce(&dyn Store) -> T) -> T;
-    /// Makes a step durable.
+    /// Makes a write batch durable.
     async fn commit(&self, step: Step) -> Result<(), Refusal>;
-    /// Asks a teller for the page that begins at `cursor`; see [`tell`].
+    /// Asks a sync source for the page that begins at `cursor`. See [`tell`].
     async fn fetch(&self, teller: &NodeName, cursor: Vec<u8>) -> Result<Vec<u8>, Refusal>;
-    /// Checks and stores a statement, as if the teller had announced it.
+    /// Verifies and stores a signed message, as if the sync source had announced it.
     async fn keep(&self, teller: &NodeName, stop: Stop) -> Result<(), Refusal>;
     /// A key's record has become durable.
     fn note_key(&self, key: CertifiedKey);
-    /// For operators: the tellers' certificates for a name prove no record. The name stays taken.
+    /// Warns operators that the sync sources' certificates prove no record for a key name. The name stays taken.
     fn note_disputed(&self, name: &KeyName);
 }
 
-/// The write that belongs into the first step of each start; none for a founder. The signed roster alone decides, so
-/// no configuration and no empty disk lets a new machine pass for one.
+/// Returns the write to include in the first write batch of each start, or `None` for a founding node. Only the signed
+/// roster decides, so neither configuration nor an empty disk lets a new machine pass for a founder.
 pub fn begin(roster: &Roster, me: &NodeName) -> Option<Write> {
     let needed = u32::try_from(quorum::tellers(roster, me)?.votes()).unwrap_or(u32::MAX);
     Some(Write::HandOver(HandOverWrite::Begin { needed }))
 }
 
-/// How far a machine that learns has come.
+/// A new machine's state sync progress.
 #[derive(Debug, Clone)]
 pub struct Progress {
-    /// Each node that may tell.
+    /// The progress of each eligible sync source.
     pub tellers: Vec<TellerRow>,
-    /// How many of them must.
+    /// The quorum of sources that must complete.
     pub quorum: Quorum,
-    /// The signers among them. Each must tell: only its signers know of a request that no limit counts.
+    /// The sources that are signers. All of them must complete, because a request that is charged to no limit is known
+    /// only to its signers.
     pub signers: BTreeSet<NodeName>,
 }
 
 impl Progress {
-    /// Reads it; none for a founder, and for a machine that has learnt.
+    /// Reads the progress. Returns `None` for a founding node, or if state sync has finished.
     ///
     /// # Errors
     /// `STORAGE`; `TAMPERED` if the store is a new machine's, and the roster lists a founder.
@@ -78,7 +80,7 @@ impl Progress {
         Self::of_new_machine(store, roster, me).map(Some)
     }
 
-    /// Reads it for a machine that is no founder, even if the hand-over is finished.
+    /// Reads the progress of a machine that is not a founder, even if state sync has finished.
     ///
     /// # Errors
     /// As [`Progress::read`].
@@ -92,12 +94,12 @@ impl Progress {
         Ok(Self { tellers, quorum, signers })
     }
 
-    /// The nodes that have told all.
+    /// The sync sources that have sent all their pages.
     pub fn done(&self) -> BTreeSet<NodeName> {
         self.tellers.iter().filter(|row| row.is_done()).map(|row| row.teller.clone()).collect()
     }
 
-    /// Whether they are enough.
+    /// Whether enough sources have completed.
     pub fn is_enough(&self) -> bool {
         let done = self.done();
         self.quorum.reached(&done) && self.signers.is_subset(&done)
@@ -109,11 +111,11 @@ fn progress(host: &impl LearnerHost) -> Result<Option<Progress>, Refusal> {
     host.read(|store| Progress::read(store, bundle.roster(), &host.boot().node))
 }
 
-/// Fetches a teller's next page, and stores it in one step with the place of the page after it. Gives false, and does
-/// nothing, if no more is needed of this teller.
+/// Fetches a sync source's next page, and stores it in one write batch with the next cursor. Returns false and does
+/// nothing if no more is needed from this source.
 ///
 /// # Errors
-/// The teller's refusal; `PROTOCOL_VIOLATION`, `CLOCK_SKEW`, `STORAGE`. Another call goes on at the same page.
+/// The source's error, `PROTOCOL_VIOLATION`, `CLOCK_SKEW` or `STORAGE`. A retry resumes at the same page.
 pub async fn learn_page(host: &impl LearnerHost, teller: &NodeName) -> Result<bool, Refusal> {
     let wanted = || -> Result<_, Refusal> {
         let open = progress(host)?.filter(|progress| !progress.is_enough());
@@ -121,7 +123,7 @@ pub async fn learn_page(host: &impl LearnerHost, teller: &NodeName) -> Result<bo
     };
     let Some(cursor) = wanted()?.and_then(|row| row.next) else { return Ok(false) };
     let page = host.fetch(teller, cursor.clone()).await?;
-    // Meanwhile another machine may have taken the teller's seat.
+    // Another machine may have replaced the sync source in the meantime.
     let Some(before) = wanted()?.filter(|row| row.next == Some(cursor)) else { return Ok(false) };
     let (stops, writes) = take::take(&page, before, &host.bundle(), host.now())?;
     for stop in stops {
@@ -131,11 +133,11 @@ pub async fn learn_page(host: &impl LearnerHost, teller: &NodeName) -> Result<bo
     Ok(true)
 }
 
-/// If enough nodes have told all, stores the keys that they prove and opens the store's gate. Gives whether this
-/// machine votes now.
+/// If enough sync sources have completed, stores the keys that they prove and lets the store accept votes. Returns
+/// whether this machine may now vote.
 ///
 /// # Errors
-/// `STORAGE`, `TAMPERED`. Another call goes on with the keys that are left.
+/// `STORAGE`, `TAMPERED`. A retry continues with the remaining keys.
 pub async fn finish(host: &impl LearnerHost) -> Result<bool, Refusal> {
     let Some(progress) = progress(host)? else { return Ok(true) };
     if !progress.is_enough() {

@@ -1,5 +1,5 @@
-//! The port between the choices of [`lead`](crate::lead) and [`member`](crate::member) and the node that they run on.
-//! `tallyd` implements it with tokio, gRPC and SQLite; `tally-sim` with packets, a journal and a seed
+//! The interface between the logic in [`lead`](crate::lead) and [`member`](crate::member) and the node that runs it.
+//! `tallyd` implements it with tokio, gRPC and SQLite, and `tally-sim` with packets, a journal and a seed
 //! (`docs/adr/0018-leader-and-member-over-a-port.md`).
 
 use crate::admit::{Opened, Permit, Subject};
@@ -25,16 +25,16 @@ pub type SessionKey = [u8; 16];
 /// A threshold key's record, and its state at this node.
 pub type KnownKey = (Arc<KeyRecord>, KeyState);
 
-/// A node's clock, memory, disk and log. The host may drop a future that uses it at any `await`, so whatever that
-/// future holds of the node is given back on drop.
+/// A node's clock, memory, disk and audit log. The host may drop a future at any `await`, so every node resource that
+/// the future holds is released on drop.
 #[expect(async_fn_in_trait, reason = "the node's futures are `Send`, the simulator's are not")]
 pub trait Host {
-    /// The right to work on a request at this node.
+    /// An exclusive lock on a request at this node.
     type Guard;
     /// An open session's inbox.
     type Seat;
 
-    /// This start of this node.
+    /// This node's identity for the current start.
     fn boot(&self) -> &Arc<BootIdentity>;
     /// This node's name.
     fn name(&self) -> &NodeName {
@@ -42,7 +42,7 @@ pub trait Host {
     }
     /// This node's clock.
     fn now(&self) -> UnixMillis;
-    /// A generator for one use.
+    /// A random number generator for one use.
     fn rng(&self) -> impl Rng;
     /// Refuses with `DEADLINE` if the caller no longer waits.
     fn check_deadline(&self) -> Result<(), Refusal>;
@@ -57,11 +57,11 @@ pub trait Host {
     async fn share(&self, record: &KeyRecord) -> Result<Arc<KeyShare>, Refusal>;
     /// The presignatures that were made ahead of time.
     fn pool(&self) -> Arc<Pool>;
-    /// Does the arithmetic of one partial signature, after other work that waits; `BUG` if it panics.
+    /// Computes one partial signature, after yielding to other pending work. Fails with `BUG` if it panics.
     async fn compute<T>(&self, work: impl FnOnce() -> T) -> Result<T, Refusal>;
-    /// An attempt without a session has failed: puts its ban in force, if it has one, and tells operators.
+    /// Handles the failure of an attempt without a session. Enforces its ban, if any, and notifies operators.
     fn note_failure(&self, failure: &Failure);
-    /// The ban of such an attempt could not be written: tries again in the background, for as long as it takes.
+    /// Retries the failed write of such an attempt's ban in the background, until it succeeds.
     fn keep_writing(&self, ban: BanRow);
     /// Whether this node has banned a peer for a key.
     fn is_banned(&self, key: &KeyName, peer: &NodeName) -> bool;
@@ -70,37 +70,38 @@ pub trait Host {
 
     /// The charges of a signature on the limits.
     fn charges(&self, bundle: &Bundle, subject: &Subject) -> Result<Vec<Charge>, Refusal>;
-    /// The claims that this node has voted for.
+    /// The reservations that this node has voted for.
     fn lines(&self) -> &impl Lines;
-    /// The claims that its sessions are about to vote for.
+    /// The reservations that its sessions are about to vote for.
     fn holds(&self) -> Arc<Holds>;
 
-    /// Takes a request, unless another task has it.
+    /// Locks a request, unless another task holds the lock.
     fn try_take(&self, intent: &Intent) -> Option<Self::Guard>;
     /// Opens a session's inbox.
     fn open_seat(&self, session: SessionKey, members: &Members) -> Result<Self::Seat, Refusal>;
     /// Refuses with `SIGNERS` if the peer is [blocked](crate::checks) for these shares, or this node is shutting down.
     fn may_check(&self, record: &KeyRecord, peer: &NodeName) -> Result<(), Refusal>;
-    /// Makes the session remove its mark from the disk once its checks have their verdict; returns the mark's id.
+    /// Makes the session remove its pending-check marker from disk once its checks have a verdict. Returns the marker's
+    /// ID.
     fn mark(&self, seat: &mut Self::Seat, record: &KeyRecord, peers: &[NodeName]) -> Result<Digest, Refusal>;
 
     /// The request's result, if it is on the disk; `REQUEST_ID_CONFLICT` if the id names another intent.
     fn stored_result(&self, opened: &Opened) -> Result<Option<Vec<u8>>, Refusal>;
     /// This node's attempts at a request, in order.
     fn attempts(&self, intent: &Intent) -> Result<Vec<AttemptRow>, Refusal>;
-    /// What other nodes had done for a request when this machine was new.
+    /// The other nodes' commitments for a request, as received in state sync.
     fn bound(&self, intent: &Intent) -> Result<Option<BoundRequest>, Refusal>;
     /// Refuses with `CANCELLED` if the client has cancelled the request.
     fn check_not_cancelled(&self, intent: &Intent) -> Result<(), Refusal>;
-    /// Makes a step durable.
+    /// Makes a write batch durable.
     async fn commit(&self, step: Step) -> Result<(), Refusal>;
 
-    /// The step that takes the request id, logs a permit, and writes `also`.
+    /// Builds the write batch that registers the request ID, logs a permit, and writes `also`.
     fn permit_step(&self, permit: &Permit, origin: &Origin, also: Vec<Write>) -> Step;
-    /// Makes a step durable that contains a [`Host::permit_step`]; logs the conflict if the store refuses it.
+    /// Commits a write batch that contains a [`Host::permit_step`]. Logs the conflict if the store rejects it.
     async fn commit_permit(&self, permit: &Permit, origin: &Origin, step: Step) -> Result<(), Refusal>;
-    /// Logs a refusal; gives it back, or the error that kept it from being logged.
+    /// Logs a refusal and returns it. If logging fails, returns that error instead.
     async fn log_refusal(&self, opened: &Opened, origin: &Origin, refusal: Refusal) -> Refusal;
-    /// Writes down the approvals that a permit rests on; `REJECTED` if this node knows of a rejection.
+    /// Stores the approvals that a permit depends on. Fails with `REJECTED` if this node knows of a rejection.
     async fn store_approvals(&self, permit: &Permit) -> Result<(), Refusal>;
 }

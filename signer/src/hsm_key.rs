@@ -1,5 +1,6 @@
-//! Creating a key in an HSM, one that signs or one that wraps: the home admits the intent, its token makes the key, and
-//! a majority of nodes gives it its name. A node gives a name once, so two keys of one name are never both active.
+//! Creation of a signing key or KEK in an HSM. The home node admits the intent, its HSM generates the key, and a
+//! majority of nodes registers the key's name. A node registers a name only once, so two keys with the same name are
+//! never both active.
 
 use crate::admit::{Opened, check_bundle_version, check_times};
 use crate::boot::BootIdentity;
@@ -28,7 +29,7 @@ pub enum RequestedKey {
     Signing(HsmKeySpec),
     /// A key that wraps.
     Kek {
-        /// The node whose token will hold it.
+        /// The node whose HSM will hold the key.
         home: NodeName,
     },
     /// A token domain.
@@ -36,7 +37,7 @@ pub enum RequestedKey {
 }
 
 impl RequestedKey {
-    /// The node whose token will hold it.
+    /// The node whose HSM will hold the key.
     pub fn home(&self) -> &NodeName {
         match self {
             Self::Signing(spec) => &spec.home,
@@ -88,15 +89,15 @@ impl Ask for RequestedKey {
 }
 
 impl Started<RequestedKey> {
-    /// Where a signing key shall be on the token.
+    /// The HSM object ID for the new signing key.
     pub fn object(&self) -> ObjectId {
         ObjectId::of(&self.intent().key, &self.intent().request_id)
     }
 
-    /// The record of the key that the token has made.
+    /// Builds the record of the key that the HSM generated.
     ///
     /// # Errors
-    /// `HSM` when the token made something else than was asked for.
+    /// `HSM` if the generated key does not match the request.
     pub fn record(&self, material: Material, boot: &BootIdentity) -> Result<HsmKeyRecord, Refusal> {
         let intent = self.intent();
         let record = HsmKeyRecord {
@@ -173,11 +174,12 @@ pub fn admit_create_hsm(
     Ok(permit)
 }
 
-/// Checks a home's announcement of a key: the home's statement, and a client's own intent that asks for just this key
-/// there. The home answers for having admitted the intent in time, so neither times nor policy are asked again.
+/// Checks a home node's announcement of a key. It consists of that node's signed key record and a client's intent that
+/// requests exactly this key on that node. The home node is responsible for having admitted the intent in time, so the
+/// validity period and the policy are not checked again.
 ///
 /// # Errors
-/// `PROTOCOL_VIOLATION` when it does not fit together, or comes from another node than the home.
+/// `PROTOCOL_VIOLATION` if the announcement is inconsistent or does not come from the home node.
 pub fn check_announcement(
     opened: &Opened,
     statement: &Statement,
@@ -195,7 +197,8 @@ pub fn check_announcement(
     if fits { Ok(record) } else { Err(bad()) }
 }
 
-/// The step that gives a name to a key, with its leaf. A node confirms the name only after the step is durable.
+/// Returns the write batch that registers and logs a key's name. A node confirms the name only after the batch is
+/// durable.
 pub fn name_step(opened: &Opened, record: &HsmKeyRecord, boot: &BootIdentity, now: UnixMillis) -> Step {
     let write = Write::PutHsmKey {
         name: record.name.clone(),
@@ -207,7 +210,7 @@ pub fn name_step(opened: &Opened, record: &HsmKeyRecord, boot: &BootIdentity, no
     Step { writes: vec![write], leaves: vec![leaf] }
 }
 
-/// The step that makes a key active, once a majority has given it its name, with its leaf.
+/// Returns the write batch that activates a key and logs it, once a majority has registered its name.
 pub fn activate_step(
     record: &HsmKeyRecord,
     certificate: &HsmKeyCertificate,

@@ -1,5 +1,5 @@
-//! Signing with a key that lives in this node's HSM: the same admission in the same order as for a threshold key, by
-//! this node alone, and a result only from a signature that has verified.
+//! Signing with a key in this node's HSM. This node alone runs the same admission checks, in the same order, as for a
+//! threshold key. A result is built only from a verified signature.
 
 use crate::admit::{Opened, check_bundle_version, check_sign_times, expect_action, payload};
 use crate::approval::unless_rejected;
@@ -17,7 +17,7 @@ use tally_domain::roster::Roster;
 use tally_domain::{Action, Digest, HsmKeyRecord, HsmScheme, Intent, NodeName, PublicKey, Reason, Refusal, UnixMillis};
 use tally_policy::{Bundle, PolicyAction};
 
-/// A request to sign as the key's home reads it. Says nothing yet about whether it is permitted.
+/// A signing request as decoded by the key's home node. It is not necessarily permitted.
 #[derive(Debug, Clone)]
 #[must_use]
 pub struct HsmSubject {
@@ -123,7 +123,7 @@ impl Ask for HsmSubject {
 }
 
 impl Started<HsmSubject> {
-    /// Takes the token's signatures, one for each job. If one does not verify under the recorded key, none goes anywhere.
+    /// Accepts the HSM's signatures, one per job. If any fails to verify under the recorded key, none is released.
     ///
     /// # Errors
     /// `HSM` when it does not verify; `INTERNAL` when it does not fit the transaction.
@@ -133,11 +133,11 @@ impl Started<HsmSubject> {
     }
 }
 
-/// Checks a result of another node's HSM, which that node has permitted and written down: the signature must verify
-/// here too. The store of this node keeps the result; its log does not say that this node signed.
+/// Verifies a result that another node has permitted, signed with its HSM and stored. This node stores the result too,
+/// but its audit log does not record it as this node's signature.
 ///
 /// # Errors
-/// `PROTOCOL_VIOLATION` when it is not that key's signature of this, to the byte.
+/// `PROTOCOL_VIOLATION` unless the bytes are exactly the result of that key signing this request.
 pub fn check_others(subject: HsmSubject, bytes: &[u8]) -> Result<Completed, Refusal> {
     let violation = || Refusal::new(Reason::ProtocolViolation).with("round", "complete");
     let result = SignResult::decode(bytes).map_err(|_| violation())?;
@@ -164,7 +164,7 @@ fn completed(subject: HsmSubject, rule: &str, signatures: Vec<Vec<u8>>) -> Resul
     Ok(Completed { subject, result })
 }
 
-/// A signature that was permitted and has verified. It leaves only after [`Completed::step`] is durable.
+/// A permitted and verified signature. It may be sent only after [`Completed::step`] is durable.
 #[derive(Debug)]
 #[must_use]
 pub struct Completed {
@@ -173,7 +173,8 @@ pub struct Completed {
 }
 
 impl Completed {
-    /// The step that makes the result durable, with its leaf, unless the key is frozen or the request rejected by then.
+    /// Returns the write batch that stores and logs the result. The batch fails if the key is frozen or the request is
+    /// rejected by commit time.
     pub fn step(&self, boot: &BootIdentity, now: UnixMillis) -> Step {
         let intent = self.subject.intent();
         let leaf = boot.leaf(now, self.result.to_event(&self.subject.opened, &self.subject.jobs));
@@ -191,8 +192,8 @@ impl Completed {
     }
 }
 
-/// Decides whether this node signs with a key of its own HSM. Cheapest check first, as for a threshold key. A voter
-/// that is asked by the key's home decides the same, with the home as `me`.
+/// Decides whether this node signs with a key in its own HSM. The cheapest checks run first, as for a threshold key. A
+/// voter makes the same decision, with the key's home node as `me`.
 ///
 /// # Errors
 /// A [`Refusal`]; `HOME_NODE` when the key lives elsewhere.

@@ -1,5 +1,5 @@
-//! Judges an intent under a bundle without any consequence, for simulating, explaining and replaying. It uses the
-//! decoders and the decision of admission; nothing here mints a permit.
+//! Evaluates an intent under a bundle without side effects, for simulation, explanation and replay. It uses the same
+//! decoders and decision logic as admission, but never creates a permit.
 
 use crate::claims::once;
 use crate::key_end::EndKey;
@@ -28,16 +28,16 @@ use tally_tokenization::{DomainSpec, TokenCall};
 /// The key that an intent names, as far as it is known.
 #[derive(Debug, Clone, Copy)]
 pub enum KeyView<'a> {
-    /// Nothing.
+    /// The key is unknown.
     None,
-    /// Its nodes hold shares.
+    /// A threshold key.
     Threshold(&'a KeyRecord),
-    /// It is in an HSM.
+    /// A key in an HSM.
     Hsm(&'a HsmKeyRecord),
 }
 
 impl<'a> KeyView<'a> {
-    /// Whose key it is.
+    /// The tenant that owns the key.
     pub fn tenant(self) -> Option<&'a Tenant> {
         match self {
             Self::None => None,
@@ -51,47 +51,47 @@ impl<'a> KeyView<'a> {
     }
 }
 
-/// The persons' statements to decide with.
+/// The approvals and rejections to decide with.
 #[derive(Debug, Clone, Copy)]
 pub enum ApprovalInput<'a> {
-    /// Nothing.
+    /// No approvals or rejections.
     Silent,
-    /// Signed statements about the intent with this digest. Those that do not count are reported as void.
+    /// Signed approvals or rejections of the intent with this digest. Those that do not count are reported as void.
     Signed(Digest, &'a [Envelope]),
-    /// As if these persons had signed, under whichever bundle.
+    /// Assumes that these approvers have signed, under any bundle.
     Supposed {
-        /// Who approves.
+        /// The approvers assumed to approve.
         approved: &'a BTreeSet<PersonName>,
-        /// Who rejects.
+        /// The approvers assumed to reject.
         rejected: &'a BTreeSet<PersonName>,
     },
 }
 
-/// A bundle's judgement of an intent.
+/// The result of evaluating an intent under a bundle.
 #[derive(Debug, Clone)]
 pub struct Judged {
-    /// The summary that a person would be shown.
+    /// The summary that an approver would see.
     pub summary: String,
     /// The decision.
     pub decision: Decision,
     /// The charges on limits.
     pub charges: Vec<Charge>,
-    /// The owner that the intent's claims on limits would have.
+    /// The owner that the intent's limit reservations would have.
     pub claimant: Claimant,
-    /// The names of the charged lines.
+    /// The names of the charged limit buckets.
     pub lines: Vec<NamedLine>,
-    /// Persons whose approval is needed, in the order of their names; empty if the decision waits for none.
+    /// The approvers to ask, sorted by name. Empty if the decision needs no approval.
     pub approvers: Vec<PersonName>,
-    /// The signed statements; a void one has its reason.
+    /// The signed approvals and rejections, each with a reason if it is void.
     pub statements: Vec<(Approval, Option<VoidApproval>)>,
 }
 
-/// Judges an intent under a bundle. Returns `None` if the intent does not carry the facts that rules are asked about:
-/// for wrapping, and for changes of KEKs and token domains.
+/// Evaluates an intent under a bundle. Returns `None` if the intent does not carry the facts that rules need. That
+/// applies to key wrapping and to changes of KEKs and token domains.
 ///
 /// # Errors
-/// A [`Refusal`] where no rule would be asked: an unknown client, a key or domain that its tenant does not have, or
-/// content that does not decode.
+/// A [`Refusal`] if the request would fail before any rule is evaluated: an unknown client, a key or domain that its
+/// tenant does not have, or content that does not decode.
 pub fn judge(
     intent: &Intent,
     key: KeyView<'_>,
@@ -129,7 +129,7 @@ pub fn judge(
         Action::RetireKey | Action::DestroyKey => ask(EndKey::read(intent, key)?.policy_action()),
         Action::RefreshKey | Action::RepairKey | Action::ReshareKey => {
             let change = ChangeShares::read(intent, key)?;
-            // An order of the past is judged too, for `explain` and `replay`.
+            // A request for a past epoch is evaluated too, for `explain` and `replay`.
             if change.is_for_active_epoch() {
                 change.check(bundle.roster())?;
             }
@@ -202,7 +202,7 @@ fn own_scope(intent: &Intent, scope: &Scope, owns: bool) -> Result<(), Refusal> 
     }
 }
 
-/// The approvals that count, and all signed statements, void ones with the reason.
+/// Returns the approvals that count, and every signed approval or rejection with a reason if it is void.
 fn count_statements(
     people: ApprovalInput<'_>,
     intent: &Intent,
@@ -231,7 +231,7 @@ fn count_statements(
     (Approvals::collect(bundle, &subject, &counting, now), statements)
 }
 
-/// The owner that a signed intent's claims on limits would have, under the bundle that counts them.
+/// Returns the owner that a signed intent's limit reservations would have under this bundle.
 fn claimant(intent: &Intent, key: KeyView<'_>, bundle: &Bundle, charges: &[Charge]) -> Claimant {
     let request = Claimant::of_intent(&intent.tenant, intent.request_id, &intent.digest());
     let signs = intent.action == Action::Sign && !charges.is_empty();
@@ -255,7 +255,7 @@ fn sender(intent: &Intent, key: KeyView<'_>) -> Option<Vec<u8>> {
 /// Decodes a request to sign against its key.
 ///
 /// # Errors
-/// `KEY_NOT_FOUND`, and the refusals of content.
+/// `KEY_NOT_FOUND`, and content decoding errors.
 pub fn decoded(edition: Edition, intent: &Intent, key: KeyView<'_>) -> Result<Decoded, Refusal> {
     match key {
         KeyView::Threshold(record) if record.tenant == intent.tenant => {

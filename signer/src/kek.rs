@@ -1,5 +1,5 @@
-//! Changing a key-encryption key (KEK): its home admits the intent, the version changes its state, and the log names
-//! the request. Only the end of a version whose destruction is due needs no request.
+//! Changes to a key-encryption key (KEK). The home node admits the intent, the version changes state, and the audit log
+//! names the request. Only carrying out a scheduled destruction needs no request.
 
 use crate::admit::{Opened, check_bundle_version, check_times, expect_action};
 use crate::boot::BootIdentity;
@@ -19,14 +19,14 @@ use tally_domain::{
 };
 use tally_policy::{Bundle, PolicyAction};
 
-/// A KEK as its home holds it.
+/// A KEK as stored on its home node.
 #[derive(Debug, Clone, Copy)]
 pub struct KekView<'a> {
     /// The KEK's record.
     pub record: &'a HsmKeyRecord,
-    /// Active once a majority has given it its name.
+    /// Active once a majority of nodes has registered its name.
     pub state: KeyState,
-    /// All its versions, by number; none at a node that is not its home.
+    /// All its versions, ordered by number. Empty except on the home node.
     pub versions: &'a [KekVersion],
     /// The freezes that this node knows.
     pub freezes: &'a Freezes,
@@ -93,9 +93,9 @@ impl Ask for KekChanging {
 /// The change to carry out.
 #[derive(Debug, Clone, Copy)]
 pub enum Plan {
-    /// The token makes a version of this number.
+    /// The HSM generates a version with this number.
     Make(KekNumber),
-    /// The standby token is given a version, which stays as it is.
+    /// A version is copied to the standby HSM. Its state does not change.
     Replicate(KekVersion),
     /// A version changes its state.
     Move {
@@ -109,8 +109,9 @@ pub enum Plan {
 }
 
 impl Started<KekChanging> {
-    /// The step that makes the change durable, with its leaf and its answer, unless the KEK is frozen by then.
-    /// `version` is the version afterwards; a new one may have a `transfer` for the standby token.
+    /// Returns the write batch with the change, its audit log entry and its response. The batch fails if the KEK is
+    /// frozen by commit time. `version` is the version after the change. A new version may have a `transfer` for the
+    /// standby HSM.
     pub fn step(&self, version: &KekVersion, transfer: Option<Vec<u8>>, boot: &BootIdentity, now: UnixMillis) -> Step {
         let (kek, number) = (&self.intent().key, version.number);
         let changed =
@@ -203,7 +204,8 @@ fn plan(kek: KekView<'_>, change: KekChange, delay_min_ms: u64, now: UnixMillis)
     let range = |detail: String| Refusal::new(Reason::ParameterRange).with("detail", detail);
     let (number, event) = match change {
         KekChange::Rotate => {
-            // A new machine knows the KEK's record before its restore. A second first version would bar that.
+            // A new machine knows the KEK's record before the KEK is restored. Creating another first version would
+            // block the restore.
             let first = kek.version(KekNumber::FIRST)?;
             let number = kek.versions.last().unwrap_or(first).number.next();
             if number.0 > KEK_VERSIONS_MAX {
@@ -244,13 +246,13 @@ pub(crate) fn version_refusal(version: &KekVersion) -> Refusal {
     Refusal::new(reason).with("version", version.number.to_string()).with("state", version.state.as_str())
 }
 
-/// A version as the token has just made it.
+/// Describes a version that the HSM has just generated.
 pub fn new_version(number: KekNumber, id: KekId, made: &hsm::KekMade, now: UnixMillis) -> KekVersion {
     KekVersion { number, id, check_value: made.check_value, state: KekState::Enabled, made_at: now }
 }
 
-/// Adds the first version to the step that gives a KEK its name at its home, which is then refused if the KEK is
-/// frozen.
+/// Adds the first version to the write batch that registers a KEK's name on its home node. The batch then fails if the
+/// KEK is frozen.
 pub fn with_first_version(
     mut step: Step,
     opened: &Opened,
@@ -265,9 +267,9 @@ pub fn with_first_version(
     unless_frozen(step, &kek)
 }
 
-/// The next step towards the end of a version whose destruction is due: first [`KekEvent::Destroying`], and when the
-/// token has destroyed it [`KekEvent::Destroyed`]. `None` if the version's state does not allow the event; the store
-/// refuses the step as long as the KEK is frozen.
+/// Returns the next write batch for a version whose destruction is due. The first event is [`KekEvent::Destroying`],
+/// and [`KekEvent::Destroyed`] follows once the HSM has destroyed it. Returns `None` if the version's state does not
+/// allow the event. The store rejects the batch while the KEK is frozen.
 pub fn end_step(
     kek: &KeyName,
     version: &KekVersion,

@@ -1,5 +1,5 @@
-//! Retires and destroys signing keys: a node's admission of the request, and its vote. A majority of votes is the certificate
-//! on which every node acts.
+//! Retirement and destruction of signing keys: a node's admission of the request, and its vote. A majority of votes
+//! forms the quorum certificate on which every node acts.
 
 use crate::admit::{Opened, check_bundle_version, check_sign_times};
 use crate::boot::BootIdentity;
@@ -81,7 +81,8 @@ fn of_hsm(key: &HsmKeyRecord) -> Result<KeyFacts, Refusal> {
     Ok(KeyFacts { shape: KeyShape::Hsm(spec), public_key: public.to_spki(), evm_address })
 }
 
-/// Checks that a key may take this step now. A frozen key can be retired: a key that was abused need not sign again first.
+/// Checks that a key may be retired or destroyed now. A frozen key can be retired, so an abused key need not be
+/// unfrozen first.
 ///
 /// # Errors
 /// `KEY_NOT_RETIRED`, `FROZEN`.
@@ -93,7 +94,8 @@ pub fn check_step(end: KeyEnd, key: &KeyName, freezes: &Freezes) -> Result<(), R
     }
 }
 
-/// Admits a request to retire or to destroy a key. The key's state comes before policy, so that no person is asked in vain.
+/// Admits a request to retire or destroy a key. The key's state is checked before the policy, so that no approver is
+/// asked needlessly.
 ///
 /// # Errors
 /// A [`Refusal`].
@@ -114,7 +116,7 @@ pub fn admit_end(
 }
 
 impl Started<EndKey> {
-    /// What every node votes for that permits the request.
+    /// The vote body, which is the same on every node that permits the request.
     pub fn vote(&self) -> KeyEndVote {
         let (ask, intent) = (self.ask(), self.intent());
         KeyEndVote {
@@ -128,10 +130,10 @@ impl Started<EndKey> {
         }
     }
 
-    /// Signs this node's vote, and gives the step that must be durable before the vote leaves.
+    /// Signs this node's vote. Also returns the write batch that must be durable before the vote is sent.
     ///
-    /// The vote is this node's part of the result, so it is stored as a release: the store refuses it after a rejection or
-    /// a cancellation, and a later cancellation finds that it has left.
+    /// The vote is this node's part of the result, so it is stored like a released partial signature. The store refuses
+    /// it after a rejection or cancellation, and a later cancellation sees that it has been released.
     pub fn sign_vote(&self, boot: &BootIdentity, now: UnixMillis) -> (Statement, Step) {
         let vote = self.vote();
         let (statement, body) = (vote.sign(boot.key(), boot.cert()), vote.to_bytes());

@@ -23,14 +23,14 @@ use tally_domain::{Attempt, DerivationPath, Digest, Epoch, KeySpec, NodeName, Pa
 use tally_mpc::{Fault, Keygen, KeygenOutput, Progress, Protocol, SessionContext};
 use tally_policy::Bundle;
 
-/// Most messages of later stages kept for one member: one protocol round and its statement.
+/// Maximum number of early messages buffered per member: one protocol round and its signed key record.
 const EARLY_MAX: usize = 3;
 
-/// A share that the driver seals under a new key of this node's token.
+/// A share for the driver to encrypt under a new key in this node's HSM.
 pub struct SealRequest {
-    /// Id for the new sealing key.
+    /// The ID of the new share encryption key.
     pub id: SealingKeyId,
-    /// The digest that the sealed share is bound to.
+    /// The digest that the encrypted share is bound to.
     pub aad: Digest,
     /// The record that the share belongs to, for its backup.
     pub record: KeyRecord,
@@ -48,9 +48,9 @@ impl std::fmt::Debug for SealRequest {
 pub struct Start {
     /// This node's own permit.
     pub permit: Started<KeySpec>,
-    /// This start of this node.
+    /// This node's identity for the current start.
     pub boot: Arc<BootIdentity>,
-    /// The bundle that permitted.
+    /// The bundle that permitted the request.
     pub bundle: Arc<Bundle>,
     /// All share-holders, with names.
     pub members: Members,
@@ -61,7 +61,7 @@ pub struct Start {
 pub struct Created {
     /// The key's record.
     pub record: KeyRecord,
-    /// The statements of all n.
+    /// The signatures of all n nodes over the record.
     pub certificate: KeyCertificate,
 }
 
@@ -84,7 +84,7 @@ pub struct KeygenSession {
 }
 
 impl KeygenSession {
-    /// Begins: draws fresh randomness and greets the other nodes.
+    /// Starts the session by sending a hello with a fresh nonce to the other nodes.
     pub fn start<R: CryptoRng>(start: Start, rng: &mut R) -> (Self, Vec<Action<Created>>) {
         let mut nonce = [0; 32];
         rng.fill_bytes(&mut nonce);
@@ -94,7 +94,7 @@ impl KeygenSession {
         (Self { start, stage, early: BTreeMap::new(), next_persist: 0 }, actions)
     }
 
-    /// Takes an event.
+    /// Handles an event.
     ///
     /// # Errors
     /// [`SessionError`]; the session is over, and [`KeygenSession::fail`] says what to do.
@@ -113,7 +113,7 @@ impl KeygenSession {
                 self.take(party, from, message, now, rng)?
             }
             Event::Persisted(id) => self.persisted(id),
-            // Making a key takes nothing of a limit.
+            // Key generation is not charged to a limit.
             Event::Vote(_) | Event::NoVote { .. } => Vec::new(),
         };
         while let Some((party, message)) = self.next_early() {
@@ -123,7 +123,7 @@ impl KeygenSession {
         Ok(actions)
     }
 
-    /// The share is sealed; the next step makes it durable as pending.
+    /// Accepts the encrypted share, and returns the action that stores it as pending.
     pub fn sealed(&mut self, sealed_share: Vec<u8>, now: UnixMillis) -> Vec<Action<Created>> {
         let Stage::Sealing { record } = std::mem::replace(&mut self.stage, Stage::Ended) else { return Vec::new() };
         let bytes = record.to_bytes();
@@ -350,7 +350,8 @@ impl KeygenSession {
     }
 }
 
-/// The step that makes a certified key active, with its leaf; also for a node that learns of the certificate later.
+/// Returns the write batch that activates a certified key and logs it. A node that receives the certificate later uses
+/// it too.
 pub fn activate_step(created: &Created, boot: &BootIdentity, now: UnixMillis) -> Step {
     let record = &created.record;
     let writes = vec![

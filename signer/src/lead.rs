@@ -1,5 +1,5 @@
-//! The leader's choices: it decides on a request, resumes earlier attempts, chooses the signers, runs the session and
-//! announces the result, or gives up and says why. Every effect goes through [`LeaderHost`].
+//! The leader's logic. It decides on a request, resumes earlier attempts, chooses the signers, runs the session and
+//! announces the result, or fails with a reason. All side effects go through [`LeaderHost`].
 //!
 //! ```text
 //! sign -> attempts -> recover           what earlier attempts left
@@ -36,7 +36,7 @@ use tally_audit::event::Origin;
 use tally_domain::ports::store::{AttemptState, Step, Write};
 use tally_domain::{Reason, Refusal};
 
-/// How often a call starts again because another leader of the same request was faster, with a random pause in between.
+/// Maximum number of tries when another leader of the same request is faster. A random pause separates the tries.
 const CONTENTION_TRIES_MAX: u32 = 8;
 const CONTENTION_PAUSE_MS: Range<u64> = 20..160;
 
@@ -73,15 +73,16 @@ pub async fn sign(host: &impl LeaderHost, opened: &Opened, origin: &Origin) -> R
         };
         let mut room_search = room_search(host, &permit);
         match attempts::run(host, &permit, origin, &mut room_search, begun).await {
-            // The key has new shares: decide again, at once.
+            // The key has new shares, so decide again immediately.
             Err(_) if check_still_active(host, &permit).is_err() => continue,
             Err(refusal) if refusal.reason == Reason::Contention => kept_permit = Some(permit),
             Err(refusal) if refusal.reason == Reason::VelocityLimit => {
                 return Err(host.log_no_room(&permit, origin, &room_search, refusal).await);
             }
             Err(refusal) if refusal.reason == Reason::RequestIdConflict && host.former_holders(intent)?.is_empty() => {
-                // Other nodes hold this request id for a different intent, which may have its result already. This node
-                // gives the id up, unless it has voted, or the row is what makes it ask former holders.
+                // Other nodes have bound this request ID to a different intent, which may already have a result.
+                // Release the ID, unless this node has voted or needs the row to know that it must ask former share
+                // holders.
                 let unclaim = Write::Unclaim { tenant: intent.tenant.clone(), request: intent.request_id };
                 host.commit(Step { writes: vec![unclaim], leaves: Vec::new() }).await?;
                 return Err(refusal);
@@ -96,8 +97,8 @@ pub async fn sign(host: &impl LeaderHost, opened: &Opened, origin: &Origin) -> R
     Err(Reason::Contention.into())
 }
 
-/// Completes an earlier attempt for which this node released its partial signature, or of which it was told as a new
-/// machine, if the peers can be asked now. The signature exists, so neither the intent's expiry nor the policy is
+/// Completes an earlier attempt, if the peers are reachable. This applies if this node released its partial signature,
+/// or received the attempt in state sync. The signature exists, so neither the intent's expiry nor the policy is
 /// checked again.
 async fn complete_unfinished(
     host: &impl LeaderHost,
@@ -128,7 +129,8 @@ async fn complete_unfinished(
     }
 }
 
-/// Decides on the request at this node, and logs the decision; in the same step votes for a direct attempt, if it can.
+/// Decides on the request and logs the decision. If a direct attempt is possible, its vote goes in the same write
+/// batch.
 async fn decide(host: &impl LeaderHost, opened: &Opened, origin: &Origin) -> Result<(Permit, Option<Begun>), Refusal> {
     let _stage = host.begin_stage("admit");
     let (key, bundle) = (host.key(&opened.intent().key), host.bundle());
@@ -144,7 +146,8 @@ async fn decide(host: &impl LeaderHost, opened: &Opened, origin: &Origin) -> Res
     Ok((permit, begun))
 }
 
-/// Begins a search for room. Each node begins in its own part of a line, to keep out of other leaders' way.
+/// Starts a search for free budget. Each node starts in its own partition of a limit bucket, to avoid colliding with
+/// other leaders.
 fn room_search(host: &impl LeaderHost, permit: &Permit) -> RoomSearch {
     let record = permit.subject().record();
     let number = record.party(host.name()).map_or(0, |party| party.get().saturating_sub(1));

@@ -1,17 +1,19 @@
-//! The use cases: admit, claim, compute, release, record; and the sessions that drive them, as machines without I/O.
+//! The use cases (admit, reserve, compute, release, record) and the sessions that drive them, as state machines without
+//! I/O.
 //!
-//! Does: decides at this node whether a request may be signed, votes for it, computes and releases this node's partial
-//! signature only after the certificate and only after it is durable, combines and verifies the signature, creates
-//! keys, freezes keys and lifts freezes, and makes every choice of a signature's leader ([`lead`]) and of the nodes
-//! that it asks ([`member`]).
-//! Does not: read a clock, draw randomness of its own, touch a disk, a socket or a token. Every session is an event in,
-//! actions out, and leader and member act through a port ([`host`]); the node drives them with real parts and the
-//! simulator drives them from a seed.
+//! This crate decides whether this node may sign a request, and votes for it. It computes the node's partial signature
+//! only under a quorum certificate, and releases it only once it is durable. It combines and verifies signatures, and
+//! creates, freezes and unfreezes keys. It holds all the logic of a signature's leader ([`lead`]) and of the nodes that
+//! the leader asks ([`member`]).
 //!
-//! The order of a signature is proved by types: [`admit::Opened`] -> [`admit::Permit`] -> [`claims::Claimed`] ->
-//! [`claims::Certified`] -> [`release::Unreleased`] -> [`release::Released`]. Each is minted only by the step before
-//! it. Every other action, signing in an HSM included, goes [`admit::Opened`] -> [`request::Permit`] ->
-//! [`request::Started`], and starts only with [`claims::Cleared`], the permission of every limit that applies.
+//! It does not read a clock, draw its own randomness, or access a disk, a socket or an HSM. Sessions consume events and
+//! return actions. Leader and member act through an interface ([`host`]). The node drives them with real components,
+//! and the simulator drives them from a seed.
+//!
+//! Types enforce the order of signing steps: [`admit::Opened`] -> [`admit::Permit`] -> [`claims::Claimed`] ->
+//! [`claims::Certified`] -> [`release::Unreleased`] -> [`release::Released`]. Only the preceding step can create each
+//! type. Every other action, including signing in an HSM, follows [`admit::Opened`] -> [`request::Permit`] ->
+//! [`request::Started`]. It starts only with [`claims::Cleared`], the clearance of every limit that applies.
 
 pub mod admit;
 pub mod approval;

@@ -1,6 +1,6 @@
-//! A node's answers to another node that leads: it joins a session (`join`) or signs at once (`direct`), votes without
-//! signing (`vote`), reports its attempts (`report`), and keeps a result. It believes the leader nothing, and admits each
-//! request again by itself.
+//! A node's answers to a leader. It joins a session (`join`), signs in one call (`direct`), votes without signing
+//! (`vote`), reports its attempts (`report`), or stores a result. It does not trust the leader, and admits each request
+//! independently.
 
 mod direct;
 mod join;
@@ -24,7 +24,7 @@ use tally_domain::roster::{NodeRole, Roster};
 use tally_domain::{Attempt, Digest, NodeName, Reason, Refusal, UnixMillis};
 use tally_policy::Bundle;
 
-/// Refuses what needs a key share if this node holds none. The refusal names the nodes that do.
+/// Refuses operations that need a key share if this node is not a signer. The error names the signers.
 ///
 /// # Errors
 /// `NOT_A_SIGNER`.
@@ -63,8 +63,8 @@ pub fn check_possible(attempt: Attempt) -> Result<(), Refusal> {
     Err(Refusal::new(Reason::ParameterRange).with("field", "attempt").with("detail", detail))
 }
 
-/// Checks a result that another node announces, and adds it to `received`, the step that takes the request id and logs
-/// the intent. The signature exists, so neither policy nor a freeze keeps this node from storing it.
+/// Verifies a result that another node announces and adds it to `received`, the write batch that registers the request
+/// ID and logs the intent. The signature exists, so neither policy nor a freeze stops this node from storing it.
 ///
 /// # Errors
 /// As [`admit::subject`] and [`result::check`].
@@ -95,15 +95,16 @@ pub(crate) fn admit_here(
     admit::admit_sign(opened, key, &host.freezes(), bundle, host.now(), |subject| host.charges(bundle, subject))
 }
 
-/// Checks that the key's shares are still those that the request was admitted with. A node asks this after it has taken the
-/// request's id, so the ids that it passes on after a switch are all that the old shares can sign.
+/// Checks that the key's shares are still those that the request was admitted with. A node checks this after
+/// registering the request ID. The IDs that it passes on after an epoch switch therefore cover everything that the old
+/// shares can sign.
 pub(crate) fn check_still_active(host: &impl Host, permit: &Permit) -> Result<(), Refusal> {
     let admitted = permit.subject().record();
     host.key(&admitted.name).map_or(Ok(()), |(active, _)| crate::shares::check_epoch(&active, admitted.epoch))
 }
 
-/// Checks that an attempt may start after those that this machine was told of when it was new. It cannot end them by a
-/// promise of its own: the machine that had its seat may have released.
+/// Checks that an attempt may follow those that this machine received in state sync. Its own promise cannot end them,
+/// because the machine that it replaced may have released a partial.
 pub(crate) fn check_told_attempts(
     host: &impl Host,
     subject: &Subject,

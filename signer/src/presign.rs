@@ -1,5 +1,5 @@
-//! Makes presignatures before anybody asks for them (`docs/adr/0023`). A node orders them from the signer set that it
-//! will lead, and every member keeps its part in its [`Pool`].
+//! Generates presignatures ahead of demand (`docs/adr/0023`). A node requests them from a signer set that it will lead,
+//! and every member keeps its part in its [`Pool`].
 //!
 //! ```text
 //! make -> order -> join at each member -> session -> pool
@@ -23,8 +23,8 @@ use tally_domain::key::{KeyRecord, KeyState};
 use tally_domain::ports::store::Step;
 use tally_domain::{Epoch, KeyName, NodeName, Reason, Refusal, Scheme, SignerSet};
 
-/// Most presignatures of one session. Those of ECDSA take a tenth of a second of a core, after which another key has
-/// its turn; those of FROST cost less than the session's messages.
+/// Maximum number of presignatures per session. An ECDSA batch takes a tenth of a second on one core, after which
+/// another key gets its turn. A FROST batch costs less than the session's messages.
 pub fn session_max(scheme: Scheme) -> usize {
     match scheme {
         Scheme::EcdsaSecp256k1 => 8,
@@ -32,7 +32,7 @@ pub fn session_max(scheme: Scheme) -> usize {
     }
 }
 
-/// A leader's order of presignatures, unchecked.
+/// A leader's unchecked request for presignatures.
 #[derive(Debug, Clone)]
 pub struct Order {
     /// The session.
@@ -43,14 +43,14 @@ pub struct Order {
     pub epoch: Epoch,
     /// [`SignerSet::to_bytes`].
     pub signers: Vec<u8>,
-    /// How many.
+    /// The number of presignatures.
     pub count: usize,
 }
 
-/// A [`LeaderHost`] that orders presignatures.
+/// A [`LeaderHost`] that requests presignatures.
 #[expect(async_fn_in_trait, reason = "the node's futures are `Send`, the simulator's are not")]
 pub trait PresignHost: LeaderHost {
-    /// Sends peers an order; gives one answer for each, in their order.
+    /// Sends the request to peers. Returns one answer per peer, in the given order.
     async fn order(&self, peers: &[NodeName], order: &Order) -> Vec<Result<(), Refusal>>;
     /// Runs a [`PresignSession`] to its end.
     async fn run_presigning(&self, seat: Self::Seat, start: Start) -> Result<(), Failed>;
@@ -73,13 +73,13 @@ pub fn is_ready(host: &impl LeaderHost, key: &KeyName, peer: &NodeName) -> bool 
     host.is_reachable(peer) && !host.is_learning(peer) && !host.is_banned(key, peer) && !host.is_fenced(peer)
 }
 
-/// Whether a leader would order presignatures from this peer now.
+/// Whether a leader would request presignatures from this peer now.
 pub fn can_order(host: &impl LeaderHost, record: &KeyRecord, peer: &NodeName) -> bool {
     record.party(peer).is_some() && is_ready(host, &record.name, peer) && checks::allowed(host, record, peer).is_ok()
 }
 
-/// Drops what is too old, of a key that is frozen or has other shares, or made with a peer that is banned or fenced.
-/// A leader also drops what it has made with a peer that is away, and so orders anew from the others.
+/// Drops presignatures that have expired, whose key is frozen or has new shares, or that involve a banned or fenced
+/// peer. A leader also drops those that involve an unreachable peer, so that it requests new ones from the others.
 pub fn sweep(host: &impl LeaderHost) {
     host.pool().retain(host.now(), |shelf| {
         let stays = |peer: &NodeName| match shelf.leader == *host.name() {
@@ -117,7 +117,8 @@ pub async fn make(
     host.run_presigning(seat, start).await.map_err(|failed| failed.refusal)
 }
 
-/// Answers an order; the caller runs the session. Policy is not asked: a presignature signs nothing without a request.
+/// Answers a request for presignatures. The caller runs the session. The policy is not evaluated, because a
+/// presignature signs nothing without a signing request.
 ///
 /// # Errors
 /// A [`Refusal`].
@@ -129,7 +130,8 @@ pub async fn join<H: Host>(host: &H, leader: NodeName, order: &Order) -> Result<
     prepare(host, leader, record, set, order).await
 }
 
-/// Takes the leader's one turn in the pool, opens the session, and marks it on the disk if it checks messages.
+/// Takes the leader's single refill slot in the pool and opens the session. Writes a pending-check marker if the
+/// session checks peer messages.
 async fn prepare<H: Host>(
     host: &H,
     leader: NodeName,

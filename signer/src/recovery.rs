@@ -1,9 +1,9 @@
-//! What to do with a request that earlier attempts left unfinished: at most one signature is ever returned for it.
+//! Recovery of a request that earlier attempts left unfinished. At most one signature is ever returned for it.
 //!
-//! An attempt ends in one of two ways that exclude each other at every member: its partial is released (durable, and
-//! given out again, byte for byte), or the member has promised in writing never to release it. All t partials are
-//! needed, so one promise ends an attempt; all t partials complete it. While a member of an attempt is away and no
-//! other one has promised, the attempt is in doubt and no other may start (G3, G4 in `docs/internals/requirements.md`).
+//! At each member, an attempt ends in one of two mutually exclusive ways. Either the member releases its partial, which
+//! is durable and can be resent byte for byte. Or it abandons the attempt with a signed promise never to release. All t
+//! partials are needed, so one promise ends an attempt and t partials complete it. While a member is unreachable and no
+//! other has promised, the attempt is in doubt and no new one may start (G3, G4 in `docs/internals/requirements.md`).
 
 use crate::admit::{Opened, Subject};
 use std::collections::BTreeMap;
@@ -20,7 +20,7 @@ use tally_domain::{Attempt, NodeName, Reason, Refusal};
 pub fn stored_result(row: Option<RequestRow>, opened: &Opened) -> Result<Option<Vec<u8>>, Refusal> {
     let Some(row) = row else { return Ok(None) };
     if row.claim.intent_digest != opened.digest() {
-        // The store checks this again when the request takes the id.
+        // The store checks this again when it registers the request ID.
         return if row.yields_to(&opened.intent().client) { Ok(None) } else { Err(Reason::RequestIdConflict.into()) };
     }
     match row.state {
@@ -29,10 +29,10 @@ pub fn stored_result(row: Option<RequestRow>, opened: &Opened) -> Result<Option<
     }
 }
 
-/// What one node says it did in one attempt.
+/// One node's report of its part in an attempt.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AttemptReport {
-    /// Who says it.
+    /// The reporting node.
     pub node: NodeName,
     /// The content of its vote.
     pub vote: VoteBody,
@@ -47,26 +47,26 @@ pub enum AttemptEnd {
     Released {
         /// Its bytes.
         partial: Vec<u8>,
-        /// What allowed it.
+        /// The quorum certificate that authorized the release.
         certificate: Certificate,
     },
     /// A promise never to release.
     Abandoned(Statement),
 }
 
-/// What to do next.
+/// The next recovery step.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Next {
-    /// All of S have released: combine the stored partials.
+    /// All signers have released: combine the stored partials.
     Combine {
         /// The content of the votes.
         vote: Box<VoteBody>,
-        /// What allowed it.
+        /// The quorum certificate that authorized the releases.
         certificate: Certificate,
         /// The partials by node.
         partials: BTreeMap<NodeName, Vec<u8>>,
     },
-    /// Every earlier attempt is dead: start this one, showing the promises.
+    /// No earlier attempt can complete: start this one, with the promises as proof.
     Start {
         /// Number of the new attempt.
         attempt: Attempt,
@@ -75,18 +75,18 @@ pub enum Next {
     },
     /// An attempt may still complete at nodes that did not answer.
     InDoubt {
-        /// Which.
+        /// The attempt in doubt.
         attempt: Attempt,
-        /// Who has to answer.
+        /// The nodes that must answer.
         missing: Vec<NodeName>,
     },
 }
 
-/// Decides from what this node and the others report. Reports that contradict a certificate are left out by the
-/// caller, which has checked every statement against the roster.
+/// Chooses the next step from the reports of this node and its peers. The caller must have verified every signed
+/// message against the roster, and dropped reports that contradict a certificate.
 ///
-/// Two leaders who did not know of each other may have proposed one number to two sets of nodes. The votes of at most
-/// one of the sets are complete, and a promise ends only what its maker was needed for.
+/// Two leaders that were unaware of each other may have proposed the same attempt number to two signer sets. At most
+/// one set has complete votes. A promise ends the attempt only for a set that includes its author.
 pub fn next(reports: &[AttemptReport]) -> Next {
     let mut attempts: BTreeMap<Attempt, Vec<&AttemptReport>> = BTreeMap::new();
     for report in reports {
@@ -119,7 +119,7 @@ fn promise<'a>(vote: &VoteBody, reports: &[&'a AttemptReport]) -> Option<&'a Sta
     })
 }
 
-/// Handles a vote that no needed node has abandoned: either all have released, or one has not been heard.
+/// Handles a vote that none of its signers has abandoned. Either all have released, or one has not reported.
 fn undecided(vote: &VoteBody, reports: &[&AttemptReport]) -> Next {
     let mut allowed = None;
     let mut partials = BTreeMap::new();

@@ -1,5 +1,5 @@
-//! Release: a partial signature is computed under a certificate, written down, and only then given out. The
-//! partials of a request with several signatures are one value here: one write releases all of them.
+//! Release of partial signatures. A partial is computed under a quorum certificate, made durable, and only then sent.
+//! If a request has several signatures, their partials are one value here, and one write releases them all.
 
 use crate::admit::Subject;
 use crate::boot::BootIdentity;
@@ -12,8 +12,8 @@ use tally_domain::vote::Certificate;
 use tally_domain::{Digest, PartyIndex, UnixMillis};
 use tally_mpc::{BatchCombiner, Fault, KeyShare, Presignatures, SignInput, Signature, batch};
 
-/// A partial signature that is not durable yet. Its bytes cannot be read; they go into the step and, once that is
-/// durable, into [`Released`].
+/// A partial signature that is not durable yet. Its bytes cannot be read. They go into the write batch and, once that
+/// is durable, into [`Released`].
 #[must_use]
 pub struct Unreleased {
     combiner: BatchCombiner,
@@ -21,22 +21,23 @@ pub struct Unreleased {
     certified: Certified,
 }
 
-/// A partial signature that is on the disk and may leave. Only a session that was told of the durable step has one.
+/// A partial signature that is on disk and may be sent. A session gets one only after the commit is confirmed.
 #[must_use]
 pub struct Released {
     /// Collects the other partials.
     pub(crate) combiner: BatchCombiner,
-    /// The bytes that leave.
+    /// The bytes to send.
     pub(crate) partial: Vec<u8>,
     /// The certificate that allowed it.
     pub(crate) certificate: Certificate,
 }
 
-/// The public input of each signing equation. All members derive the same: the entropy comes from the session's fresh
-/// nonces and from the one-time material (S-3.11). INVARIANT: nothing that could
-/// be known before the digest is enough, or signatures can be forged (RUSTSEC-2025-0127); `sim/tests/it/schedules.rs`
-/// holds this to it. A presignature that was made ahead of time is older than the digest: there only its members'
-/// seeds, which it adds by itself, keep the invariant.
+/// Returns the public input of each signing equation. All members derive the same inputs. The entropy comes from the
+/// session's fresh nonces and from the one-time material (S-3.11).
+///
+/// INVARIANT: the entropy must not be computable before the digest is known, or signatures can be forged
+/// (RUSTSEC-2025-0127). `sim/tests/it/schedules.rs` tests this. A stored presignature is older than the digest. In that
+/// case the invariant rests only on the members' seeds, which the presignature mixes in itself.
 pub fn sign_inputs(subject: &Subject, session: &Digest, nonce_binding: &Digest) -> Vec<SignInput> {
     let jobs = subject.jobs();
     let inputs = jobs.iter().zip(0..).map(|(job, index)| {
@@ -64,7 +65,7 @@ pub fn compute(
 }
 
 impl Unreleased {
-    /// The step that must be durable first.
+    /// Returns the write batch that must be durable before the partial is sent.
     pub fn step(&self, boot: &BootIdentity, now: UnixMillis) -> Step {
         let body = self.certified.body();
         let leaf = boot.leaf(
@@ -85,14 +86,14 @@ impl Unreleased {
         Step { writes: vec![write], leaves: vec![leaf] }
     }
 
-    /// Combines with the only other partial. The signatures show this node's partial, so they must not leave before
+    /// Combines with the only other partial. The signatures reveal this node's partial, so they must not be sent before
     /// [`Unreleased::step`] is durable.
     pub(crate) fn combine(mut self, from: PartyIndex, partial: &[u8]) -> Result<(Vec<Signature>, Certificate), Fault> {
         let signatures = self.combiner.add(from, partial)?.ok_or(Fault::Bug { what: "more than two signers" })?;
         Ok((signatures, self.certified.certificate().clone()))
     }
 
-    /// Gives the bytes out. Called when the step is durable, and nowhere else.
+    /// Exposes the bytes. Call this only after the write batch is durable.
     pub(crate) fn persisted(self) -> Released {
         Released { combiner: self.combiner, partial: self.partial, certificate: self.certified.certificate().clone() }
     }

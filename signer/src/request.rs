@@ -1,8 +1,9 @@
-//! The life of a request, in types: [`Opened`] -> [`Permit`] -> [`Started`] -> the step that records the outcome.
+//! The request pipeline, in types: [`Opened`] -> [`Permit`] -> [`Started`] -> the write batch that records the outcome.
 //!
-//! An action brings a type that implements [`Ask`], a function `admit_*` that checks the intent and has the request
-//! decided, and its steps as methods of `Started<ItsType>`. So no step exists without policy's permit and the leave of
-//! every limit. Threshold signing alone goes another way after the decision: see [`crate::admit::Permit`].
+//! Each action defines a type that implements [`Ask`], and an `admit_*` function that checks the intent and evaluates
+//! the policy. Its write batches are built by methods of `Started<ItsType>`. No batch can therefore exist without a
+//! policy permit and the clearance of every limit. Only threshold signing takes a different path after the decision:
+//! see [`crate::admit::Permit`].
 
 use crate::admit::Opened;
 use crate::approval::Question;
@@ -15,13 +16,13 @@ use tally_policy::{Bundle, PolicyAction};
 
 /// An action that a client asks for, as this node has decoded it.
 pub trait Ask {
-    /// Whether the request can wait for persons' approvals. If not, a rule that needs approvals refuses it.
+    /// Whether the request can be held pending approval. If not, a rule that needs approvals denies it.
     const MAY_WAIT: bool = false;
 
     /// The action and the facts that rules and limits see.
     fn policy_action(&self) -> PolicyAction<'_>;
 
-    /// The request in words, for the log.
+    /// A readable summary of the request, for the audit log.
     fn summary(&self, intent: &Intent, bundle: &Bundle) -> String;
 
     /// The digest that names the work in votes on limits.
@@ -40,7 +41,7 @@ pub trait Ask {
     }
 }
 
-/// Policy's permission for a request, with its charges on limits. Only the action's `admit_*` gives one.
+/// The policy's permission for a request, with its charges on limits. Only the action's `admit_*` function returns one.
 #[derive(Debug)]
 #[must_use]
 pub struct Permit<A> {
@@ -67,7 +68,8 @@ impl<A: Ask> Permit<A> {
         Ok(Self { work: work.with_effect_id(ask.effect_id(bundle)), opened, ask })
     }
 
-    /// Drops the charges if the request was done, and charged, `before`: its outcome is only shown again.
+    /// Drops the charges if the request was already completed and charged (`before`), because its outcome is only
+    /// returned again.
     pub(crate) fn charged_unless(self, before: bool) -> Self {
         if before { Self { work: self.work.without_charges(), ..self } } else { self }
     }
@@ -87,7 +89,7 @@ impl<A: Ask> Permit<A> {
         &self.ask
     }
 
-    /// The request in words, for the log.
+    /// A readable summary of the request, for the audit log.
     pub fn summary(&self, bundle: &Bundle) -> String {
         self.ask.summary(self.intent(), bundle)
     }
@@ -102,7 +104,7 @@ impl<A: Ask> Permit<A> {
         self.work.task().bundle
     }
 
-    /// The approvals that the rule asked for, in the order of their persons; empty if it asks for none.
+    /// The approvals that the rule required, ordered by approver. Empty if it requires none.
     pub fn approvals(&self) -> &[Envelope] {
         self.work.approvals()
     }
@@ -112,15 +114,15 @@ impl<A: Ask> Permit<A> {
         &self.work
     }
 
-    /// The same for a voter, which does not start the work.
+    /// Returns the charged work by value, for a voter, which does not start it.
     pub fn into_work(self) -> HomeWork {
         self.work
     }
 
-    /// Starts the work, with the leave of every limit that applies.
+    /// Starts the work, given the clearance of every limit that applies.
     ///
     /// # Errors
-    /// `INTERNAL` when the leave is for other work.
+    /// `INTERNAL` if the clearance is for different work.
     pub fn start(self, leave: Cleared) -> Result<Started<A>, Refusal> {
         leave.spend(&self.work)?;
         Ok(Started { permit: self })

@@ -21,23 +21,23 @@ use tally_mpc::{Signature, derive_output, verify};
 /// The result; field numbers are those of `SignResponse` in `proto/`, so that the stored bytes are the answer.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct SignResult {
-    /// The signature; of several the first, as in `public_key` and `signed_bytes`.
+    /// The signature, or the first of several. The same goes for `public_key` and `signed_bytes`.
     #[prost(message, optional, tag = "1")]
     pub signature: Option<WireSignature>,
     /// The complete transaction; empty for messages.
     #[prost(bytes = "vec", tag = "2")]
     pub signed_payload: Vec<u8>,
-    /// The (derived) public key, for Taproot the output key; of a key in an HSM its SubjectPublicKeyInfo.
+    /// The (derived) public key. For Taproot this is the output key, and for an HSM key its SubjectPublicKeyInfo.
     #[prost(bytes = "vec", tag = "3")]
     pub public_key: Vec<u8>,
     /// The rule that permitted it.
     #[prost(string, tag = "4")]
     pub rule: String,
-    /// The votes of all signers, and of no other voter: each signer keeps those with its release. Nothing for a key in
-    /// an HSM.
+    /// The votes of the signers only. Each signer stores the other voters' votes with its released partial. Absent for
+    /// an HSM key.
     #[prost(message, optional, tag = "5")]
     pub certificate: Option<Certificate>,
-    /// What was signed; for a Taproot output with scripts their Merkle root follows.
+    /// The signed bytes. For a Taproot output with scripts, their Merkle root is appended.
     #[prost(bytes = "vec", tag = "6")]
     pub signed_bytes: Vec<u8>,
     /// The node whose HSM signed; empty for a threshold key.
@@ -46,19 +46,19 @@ pub struct SignResult {
     /// All signatures in order, if the request asks for a list of them; else empty.
     #[prost(message, repeated, tag = "9")]
     pub signatures: Vec<JobResult>,
-    /// For content of Bitcoin and Solana the word of its [`WalletKind`]. Then `signed_payload` is not stored:
-    /// [`SignResult::assemble`] gives it.
+    /// The name of the [`WalletKind`], for Bitcoin and Solana content. In that case `signed_payload` is not stored, and
+    /// [`SignResult::assemble`] builds it.
     #[prost(string, tag = "10")]
     pub format: String,
     /// The id of such a transaction, if it has all its signatures.
     #[prost(string, tag = "11")]
     pub transaction_id: String,
-    /// What such a result is assembled from. No client is sent it.
+    /// The content from which such a result is assembled. It is never sent to clients.
     #[prost(message, optional, tag = "100")]
     pub source: Option<Source>,
 }
 
-/// The content of an intent, or where the log has it.
+/// The content of an intent, or a reference to it in the audit log.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Source {
     /// The content, unless it is detached.
@@ -80,7 +80,7 @@ impl Source {
         Self { content: Vec::new(), id: id.0.0.into(), sha256: named.sha256().0.into(), size: named.size() as u64 }
     }
 
-    /// The detached content, if it is.
+    /// The reference to the content, if it is detached.
     pub fn detached(&self) -> Option<(ContentRef, ContentId)> {
         Some((ContentRef::new(Digest::from_slice(&self.sha256)?, self.size)?, ContentId(Digest::from_slice(&self.id)?)))
     }
@@ -98,7 +98,7 @@ pub struct JobResult {
     /// As [`SignResult::signed_bytes`].
     #[prost(bytes = "vec", tag = "3")]
     pub signed_bytes: Vec<u8>,
-    /// The child that signed.
+    /// The derivation path of the child key that signed.
     #[prost(uint32, repeated, tag = "4")]
     pub path: Vec<u32>,
 }
@@ -106,7 +106,7 @@ pub struct JobResult {
 /// A signature on the wire.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct WireSignature {
-    /// 64 bytes; RSA 384.
+    /// 64 bytes, or 384 for RSA.
     #[prost(bytes = "vec", tag = "1")]
     pub bytes: Vec<u8>,
     /// ECDSA only.
@@ -121,7 +121,7 @@ impl JobResult {
 }
 
 impl SignResult {
-    /// The result of verified signatures, still without a certificate or a home.
+    /// Builds a result from verified signatures, without a quorum certificate or home node yet.
     pub(crate) fn new(intent: &Intent, rule: &str, all: Vec<JobResult>) -> Result<Self, Refusal> {
         let JobResult { signature, public_key, signed_bytes, .. } = all.first().ok_or(Reason::Bug)?.clone();
         let signed_payload = match intent.kind {
@@ -205,8 +205,8 @@ pub fn build(
     build_if(subject, rule, signatures, certificate, verify)
 }
 
-/// As [`build`], for what this node has just combined from the [`sign_inputs`] of `subject`: combining gives only
-/// signatures that verify for these.
+/// Like [`build`], for signatures that this node has just combined from the [`sign_inputs`] of `subject`. Combining has
+/// already verified them.
 pub(crate) fn of_combined(
     subject: &Subject,
     rule: &str,
@@ -262,12 +262,13 @@ pub fn combine(
 /// this very intent and rule, and every signature must verify under the key.
 ///
 /// # Errors
-/// `PROTOCOL_VIOLATION`: the result is not believed.
+/// `PROTOCOL_VIOLATION` if the result fails verification.
 pub fn check(bytes: &[u8], subject: &Subject, roster: &Roster) -> Result<SignResult, Refusal> {
     let bad = || Refusal::new(Reason::ProtocolViolation).with("round", "complete");
     let result = SignResult::decode(bytes).map_err(|_| bad())?;
     let certificate = result.certificate.clone().ok_or_else(bad)?;
-    // Its signers may have been replaced since. Their keys alone forge no result: the signature must verify too.
+    // The signers may have been replaced since. Their keys alone cannot forge a result, because the signature must
+    // verify too.
     let opened = roster.open_past(|then| certificate.open_signers(then).map(|body| (body, then)));
     let (body, then) = opened.map_err(|_| bad())?;
     if !certificate.votes.iter().all(|vote| hints_are_true(vote, then)) {
@@ -290,8 +291,8 @@ pub fn check(bytes: &[u8], subject: &Subject, roster: &Roster) -> Result<SignRes
     if rebuilt.encode_to_vec() == bytes { Ok(result) } else { Err(bad()) }
 }
 
-/// Whether the key ids in a statement's envelopes name the keys that signed. No signature covers these ids, but a
-/// result holds votes and is compared byte for byte: with a wrong id, members would have different results of one
+/// Whether the key IDs in a signed message's envelopes name the keys that signed. No signature covers these IDs, but a
+/// result contains votes and is compared byte for byte. With a wrong ID, members would store different results for one
 /// request.
 pub(crate) fn hints_are_true(statement: &Statement, roster: &Roster) -> bool {
     let signed_by = |envelope: &Envelope, key: &VerifyingKey| {
@@ -325,7 +326,7 @@ fn signature_in(scheme: Scheme, wire: &WireSignature) -> Option<Signature> {
     }
 }
 
-/// The step that makes a result durable, with its leaf.
+/// Returns the write batch that stores and logs a result.
 pub fn complete_step(subject: &Subject, result: &SignResult, boot: &BootIdentity, now: UnixMillis) -> Step {
     let intent = subject.intent();
     let leaf = boot.leaf(now, result.to_event(subject.opened(), subject.jobs()));

@@ -18,10 +18,10 @@ use crate::wire::Message;
 /// Abort reason of a leader whose session does not take place.
 const DISMISSED: &str = "DISMISSED";
 
-/// The stage in which votes of nodes outside S are awaited.
+/// The stage that waits for the votes of nodes outside the signer set S.
 pub(crate) const QUORUM: &str = "quorum";
 
-/// Names a step that the session waits for.
+/// Identifies a write batch that the session is waiting for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct PersistId(pub u32);
 
@@ -30,30 +30,31 @@ pub struct PersistId(pub u32);
 pub enum Action<R> {
     /// Send to a member over the authenticated channel.
     Send {
-        /// To whom.
+        /// The recipient.
         to: NodeName,
         /// The message.
         bytes: Vec<u8>,
     },
-    /// Make the step durable, then say so with this id. Nothing that depends on it leaves before.
+    /// Commit the write batch, then confirm it with this ID. Nothing that depends on it is sent before then.
     Persist {
-        /// To say back.
+        /// The ID to confirm.
         id: PersistId,
-        /// What to write.
+        /// The write batch.
         step: Step,
     },
-    /// Ask voters outside S for their votes, and say which came. Only the leader's session of a limited request asks.
+    /// Ask voters outside S for their votes, and report their answers. Only the leader does this, and only if a limit
+    /// applies.
     Canvass {
-        /// Whom.
+        /// The voters to ask.
         voters: Vec<NodeName>,
         /// The client's intent, for each of them to admit.
         envelope: Box<Envelope>,
-        /// The persons' approvals of it.
+        /// The approvals of the intent.
         approvals: Vec<Envelope>,
         /// [`tally_domain::vote::VoteBody::to_bytes`].
         body: Vec<u8>,
     },
-    /// Seal a share under a new sealing key of this node's token, then say so.
+    /// Encrypt a share under a new key in this node's HSM, then report back.
     Seal(Box<crate::keygen_session::SealRequest>),
     /// The session has its result, and it is durable.
     Done(R),
@@ -62,11 +63,11 @@ pub enum Action<R> {
 /// How a session ended without a result.
 #[derive(Debug)]
 pub struct Failure {
-    /// Made durable before anything observable leaves: bans, abandonment, the leaf about the failure.
+    /// Bans, the abandonment and the audit log entry for the failure. These are committed before anything is sent.
     pub step: Step,
-    /// For the caller.
+    /// The error for the caller.
     pub refusal: Refusal,
-    /// Who is to blame, as far as the protocol can tell.
+    /// The nodes at fault, as far as the protocol can tell.
     pub culprits: Vec<NodeName>,
     /// Members that did not answer in time, or said that they cannot go on. They are not to blame, as far as anyone can
     /// tell.
@@ -74,7 +75,7 @@ pub struct Failure {
 }
 
 impl Failure {
-    /// The end of a session that makes shares: it leaves a leaf and nothing else.
+    /// Builds the failure of a session that generates shares. It writes only an audit log entry.
     pub(crate) fn without_ban(
         trouble: &SessionError,
         members: &Members,
@@ -85,7 +86,7 @@ impl Failure {
         Self::after(Step::default(), trouble, members, Some(request), boot, now)
     }
 
-    /// The end of a session that owes `step`, to which the leaf about the failure is added.
+    /// Builds the failure of a session that must commit `step`, and adds the failure's audit log entry to it.
     pub(crate) fn after(
         mut step: Step,
         trouble: &SessionError,
@@ -101,7 +102,7 @@ impl Failure {
         Self { step, refusal, culprits, missing }
     }
 
-    /// The ban in the step, if there is one. In memory it holds at once; the disk follows.
+    /// The ban in the write batch, if any. It takes effect in memory immediately, before it is on disk.
     pub fn ban(&self) -> Option<BanRow> {
         self.step.writes.iter().find_map(|write| match write {
             Write::Ban { key, epoch, peer, what } => {
@@ -111,55 +112,55 @@ impl Failure {
         })
     }
 
-    /// Whom to leave out of the next attempt.
+    /// The nodes to exclude from the next attempt.
     pub fn left_out(&self) -> Vec<NodeName> {
         self.culprits.iter().chain(&self.missing).cloned().collect()
     }
 }
 
-/// What ends a session early.
+/// An error that ends a session early.
 #[derive(Debug)]
 pub enum SessionError {
     /// The threshold protocol found a fault.
     Fault(Fault),
     /// A member sent an invalid message.
     Violation {
-        /// Who.
+        /// The sender.
         from: NodeName,
-        /// In which stage.
+        /// The session stage.
         stage: &'static str,
-        /// What is wrong.
+        /// A description of the violation.
         what: String,
     },
     /// Members disagree on the session; no culprit can be named.
     Mismatch {
-        /// In which stage.
+        /// The session stage.
         stage: &'static str,
     },
     /// Members did not answer within the stage's time.
     Silent {
-        /// Who.
+        /// The members that timed out.
         missing: Vec<NodeName>,
-        /// In which stage.
+        /// The session stage.
         stage: &'static str,
     },
-    /// A member ended it.
+    /// A member aborted the session.
     PeerAborted {
-        /// Who.
+        /// The member that aborted.
         from: NodeName,
-        /// Its reason word.
+        /// Its error code.
         reason: String,
     },
-    /// This node's own store, token or clock.
+    /// A failure of this node's own store, HSM or clock.
     Own(Refusal),
     /// A member has been banned for this key meanwhile, in another session.
     Banned {
-        /// Who.
+        /// The banned member.
         peer: NodeName,
     },
-    /// This node's own code crashed, outside the checks of the protocol: nobody's fault but ours.
+    /// This node's own code crashed outside the protocol's checks, so no peer is at fault.
     Crashed {
-        /// In which stage.
+        /// The session stage.
         stage: &'static str,
     },
 }
@@ -170,7 +171,7 @@ impl SessionError {
         Message::Abort(DISMISSED.into()).encode()
     }
 
-    /// A member has left with this reason word, of which only the beginning is kept.
+    /// Builds the error for a member's abort, truncating the error code that it sent.
     pub(crate) fn aborted(from: &NodeName, reason: &str) -> Self {
         Self::PeerAborted { from: from.clone(), reason: reason.chars().take(32).collect() }
     }
@@ -192,8 +193,8 @@ impl SessionError {
                 Refusal::new(reason).with("node", names.join(",")).with("round", *stage)
             }
             Self::PeerAborted { from, reason } => {
-                // The caller's answer must not depend on whether a member or the leader is the first to notice that
-                // voters are away, or that a disk is full.
+                // The caller's error must not depend on whether a member or the leader first notices unreachable voters
+                // or a full disk.
                 let known = Reason::parse(reason).filter(|r| matches!(r, Reason::Voters | Reason::Storage));
                 let reason_here = known.unwrap_or(Reason::SessionAborted);
                 Refusal::new(reason_here).with("node", from.as_str()).with("detail", reason)
@@ -204,18 +205,18 @@ impl SessionError {
         }
     }
 
-    /// Who is to blame.
+    /// The nodes at fault.
     pub fn culprits(&self, name: impl Fn(PartyIndex) -> Option<NodeName>) -> Vec<NodeName> {
         match self {
             Self::Fault(fault) => fault.culprit().and_then(name).into_iter().collect(),
             Self::Violation { from, .. } => vec![from.clone()],
-            // Correct members give only reasons that we know.
+            // Honest members send only known error codes.
             Self::PeerAborted { from, reason } if Reason::parse(reason).is_none() && reason != DISMISSED => {
                 vec![from.clone()]
             }
             Self::Banned { peer } => vec![peer.clone()],
-            // A member that leaves because of a third one is not to blame, nor is one that does not answer: the network
-            // may have kept the answer.
+            // A member that aborts because of a third one is not at fault. Nor is a silent one, because the network may
+            // have lost its answer.
             Self::PeerAborted { .. }
             | Self::Silent { .. }
             | Self::Mismatch { .. }
@@ -270,9 +271,10 @@ fn fault_refusal(fault: &Fault, name: impl Fn(PartyIndex) -> Option<NodeName>) -
     }
 }
 
-/// The step after a failed check, with its leaf: it bans the sender of the checked message (S-3.15). A crash inside a
-/// check tells a peer as much as its failing would (S-3.16), so it bans as well; our validation lets no honest message
-/// crash the library. Where several members may have caused the crash, nobody is banned, and it is counted for each.
+/// Returns the write batch for a failed check, which bans the message's sender and logs the ban (S-3.15). A crash
+/// inside a check reveals as much to a peer as a failure (S-3.16), so it also causes a ban. Input validation ensures
+/// that no honest message crashes the library. If several members may have caused the crash, none is banned, and it is
+/// counted against each.
 pub(crate) fn after_check(
     trouble: &SessionError,
     key: &KeyName,
@@ -292,14 +294,14 @@ pub(crate) fn after_check(
     Step { writes: members.others().map(count).collect(), leaves: Vec::new() }
 }
 
-/// Makes a ban durable, with its leaf.
+/// Returns the write batch that stores and logs a ban.
 pub fn ban_step(ban: BanRow, boot: &BootIdentity, now: UnixMillis) -> Step {
     let BanRow { key, epoch, peer, what } = ban;
     let leaf = boot.leaf(now, What::Banned { key: key.clone(), epoch, peer: peer.clone(), what: what.clone() });
     Step { writes: vec![Write::Ban { key, epoch, peer, what }], leaves: vec![leaf] }
 }
 
-/// Who is who in a session.
+/// Maps a session's party indices to node names.
 #[derive(Debug, Clone)]
 pub struct Members {
     me: PartyIndex,
@@ -342,7 +344,8 @@ impl Members {
         self.names.iter().filter(|(p, _)| **p != self.me).map(|(p, n)| (*p, n))
     }
 
-    /// Messages of the threshold protocol, each with the hash of all greetings as this node received them.
+    /// Wraps threshold protocol messages for sending. Each carries the hash of all hello messages as this node received
+    /// them.
     pub(crate) fn protocol<R>(&self, echo: &Digest, out: Vec<tally_mpc::Outgoing>) -> Vec<Action<R>> {
         out.into_iter()
             .filter_map(|o| {

@@ -47,7 +47,7 @@ impl ChangeShares {
         Ok(Self { facts: ChangeFacts { order, key: of_shares(&from)?, before, after }, from })
     }
 
-    /// Checks that the order fits the key as it is now, and the roster.
+    /// Checks the request against the key's current state and the roster.
     ///
     /// # Errors
     /// `STALE_EPOCH`, `PARAMETER_RANGE`.
@@ -88,12 +88,12 @@ impl ChangeShares {
         self.facts.order.change.repaired()
     }
 
-    /// Whether a record is of shares as they were ordered.
+    /// Whether a record describes the requested shares.
     fn is_met_by(&self, next: &KeyRecord) -> bool {
         next.identity() == self.from.identity() && Holders::of(next) == self.facts.after
     }
 
-    /// Whether a freeze stops it.
+    /// Whether this is a reshare, which a freeze blocks.
     fn moves_the_key(&self) -> bool {
         matches!(self.facts.order.change, ShareChange::Reshare { .. })
     }
@@ -113,7 +113,7 @@ impl Ask for ChangeShares {
     }
 }
 
-/// Checks that an order or a peer means the epoch that is active here.
+/// Checks that a request or a peer refers to the epoch that is active on this node.
 ///
 /// # Errors
 /// `STALE_EPOCH` with both numbers.
@@ -124,8 +124,9 @@ pub fn check_epoch(active: &KeyRecord, asked: Epoch) -> Result<(), Refusal> {
     Err(Refusal::new(Reason::StaleEpoch).with("epoch", active.epoch.0.to_string()).with("asked", asked.0.to_string()))
 }
 
-/// Checks that a certified change still stands. A rival that started from the same epoch may have overtaken it, and a
-/// certificate does not say where its change started: so it stands while the key has the holders that it made.
+/// Checks that a certified change is still in effect. A competing change from the same epoch may have superseded it,
+/// and a certificate does not name its starting epoch. A change therefore counts as in effect while the key has the
+/// holders that it produced.
 ///
 /// # Errors
 /// `STALE_EPOCH` with both numbers.
@@ -133,7 +134,8 @@ pub fn check_stands(made: &KeyRecord, active: &KeyRecord) -> Result<(), Refusal>
     if active.has_signers_of(made) { Ok(()) } else { check_epoch(active, made.epoch) }
 }
 
-/// A freeze stops a reshare, which could carry the key off. Refresh and repair go on: they are what a suspicion calls for.
+/// A freeze blocks a reshare, which could move the key to other holders. Refresh and repair stay allowed, because they
+/// are the response to a suspected compromise.
 ///
 /// # Errors
 /// `KEY_RETIRED`, `FROZEN`.
@@ -142,7 +144,8 @@ pub fn check_freezes(intent: &Intent, freezes: &Freezes) -> Result<(), Refusal> 
     if is_stopped { freezes.check(&intent.key) } else { Ok(()) }
 }
 
-/// Admits a request for new shares. The key's state comes before policy, so that no person is asked in vain.
+/// Admits a request for new shares. The key's state is checked before the policy, so that no approver is asked
+/// needlessly.
 ///
 /// # Errors
 /// A [`Refusal`].

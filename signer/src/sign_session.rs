@@ -1,11 +1,11 @@
-//! One attempt at the signatures of a request, as one member of S sees it. All members run the same machine; the leader
-//! only proposed it.
+//! One attempt at a request's signatures, as one member of the signer set S sees it. All members run the same state
+//! machine. The leader only proposed the attempt.
 //!
 //! ```text
 //! Hello -> Offline -> (vote durable) -> Voting -> (partial durable) -> Combining -> (result durable) -> done
 //! ```
 //!
-//! With a presignature that was made ahead of time the greetings open its seeds, and `Offline` is left out.
+//! With a stored presignature, the hello messages reveal its seeds and `Offline` is skipped.
 
 mod attempt;
 mod stage;
@@ -30,25 +30,25 @@ use votes::Answer;
 pub use votes::Quorum;
 pub(crate) use votes::too_late;
 
-/// What happens to a session.
+/// An input to a session.
 #[derive(Debug)]
 pub enum Event<'a> {
     /// A member sent bytes over its authenticated channel.
     Message {
-        /// Who, as the channel says.
+        /// The sender, as authenticated by the channel.
         from: &'a NodeName,
-        /// What.
+        /// The encoded message.
         bytes: &'a [u8],
     },
-    /// A step is durable.
+    /// A write batch is durable.
     Persisted(PersistId),
     /// A voter outside S has voted.
     Vote(Statement),
     /// A voter outside S will not vote.
     NoVote {
-        /// Who.
+        /// The voter.
         voter: NodeName,
-        /// Why.
+        /// The reason.
         why: Refusal,
     },
 }
@@ -65,14 +65,14 @@ pub struct SignSession {
 }
 
 impl SignSession {
-    /// Begins: draws fresh randomness and greets the other members.
+    /// Starts the session by sending a hello with a fresh nonce to the other members.
     pub fn start<R: CryptoRng>(start: Start, rng: &mut R) -> (Self, Vec<Action<SignResult>>) {
         let mut nonce = [0; 32];
         rng.fill_bytes(&mut nonce);
         Self::greet(start, nonce, None)
     }
 
-    /// Begins with a presignature that was taken from the pool for this attempt: greets with its seed.
+    /// Starts the session with a presignature taken from the pool for this attempt. The hello carries its seed.
     pub fn start_presigned(start: Start, presigned: Presigned) -> (Self, Vec<Action<SignResult>>) {
         Self::greet(start, presigned.opening(), Some(presigned))
     }
@@ -85,7 +85,7 @@ impl SignSession {
         (Self { start, stage, early, next_persist: 0, voted: false, released: false, answers }, actions)
     }
 
-    /// Takes an event.
+    /// Handles an event.
     ///
     /// # Errors
     /// [`SessionError`]; the session is over, and [`SignSession::fail`] says what to do.
@@ -136,13 +136,14 @@ impl SignSession {
         (self.stage.name(), missing.into_iter().filter_map(|p| self.start.members.name(p)).collect())
     }
 
-    /// Whether what is left is the arithmetic of one signature, without making a presignature.
+    /// Whether the remaining work is only the arithmetic of one signature, with no presignature to generate.
     pub fn is_light(&self) -> bool {
         let presigns = matches!(self.stage, Stage::Hello { presigned: None, .. } | Stage::Offline { .. });
         !presigns && self.start.claimed.permit().subject().jobs().count() == 1
     }
 
-    /// Ends the session. Gives the step that must be durable before anything leaves, and the refusal for the caller.
+    /// Ends the session. Returns the write batch that must be durable before anything is sent, and the error for the
+    /// caller.
     pub fn fail(self, trouble: &SessionError, now: UnixMillis) -> Failure {
         failure(&self.start, trouble, self.voted && !self.released, now)
     }
@@ -289,9 +290,9 @@ impl SignSession {
     fn persisted(&mut self, done: PersistId) -> Vec<Action<SignResult>> {
         match std::mem::replace(&mut self.stage, Stage::Ended) {
             Stage::PersistingVote { id, body, statement, presignatures } if id == done => {
-                // Only from now on can a failure owe a promise never to release. A vote whose write failed has not
-                // left, and a promise for an attempt without a vote would take its number away for ever. If such a vote
-                // is on the disk after all, recovery gives it up.
+                // Only from here on can a failure require a promise never to release. A vote whose write failed was not
+                // sent, and a promise without a vote would use up the attempt's number forever. If such a vote did
+                // reach the disk, recovery abandons it.
                 self.voted = true;
                 let bytes = Message::Statement(statement.encode_to_vec()).encode();
                 let ballot = Ballot::open(body, self.start.boot.node.clone(), statement, self.electorate());

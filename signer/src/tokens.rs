@@ -1,8 +1,8 @@
-//! Calls of clients to token domains: the domain's home admits a call as it admits a signature, and records the outcome
-//! in one durable step.
+//! Client calls to token domains. The domain's home node admits a call like a signing request, and records the outcome
+//! in one durable write batch.
 //!
-//! No card number is kept here. [`check_beside`] checks the one that travels beside an intent against the intent's
-//! commitment; the vault does the rest.
+//! No card number (PAN) is stored here. [`check_beside`] checks the PAN sent alongside an intent against the intent's
+//! commitment. The vault does the rest.
 
 use crate::admit::{Opened, check_bundle_version, check_sign_times, check_times, expect_action};
 use crate::approval::{Question, unless_rejected};
@@ -33,9 +33,9 @@ pub const OPENED: &[u8] = b"opened";
 pub struct DomainView<'a> {
     /// The domain's record.
     pub record: &'a HsmKeyRecord,
-    /// Active once a majority has given it its name.
+    /// Active once a majority of nodes has registered its name.
     pub state: KeyState,
-    /// Whether it serves calls; known at its home only.
+    /// Whether the domain serves calls. Only its home node knows this.
     pub doing: Option<DomainState>,
     /// The freezes that this node knows.
     pub freezes: &'a Freezes,
@@ -99,7 +99,7 @@ impl TokenSubject {
         &self.opened
     }
 
-    /// The question for policy.
+    /// The query for the policy engine.
     pub fn question(&self) -> Question<'_> {
         Question::of(&self.opened, &self.call)
     }
@@ -119,33 +119,34 @@ impl Ask for TokenCall {
 
 /// The outcome of a call, for the log.
 pub struct Done {
-    /// Which tokens.
+    /// The card tokens involved.
     pub tokens: Vec<tally_domain::token::Token>,
-    /// How many rows.
+    /// The number of rows.
     pub rows: u32,
-    /// How many of them were refused.
+    /// The number of rows that were refused.
     pub refused: u32,
-    /// Digest of the tokens that a stream has made.
+    /// Digest of the card tokens that a stream created.
     pub made: Option<Digest>,
 }
 
 impl Done {
-    /// One row, done.
+    /// The outcome of a single successful row.
     pub fn one(token: tally_domain::token::Token) -> Self {
         Self { tokens: vec![token], rows: 1, refused: 0, made: None }
     }
 }
 
 impl Started<TokenCall> {
-    /// The step that opens a stream. It completes the request, which therefore cannot open another stream.
+    /// Returns the write batch that opens a stream. It completes the request, which therefore cannot open another
+    /// stream.
     pub fn open_stream_step(&self, now: UnixMillis) -> Step {
         let intent = self.intent();
         let step = Step { writes: vec![complete(intent, OPENED.to_vec(), now)], leaves: Vec::new() };
         while_active(unless_rejected(unless_frozen(step, &intent.key), intent), self.opened().bundle())
     }
 
-    /// The step that makes the outcome durable, with its leaf. The store refuses it if the domain is frozen by then. A
-    /// `result` completes the request.
+    /// Returns the write batch that stores and logs the outcome. The store rejects it if the domain is frozen by commit
+    /// time. A `result` completes the request.
     pub fn step(
         &self,
         mut writes: Vec<Write>,
@@ -168,16 +169,16 @@ impl Started<TokenCall> {
         });
         let last = result.is_some();
         writes.extend(result.map(|result| complete(intent, result, now)));
-        // A running stream is not decided anew: it ends with the bundle that permitted it.
+        // A running stream is not re-evaluated. It ends when the bundle that permitted it is replaced.
         let step = unless_frozen(Step { writes, leaves: vec![boot.leaf(now, leaf)] }, &intent.key);
         let step = if last && !self.approvals().is_empty() { unless_rejected(step, intent) } else { step };
         while_active(step, self.opened().bundle())
     }
 }
 
-/// Decides whether a domain carries out a call, and computes its charges on limits. If the call was done `before`, its
-/// outcome is only shown again, and nothing is charged. A voter knows only the domain's name, so it takes the domain
-/// for active.
+/// Decides whether a domain carries out a call, and computes its charges on limits. If the call was completed `before`,
+/// its outcome is only returned again and nothing is charged. A voter knows only the domain's name, so it assumes that
+/// the domain is active.
 ///
 /// # Errors
 /// A [`Refusal`]; `HOME_NODE` when the domain lives elsewhere, `FROZEN`, `PURPOSE_REQUIRED`, `APPROVALS_REQUIRED`.
@@ -200,7 +201,7 @@ pub fn admit_token(
     Ok(permit.charged_unless(before))
 }
 
-/// Checks that the card number or subject that travels beside an intent is the one that the intent commits to.
+/// Checks that the PAN or subject sent alongside an intent matches the intent's commitment.
 ///
 /// # Errors
 /// `MALFORMED`.
@@ -230,7 +231,8 @@ impl Ask for DomainChanging {
 }
 
 impl Started<DomainChanging> {
-    /// The step that makes the change durable, with its leaf and its answer, unless the domain is frozen by then.
+    /// Returns the write batch with the change, its audit log entry and its response. The batch fails if the domain is
+    /// frozen by commit time.
     pub fn step(&self, mut writes: Vec<Write>, result: Vec<u8>, boot: &BootIdentity, now: UnixMillis) -> Step {
         let intent = self.intent();
         let leaf = changed_leaf(Some(self.opened()), &intent.key, self.ask().change.to_string());
@@ -276,7 +278,7 @@ pub(crate) fn domain_facts<'a>(spec: &'a DomainSpec, change: &'a str, key: &'a s
     DomainFacts { change, key, mode, format: spec.format.as_str() }
 }
 
-/// A leaf about a change of a domain: one that a request asked for, or a consequence of it.
+/// Builds the audit log entry for a domain change, either requested or a consequence of a request.
 pub fn changed_leaf(by: Option<&Opened>, domain: &KeyName, what: String) -> What {
     What::DomainChanged(DomainChanged { by: by.map(asked), domain: domain.clone(), what })
 }

@@ -1,5 +1,5 @@
-//! Vetoes of policy bundles, and the guard against a bundle that changes while a request runs. Any node that permits a
-//! veto makes it alone.
+//! Vetoes of policy bundles, and the guard against a bundle changing while a request runs. A single node can issue a
+//! veto that its policy permits.
 
 use crate::admit::Opened;
 use crate::boot::BootIdentity;
@@ -13,7 +13,7 @@ use tally_domain::ports::store::{BundleWrite, Step, Write};
 use tally_domain::{Action, Digest, Intent, NodeName, Refusal, UnixMillis};
 use tally_policy::{Bundle, PolicyAction};
 
-/// Guards a step: the store refuses it if `bundle`, which decided, is no longer the active one by then.
+/// Guards a write batch, so that the store rejects it if the deciding `bundle` is no longer active at commit time.
 #[must_use]
 pub fn while_active(mut step: Step, bundle: Digest) -> Step {
     step.writes.insert(0, Write::Bundle(BundleWrite::StillActive { digest: bundle }));
@@ -39,19 +39,19 @@ impl Started<VetoSpec> {
     }
 }
 
-/// A veto with the statement of the node that made it, which has been checked or is this node's own.
+/// A veto with the signed message of the node that issued it. The message is verified or is this node's own.
 #[derive(Debug, Clone)]
 pub struct Vetoed {
-    /// Who made it.
+    /// The node that issued the veto.
     pub by: NodeName,
     /// Its content.
     pub veto: BundleVeto,
-    /// The node's signed statement.
+    /// The node's signed message.
     pub statement: Statement,
 }
 
 impl Vetoed {
-    /// The step that puts the veto into force at this node, with its leaf.
+    /// Returns the write batch that enforces and logs the veto on this node.
     pub fn step(&self, boot: &BootIdentity, now: UnixMillis) -> Step {
         let write = BundleWrite::Veto {
             bundle: self.veto.bundle,

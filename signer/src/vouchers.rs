@@ -1,6 +1,6 @@
-//! Certificates of earlier rosters that peers send. Discarded machines add up over the years, and whoever has their
-//! keys can sign for the past. So a node acts on such a certificate only when more than f present machines have signed
-//! or sent it: one of them is honest.
+//! Handles quorum certificates from peers that were signed under earlier rosters. Decommissioned machines accumulate
+//! over the years, and anyone with their keys can forge such a certificate. A node therefore acts on one only when more
+//! than f current machines have signed or sent it, so that one of them is honest.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
@@ -9,16 +9,17 @@ use tally_domain::dsse::content_digest;
 use tally_domain::roster::Roster;
 use tally_domain::{Digest, NodeName};
 
-/// Most certificates that one peer vouches for in one start: more than a cluster has keys and lifted freezes, and 2 MiB.
+/// Maximum number of certificates that one peer may vouch for until this node restarts. This is more than a cluster has
+/// keys and lifted freezes, and takes 2 MiB.
 const VOUCHED_MAX: usize = 65_536;
 
-/// Which peers have sent which certificates of earlier rosters.
+/// Tracks the certificates of earlier rosters that each peer has sent.
 #[derive(Default)]
 pub struct Vouchers(Mutex<BTreeMap<NodeName, BTreeSet<Digest>>>);
 
 impl Vouchers {
-    /// Opens a certificate that `from` has sent; `open` must check all its `statements`, and that they say the same.
-    /// `None` while too few vouch for it.
+    /// Verifies a certificate that `from` has sent. `open` must verify all its `statements` and check that they agree.
+    /// Returns `None` while too few nodes vouch for it.
     ///
     /// # Errors
     /// When it verifies under no roster, or the peer has sent too many.
@@ -47,7 +48,7 @@ impl Vouchers {
         Ok((vouchers.len() > usize::from(roster.tolerance.faulty)).then_some(opened))
     }
 
-    /// Forgets what a machine has sent that has lost its seat.
+    /// Forgets the certificates sent by a machine that is no longer a member.
     pub fn forget(&self, peer: &NodeName) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(peer);
     }

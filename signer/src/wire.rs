@@ -11,14 +11,14 @@ pub(crate) enum Message {
     /// Fresh randomness of this session, and the digest of what the sender believes the session is for: a member that
     /// differs is found before any arithmetic.
     Hello { nonce: [u8; 32], about: [u8; 32] },
-    /// A message of the threshold protocol. `echo` is the hash of all hellos as the sender received them: if one
-    /// member told different members different things, it shows here (S-3.17).
+    /// A message of the threshold protocol. `echo` is the hash of all hellos as the sender received them. It exposes a
+    /// member that sent different hellos to different members (S-3.17).
     Protocol { echo: [u8; 32], bytes: Vec<u8> },
-    /// An encoded statement: a vote, or a key record's signature.
+    /// An encoded signed message: a vote, or a key record's signature.
     Statement(Vec<u8>),
     /// A released partial signature.
     Partial(Vec<u8>),
-    /// The sender has left, with its reason word.
+    /// The sender has aborted with this error code.
     Abort(String),
     /// Encoded votes of voters outside S, which the leader has asked.
     Votes(Vec<Vec<u8>>),

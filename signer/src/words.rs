@@ -1,5 +1,5 @@
-//! The client's own words in an intent: its message and its note. Persons are shown them beside the facts, and they
-//! explain the denial of a rule that wants text.
+//! The client-supplied text in an intent: its message and its note. Approvers see them beside the decoded facts. They
+//! are also used to explain a denial by a rule that requires readable text.
 
 use tally_chains::not_readable;
 use tally_domain::{Action, ContentKind, Edition, Intent};
@@ -8,7 +8,7 @@ use tally_policy::{Bundle, Decision, Denied, Words};
 /// The attribute in rules that says whether a message is text.
 const IS_TEXT: &str = "message.text";
 
-/// The client's words as persons are shown them.
+/// Returns the client-supplied text as shown to approvers.
 pub(crate) fn words(edition: Edition, intent: &Intent) -> Words<'_> {
     let message = message(intent);
     let no_text = message.and_then(|message| not_readable(edition, message)).map(|why| why.to_string());
@@ -23,7 +23,7 @@ fn message(intent: &Intent) -> Option<&[u8]> {
     (intent.action == Action::Sign && is_message).then_some(&intent.content)
 }
 
-/// Adds to a denial why the message is no text, if a rule that wants text caused it.
+/// If a rule that requires readable text caused a denial, adds the reason why the message is not readable.
 pub(crate) fn explained(decision: Decision, bundle: &Bundle, intent: &Intent) -> Decision {
     let Decision::Deny(denied) = decision else { return decision };
     let mut forbids = bundle.rules_in_full().iter().filter(|rule| denied.forbidden_by.contains(&rule.id));

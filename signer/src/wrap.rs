@@ -1,8 +1,8 @@
-//! Wrapping and unwrapping with a KEK of this node's HSM. The home admits a call as it admits a signature, the token
-//! does the work, and the client gets the answer only after the log durably records the call.
+//! Wrapping and unwrapping with a KEK in this node's HSM. The home node admits a call like a signing request, and the
+//! HSM does the work. The client gets the response only after the call is durable in the audit log.
 //!
-//! A plaintext is never stored. A repeated call that shows a plaintext is admitted again first, so a client that has
-//! lost the right to see it does not get it.
+//! A plaintext is never stored. A repeated call that returns a plaintext goes through admission again, so a client that
+//! has lost access does not get it.
 
 mod as_voter;
 mod done;
@@ -23,7 +23,7 @@ use tally_policy::{Bundle, PolicyAction};
 
 /// Data that travels beside an intent, because it is secret or large. The intent binds it.
 pub enum AttachedData {
-    /// Nothing.
+    /// No attached data.
     Nothing,
     /// The data to wrap.
     Plaintext {
@@ -36,38 +36,38 @@ pub enum AttachedData {
     Wrapped(Vec<u8>),
 }
 
-/// The work for the token.
+/// The operation for the HSM.
 pub enum Job {
-    /// Draw a data key of so many bytes and seal it.
+    /// Generate a data key and encrypt it.
     Draw {
-        /// How many.
+        /// The data key's length.
         bytes: usize,
-        /// The key version to seal under, and the context to bind.
+        /// The key version to encrypt under, and the context to bind.
         under: Seal,
-        /// Whether it is shown.
+        /// Whether the plaintext is also returned.
         plaintext: bool,
     },
-    /// Seal.
+    /// Encrypt.
     Seal {
-        /// What.
+        /// The data to encrypt.
         plaintext: SecretBytes,
-        /// The key version to seal under, and the context to bind.
+        /// The key version to encrypt under, and the context to bind.
         under: Seal,
     },
-    /// Open.
+    /// Decrypt.
     Open {
-        /// What.
+        /// The ciphertext.
         sealed: Vec<u8>,
-        /// The key version and the context that it was sealed under.
+        /// The key version and context that it was encrypted under.
         under: Seal,
     },
-    /// Open and seal anew.
+    /// Decrypt and re-encrypt.
     Reseal {
-        /// What.
+        /// The ciphertext.
         sealed: Vec<u8>,
-        /// The key version and the context that it was sealed under.
+        /// The key version and context that it was encrypted under.
         from: Seal,
-        /// The key version and the context to seal it under.
+        /// The key version and context to re-encrypt it under.
         to: Seal,
     },
 }
@@ -93,7 +93,7 @@ impl Ask for Wrapping {
 }
 
 impl Started<Wrapping> {
-    /// Hands out the token's job, and the state that makes a result of the token's answer.
+    /// Returns the HSM's job, and the state that turns the HSM's output into a result.
     pub fn into_job(self) -> (Job, WrapInProgress) {
         let (opened, Wrapping { spec, planned: Planned { job, label, from } }, work) = self.into_parts();
         (job, WrapInProgress { opened, work, call: spec.call, label, from })
@@ -109,7 +109,8 @@ fn facts(spec: &WrapSpec, FactsFromHome { bytes, version }: FactsFromHome) -> Wr
 /// that it wrapped, or empty if it wrapped nothing.
 ///
 /// # Errors
-/// A [`Refusal`]; `HOME_NODE` when the KEK lives elsewhere, `FROZEN`, `BLOB_TAMPERED` when wrapped data cannot be its.
+/// A [`Refusal`]: `HOME_NODE` if the KEK is on another node, `FROZEN`, or `BLOB_TAMPERED` if the wrapped data cannot be
+/// from this KEK.
 pub fn admit_wrap(
     opened: Opened,
     kek: KekView<'_>,
@@ -147,7 +148,7 @@ struct Planned {
     job: Job,
     /// Label of the wrapped data.
     label: WrapLabel,
-    /// For a rewrap, the version that opens the old data.
+    /// For a rewrap, the version that decrypts the old data.
     from: Option<KekNumber>,
 }
 
@@ -215,8 +216,8 @@ fn sealing_version(kek: KekView<'_>, wanted: Option<KekNumber>) -> Result<&KekVe
     if enabled(&version) { Ok(version) } else { Err(version_refusal(version)) }
 }
 
-/// Checks that the version in a label can open the wrapped data. A label with the key id of one version and the number
-/// of another was changed: so a flipped bit is always reported as tampering, never as an unknown version.
+/// Checks that the version in a label can decrypt the wrapped data. A label whose key ID and version number disagree
+/// has been modified. A flipped bit is therefore always reported as tampering, never as an unknown version.
 fn check_can_open(kek: KekView<'_>, label: &WrapLabel) -> Result<(), Refusal> {
     let by_number = kek.versions.iter().find(|v| v.number == label.number);
     let by_id = kek.versions.iter().any(|v| v.id == label.id);

@@ -1,5 +1,5 @@
-//! What the module itself enforces, seen without the adapter: what the adapter relies on when it makes keys as it does
-//! (S-4.4), and the one thing that modules allow and that it therefore rules out.
+//! The key attributes that the module itself enforces, tested without the adapter. The adapter's key templates rely on
+//! these (S-4.4). They also rule out the one unsafe change that modules allow.
 
 use crate::kind::{Kind, Token};
 use cryptoki::mechanism::aead::GcmParams;
@@ -8,7 +8,7 @@ use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass, ObjectHan
 use cryptoki::session::Session;
 use std::path::Path;
 
-/// An AES key of this session; what is not said of it is safe.
+/// Generates an AES session key, with safe defaults for the attributes not in `more`.
 fn made(session: &Session, more: &[Attribute]) -> ObjectHandle {
     let safe = [
         Attribute::Token(false),
@@ -47,7 +47,7 @@ fn wraps(session: &Session, key: ObjectHandle) -> bool {
     outcome
 }
 
-/// Unwraps what `by` has wrapped.
+/// Whether `key` unwraps `blob`.
 fn unwraps(session: &Session, key: ObjectHandle, blob: &[u8]) -> bool {
     let template = [
         Attribute::Class(ObjectClass::SECRET_KEY),
@@ -68,7 +68,7 @@ pub fn s_4_4_what_protects_a_key_is_never_taken_back<K: Kind>(dir: &Path) {
         let copied = session.copy_object(key, std::slice::from_ref(&downgrade));
         assert!(copied.is_err(), "copied with {downgrade:?}");
     }
-    // More usage is given to whoever asks: that is why no key of ours may be modified.
+    // Any caller can add usages to a modifiable key, which is why all the adapter's keys are unmodifiable.
     session.update_attributes(key, &[Attribute::Decrypt(true)]).unwrap();
 
     let fixed = made(&session, &[Attribute::Encrypt(true), Attribute::Modifiable(false)]);

@@ -1,4 +1,4 @@
-//! Keys that a token wraps to a recovery key when it makes them, and that another token takes back.
+//! Keys that an HSM wraps to a recovery key at creation, and that another HSM restores.
 
 use crate::faults::Faults;
 use crate::kind::{Kind, Token};
@@ -119,7 +119,7 @@ pub fn a_signing_key_signs_on_another_token_or_says_that_it_cannot_leave<K: Kind
     nothing_can_leave(&first);
     nothing_can_leave(&second);
     drop(new);
-    // Where no backups are configured, a key from outside is still somebody else's.
+    // Without backups configured, an imported key is still rejected as foreign.
     let refused = Pkcs11Hsm::connect(second.config()).map(drop);
     assert!(matches!(&refused, Err(HsmError::Configuration { what }) if what.contains("[recovery]")), "{refused:?}");
 }

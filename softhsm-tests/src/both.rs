@@ -1,4 +1,4 @@
-//! Two makes of modules in one process: neither disturbs the other, and what one has sealed or wrapped the other opens.
+//! Two vendors' modules in one process. Neither disturbs the other, and each decrypts and unwraps the other's output.
 
 use crate::faults::Faults;
 use crate::kind::{Kind, Token};
@@ -12,11 +12,11 @@ use tally_domain::SecretBytes;
 use tally_domain::ports::hsm::{Hsm, HsmError, KekId, Seal, SealingKeyId};
 use tally_hsm_adapter::{Pkcs11Hsm, TokenPair, provision_pair};
 
-/// Wraps and seals; known to both.
+/// The wrapping and encryption key that both modules import.
 const KEY: [u8; 32] = [0x42; 32];
 const AAD: &[u8] = b"who and what for";
 
-/// A module with a known key, whatever it is used for.
+/// A module with a known key that can both encrypt and wrap.
 struct Module {
     session: Session,
     key: ObjectHandle,
@@ -119,7 +119,7 @@ pub fn both_serve_one_process_and_one_goes_without_the_other<A: Kind, B: Kind>(d
             });
         }
     });
-    // What one sealed is nothing to the other: each has a key of its own under this id.
+    // One HSM cannot decrypt the other's ciphertext, because each has its own key under this ID.
     let sealed = wait(first.seal(ID, vec![], SecretBytes::new(b"x".to_vec()))).unwrap();
     assert!(wait(second.open(ID, vec![], sealed.clone())).is_err());
     first.shutdown();
@@ -165,7 +165,7 @@ pub fn a_standby_of_another_make_opens_what_the_primary_wrapped<A: Kind, B: Kind
     let drawn = wait(pair.generate_data_key(32, under())).unwrap();
     faults.end();
     until("the primary", || wait(pair.status()).fault.is_none());
-    // What the standby did, the primary undoes.
+    // The primary unwraps the standby's output.
     for sealed in [by_primary, by_standby] {
         assert_eq!(wait(pair.unwrap(under(), sealed)).unwrap().expose(), secret().expose());
     }

@@ -1,4 +1,4 @@
-//! What the adapter does while all is well, and what it refuses.
+//! The adapter's behaviour without faults, and the input that it refuses.
 
 use crate::kind::{Kind, Token};
 use crate::process::wait;
@@ -65,7 +65,7 @@ pub fn a_large_share_is_sealed_under_a_data_key_and_one_sealed_whole_still_opens
     assert_ne!(sealed[body..][..32], again[body..][..32], "a data key came twice");
     assert_eq!(opened(&hsm, 1, b"aad", &sealed).unwrap(), plain);
     assert_eq!(opened(&hsm, 1, b"axd", &sealed), Err(HsmError::Integrity));
-    // The data key alone, and under it the share of another blob.
+    // The encrypted data key alone, and that key followed by another blob's encrypted share.
     let mut bad = vec![sealed[3..body].to_vec(), [&sealed[..body], &again[body..]].concat()];
     for at in (0..body + 20).chain([sealed.len() - 1]) {
         let mut flipped = sealed.clone();
@@ -76,7 +76,7 @@ pub fn a_large_share_is_sealed_under_a_data_key_and_one_sealed_whole_still_opens
         assert_eq!(opened(&hsm, 1, b"aad", blob).err(), Some(HsmError::Integrity), "{n}");
     }
 
-    // As the release seals it.
+    // Encrypt the whole share in the HSM, as the released version does.
     let (session, mut iv) = (token.beside(), [9; 12]);
     let digest = TaggedHash::new("tally/v1/sealed").field(b"aad").field(&plain).finish().0;
     let gcm = Mechanism::AesGcm(GcmParams::new(&mut iv, b"aad", 128.into()).unwrap());
@@ -165,7 +165,7 @@ pub fn the_token_is_as_its_profile_says<K: Kind>(dir: &Path) {
     for part in expected {
         assert!(seen.split(", ").any(|s| s == part), "{part}: {seen}");
     }
-    // Of the two numbers of RFC 5649, the one that `cryptoki` can name.
+    // RFC 5649 has two mechanism numbers. Check the one that `cryptoki` can name.
     let (context, slot) = token.raw();
     let padded = context.get_mechanism_info(slot, MechanismType::AES_KEY_WRAP_PAD);
     assert_eq!(padded.is_ok(), profile["kwp_mechanism"].as_integer() == Some(0x210A), "{padded:?}");
@@ -257,7 +257,7 @@ pub fn s_4_5_a_wrong_pin_is_tried_once<K: Kind>(dir: &Path) {
     let token = Token::create::<K>(dir);
     let wrong = Config { pin: secret(b"not the pin"), ..token.config() };
     assert_eq!(Pkcs11Hsm::connect(wrong).err(), Some(HsmError::PinRefused));
-    // The right PIN would be taken if it were tried.
+    // The correct PIN would be accepted, so these errors show that it is not tried.
     assert_eq!(Pkcs11Hsm::connect(token.config()).err(), Some(HsmError::PinRefused));
     assert_eq!(provision(token.config()).err(), Some(HsmError::PinRefused));
 }
@@ -313,7 +313,7 @@ pub fn what_is_no_module_is_named<K: Kind>(dir: &Path) {
     ] {
         assert!(refused(bad).contains("1 to 64 workers"));
     }
-    // A token directory that is gone stops the module, with a hint.
+    // A missing storage directory stops the module, and the error has a hint.
     std::fs::remove_dir_all(K::storage(dir)).unwrap();
     let what = refused(token.config());
     assert!(what.contains(K::ENV) && what.contains("CKR_"), "{what}");

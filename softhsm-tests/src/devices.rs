@@ -19,7 +19,7 @@ use tally_hsm_adapter::{Config, Pkcs11Hsm, Profile, Role, TokenPair, provision, 
 const LUNA: &str = "device luna-7-fips";
 const CLOUDHSM: &str = "device cloudhsm-5";
 
-/// Sealing keys that the workers meet, each in another order.
+/// The number of sealing keys, which each worker encounters in a different order.
 const KEYS: u8 = 6;
 
 pub fn a_luna_in_fips_mode_holds_all_that_a_node_has<K: Kind>(dir: &Path) {
@@ -41,7 +41,7 @@ pub fn a_luna_in_fips_mode_holds_all_that_a_node_has<K: Kind>(dir: &Path) {
     };
     only_the_first_opens(&hsm);
 
-    // Out of FIPS mode the node keeps its identity, and what it sealed opens.
+    // After leaving FIPS mode, the node keeps its identity and can still decrypt its data.
     let identity = hsm.identity();
     hsm.shutdown();
     faults.end();
@@ -82,14 +82,15 @@ pub fn tokens_without_check_values_stand_by_for_each_other_and_for_no_other<K: K
     unwraps(&standby, 1, &wait(pair.wrap(under(1), secret())).unwrap()).unwrap();
 }
 
-/// Identity, shares, a signing key, a KEK and an index key, before and after a restart. Gives what the KEK wrapped.
+/// Exercises the identity key, shares, a signing key, a KEK and an index key, before and after a restart. Returns the
+/// adapter and a blob that the KEK wrapped.
 fn holds_a_node(token: &Token, capabilities: &str) -> (Pkcs11Hsm, Vec<u8>) {
     let identity = provision(token.config()).unwrap();
     assert!(identity.to_string().starts_with("p256:"), "{identity}");
     let hsm = Pkcs11Hsm::connect(token.config()).unwrap();
     let seen = wait(hsm.status()).capabilities;
     assert!(seen.starts_with(capabilities) && !seen.contains("ed25519"), "{seen}");
-    // Every other s of a token is high.
+    // About half of an HSM's ECDSA signatures have a high s.
     for n in 0..24 {
         identity.verify(&[n; 100], &wait(hsm.sign_identity(vec![n; 100])).unwrap()).unwrap();
     }
@@ -134,7 +135,8 @@ fn share(n: u8) -> SecretBytes {
     SecretBytes::new(vec![n; 32 + usize::from(n) * 40_000])
 }
 
-/// With a handle of another session, a worker would seal under another key, and see that open.
+/// A worker that used another session's handle would encrypt under the wrong key, and its own round trip would still
+/// succeed.
 fn sealed_by_all_workers(hsm: &Pkcs11Hsm) -> Vec<(u8, Vec<u8>)> {
     (0..KEYS).for_each(|n| wait(hsm.create_sealing_key(sealing(n))).unwrap());
     let asked: Vec<_> = (0..KEYS).cycle().take(48).map(|n| (n, hsm.seal(sealing(n), vec![n], share(n)))).collect();
@@ -145,7 +147,7 @@ fn at_the_device(token: &Token) -> cryptoki::session::Session {
     Pkcs11::new(&token.module).unwrap().open_rw_session(token.raw().1).unwrap()
 }
 
-/// The stand-in is as hard as the device: one number means two keys.
+/// Checks that the emulation is as strict as the device: one handle value means different keys in two sessions.
 fn handles_hold_in_one_session(token: &Token) {
     let (one, other) = (at_the_device(token), at_the_device(token));
     let id = |n| [Attribute::Id(sealing(n).0.to_vec())];

@@ -1,4 +1,4 @@
-//! Orders for the faulting module, `p11fault`.
+//! Controls the fault injection module, `p11fault`.
 
 use crate::kind::{Kind, Token};
 use std::path::{Path, PathBuf};
@@ -10,16 +10,16 @@ pub struct Faults {
 }
 
 impl Faults {
-    /// A token that is reached through the faulting module, and the orders for it.
+    /// Creates an HSM behind the fault injection module, and the controller for its faults.
     pub fn token<K: Kind>(dir: &Path) -> (Token, Self) {
-        // Cargo builds it because this crate depends on it, beside this program.
+        // This crate depends on the module, so Cargo builds it next to the test binary.
         let module = std::env::current_exe().unwrap().with_file_name(p11fault::FILE_NAME);
         assert!(module.exists(), "{} is missing: run `cargo build -p tally-p11fault`", module.display());
         let token = Token { module, ..Token::create::<K>(dir) };
         (token, Self { file: dir.join("faults"), log: dir.join("faulted") })
     }
 
-    /// Orders faults in place of those before, and forgets which calls were faulted. Releases calls that hang.
+    /// Replaces the fault rules and resets the call counts. Releases any hung calls.
     pub fn order(&self, rules: &str) {
         let next = self.file.with_extension("next");
         std::fs::write(&next, rules).unwrap();
@@ -32,7 +32,7 @@ impl Faults {
         self.order("");
     }
 
-    /// How often `function` was faulted since the order.
+    /// The number of faults injected into `function` since the rules were last set.
     pub fn count(&self, function: &str) -> usize {
         std::fs::read_to_string(&self.log).unwrap_or_default().lines().filter(|l| *l == function).count()
     }

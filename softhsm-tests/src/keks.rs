@@ -13,7 +13,7 @@ use tally_hsm_adapter::Pkcs11Hsm;
 /// Bytes of a wrapped blob before the IV: a version and the KEK's id.
 const HEADER: usize = 1 + 16;
 
-/// What a wrapped blob has beside its content: header, IV, digest and tag.
+/// The overhead of a wrapped blob: header, IV, digest and tag.
 const BESIDE: usize = HEADER + 12 + 32 + 16;
 
 fn kek(n: u8) -> KekId {
@@ -51,7 +51,7 @@ pub fn what_a_kek_wraps_it_unwraps_and_another_rewraps<K: Kind>(dir: &Path) {
         let again = wait(hsm.rewrap(under(1, b"order 7"), sealed.clone(), under(2, b"order 8"))).unwrap();
         assert_eq!(again[1..HEADER], [2; 16]);
         assert_eq!(unwrapped(&hsm, under(2, b"order 8"), &again).unwrap(), plain);
-        // What was rewrapped is not what it was: neither the KEK nor what it is bound to.
+        // The rewrapped blob is bound to the new KEK and context, and the original is not.
         for (n, aad, blob) in [(1, &b"order 8"[..], &again), (2, b"order 7", &again), (2, b"order 8", &sealed)] {
             assert_eq!(unwrapped(&hsm, under(n, aad), blob), Err(HsmError::Integrity));
         }
@@ -89,7 +89,7 @@ pub fn s_4_2_a_changed_blob_is_integrity_and_the_token_stays_in_use<K: Kind>(dir
         bad.push((1, b"aad", flipped));
         bad.push((1, b"aad", sealed[..at].to_vec()));
     }
-    // The id of the KEK that is asked, over what another one sealed.
+    // One KEK's ciphertext, relabelled with the ID of the requested KEK.
     let mut renamed = sealed.clone();
     renamed[1..HEADER].copy_from_slice(&[2; 16]);
     bad.push((2, b"aad", renamed));
@@ -117,7 +117,7 @@ pub fn a_kek_that_is_not_there_is_not_found_and_one_that_is_destroyed_is_gone<K:
     assert!(matches!(wait(hsm.create_kek(kek(1))), Err(HsmError::KeyExists { .. })));
     let sealed = wait(hsm.wrap(under(1, b""), secret(b"x"))).unwrap();
     not_found(wait(hsm.rewrap(under(1, b""), sealed.clone(), under(2, b""))));
-    // One that is not there is destroyed.
+    // Destroying a missing KEK succeeds.
     for _ in 0..2 {
         wait(hsm.destroy_kek(kek(1))).unwrap();
         all_not_found(&hsm, &sealed);
@@ -132,7 +132,7 @@ pub fn keks_and_sealing_keys_are_told_apart<K: Kind>(dir: &Path) {
     wait(hsm.create_kek(kek(1))).unwrap();
     wait(hsm.create_sealing_key(SealingKeyId([2; 16]))).unwrap();
     let wrapped = wait(hsm.wrap(under(1, b""), secret(b"x"))).unwrap();
-    // Both are as they must be, each for its own job.
+    // Reconnecting checks that each key has the right attributes for its purpose.
     hsm.shutdown();
     let hsm = Pkcs11Hsm::connect(token.config()).unwrap();
     assert_eq!(unwrapped(&hsm, under(1, b""), &wrapped).unwrap(), b"x");

@@ -1,4 +1,4 @@
-//! Kinds of PKCS#11 modules, and throw-away tokens of each.
+//! Kinds of PKCS#11 modules, and temporary HSMs (PKCS#11 tokens) of each kind.
 
 mod kryoptic;
 mod softhsm;
@@ -16,40 +16,40 @@ use tally_hsm_adapter::{Config, Mode, Pkcs11Hsm, Role, provision};
 pub use kryoptic::Kryoptic;
 pub use softhsm::SoftHsm;
 
-/// Plenty for a software token, even on a loaded machine.
+/// A timeout that is ample for a software HSM, even on a loaded machine.
 pub const PATIENT: Duration = Duration::from_secs(30);
 
-/// A kind of module: how to get at it, and in what it may differ from others.
+/// A kind of module: how to load it, and how its behaviour differs from others.
 pub trait Kind {
     /// The text of its profile.
     const PROFILE: &'static str;
     /// The keys that it can sign with.
     const SCHEMES: &'static [HsmScheme];
-    /// Whether wrong PINs lock the token.
+    /// Whether wrong PINs lock the HSM.
     const PIN_LOCKS: bool;
     /// Whether a process sees that another has tried a wrong PIN.
     const TELLS_WRONG_PINS: bool;
-    /// Whether a process that has used the token sees that another has changed its PIN.
+    /// Whether a process that has used the HSM sees that another has changed its PIN.
     const SEES_A_NEW_PIN: bool;
-    /// Whether keys can still be used while the token's storage is away.
+    /// Whether keys can still be used while the HSM's storage is unavailable.
     const READS_WHILE_AWAY: bool;
-    /// The test vectors with which it does otherwise than they say.
+    /// The test vectors that it is known to deviate from.
     const DEVIATIONS: &'static [Deviation];
     /// The variable in a process's environment that names its configuration.
     const ENV: &'static str;
 
     /// The library.
     fn module() -> PathBuf;
-    /// Its configuration for the tokens below `dir`.
+    /// Its configuration file for the HSMs under `dir`.
     fn configuration(dir: &Path) -> PathBuf;
-    /// Makes a token called `label` below `dir`, beside those that are there; gives its serial number. User and security
-    /// officer have the PIN [`PIN`]. Not to be called while this process uses the module.
+    /// Adds an HSM called `label` under `dir` and returns its serial number. The user and the security officer both
+    /// have the PIN [`PIN`]. Do not call this while this process uses the module.
     fn create(dir: &Path, label: &str) -> String;
-    /// Where the tokens below `dir` are kept. To be moved away and back.
+    /// The storage directory of the HSMs under `dir`. Tests move it away and back.
     fn storage(dir: &Path) -> PathBuf;
 }
 
-/// A token, and the library to reach it by.
+/// An HSM (a PKCS#11 token), and the library that accesses it.
 #[derive(Clone)]
 pub struct Token {
     /// The library that the adapter is given.
@@ -63,12 +63,12 @@ pub struct Token {
 }
 
 impl Token {
-    /// A new token.
+    /// Creates an HSM.
     pub fn create<K: Kind>(dir: &Path) -> Self {
         Self { module: K::module(), real: K::module(), label: "node-1".into(), serial: K::create(dir, "node-1") }
     }
 
-    /// A new token with its identity, and the adapter on it.
+    /// Creates an HSM with an identity key, and connects the adapter to it.
     pub fn ready<K: Kind>(dir: &Path) -> (Self, Pkcs11Hsm) {
         let token = Self::create::<K>(dir);
         provision(token.config()).unwrap();
@@ -76,7 +76,7 @@ impl Token {
         (token, hsm)
     }
 
-    /// How the adapter is told of it.
+    /// The adapter configuration for this HSM.
     pub fn config(&self) -> Config {
         Config {
             module: self.module.clone(),
@@ -92,7 +92,7 @@ impl Token {
         }
     }
 
-    /// The real library beside the adapter, in the same process and so in the same state.
+    /// Direct access to the real library, which shares its state with the adapter in this process.
     pub fn raw(&self) -> (Pkcs11, Slot) {
         let context = Pkcs11::new(&self.real).unwrap();
         let mut slots = context.get_slots_with_token().unwrap().into_iter();
@@ -106,7 +106,7 @@ impl Token {
         context.open_rw_session(slot).unwrap()
     }
 
-    /// A session where there is no adapter: the module is started and logged in to.
+    /// Opens a session without an adapter, by initializing the module and logging in.
     pub fn alone(&self) -> Session {
         use cryptoki::context::{CInitializeArgs, CInitializeFlags};
         use cryptoki::session::UserType;

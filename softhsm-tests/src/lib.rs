@@ -1,16 +1,16 @@
 //! One suite for `hsmd`, run against each kind of PKCS#11 module ([`Kind`]):
-//! - what the adapter does while all is well, and what it refuses: [`conformance`], [`resident`], [`keks`], [`vaults`], [`pair`],
+//! - the adapter's normal behaviour and its refusals: [`conformance`], [`resident`], [`keks`], [`vaults`], [`pair`],
 //!   [`pair_vaults`], [`backups`];
-//! - what the module itself computes and enforces: [`vectors`], [`mod@wycheproof`], [`attributes`];
-//! - what happens when a call fails, hangs, loses its reply or lies: [`matrix`], [`signing_faults`], [`pair_faults`];
-//! - when the token goes away, is re-initialised or gets another PIN: [`outages`], [`others`];
-//! - with two makes of modules in one process: [`both`];
-//! - on stand-ins for Thales Luna 7 and AWS CloudHSM, with SoftHSM only: [`devices`].
+//! - the module's own computations and enforcement: [`vectors`], [`mod@wycheproof`], [`attributes`];
+//! - calls that fail, hang, lose their reply or return wrong data: [`matrix`], [`signing_faults`], [`pair_faults`];
+//! - an HSM that disappears, is re-initialised or gets another PIN: [`outages`], [`others`];
+//! - two vendors' modules in one process: [`both`];
+//! - emulations of Thales Luna 7 and AWS CloudHSM, with SoftHSM only: [`devices`].
 //!
-//! Another module is another [`Kind`] and a file in `tests/` that says `tally_softhsm_tests::suite!(TheKind);`.
+//! To add a module, implement [`Kind`] and add a file in `tests/` with `tally_softhsm_tests::suite!(TheKind);`.
 //!
-//! Does: run every test in a process of its own, because a module's configuration, login and memory are a process's.
-//! Does not: touch any token but those that it makes.
+//! Every test runs in its own process, because a module's configuration, login and memory are per process. The suite
+//! touches only the HSMs that it creates.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

@@ -1,4 +1,5 @@
-//! Every fault of every call: a typed answer, never a wrong one, and an end when the fault ends.
+//! Injects every fault into every call. The adapter must return a typed error or a correct result, and recover when the
+//! fault ends.
 
 use crate::faults::Faults;
 use crate::kind::{Kind, Token};
@@ -40,7 +41,7 @@ const CALLS: [&str; 18] = [
     "C_Login",
 ];
 
-/// Calls that give out data.
+/// Calls that return data.
 const GIVING: [&str; 7] =
     ["C_Sign", "C_Encrypt", "C_Decrypt", "C_GenerateRandom", "C_FindObjects", "C_GetAttributeValue", "C_GenerateKey"];
 
@@ -66,7 +67,7 @@ const CODES: [&str; 14] = [
     "0x80000001",
 ];
 
-/// What is asked of the adapter in each case, and what came of it.
+/// The results of the adapter operations that each case runs.
 struct Asked {
     signed: Result<(), HsmError>,
     opened: Result<(), HsmError>,
@@ -74,13 +75,13 @@ struct Asked {
     made: Result<(), HsmError>,
     destroyed: Result<(), HsmError>,
     unwrapped: Result<(), HsmError>,
-    /// Bytes of a data key, and the same sealed.
+    /// A data key's plaintext and ciphertext.
     drawn: Result<(Vec<u8>, Vec<u8>), HsmError>,
     kek_made: Result<KeyCheckValue, HsmError>,
     kek_destroyed: Result<(), HsmError>,
 }
 
-/// What was sealed before the faults.
+/// Data that was encrypted before the faults.
 struct Lasting {
     sealed: Vec<u8>,
     wrapped: Vec<u8>,
@@ -102,11 +103,11 @@ pub fn every_fault_of_every_call_has_a_typed_answer_and_an_end<K: Kind>(dir: &Pa
     };
     let hsm = Pkcs11Hsm::connect(Config { deadline: DEADLINE, ..token.config() }).unwrap();
     let slot = token.raw().1.id();
-    // A login is made when the old one is lost.
+    // The adapter logs in only after losing its login, so close its sessions first.
     let first = if call == "C_Login" { format!("C_SignInit close_all={slot} count=1\n") } else { String::new() };
     for (n, fault) in (1_u8..).zip(faults_of(&call, slot)) {
         let what = format!("{call} {fault}");
-        // Each has an id of its own, as all keys have.
+        // Every key needs a unique ID.
         let fresh = Fresh { sealing: SealingKeyId([n; 16]), kek: KekId([0x80 | n; 16]) };
         faults.order(&format!("{first}{call} {fault}\n"));
         let asked = ask(&hsm, &fresh, &lasting);
@@ -143,7 +144,7 @@ fn under(kek: KekId) -> Seal {
 /// The faults of a call.
 pub fn faults_of(call: &str, slot: u64) -> Vec<String> {
     let mut all: Vec<String> = CODES.iter().map(|code| format!("rv={code} count=1")).collect();
-    // For as long as they last: the breaker opens, or the retries are used up.
+    // Persistent faults, which open the circuit breaker or exhaust the retries.
     all.extend(["rv=0x30", "rv=0x5", "rv=0xb3"].map(String::from));
     // The reply is lost; the call has been made.
     all.extend([LOST, "rv=0xb3 after count=1"].map(String::from));
@@ -180,7 +181,8 @@ fn ask(hsm: &Pkcs11Hsm, fresh: &Fresh, lasting: &Lasting) -> Asked {
     }
 }
 
-/// What may be said while the token is at fault: that it is, or that it did not answer. Never that data or keys are bad.
+/// Whether an error is acceptable during an HSM fault. It may report the fault or a timeout, but never bad data or
+/// keys.
 pub fn excused(error: &HsmError) -> bool {
     matches!(
         error,
@@ -195,7 +197,7 @@ fn check(asked: &Asked, what: &str, may_be_integrity: bool) {
         ("making", asked.made.as_ref().err()),
         ("drawing a data key", asked.drawn.as_ref().err()),
         ("making a KEK", asked.kek_made.as_ref().err()),
-        // One that was never made is destroyed too.
+        // Destroying a KEK that was never created succeeds too.
         ("destroying a KEK", asked.kek_destroyed.as_ref().err()),
     ] {
         assert!(error.is_none_or(excused), "{what}: {operation}: {error:?}");
@@ -216,7 +218,7 @@ fn check(asked: &Asked, what: &str, may_be_integrity: bool) {
     );
 }
 
-/// What changes the token is looked for before its reply is believed to be the truth.
+/// Checks that the adapter looks up the real outcome when a call that changes the HSM loses its reply.
 fn reconciled(asked: &Asked, call: &str) {
     let outcome = match call {
         "C_GenerateKey" => &asked.made,
@@ -239,7 +241,7 @@ fn recovered(hsm: &Pkcs11Hsm, lasting: &Lasting, what: &str) {
     });
 }
 
-/// What was said to be done is done.
+/// Checks that the HSM's state matches the reported outcomes.
 fn settled(hsm: &Pkcs11Hsm, fresh: SealingKeyId, asked: &Asked, what: &str) {
     if let Ok(sealed) = &asked.sealed {
         let opened = wait(hsm.open(LASTING, b"aad".to_vec(), sealed.clone()));
@@ -251,10 +253,10 @@ fn settled(hsm: &Pkcs11Hsm, fresh: SealingKeyId, asked: &Asked, what: &str) {
         Err(other) => panic!("{what}: {other}"),
     };
     match (&asked.made, &asked.destroyed) {
-        // It may come about at any time.
+        // The creation may still complete at any time.
         (Err(HsmError::Deadline { started: true, .. }), _) => {}
         (_, Ok(())) => assert!(!there, "{what}: the key was not destroyed"),
-        // An outcome that is unknown may be either; one that had not been started must not come about.
+        // An unknown outcome may go either way, but an operation that never started must have no effect.
         (Ok(()), Err(HsmError::Down { .. } | HsmError::Deadline { started: false, .. })) => {
             assert!(there, "{what}: the key was not made, or was destroyed");
         }
@@ -266,7 +268,7 @@ fn settled(hsm: &Pkcs11Hsm, fresh: SealingKeyId, asked: &Asked, what: &str) {
     }
 }
 
-/// What was said of KEKs holds.
+/// Checks that the KEKs' state matches the reported outcomes.
 fn settled_keks(hsm: &Pkcs11Hsm, fresh: KekId, asked: &Asked, what: &str) {
     if let Ok((plain, sealed)) = &asked.drawn {
         let unwrapped = wait(hsm.unwrap(under(LASTING_KEK), sealed.clone()));
@@ -288,7 +290,7 @@ fn secret() -> SecretBytes {
     SecretBytes::new(b"a share".to_vec())
 }
 
-/// Connecting too.
+/// Injects faults into the calls made while connecting.
 pub fn connect_matrix(token: &Token, faults: &Faults) {
     const CALLS: [&str; 22] = [
         "C_GetSlotList",
@@ -316,12 +318,12 @@ pub fn connect_matrix(token: &Token, faults: &Faults) {
     ];
     for call in CALLS {
         for code in ["0x30", "0x5", "0xb3", "0x80000001"] {
-            // For as long as it lasts: one is survived.
+            // The fault is persistent, because the adapter survives a single one.
             faults.order(&format!("{call} rv={code}"));
             let outcome = Pkcs11Hsm::connect(token.config());
             assert!(faults.count(call) > 0, "{call} is not made");
             match outcome.err() {
-                // The session's state is asked for only where something is amiss.
+                // The session's state is needed only when something else is wrong.
                 None => assert_eq!(call, "C_GetSessionInfo", "{code}"),
                 Some(HsmError::Device { .. } | HsmError::Configuration { .. }) => {}
                 Some(other) => panic!("{call} {code}: {other}"),
@@ -330,13 +332,13 @@ pub fn connect_matrix(token: &Token, faults: &Faults) {
         }
     }
     for (call, mechanism) in [("C_Encrypt", "AES-GCM"), ("C_Decrypt", "AES-GCM"), ("C_WrapKey", "AES-KW")] {
-        // The token computes something else, in its self-test and ever after.
+        // The HSM returns wrong results, from its self-test onwards.
         faults.order(&format!("{call} flip"));
         let outcome = Pkcs11Hsm::connect(token.config()).err();
         let names = |what: &str| what.contains(mechanism) && what.contains("self-test");
         assert!(matches!(&outcome, Some(HsmError::Configuration { what }) if names(what)), "{call}: {outcome:?}");
     }
-    // A token that imports nothing is tested without vectors.
+    // An HSM that cannot import keys is self-tested without vectors.
     faults.order("C_CreateObject rv=0xd1");
     let status = wait(Pkcs11Hsm::connect(token.config()).unwrap().status());
     assert!(

@@ -1,4 +1,4 @@
-//! What other processes do to a token, and what becomes of a process that is a copy of ours.
+//! Changes that other processes make to an HSM, and the adapter's behaviour in a forked child.
 
 use crate::faults::Faults;
 use crate::kind::{Kind, Token};
@@ -62,7 +62,7 @@ pub fn an_identity_that_another_process_deleted_is_another_token<K: Kind>(dir: &
 pub fn s_4_5_a_pin_that_others_have_locked_does_not_disturb_a_login_and_is_tried_once<K: Kind>(dir: &Path) {
     const NAME: &str = "s_4_5_a_pin_that_others_have_locked_does_not_disturb_a_login_and_is_tried_once";
     let (token, faults) = Faults::token::<K>(dir);
-    // Nothing is done to it; it is counted.
+    // A zero delay only counts the calls.
     faults.order("C_Login delay_ms=0");
     provision(token.config()).unwrap();
     let hsm = Pkcs11Hsm::connect(token.config()).unwrap();
@@ -112,7 +112,7 @@ pub fn a_forked_child_is_refused_and_does_not_disturb_its_parent<K: Kind>(dir: &
     let sealed = wait(hsm.seal(SealingKeyId([1; 16]), vec![], secret())).unwrap();
     let mut hsm = Some(hsm);
     let fine = fork(|| {
-        // The copy that the child has; the parent's is as it was.
+        // Take the child's copy. The parent's is unaffected.
         let copy = hsm.take().unwrap();
         let signed = wait(copy.sign_identity(b"vote".to_vec())).map(drop);
         let opened = wait(copy.open(SealingKeyId([1; 16]), vec![], sealed.clone())).map(drop);

@@ -1,4 +1,4 @@
-//! Tokens that hang, break, go away, come back, or are changed by others.
+//! HSMs that hang, break, disappear, come back, or are changed by other processes.
 
 use crate::faults::Faults;
 use crate::kind::Kind;
@@ -13,7 +13,7 @@ use tally_hsm_adapter::{Config, Pkcs11Hsm, provision};
 const KEY: SealingKeyId = SealingKeyId([1; 16]);
 const WORKERS: u32 = 2;
 
-/// A token behind the faulting module, and what was sealed on it.
+/// Creates an HSM behind the fault injection module, and a blob encrypted by it.
 fn ready<K: Kind>(dir: &Path, deadline: Duration) -> (crate::kind::Token, Faults, Pkcs11Hsm, Vec<u8>) {
     let (token, faults) = Faults::token::<K>(dir);
     faults.end();
@@ -41,7 +41,7 @@ fn signs(hsm: &Pkcs11Hsm) -> bool {
 
 pub fn a_call_that_hangs_gives_its_caller_back_and_others_are_served<K: Kind>(dir: &Path) {
     let (_token, faults, hsm, blob) = ready::<K>(dir, Duration::from_secs(4));
-    // One of each kind of hold: using keys, and changing them.
+    // Hang one call that uses keys and one that changes them.
     for (call, hung) in [("C_Decrypt", "opening"), ("C_GenerateKey", "making a key")] {
         faults.order(&format!("{call} hang count=1"));
         let late = match call {
@@ -49,7 +49,7 @@ pub fn a_call_that_hangs_gives_its_caller_back_and_others_are_served<K: Kind>(di
             _ => wait(hsm.create_sealing_key(SealingKeyId([2; 16]))),
         };
         assert_eq!(late, Err(HsmError::Deadline { operation: hung, started: true }));
-        // The call still hangs. Everything else goes on, keys included.
+        // The call still hangs, but everything else works, including key changes.
         until("a worker in place of the one that hangs", || wait(hsm.status()).sessions == WORKERS);
         assert_eq!(wait(hsm.status()).hung, 1);
         assert!(signs(&hsm));
@@ -59,7 +59,7 @@ pub fn a_call_that_hangs_gives_its_caller_back_and_others_are_served<K: Kind>(di
         faults.end();
         until("the hung worker to come back", || wait(hsm.status()).hung == 0);
     }
-    // What had been started came about after all; its caller was told that this is not known.
+    // The hung creation did complete. Its caller was told that the outcome was unknown.
     assert!(matches!(wait(hsm.create_sealing_key(SealingKeyId([2; 16]))), Err(HsmError::KeyExists { .. })));
 }
 
@@ -94,7 +94,7 @@ pub fn when_all_workers_hang_the_answer_is_down_at_once<K: Kind>(dir: &Path) {
     let started = answers.iter().filter(|e| matches!(e, HsmError::Deadline { started: true, .. })).count();
     assert!((1..=2 * WORKERS as usize).contains(&started), "{answers:?}");
     assert!(answers.iter().all(|e| matches!(e, HsmError::Deadline { .. } | HsmError::Down { .. })), "{answers:?}");
-    // Until no worker is left: as long as there is one, it tries the token, which still signs.
+    // Repeat until all workers hang. Any remaining worker probes the HSM, which still signs.
     until("down", || {
         let refused = opened(&hsm, &blob);
         matches!(refused, Err(HsmError::Down { .. })) && wait(hsm.status()).hung == 2 * WORKERS
@@ -114,7 +114,7 @@ pub fn when_all_workers_hang_the_answer_is_down_at_once<K: Kind>(dir: &Path) {
 
 pub fn the_breaker_keeps_callers_from_a_broken_token_and_lets_them_back<K: Kind>(dir: &Path) {
     let (_token, faults, hsm, blob) = ready::<K>(dir, LONG);
-    // The data's fault: never the token's.
+    // Bad data never counts as an HSM fault.
     let mut bad = blob.clone();
     bad[20] ^= 1;
     for _ in 0..20 {
@@ -127,7 +127,7 @@ pub fn the_breaker_keeps_callers_from_a_broken_token_and_lets_them_back<K: Kind>
     let status = wait(hsm.status());
     assert_ne!(status.breaker, BreakerState::Closed);
     assert!(matches!(&status.fault, Some(HsmError::Down { why }) if why.contains("CKR_DEVICE_ERROR")), "{status:?}");
-    // It is tried in the background, ever less often.
+    // The HSM is probed in the background, with backoff.
     let (before, begun) = (faults.count("C_SignInit"), Instant::now());
     until("three more tries", || faults.count("C_SignInit") >= before + 3);
     // An upper bound on the rate, which a slow machine cannot break.
@@ -152,7 +152,7 @@ pub fn s_4_5_a_pin_that_is_refused_later_is_tried_once<K: Kind>(dir: &Path) {
     drop(hsm);
     assert_eq!(Pkcs11Hsm::connect(token.config()).err(), Some(HsmError::PinRefused));
     assert_eq!(faults.count("C_Login"), 1);
-    // Even if it would be accepted now: an operator has to look.
+    // The PIN is not retried even if it would now be accepted. An operator must investigate.
     faults.end();
     assert_eq!(Pkcs11Hsm::connect(token.config()).err(), Some(HsmError::PinRefused));
 }
@@ -174,7 +174,7 @@ pub fn s_4_6_a_token_that_was_away_is_found_again<K: Kind>(dir: &Path) {
     let (here, away) = (K::storage(dir), dir.join("away"));
     std::fs::rename(&here, &away).unwrap();
     for n in 0..10 {
-        // A key that cannot be found is not a key that is not there.
+        // An unreachable key must not be reported as missing.
         let (read, made) = (opened(&hsm, &blob), wait(hsm.create_sealing_key(SealingKeyId([9; 16]))));
         assert!(matches!(made, Err(HsmError::Device { .. } | HsmError::Down { .. })), "{n}: {made:?}");
         let away = matches!(read, Err(HsmError::Device { .. } | HsmError::Down { .. }));
@@ -197,7 +197,8 @@ pub fn a_token_that_was_re_initialised_is_not_ours<K: Kind>(dir: &Path) {
     let (token, _faults, hsm, blob) = ready::<K>(dir, LONG);
     in_another_process::<K>("a_token_that_was_re_initialised_is_not_ours", dir, &token, "re-initialise");
     for n in 0..10 {
-        // Same label, same PIN, and as far as this process sees the same serial number; a key made on it would be lost.
+        // The label, the PIN and, as this process sees it, the serial number are unchanged. A key created here would be
+        // lost.
         let made = wait(hsm.create_sealing_key(SealingKeyId([9; 16])));
         assert!(matches!(made, Err(HsmError::Device { .. } | HsmError::Down { .. })), "{n}: {made:?}");
         let lost = opened(&hsm, &blob);

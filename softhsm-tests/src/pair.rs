@@ -1,4 +1,5 @@
-//! Two tokens of one node. The second is reached through another copy of the module, so that faults meet only the first.
+//! A node's primary and standby HSMs. The standby uses a separate copy of the module, so that faults affect only the
+//! primary.
 
 use crate::faults::Faults;
 use crate::kind::{Kind, Token};
@@ -14,12 +15,12 @@ use tally_domain::SecretBytes;
 use tally_domain::ports::hsm::{BreakerState, Hsm, HsmError, KekId, KekMade, Seal, SealingKeyId};
 use tally_hsm_adapter::{Config, Pkcs11Hsm, Role, TokenPair, provision, provision_pair};
 
-/// Calls that hang are given up after so long.
+/// The timeout for hung calls.
 const DEADLINE: Duration = Duration::from_millis(500);
 
 const CALLERS: u32 = 8;
 
-/// A token that meets no faults. To be made before anything is done with the module: a token that comes later is not seen.
+/// Creates an HSM without fault injection. Call this before using the module, which does not see HSMs created later.
 pub fn another<K: Kind>(dir: &Path) -> Token {
     let copy = dir.join("second.so");
     if !copy.exists() {
@@ -28,7 +29,7 @@ pub fn another<K: Kind>(dir: &Path) -> Token {
     Token { module: copy.clone(), real: copy, ..Token::create::<K>(dir) }
 }
 
-/// Two tokens that are a pair, the first behind the faulting module.
+/// Creates two paired HSMs, the first behind the fault injection module.
 fn two<K: Kind>(dir: &Path) -> (Token, Token, Faults) {
     let (first, faults) = Faults::token::<K>(dir);
     faults.end();
@@ -61,7 +62,7 @@ pub fn unwraps(hsm: &dyn Hsm, n: u8, sealed: &[u8]) -> Result<(), HsmError> {
     wait(hsm.unwrap(under(n), sealed.to_vec())).map(|p| assert_eq!(p.expose(), secret().expose()))
 }
 
-/// Makes a KEK that both tokens have.
+/// Creates a KEK on both HSMs.
 fn shared(pair: &TokenPair, n: u8) -> KekMade {
     let made = wait(pair.create_kek(kek(n))).unwrap();
     let taken = wait(pair.replicate_kek(kek(n), made.transfer.clone().unwrap())).unwrap();
@@ -103,7 +104,7 @@ pub fn a_kek_of_the_primary_is_given_to_the_standby_and_both_open_what_either_se
         let opened = wait(to.unwrap(under(1), drawn.sealed.clone())).unwrap();
         assert_eq!(opened.expose(), drawn.plaintext.expose());
     }
-    // Each does its own part, and says so.
+    // Each HSM refuses the other role's operation, with an explanation.
     for refused in [wait(standby.create_kek(kek(3))).map(drop), wait(primary.replicate_kek(kek(1), transfer)).map(drop)]
     {
         assert!(matches!(&refused, Err(HsmError::Configuration { what }) if what.contains("standby")), "{refused:?}");
@@ -153,7 +154,7 @@ pub fn s_4_4_what_two_tokens_share_never_leaves_them<K: Kind>(dir: &Path) {
             assert!(session.update_attributes(key, &[Attribute::Extractable(true)]).is_err());
             assert!(session.update_attributes(key, &[Attribute::Encrypt(true)]).is_err());
         }
-        // Nothing is left of what they came by: no RSA key, no key of a session.
+        // No temporary RSA key or session key is left over from the transfer.
         for (class, number) in
             [(ObjectClass::SECRET_KEY, 2), (ObjectClass::PRIVATE_KEY, 1), (ObjectClass::PUBLIC_KEY, 1)]
         {
@@ -213,7 +214,7 @@ pub fn tokens_that_are_no_pair_are_refused_with_a_reason<K: Kind>(dir: &Path) {
     let refused = |outcome: Result<(), HsmError>, why: &str| {
         assert!(matches!(&outcome, Err(HsmError::Configuration { what }) if what.contains(why)), "{outcome:?}");
     };
-    // Of one module, here: two tokens of one library have a login each.
+    // These HSMs share one module, and each has its own login.
     let [one, two, three, four] = [(); 4].map(|()| Token::create::<K>(dir));
     for token in [&one, &two] {
         provision(token.config()).unwrap();
@@ -222,7 +223,7 @@ pub fn tokens_that_are_no_pair_are_refused_with_a_reason<K: Kind>(dir: &Path) {
     refused(provision_pair(one.config(), one.config()).map(drop), "as primary and as standby");
     provision_pair(one.config(), two.config()).unwrap();
     refused(TokenPair::connect(one.config(), one.config()).map(drop), "as primary and as standby");
-    // A token with a key that came from another is not one that stands alone.
+    // An HSM with a transferred key cannot be used standalone.
     let pair = TokenPair::connect(one.config(), two.config()).unwrap();
     shared(&pair, 1);
     drop(pair);
@@ -250,7 +251,8 @@ pub fn a_node_starts_without_its_standby_and_says_so<K: Kind>(dir: &Path) {
     let standby = status.standby.unwrap();
     assert_eq!((status.fault, standby.sessions, standby.breaker), (None, 0, BreakerState::Open));
     assert!(matches!(&standby.fault, Some(HsmError::Configuration { what }) if what.contains("0000")));
-    // What needs the other token fails with what is wrong with it; what would be lost on the primary is its own error.
+    // Operations that need the standby fail with its error. An operation that fails on the primary returns the
+    // primary's error.
     let taken = wait(pair.replicate_kek(kek(1), made.transfer.unwrap())).map(drop);
     for needs in [taken, wait(pair.destroy_kek(kek(1)))] {
         assert!(matches!(&needs, Err(HsmError::Configuration { what }) if what.contains("0000")), "{needs:?}");
@@ -330,7 +332,7 @@ pub fn creation_and_signing_never_fail_over<K: Kind>(dir: &Path) {
             wait(pair.create_sealing_key(SealingKeyId([3; 16]))),
             wait(pair.seal(SealingKeyId([1; 16]), vec![], secret())).map(drop),
             wait(pair.sign_identity(b"vote".to_vec())).map(drop),
-            // The standby has no such KEK: what is wrong with the primary is the answer.
+            // The standby has no such KEK, so the primary's error is returned.
             wait(pair.wrap(under(9), secret())).map(drop),
         ];
         for refused in primary_only {
@@ -340,7 +342,7 @@ pub fn creation_and_signing_never_fail_over<K: Kind>(dir: &Path) {
     assert_eq!(second.beside().find_objects(&[]).unwrap().len(), before, "something was made on the standby");
     faults.end();
     until("the primary", || wait(pair.sign_identity(vec![])).is_ok());
-    // The primary works and does not have it, though the standby does: nothing is opened behind its back.
+    // If a healthy primary lacks the KEK, the call does not fail over to the standby.
     wait(pair.destroy_kek(kek(1))).unwrap();
     let missing = unwraps(&pair, 1, &sealed);
     assert!(matches!(missing, Err(HsmError::KeyNotFound { .. })), "{missing:?}");

@@ -1,4 +1,4 @@
-//! Every fault of every call by which a KEK gets from one token to the other, at either end; and of pairing.
+//! Injects every fault into every call that transfers a KEK between HSMs, at either end, and faults into pairing.
 
 use crate::faults::Faults;
 use crate::kind::{Kind, Token};
@@ -13,7 +13,7 @@ use tally_hsm_adapter::{Config, TokenPair, provision_pair};
 /// Short, so that a call that hangs does not make the test long; many times what an operation takes.
 const DEADLINE: Duration = Duration::from_millis(800);
 
-/// At the end that makes a KEK, and at the end that takes it.
+/// The calls on the HSM that creates a KEK, and on the one that imports it.
 const CALLS: [&str; 9] = [
     "primary C_WrapKey",
     "primary C_UnwrapKey",
@@ -26,7 +26,7 @@ const CALLS: [&str; 9] = [
     "standby C_Encrypt",
 ];
 
-/// Calls by which two tokens become a pair.
+/// The calls that pair two HSMs.
 const PAIRING: [&str; 6] =
     ["C_GenerateKeyPair", "C_CreateObject", "C_WrapKey", "C_UnwrapKey", "C_DestroyObject", "C_FindObjects"];
 
@@ -43,7 +43,7 @@ pub fn every_fault_of_a_transfer_has_a_typed_answer_and_an_end<K: Kind>(dir: &Pa
     let slot = faulted.raw().1.id();
     for (n, fault) in (1_u8..).zip(faults_of(call, slot)) {
         let what = format!("{case} {fault}");
-        // A busy machine may fail what no fault does; what is made at a token that is well is made in the end.
+        // A busy machine can fail a call without any fault, so creation on the healthy HSM is retried.
         let made = if end == "primary" {
             faults.order(&format!("{call} {fault}\n"));
             wait(pair.create_kek(kek(n)))
@@ -55,7 +55,7 @@ pub fn every_fault_of_a_transfer_has_a_typed_answer_and_an_end<K: Kind>(dir: &Pa
         assert!(made.as_ref().err().is_none_or(excused), "{what}: making: {:?}", made.err());
         let taken = made.as_ref().ok().map(|made| {
             let taken = wait(pair.replicate_kek(kek(n), made.transfer.clone().unwrap()));
-            // By Integrity the token would say that the blob is bad.
+            // An `Integrity` error would wrongly blame the blob.
             assert!(taken.as_ref().err().is_none_or(excused), "{what}: taking: {:?}", taken.err());
             taken
         });
@@ -67,7 +67,7 @@ pub fn every_fault_of_a_transfer_has_a_typed_answer_and_an_end<K: Kind>(dir: &Pa
             let other = status.standby.unwrap();
             well(&status.fault, status.sessions, status.hung) && well(&other.fault, other.sessions, other.hung)
         });
-        // What was said to be made or taken is: with that check value, and on both tokens the same key.
+        // A KEK reported as created or imported must have the reported check value, and be the same on both HSMs.
         if let Ok(made) = &made {
             let again = wait(pair.replicate_kek(kek(n), made.transfer.clone().unwrap())).unwrap();
             assert_eq!(again, made.check_value, "{what}");
@@ -83,7 +83,7 @@ pub fn every_fault_of_a_transfer_has_a_typed_answer_and_an_end<K: Kind>(dir: &Pa
 
 pub fn pairing_that_is_disturbed_can_be_done_again<K: Kind>(dir: &Path) {
     let Some(call) = case::<K>("pairing_that_is_disturbed_can_be_done_again", &PAIRING) else { return };
-    // Each needs two tokens, and RSA keys for them: so not every fault at both ends.
+    // Each case needs two HSMs with RSA keys, so only some faults are tested.
     let cases =
         [("primary", "rv=0x30 after count=1"), ("standby", "rv=0x30 after count=1"), ("primary", "flip count=1")];
     let tokens = cases.map(|_| (Faults::token::<K>(dir), another::<K>(dir)));
@@ -100,13 +100,13 @@ pub fn pairing_that_is_disturbed_can_be_done_again<K: Kind>(dir: &Path) {
     }
 }
 
-/// A KEK made at a token that is well, however busy the machine is.
+/// Creates a KEK on a healthy HSM, retrying if the machine is busy.
 fn made(pair: &TokenPair, id: KekId, what: &str) -> KekMade {
     let mut made = None;
     until(&format!("{what}: not made"), || {
         made = wait(pair.create_kek(id)).ok();
         if made.is_none() {
-            // It may have been made and not said so.
+            // The KEK may have been created despite the error.
             let _gone = wait(pair.destroy_kek(id));
         }
         made.is_some()

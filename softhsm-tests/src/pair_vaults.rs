@@ -1,4 +1,5 @@
-//! Keys of token domains on two tokens of one node: made on the first, given to the second, used on either, destroyed on both.
+//! Token domain keys on a node's two HSMs: created on the primary, replicated to the standby, used on either, and
+//! destroyed on both.
 
 use crate::faults::Faults;
 use crate::kind::{Kind, Token};
@@ -27,7 +28,7 @@ fn ready<K: Kind>(dir: &Path) -> (Token, Token, Faults, TokenPair) {
     (first, second, faults, pair)
 }
 
-/// Makes a key that both tokens have; gives it as it travelled.
+/// Creates a key on both HSMs and returns its transfer blob.
 fn shared(pair: &TokenPair, key: VaultKey) -> Vec<u8> {
     let transfer = wait(pair.create_vault_key(key)).unwrap().unwrap();
     wait(pair.replicate_vault_key(key, transfer.clone())).unwrap();
@@ -87,13 +88,13 @@ pub fn keys_of_token_domains_are_on_both_tokens_and_either_does_the_work<K: Kind
         assert_eq!(prints(hsm).unwrap(), before);
         opened(hsm, &again, &seal).unwrap();
     }
-    // Each does its own part, and says so.
+    // Each HSM refuses the other role's operation, with an explanation.
     let made = wait(standby.create_vault_key(VaultKey::Index(IndexKeyId([3; 16])))).map(drop);
     for refused in [made, wait(primary.replicate_vault_key(INDEX, transfer))] {
         assert!(matches!(&refused, Err(HsmError::Configuration { what }) if what.contains("standby")), "{refused:?}");
     }
     assert!(matches!(wait(primary.create_vault_key(INDEX)), Err(HsmError::KeyExists { .. })));
-    // A token with a key that another has, too, is not one that stands alone.
+    // An HSM that shares a key with another cannot be used standalone.
     drop((primary, standby));
     let alone = one_as(&first, Role::Only).map(drop);
     assert!(matches!(&alone, Err(HsmError::Configuration { what }) if what.contains("another token")), "{alone:?}");
@@ -132,7 +133,7 @@ pub fn s_4_4_keys_of_token_domains_that_two_tokens_share_never_leave_them<K: Kin
             assert!(session.get_attributes(found[0], &[AttributeType::Value]).unwrap_or_default().is_empty());
             assert!(session.update_attributes(found[0], &[Attribute::Extractable(true)]).is_err());
         }
-        // The transfer key, and these two: nothing is left of what they came by.
+        // Only the transfer key and these two remain, with no temporary keys.
         assert_eq!(session.find_objects(&[Attribute::Class(ObjectClass::SECRET_KEY)]).unwrap().len(), 3);
     }
 }

@@ -1,4 +1,4 @@
-//! Processes: each test has one of its own, and can have others do something to its token.
+//! Runs each test in its own process, and lets it start other processes that act on its HSM.
 
 use crate::kind::{Kind, Kryoptic, SoftHsm, Token};
 use cryptoki::context::{CInitializeArgs, CInitializeFlags, Pkcs11};
@@ -18,13 +18,14 @@ const DIR: &str = "TALLY_HSM_TEST_DIR";
 const CASE: &str = "TALLY_HSM_TEST_CASE";
 const DEED: &str = "TALLY_HSM_TEST_DEED";
 
-/// The last line of a process whose test is through: a status of 0 alone is also that of a test whose name nobody has.
+/// The last line that a successful test process prints. Exit code 0 is not enough, because a test name that matches
+/// nothing also produces it.
 const THROUGH: &str = "through";
 
 /// Processes that run at the same time: they mostly sleep.
 const PARALLEL: usize = 8;
 
-/// More wrong PINs than any token of these kinds lets pass before it locks, if it does.
+/// Enough wrong PINs to lock any of these HSMs that locks at all.
 const WRONG_PINS: usize = 12;
 
 /// Longest that anything here takes on a loaded machine.
@@ -47,7 +48,7 @@ pub fn alone<K: Kind>(name: &str, test: impl FnOnce(&Path)) {
     }
 }
 
-/// Runs the test that called this once for each of `cases`, in processes of their own; in such a process, gives the case.
+/// Reruns the calling test in a child process for each of `cases`. In such a child, returns its case.
 pub fn case<K: Kind>(name: &str, cases: &[&str]) -> Option<String> {
     if let Ok(case) = std::env::var(CASE) {
         return Some(case);
@@ -68,13 +69,13 @@ pub fn case<K: Kind>(name: &str, cases: &[&str]) -> Option<String> {
     None
 }
 
-/// Has another process do something to the token of the test `name`, and waits for it.
+/// Runs an action on the HSM of the test `name` in another process, and waits for it.
 pub fn in_another_process<K: Kind>(name: &str, dir: &Path, token: &Token, deed: &str) {
     let deed = format!("{deed} {}", token.serial);
     finished(start::<K>(name, dir, &[(DEED, &deed)]), &deed);
 }
 
-/// What another process can do.
+/// Performs the requested action in the other process.
 fn elsewhere<K: Kind>(deed: &str) {
     let (deed, serial) = deed.split_once(' ').unwrap();
     let token = Token { module: K::module(), real: K::module(), label: "node-1".into(), serial: serial.into() };
@@ -133,25 +134,25 @@ fn elsewhere<K: Kind>(deed: &str) {
     }
 }
 
-/// Runs `child` in a copy of this process; whether it came back with `true`.
+/// Runs `child` in a forked process. Returns whether it returned `true`.
 #[expect(unsafe_code, reason = "nothing else makes a process that has the module's state and none of its threads")]
 pub fn fork(child: impl FnOnce() -> bool) -> bool {
-    // SAFETY: no other thread of a test's process holds a lock of the allocator's or of the standard library's that glibc
-    // does not reset in the child; and the child leaves by `_exit`, which runs nothing of ours.
+    // SAFETY: no other thread in a test process holds an allocator or standard library lock that glibc does not reset
+    // in the child. The child exits with `_exit`, which runs none of our code.
     let child = match unsafe { libc::fork() } {
         0 => {
             let fine = std::panic::catch_unwind(std::panic::AssertUnwindSafe(child)).unwrap_or(false);
-            // SAFETY: takes a number.
+            // SAFETY: `_exit` takes only an integer.
             unsafe { libc::_exit(i32::from(!fine)) }
         }
         pid => pid,
     };
     assert!(child > 0, "no fork");
     let (mut status, end) = (0, Instant::now() + LONG);
-    // SAFETY: `status` is a place for one number.
+    // SAFETY: `status` is valid for writing one integer.
     while unsafe { libc::waitpid(child, &raw mut status, libc::WNOHANG) } != child {
         if Instant::now() >= end {
-            // SAFETY: takes numbers; the child has not been waited for, so that its number is still its own.
+            // SAFETY: `kill` takes only integers. The child has not been reaped, so its PID has not been reused.
             unsafe { libc::kill(child, libc::SIGKILL) };
         }
         std::thread::sleep(Duration::from_millis(20));
@@ -175,13 +176,13 @@ fn start<K: Kind>(name: &str, dir: &Path, more: &[(&str, &str)]) -> Child {
         .unwrap()
 }
 
-/// Ends a process whose test is through, and not by leaving `main`: SoftHSM crashes in its own clearing-up when a worker
-/// still closes its session.
+/// Exits a successful test process without returning from `main`. SoftHSM crashes in its own cleanup if a worker is
+/// still closing its session.
 #[expect(unsafe_code, reason = "nothing else ends a process without running what the module left for its end")]
 #[expect(clippy::print_stdout, reason = "the process that waits reads it there")]
 fn leave() -> ! {
     println!("{THROUGH}");
-    // SAFETY: takes a number, and does not come back.
+    // SAFETY: `_exit` takes only an integer and does not return.
     unsafe { libc::_exit(0) }
 }
 
@@ -200,7 +201,7 @@ impl Wake for Unpark {
     }
 }
 
-/// Waits for an answer, for ever.
+/// Blocks on a future, without a timeout.
 pub fn wait<T>(mut future: Pending<T>) -> T {
     let waker = Waker::from(std::sync::Arc::new(Unpark(std::thread::current())));
     loop {

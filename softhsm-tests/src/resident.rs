@@ -16,7 +16,7 @@ use tally_hsm_adapter::Pkcs11Hsm;
 
 const ALL: [HsmScheme; 4] = [HsmScheme::EcdsaP256, HsmScheme::EcdsaSecp256k1, HsmScheme::Ed25519, HsmScheme::Rsa3072];
 
-/// The schemes that the module offers, each with an id that is its own for any module.
+/// The schemes that the module offers, each with an ID that is the same for every module.
 fn offered<K: Kind>() -> impl Iterator<Item = (u8, HsmScheme)> {
     (1..).zip(ALL).filter(|(_, scheme)| K::SCHEMES.contains(scheme))
 }
@@ -64,7 +64,7 @@ pub fn every_scheme_signs_and_other_libraries_verify<K: Kind>(dir: &Path) {
     for (n, scheme) in offered::<K>() {
         let key = wait(hsm.create_signing_key(id(n), scheme)).unwrap();
         assert_eq!(key.scheme(), scheme);
-        // SoftHSM gives half of its ECDSA signatures with a high s; none may leave.
+        // Half of SoftHSM's ECDSA signatures have a high s, which the adapter must never return.
         for i in 0..16_u8 {
             let message = [b"message ", &[i][..]].concat();
             let signature = wait(hsm.sign(id(n), scheme, to_sign(scheme, &message))).unwrap();
@@ -85,13 +85,13 @@ pub fn a_creation_that_is_tried_again_finds_its_own_key_and_no_other<K: Kind>(di
         }
     }
     let keys: Vec<_> = offered::<K>().map(|(n, s)| wait(hsm.create_signing_key(id(n), s)).unwrap()).collect();
-    // Under an id that has another scheme's key, nothing is made and nothing signed.
+    // Creation fails under an ID that already has another scheme's key.
     for scheme in [HsmScheme::Ed25519, HsmScheme::Rsa3072] {
         let refused = wait(hsm.create_signing_key(id(1), scheme));
         assert!(matches!(refused, Err(HsmError::Configuration { .. })), "{refused:?}");
     }
     if K::SCHEMES.contains(&HsmScheme::EcdsaSecp256k1) {
-        // Two curves share a key type; there the public half tells.
+        // The two curves share a key type, so the public key distinguishes them.
         let refused = wait(hsm.create_signing_key(id(1), HsmScheme::EcdsaSecp256k1));
         assert!(matches!(refused, Err(HsmError::Configuration { .. })), "{refused:?}");
     }
@@ -114,7 +114,7 @@ pub fn what_the_token_does_not_offer_is_said_to_be_so<K: Kind>(dir: &Path) {
             assert_eq!(refused, Some(HsmError::NotOffered { what: format!("{scheme} keys") }));
         }
     }
-    // That is no fault of the token's.
+    // This does not count as an HSM fault.
     assert_eq!(wait(hsm.status()).breaker, BreakerState::Closed);
 }
 
@@ -136,7 +136,7 @@ pub fn a_destroyed_signing_key_leaves_no_half_and_takes_no_other_key<K: Kind>(di
     let missing = wait(hsm.sign(id(1), scheme, vec![1; 32]));
     assert!(matches!(missing, Err(HsmError::KeyNotFound { .. })), "{missing:?}");
     assert_eq!(wait(hsm.create_signing_key(id(2), scheme)).unwrap(), other);
-    // A public half that had stayed would make two under this id.
+    // A leftover public key would be a duplicate under this ID.
     assert_ne!(wait(hsm.create_signing_key(id(1), scheme)).unwrap(), first);
 }
 

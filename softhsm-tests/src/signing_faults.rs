@@ -1,4 +1,4 @@
-//! Every fault of every call that signing keys are made and used by.
+//! Injects every fault into every call that creates or uses signing keys.
 
 use crate::faults::Faults;
 use crate::kind::Kind;
@@ -41,10 +41,10 @@ pub fn every_fault_of_making_and_using_a_signing_key_has_a_typed_answer_and_an_e
     let hsm = Pkcs11Hsm::connect(token.config()).unwrap();
     let lasting = make(&hsm, LASTING).unwrap();
     let slot = token.raw().1.id();
-    // Making a pair is given many seconds: that a call which hangs is left behind is shown with other operations.
+    // Key pair generation has a long timeout, so hung calls are tested with other operations.
     for (n, fault) in (1_u8..).zip(faults_of(&call, slot)).filter(|(_, fault)| !fault.starts_with("hang")) {
         let (what, fresh) = (format!("{call} {fault}"), ObjectId([n; 16]));
-        // Sessions are opened and looked at when one was lost.
+        // Sessions are opened and inspected only after one is lost.
         let lost = if ["C_GetSessionInfo", "C_OpenSession"].contains(&call.as_str()) {
             format!("C_SignInit close_all={slot} count=1\n")
         } else {
@@ -58,12 +58,12 @@ pub fn every_fault_of_making_and_using_a_signing_key_has_a_typed_answer_and_an_e
         }
         faults.end();
         until(&format!("{what}: no recovery"), || sign(&hsm, LASTING).is_ok());
-        // Whoever asks verifies what is signed; only wrong bytes of the token's own may be wrong.
+        // The caller verifies signatures. One may be invalid only if the HSM itself returned corrupt bytes.
         if let Ok(signature) = &signed {
             let right = lasting.verify(&DIGEST, signature).is_ok();
             assert!(right || (call == "C_Sign" && fault.starts_with("flip")), "{what}: a wrong signature");
         }
-        // What was said to be made is there; what was made and not said is found by whoever asks again.
+        // A key reported as created exists. One that was created despite an error is found by a retry.
         let again = make(&hsm, fresh).unwrap_or_else(|e| panic!("{what}: {e}"));
         assert!(made.as_ref().is_ok_and(|made| *made == again) || made.is_err(), "{what}: another key");
         again.verify(&DIGEST, &sign(&hsm, fresh).unwrap()).unwrap();

@@ -1,4 +1,4 @@
-//! Keys of token domains: fingerprints, and data keys that never leave the token.
+//! Token domain keys: fingerprints, and data keys that never leave the HSM.
 
 use crate::kind::{Kind, Token};
 use crate::process::wait;
@@ -96,7 +96,7 @@ pub fn rows_open_under_their_own_key_and_place_only<K: Kind>(dir: &Path) {
     let row = |aad: &[u8], seal: &RowSeal| SealedRow { aad: aad.to_vec(), seal: seal.clone() };
     let both = wait(hsm.open_rows(key.clone(), vec![row(b"row 2", &seals[0]), row(b"row 2", &seals[1])])).unwrap();
     assert_eq!(both.iter().map(Option::is_some).collect::<Vec<_>>(), [false, true]);
-    // A data key opens under the KEK that wrapped it only, and as it was wrapped.
+    // A data key unwraps only under the KEK that wrapped it, and only if it is unmodified.
     let foreign = StrictKey { kek: kek(2), wrapped: key.wrapped.clone() };
     let mut flipped = key.clone();
     flipped.wrapped[7] ^= 1;
@@ -105,7 +105,7 @@ pub fn rows_open_under_their_own_key_and_place_only<K: Kind>(dir: &Path) {
         assert_eq!(opened(&hsm, bad, b"row 1", &seals[0]), Err(HsmError::Integrity));
     }
     assert_eq!(wait(hsm.status()).breaker, BreakerState::Closed);
-    // What another start has sealed opens after it, and rewrapped too.
+    // Rows still decrypt after a restart, also with the rewrapped key.
     let moved = StrictKey { kek: kek(2), wrapped: wait(hsm.rewrap_strict_key(key.clone(), kek(2))).unwrap() };
     hsm.shutdown();
     let hsm = Pkcs11Hsm::connect(token.config()).unwrap();
@@ -188,7 +188,7 @@ pub fn s_4_4_keys_of_token_domains_have_one_use_and_never_leave_the_token<K: Kin
         assert!(session.get_attributes(data_key, &[AttributeType::Value]).unwrap_or_default().is_empty());
         assert!(session.wrap_key(&Mechanism::AesKeyWrap, of(1), data_key).is_err(), "it left the session");
     }
-    // Both are as they must be, each for its own job.
+    // Reconnecting checks that each key has the right attributes for its purpose.
     hsm.shutdown();
     let hsm = Pkcs11Hsm::connect(token.config()).unwrap();
     let swapped = wait(hsm.destroy_vault_key(VaultKey::Index(index(1))));

@@ -1,5 +1,5 @@
-//! The token's AES-GCM against the test cases of its authors (McGrew and Viega, "The Galois/Counter Mode of Operation",
-//! appendix B, cases 13 to 16: the ones with 256-bit keys and 96-bit IVs), with imported keys.
+//! Checks the HSM's AES-GCM, with imported keys, against the test cases of the mode's authors (McGrew and Viega, "The
+//! Galois/Counter Mode of Operation", appendix B). Cases 13 to 16 are those with 256-bit keys and 96-bit IVs.
 
 use crate::kind::{Kind, Token};
 use cryptoki::context::{CInitializeArgs, CInitializeFlags};

@@ -1,6 +1,6 @@
-//! Wycheproof's test vectors, computed by the module itself with imported keys. Where a module does otherwise than a vector
-//! says, that is written down with the reason in the module's [`Kind::DEVIATIONS`]; more than what is written there fails,
-//! and less does too.
+//! Wycheproof's test vectors, computed by the module itself with imported keys. Known deviations are listed with a
+//! reason in the module's [`Kind::DEVIATIONS`]. The test fails on an unlisted deviation, and on a listed one that no
+//! longer occurs.
 
 mod aead;
 mod keywrap;
@@ -22,13 +22,13 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use wycheproof::TestResult;
 
-/// Vectors of one set with which a module does otherwise than they say.
+/// The vectors of one set that a module deviates from.
 pub struct Deviation {
     /// The set.
     pub set: &'static str,
     /// Numbers of the vectors (`tcId`).
     pub tests: &'static [RangeInclusive<usize>],
-    /// What it does, and what is done about it.
+    /// The module's behaviour, and how the adapter handles it.
     pub why: &'static str,
 }
 
@@ -36,7 +36,7 @@ pub struct Deviation {
 struct Verdicts {
     set: &'static str,
     seen: usize,
-    /// What was made of each vector that was taken otherwise than it says.
+    /// The outcome of each vector that the module deviated from.
     wrong: BTreeMap<usize, String>,
 }
 
@@ -45,7 +45,7 @@ impl Verdicts {
         Self { set, seen: 0, wrong: BTreeMap::new() }
     }
 
-    /// `outcome` is whether the module took the vector for valid, or the error it gave.
+    /// `outcome` is whether the module accepted the vector, or the error that it returned.
     fn note(&mut self, test: usize, says: TestResult, outcome: Result<bool, cryptoki::error::Error>) {
         self.seen += 1;
         let taken = matches!(outcome, Ok(true));
@@ -59,7 +59,7 @@ impl Verdicts {
         }
     }
 
-    /// Compares with what is known of the module.
+    /// Compares the results with the module's known deviations.
     fn finish<K: Kind>(self) {
         assert!(self.seen > 0, "{}: there are no vectors", self.set);
         let listed = K::DEVIATIONS.iter().filter(|d| d.set == self.set).flat_map(|d| d.tests.iter().cloned().flatten());

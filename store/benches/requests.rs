@@ -1,15 +1,16 @@
-//! Signing's steps as the store grows: what claim, vote, release and completion take among ten thousand requests, a million
-//! and ten million, in turns, one at a time and sixteen at once, beside a bare grouped fsync; what reads take; and how much
-//! room a request takes.
+//! Measures the write batches of a signature (request ID registration, vote, release and completion) in stores with ten
+//! thousand, a million and ten million requests. The runs are interleaved, with one caller and with sixteen, against
+//! the baseline of a bare group commit. Also measures reads and the disk space per request.
 //!
-//! What is measured has leaves and blobs of the sizes that a node writes. What the stores are filled with has rows of true
-//! shape in every table and index, under random ids, but small blobs: large ones only stand where the last row stands, and
-//! deepen no index.
+//! The measured writes have audit log entries and blobs of realistic sizes. The filler rows have the real shape in
+//! every table and index, with random IDs, but small blobs. Large blobs are only appended, and do not deepen any index.
 //!
-//! `cargo bench -p tally-store --bench requests`; `-- --count 1000000` for no more than that.
-//! `cargo bench -p tally-store --bench requests -- --into FILE --count N` fills the store of a node that is stopped, to
-//! measure one cluster before and after. The file is lost if the filler dies. The node's next start reads the new leaves
-//! once, to sign them; and what it explains within ten minutes of the filling has them all in its window.
+//! Run `cargo bench -p tally-store --bench requests`. Add `-- --count 1000000` to cap the store size.
+//!
+//! `cargo bench -p tally-store --bench requests -- --into FILE --count N` fills the store of a stopped node, to measure
+//! one cluster before and after. The file is lost if the filler dies. On its next start, the node reads the new audit
+//! log entries once to sign them. For ten minutes after the filling, they all fall within the window that the node
+//! reads to explain a request.
 #![allow(
     clippy::unwrap_used,
     clippy::indexing_slicing,
@@ -38,23 +39,23 @@ const SIZES: [u64; 3] = [10_000, 1_000_000, 10_000_000];
 /// Requests of one transaction while filling: each one writes nearly every page of an index once.
 const BATCH: u64 = 1_000_000;
 
-/// Leaves that a node writes for a request, in four to five steps.
+/// The number of audit log entries that a node writes for a request, in four to five write batches.
 const LEAVES: u64 = 4;
 
-/// Turns, and what is done of everything in each.
+/// The number of interleaved rounds, and the repetitions of each operation per round.
 const ROUNDS: u64 = 40;
 const EACH: u64 = 25;
 
-/// Callers at once.
+/// The number of concurrent callers.
 const CALLERS: u64 = 16;
 
 const AT: UnixMillis = UnixMillis(1_795_298_460_000);
 
-/// Bytes of the leaves of each step: intent and decision, vote, release, result.
+/// The audit log entry sizes of each write batch: intent and decision, vote, release, result.
 const LEAF_BYTES: [&[usize]; 4] = [&[330, 240], &[750], &[1_450], &[280]];
 const STEPS: [&str; 4] = ["claim", "vote", "release", "completion"];
 
-/// The same for every store, in no order.
+/// A pseudorandom request ID, the same for every store.
 fn id(n: u64) -> RequestId {
     let mut id = [0; 16];
     for (half, bytes) in id.chunks_mut(8).enumerate() {
@@ -66,7 +67,7 @@ fn id(n: u64) -> RequestId {
     RequestId(id)
 }
 
-/// Step `nth` of request `n`.
+/// Write batch `nth` of request `n`.
 fn step(n: u64, nth: usize) -> Step {
     let blob = |bytes: usize| vec![0x5a; bytes];
     let (tenant, request) = (tenant(), id(n));
@@ -140,7 +141,7 @@ fn failed(n: u64) -> What {
     What::SessionFailed { request_id: Some(id(n)), what: "EXPIRED".into(), culprit: None, missing: Vec::new() }
 }
 
-/// A store with so many requests, and what was measured in it.
+/// A prefilled store and its measurements.
 struct Filled {
     _dir: tempfile::TempDir,
     path: PathBuf,

@@ -1,5 +1,5 @@
-//! The vault as it grows: how long a lookup takes among ten thousand tokens and among a million, in turns, and how much room
-//! a token takes; and what one grouped insert costs.
+//! Measures vault lookups among ten thousand and a million card tokens, interleaved. Also measures the disk space per
+//! card token and the cost of one batched insert.
 //!
 //! `cargo bench -p tally-store --bench vault`
 #![allow(
@@ -27,10 +27,10 @@ use vault::*;
 const FEW: u64 = 10_000;
 const MANY: u64 = 1_000_000;
 
-/// Rows of one step, as of one message of a stream.
+/// Rows per write batch, the same as in one message of a stream.
 const GROUP: usize = 256;
 
-/// Lookups of each kind in each store, by turns.
+/// The number of interleaved rounds, and the lookups of each kind per store and round.
 const ROUNDS: u64 = 40;
 const LOOKUPS: u64 = 250;
 
@@ -71,7 +71,7 @@ fn p50(mut times: Vec<Duration>) -> Duration {
 impl Filled {
     fn look(&mut self, round: u64) {
         for at in 0..LOOKUPS {
-            // Over all of them, in no order.
+            // Pick pseudorandomly among all card tokens.
             let n = (round * LOOKUPS + at).wrapping_mul(0x9e37_79b9_7f4a_7c15) % self.tokens;
             let (token, key) = (token(n), (IndexKeyNumber(1), fingerprint(n)));
             let began = Instant::now();

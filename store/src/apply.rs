@@ -1,5 +1,5 @@
-//! Applies a step: asks the [rules] about each write, and makes the edits that they allow. On any error the caller
-//! undoes all of them.
+//! Applies a write batch. Checks each write against the [rules] and makes the edits that they allow. On any error, the
+//! caller rolls all of them back.
 
 use crate::approvals;
 use crate::bundle;
@@ -23,7 +23,7 @@ use tally_domain::ports::store::rules::{self, Edit, FRONTIER_EVERY};
 use tally_domain::ports::store::{AttemptId, Committed, ReserveId, Step, StoreError, Write};
 use tally_domain::{Digest, Incarnation, KeyName, NodeName, RequestId, Tenant, UnixMillis};
 
-/// Applies a step; at the first error the rest is left.
+/// Applies a write batch, stopping at the first error.
 pub fn apply(c: &Connection, step: &Step) -> Result<Committed, StoreError> {
     for write in &step.writes {
         for edit in rules::edits(&SqlTables(c), write)? {
@@ -64,7 +64,8 @@ fn store(c: &Connection, write: &Write) -> Result<(), StoreError> {
         Write::Vote { attempt, statement, body } => vote(c, attempt, statement, body),
         Write::Claim { tenant, by, claims } => {
             claims::claim(c, by, claims)?;
-            // A vote outside an attempt has no row, and its claims are forgotten in time, so the request remembers it.
+            // A vote outside an attempt has no row, and its reservations are eventually pruned, so record it on the
+            // request.
             let sql = "UPDATE request SET voted = 1 WHERE tenant = ?1 AND request = ?2 AND voted IS NOT 1";
             run(c, sql, params![tenant.as_str(), by.request.0]).map(|_| ())
         }

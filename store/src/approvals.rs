@@ -1,4 +1,4 @@
-//! Requests that wait for persons, and the persons' statements.
+//! Requests that are pending approval, and the approvers' signed verdicts.
 
 use crate::read::{name, number, parse};
 use crate::sql::{all, column, damaged, first, run};
@@ -12,8 +12,8 @@ use tally_domain::{Digest, RequestId, Tenant, UnixMillis};
 const WAITING_COLUMNS: &str =
     "SELECT tenant, request, intent, owner, bundle, summary, expires_at, updated_at FROM waiting";
 
-/// A waiting request has ended if its row was written after this time: nothing waits beyond its expiry by more than
-/// clocks may be off, a second.
+/// A pending request has ended if its row was updated more than a second after its expiry. No request stays pending
+/// beyond its expiry plus that clock tolerance.
 const ENDED: &str = "updated_at > expires_at + 1000";
 const _: () = assert!(CLOCK_TOLERANCE_MS == 1_000, "as in ENDED");
 
@@ -57,8 +57,7 @@ fn put(c: &Connection, w: &ApprovalRow) -> Result<(), StoreError> {
         .map(|_| ())
 }
 
-/// Marks a waiting request as ended, by the time of its row. Of the tenant's ended requests the last [`ENDED_MAX`]
-/// stay.
+/// Marks a pending request as ended by updating its timestamp. Keeps the tenant's last [`ENDED_MAX`] ended requests.
 fn end(c: &Connection, tenant: &Tenant, request: &RequestId, at: UnixMillis) -> Result<(), StoreError> {
     let sql = "UPDATE waiting SET updated_at = ?3 WHERE tenant = ?1 AND request = ?2";
     run(c, sql, params![tenant.as_str(), request.0, at.0.cast_signed()])?;
@@ -75,13 +74,13 @@ fn cancel(c: &Connection, w: &CancellationRow) -> Result<(), StoreError> {
     run(c, sql, params![w.tenant.as_str(), w.request.0, w.envelope, at]).map(|_| ())
 }
 
-/// Deletes a waiting request; the persons' statements stay.
+/// Deletes a pending request, but keeps the approvers' verdicts.
 pub fn forget(c: &Connection, tenant: &Tenant, request: &RequestId) -> Result<(), StoreError> {
     let sql = "DELETE FROM waiting WHERE tenant = ?1 AND request = ?2";
     run(c, sql, params![tenant.as_str(), request.0]).map(|_| ())
 }
 
-/// A request's rejection and cancellation, in one statement: every vote and release asks for both.
+/// Reads a request's rejection and cancellation in one query, because every vote and release needs both.
 pub fn objections(c: &Connection, tenant: &Tenant, request: &RequestId) -> Result<Objections, StoreError> {
     let sql = "SELECT (SELECT MIN(person) FROM approval WHERE tenant = ?1 AND request = ?2 AND verdict = 2),
                       EXISTS (SELECT 1 FROM cancellation WHERE tenant = ?1 AND request = ?2)";
@@ -92,7 +91,7 @@ pub fn objections(c: &Connection, tenant: &Tenant, request: &RequestId) -> Resul
     found.ok_or_else(|| damaged("table approval gives no answer"))
 }
 
-/// The client's statement that cancels a request, if there is one.
+/// The client's signed cancellation of a request, if any.
 pub fn cancellation(
     c: &Connection,
     tenant: &Tenant,
@@ -109,25 +108,25 @@ pub fn cancellation(
     })
 }
 
-/// One request that waits.
+/// One request that is pending approval.
 pub fn waiting(c: &Connection, tenant: &Tenant, request: &RequestId) -> Result<Option<WaitingRow>, StoreError> {
     let sql = format!("{WAITING_COLUMNS} WHERE tenant = ?1 AND request = ?2 AND NOT ({ENDED})");
     first(c, &sql, params![tenant.as_str(), request.0], waiting_row)
 }
 
-/// All requests that wait, those that expire first at the beginning.
+/// All requests that are pending approval, earliest expiry first.
 pub fn all_waiting(c: &Connection) -> Result<Vec<WaitingRow>, StoreError> {
     let sql = format!("{WAITING_COLUMNS} WHERE NOT ({ENDED}) ORDER BY expires_at, tenant, request");
     all(c, &sql, [], waiting_row)
 }
 
-/// A tenant's requests whose time is over, the last one at the beginning.
+/// A tenant's requests that expired while pending approval, most recent first.
 pub fn ended(c: &Connection, tenant: &Tenant) -> Result<Vec<WaitingRow>, StoreError> {
     let sql = format!("{WAITING_COLUMNS} WHERE tenant = ?1 AND {ENDED} ORDER BY updated_at DESC, request");
     all(c, &sql, params![tenant.as_str()], waiting_row)
 }
 
-/// Persons' statements about a request, by person.
+/// The signed verdicts on a request, ordered by approver.
 pub fn approvals(c: &Connection, tenant: &Tenant, request: &RequestId) -> Result<Vec<ApprovalRow>, StoreError> {
     let sql = "SELECT tenant, request, person, verdict, envelope, updated_at FROM approval
                WHERE tenant = ?1 AND request = ?2 ORDER BY person, verdict";

@@ -1,11 +1,12 @@
 //! Copies the write-ahead log into the database on a thread of its own, so that commits do not wait for that.
 //!
-//! SQLite starts the log anew only if all of it is in the database when a write begins, which a busy writer never lets
-//! another thread achieve. So this thread copies the bulk, and the writer copies the few pages that came meanwhile.
+//! SQLite restarts the log only if it is fully checkpointed when a write begins. With a busy writer, another thread
+//! never achieves that. This thread therefore copies the bulk, and the writer copies the few pages added in the
+//! meantime.
 //!
-//! A checkpoint that does not reach the log's end counts its pages as copied without an fsync (`walCheckpoint` in
-//! SQLite's `wal.c`). So this thread syncs the file itself; and after a failed fsync the log is the only good copy of
-//! those pages, and must stay as it is until the store is opened again.
+//! A checkpoint that stops short of the log's end counts its pages as copied without an fsync (`walCheckpoint` in
+//! SQLite's `wal.c`). This thread therefore syncs the file itself. After a failed fsync, the log is the only good copy
+//! of those pages, and must stay unchanged until the store is reopened.
 
 use crate::sql::{copy_log, empty_log, engine, is_failed_fsync};
 use rusqlite::Connection;
@@ -19,13 +20,15 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread::JoinHandle;
 use tally_domain::ports::store::StoreError;
 
-/// Pages in the log from which on it is copied: 16 MiB. A page that changes often is copied once for all its changes.
+/// Log length, in pages, that triggers a checkpoint (16 MiB). A page that changes often is copied once for all its
+/// changes.
 const LOG_PAGES: c_int = 4_000;
 
-/// From so many pages on the writer waits for the copy: a log that only grew would slow every read and fill the disk.
+/// Log length at which the writer waits for the checkpoint. An ever-growing log would slow every read and fill the
+/// disk.
 const LOG_PAGES_MAX: c_int = 4 * LOG_PAGES;
 
-/// Copies of the thread before the writer's: each leaves only what was written during the one before.
+/// Number of background passes before the writer's final one. Each pass leaves only the pages written while it ran.
 const PASSES: usize = 2;
 
 /// The connection that makes all checkpoints. It must be the last of the store's to close.
@@ -35,9 +38,9 @@ pub struct Checkpointer {
     file: File,
     /// The log's length after the last commit.
     pages: Arc<AtomicI32>,
-    /// The bulk is copied, and the rest is the writer's.
+    /// The bulk is copied, and the writer must copy the rest.
     copied: AtomicBool,
-    /// The last checkpoint has failed, and the operator was told.
+    /// The last checkpoint failed, and the failure has been logged.
     failing: AtomicBool,
     stopped: OnceLock<StoreError>,
 }
@@ -56,7 +59,7 @@ impl Checkpointer {
         Ok(Self { connection: Mutex::new(connection), file, pages, copied, failing, stopped })
     }
 
-    /// Why nothing more is written, if that is so.
+    /// The error that stopped all writes, if any.
     pub fn stopped(&self) -> Option<&StoreError> {
         self.stopped.get()
     }
@@ -66,7 +69,7 @@ impl Checkpointer {
         self.stop_with(&self.lock(), why);
     }
 
-    /// Writes the whole log into the database, and cuts it to nothing.
+    /// Checkpoints the whole log and truncates it.
     pub fn empty(&self) -> Result<(), StoreError> {
         let connection = self.lock();
         self.stopped().cloned().map_or(Ok(()), Err)?;
@@ -92,7 +95,7 @@ impl Checkpointer {
         engine(error)
     }
 
-    /// Copies what no reader needs in the log. If that fails nothing is lost, but the log grows.
+    /// Checkpoints as much of the log as readers allow. A failure loses nothing, but the log grows.
     fn copy(&self, connection: &Connection) {
         if self.stopped().is_some() {
             return;
@@ -135,7 +138,7 @@ pub fn failed_fsync(error: &impl std::fmt::Display) -> StoreError {
     StoreError::Unavailable { what }
 }
 
-/// The thread that copies the bulk, as the writer holds it. Dropping it waits for the copy that is under way.
+/// The writer's handle to the background checkpoint thread. Dropping it waits for any copy in progress.
 pub struct Background {
     checkpointer: Arc<Checkpointer>,
     wake: Option<SyncSender<()>>,

@@ -15,7 +15,7 @@ pub fn ban(c: &Connection, key: &KeyName, epoch: Epoch, peer: &NodeName, what: &
     .map(|_| ())
 }
 
-/// Lifts a ban for an operator. Rows of earlier epochs count as long as they are there, so all of them go.
+/// Lifts a ban at an operator's request. Rows of earlier epochs still count as bans, so they are deleted too.
 pub fn lift(c: &Connection, key: &KeyName, peer: &NodeName) -> Result<(), StoreError> {
     run(c, "DELETE FROM ban WHERE key = ?1 AND peer = ?2", params![key.as_str(), peer.as_str()]).map(|_| ())
 }

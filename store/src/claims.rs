@@ -1,5 +1,5 @@
-//! Claims on limits' lines. The rule for conflicts is applied inside the transaction, to only those rows of the line
-//! that decide it.
+//! Reservations in limit buckets. Conflicts are checked inside the transaction, reading only the rows that can affect
+//! the outcome.
 
 mod held;
 
@@ -12,12 +12,12 @@ use tally_domain::{Claims, Digest, Interval, LineClaim, LineId, RequestId, UnixM
 
 const COLUMNS: &str = "SELECT once, request, nth, from_unit, to_unit, first, last FROM claim";
 
-/// Takes the claims on all lines. If one line refuses, the caller undoes the whole step.
+/// Stores the reservations in all their buckets. If one is refused, the caller rolls back the whole write batch.
 pub fn claim(c: &Connection, by: &Claimant, claims: &Claims) -> Result<(), StoreError> {
     claims.lines().iter().try_for_each(|claim| take(c, by, claim, claims.issued_at()))
 }
 
-/// The whole memory of a line.
+/// Reads all reservations in a limit bucket.
 pub fn line(c: &Connection, line: &LineId) -> Result<LineMemory, StoreError> {
     Ok(LineMemory::new(line_totals(c, line)?.forgotten, together(whole(c, line)?)))
 }
@@ -32,7 +32,8 @@ fn take(c: &Connection, by: &Claimant, claim: &LineClaim, issued_at: UnixMillis)
     let own = of(c, &line, &by.once)?;
     let mut pieces = near(c, by, claim, line_totals.sizes)?;
     let beyond = beyond(c, by, claim, issued_at, line_totals.sizes)?;
-    // The sum matters only if another claim lies beyond the line's end: then the limit was higher once.
+    // The sum matters only if another reservation lies beyond the bucket's maximum, which means that the limit was
+    // lowered.
     let sum = match beyond {
         Some(_) => held::of_others(c, claim, by, issued_at, line_totals.held)?,
         None => 0,
@@ -50,7 +51,7 @@ fn take(c: &Connection, by: &Claimant, claim: &LineClaim, issued_at: UnixMillis)
     run(c, "DELETE FROM claim WHERE line = ?1 AND last < ?2", params![line.0.0, forgotten.0.cast_signed()]).map(|_| ())
 }
 
-/// Keeps a claim that another node has voted for.
+/// Stores a reservation that another node has voted for.
 pub fn keep_told(c: &Connection, line: &LineId, told: &Voted) -> Result<(), StoreError> {
     let (totals, own) = (line_totals(c, line)?, of(c, line, &told.by.once)?);
     let voted = rules::told_claim(&own, told);
@@ -58,18 +59,19 @@ pub fn keep_told(c: &Connection, line: &LineId, told: &Voted) -> Result<(), Stor
     put_totals(c, line, totals.with(&own, &voted))
 }
 
-/// Notes that claims before this time may be missing. The next vote on the line drops those that are here.
+/// Records that reservations before this time may be missing. The next vote on the bucket prunes any that remain.
 pub fn note_forgotten(c: &Connection, line: &LineId, time: UnixMillis) -> Result<(), StoreError> {
     let totals = line_totals(c, line)?;
     put_totals(c, line, LineTotals { forgotten: totals.forgotten.max(time), ..totals })
 }
 
-/// The claims of all lines that follow a place. It reads so many pieces that the first `limit` claims are whole.
+/// Lists the reservations of all buckets after a cursor. Reads enough ranges for the first `limit` reservations to be
+/// complete.
 pub fn list(c: &Connection, after: Option<ClaimPlace>, limit: u32) -> Result<Vec<(LineId, Voted)>, StoreError> {
     let sql = "SELECT once, request, nth, from_unit, to_unit, first, last, line FROM claim INDEXED BY claim_by_claimant
                WHERE once >= ?1 AND (once, line, request, nth) > (?1, ?2, ?3, ?4)
                ORDER BY once, line, request, nth, from_unit LIMIT ?5 * ?6";
-    // Claims are numbered from 1, so all follow the place of zeros.
+    // Reservations are numbered from 1, so all of them sort after the all-zero cursor.
     let (once, line, request, nth) =
         after.map(|(once, line, id, nth)| (once.0, line.0.0, id.0, nth)).unwrap_or_default();
     let bounds = params![once, line, request, nth, limit, INTERVALS_MAX as u32];
@@ -108,7 +110,7 @@ fn put(c: &Connection, line: &LineId, by: &Claimant, voted: &Voted) -> Result<()
     Ok(())
 }
 
-/// The row of a line, with totals over all its claims.
+/// A limit bucket's row, with totals over all its reservations.
 struct LineTotals {
     forgotten: UnixMillis,
     sizes: i64,
@@ -116,7 +118,7 @@ struct LineTotals {
 }
 
 impl LineTotals {
-    /// The totals once a claimant that has the claims `own` has this one too.
+    /// Returns the totals after adding `voted` to a claimant's existing reservations `own`.
     fn with(self, own: &[Voted], voted: &Voted) -> Self {
         let held = self.held.less(most(own)).and(most(own).max(voted.units()));
         let sizes = voted.intervals.iter().fold(self.sizes, |sizes, piece| sizes | 1 << size(*piece));
@@ -144,24 +146,24 @@ fn line_totals(c: &Connection, line: &LineId) -> Result<LineTotals, StoreError> 
     Ok(LineTotals { forgotten, sizes, held: held.map_or_else(|| held::whole(c, line), Ok)? })
 }
 
-/// The size of pieces that were written before sizes were stored: they have any length.
+/// The size class of ranges that were written before size classes were stored. They can have any length.
 const ANY_SIZE: u32 = 32;
 
-/// Pieces of one size differ in length by a factor below two to this power.
+/// Ranges in one size class differ in length by less than a factor of two to this power.
 const BITS_PER_SIZE: u32 = 4;
 
 fn size(piece: Interval) -> u32 {
     piece.units().checked_ilog2().unwrap_or(0) / BITS_PER_SIZE
 }
 
-/// The sizes of the pieces on a line, each with a length that all its pieces stay below.
+/// The size classes present in a bucket, each with an upper bound on the length of its ranges.
 fn sizes(sizes: i64) -> impl Iterator<Item = (u32, u128)> {
     let longer = |size| 1_u128.checked_shl((size + 1) * BITS_PER_SIZE).unwrap_or(u128::MAX);
     (0..=ANY_SIZE).filter(move |size| sizes >> size & 1 == 1).map(move |size| (size, longer(size)))
 }
 
-/// A piece of another request's claim that ends beyond the line, if there is one near this time: the limit was higher
-/// once.
+/// Finds another request's range that counts at `at` and ends beyond the bucket's maximum. Such a range means that the
+/// limit was lowered.
 fn beyond(
     c: &Connection,
     by: &Claimant,
@@ -186,12 +188,12 @@ fn beyond(
     Ok(None)
 }
 
-/// The first moment that is near `at`: a claim last issued before it is not near.
+/// The earliest last-issue time with which a reservation still counts at `at`.
 fn near_from(at: UnixMillis, horizon: u64) -> i64 {
     at.0.checked_sub(horizon).map_or(0, |apart| apart.saturating_add(1)).cast_signed()
 }
 
-/// Every piece of others that shares a unit with the claim.
+/// Returns every range of other claimants that overlaps the reservation.
 fn near(c: &Connection, by: &Claimant, claim: &LineClaim, known: i64) -> Result<Vec<Piece>, StoreError> {
     let sql =
         format!("{COLUMNS} WHERE line = ?1 AND size = ?2 AND from_unit >= ?3 AND from_unit < ?4 AND to_unit > ?5");
@@ -207,14 +209,14 @@ fn near(c: &Connection, by: &Claimant, claim: &LineClaim, known: i64) -> Result<
     Ok(pieces)
 }
 
-/// Claims of one claimant. The statement names its index, because SQLite would take the primary key and walk the whole
-/// line.
+/// Reads one claimant's reservations. The query names its index, because SQLite would otherwise use the primary key and
+/// scan the whole bucket.
 fn of(c: &Connection, line: &LineId, once: &Digest) -> Result<Vec<Voted>, StoreError> {
     let sql = format!("{COLUMNS} INDEXED BY claim_by_claimant WHERE once = ?1 AND line = ?2");
     Ok(together(all(c, &sql, params![once.0, line.0.0], piece)?))
 }
 
-/// One row.
+/// One row, which is one reserved range.
 struct Piece {
     by: Claimant,
     nth: u32,
@@ -239,7 +241,8 @@ fn claimant(row: &Row<'_>) -> Result<Claimant, StoreError> {
     Ok(Claimant { once: Digest(column(row, 0)?), request: RequestId(column(row, 1)?) })
 }
 
-/// Groups pieces by claim, ascending. Each is kept once, because a long piece may have been found twice.
+/// Groups ranges by reservation, in ascending order. Removes duplicates, because a long range may have been found
+/// twice.
 fn together(mut pieces: Vec<Piece>) -> Vec<Voted> {
     pieces.sort_by_key(|p| p.interval);
     let mut claims: BTreeMap<(Claimant, u32), Voted> = BTreeMap::new();

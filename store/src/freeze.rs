@@ -33,7 +33,8 @@ pub fn store(c: &Connection, write: &FreezeWrite) -> Result<(), StoreError> {
     }
 }
 
-/// The freezes in force of this key and of everything, and the key's retirement, in one statement: every use asks for both.
+/// Reads the key's active freezes, the cluster's active freezes and the key's retirement in one query, because every
+/// use of a key needs them all.
 pub fn stops(c: &Connection, key: &KeyName) -> Result<Stops, StoreError> {
     let sql = "SELECT node, id, key, 1 FROM freeze WHERE lifted_by IS NULL AND (key IS NULL OR key = ?1)
                UNION ALL SELECT NULL, NULL, name, 0 FROM key_end WHERE name = ?1";
@@ -44,7 +45,7 @@ pub fn stops(c: &Connection, key: &KeyName) -> Result<Stops, StoreError> {
     Ok(Stops { retired: rows.contains(&None), freezes: rows.into_iter().flatten().collect() })
 }
 
-/// All freezes, by who made them and their ids.
+/// All freezes, ordered by imposing node and ID.
 pub fn freezes(c: &Connection) -> Result<Vec<FreezeRow>, StoreError> {
     all(c, "SELECT node, id, key, statement FROM freeze ORDER BY node, id", [], |row| {
         let state = match column(row, 3)? {

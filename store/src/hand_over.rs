@@ -1,4 +1,4 @@
-//! The hand-over: what this node was told, and its own rows in pages for a new machine.
+//! State sync: stores the data that this node received, and lists its own rows in pages for a new machine.
 
 use crate::read::{name, number};
 use crate::sql::{all, column, damaged, first, run};
@@ -83,7 +83,7 @@ fn bound_row(row: &Row<'_>) -> Read<BoundRequest> {
     BoundRequest::from_bytes(&column::<Vec<u8>>(row, 0)?).ok_or_else(|| damaged("table bound_request: a body"))
 }
 
-/// The parameters of a list of requests. No tenant has an empty name.
+/// The query parameters for a page of requests. No tenant has an empty name, so that sorts before all rows.
 fn following(after: Option<RequestRef<'_>>, limit: u32) -> (&str, [u8; 16], u32) {
     after.map_or(("", [0; 16], limit), |(tenant, request)| (tenant.as_str(), request.0, limit))
 }

@@ -1,4 +1,5 @@
-//! Backups of what has one home: notes what changes (`track`), reads it out (`export`), and takes it back (`import`).
+//! Backups of HSM keys, KEKs and token domains, which exist only on their home node. Tracks changes (`track`), exports
+//! them (`export`) and restores them (`import`).
 
 mod export;
 mod import;

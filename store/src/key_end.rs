@@ -26,12 +26,12 @@ pub fn store(c: &Connection, key: &KeyName, write: &KeyEndWrite) -> Result<(), S
     }
 }
 
-/// How far this node has come with one key's end.
+/// This node's progress in retiring or destroying a key.
 pub fn state(c: &Connection, key: &KeyName) -> Result<Option<EndState>, StoreError> {
     first(c, "SELECT state FROM key_end WHERE name = ?1", [key.as_str()], state_in)
 }
 
-/// All of them, by key.
+/// All retired and destroyed keys, ordered by name.
 pub fn rows(c: &Connection) -> Result<Vec<KeyEndRow>, StoreError> {
     all(c, "SELECT state, name, certificate FROM key_end ORDER BY name", [], |row| {
         Ok(KeyEndRow { state: state_in(row)?, key: name(row, 1)?, certificate: column(row, 2)? })

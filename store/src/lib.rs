@@ -1,13 +1,15 @@
 //! Durable state of one node in one SQLite file, behind [`tally_domain::ports::store::Store`].
 //!
-//! Does: applies a step all or not at all, as the port's rules allow; groups the steps of many callers into one
-//! transaction and one fsync, or one entry of the [replicas'](replica) journal; keeps the log append-only and dense; refuses a file that another node has open, that a
-//! newer program made, or that is not ours.
-//! Does not: seal or check what it is given (callers seal shares and verify signatures), know the time, or need an
-//! asynchronous runtime: one thread of its own writes, another makes checkpoints, readers read on theirs.
+//! The store applies each write batch atomically, as the interface's rules allow. It groups many callers' batches into
+//! one transaction and one fsync, or into one entry of the [replicas'](replica) journal. It keeps the audit log
+//! append-only and without gaps. It refuses a file that another node has open, that a newer version created, or that
+//! belongs to another program.
 //!
-//! A disk that is full refuses the steps that do not fit, and the store goes on. A failed fsync stops all writing until
-//! the file is opened again: the kernel may have dropped the pages, so a later fsync that succeeds would prove nothing.
+//! It does not encrypt or verify its input: callers encrypt shares and verify signatures. It reads no clock and needs
+//! no async runtime. One dedicated thread writes, another runs checkpoints, and reads run on the caller's thread.
+//!
+//! On a full disk, the batches that do not fit fail and the store continues. A failed fsync stops all writing until the
+//! file is reopened. The kernel may have dropped the pages, so a later successful fsync would prove nothing.
 
 mod apply;
 mod approvals;
@@ -57,7 +59,7 @@ use writer::{Role, Writer};
 pub struct Options {
     /// Quota of the database file in pages of 4 KiB; none means the disk is the limit.
     pub max_pages: Option<u32>,
-    /// Open it as one of a node's [replicas](replica): it takes no step before [`SqliteStore::own`].
+    /// Open the store as one of a node's [replicas](replica). It accepts no write batch before [`SqliteStore::own`].
     pub replica: bool,
 }
 
@@ -69,7 +71,7 @@ pub struct SqliteStore {
     reader: Mutex<Connection>,
     /// For the long reads of backups, which must not hold up those of requests.
     exporter: Mutex<Connection>,
-    /// For sinks of events, which may read a million leaves in a row.
+    /// For event sinks, which may read a million audit log entries in a row.
     outbox: Mutex<Connection>,
     /// Held while the whole file is copied.
     copying: Mutex<()>,
@@ -79,16 +81,16 @@ pub struct SqliteStore {
 }
 
 impl SqliteStore {
-    /// Opens the file, or makes it.
+    /// Opens or creates the file.
     ///
     /// # Errors
-    /// [`StoreError::Unavailable`] when it cannot be made, is open elsewhere, or is of a newer schema or another
-    /// program; [`StoreError::Damaged`] when it is not a whole database.
+    /// [`StoreError::Unavailable`] if it cannot be created, is open elsewhere, has a newer schema or belongs to another
+    /// program. [`StoreError::Damaged`] if it is corrupt.
     pub fn open(path: &Path) -> Result<Self, StoreError> {
         Self::open_with(path, &Options::default())
     }
 
-    /// Opens the file, or makes it, with options.
+    /// Opens or creates the file with the given options.
     ///
     /// # Errors
     /// As [`SqliteStore::open`].

@@ -1,11 +1,11 @@
-//! The names of limits' lines, for people.
+//! Human-readable names of limit buckets.
 
 use crate::sql::{all, column, damaged, first, run};
 use rusqlite::{Connection, params};
 use tally_domain::ports::store::{NamedLine, StoreError};
 use tally_domain::{Digest, LimitId, LineId};
 
-/// Stores the name of a line, which never changes.
+/// Stores a bucket's name, which never changes.
 pub fn name(c: &Connection, named: &NamedLine) -> Result<(), StoreError> {
     let line = named.line.0.0;
     run(
@@ -20,7 +20,7 @@ pub fn name(c: &Connection, named: &NamedLine) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// The named lines with a remembered claim, by limit; at most `limit` of them.
+/// Returns up to `limit` named buckets that have a stored reservation, selected in order of limit ID.
 pub fn named(c: &Connection, limit: u32) -> Result<Vec<NamedLine>, StoreError> {
     let sql = "SELECT line FROM line_name n
                WHERE EXISTS (SELECT 1 FROM claim WHERE claim.line = n.line) ORDER BY limit_id, line LIMIT ?1";
@@ -29,7 +29,7 @@ pub fn named(c: &Connection, limit: u32) -> Result<Vec<NamedLine>, StoreError> {
     lines.into_iter().filter_map(|line| name_of(c, line).transpose()).collect()
 }
 
-/// The name of a line, if it has one.
+/// Returns a bucket's name, if it has one.
 pub fn name_of(c: &Connection, line: LineId) -> Result<Option<NamedLine>, StoreError> {
     first(c, "SELECT limit_id FROM line_name WHERE line = ?1", [line.0.0], |row| {
         let limit = LimitId::parse(&column::<String>(row, 0)?).map_err(|e| damaged(e.to_string()))?;

@@ -4,8 +4,8 @@ use crate::sql::engine;
 use rusqlite::{Connection, TransactionBehavior};
 use tally_domain::ports::store::StoreError;
 
-/// In order; a file that was released is never changed, only followed by another. Replicas each run them, so none may
-/// depend on the time or on chance.
+/// The migrations, in order. Never change a released one; add another instead. Each replica runs them separately, so
+/// none may depend on the time or on randomness.
 pub const MIGRATIONS: [&str; 25] = [
     include_str!("../migrations/0001_first.sql"),
     include_str!("../migrations/0002_hsm_keys.sql"),

@@ -18,20 +18,21 @@ use tally_domain::ports::store::StoreError;
 /// First SQLite without the WAL-reset bug, which could lose committed data when two connections write and checkpoint.
 const SQLITE_VERSION_MIN: i32 = 3_051_003;
 
-/// How long a connection waits for the other. They meet only in recovery and checkpoints, which take milliseconds.
+/// How long a connection waits for another's lock. They contend only during recovery and checkpoints, which take
+/// milliseconds.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Statements kept compiled by each connection: more than the crate has, so that none is compiled twice.
 const STATEMENTS_KEPT: usize = 256;
 
-/// Most memory for the writer's pages. With SQLite's 2 MiB, a batch of cards changes more pages than fit, and these are
-/// written and read again before the commit.
+/// Size of the writer's page cache. With SQLite's default of 2 MiB, a batch of cards overflows the cache, and pages are
+/// written and read back before the commit.
 const CACHE_KIB: i64 = 16 * 1024;
 
-/// Only the node's own user may read the file: it holds sealed shares and clients' requests.
+/// Only the node's own user may read the file, because it holds encrypted shares and clients' requests.
 const FILE_MODE: u32 = 0o600;
 
-/// A copy that went on by itself would be a second node with the same identity.
+/// A replica's copy that ran standalone would be a second node with the same identity.
 const MOVED: &str = "it is a replica's copy of a store that has moved to PostgreSQL; put [store] back into the configuration, or \
                      move the store back with `tallyd --store-to sqlite`";
 
@@ -61,13 +62,13 @@ pub fn open(path: &Path, options: &Options) -> Result<Opened, StoreError> {
     settle_log(&writer).map_err(in_file)?;
     match (history::is_active(&writer).map_err(in_file)?, options.replica) {
         (false, _) => migrate(&mut writer).map_err(in_file)?,
-        // Its schema is the journal's.
+        // A replica gets its migrations through the journal.
         (true, true) => {}
         (true, false) => return Err(in_file(StoreError::Unavailable { what: MOVED.into() })),
     }
     if options.replica {
-        // The journal has each commit on its disk before this file does. Without an fsync at each commit, a loss of power
-        // takes the file back to an earlier one, and it catches up ("PRAGMA synchronous" in SQLite's manual).
+        // Each commit is durable in the journal before it reaches this file. Without an fsync per commit, a power loss
+        // rolls the file back to an earlier commit, and it then catches up ("PRAGMA synchronous" in SQLite's manual).
         writer.pragma_update(None, "synchronous", "NORMAL").map_err(engine)?;
     }
     keep_in_memory(&writer).map_err(in_file)?;
@@ -85,7 +86,7 @@ pub fn open(path: &Path, options: &Options) -> Result<Opened, StoreError> {
     Ok(Opened { path, writer, reader, exporter, outbox, checkpointer, lock })
 }
 
-/// Makes the file if there is none, private from its first moment; returns its canonical path.
+/// Creates the file with private permissions if it does not exist. Returns its canonical path.
 ///
 /// An existing file is not opened here: closing a second descriptor would drop SQLite's own locks in this process.
 pub fn create(path: &Path) -> std::io::Result<PathBuf> {
@@ -103,7 +104,8 @@ pub fn create(path: &Path) -> std::io::Result<PathBuf> {
     }
 }
 
-/// Takes the lock that one open store holds: a file beside the database, never removed, so that there is only one.
+/// Takes the store's exclusive lock. The lock file sits beside the database and is never removed, so that all processes
+/// lock the same file.
 fn lock(path: &Path, is_replica: bool) -> Result<File, StoreError> {
     let mut name = OsString::from(path);
     name.push(".lock");
@@ -141,12 +143,12 @@ pub fn connect(path: &Path) -> Result<Connection, StoreError> {
     Ok(c)
 }
 
-/// Sets WAL with an fsync at each commit, and checks that SQLite took it: it silently ignores a pragma that it does not
-/// like.
+/// Enables WAL mode with an fsync at each commit. Reads the settings back, because SQLite silently ignores a pragma
+/// that it cannot apply.
 fn settle_writer(c: &Connection) -> Result<(), StoreError> {
     let mode: String = c.pragma_update_and_check(None, "journal_mode", "WAL", |row| row.get(0)).map_err(engine)?;
     c.pragma_update(None, "synchronous", "FULL").map_err(engine)?;
-    // Overwrites deleted data: the keys that seal a deleted card number live on.
+    // Overwrite deleted data, because the keys that encrypted a deleted card number still exist.
     let overwrites: i64 = c.pragma_update_and_check(None, "secure_delete", true, |row| row.get(0)).map_err(engine)?;
     let synchronous: i64 = c.pragma_query_value(None, "synchronous", |row| row.get(0)).map_err(engine)?;
     if mode == "wal" && synchronous == 2 && overwrites == 1 {
@@ -158,9 +160,9 @@ fn settle_writer(c: &Connection) -> Result<(), StoreError> {
     }
 }
 
-/// Keeps the writer's pages in memory, and the copies by which a step is undone. SQLite would write those to a temporary
-/// file from 64 KiB on ("Temporary Files Used By SQLite", statement journals); they are no part of what is durable.
-/// Steps are bounded and migrations are not, so this comes after them.
+/// Keeps the writer's pages in memory, along with the statement journals that roll back a write batch. SQLite would
+/// spill those to a temporary file from 64 KiB on ("Temporary Files Used By SQLite"), but they play no part in
+/// durability. Write batches are bounded in size and migrations are not, so call this after migrating.
 fn keep_in_memory(c: &Connection) -> Result<(), StoreError> {
     c.pragma_update(None, "temp_store", "MEMORY").map_err(engine)?;
     c.pragma_update(None, "cache_size", -CACHE_KIB).map_err(engine)
@@ -168,9 +170,9 @@ fn keep_in_memory(c: &Connection) -> Result<(), StoreError> {
 
 /// Moves the commits that the last process left in the write-ahead log into the database, on the disk.
 ///
-/// After a failed fsync the kernel takes the lost pages for written, so that the log reads as whole until the power
-/// goes (Rebello et al., "Can Applications Recover from fsync Failures?", USENIX ATC 2020). Copying them into the
-/// database writes them anew; if that fails, the store does not open.
+/// After a failed fsync, the kernel marks the lost pages as clean, so the log appears intact until a power loss
+/// (Rebello et al., "Can Applications Recover from fsync Failures?", USENIX ATC 2020). Copying them into the database
+/// writes them again. If that fails, the store does not open.
 fn settle_log(c: &Connection) -> Result<(), StoreError> {
     empty_log(c).unwrap_or_else(|e| Err(engine(e))).map_err(|e| match e {
         StoreError::Unavailable { what } => StoreError::Unavailable {

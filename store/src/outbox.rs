@@ -8,7 +8,7 @@ use std::sync::{MutexGuard, PoisonError};
 use tally_domain::ports::store::{Outbox, RequestOrigin, SinkRow, StoreError};
 use tally_domain::{Digest, FreezeName, RequestId, Scope, SinkName, Tenant, UnixMillis};
 
-/// Stores how far a sink has come.
+/// Stores a sink's delivery position.
 pub fn put(c: &Connection, row: &SinkRow) -> Result<(), StoreError> {
     let sql = "INSERT OR REPLACE INTO sink (name, leaf, slot, since, failing_since) VALUES (?1, ?2, ?3, ?4, ?5)";
     let failing_since = row.failing_since.map(|since| since.0.cast_signed());
@@ -66,7 +66,7 @@ impl Outbox for SqliteStore {
     }
 
     fn tenants_with(&self, request: &RequestId) -> Result<Vec<Tenant>, StoreError> {
-        // Steps from tenant to tenant in the index of (tenant, request): there is none by the id alone.
+        // Skip-scan the (tenant, request) index by tenant, because there is no index on the request ID alone.
         let sql = "WITH RECURSIVE tenants (name) AS (
                        SELECT MIN(tenant) FROM request
                        UNION ALL

@@ -89,18 +89,18 @@ pub fn old_frontier(c: &Connection, size: u64) -> Result<Option<Vec<u8>>, StoreE
     first(c, sql, [size, size], |row| column(row, 0))
 }
 
-/// The first leaf of a detached content.
+/// The index of the first audit log entry that holds a detached content.
 pub fn content_leaf(c: &Connection, id: &ContentId) -> Result<Option<u64>, StoreError> {
     first(c, "SELECT first_leaf FROM content WHERE id = ?1", [id.0.0], |row| number(row, 0))
 }
 
-/// Number of leaves.
+/// The number of audit log entries.
 pub fn log_size(c: &Connection) -> Result<u64, StoreError> {
     let size = first(c, "SELECT COALESCE(MAX(idx) + 1, 0) FROM log", [], |row| number(row, 0))?;
     size.ok_or_else(|| damaged("table log has no size"))
 }
 
-/// Leaves from an index on. A gap means that somebody has cut the file by hand.
+/// Reads audit log entries starting at an index. A gap means that rows were deleted from the file manually.
 pub fn leaves(c: &Connection, from: u64, limit: u32) -> Result<Vec<Vec<u8>>, StoreError> {
     let Ok(start) = i64::try_from(from) else { return Ok(Vec::new()) };
     let rows =

@@ -1,5 +1,5 @@
-//! A store as one of a node's replicas. The owner hands what each group of steps has changed to a [`Journal`] before it
-//! commits; followers run the same statements.
+//! A store as one of a node's replicas. Before committing a group of write batches, the owner appends its changes to a
+//! [`Journal`]. Followers run the same SQL statements.
 //!
 //! Entries are numbered, and each belongs to a term: one replica's time as the owner. An owner never writes two entries
 //! with one number, so two stores with the same [`Position`] have the same rows (Ongaro and Ousterhout, "In Search of an
@@ -22,7 +22,8 @@ use tally_domain::ports::store::StoreError;
 /// The schema that this program reads and writes.
 pub const SCHEMA: u32 = MIGRATIONS.len() as u32;
 
-/// One replica's time as the owner. Random, not counted: a database that has lost commits would count one twice.
+/// One replica's time as the owner. It is random rather than a counter, because a database that has lost commits would
+/// reuse a number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Term(pub [u8; 16]);
 
@@ -35,7 +36,7 @@ pub struct Position {
     pub term: Term,
 }
 
-/// What one group of steps has changed.
+/// A journal entry: the changes made by one group of write batches.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
     /// The entry before this one.
@@ -47,40 +48,40 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// Where a store is when it has this entry.
+    /// A store's position after applying this entry.
     pub fn position(&self) -> Position {
         Position { seq: self.after.seq + 1, term: self.term }
     }
 }
 
-/// Where an owner's changes become durable. After an error of either method the store writes no more.
+/// The durable log of an owner's changes. After an error from either method, the store stops writing.
 pub trait Journal: Send {
     /// Returns when the entry is durable, as the next one.
     ///
     /// # Errors
-    /// When that is not known. The entry may be there all the same.
+    /// If durability is not confirmed. The entry may still have been written.
     fn append(&mut self, entry: &Entry) -> Result<(), StoreError>;
 
     /// Returns when it is certain that nobody has written after `head`.
     ///
     /// # Errors
-    /// When that is not known.
+    /// If that cannot be confirmed.
     fn confirm(&mut self, head: Position) -> Result<(), StoreError>;
 }
 
-/// What a file is to a journal.
+/// A database file's replication status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Standing {
     /// It has no log yet.
     Empty,
-    /// It is a whole store of its own.
+    /// It is a standalone store.
     Alone,
     /// It is a replica's copy.
     Replica(Position),
 }
 
 impl SqliteStore {
-    /// What this file is to a journal.
+    /// Returns this file's replication status.
     ///
     /// # Errors
     /// [`StoreError`].
@@ -96,7 +97,7 @@ impl SqliteStore {
         history::has(&self.reader(), position)
     }
 
-    /// The file's schema. A follower's is its owner's, whatever its own program knows.
+    /// The file's schema version. A follower has its owner's schema, whichever version its own program supports.
     ///
     /// # Errors
     /// [`StoreError`].
@@ -104,7 +105,8 @@ impl SqliteStore {
         migrate::version(&self.reader())
     }
 
-    /// Changes whenever a step changes keys, freezes, bundles or anything else that a node keeps in memory.
+    /// A counter that changes whenever a write batch changes keys, freezes, bundles or anything else that a node caches
+    /// in memory.
     ///
     /// # Errors
     /// [`StoreError`].
@@ -112,7 +114,7 @@ impl SqliteStore {
         history::revision(&self.reader())
     }
 
-    /// Makes the store as it is the beginning of a journal. From now on it opens as a replica only.
+    /// Starts a journal from the store's current state. From then on, the file opens only as a replica.
     ///
     /// # Errors
     /// [`StoreError`].
@@ -121,7 +123,7 @@ impl SqliteStore {
         self.checkpointer.empty().map(|()| position)
     }
 
-    /// Makes a replica's copy a store of its own.
+    /// Turns a replica's copy into a standalone store.
     ///
     /// # Errors
     /// [`StoreError`].
@@ -150,10 +152,11 @@ impl SqliteStore {
         Ok(())
     }
 
-    /// Takes steps from now on, through `journal`. An older schema is migrated first, by entries like any other.
+    /// Becomes the owner, accepting write batches through `journal`. An older schema is migrated first, by ordinary
+    /// journal entries.
     ///
     /// # Errors
-    /// When the file is no replica's, its schema is newer than [`SCHEMA`], or the journal fails.
+    /// If the file is not a replica's copy, its schema is newer than [`SCHEMA`], or the journal fails.
     pub fn own(&self, term: Term, journal: Box<dyn Journal>) -> Result<(), StoreError> {
         self.own_with(term, journal, &MIGRATIONS)
     }

@@ -1,13 +1,13 @@
-//! Running statements, and what an engine error means to the caller.
+//! Runs SQL statements and maps SQLite errors to store errors.
 
 use crate::replica::changes;
 use rusqlite::{Connection, Error, ErrorCode, Params, Row, ToSql, ffi};
 use tally_domain::ports::store::StoreError;
 
-/// Runs a statement that gives no rows; the number of rows it changed.
+/// Runs a statement that returns no rows. Returns the number of rows changed.
 ///
-/// Every statement that writes passes here, and gives the same rows when a replica runs it again: times and random values
-/// are parameters, and a `LIMIT` has an order without ties.
+/// Every writing statement goes through here, and must produce the same rows when a replica replays it. Times and
+/// random values must be parameters, and a `LIMIT` needs an order without ties.
 pub fn run(c: &Connection, sql: &str, values: &[&dyn ToSql]) -> Result<usize, StoreError> {
     let mut statement = c.prepare_cached(sql).map_err(engine)?;
     let changed = statement.execute(values).map_err(engine)?;
@@ -50,13 +50,13 @@ pub fn column<T: rusqlite::types::FromSql>(row: &Row<'_>, index: usize) -> Resul
     row.get(index).map_err(engine)
 }
 
-/// Undoes all of the writer's open transaction, and opens another in its place.
+/// Rolls back the writer's open transaction and begins a new one.
 pub fn begin_anew(c: &Connection) -> Result<(), StoreError> {
     c.execute_batch("ROLLBACK; BEGIN IMMEDIATE").map_err(engine)
 }
 
-/// Writes the write-ahead log into the database and cuts it to nothing. The outer error is the engine's; the inner one
-/// says that another connection uses the log.
+/// Checkpoints and truncates the write-ahead log. The outer error is SQLite's. The inner one means that another
+/// connection is using the log.
 pub fn empty_log(c: &Connection) -> Result<Result<(), StoreError>, Error> {
     let busy: i64 = c.query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |row| row.get(0))?;
     if busy == 0 {
@@ -66,7 +66,7 @@ pub fn empty_log(c: &Connection) -> Result<Result<(), StoreError>, Error> {
     Ok(Err(StoreError::Unavailable { what: "the write-ahead log is in use; ask again".into() }))
 }
 
-/// Writes into the database what no reader needs in the write-ahead log, without waiting for anybody.
+/// Checkpoints as much of the write-ahead log as readers allow, without blocking.
 pub fn copy_log(c: &Connection) -> Result<(), Error> {
     c.query_row("PRAGMA wal_checkpoint(PASSIVE)", [], |_| Ok(()))
 }
@@ -76,9 +76,9 @@ pub fn is_failed_fsync(e: &Error) -> bool {
     matches!(e.sqlite_error().map(|f| f.extended_code), Some(ffi::SQLITE_IOERR_FSYNC | ffi::SQLITE_IOERR_DIR_FSYNC))
 }
 
-/// What an engine error means: no room, a damaged file, or a disk or engine that does not work.
+/// Classifies an SQLite error as a full disk, a damaged file, or another disk or engine failure.
 pub fn engine(e: Error) -> StoreError {
-    // Callers are told only a reason; the operator finds the text here.
+    // Callers get only an error code, so log the text for the operator.
     tracing::error!(error = %e, "the database fails");
     match &e {
         Error::SqliteFailure(f, _) if f.code == ErrorCode::DiskFull => {

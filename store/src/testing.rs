@@ -1,5 +1,4 @@
-//! A node's state in memory, with cells that change behind the store's back, as somebody with access to the file could
-//! change them.
+//! An in-memory database whose cells can be tampered with, as someone with access to the file could do.
 
 use crate::SqliteStore;
 use crate::apply::apply;
@@ -16,25 +15,25 @@ use tally_domain::ports::store::{Step, StoreError};
 use tally_domain::token::{Fingerprint, IndexKeyNumber, TokenDomain};
 use tally_domain::{Digest, LineId, NodeName, RequestId, Subject, Tenant};
 
-/// The names by which rows are read.
+/// The identifiers of the rows to read.
 pub struct Names {
-    /// Whose requests.
+    /// The tenant that owns the requests.
     pub tenant: Tenant,
-    /// Which requests.
+    /// The request IDs.
     pub requests: Vec<RequestId>,
-    /// Which lines of limits.
+    /// The limit buckets.
     pub lines: Vec<LineId>,
-    /// Which peer.
+    /// The peer.
     pub peer: NodeName,
-    /// Which bundle.
+    /// The bundle's digest.
     pub bundle: Digest,
-    /// Which token domain.
+    /// The token domain.
     pub domain: TokenDomain,
-    /// Whose tokens.
+    /// The subject whose card tokens are read.
     pub subject: Subject,
-    /// Which card's.
+    /// The fingerprint of the card whose tokens are read.
     pub card: (IndexKeyNumber, Fingerprint),
-    /// Which import.
+    /// The import's ID.
     pub import: RequestId,
 }
 
@@ -43,7 +42,7 @@ pub struct Names {
 pub enum Cell {
     /// The old value.
     Same,
-    /// Nothing.
+    /// NULL.
     Null,
     /// A number.
     Number(i64),
@@ -58,11 +57,11 @@ pub enum Cell {
 /// A change of one cell. Table, column and row are numbers; a number beyond the last wraps around.
 #[derive(Debug, Clone)]
 pub struct Change {
-    /// Of which table.
+    /// The table's index.
     pub table: u8,
-    /// Which column.
+    /// The column's index.
     pub column: u8,
-    /// Which row.
+    /// The row's index.
     pub row: u8,
     /// The new value.
     pub to: Cell,
@@ -75,7 +74,7 @@ pub struct Seen {
     pub changed: Vec<String>,
     /// Everything that was read from the changed state, as text.
     pub read: Result<String, StoreError>,
-    /// The outcome of the step that followed.
+    /// The outcome of the write batch that followed.
     pub followed: Result<(), StoreError>,
 }
 
@@ -85,17 +84,17 @@ struct Table {
     key: String,
 }
 
-/// The state.
+/// The in-memory database.
 pub struct Rows {
     connection: Connection,
     tables: Vec<Table>,
 }
 
 impl Rows {
-    /// State after these steps. From here on no rule of the schema holds but its types.
+    /// Applies these write batches, then disables the schema's triggers, foreign keys and check constraints.
     ///
     /// # Errors
-    /// The step that does not fit.
+    /// The error of the first batch that fails.
     pub fn after(steps: &[Step]) -> Result<Self, StoreError> {
         let mut connection = Connection::open_in_memory().map_err(engine)?;
         connection.set_prepared_statement_cache_capacity(1_000);
@@ -117,12 +116,13 @@ impl Rows {
         Ok(Self { connection, tables })
     }
 
-    /// How many tables there are, and columns of each.
+    /// The number of columns in each table.
     pub fn shape(&self) -> Vec<usize> {
         self.tables.iter().map(|table| table.columns.len()).collect()
     }
 
-    /// Changes cells, reads everything, takes a step, and undoes it all. Returns `None` if SQLite refuses a value.
+    /// Changes cells, reads everything, applies a write batch, and rolls it all back. Returns `None` if SQLite refuses
+    /// a value.
     ///
     /// # Errors
     /// An error of SQLite that no changed cell has caused.
@@ -180,7 +180,7 @@ impl Table {
         let before = at(row)?;
         let which = format!("({key}) = (SELECT {key} FROM {name} ORDER BY {key} LIMIT 1 OFFSET ?2)");
         run(c, &format!("UPDATE {name} SET {cell} = {to_be} WHERE {which}"), params![to, row])?;
-        // A number in a column of text is text.
+        // A text column stores a number as text.
         let plain = |quoted: Option<String>| quoted.unwrap_or_default().trim_matches('\'').to_owned();
         Ok((plain(before) != plain(shown)).then(|| format!("{name}.{cell}")))
     }

@@ -74,7 +74,7 @@ fn find(c: &Connection, domain: &TokenDomain) -> Result<Option<Domain>, StoreErr
     })
 }
 
-/// A word that is stored as its number.
+/// Reads an enum that is stored as a number.
 fn word<T>(row: &Row<'_>, at: usize, read: impl Fn(u8) -> Option<T>, what: &str) -> Result<T, StoreError> {
     let number: u8 = column(row, at)?;
     read(number).ok_or_else(|| damaged(format!("table {what} {number}")))
@@ -146,7 +146,7 @@ impl Vault for SqliteStore {
     }
 
     fn forget(&self) -> Result<(), StoreError> {
-        // It would hold up all steps while it waits for the copy, and then fail.
+        // The checkpoint would block all writes while it waits for the copy, and then fail.
         if matches!(self.copying.try_lock(), Err(std::sync::TryLockError::WouldBlock)) {
             return Err(StoreError::Unavailable { what: "the file is being copied; ask again".into() });
         }

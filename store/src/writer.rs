@@ -1,5 +1,5 @@
-//! The one thread that writes: it takes what is queued, applies it in one transaction, and answers when that is on the
-//! disk: its own, or that of the replicas' journal.
+//! The single writer thread. It applies the queued write batches in one transaction, and answers once that is durable
+//! on the local disk or in the replicas' journal.
 
 use crate::apply::apply;
 use crate::checkpointer::{Background, Checkpointer, failed_fsync};
@@ -14,10 +14,12 @@ use std::thread::JoinHandle;
 use tally_domain::ports::Pending;
 use tally_domain::ports::store::{Committed, Step, StoreError};
 
-/// Steps that may wait. More means that the disk is far behind, and callers are better told now than late.
+/// Maximum number of queued write batches. A longer queue means that the disk is far behind, and it is better to fail
+/// early.
 const QUEUE_MAX: usize = 1024;
 
-/// Steps in one transaction: enough to share an fsync widely, few enough to bound what one failure takes along.
+/// Maximum number of write batches per transaction. This amortizes the fsync while bounding how many batches one
+/// failure affects.
 const GROUP_MAX: usize = 256;
 
 struct Job {
@@ -25,20 +27,20 @@ struct Job {
     answer: oneshot::Sender<Result<Committed, StoreError>>,
 }
 
-/// The connection that writes, for one user at a time.
+/// The write connection, used by one thread at a time.
 pub struct Pen {
     pub background: Background,
     pub connection: Connection,
     pub role: Role,
 }
 
-/// Who decides what is written.
+/// The store's role in replication.
 pub enum Role {
     /// This store is the node's only one.
     Alone,
-    /// Another replica does; steps are refused.
+    /// Another replica is the owner, so write batches are refused.
     Follower,
-    /// This replica does, for all.
+    /// This replica writes for all replicas.
     Owner(Owner),
 }
 
@@ -50,8 +52,8 @@ pub struct Owner {
 }
 
 impl Owner {
-    /// Makes the changes of an open transaction durable in the journal. Without any it still asks the journal: a step that
-    /// only checks for a freeze proves nothing at a replica that has been replaced.
+    /// Makes the changes of an open transaction durable in the journal. Even without changes, it confirms ownership
+    /// with the journal. A batch that only checks for a freeze would prove nothing on a replica that has been replaced.
     pub fn publish(&mut self, tx: &Connection, changes: &Changes) -> Result<(), StoreError> {
         if changes.is_empty() {
             return self.journal.confirm(self.head);
@@ -65,7 +67,7 @@ impl Owner {
 }
 
 impl Pen {
-    /// Does `work` in a transaction, outside of steps and journal.
+    /// Runs `work` in a transaction, bypassing the queue and the journal.
     pub fn transact<T>(&mut self, work: impl FnOnce(&Connection) -> Result<T, StoreError>) -> Result<T, StoreError> {
         let tx = self.connection.transaction_with_behavior(TransactionBehavior::Immediate).map_err(engine)?;
         let done = work(&tx)?;
@@ -95,12 +97,13 @@ impl Writer {
         Ok(Self { queue: Some(queue), thread: Some(thread), pen })
     }
 
-    /// The connection, between two groups of steps. A transaction is undone when its user panics, so poison is ignored.
+    /// Locks the connection between two group commits. A panic rolls back its transaction, so mutex poisoning is
+    /// ignored.
     pub fn pen(&self) -> MutexGuard<'_, Pen> {
         self.pen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Queues a step at once; the future is ready when it is on the disk or refused.
+    /// Queues a write batch immediately. The future completes when the batch is durable or refused.
     pub fn commit(&self, step: Step) -> Pending<Result<Committed, StoreError>> {
         let (answer, later) = oneshot::channel();
         let sent = match &self.queue {
@@ -147,14 +150,14 @@ fn write(pen: &Mutex<Pen>, jobs: &Receiver<Job>, checkpointer: &Checkpointer) {
             steps.iter().map(|_| Err(failure.error.clone())).collect()
         });
         for (answer, result) in answers.into_iter().zip(results) {
-            // A caller that no longer waits finds the step by reading.
+            // A caller that has stopped waiting can read the outcome from the store.
             let _gone = answer.send(result);
         }
         pen.background.after_commit();
     }
 }
 
-/// What has become of each step of a group.
+/// The outcome of each write batch in a group.
 type Outcomes = Vec<Result<Committed, StoreError>>;
 
 /// A group that was not written. After a fatal failure nothing more is written.
@@ -181,17 +184,18 @@ fn write_group(pen: &mut Pen, steps: &[Step]) -> Result<Outcomes, Failure> {
             let (results, changes) = write_steps(&mut tx, steps, |changes: &mut Changes, c, step| {
                 changes.record(|| history::revise(c, step).and_then(|()| apply(c, step)))
             })?;
-            // From here on the journal may have what this file has not, and no other entry may take that number.
+            // From here on, the journal may have an entry that this file lacks, and no other entry may reuse its
+            // number.
             let committed = owner.publish(&tx, &changes).and_then(|()| tx.commit().map_err(engine));
             committed.map(|()| results).map_err(|error| Failure { error, fatal: true })
         }
     }
 }
 
-/// Applies the steps that fit, and gives what `apply` has noted of them.
+/// Applies the write batches that are not refused. Returns all outcomes and the notes that `apply` collected.
 ///
-/// A savepoint copies every page that its step changes, and nearly all steps fit. So there is none until one does not:
-/// then the transaction begins anew without that step, and with a savepoint for each of the others.
+/// A savepoint copies every page that its batch changes, and nearly all batches succeed. The first pass therefore uses
+/// none. If a batch is refused, the transaction restarts without it, and with a savepoint for each of the others.
 fn write_steps<Notes: Default>(
     tx: &mut Transaction<'_>,
     steps: &[Step],
@@ -213,8 +217,8 @@ fn write_steps<Notes: Default>(
     Ok((steps.iter().enumerate().map(again).collect::<Result<_, _>>()?, notes))
 }
 
-/// A step that does not fit is undone alone; an engine that fails takes the group with it, because SQLite may by then
-/// have rolled back the whole transaction.
+/// A refused batch is rolled back alone. An engine failure fails the whole group, because SQLite may already have
+/// rolled back the transaction.
 fn write_step(
     tx: &mut Transaction<'_>,
     apply: impl FnOnce(&Connection) -> Result<Committed, StoreError>,

@@ -1,4 +1,4 @@
-//! Binding of sealed rows, data keys and fingerprints to their domain.
+//! Binds encrypted rows, data keys and fingerprints to their token domain.
 
 use crate::pan::Pan;
 use tally_domain::SecretBytes;
@@ -8,7 +8,7 @@ use tally_domain::token::{DataKeyNumber, Token, TokenDomain};
 /// Tag that separates fingerprints from anything else that a blind-index key could be made to authenticate.
 const INDEX_TAG: &str = "tally/v1/blind-index";
 
-/// The AAD of a token's row. A row that is moved to another token, domain or key version does not open.
+/// The AAD of a card token's row. A row that is moved to another card token, domain or key version fails to decrypt.
 pub fn row_aad(domain: &TokenDomain, token: &Token, key: DataKeyNumber) -> Digest {
     of_domain("tally/v1/token-row", domain).field(token.as_str().as_bytes()).number(u64::from(key.0)).finish()
 }

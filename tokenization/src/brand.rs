@@ -3,11 +3,11 @@
 use std::ops::RangeInclusive;
 use tally_domain::token::Brand;
 
-/// How many first digits decide the brand.
+/// The number of leading digits that determine the brand.
 const PREFIX_DIGITS: u32 = 6;
 
-/// First and last prefix of a range, the lengths that are issued, and the brand. The narrowest range that has a number
-/// decides, so a brand's own range wins over a wide one around it.
+/// Each range's first and last prefix, issued lengths and brand. The narrowest matching range wins, so a brand's own
+/// range overrides a wider one around it.
 ///
 /// Sources, read on 2026-11-21: braintree/credit-card-type (card-types.ts at 0bac61c) for all that it has; Wikipedia,
 /// "Payment card number", for Visa's 13 digits, Diners 309, JCB's 15 digits, UATP, Verve, and RuPay's 81 and 82;

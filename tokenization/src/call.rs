@@ -1,5 +1,5 @@
-//! A client's call to a token domain. It holds no card number and no subject: those travel beside the intent, which has
-//! only a commitment to them.
+//! A client's call to a token domain. It contains no card number (PAN) and no subject. Those are sent alongside the
+//! intent, which has only a commitment to them.
 
 use crate::pan::Form;
 use prost::Message as _;
@@ -11,16 +11,16 @@ use tally_domain::{RequestId, Subject};
 /// Bytes of the salt in a commitment: as strong as the hash.
 pub const SALT_BYTES: usize = 32;
 
-/// Longest purpose, which is a word of the policy.
+/// Maximum length of a purpose, which is an identifier used in the policy.
 pub const PURPOSE_MAX_BYTES: usize = 64;
 
-/// Most rows of one stream. Larger work takes several streams, and several entries in the log.
+/// Maximum number of rows in one stream. Larger jobs take several streams, and several audit log entries.
 pub const ROWS_MAX: u32 = 10_000_000;
 
 /// A client's call to a token domain: the content of an intent.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TokenCall {
-    /// The purpose, as a word of the policy. May be empty if nothing is revealed.
+    /// The purpose, as the policy names it. May be empty if nothing is revealed.
     pub purpose: String,
     /// The operation.
     pub call: Call,
@@ -29,7 +29,7 @@ pub struct TokenCall {
 /// An operation on cards and tokens.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Call {
-    /// Store the card number that travels beside the intent, and give a token for it.
+    /// Store the card number sent alongside the intent, and return a card token for it.
     Tokenize {
         /// [`commitment`] to the card number.
         card: Digest,
@@ -41,7 +41,7 @@ pub enum Call {
         /// How much of it to show.
         form: Form,
     },
-    /// Find the tokens of the card number that travels beside the intent.
+    /// Find the card tokens of the card number sent alongside the intent.
     Search {
         /// [`commitment`] to the card number.
         card: Digest,
@@ -66,21 +66,21 @@ pub enum Call {
         /// The token.
         token: Token,
     },
-    /// Destroy all card numbers of the subject that travels beside the intent.
+    /// Destroy all card numbers of the subject sent alongside the intent.
     DeleteSubject {
         /// [`commitment`] to the subject.
         subject: Digest,
     },
     /// Store many card numbers.
     TokenizeMany {
-        /// Most rows of the stream.
+        /// The maximum number of rows in the stream.
         rows_max: u32,
         /// The imported file that the card numbers come from, if any.
         import: Option<Import>,
     },
     /// Reveal many card numbers, or parts of them.
     RevealMany {
-        /// Most rows of the stream.
+        /// The maximum number of rows in the stream.
         rows_max: u32,
         /// How much of them to show.
         form: Form,
@@ -92,7 +92,7 @@ pub enum Call {
 pub struct Import {
     /// Names the import; the same in all of its streams.
     pub id: RequestId,
-    /// SHA-256 of the file, so that another file is not taken for the rest of this one.
+    /// SHA-256 of the file, so that an import cannot be resumed with a different file.
     pub source: Digest,
 }
 
@@ -132,7 +132,7 @@ impl Call {
         }
     }
 
-    /// Most rows of the call.
+    /// The maximum number of rows in the call.
     pub fn rows(&self) -> u32 {
         match self {
             Self::TokenizeMany { rows_max, .. } | Self::RevealMany { rows_max, .. } => *rows_max,

@@ -8,7 +8,7 @@ use tally_domain::intent::{BadIntent, decode_canonical};
 pub enum RotatedKey {
     /// The KEK. Its rotation wraps the data keys again.
     Kek,
-    /// The data key. Its rotation seals the card numbers again.
+    /// The data key. Its rotation re-encrypts the card numbers.
     Data,
     /// The blind-index key. Its rotation computes the fingerprints again.
     Index,
@@ -21,25 +21,25 @@ pub enum DomainChange {
     Rotate(RotatedKey),
     /// Replace all keys and destroy the old ones. Deleted card numbers are then unreadable in old copies too.
     Shred,
-    /// Pause a rotation. A KEK's rotation is over at once.
+    /// Pause a rotation. A KEK's rotation completes immediately.
     Pause(RotatedKey),
     /// Continue a paused rotation.
     Continue(RotatedKey),
     /// Destroy a key version that nothing depends on.
     Retire(RotatedKey, u32),
-    /// Suspend the domain: it gives and reveals nothing.
+    /// Suspend the domain, so that it neither issues card tokens nor reveals card numbers.
     Suspend,
     /// Resume the suspended domain.
     Resume,
-    /// Delete the domain: destroy all its keys, at once and for good.
+    /// Delete the domain by destroying all its keys, immediately and permanently.
     Delete,
 }
 
 impl RotatedKey {
-    /// All of them.
+    /// All kinds of keys.
     pub const ALL: [Self; 3] = [Self::Kek, Self::Data, Self::Index];
 
-    /// The word in commands, rules and logs.
+    /// The name used in commands, rules and logs.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Kek => "kek",
@@ -48,7 +48,7 @@ impl RotatedKey {
         }
     }
 
-    /// The key of that word.
+    /// Parses the name of a kind of key.
     pub fn parse(word: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|key| key.as_str() == word)
     }
@@ -63,7 +63,7 @@ impl RotatedKey {
 }
 
 impl DomainChange {
-    /// The word in rules and logs.
+    /// The name used in rules and logs.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Rotate(_) => "rotate",

@@ -1,4 +1,4 @@
-//! Formats of tokens, how many tokens each has, and which formats have too few.
+//! Card token formats, their capacities, and the check that a format has enough possible values.
 
 mod capacity;
 mod draw;
@@ -44,7 +44,7 @@ pub enum BadFormat {
         /// How many tokens there are.
         capacity: Capacity,
     },
-    /// A token could be taken for a card number.
+    /// A card token could be mistaken for a card number.
     #[error("tokens of the format {format} could be card numbers, which no token may be; use bin6-last4-luhn-invalid")]
     MayBePan {
         /// The format.
@@ -69,7 +69,7 @@ impl Format {
     pub const ALL: [Self; 6] =
         [Self::Opaque, Self::Uuid, Self::Num19, Self::Bin6Last4Alnum, Self::Bin6Last4LuhnInvalid, Self::Bin8Last4Alnum];
 
-    /// The word in requests and rules.
+    /// The name used in requests and rules.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Opaque => "opaque",
@@ -81,10 +81,10 @@ impl Format {
         }
     }
 
-    /// The format of that word.
+    /// Parses a format's name.
     ///
     /// # Errors
-    /// [`BadFormat`]; for a known format with too few tokens, with the arithmetic.
+    /// [`BadFormat`]. If a known format is too small, the error shows the capacity calculation.
     pub fn parse(word: &str) -> Result<Self, BadFormat> {
         if let Some(format) = Self::ALL.into_iter().find(|format| format.as_str() == word) {
             return Ok(format);

@@ -1,6 +1,6 @@
-//! Guards against guessing card numbers. A client that knows the first and last digits, as this product itself shows
-//! them, needs as many guesses as the hidden digits allow, less the check digit: with six and four of sixteen a hundred
-//! thousand, with eight and four a thousand. At the rates below either takes seven months.
+//! Guards against PAN enumeration. A client that knows the first and last digits, which this product itself shows, must
+//! guess only the hidden digits, less one for the Luhn check. For sixteen digits, that is 100,000 guesses with the
+//! first six and last four known, or 1,000 with the first eight. At the rates below, either takes seven months.
 
 use crate::pan::Pan;
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,10 +9,10 @@ use tally_domain::{ClientId, SecretBytes, UnixMillis};
 
 /// How many card numbers with the same first and last digits a client may ask about within a window.
 ///
-/// A merchant with a million cards of one six-digit BIN has a hundred that end alike, which takes five hours. Where
-/// eight digits are shown, twenty cards of one BIN that end alike are those of a merchant with 200,000. A larger
-/// merchant asks about them over days, or uses a domain that gives each card a new token, where no question tells
-/// anything.
+/// A merchant with a million cards in one six-digit BIN has a hundred with the same last four digits. Querying those
+/// takes five hours. With eight digits shown, a merchant reaches twenty such cards at 200,000 cards in one BIN. A
+/// larger merchant spreads its queries over days, or uses a domain that always issues a new card token, where a query
+/// reveals nothing.
 pub const DISTINCT_MAX: usize = 20;
 
 /// The window: an hour if at least [`GUESSES`] card numbers share the known digits, so that waiting it out is no way
@@ -22,21 +22,21 @@ pub const WINDOW_MS: u64 = 3_600_000;
 /// How many card numbers of sixteen digits share the first six and the last four.
 const GUESSES: u64 = 100_000;
 
-/// First digits of most cards that are known from elsewhere, such as receipts.
+/// The number of leading digits that are commonly known from other sources, such as receipts.
 const KNOWN_ELSEWHERE: usize = 6;
 
-/// Most buckets (client, first digits, last digits) that are remembered: some 60 MB at worst. A card number has up to
-/// two.
+/// Maximum number of tracked buckets (client, first digits, last digits), about 60 MB at worst. A card number counts in
+/// up to two.
 pub const PLACES_MAX: usize = 200_000;
 
 /// Limits of the guard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct GuardLimits {
-    /// Most card numbers with the same first and last digits that a client may ask about.
+    /// The maximum number of card numbers with the same first and last digits that a client may query.
     pub distinct_max: usize,
-    /// Within this time, or longer if few card numbers share those digits.
+    /// The time window. It is extended if few card numbers share those digits.
     pub window_ms: u64,
-    /// Most buckets (client, first digits, last digits) to remember.
+    /// The maximum number of buckets (client, first digits, last digits) to track.
     pub places_max: usize,
 }
 
@@ -54,13 +54,13 @@ pub struct Guarded {
     pub retry_at: UnixMillis,
 }
 
-/// The memory of the card numbers that clients asked about, as hashes under a secret that only this process has.
+/// Tracks the card numbers that clients have queried, as hashes keyed with a per-process secret.
 pub struct Guard {
     limits: GuardLimits,
     secret: SecretBytes,
     buckets: BTreeMap<Bucket, Vec<Seen>>,
-    /// The buckets, the first to forget at the beginning: the one with the fewest card numbers, and of those the one
-    /// longest unasked. A client that wants its own bucket forgotten has to fill all others to the same height.
+    /// The buckets in eviction order: fewest card numbers first, then least recently used. To evict its own bucket, a
+    /// client must fill all others to the same level.
     order: BTreeSet<(usize, UnixMillis, Bucket)>,
 }
 
@@ -76,13 +76,12 @@ struct Seen {
 }
 
 impl Guard {
-    /// Starts with an empty memory. `secret` is drawn for this process, and never stored.
+    /// Creates an empty guard. `secret` is generated for this process and never stored.
     pub fn new(limits: GuardLimits, secret: SecretBytes) -> Self {
         Self { limits, secret, buckets: BTreeMap::new(), order: BTreeSet::new() }
     }
 
-    /// Counts a client's question about a card number. One that it already asked about within the window does not
-    /// count.
+    /// Counts a client's query for a card number. A repeated query within the window does not count.
     ///
     /// # Errors
     /// [`Guarded`]: the question must not be answered, and does not count.

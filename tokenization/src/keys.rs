@@ -20,7 +20,7 @@ pub struct DataKeyVersion {
     pub tokens: u64,
 }
 
-/// What still depends on a key.
+/// The objects that still depend on a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Dependents {
     /// Tokens under a data key.
@@ -29,7 +29,7 @@ pub struct Dependents {
     pub data_keys: u64,
 }
 
-/// Proof that a key may be destroyed, because nothing depends on it. Only [`Dependents::none`] gives one.
+/// Proof that a key may be destroyed, because nothing depends on it. Only [`Dependents::none`] creates one.
 #[derive(Debug, PartialEq, Eq)]
 #[must_use]
 pub struct Retirable(());
@@ -43,7 +43,7 @@ pub enum KeyRefusal {
     /// The key is the current one.
     #[error("the key is the current one; rotate first")]
     Current,
-    /// The key has encrypted as often as it may.
+    /// The key has reached its maximum number of encryptions.
     #[error("the data key has been used as often as is safe; rotate it")]
     Spent,
     /// The key is not the current one.
@@ -77,7 +77,7 @@ impl DataKeyVersion {
         }
     }
 
-    /// Checks that the key may encrypt so many more rows.
+    /// Checks that the key may encrypt `rows` more rows.
     ///
     /// # Errors
     /// [`KeyRefusal`].

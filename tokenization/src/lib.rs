@@ -1,11 +1,13 @@
-//! Card numbers, the tokens that stand for them, and token domains: the rules, without the vault that stores them.
+//! The rules for card numbers (PANs), card tokens and token domains, without the vault that stores them.
 //!
-//! Does: reads card numbers and recognizes their brands; draws tokens of each format and counts how many there are;
-//! checks the specification of a domain; has the state machines of tokens, key versions and rotations; binds a sealed
-//! card number to its row; limits how many neighbouring card numbers a client can ask about; removes card numbers from
-//! bytes that are about to be logged, and finds them in text that is stored as it is.
-//! Does not: store, encrypt, compute a fingerprint, decide on permissions, draw randomness or read a clock. There is no
-//! type, field or parameter for a card verification value (PCI DSS 3.3.1: it is never stored after authorization).
+//! This crate parses PANs and recognizes their brands. It generates card tokens, computes each format's capacity, and
+//! validates domain specifications. It defines the state machines of card tokens, key versions and rotations, and binds
+//! an encrypted PAN to its row. It limits how many similar PANs a client can query. It scrubs PANs from log output, and
+//! detects them in text that is stored unencrypted.
+//!
+//! It does not store, encrypt, compute fingerprints, decide on permissions, draw its own randomness or read a clock.
+//! There is no type, field or parameter for a card verification value (PCI DSS 3.3.1: it is never stored after
+//! authorization).
 
 pub mod bind;
 pub mod brand;

@@ -1,4 +1,4 @@
-//! States of a token. The state at a moment is computed from the stored one: nothing has to run for a token to expire.
+//! The lifecycle of a card token. The current state is computed from the stored one, so expiry needs no background job.
 
 use std::num::NonZeroU32;
 use tally_domain::UnixMillis;
@@ -20,7 +20,7 @@ pub struct Stored {
 pub enum Life {
     /// It may be revealed.
     Active(Active),
-    /// It waits to be resumed.
+    /// It is suspended until resumed.
     Suspended(Suspended),
     /// It has no uses left.
     UsedUp(UsedUp),
@@ -30,7 +30,8 @@ pub enum Life {
     Shredded(Shredded),
 }
 
-/// A token that may be revealed; a reveal requires one. Only [`Life::at`] and [`Suspended::resume`] give one.
+/// A card token that may be revealed. A reveal requires this type, which only [`Life::at`] and [`Suspended::resume`]
+/// create.
 #[derive(Debug, PartialEq, Eq)]
 #[must_use]
 pub struct Active {
@@ -54,7 +55,7 @@ pub struct UsedUp(());
 #[derive(Debug, PartialEq, Eq)]
 #[must_use]
 pub struct Expired {
-    /// Since when.
+    /// The expiry time.
     pub since: UnixMillis,
 }
 
@@ -81,8 +82,8 @@ pub enum NotUsable {
 }
 
 impl Life {
-    /// The state of a token now. If several apply, the first of these counts: shredded, expired, used up, suspended. It
-    /// is the one that neither waiting nor anyone's decision can undo.
+    /// Returns a card token's state at `now`. If several apply, the order of precedence is shredded, expired, used up,
+    /// suspended. A permanent state thus wins over one that can be undone.
     pub fn at(stored: Stored, now: UnixMillis) -> Self {
         match stored {
             Stored { state: StoredState::Shredded, .. } => Self::Shredded(Shredded(())),
@@ -109,12 +110,12 @@ impl Life {
         }
     }
 
-    /// Destroys the card number. Possible in any state, and again.
+    /// Destroys the card number. This is idempotent and allowed in any state.
     pub fn shred(self) -> Shredded {
         Shredded(())
     }
 
-    /// The word in answers.
+    /// The name used in responses.
     pub fn as_str(&self) -> &'static str {
         match self {
             Self::Active(_) => "active",
@@ -127,7 +128,7 @@ impl Life {
 }
 
 impl Active {
-    /// Counts one reveal; gives the token's state after it.
+    /// Counts one reveal and returns the card token's new state.
     pub fn reveal(self) -> Life {
         match self.uses_left.map(|uses| NonZeroU32::new(uses.get() - 1)) {
             Some(None) => Life::UsedUp(UsedUp(())),

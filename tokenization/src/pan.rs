@@ -14,7 +14,7 @@ pub const DIGITS_MAX: u8 = 19;
 /// Longest input, in characters: the longest number with a separator beside every digit.
 const INPUT_MAX_CHARS: usize = 2 * DIGITS_MAX as usize + 1;
 
-/// Fewest digits that stay hidden, whatever else is shown: PCI's truncation rules remove at least four of sixteen.
+/// Minimum number of digits that stay hidden in a partial form. PCI's truncation rules remove at least four of sixteen.
 pub const HIDDEN_MIN: usize = 4;
 
 /// Length from which a BIN has eight digits (PCI SSC FAQ 1091: first eight and any other four, of sixteen or more).
@@ -29,7 +29,7 @@ pub(crate) const GROUP_DIGITS: usize = 4;
 /// Digits of a verification code.
 const CODE_DIGITS: std::ops::RangeInclusive<usize> = 3..=4;
 
-/// A valid card number. Only [`Pan::expose`] gives its digits, so every use can be searched for.
+/// A valid card number. Only [`Pan::expose`] returns its digits, so every use is easy to search for.
 pub struct Pan(Zeroizing<Vec<u8>>);
 
 /// Why an input is not a card number. The error never repeats the input, not even in part.
@@ -74,7 +74,7 @@ pub enum Shown {
 }
 
 impl Form {
-    /// The word in requests and rules.
+    /// The name used in requests and rules.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Full => "full",
@@ -97,7 +97,7 @@ impl Form {
         [Self::Full, Self::Masked, Self::BinLast4].into_iter().find(|form| form.number() == number)
     }
 
-    /// The form of that word.
+    /// Parses a form's name.
     pub fn parse(word: &str) -> Option<Self> {
         [Self::Full, Self::Masked, Self::BinLast4].into_iter().find(|form| form.as_str() == word)
     }
@@ -198,9 +198,9 @@ impl Pan {
     }
 }
 
-/// Whether a whole card number is followed by something else, such as `4111111111111111 003`: its verification code
-/// would be stored as its last digits. A card number that is printed in groups does not count, unless no brand issues
-/// the whole.
+/// Whether a complete card number is followed by more data, as in `4111111111111111 003`. The verification code would
+/// otherwise be stored as its last digits. The last group of a number printed in groups does not count, unless no brand
+/// issues the full number.
 fn has_more_behind(text: &str) -> bool {
     let mut card = Zeroizing::new(Vec::with_capacity(usize::from(DIGITS_MAX)));
     let (mut groups, mut in_fours, mut before) = (0, true, 0);
@@ -228,7 +228,7 @@ fn has_more_behind(text: &str) -> bool {
     false
 }
 
-/// Whether the text after a card number is more than an addition of a program, such as `.0`.
+/// Whether the text after a card number is extra data, rather than a formatting artefact such as `.0`.
 fn is_behind(rest: &str) -> bool {
     let digits = rest.bytes().filter(u8::is_ascii_digit).count();
     let is_fraction = rest.starts_with(['.', ',']) && rest.bytes().skip(1).all(|b| b == b'0');
@@ -253,7 +253,7 @@ fn is_issued(digits: &[u8]) -> bool {
     fits && luhn::is_valid(digits.iter().copied()) && brand::of(digits.iter().copied()) != Brand::Unknown
 }
 
-/// Masks a card number of that many digits, from its known first and last ones. A stored row has those in plain.
+/// Builds a masked card number from its length and its first and last digits, which a stored row has unencrypted.
 pub fn masked(digits: u8, first: &str, last: &str) -> String {
     let hidden = usize::from(digits).saturating_sub(first.len() + last.len());
     format!("{first}{}{last}", "*".repeat(hidden))

@@ -7,7 +7,7 @@ use tally_domain::source::SourceStatement;
 use tally_domain::wrap::{WrapCall, WrapSpec};
 use tally_domain::{ContentKind, Intent};
 
-/// Fewest digits, with at most one mark between any two, that may have been meant as a card number.
+/// Minimum number of digits, with at most one separator between any two, that may have been meant as a card number.
 const DIGITS_MEANT: usize = crate::pan::DIGITS_MIN as usize;
 
 /// Whether a text has a card number in it, by the rules of [`crate::scrub`]. Tokens never count: those of digits alone
@@ -55,9 +55,9 @@ fn content_field(kind: ContentKind, content: &[u8]) -> Option<&'static str> {
     }
 }
 
-/// Whether the context of a call to a KEK holds a card number. Wrapped data must open with the context that it was
-/// wrapped with, and the first release knew only ASCII digits with spaces and dashes between them. So a context that
-/// opens data is searched for no others.
+/// Whether the encryption context of a KEK call contains a card number. Data must be unwrapped with its original
+/// context, and the first release detected only ASCII digits separated by spaces and dashes. Unwrap and rewrap contexts
+/// are therefore searched only for that form.
 fn context_holds(spec: &WrapSpec) -> bool {
     let is_new = |c: char| !c.is_ascii() || matches!(c, '.' | '_' | '\t');
     let holds = |text: &str| match spec.call {
@@ -94,13 +94,13 @@ pub fn without_digits(text: &str) -> String {
     out
 }
 
-/// The place of digits with at most one mark between any two.
+/// A run of digits with at most one separator between any two.
 #[derive(Default)]
 struct Run {
     start: usize,
     end: usize,
     digits: usize,
-    /// Digits since the last mark.
+    /// The number of digits since the last separator.
     group: usize,
     has_other_than_zero: bool,
 }

@@ -1,5 +1,5 @@
-//! Rotations: all tokens of a domain, in order, are brought under a new key. A rotation can be paused. After a crash it
-//! goes on from the last page that was stored with its cursor. The tokens themselves never change.
+//! Key rotations, which move all card tokens of a domain to a new key, in order. A rotation can be paused. After a
+//! crash, it resumes from the last page stored with its cursor. The card tokens themselves never change.
 
 use tally_domain::UnixMillis;
 use tally_domain::ports::store::tokens::{CursorWrite, RotationRow, RotationState};
@@ -29,7 +29,7 @@ pub struct Running(Position);
 #[must_use]
 pub struct Paused(Position);
 
-/// A finished rotation. What is left under the old key can now be counted, and the key retired.
+/// A finished rotation. Any rows left under the old key can now be counted, and the key retired.
 #[derive(Debug, PartialEq, Eq)]
 #[must_use]
 pub struct Finished(Position);
@@ -40,7 +40,7 @@ struct Position {
     row: RotationRow,
 }
 
-/// A page does not go on from the last one, which is a bug of ours.
+/// A page does not follow the previous one, which indicates a bug.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("a page of a rotation does not go on from the one before")]
 pub struct Backwards;
@@ -73,10 +73,10 @@ impl Running {
         self.0.row.after.as_ref()
     }
 
-    /// Records a finished page, up to its last token. The write belongs into the step that stores the page.
+    /// Records a finished page, up to its last card token. The write must go in the write batch that stores the page.
     ///
     /// # Errors
-    /// [`Backwards`] if the token is not behind the last one.
+    /// [`Backwards`] if `last` does not sort after the cursor.
     pub fn page(mut self, last: Token, tokens: u32, at: UnixMillis) -> Result<(Self, CursorWrite), Backwards> {
         if self.after().is_some_and(|after| last <= *after) {
             return Err(Backwards);
@@ -95,7 +95,7 @@ impl Running {
         (Paused(position), write)
     }
 
-    /// Finishes the rotation, because there is no token behind the last one.
+    /// Finishes the rotation, because no card token follows the cursor.
     pub fn finish(self, at: UnixMillis) -> (Finished, CursorWrite) {
         let (position, write) = self.0.become_state(RotationState::Finished, at);
         (Finished(position), write)

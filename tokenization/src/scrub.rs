@@ -1,13 +1,14 @@
 //! Removes card numbers from bytes that are about to be logged. This is the last line of defence; no card number should
 //! reach it.
 //!
-//! A card number is 13 to 19 digits with a right check digit and a brand's range and length. They are in one piece, or
-//! in groups of two to six with a space or dash of any width between, and no letter touches them. Groups as cards print
-//! them may also have dots, underscores or tabs between. The rule on letters spares hexadecimal digests and our own ids;
-//! the ranges spare times.
+//! A card number here is 13 to 19 digits that pass the Luhn check, match a brand's range and length, and are not
+//! adjacent to a letter. The digits are contiguous, or in groups of two to six separated by a space or dash of any
+//! width. Groups as printed on cards may also be separated by dots, underscores or tabs. The rule on letters avoids
+//! matching hexadecimal digests and IDs, and the brand ranges avoid matching timestamps.
 //!
-//! Not found are card numbers that touch a letter (also that of an escape, such as `\t`), and the rare ones of 12 digits,
-//! which parts of UUIDs look like. In a series of groups, the first ones that complete a card number are taken.
+//! The search misses card numbers next to a letter, including that of an escape such as `\t`. It also misses the rare
+//! 12-digit ones, which look like parts of UUIDs. In a series of groups, the first ones that complete a card number are
+//! matched.
 
 use crate::pan::{GROUP_DIGITS, is_between};
 use crate::{brand, luhn};
@@ -42,21 +43,21 @@ pub fn scrub(text: &[u8]) -> (Vec<u8>, u64) {
     search.finish()
 }
 
-/// What a character is to a card number.
+/// A character's role in card number detection.
 pub(crate) enum Sign {
     /// One of its digits.
     Digit(u8),
-    /// A mark between two groups of digits. All spaces are one, and all dashes.
+    /// A separator between digit groups. All spaces are normalized to one character, as are all dashes.
     Mark(char),
-    /// Without width: it may be anywhere.
+    /// A zero-width character, ignored anywhere.
     Nothing,
-    /// No card number touches it.
+    /// A letter. Adjacent digits are not treated as a card number.
     Letter,
     /// The end of a card number.
     Other,
 }
 
-/// Tells what a character is to a card number.
+/// Classifies a character.
 pub(crate) fn sign(c: char) -> Sign {
     match c {
         'a'..='z' | 'A'..='Z' => Sign::Letter,
@@ -76,21 +77,22 @@ fn digit(c: char) -> Option<u8> {
     ZEROS.into_iter().filter_map(above).find(|digit| *digit < 10)
 }
 
-/// Whether a mark is a space or a dash. Others are also in amounts, addresses and ids.
+/// Whether a separator is a space or a dash. The others also occur in amounts, addresses and IDs.
 pub(crate) fn is_usual(mark: char) -> bool {
     matches!(mark, ' ' | '-')
 }
 
 /// A group of digits in the text.
 struct Group {
-    /// The mark before it.
+    /// The separator before it.
     mark: char,
     start: usize,
     end: usize,
     digits: usize,
 }
 
-/// The search through one text. It holds places, never digits, so that it leaves none in memory.
+/// The state of a search through one text. It holds offsets rather than digits, so that it leaves no card number in
+/// memory.
 struct Search<'a> {
     text: &'a [u8],
     /// The text up to `done`, without card numbers.
@@ -101,7 +103,7 @@ struct Search<'a> {
     groups: Vec<Group>,
     /// The unfinished group.
     open: Option<Group>,
-    /// The last mark behind a group.
+    /// The last separator after a group.
     mark: char,
     /// Whether the position is inside a word, or inside a number too long for a card. Digits there are passed over.
     word: bool,
@@ -113,7 +115,7 @@ impl<'a> Search<'a> {
         Self { text, out, done: 0, masked: 0, groups: Vec::new(), open: None, mark: ' ', word: false }
     }
 
-    /// Reads the character at that place.
+    /// Processes the character at offset `at`.
     fn read(&mut self, c: char, at: usize) {
         match sign(c) {
             Sign::Digit(_) if self.word => {}
@@ -189,7 +191,7 @@ fn is_grouping(groups: &[Group]) -> bool {
     marks().all(|mark| marks().next() == Some(mark)) && is_printed(groups)
 }
 
-/// Whether cards print their numbers in such groups: fours and what is left, 4-6-5 or 4-6-4.
+/// Whether these are groups as printed on cards: fours with a remainder, 4-6-5 or 4-6-4.
 fn is_printed(groups: &[Group]) -> bool {
     let sizes = || groups.iter().map(|group| group.digits);
     let in_fours = groups.split_last().is_some_and(|(last, fours)| {

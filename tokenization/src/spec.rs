@@ -12,13 +12,13 @@ use tally_domain::intent::{BadIntent, decode_canonical};
 use tally_domain::token::{Brand, Reuse, TokenDomain};
 use tally_domain::{DomainName, NodeName, Tenant, UnixMillis};
 
-/// Shortest life of a token. A shorter one could end before its payment does.
+/// Minimum lifetime of a card token. With a shorter one, it could expire before its payment completes.
 pub const LIFE_MIN_S: u32 = 60;
 
-/// Longest limited life of a token: ten years, longer than any card's.
+/// Maximum finite lifetime of a card token: ten years, longer than any card's.
 pub const LIFE_MAX_S: u32 = 10 * 366 * 86_400;
 
-/// Most uses of a token whose uses are counted.
+/// The highest use limit that a card token can have.
 pub const USES_MAX: u32 = 1_000_000;
 
 /// Specification of a token domain.
@@ -30,11 +30,11 @@ pub struct DomainSpec {
     pub home: NodeName,
     /// Format of its tokens.
     pub format: Format,
-    /// Whether a card number that comes again gets the same token.
+    /// Whether tokenizing a card number again returns the same card token.
     pub reuse: Reuse,
     /// Whether and how card numbers can be revealed.
     pub keeping: Keeping,
-    /// Seconds that a token lives; without it, for ever.
+    /// A card token's lifetime in seconds, or `None` for no expiry.
     pub life_s: Option<NonZeroU32>,
     /// Brands that the domain accepts. If empty, any brand, unknown ones included.
     pub brands: BTreeSet<Brand>,
@@ -47,7 +47,7 @@ pub enum Keeping {
     Reversible {
         /// Where they are encrypted.
         mode: Mode,
-        /// How often each token may be revealed; without it, any number of times.
+        /// How often each card token may be revealed, or `None` for no limit.
         uses: Option<NonZeroU32>,
     },
     /// They cannot. Only their fingerprints are stored.
@@ -77,7 +77,7 @@ pub enum BadSpec {
         /// The format's error, with its arithmetic.
         format: BadFormat,
     },
-    /// The life of tokens is too short or too long.
+    /// The card token lifetime is too short or too long.
     #[error("a token lives {LIFE_MIN_S} seconds to ten years, or for ever")]
     Life,
     /// The number of uses is too high.
@@ -207,15 +207,15 @@ impl Checked {
         self.0.brands.is_empty() || self.0.brands.contains(&brand)
     }
 
-    /// Fewest digits of a card number that can get a token.
+    /// The minimum length of a card number that can be tokenized.
     pub fn digits_min(&self) -> u8 {
         (*self.lengths().start()..=pan::DIGITS_MAX)
             .find(|digits| self.0.format.fits(*digits).is_ok())
             .unwrap_or(u8::MAX)
     }
 
-    /// Why shorter card numbers get no token, for the longest of them. None if every length that the domain accepts
-    /// gets one.
+    /// Returns the error for the longest accepted card length that is too short for the format, or `None` if all
+    /// lengths fit.
     pub fn too_small(&self) -> Option<BadFormat> {
         self.lengths().rev().find_map(|digits| self.0.format.fits(digits).err())
     }

@@ -1,5 +1,5 @@
-//! Questions to a node's memory of the limits' lines: where a request has room, which claims are in its way, and when a
-//! full line has room again.
+//! Queries on a node's limit buckets: which ranges a request can reserve, which reservations conflict with it, and when
+//! an exhausted bucket has budget again.
 
 use super::holds::{Hold, Holds};
 use super::{ClaimConflict, LineSearch, NoRoom, Room, RoomSearch, find_conflict};
@@ -8,12 +8,12 @@ use std::sync::Arc;
 use tally_domain::claim::{Claimant, LineMemory};
 use tally_domain::{Charge, Claims, Interval, LineId, Refusal, UnixMillis};
 
-/// The claims that a node has voted for. Reading them fails with `STORAGE` or `TAMPERED`.
+/// The reservations that a node has voted for, by limit bucket. Reads can fail with `STORAGE` or `TAMPERED`.
 pub trait Lines {
-    /// Gives `look` the claims on a line.
+    /// Calls `look` with the reservations in a limit bucket.
     fn look<T>(&self, line: LineId, look: impl FnOnce(&LineMemory) -> T) -> Result<T, Refusal>;
 
-    /// Gives `look` the claims on a charge's line, and its free room at a time.
+    /// Calls `look` with the reservations in a charge's limit bucket and the ranges that are free at `at`.
     fn room<T>(
         &self,
         charge: &Charge,
@@ -24,16 +24,16 @@ pub trait Lines {
 
 /// The outcome of [`reserve`].
 pub(crate) enum Reservation {
-    /// The claims, if any limit applies, and their hold.
+    /// The reservations, if any limit applies, and the local hold on their ranges.
     Made(Option<Claims>, Hold),
-    /// A line is full, as far as this node knows.
+    /// A limit bucket is exhausted, as far as this node knows.
     Full(NoRoom),
-    /// Running sessions hold the room that is left, and may yet give it back.
+    /// Running sessions hold the remaining budget and may still release it.
     HeldByOthers,
 }
 
-/// Claims room on every line that a request is charged on, and holds it until the session is over. `now` is asked while
-/// the holds are locked, so that searches reach a line's [`Room`] in the order of their times.
+/// Reserves budget in every limit bucket that a request is charged to, and holds it until the session ends. `now` is
+/// called while the holds are locked, so that searches reach a bucket's [`Room`] in time order.
 pub(crate) fn reserve(
     lines: &impl Lines,
     holds: &Arc<Holds>,
@@ -42,7 +42,7 @@ pub(crate) fn reserve(
     now: impl Fn() -> UnixMillis,
     rng: &mut impl Rng,
 ) -> Result<Reservation, Refusal> {
-    // Read lines that are not in memory yet first: the search below keeps all other requests from the holds.
+    // Load uncached buckets first, because the search below locks all other requests out of the holds.
     room_search.charges().try_for_each(|charge| lines.look(charge.line, |_| ()))?;
     let mut refused = None;
     let placed = holds.reserve(by, |others| {
@@ -59,7 +59,8 @@ pub(crate) fn reserve(
     }
 }
 
-/// Claims room by this node's memory and the claims that voters have reported to `room_search`. Nothing is held.
+/// Finds ranges to reserve, avoiding this node's known reservations and those that voters have reported to
+/// `room_search`. Takes no hold.
 ///
 /// # Errors
 /// [`NoRoom`]; those of [`Lines`].
@@ -88,8 +89,9 @@ fn search<R: Rng>(
     room_search.find_room(see, now, rng)
 }
 
-/// The refusal for a full line: which limit, and in how many seconds there is room for the request (`room_in_s`), if
-/// nothing else takes it and as far as this node remembers. If very much has to come free, that is the least time.
+/// Builds the denial for an exhausted limit bucket. It names the limit and the seconds until the request fits
+/// (`room_in_s`). The estimate uses this node's records and assumes that no other request takes the budget. If very
+/// many reservations must expire first, it is only a lower bound.
 ///
 /// # Errors
 /// Those of [`Lines`].
@@ -105,14 +107,14 @@ pub fn refuse_full(
         room_at = room_at.max(lines.room(charge, now, |memory, room| room.room_at(memory, by, charge))?);
     }
     let seconds = room_at.0.saturating_sub(now.0).div_ceil(1_000);
-    // If there is room by this node's memory, others know of more claims, and this node cannot tell when those end.
+    // If this node's records show free budget, peers know of more reservations, whose expiry is unknown here.
     Ok(Refusal::over_limit(full.limit, (seconds > 0).then_some(seconds)))
 }
 
-/// The claims in this node's memory that conflict with the given ones.
+/// Returns the reservations known to this node that conflict with the given ones.
 ///
 /// # Errors
-/// `CLOCK_SKEW` or `VELOCITY_LIMIT` when no other place would do either; those of [`Lines`].
+/// `CLOCK_SKEW` or `VELOCITY_LIMIT` if no other range would be accepted either; those of [`Lines`].
 pub fn in_the_way(lines: &impl Lines, by: &Claimant, claims: Option<&Claims>) -> Result<Vec<ClaimConflict>, Refusal> {
     let Some(claims) = claims else { return Ok(Vec::new()) };
     let mut found = Vec::new();

@@ -1,14 +1,14 @@
-//! Effects that can happen only once, whichever request asks for them: the transaction of an EVM account with one
-//! nonce, and the payment of a token upon an authorization with one nonce. So a payment that is stuck and is sent again
-//! with a higher fee is charged to limits once (docs/adr/0016).
+//! Effects that can happen only once, whichever request asks for them: an EVM account's transaction with a given nonce,
+//! and an ERC-20 payment under an authorization with a given nonce. A stuck payment that is resent with a higher fee is
+//! therefore charged to velocity limits only once (docs/adr/0016).
 
 use tally_domain::claim::account_nonce;
 use tally_domain::facts::Facts;
 use tally_domain::{Digest, Edition, Intent};
 use tally_policy::{Bundle, happens_once};
 
-/// Id of the effect that an intent can cause only once; `None` if that is only the request itself. `public_key` gives
-/// the sending account's key, which each node computes from its own record.
+/// Returns the ID of the intent's one-time effect, or `None` if only the request itself identifies it. `public_key`
+/// returns the sending account's key, which each node computes from its own record.
 pub(crate) fn once(
     bundle: &Bundle,
     intent: &Intent,

@@ -1,10 +1,10 @@
-//! Chooses the place on a line where a leader asks for room. The leader goes by its own view of the line
-//! ([`room`](super::room)) and by the pieces that refusing voters report. Nothing here is trusted, because every voter
-//! checks by itself: a bad place costs a round, never a limit.
+//! Chooses the ranges of a limit bucket that a leader asks to reserve. The leader uses its own view of the bucket
+//! ([`room`](super::room)) and the ranges that refusing voters report. This code is untrusted, because every voter
+//! checks independently. A bad choice costs a round but never breaks a limit.
 //!
-//! Each leader begins with its own part of the line, so that leaders who see the same line do not collide, and takes
-//! the first place there that fits. When that part is full, or after a collision, it looks elsewhere at random. When
-//! nothing fits in one piece, it takes up to eight.
+//! Each leader starts in its own partition of the bucket, so that leaders with the same view do not collide. It takes
+//! the first range there that fits. If the partition is full, or after a collision, it picks a position at random. If
+//! no single range is large enough, it takes up to eight.
 
 use crate::claims::room::{LineSearch, LineView, joined, without};
 use crate::claims::voter::ClaimConflict;
@@ -12,10 +12,11 @@ use rand_core::Rng;
 use tally_domain::claim::{BadClaim, INTERVALS_MAX};
 use tally_domain::{Charge, Claims, Interval, LimitId, LineClaim, LineId, Refusal, UnixMillis};
 
-/// Most occupied pieces of a line that a leader keeps from voters in one call: a bad voter must not fill its memory.
+/// Maximum number of reserved ranges per bucket that a leader accepts from voters in one call. This stops a malicious
+/// voter from exhausting its memory.
 pub const HINTS_MAX: usize = 4096;
 
-/// A line has no room for the charge, as far as the leader knows.
+/// A limit bucket has too little budget left for the charge, as far as the leader knows.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("limit {limit} has no room left")]
 pub struct NoRoom {
@@ -23,7 +24,7 @@ pub struct NoRoom {
     pub limit: LimitId,
 }
 
-/// One request's search for room on all its lines.
+/// One request's search for free budget in all its limit buckets.
 #[derive(Debug, Clone)]
 pub struct RoomSearch {
     lines: Vec<Line>,
@@ -31,17 +32,17 @@ pub struct RoomSearch {
     collided: bool,
 }
 
-/// Which part of every line a leader begins with: the `number`th, from 0, of `of` equal ones.
+/// The partition of each limit bucket in which a leader starts its search.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LinePart {
-    /// Which.
+    /// The partition's index, from 0.
     pub number: u8,
-    /// Of how many.
+    /// The number of equal partitions.
     pub of: u8,
 }
 
 impl LinePart {
-    /// The whole line.
+    /// The whole bucket.
     pub const WHOLE: Self = Self { number: 0, of: 1 };
 
     fn range(self, max: u128) -> Option<Interval> {
@@ -54,29 +55,29 @@ impl LinePart {
 #[derive(Debug, Clone)]
 struct Line {
     charge: Charge,
-    /// Pieces that other requests hold, as voters reported them.
+    /// Ranges reserved by other requests, as reported by voters.
     hints: Vec<Interval>,
 }
 
 impl RoomSearch {
-    /// Looks for room for these charges.
+    /// Starts a search for these charges.
     pub fn new(charges: &[Charge]) -> Self {
         let line = |charge: &Charge| Line { charge: charge.clone(), hints: Vec::new() };
         Self { lines: charges.iter().map(line).collect(), part: LinePart::WHOLE, collided: false }
     }
 
-    /// Begins with a part of each line.
+    /// Sets the partition of each bucket to search first.
     #[must_use]
     pub fn beginning_with(self, part: LinePart) -> Self {
         Self { part, ..self }
     }
 
-    /// The charges that it looks for room for.
+    /// The charges that need budget.
     pub fn charges(&self) -> impl Iterator<Item = &Charge> {
         self.lines.iter().map(|line| &line.charge)
     }
 
-    /// Notes the occupied pieces that a voter reported. From now on places are drawn at random.
+    /// Records the reserved ranges that a voter reported. From then on, positions are chosen at random.
     pub fn note_taken(&mut self, line: LineId, taken: impl IntoIterator<Item = Interval>) {
         self.collided = true;
         if let Some(line) = self.line(line) {
@@ -85,17 +86,18 @@ impl RoomSearch {
         }
     }
 
-    /// Notes everything that a refusing voter reported.
+    /// Records all conflicts that a refusing voter reported.
     pub fn note_conflicts(&mut self, found: &[ClaimConflict]) {
         found.iter().for_each(|f| self.note_taken(f.line, f.taken.iter().copied()));
     }
 
-    /// The pieces of a line that other requests hold, as voters reported them.
+    /// The ranges of a bucket that other requests have reserved, as reported by voters.
     pub fn reported(&self, line: LineId) -> &[Interval] {
         self.lines.iter().find(|l| l.charge.line == line).map_or(&[], |l| &l.hints)
     }
 
-    /// Claims on all lines, issued now; `None` if nothing is charged. `see` looks at one line.
+    /// Returns reservations for all buckets, issued at `now`, or `None` if nothing is charged. `see` returns the view
+    /// of one bucket.
     ///
     /// # Errors
     /// [`NoRoom`]; those of `see`.
@@ -120,7 +122,7 @@ impl RoomSearch {
             }
         }
         let Some(last) = self.lines.last() else { return Ok(Ok(None)) };
-        // A request that is charged on more lines than a vote can carry cannot be claimed at all.
+        // A request that is charged to more buckets than a vote can carry cannot reserve budget at all.
         let no_room = |_: BadClaim| NoRoom { limit: last.charge.limit.clone() };
         Ok(Claims::new(now, claims).map(Some).map_err(no_room))
     }
@@ -136,7 +138,7 @@ impl From<NoRoom> for Refusal {
     }
 }
 
-/// The pieces that an earlier attempt holds, or else free ones.
+/// Returns the ranges that an earlier attempt reserved, or else free ones.
 fn pieces_in<R: Rng>(charge: &Charge, seen: &LineView, begin: Option<Interval>, rng: &mut R) -> Option<Vec<Interval>> {
     if seen.is_overdrawn() {
         return None;
@@ -146,8 +148,9 @@ fn pieces_in<R: Rng>(charge: &Charge, seen: &LineView, begin: Option<Interval>, 
     held.or_else(|| find_pieces(charge, seen.gaps(), begin, rng))
 }
 
-/// Reuses the pieces that earlier requests hold for the same effect, which happens once: as many units as are charged,
-/// or all of them and free ones for the rest. A request that took other pieces would keep both from everybody.
+/// Reuses the ranges that earlier requests reserved for the same one-time effect. Takes as many of their units as are
+/// charged, and adds free units if they are too few. Choosing different ranges would block both sets for all other
+/// requests.
 fn covering<R: Rng>(charge: &Charge, seen: &LineView, begin: Option<Interval>, rng: &mut R) -> Option<Vec<Interval>> {
     let held = joined(seen.replaced().to_vec());
     let units = held.iter().fold(0u128, |sum, piece| sum.saturating_add(piece.units()));
@@ -161,8 +164,8 @@ fn covering<R: Rng>(charge: &Charge, seen: &LineView, begin: Option<Interval>, r
     (all.len() <= INTERVALS_MAX).then_some(all)
 }
 
-/// Finds room for a charge in these gaps: the first place in the part `begin`, or else a random one; when nothing fits
-/// in one piece, up to eight. Finds room whenever eight gaps have it.
+/// Finds ranges for a charge in these gaps. Takes the first fit in the partition `begin`, or else a random one. If no
+/// single gap is large enough, takes up to eight ranges. Always succeeds if eight gaps together are large enough.
 pub fn find_pieces<R: Rng>(
     charge: &Charge,
     gaps: &[Interval],
@@ -175,15 +178,15 @@ pub fn find_pieces<R: Rng>(
     in_one.or_else(scattered).or_else(|| largest(gaps.to_vec(), charge.amount))
 }
 
-/// The first place in this part of the line.
+/// Returns the first fitting range that starts in this partition.
 fn first(fits: &[Interval], part: Interval, amount: u128) -> Option<Vec<Interval>> {
     let mut places =
         fits.iter().filter_map(|gap| piece(gap.from().max(part.from()), amount).filter(|p| p.to() <= gap.to()));
     places.find(|place| part.from() <= place.from() && place.from() < part.to()).map(|place| vec![place])
 }
 
-/// A place at random among all multiples of the amount from a gap's start: leaders with like amounts meet rarely and
-/// leave no crumbs between them.
+/// Picks a random position whose offset from a gap's start is a multiple of the amount. Leaders with similar amounts
+/// then rarely collide, and leave no small fragments between their ranges.
 fn draw<R: Rng>(fits: &[Interval], amount: u128, rng: &mut R) -> Option<Vec<Interval>> {
     let slots = |gap: &Interval| gap.units().checked_div(amount).unwrap_or(0);
     let all = fits.iter().fold(0u128, |sum, g| sum.saturating_add(slots(g)));
@@ -197,7 +200,7 @@ fn draw<R: Rng>(fits: &[Interval], amount: u128, rng: &mut R) -> Option<Vec<Inte
     None
 }
 
-/// The fewest pieces: where eight gaps have room, the eight largest have it.
+/// Uses as few ranges as possible. If any eight gaps are large enough, the eight largest are.
 fn largest(mut gaps: Vec<Interval>, amount: u128) -> Option<Vec<Interval>> {
     gaps.sort_by_key(|g| (std::cmp::Reverse(g.units()), g.from()));
     pieces(&gaps, amount)
@@ -216,7 +219,7 @@ fn pieces(gaps: &[Interval], amount: u128) -> Option<Vec<Interval>> {
     (left == 0 && !taken.is_empty()).then_some(taken)
 }
 
-/// Random gaps, as many as a claim can have pieces.
+/// Picks random gaps, up to the maximum number of ranges in a reservation.
 fn shuffled<R: Rng>(gaps: &[Interval], rng: &mut R) -> Vec<Interval> {
     let mut left = gaps.to_vec();
     let mut drawn = Vec::new();
@@ -231,8 +234,8 @@ fn piece(from: u128, units: u128) -> Option<Interval> {
     Interval::new(from, from.checked_add(units)?)
 }
 
-/// A number below `n`. The bias of the remainder is below 2^-64 for every line that money fits on, and decides nothing
-/// but where a leader looks first.
+/// Returns a random number below `n`. The modulo bias is below 2^-64 for any realistic amount of money, and only
+/// affects where a leader searches first.
 fn below<R: Rng>(n: u128, rng: &mut R) -> Option<u128> {
     let drawn = (u128::from(rng.next_u64()) << 64) | u128::from(rng.next_u64());
     drawn.checked_rem(n)

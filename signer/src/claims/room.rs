@@ -1,6 +1,6 @@
-//! The free parts of a line, as one leader sees them. They are kept up to date claim by claim, so that a search for
-//! room costs the same on a line with ten claims and on one with a hundred thousand. Nothing here is trusted: voters
-//! check by themselves.
+//! The free ranges of a limit bucket, as one leader sees them. They are updated with each reservation, so that a search
+//! costs the same with ten reservations as with a hundred thousand. This code is untrusted, because voters check
+//! independently.
 
 mod gaps;
 
@@ -10,22 +10,22 @@ use std::collections::BTreeSet;
 use tally_domain::claim::{Claimant, INTERVALS_MAX, ISSUED_AT_TOLERANCE_MS, LineMemory, Voted, horizon_ms};
 use tally_domain::{Charge, Interval, LineClaim, UnixMillis};
 
-/// Most moments of release that [`Room::room_at`] looks at. A charge that needs more of them waits at least until the
-/// last one, and the caller gets that answer after a millisecond.
+/// Maximum number of expiry times that [`Room::room_at`] examines, so that it returns in about a millisecond. If a
+/// charge needs more reservations to expire, the last time examined is returned as a lower bound.
 const WAITS_MAX: usize = 1024;
 
-/// One request's search for room on one line.
+/// One request's search for free budget in one limit bucket.
 #[derive(Debug, Clone, Copy)]
 pub struct LineSearch<'a> {
-    /// The charge that needs room.
+    /// The charge that needs budget.
     pub charge: &'a Charge,
-    /// The part of the line to look at first.
+    /// The partition of the bucket to search first.
     pub begin: Option<Interval>,
-    /// Pieces that other requests hold, as voters reported them.
+    /// Ranges reserved by other requests, as reported by voters.
     pub hints: &'a [Interval],
 }
 
-/// One line as the search of one request finds it.
+/// A limit bucket as one request's search sees it.
 #[derive(Debug, Clone)]
 pub struct LineView {
     gaps: Vec<Interval>,
@@ -35,42 +35,43 @@ pub struct LineView {
 }
 
 impl LineView {
-    /// Gaps to choose from, ascending: all of them if the line has few. If one gap or eight gaps of the line have room,
-    /// such gaps are among them.
+    /// Candidate gaps in ascending order, or all gaps if the bucket has few. If the charge fits in one gap or in eight
+    /// gaps of the bucket, such gaps are included.
     pub fn gaps(&self) -> &[Interval] {
         &self.gaps
     }
 
-    /// The pieces that an earlier attempt holds, unless the charge has changed or another claim overlaps them by now.
+    /// The ranges reserved by an earlier attempt, unless the charge has changed or another reservation now overlaps
+    /// them.
     pub fn kept(&self) -> Option<&[Interval]> {
         self.kept.as_deref()
     }
 
-    /// The pieces that earlier requests hold for the same effect, which can happen only once, with another amount.
+    /// The ranges that earlier requests reserved for the same one-time effect, with a different amount.
     pub fn replaced(&self) -> &[Interval] {
         &self.replaced
     }
 
-    /// Whether the limit was lowered below the sum of this charge and the units that others hold. Voters would refuse
-    /// the claim for it too.
+    /// Whether the limit was lowered below the sum of this charge and the units reserved by other requests. Voters
+    /// would refuse the reservation for the same reason.
     pub fn is_overdrawn(&self) -> bool {
         self.overdrawn
     }
 }
 
-/// The free parts of one line, from one node's memory of it.
+/// The remaining budget of one limit bucket, as free ranges computed from one node's records.
 #[derive(Debug, Clone)]
 pub struct Room {
     max: u128,
     window_ms: u64,
     at: UnixMillis,
     gaps: Gaps,
-    /// When pieces come free.
+    /// The expiry time of each reserved range.
     frees: BTreeSet<(UnixMillis, Interval)>,
 }
 
 impl Room {
-    /// The parts of the charged line that are free at `at`. Goes through the whole memory, once.
+    /// Computes the ranges of the charged bucket that are free at `at`. Scans all its reservations once.
     pub fn of(memory: &LineMemory, charge: &Charge, at: UnixMillis) -> Self {
         let gaps = Gaps::of(charge.max);
         let mut room = Self { max: charge.max, window_ms: charge.window_ms, at, gaps, frees: BTreeSet::new() };
@@ -78,12 +79,12 @@ impl Room {
         room
     }
 
-    /// Whether this still fits the charge's line, and the clock has not gone back. If not, build it anew.
+    /// Whether this still matches the charge's maximum and window, and the clock has not gone back. If not, rebuild it.
     pub fn is_of(&self, charge: &Charge, at: UnixMillis) -> bool {
         (self.max, self.window_ms) == (charge.max, charge.window_ms) && self.at <= at.plus(ISSUED_AT_TOLERANCE_MS)
     }
 
-    /// Notes a claim that the memory has kept.
+    /// Accounts for a reservation that the node has recorded.
     pub fn note(&mut self, voted: &Voted) {
         let free_at = self.free_at(voted);
         if free_at > self.at {
@@ -94,7 +95,7 @@ impl Room {
         }
     }
 
-    /// Frees the pieces whose claims have run out by `at`.
+    /// Frees the ranges whose reservations have expired by `at`.
     pub fn advance(&mut self, memory: &LineMemory, at: UnixMillis) {
         self.at = self.at.max(at);
         while let Some((free_at, piece)) = self.frees.first().copied()
@@ -108,7 +109,7 @@ impl Room {
         }
     }
 
-    /// The line for one request, without the pieces that other requests have reserved for the moment (`held`).
+    /// Returns one request's view of the bucket, excluding the ranges that other requests hold temporarily (`held`).
     pub fn see<R: Rng>(
         &self,
         memory: &LineMemory,
@@ -119,7 +120,7 @@ impl Room {
     ) -> LineView {
         let charge = search.charge;
         let beside = joined(held.chain(search.hints.iter().copied()).collect());
-        // The request's own last claim; without one, the claim for the same effect that was issued last.
+        // Use the request's own latest reservation, or else the latest one for the same effect.
         let own = memory.own(by).max_by_key(|v| if v.by == *by { (true, v.nth.into()) } else { (false, v.last.0) });
         let kept = own.filter(|voted| {
             let is_free =
@@ -139,7 +140,8 @@ impl Room {
         }
     }
 
-    /// The time at which a charge has room, if no other request takes it: now, if there is room already.
+    /// Returns the time at which the charge will fit if no other request takes the budget. That is the current time if
+    /// it already fits.
     pub fn room_at(&mut self, memory: &LineMemory, by: &Claimant, charge: &Charge) -> UnixMillis {
         let mut given = self.own(memory, by);
         given.iter().for_each(|piece| self.gaps.give(*piece));
@@ -165,7 +167,7 @@ impl Room {
         at
     }
 
-    /// The pieces that only the request itself holds.
+    /// Returns the ranges that only this request has reserved.
     fn own(&self, memory: &LineMemory, by: &Claimant) -> Vec<Interval> {
         let live = memory.own(by).filter(|voted| self.free_at(voted) > self.at);
         let pieces = live.flat_map(|voted| &voted.intervals);
@@ -182,7 +184,7 @@ impl Room {
     }
 }
 
-/// These pieces ascending, those that touch as one.
+/// Sorts the ranges and merges those that overlap or touch.
 pub(super) fn joined(mut pieces: Vec<Interval>) -> Vec<Interval> {
     pieces.sort_unstable();
     let mut joined: Vec<Interval> = Vec::new();
@@ -195,7 +197,7 @@ pub(super) fn joined(mut pieces: Vec<Interval>) -> Vec<Interval> {
     joined
 }
 
-/// The parts of `piece` outside `taken`, which is ascending and joined.
+/// Returns the parts of `piece` outside `taken`, which must be sorted and merged.
 pub(super) fn without(piece: Interval, taken: &[Interval]) -> Vec<Interval> {
     let first = taken.partition_point(|t| t.to() <= piece.from());
     let mut left = Vec::new();

@@ -1,12 +1,12 @@
-//! Reports how much of each limit's line is taken. People see it before a decision, and the log keeps it with the
-//! decision. Informational: votes enforce limits.
+//! Reports how much of each limit bucket is used. Approvers see this before a decision, and the audit log records it
+//! with the decision. It is only informational, because votes enforce the limits.
 
 use crate::claims::room::{Room, joined, without};
 use tally_audit::event::LineStood;
 use tally_domain::claim::{Claimant, LineMemory};
 use tally_domain::{Charge, Interval, UnixMillis};
 
-/// Usage of the charged line, from this node's memory of it and from the pieces that voters `reported`.
+/// Returns the usage of the charged bucket, from this node's records and the ranges that voters `reported`.
 pub fn usage_then(
     charge: &Charge,
     by: &Claimant,
@@ -25,13 +25,14 @@ pub fn usage_then(
     }
 }
 
-/// As [`usage_then`], with the time at which the line will have room, if it has none now. `now` is that of `room`.
+/// Like [`usage_then`], but adds the time at which the charge will fit if it does not fit now. `room` must have been
+/// advanced to `now`.
 pub fn usage_now(charge: &Charge, by: &Claimant, memory: &LineMemory, room: &mut Room, now: UnixMillis) -> LineStood {
     let room_at = Some(room.room_at(memory, by, charge)).filter(|at| *at > now);
     LineStood { room_at, ..usage_then(charge, by, memory, &[], now) }
 }
 
-/// Units that other requests hold: those in this node's memory, and any further ones that voters reported.
+/// Counts the units reserved by other requests: those in this node's records, and any others that voters reported.
 fn taken(charge: &Charge, by: &Claimant, memory: &LineMemory, reported: &[Interval], now: UnixMillis) -> u128 {
     let held = memory.held(by, now, charge.window_ms);
     let others = |piece: &Interval| memory.others(*piece, by, now, charge.window_ms);

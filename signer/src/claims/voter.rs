@@ -1,5 +1,5 @@
-//! A voter's checks of a proposal's claims: they must be for exactly this node's own charges, and issued now. The store
-//! finds conflicts with other claims, in the transaction that writes the vote.
+//! A voter's checks on the reservations in a proposal. They must match this node's own charges exactly and be issued at
+//! the current time. The store detects conflicts with other reservations, in the transaction that writes the vote.
 
 use crate::admit::Permit;
 use crate::boot::BootIdentity;
@@ -14,12 +14,12 @@ use tally_domain::{
     Charge, Claims, Interval, LimitId, LineClaim, LineId, NodeName, Reason, Refusal, SignerSet, UnixMillis,
 };
 
-/// Most occupied pieces that a voter reports to a leader: a line in heavy use has more, but these are enough to find
-/// room.
+/// Maximum number of reserved ranges that a voter reports to a leader. A busy limit bucket has more, but these are
+/// enough to find free budget.
 pub const TAKEN_MAX: usize = 256;
 
-/// A permit with claims for exactly its charges, or without claims if no limit applies. Only [`claim`] makes it, and
-/// votes are made only from it: a charged request cannot get a vote without claims.
+/// A permit with reservations for exactly its charges, or with none if no limit applies. Only [`claim`] creates it, and
+/// every vote is built from it. A charged request therefore cannot get a vote without reservations.
 #[derive(Debug, Clone)]
 #[must_use]
 pub struct Claimed {
@@ -33,13 +33,13 @@ impl Claimed {
         &self.permit
     }
 
-    /// The claims on limits.
+    /// The limit reservations.
     pub fn claims(&self) -> Option<&Claims> {
         self.claims.as_ref()
     }
 }
 
-/// Checks a leader's claims and adds them to this node's own permit.
+/// Checks a leader's reservations and attaches them to this node's own permit.
 ///
 /// # Errors
 /// [`NotAccepted`].
@@ -48,28 +48,28 @@ pub fn claim(permit: Permit, claims: Option<Claims>, now: UnixMillis) -> Result<
     Ok(Claimed { permit, claims })
 }
 
-/// Why this node does not vote for these claims. The cause is always the leader or a clock.
+/// The reason why this node does not vote for these reservations. The cause is always the leader or a clock.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NotAccepted {
-    /// A limit applies and nothing of its line is claimed.
+    /// A limit applies, but nothing is reserved in its bucket.
     #[error("limit {limit} applies and is not claimed")]
     Missing {
         /// The limit.
         limit: LimitId,
     },
-    /// Something else is claimed than this node charges.
+    /// The reservation differs from this node's charge.
     #[error("the claim on limit {limit} is not for what this node charges")]
     Differs {
         /// The limit.
         limit: LimitId,
     },
-    /// More lines are claimed than this node charges.
+    /// The reservations cover more buckets than this node charges.
     #[error("more is claimed than this node charges")]
     TooMuch,
-    /// Issued at another time than this node's.
+    /// The issue time is too far from this node's clock.
     #[error("the claims were issued {} away from this node's clock", span_words(*.apart_ms))]
     Clock {
-        /// How far away.
+        /// The time difference.
         apart_ms: u64,
     },
 }
@@ -86,7 +86,7 @@ impl From<NotAccepted> for Refusal {
     }
 }
 
-/// Holds claims against this node's own charges and clock.
+/// Checks reservations against this node's own charges and clock.
 ///
 /// # Errors
 /// [`NotAccepted`].
@@ -100,7 +100,8 @@ pub fn check(charges: &[Charge], claims: Option<&Claims>, now: UnixMillis) -> Re
             return Err(NotAccepted::Differs { limit: limit() });
         }
     }
-    // Lines are distinct, and so are charges. Every charge has its line by now, so equal numbers leave no other line.
+    // Buckets are distinct, and so are charges. Every charge has been matched, so equal counts rule out an extra
+    // bucket.
     if lines.len() != charges.len() {
         return Err(NotAccepted::TooMuch);
     }
@@ -113,15 +114,16 @@ pub fn check(charges: &[Charge], claims: Option<&Claims>, now: UnixMillis) -> Re
     Ok(())
 }
 
-/// The vote of a voter outside S: the one that the leader asks for, if it equals what this node itself admits and
-/// charges. Such a voter guards the request's one intent and the limits. It knows the session only from the vote that
-/// it is asked for: the attempt and the one-time material bind only the members of S, which vote once for each.
+/// Checks a vote requested from a voter outside the signer set S. The vote must match this node's own admission and
+/// charges. Such a voter enforces the limits and that a request ID names only one intent. It knows the session only
+/// from the requested vote. The attempt and the one-time material bind only the members of S, which vote once for each.
 ///
-/// A signer never votes here. The leader could ask it for any attempt and any material, so that it contradicts its own
-/// vote in the session, and the proof of that would name a correct node.
+/// A member of S never votes this way. The leader could request any attempt and any material, and so make it contradict
+/// its own vote in the session. The resulting proof would accuse an honest node.
 ///
 /// # Errors
-/// `PROTOCOL_VIOLATION` or `CLOCK_SKEW`: the leader asks for something else, asks a signer, or asks by another time.
+/// `PROTOCOL_VIOLATION` if the leader requests a different vote or asks a member of S. `CLOCK_SKEW` if the leader's
+/// time differs.
 pub fn concur(permit: Permit, asked: VoteBody, me: &NodeName, now: UnixMillis) -> Result<Concurring, Refusal> {
     let violation = |what: &str| Refusal::new(Reason::ProtocolViolation).with("round", "claims").with("detail", what);
     if asked.signers.contains(me) {
@@ -148,7 +150,7 @@ pub fn concur(permit: Permit, asked: VoteBody, me: &NodeName, now: UnixMillis) -
     Ok(Concurring { claimed, body: asked })
 }
 
-/// A vote that this node may give without being a signer. Only [`concur`] makes it.
+/// A vote that this node may cast without being one of the signers. Only [`concur`] creates it.
 #[derive(Debug)]
 #[must_use]
 pub struct Concurring {
@@ -167,8 +169,8 @@ impl Concurring {
         &self.body
     }
 
-    /// Signs the vote and gives the step that must be durable before it leaves. If asked again, the node gives the same
-    /// vote.
+    /// Signs the vote. Also returns the write batch that must be durable before the vote is sent. A repeated request
+    /// gets the same vote.
     pub fn vote(&self, boot: &BootIdentity, now: UnixMillis) -> (Statement, Step) {
         let statement = self.body.sign(boot.key(), boot.cert());
         let leaf = boot.leaf(now, What::Voted { vote: statement.clone() });
@@ -176,20 +178,20 @@ impl Concurring {
     }
 }
 
-/// The pieces that conflict with a claim at one voter, so that the leader can look elsewhere.
+/// The ranges that conflict with a reservation at one voter, reported so that the leader can choose others.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClaimConflict {
-    /// On which line.
+    /// The limit bucket.
     pub line: LineId,
-    /// Pieces that others hold.
+    /// Ranges reserved by other requests.
     pub taken: Vec<Interval>,
 }
 
-/// Looks for pieces that conflict with a claim, before any work is done for it. The store looks again when the vote is
-/// written.
+/// Looks for ranges that conflict with a reservation, before any work is done for it. The store checks again when it
+/// writes the vote.
 ///
 /// # Errors
-/// `CLOCK_SKEW` or `VELOCITY_LIMIT` when no other place on the line would do either.
+/// `CLOCK_SKEW` or `VELOCITY_LIMIT` if no other range in the bucket would be accepted either.
 pub fn find_conflict(
     by: &Claimant,
     claim: &LineClaim,

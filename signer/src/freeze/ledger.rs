@@ -1,4 +1,4 @@
-//! The freezes that a node knows, and the refusals that follow from them.
+//! The freezes that a node knows, and the checks that enforce them.
 
 use super::Frozen;
 use std::collections::{BTreeMap, BTreeSet};
@@ -6,8 +6,8 @@ use tally_domain::freeze::{IN_FORCE_MAX, Unfreeze};
 use tally_domain::roster::Roster;
 use tally_domain::{FreezeName, KeyName, NodeName, Reason, Refusal, Scope};
 
-/// All freezes that a node knows. One that is lifted stays lifted. A retirement stops a key as a freeze that is never
-/// lifted would, so retired keys are here too.
+/// All freezes that a node knows. A lifted freeze stays lifted. Retirement acts like a permanent freeze, so retired
+/// keys are tracked here too.
 #[derive(Debug, Clone, Default)]
 pub struct Freezes {
     known: BTreeMap<FreezeName, KnownFreeze>,
@@ -51,10 +51,10 @@ impl Freezes {
         }
     }
 
-    /// Refuses the making of a key while everything is frozen. A freeze of a single key cannot be about a new one.
+    /// Refuses key creation while the cluster is frozen. A single-key freeze cannot apply to a new key.
     ///
     /// # Errors
-    /// `FROZEN` where everything is frozen.
+    /// `FROZEN` if the cluster is frozen.
     pub fn check_making(&self) -> Result<(), Refusal> {
         match self.in_force().find(|frozen| frozen.freeze.scope == Scope::All) {
             Some(frozen) => Err(Refusal::frozen(&frozen.name(), &frozen.freeze.scope)),
@@ -80,7 +80,7 @@ impl Freezes {
         }
     }
 
-    /// All that are in force, by who made them and their ids.
+    /// Returns the active freezes, ordered by imposing node and ID.
     pub fn in_force(&self) -> impl Iterator<Item = &Frozen> {
         self.known.values().filter_map(|known| match known {
             KnownFreeze::InForce(frozen) => Some(&**frozen),
@@ -88,9 +88,9 @@ impl Freezes {
         })
     }
 
-    /// Refuses one more freeze of a node that has too many in force. Those of single keys and those of everything are
-    /// counted apart, so that everything can be frozen when no more keys can. So are those of the node's `former` machines,
-    /// whose keys must not use up the room of the present one.
+    /// Refuses another freeze from a node that has too many active ones. Key freezes and cluster freezes have separate
+    /// quotas, so the cluster can still be frozen when the key quota is used up. The node's `former` machines are also
+    /// counted separately, so that their keys cannot exhaust the current machine's quota.
     ///
     /// # Errors
     /// `OVERLOADED`.

@@ -1,5 +1,6 @@
-//! Decides which record a told name has. A certificate alone is not enough: a liar can show that of an older epoch, and
-//! whoever has the tokens of former machines can make new ones. So an honest node must stand behind it too.
+//! Chooses the key record for each name received in state sync. A quorum certificate alone is not enough. A malicious
+//! node can present one from an older epoch, and anyone with the HSMs of former machines can create new ones. An honest
+//! node must therefore also vouch for the record.
 
 use super::LearnerHost;
 use crate::admit;
@@ -15,7 +16,7 @@ use tally_domain::roster::Roster;
 use tally_domain::{Epoch, HsmKeyRecord, KeyName, NodeName, Refusal, UnixMillis};
 use tally_policy::Bundle;
 
-/// Names that are settled in one step: their certificates are checked in a fraction of a second.
+/// Number of names resolved per write batch. Their certificates can be verified in a fraction of a second.
 const NAMES_AT_ONCE: u32 = 64;
 
 /// A key whose certificate verifies.
@@ -54,7 +55,8 @@ impl CertifiedKey {
         }
     }
 
-    /// Whether these bytes are the client's signed intent for a key in an HSM, with which its home announces it.
+    /// Whether these bytes are the client's signed intent that created this HSM key. The home node announces the key
+    /// with that intent.
     fn is_made_by(&self, intent: &[u8], bundle: &Bundle) -> bool {
         let Self::Hsm(record, _) = self else { return false };
         let opened = Envelope::decode(intent).ok().and_then(|envelope| admit::open(bundle, envelope).ok());
@@ -78,8 +80,8 @@ impl CertifiedKey {
     }
 }
 
-/// The record of the highest epoch that more than f tellers give. Failing that, the only record that any teller has a
-/// certificate for, if more than f of today's machines give it or have signed it.
+/// Returns the record with the highest epoch that more than f sync sources report. Failing that, returns the only
+/// record for which any source has a certificate, if more than f current machines report it or have signed it.
 fn believed<'a>(told: &'a [ToldName], bundle: &Bundle) -> Option<(&'a ToldName, CertifiedKey)> {
     let roster = bundle.roster();
     let faulty = usize::from(roster.tolerance.faulty);
@@ -97,12 +99,13 @@ fn believed<'a>(told: &'a [ToldName], bundle: &Bundle) -> Option<(&'a ToldName, 
     certified.iter().filter(is_believed).max_by_key(rank).cloned()
 }
 
-/// What was told of a name that has no key here. One that was restored from a backup, or settled before a crash, stays.
+/// Returns the sync sources' reports for a name that has no key on this node. A key that was restored from a backup, or
+/// stored before a crash, is left unchanged.
 fn unsettled(store: &dyn Store, name: &KeyName) -> Result<Vec<ToldName>, StoreError> {
     if store.key(name)?.is_some() || store.hsm_key(name)?.is_some() { Ok(Vec::new()) } else { store.told_name(name) }
 }
 
-/// Stores the keys that these tellers prove.
+/// Stores the keys that these sync sources prove.
 pub(super) async fn settle(host: &impl LearnerHost, tellers: &BTreeSet<NodeName>) -> Result<(), Refusal> {
     let (bundle, mut after) = (host.bundle(), None);
     loop {

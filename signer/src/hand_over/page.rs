@@ -1,9 +1,9 @@
-//! A page of the hand-over as it passes between nodes. Nothing in it is checked.
+//! The wire format of a state sync page. Its contents are unverified.
 
-/// Some of what binds a teller.
+/// One page of a sync source's commitments.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Page {
-    /// The teller's clock.
+    /// The sync source's clock.
     #[prost(uint64, tag = "1")]
     pub time_ms: u64,
     /// Where the next page begins; none after the last.
@@ -12,10 +12,10 @@ pub struct Page {
     /// Each is an encoded [`BoundRequest`](tally_domain::bound::BoundRequest).
     #[prost(bytes = "vec", repeated, tag = "3")]
     pub requests: Vec<Vec<u8>>,
-    /// Claims on limits.
+    /// Limit reservations.
     #[prost(message, repeated, tag = "4")]
     pub claims: Vec<Claim>,
-    /// Lines of limits.
+    /// Limit buckets.
     #[prost(message, repeated, tag = "5")]
     pub lines: Vec<Line>,
     /// Names of keys.
@@ -24,7 +24,7 @@ pub struct Page {
     /// Encoded certificates that lift freezes.
     #[prost(bytes = "vec", repeated, tag = "7")]
     pub lifts: Vec<Vec<u8>>,
-    /// Encoded statements of the freezes in force.
+    /// Encoded signed messages of the active freezes.
     #[prost(bytes = "vec", repeated, tag = "8")]
     pub freezes: Vec<Vec<u8>>,
     /// Encoded certificates that retire or destroy keys.
@@ -32,19 +32,19 @@ pub struct Page {
     pub key_ends: Vec<Vec<u8>>,
 }
 
-/// A [`Voted`](tally_domain::claim::Voted) with its line.
+/// A reservation ([`Voted`](tally_domain::claim::Voted)) with its limit bucket.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Claim {
-    /// The line.
+    /// The limit bucket's ID.
     #[prost(bytes = "vec", tag = "1")]
     pub line: Vec<u8>,
     /// The one-time event that it pays for.
     #[prost(bytes = "vec", tag = "2")]
     pub once: Vec<u8>,
-    /// The request that claims.
+    /// The request that made the reservation.
     #[prost(bytes = "vec", tag = "3")]
     pub request: Vec<u8>,
-    /// Its pieces, as in votes.
+    /// The reserved ranges, encoded as in votes.
     #[prost(bytes = "vec", repeated, tag = "4")]
     pub intervals: Vec<Vec<u8>>,
     /// When it was first issued.
@@ -55,16 +55,16 @@ pub struct Claim {
     pub last_ms: u64,
 }
 
-/// A [`LineRow`](tally_domain::ports::store::LineRow).
+/// A limit bucket ([`LineRow`](tally_domain::ports::store::LineRow)).
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Line {
-    /// The line.
+    /// The bucket's ID.
     #[prost(bytes = "vec", tag = "1")]
     pub line: Vec<u8>,
-    /// Claims last issued before this may be forgotten.
+    /// Reservations last issued before this time may have been pruned.
     #[prost(uint64, tag = "2")]
     pub forgotten_ms: u64,
-    /// Its limit; empty if the teller does not know.
+    /// The bucket's limit, or empty if the sync source does not know it.
     #[prost(string, tag = "3")]
     pub limit: String,
     /// The fields that the limit counts by.

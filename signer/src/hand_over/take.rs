@@ -1,5 +1,5 @@
-//! Reads a teller's page, and turns it into writes. A teller may lie: it can make the machine hold back, as it can hold
-//! back its own vote, but on a limit for one window at most.
+//! Decodes a sync source's page into writes. A malicious source can make this machine withhold votes, just as it can
+//! withhold its own. For a velocity limit, the effect lasts at most one window.
 
 use super::page::{Claim, Line, Name, Page};
 use prost::Message;
@@ -16,19 +16,19 @@ use tally_domain::time::{CLOCK_TOLERANCE_MS, span_words};
 use tally_domain::{Approval, Digest, Interval, KeyName, LimitId, LineId, Reason, Refusal, RequestId, UnixMillis};
 use tally_policy::Bundle;
 
-/// Most pages of one teller: a thousand million requests, more than a node's disk holds.
+/// Maximum number of pages from one sync source. This allows a billion requests, more than a node's disk holds.
 const PAGES_MAX: u64 = 1 << 20;
 
-/// Longest cursor. Ours have at most 90 bytes.
+/// Maximum cursor length. This implementation's cursors have at most 90 bytes.
 const CURSOR_MAX_BYTES: usize = 256;
 
 /// How far a page's time may be from this node's clock: many times what a call may take.
 const PAGE_SKEW_MAX_MS: u64 = 60_000;
 
-/// How far a certified claim can be issued ahead of the later of two clocks, if one of them is right.
+/// How far a certified reservation's issue time can be ahead of the later of two clocks, if one of them is correct.
 const AHEAD_MAX_MS: u64 = ISSUED_AT_TOLERANCE_MS + 2 * CLOCK_TOLERANCE_MS;
 
-/// A statement that stops keys or lets them go on, unchecked. Nodes spread these among each other at all times.
+/// An unverified signed message that disables or re-enables keys. Nodes also gossip these outside state sync.
 pub enum Stop {
     /// Lifts freezes.
     Lift(UnfreezeCertificate),
@@ -38,7 +38,7 @@ pub enum Stop {
     KeyEnd(KeyEndCertificate),
 }
 
-/// The statements of a page, and the writes for all else in it, with the teller's progress first.
+/// Returns a page's signed messages and the writes for the rest of it. The first write records the source's progress.
 pub(super) fn take(
     bytes: &[u8],
     before: TellerRow,
@@ -46,7 +46,7 @@ pub(super) fn take(
     now: UnixMillis,
 ) -> Result<(Vec<Stop>, Vec<Write>), Refusal> {
     let violation = || Refusal::new(Reason::ProtocolViolation).with("round", "hand-over");
-    // A field that this program does not know may bind it, so it is not passed over.
+    // Reject unknown fields, because they may carry commitments that this node must honour.
     let page = Page::decode(bytes).ok().filter(|page| page.encode_to_vec() == bytes).ok_or_else(violation)?;
     if before.pages >= PAGES_MAX || page.next.as_ref().is_some_and(|next| next.len() > CURSOR_MAX_BYTES) {
         return Err(violation());
@@ -68,7 +68,7 @@ fn stops(page: &Page) -> Option<Vec<Stop>> {
     freezes.chain(each(&page.key_ends, Stop::KeyEnd)).collect()
 }
 
-/// Times after `latest` are cut to it, or one lie would close a line for ever.
+/// Times are capped at `latest`. Otherwise one false timestamp would block a limit bucket forever.
 fn writes(page: Page, before: TellerRow, bundle: &Bundle, latest: UnixMillis) -> Option<Vec<Write>> {
     let mut writes = vec![HandOverWrite::Progress(TellerRow {
         teller: before.teller.clone(),
@@ -96,8 +96,8 @@ fn writes(page: Page, before: TellerRow, bundle: &Bundle, latest: UnixMillis) ->
     Some(writes.into_iter().map(Write::HandOver).chain(named).collect())
 }
 
-/// An objection whose signature does not verify may be by a person or key that has left the bundle. It is final all the
-/// same, so the id is barred, in nobody's name.
+/// An objection whose signature does not verify may be from an approver or key that has since left the bundle. It is
+/// still final, so the request ID is barred without attribution.
 fn checked(bound: BoundRequest, bundle: &Bundle) -> BoundRequest {
     let Some(objection) = &bound.objection else { return bound };
     let told = bound.intent.map(|intent| (bound.request, intent));
@@ -125,7 +125,7 @@ fn voted(claim: &Claim, latest: UnixMillis) -> Option<Voted> {
     fits.then_some(Voted { by, nth: 1, intervals, first, last })
 }
 
-/// A line's name, if the line is its hash.
+/// Returns a limit bucket's name, if the name hashes to the bucket's ID.
 fn named(told: Line) -> Option<NamedLine> {
     let limit = LimitId::parse(&told.limit).ok()?;
     let by: Vec<_> = told.fields.into_iter().zip(told.values).collect();

@@ -1,5 +1,6 @@
-//! The teller's side: what binds this node, page by page. It keeps no state between pages, and goes on voting. Whatever
-//! it voted for under the old roster was on its disk before the first page, and no such row is lost between two.
+//! The sync source's side of state sync, which sends this node's commitments page by page. The source keeps no state
+//! between pages and continues to vote. All its votes under the old roster were on disk before the first page, and none
+//! of those rows is lost between pages.
 
 use super::page::{Claim, Line, Name, Page};
 use prost::Message;
@@ -12,38 +13,41 @@ use tally_domain::roster::Roster;
 use tally_domain::vote::VoteBody;
 use tally_domain::{Action, Digest, KeyName, LineId, NodeName, Reason, Refusal, RequestId, Tenant, UnixMillis};
 
-/// Most rows that are read for a page. Votes read through the same connection, and wait a few milliseconds for that many.
+/// Maximum number of rows read for a page. Votes share the database connection, and this many rows delay them by a few
+/// milliseconds.
 pub const PAGE_ROWS: u32 = 1_024;
 
-/// A page ends with the row that takes it beyond this. The largest row, an intent of 64 KiB with a certificate, still
-/// fits into a message between nodes then.
+/// A page ends with the row that takes it beyond this size. It then still fits in a peer message, even if that row is
+/// the largest possible: a 64 KiB intent with a certificate.
 const PAGE_BYTES: usize = 128 * 1024;
 
 /// The bytes of a [`ClaimPlace`](tally_domain::ports::store::ClaimPlace).
 type Place = ([u8; 32], [u8; 32], [u8; 16], u32);
 
-/// The part that a page is of, and the key of the last row that was told of it. A new machine has these bytes on its disk.
+/// The section of the state that a page belongs to, and the key of the last row sent from it. A new machine stores
+/// these bytes on disk.
 #[derive(Serialize, Deserialize)]
 enum Cursor {
     Requests(Option<(String, [u8; 16])>),
-    /// What this node was told when it was new itself.
+    /// The requests that this node received in its own state sync.
     BoundRequests(Option<(String, [u8; 16])>),
     Claims(Option<Place>),
-    /// After the claims, so that `forgotten` covers those that were dropped while they were told.
+    /// Limit buckets. They follow the reservations, so that `forgotten` covers any that were pruned during the sync.
     Lines(Option<[u8; 32]>),
     Names(Option<String>),
-    /// Before the freezes: a liar may have filled the new machine's room for freezes with lifted ones.
+    /// Unfreezes. They precede the freezes, because a malicious source may have filled the new machine's freeze quota
+    /// with lifted ones.
     Lifts(Option<[u8; 32]>),
     Freezes(Option<(String, [u8; 16])>),
     KeyEnds(Option<String>),
 }
 
-/// The encoded page that begins at `cursor`, which is empty for the first. `asker` is a node with its identity key, and
-/// `roster` that of the bundle that is active on the disk.
+/// Returns the encoded page that begins at `cursor`, which is empty for the first page. `asker` and `identity` are the
+/// requesting node and its identity key. `roster` must be from the bundle that is active on disk.
 ///
 /// # Errors
-/// `BUNDLE_MISMATCH` while the roster does not list this very machine: this node could still vote beside the old one.
-/// `LEARNING` while this node learns itself; `MALFORMED`; `STORAGE`, `TAMPERED`.
+/// `BUNDLE_MISMATCH` while the roster does not list the requesting machine, because this node could still vote together
+/// with the old one. `LEARNING` during this node's own state sync. Also `MALFORMED`, `STORAGE`, `TAMPERED`.
 pub fn tell(
     store: &dyn Store,
     roster: &Roster,
@@ -69,7 +73,7 @@ fn bad(_: impl Sized) -> Refusal {
     Refusal::malformed("cursor")
 }
 
-/// Fills a page from one part, and gives the next cursor. A part ends with a page for which no row is left.
+/// Fills a page from one section and returns the next cursor. A section ends with a page for which no row is left.
 fn read_part(store: &dyn Store, cursor: Cursor, limit: u32, page: &mut Page) -> Result<Option<Cursor>, Refusal> {
     use Cursor::{BoundRequests, Claims, Freezes, KeyEnds, Lifts, Lines, Names, Requests};
     let request = |(tenant, id): (String, _)| Tenant::parse(&tenant).map(|tenant| (tenant, RequestId(id))).map_err(bad);
@@ -119,7 +123,7 @@ fn read_part(store: &dyn Store, cursor: Cursor, limit: u32, page: &mut Page) -> 
     }))
 }
 
-/// Tells rows until the page is full; gives the last one that it has looked at.
+/// Adds rows until the page is full. Returns the last row examined.
 fn fill<R, M: Message>(
     page: &mut Vec<M>,
     rows: Vec<R>,
@@ -136,7 +140,7 @@ fn fill<R, M: Message>(
     Ok(last)
 }
 
-/// As [`fill`], for the small tables that the store gives whole.
+/// Like [`fill`], for the small tables that the store returns whole.
 fn fill_sorted<K: Ord>(
     page: &mut Vec<Vec<u8>>,
     rows: impl Iterator<Item = (K, Vec<u8>)>,
@@ -147,7 +151,7 @@ fn fill_sorted<K: Ord>(
     Ok(fill(page, rows, |(_, bytes)| Ok(Some(bytes.clone())))?.map(|(key, _)| key))
 }
 
-/// What binds this node for a request. An id that it has only refused binds nobody else.
+/// Returns this node's commitments for a request. A request ID that it has only refused does not bind other nodes.
 fn binding(store: &dyn Store, row: &RequestIdRow) -> Result<Option<BoundRequest>, Refusal> {
     let (tenant, request) = (&row.tenant, &row.request);
     let mut bound =
@@ -155,7 +159,8 @@ fn binding(store: &dyn Store, row: &RequestIdRow) -> Result<Option<BoundRequest>
     if row.completed {
         return Ok(Some(bound));
     }
-    // This node voted in its last attempt only once its earlier ones were over. Other actions use one attempt for all tries.
+    // This node voted in its last attempt only after the earlier ones had ended. Other actions use one attempt for all
+    // retries.
     let last_vote = store.attempts(tenant, request)?.into_iter().rev().find_map(|row| row.vote_body);
     if let Some(body) = last_vote.as_ref().filter(|_| row.action == Action::Sign) {
         let vote = VoteBody::from_bytes(body).map_err(|_| Reason::Tampered)?;
@@ -196,7 +201,7 @@ fn name(store: &dyn Store, name: &KeyName) -> Result<Name, Refusal> {
     } else if let Some(key) = store.hsm_key(name)? {
         (key.record, key.certificate, key.intent)
     } else {
-        // This node was only told the name. It passes on that the name is taken, and vouches for no record.
+        // This node knows the name only from state sync. It reports that the name is taken, but vouches for no record.
         let records = store.told_name(name)?.into_iter().map(|told| told.record);
         (records.reduce(|a, b| if a == b { a } else { Vec::new() }).unwrap_or_default(), None, Vec::new())
     };

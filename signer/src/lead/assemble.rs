@@ -20,30 +20,30 @@ use tally_mpc::Presigned;
 /// Peers to leave out, or to ask last, for the rest of this call.
 #[derive(Default)]
 pub(super) struct Shunned {
-    /// A failed attempt named them, or they refused.
+    /// Peers that were blamed for a failed attempt, or that refused.
     pub(super) excluded: BTreeSet<NodeName>,
-    /// They took part in a failed attempt that named nobody; they are asked last.
+    /// Peers that took part in a failed attempt with no identified culprit. They are asked last.
     suspects: BTreeSet<NodeName>,
-    /// The refusal of the first peer whose store did not write.
+    /// The first storage error reported by a peer.
     full_disk: Option<Refusal>,
 }
 
 impl Shunned {
-    /// Remembers a peer's refusal if it says that the peer's store does not write.
+    /// Remembers a peer's error if it is a storage failure.
     pub(super) fn note_refusal(&mut self, refusal: &Refusal) {
         if refusal.reason == Reason::Storage {
             self.full_disk.get_or_insert_with(|| refusal.clone());
         }
     }
 
-    /// The refusal for the client. If signers or attempts have run out and a peer's store has failed, that failure is
-    /// the answer, whichever peer was tried last: it tells the operator what to repair.
+    /// Chooses the error for the client. If signers or attempts have run out and a peer's store has failed, returns
+    /// that failure, whichever peer was tried last. It tells the operator what to repair.
     pub(super) fn explain(&mut self, refusal: Refusal) -> Refusal {
         let has_run_out = matches!(refusal.reason, Reason::Signers | Reason::SessionAborted);
         self.full_disk.take().filter(|_| has_run_out).unwrap_or(refusal)
     }
 
-    /// Asks the members of an attempt that failed without naming anyone last from now on.
+    /// Marks the members of a failed attempt with no identified culprit as suspects, to be asked last.
     pub(super) fn suspect(&mut self, members: &[NodeName]) {
         self.suspects.extend(members.iter().cloned());
     }
@@ -61,7 +61,7 @@ fn candidates(host: &impl LeaderHost, record: &KeyRecord, shunned: &Shunned, nee
     peers
 }
 
-/// A presignature that was made ahead of time with peers that nothing speaks against, and these peers.
+/// Takes a stored presignature whose peers are all ready and neither excluded nor suspect. Returns it with those peers.
 fn from_pool(host: &impl LeaderHost, permit: &Permit, shunned: &Shunned) -> Option<(Presigned, Vec<NodeName>)> {
     let record = permit.subject().record();
     let usable = |peer: &NodeName| {
@@ -145,7 +145,7 @@ pub(super) async fn assemble<H: LeaderHost>(
                     host.pool().clear(&Shelf::of(record, host.name(), &members));
                     shunned.suspects.insert(peer);
                 }
-                // An answer to what was not asked: the peer is treated as one that is away.
+                // The answer does not match the proposal, so treat the peer as unreachable.
                 Ok(ProposalAnswer::OutOfStock | ProposalAnswer::Signs(_)) => {
                     refused.push((peer, Reason::Signers.into()))
                 }
@@ -175,7 +175,7 @@ fn leave_out(
             reason if reason.is_of_the_node() => {
                 shunned.excluded.insert(peer);
                 shunned.note_refusal(&refusal);
-                // Prefer any other reason to "the node is away": it explains better why there are too few signers.
+                // Prefer any other reason to "unreachable", because it better explains why there are too few signers.
                 if away.as_ref().is_none_or(|r| r.reason == Reason::Signers) {
                     *away = Some(refusal);
                 }

@@ -1,4 +1,4 @@
-//! One attempt to sign, from room on the limits to the session's result.
+//! One signing attempt, from reserving limit budget to the session's result.
 
 use super::assemble::{Assembled, Shunned, Try, assemble};
 use super::{LeaderHost, voters};
@@ -19,11 +19,11 @@ pub(super) enum AttemptError {
     Completed(Vec<u8>),
     /// There is an earlier attempt to look into: a peer knows of one, or this one ended after the vote.
     Prior,
-    /// A limit has no room, as far as this node knows.
+    /// A limit has too little budget left, as far as this node knows.
     NoRoom(NoRoom),
-    /// Too few voters can be reached to certify the claims on a limit.
+    /// Too few voters are reachable to certify the limit reservations.
     VotersAway(Refusal),
-    /// Claims of other requests were in the way; another place on the limit's line may be free.
+    /// Reservations of other requests conflicted. Another range of the limit bucket may be free.
     InTheWay,
     /// No further try will help.
     Refused(Refusal),
@@ -37,7 +37,7 @@ impl From<Refusal> for AttemptError {
     }
 }
 
-/// Finds room on the limits, chooses the signers, and runs the session with them.
+/// Reserves budget on the limits, chooses the signers, and runs the session with them.
 pub(super) async fn attempt_once(
     host: &impl LeaderHost,
     permit: &Permit,
@@ -47,7 +47,7 @@ pub(super) async fn attempt_once(
     room_search: &mut RoomSearch,
 ) -> Result<SignResult, AttemptError> {
     let record = permit.subject().record();
-    // First: a leader without a share must not keep peers waiting.
+    // Load the share first, so that a leader without one does not keep peers waiting.
     let share = host.share(record).await?;
     voters::check_quorum_reachable(host, permit).await.map_err(AttemptError::VotersAway)?;
     let by = permit.claimant();

@@ -1,4 +1,4 @@
-//! One attempt after another, until there is a result, a refusal, or no further signer set to try.
+//! Runs attempts in sequence until there is a result, a refusal, or no further signer set to try.
 
 use super::assemble::{Shunned, Try};
 use super::attempt::{AttemptError, attempt_once};
@@ -19,20 +19,21 @@ use tally_audit::event::Origin;
 use tally_domain::boot::Statement;
 use tally_domain::{Attempt, Intent, NodeName, Reason, Refusal};
 
-/// Attempts in one call: each burns at most one vote per signer, and after three failures a fourth is unlikely to work.
+/// Maximum number of attempts in one call. Each uses up at most one vote per signer, and after three failures a fourth
+/// attempt is unlikely to work.
 const ATTEMPTS_MAX: u32 = 3;
 
 /// The leader's next step.
 enum State {
-    /// This node has voted in attempt 1: ask the peer to sign at once.
+    /// This node has voted in attempt 1: ask the peer to sign in one call.
     Direct(Box<Begun>),
     /// Nothing shows an earlier attempt: start attempt 1 without asking the peers.
     First,
     /// There may be earlier attempts: ask the peers, then complete one or start the next.
     Recover,
-    /// No attempt can start: ask the peers, complete an earlier one if possible, and otherwise give this refusal.
+    /// No attempt can start: ask the peers, complete an earlier one if possible, and otherwise return this error.
     RecoverOnly(Refusal),
-    /// The peers have proved that all earlier attempts are dead: start this one.
+    /// The peers have proved that no earlier attempt can complete: start this one.
     Retry { attempt: Attempt, abandonments: Vec<Statement> },
     /// The result is on this node's disk.
     Done(Vec<u8>),
@@ -45,7 +46,7 @@ struct Attempts<'a, H> {
     origin: &'a Origin,
     room_search: &'a mut RoomSearch,
     shunned: Shunned,
-    /// Attempts whose stored partials make no signature.
+    /// Attempts whose stored partials do not combine into a valid signature.
     hopeless: BTreeSet<Attempt>,
     last_failure: Option<Refusal>,
     tried: u32,
@@ -103,7 +104,7 @@ impl<H: LeaderHost> Attempts<'_, H> {
         self.host.freezes().check(&self.permit.subject().intent().key)
     }
 
-    /// Does not count as a try: it may fail for no more than a peer's restart.
+    /// Runs the direct attempt. It does not count as a try, because a mere peer restart can make it fail.
     async fn direct(&mut self, begun: Begun) -> Result<State, Refusal> {
         self.check_may_go_on()?;
         match direct::finish(self.host, begun).await {
@@ -116,7 +117,7 @@ impl<H: LeaderHost> Attempts<'_, H> {
         self.check_may_go_on()?;
         match self.attempt(Attempt(1), &[]).await {
             Ok(bytes) => Ok(State::Done(bytes)),
-            // The request may have had room and voters under another leader: ask the peers before refusing.
+            // Another leader may have found budget and voters for the request, so ask the peers before refusing.
             Err(AttemptError::NoRoom(_)) => Ok(State::Recover),
             Err(AttemptError::VotersAway(refusal)) => Ok(State::RecoverOnly(refusal)),
             // Nobody has voted, so the attempt's number is still free.
@@ -169,7 +170,7 @@ impl<H: LeaderHost> Attempts<'_, H> {
         Ok(bytes)
     }
 
-    /// Learns from an attempt that made no signature; refuses if another one would not help.
+    /// Chooses the next state after an attempt that produced no signature. Fails if another attempt would not help.
     async fn after(&mut self, error: AttemptError) -> Result<State, Refusal> {
         let (host, permit) = (self.host, self.permit);
         match error {
@@ -188,7 +189,7 @@ impl<H: LeaderHost> Attempts<'_, H> {
             }
             AttemptError::Failed(failed) => {
                 self.room_search.note_conflicts(&failed.in_the_way);
-                // Other signers cannot help a leader whose own store does not write.
+                // Other signers cannot help a leader whose own store cannot write.
                 let is_own_disk = failed.refusal.reason == Reason::Storage && failed.left_out.is_empty();
                 if is_own_disk || voters::are_away(&failed.refusal) {
                     return Err(failed.refusal);
@@ -223,7 +224,7 @@ fn with_earlier(refusal: Refusal, earlier: Option<Refusal>) -> Refusal {
     let refusal = refusal.with("earlier", earlier.reason.as_str());
     match earlier.metadata.get("node") {
         Some(node) => refusal.with(of_whom(earlier.reason), node),
-        // No node is at fault when another request was in the way.
+        // No node is at fault for a conflict with another request.
         None => refusal,
     }
 }

@@ -22,13 +22,13 @@ pub(super) struct Begun {
     voted: Voted,
 }
 
-/// Votes for a request that [fits](crate::direct::fits) and has had no attempt, if there is a presignature. The caller
-/// makes the step durable with the permit.
+/// Votes for a request that [fits](crate::direct::fits) and has had no attempt, if a presignature is available. The
+/// caller commits the write batch together with the permit.
 pub(super) async fn begin(host: &impl LeaderHost, permit: &Permit) -> Option<(Begun, Step)> {
     let record = permit.subject().record();
     let (presigned, peers) =
         host.pool().take_own(record, host.now(), |peer| presign::is_ready(host, &record.name, peer))?;
-    // What fails here fails again on the usual way, which says why.
+    // Errors are dropped here, because the session path hits them again and reports them.
     let share = host.share(record).await.ok()?;
     let (members, signers) = signer_set(record, host.name(), &peers).ok()?;
     let claimed = claim(permit.clone(), None, host.now()).ok()?;
@@ -38,7 +38,7 @@ pub(super) async fn begin(host: &impl LeaderHost, permit: &Permit) -> Option<(Be
     Some((Begun { start, peer: peers.into_iter().next()?, voted }, step))
 }
 
-/// Offers the durable vote to the peer, and completes the signature with its reply; gives the result's bytes.
+/// Offers the durable vote to the peer, and completes the signature with its reply. Returns the encoded result.
 pub(super) async fn finish(host: &impl LeaderHost, begun: Begun) -> Result<Vec<u8>, AttemptError> {
     let Begun { start, peer, voted } = begun;
     let (permit, stage) = (start.claimed.permit(), host.begin_stage(STAGE));
@@ -74,10 +74,12 @@ pub(super) async fn finish(host: &impl LeaderHost, begun: Begun) -> Result<Vec<u
     match combined.unwrap_or(Err(SessionError::Crashed { stage: STAGE })) {
         Ok((result, step)) => {
             let _stage = host.begin_stage("record");
-            // If the write's answer is lost it may be on the disk: no promise here. The next call finds out.
+            // A commit that reports an error may still be on disk, so do not abandon the attempt. The next call finds
+            // out.
             host.commit(step).await?;
-            // The member never saw this node's partial. Before the client has the result, a second machine has it, with
-            // the leaf by which it would know this node's disk for an older copy.
+            // The member never saw this node's partial. Send it the result before answering the client, so that a
+            // second machine has it. The member also gets the audit log position with which it can detect a rollback of
+            // this node.
             let bytes = result.encode_to_vec();
             host.hand_result(&peer, permit.subject(), &bytes).await;
             Ok(bytes)
@@ -86,7 +88,7 @@ pub(super) async fn finish(host: &impl LeaderHost, begun: Begun) -> Result<Vec<u
     }
 }
 
-/// The result, and the step that releases this node's partial and records the result.
+/// Returns the result, and the write batch that releases this node's partial and records the result.
 fn combine(start: &Start, voted: Voted, reply: Reply, now: UnixMillis) -> Result<(SignResult, Step), SessionError> {
     let (permit, boot) = (start.claimed.permit(), &start.boot);
     let (party, _) = start.members.others().next().ok_or(SessionError::Crashed { stage: STAGE })?;
@@ -99,14 +101,14 @@ fn combine(start: &Start, voted: Voted, reply: Reply, now: UnixMillis) -> Result
     Ok((result, unless_frozen(step, &subject.intent().key)))
 }
 
-/// Gives the attempt up after the peer's refusal. One that any other node would give too ends the call.
+/// Abandons the attempt after the peer's refusal. If any other node would refuse too, the call ends.
 async fn refused(host: &impl LeaderHost, start: &Start, refusal: Refusal) -> AttemptError {
     let reason = refusal.reason;
     let may_pass = reason.is_of_the_node()
         || matches!(reason, Reason::InDoubt | Reason::SessionAborted | Reason::ProtocolViolation);
     match give_up(host, start, &SessionError::Own(refusal)).await {
         AttemptError::Failed(failed) if !may_pass => AttemptError::Refused(failed.refusal),
-        // The disk is the peer's, not this node's: the next attempt goes without the peer.
+        // The storage failure is the peer's, so exclude the peer from the next attempt.
         AttemptError::Failed(mut failed) if reason == Reason::Storage => {
             failed.left_out.append(&mut failed.suspects);
             AttemptError::Failed(failed)
@@ -115,7 +117,7 @@ async fn refused(host: &impl LeaderHost, start: &Start, refusal: Refusal) -> Att
     }
 }
 
-/// Promises never to release in this attempt, and bans a peer whose partial is false.
+/// Promises never to release a partial in this attempt, and bans a peer whose partial is invalid.
 async fn give_up(host: &impl LeaderHost, start: &Start, trouble: &SessionError) -> AttemptError {
     let failure = failure(start, trouble, true, host.now());
     let left_out = failure.left_out();

@@ -1,4 +1,4 @@
-//! Keeps a request id to one signature while the key's shares change.
+//! Ensures that a request ID has only one signature, even when the key's shares change.
 
 use super::LeaderHost;
 use crate::admit::Subject;
@@ -19,8 +19,8 @@ pub(super) fn in_any_epoch<T>(
     })
 }
 
-/// Checks that a node of each former signer set has reported, or else every former holder that is still in the roster. A
-/// machine that has replaced a holder answers by what it was told; for a holder that has left, nobody does.
+/// Checks that a node of each former signer set has reported, or else every former holder that is still in the roster.
+/// A machine that has replaced a holder answers from its state sync data. No node answers for a holder that has left.
 pub(super) fn check_heard(
     host: &impl LeaderHost,
     former: &[KeyRecord],

@@ -13,7 +13,7 @@ use tally_domain::key::KeyRecord;
 use tally_domain::{Attempt, Intent, KeyName, NodeName, PartyIndex, Refusal};
 use tally_mpc::Presigned;
 
-/// Who is told of a result.
+/// The nodes to which a result is announced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Audience {
     /// Every other node.
@@ -22,34 +22,34 @@ pub enum Audience {
     Signers,
 }
 
-/// A [`Host`] that leads. It calls several peers at once, and gives one answer for each, in their order; a peer that
-/// does not answer in time has `SIGNERS`.
+/// A [`Host`] that can lead. It calls peers concurrently and returns one answer per peer, in the given order. A timeout
+/// is reported as `SIGNERS`.
 #[expect(async_fn_in_trait, reason = "the node's futures are `Send`, the simulator's are not")]
 pub trait LeaderHost: Host {
     /// Measures a stage until it is dropped.
     type Stage;
 
-    /// Takes a request, after waiting for the task that has it.
+    /// Locks a request, waiting for any task that holds the lock.
     async fn take(&self, intent: &Intent) -> Self::Guard;
     /// Waits.
     async fn pause(&self, time: Duration);
 
-    /// Runs `admit`, with this node's approvals if the request needs some. Logs a refusal; a request that lacks
-    /// approvals waits for them from here on.
+    /// Runs `admit`, with the approvals stored on this node if the request needs any. Logs a refusal. A request that
+    /// lacks approvals is then pending approval.
     async fn decide_with_approvals(
         &self,
         opened: &Opened,
         origin: &Origin,
         admit: impl Fn(Opened) -> Result<Permit, Refusal>,
     ) -> Result<Permit, Refusal>;
-    /// Takes the request id and logs the intent, without a decision.
+    /// Registers the request ID and logs the intent, without a decision.
     async fn log_received(&self, opened: &Opened, origin: &Origin) -> Result<(), Refusal>;
     /// As [`Host::log_refusal`], with the usage of the limits.
     async fn log_no_room(&self, permit: &Permit, origin: &Origin, search: &RoomSearch, refusal: Refusal) -> Refusal;
-    /// Logs the permit again, if the last entry about the request says that the limits had no room.
+    /// Logs the permit again, if the last entry about the request says that a limit was exhausted.
     async fn log_room_found(&self, permit: &Permit, origin: &Origin) -> Result<(), Refusal>;
 
-    /// The key's earlier records whose holders may have signed this request without a node of today's signer set.
+    /// The key's earlier records whose holders may have signed this request without any node of the current signer set.
     fn former_holders(&self, _intent: &Intent) -> Result<Vec<KeyRecord>, Refusal> {
         Ok(Vec::new())
     }
@@ -62,7 +62,7 @@ pub trait LeaderHost: Host {
     fn peers(&self) -> Vec<NodeName>;
     /// Whether the last call to a peer reached it.
     fn is_reachable(&self, peer: &NodeName) -> bool;
-    /// Whether a peer said last that it is a new machine, which does not vote yet.
+    /// Whether a peer last reported that it is in state sync and does not vote yet.
     fn is_learning(&self, peer: &NodeName) -> bool;
     /// Finds out anew whether these peers are reachable.
     async fn probe(&self, peers: &[NodeName]);
@@ -84,15 +84,15 @@ pub trait LeaderHost: Host {
         start: Start,
         presigned: Option<Presigned>,
     ) -> Result<SignResult, Failed>;
-    /// As [`LeaderHost::announce`] to the signers, and waits until `member` has the message or is away.
+    /// Like [`LeaderHost::announce`] to the signers, but waits until `member` has the message or is unreachable.
     async fn hand_result(&self, member: &NodeName, subject: &Subject, result: &[u8]);
     /// Announces a durable result in the background.
     fn announce(&self, to: Audience, subject: &Subject, result: &[u8]);
 
-    /// For operators: a stage begins.
+    /// Starts timing a stage, for operators.
     fn begin_stage(&self, stage: &'static str) -> Self::Stage;
-    /// For operators: a peer's result has been stored.
+    /// Reports to operators that a peer's result has been stored.
     fn note_adopted(&self, key: &KeyName);
-    /// For operators: an attempt's stored partials make no signature.
+    /// Reports to operators that an attempt's stored partials do not combine into a valid signature.
     fn note_hopeless(&self, attempt: Attempt, why: &Refusal);
 }

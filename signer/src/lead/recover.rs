@@ -18,7 +18,7 @@ use tally_domain::{Attempt, NodeName, Reason, Refusal};
 pub(super) enum Recovered {
     /// It is completed; these are the result's bytes.
     Completed(Vec<u8>),
-    /// It is not; this is the next step.
+    /// It is not completed, and this is the next step.
     Next(Next),
 }
 
@@ -63,7 +63,8 @@ pub(super) async fn choose_next_step(
         (Next::Start { attempt, abandonments }, Some(last)) if attempt <= last => {
             Next::Start { attempt: Attempt(last.0.saturating_add(1)), abandonments }
         }
-        // The attempt is in doubt because a member cannot write its promise. `IN_DOUBT` would say that it is away.
+        // The attempt is in doubt because a member cannot store its promise. `IN_DOUBT` would suggest that it is
+        // unreachable.
         (Next::InDoubt { attempt, missing }, _) => {
             match full_disks.into_iter().find(|(peer, _)| missing.contains(peer)) {
                 Some((_, refusal)) => return Err(refusal),
@@ -74,8 +75,9 @@ pub(super) async fn choose_next_step(
     }))
 }
 
-/// The peers' result for an intent whose id this node holds for another one, with which it has only given up. A leader that
-/// [votes before it asks](crate::direct) learns too late that the id is taken, and cannot give it back then.
+/// Fetches the peers' result when this node has bound the request ID to another intent, but has abandoned all attempts
+/// at it. A leader that [votes before it asks](crate::direct) finds out too late that the ID is taken, and can no
+/// longer release it.
 pub(super) async fn result_despite_conflict(host: &impl LeaderHost, opened: &Opened) -> Option<Vec<u8>> {
     let rows = host.attempts(opened.intent()).ok()?;
     if rows.is_empty() || !rows.iter().all(|row| matches!(row.state, AttemptState::Abandoned(_))) {

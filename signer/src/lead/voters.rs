@@ -1,4 +1,5 @@
-//! The voters outside S that a limit needs: whether enough can be reached, and what their answers mean.
+//! Handles the voters outside the signer set S that a limit needs. Checks that enough are reachable, and interprets
+//! their answers.
 
 use super::LeaderHost;
 use crate::admit::Permit;
@@ -9,8 +10,8 @@ use tally_domain::boot::Statement;
 use tally_domain::reason::Cause;
 use tally_domain::{NodeName, Quorum, Reason, Refusal};
 
-/// Checks that a quorum is reachable, if a limit needs one, before an attempt claims anything of the limit. Voters that
-/// did not answer last time are tried once more.
+/// Checks that a quorum is reachable, if a limit needs one, before an attempt reserves any budget. Voters that did not
+/// answer last time are probed again.
 pub(super) async fn check_quorum_reachable(host: &impl LeaderHost, permit: &Permit) -> Result<(), Refusal> {
     if permit.charges().is_empty() {
         return Ok(());
@@ -42,12 +43,12 @@ fn present(host: &impl LeaderHost, quorum: &Quorum) -> BTreeSet<NodeName> {
     voters
 }
 
-/// A voter gives no vote.
+/// The reason why a voter did not vote.
 #[derive(Debug)]
 pub struct NoVote {
     /// The refusal for the client, if no quorum is left without this voter.
     pub why: Refusal,
-    /// The claims that are in the way at the voter.
+    /// The conflicting reservations at the voter.
     pub in_the_way: Vec<ClaimConflict>,
 }
 

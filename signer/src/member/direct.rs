@@ -9,7 +9,8 @@ use tally_audit::event::Origin;
 use tally_domain::{Reason, Refusal};
 use tally_mpc::Presigned;
 
-/// Checks the leader's vote, and writes down permit, own vote and partial in one step before any of them leaves.
+/// Verifies the leader's vote. Commits the permit, this node's vote and its partial in one write batch before anything
+/// is sent.
 pub(super) async fn reply(
     host: &impl Host,
     origin: &Origin,

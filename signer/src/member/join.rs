@@ -51,19 +51,19 @@ pub struct Ahead {
 pub enum ProposalAnswer<S = ()> {
     /// It takes part.
     Joins(S),
-    /// It has taken the leader's offer.
+    /// It has accepted the leader's offer and signed directly.
     Signs(Box<Reply>),
     /// It does not have the proposed presignature.
     OutOfStock,
     /// It has the request's result.
     Completed(Vec<u8>),
-    /// It has voted for claims of other requests that conflict with the proposed ones.
+    /// It has voted for reservations of other requests that conflict with the proposed ones.
     InTheWay(Vec<ClaimConflict>),
 }
 
 /// A session that this node has agreed to.
 pub struct Joined<H: Host> {
-    /// The request and its room on the limits, to keep until the session is over.
+    /// The request lock and the hold on its limit budget. Keep both until the session ends.
     pub held: (H::Guard, Hold),
     /// The session's inbox.
     pub seat: H::Seat,
@@ -73,7 +73,7 @@ pub struct Joined<H: Host> {
     pub presigned: Option<Presigned>,
 }
 
-/// Answers a proposal. Before it opens the intent, the caller asks [`check_signer`](super::check_signer),
+/// Answers a proposal. Before verifying the intent, the caller must run [`check_signer`](super::check_signer),
 /// [`check_same_bundle`](super::check_same_bundle) and [`check_possible`](super::check_possible).
 ///
 /// # Errors
@@ -89,7 +89,7 @@ pub async fn join<H: Host>(
     }
     let (intent, origin) = (opened.intent(), Origin::Peer(leader.clone()));
     let guard = host.try_take(intent).ok_or(Reason::Contention)?;
-    // The request may have been completed between the first look and the guard.
+    // The request may have completed between the first check and taking the lock.
     if let Some(result) = host.stored_result(opened)? {
         return Ok(ProposalAnswer::Completed(result));
     }
@@ -133,7 +133,8 @@ pub async fn join<H: Host>(
     }
 }
 
-/// Opens the session and writes down the permit, with the session's mark if it `presigns` and so checks messages.
+/// Opens the session's inbox and commits the permit. A session that `presigns` checks peer messages, so its
+/// pending-check marker is written too.
 async fn take_seat<H: Host>(
     host: &H,
     origin: &Origin,
@@ -179,8 +180,8 @@ pub(crate) fn read_signer_set(
     Ok((Members::new(me, names), set))
 }
 
-/// Checks that the proposed attempt may start: this node has not voted in it or a later one, and every earlier attempt
-/// that it voted in is proved dead.
+/// Checks that the proposed attempt may start. This node must not have voted in it or in a later one. Every earlier
+/// attempt that it voted in must be provably abandoned.
 fn check_attempt(host: &impl Host, subject: &Subject, proposal: &Proposal) -> Result<(), Refusal> {
     check_told_attempts(host, subject, proposal.attempt, &proposal.abandonments)?;
     let rows = host.attempts(subject.intent())?;

@@ -10,7 +10,7 @@ use tally_domain::ports::store::{AttemptRow, AttemptState};
 use tally_domain::vote::{Abandonment, Certificate, VoteBody};
 use tally_domain::{Intent, NodeName, Reason, Refusal};
 
-/// What a node has of a request. The leader checks every part.
+/// A node's state for a request. The leader verifies all of it.
 #[derive(Debug, Clone)]
 pub struct Reports {
     /// The result, if the node has it.
@@ -22,11 +22,11 @@ pub struct Reports {
 /// Reports this node's attempts at a request, after abandoning those whose partial signature it has not released.
 ///
 /// # Errors
-/// `CONTENTION`, `FROZEN`, `REQUEST_ID_CONFLICT`; `IN_DOUBT` if this machine was only told that a signature may exist;
-/// `STORAGE`, `TAMPERED`.
+/// `CONTENTION`, `FROZEN`, `REQUEST_ID_CONFLICT`, `STORAGE`, `TAMPERED`. `IN_DOUBT` if this machine knows only from
+/// state sync that a signature may exist.
 pub async fn report(host: &impl Host, opened: &Opened) -> Result<Reports, Refusal> {
     let intent = opened.intent();
-    // A session for the request may still complete here; it is not abandoned under its feet.
+    // Take the lock, so as not to abandon a running session that may still complete.
     let _guard = host.try_take(intent).ok_or(Reason::Contention)?;
     if let Some(result) = host.stored_result(opened)? {
         return Ok(Reports { result: Some(result), attempts: Vec::new() });
@@ -34,7 +34,8 @@ pub async fn report(host: &impl Host, opened: &Opened) -> Result<Reports, Refusa
     // A partial that was released before the freeze may never have arrived; it must not leave the node now.
     host.freezes().check(&intent.key)?;
     let attempts = own_reports(host, intent).await?;
-    // An empty report says that nothing was signed in this seat. A machine that has voted has seen told attempts end.
+    // An empty report asserts that neither this machine nor its predecessors signed. If it has voted, it has already
+    // seen proof that the attempts from state sync ended.
     if let Some(bound) = host.bound(intent)?.filter(|_| attempts.is_empty()) {
         if bound.intent != Some(opened.digest()) {
             return Err(Reason::RequestIdConflict.into());

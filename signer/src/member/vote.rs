@@ -1,4 +1,4 @@
-//! Answers a leader that asks for this node's vote on a limit, without its signature.
+//! Answers a leader that asks this node to vote on a limit without taking part in the signature.
 
 use super::{admit_here, check_possible};
 use crate::admit::Opened;
@@ -16,7 +16,7 @@ use tally_domain::{NodeName, Reason, Refusal};
 pub enum VoteAnswer {
     /// Its vote, which is on its disk.
     Vote(Statement),
-    /// It has voted for claims of other requests that conflict with these.
+    /// It has voted for reservations of other requests that conflict with these.
     InTheWay(Vec<ClaimConflict>),
 }
 
@@ -27,7 +27,7 @@ pub struct VoteAsked<H: Host> {
     _guard: H::Guard,
 }
 
-/// Reads the vote that a leader or a key's home asks for, and takes the request.
+/// Decodes the vote that a leader or a key's home node asks for, and locks the request.
 ///
 /// # Errors
 /// `MALFORMED`, `PARAMETER_RANGE`; `CONTENTION` if the request is being worked on or completed here.
@@ -65,11 +65,11 @@ pub async fn vote<H: Host>(
         return Ok(VoteAnswer::InTheWay(found));
     }
     if !permit.approvals().is_empty() {
-        // The store takes approvals only for a request that it has, and this node may never have heard of this one.
+        // The store accepts approvals only for a known request, and this one may be new to this node.
         host.commit_permit(permit, &origin, host.permit_step(permit, &origin, Vec::new())).await?;
         host.store_approvals(permit).await?;
     }
-    // Otherwise the decision and the vote are written in one step: a voter waits for the disk once.
+    // Otherwise the decision and the vote share one write batch, so that a voter waits for the disk only once.
     let (vote, voted) = concurring.vote(host.boot(), host.now());
     let mut step = host.permit_step(permit, &origin, Vec::new());
     step.writes.extend(voted.writes);

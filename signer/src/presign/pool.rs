@@ -1,4 +1,4 @@
-//! The presignatures that wait for a request, in memory only, and the demand that says how many to make.
+//! The in-memory pool of unused presignatures, and the demand tracking that decides how many to generate.
 
 use crate::session::Members;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -7,29 +7,30 @@ use tally_domain::key::KeyRecord;
 use tally_domain::{Digest, Epoch, KeyName, NodeName, Reason, Refusal, Scheme, UnixMillis};
 use tally_mpc::Presigned;
 
-/// Most presignatures that a node keeps for its own requests, over all keys: 8 MiB at most.
+/// Maximum number of presignatures that a node keeps for its own requests, over all keys. They take at most 8 MiB.
 const OWN_MAX: usize = 2_048;
 
-/// Most that it keeps for one leader. There is room for some that the leader has dropped; beyond that the oldest go.
+/// Maximum number kept for one leader, with a margin for some that the leader has dropped. Beyond this, the oldest are
+/// evicted.
 const OF_A_LEADER_MAX: usize = OWN_MAX + OWN_MAX / 2;
 
 /// Largest signer set: a presignature of FROST takes 330 bytes for each signer, and must stay within 4 KiB.
 const SIGNERS_MAX: usize = 8;
 
-/// How much longer members keep a presignature than its leader uses it, which learns last that it is made.
+/// How much longer members keep a presignature than its leader does. The leader is the last to learn that it is ready.
 const GRACE_MS: u64 = 10_000;
 
-/// So many requests for a key within [`BURST_MS`] are a burst. The span is longer than a busy node takes to answer, since
-/// callers that wait for their answers come in waves.
+/// This many requests for a key within [`BURST_MS`] count as a burst. The period is longer than a busy node's response
+/// time, because callers that wait for responses arrive in waves.
 const BURST_REQUESTS: usize = 10;
 const BURST_MS: u64 = 1_000;
 
-/// During a burst a pool of ECDSA is refilled only below this part of what is wanted. Even at low priority the refill
-/// takes processor time from the burst that the pool is there for.
+/// During a burst, an ECDSA pool is refilled only once it has fallen to its target divided by this. Even at low
+/// priority, a refill takes processor time from the burst that the pool is meant to serve.
 const LOW_WATER_PART: usize = 4;
 
-/// How long a leader uses a presignature, and how far back it counts demand. One-time material in memory is what a
-/// snapshot would repeat, so it is kept only as long as making it anew would cost too much (S-3.2).
+/// How long a leader may use a presignature, and how far back it counts demand. Restoring a memory snapshot would reuse
+/// one-time material, so the lifetime is as short as the cost of regeneration allows (S-3.2).
 fn lifetime_ms(scheme: Scheme) -> u64 {
     match scheme {
         Scheme::EcdsaSecp256k1 => 10 * 60_000,
@@ -37,26 +38,26 @@ fn lifetime_ms(scheme: Scheme) -> u64 {
     }
 }
 
-/// Whether a time lies in the last `span_ms`. After a clock was set back nothing does.
+/// Whether a time lies within the last `span_ms`. A future time, as seen after the clock is set back, does not.
 fn is_within(then: UnixMillis, now: UnixMillis, span_ms: u64) -> bool {
     now.0.checked_sub(then.0).is_some_and(|age| age < span_ms)
 }
 
-/// What a presignature is good for.
+/// The scope of a presignature: its key, epoch, leader and signer set.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Shelf {
     /// The key.
     pub key: KeyName,
     /// The epoch of its shares.
     pub epoch: Epoch,
-    /// The only node that may propose it, so that two leaders never reach for the same one.
+    /// The only node that may propose it, so that two leaders never pick the same one.
     pub leader: NodeName,
-    /// S, in the order of the party index.
+    /// The signer set, ordered by party index.
     pub signers: Vec<NodeName>,
 }
 
 impl Shelf {
-    /// The shelf of a leader and its signer set.
+    /// The scope for a leader and its signer set.
     pub fn of(record: &KeyRecord, leader: &NodeName, members: &Members) -> Self {
         Self { key: record.name.clone(), epoch: record.epoch, leader: leader.clone(), signers: members.names() }
     }
@@ -67,7 +68,7 @@ impl Shelf {
 pub struct Stock {
     /// Ready for requests that this node leads.
     pub ready: usize,
-    /// How many of those it aims at.
+    /// The target for `ready`.
     pub wanted: usize,
     /// Kept for other leaders.
     pub for_peers: usize,
@@ -84,7 +85,7 @@ pub struct Pool {
 struct State {
     racks: BTreeMap<KeyName, Vec<Rack>>,
     demand: BTreeMap<KeyName, Demand>,
-    /// The leaders whose order is being made.
+    /// The leaders that have a refill in progress.
     filling: BTreeSet<NodeName>,
 }
 
@@ -97,7 +98,7 @@ struct Rack {
 
 impl Rack {
     fn expire(&mut self, now: UnixMillis) {
-        // Of a clock that was set back, the newest show it first.
+        // If the clock was set back, the newest entries show it first.
         if self.items.back().is_some_and(|(made, _)| *made > now) {
             self.items.clear();
         }
@@ -109,14 +110,14 @@ impl Rack {
     }
 }
 
-/// When this node has led the last signatures of a key.
+/// The times at which this node led a key's most recent signatures.
 struct Demand {
     scheme: Scheme,
     times: VecDeque<UnixMillis>,
 }
 
 impl Demand {
-    /// Whether the refill of a pool with so many presignatures `ready` gives way to a burst.
+    /// Whether a burst should defer the refill of a pool that has `ready` presignatures.
     fn holds_refill_back(&self, ready: usize, now: UnixMillis) -> bool {
         let is_burst = self.times.iter().nth_back(BURST_REQUESTS - 1).is_some_and(|at| is_within(*at, now, BURST_MS));
         is_burst && self.scheme == Scheme::EcdsaSecp256k1 && ready > self.times.len() / LOW_WATER_PART
@@ -138,7 +139,8 @@ impl State {
 }
 
 impl Pool {
-    /// An empty pool of node `me`, which keeps so many for each key at most. With 0 it makes none, for nobody.
+    /// Creates an empty pool for node `me`, with a target of at most `of_a_key_max` per key. With 0, the node generates
+    /// no presignatures, for itself or for peers.
     pub fn new(me: NodeName, of_a_key_max: usize) -> Self {
         Self { me, of_a_key_max, state: Mutex::default() }
     }
@@ -147,7 +149,7 @@ impl Pool {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Notes that this node leads a signature: it aims at one presignature more, for as long as one lasts.
+    /// Records that this node leads a signature. This raises the target by one for the lifetime of a presignature.
     pub fn note_demand(&self, record: &KeyRecord, now: UnixMillis) {
         if self.of_a_key_max == 0 || usize::from(record.threshold.t()) > SIGNERS_MAX {
             return;
@@ -160,7 +162,7 @@ impl Pool {
         demand.times.push_back(now);
     }
 
-    /// The keys whose pool is to be refilled now, each with how many more are wanted and have room.
+    /// Returns the keys to refill now, each with its shortfall, capped by the pool's free capacity.
     pub fn lacking(&self, now: UnixMillis) -> Vec<(KeyName, usize)> {
         let mut stocks = self.stocks();
         let mut room = OWN_MAX.saturating_sub(stocks.values().map(|stock| stock.ready).sum());
@@ -176,7 +178,7 @@ impl Pool {
         stocks.into_iter().filter_map(lack).collect()
     }
 
-    /// What there is of each key.
+    /// Returns the presignature counts of each key.
     pub fn stocks(&self) -> BTreeMap<KeyName, Stock> {
         let (state, mut stocks) = (self.state(), BTreeMap::<KeyName, Stock>::new());
         for (key, demand) in &state.demand {
@@ -189,7 +191,8 @@ impl Pool {
         stocks
     }
 
-    /// Takes the oldest presignature that this node may propose with peers that are all `usable`; gives the peers too.
+    /// Takes the oldest presignature that this node may propose and whose peers are all `usable`. Also returns those
+    /// peers.
     pub fn take_own(
         &self,
         record: &KeyRecord,
@@ -216,14 +219,14 @@ impl Pool {
         rack.items.remove(at).map(|(_, presigned)| presigned)
     }
 
-    /// Drops a shelf of which a member has lost its part, by a restart for example.
+    /// Drops all presignatures of a scope after a member has lost its parts, for example in a restart.
     pub fn clear(&self, shelf: &Shelf) {
         if let Some(rack) = self.state().rack(shelf) {
             rack.items.clear();
         }
     }
 
-    /// Drops what is too old, and every shelf but those to `keep`.
+    /// Drops expired entries, and every scope for which `keep` returns false.
     pub fn retain(&self, now: UnixMillis, keep: impl Fn(&Shelf) -> bool) {
         let mut state = self.state();
         state.racks.retain(|_, racks| {
@@ -237,11 +240,12 @@ impl Pool {
         });
     }
 
-    /// Begins an order of a leader. Each has one at a time: that bounds the work that a peer can cause, and how many
-    /// checks of its messages can run before the first one that fails bans it.
+    /// Starts a refill for a leader. Each leader may run only one at a time. That bounds the work that a peer can
+    /// cause, and how many checks of its messages can run before the first failure bans it.
     ///
     /// # Errors
-    /// `CONTENTION` during the leader's order before; `PARAMETER_RANGE` if this node makes none, or none for so many.
+    /// `CONTENTION` while the leader's previous refill is running. `PARAMETER_RANGE` if the pool is disabled or the
+    /// signer set is too large.
     pub fn begin(self: Arc<Self>, shelf: Shelf, scheme: Scheme) -> Result<Filling, Refusal> {
         if self.of_a_key_max == 0 || shelf.signers.len() > SIGNERS_MAX {
             return Err(Refusal::new(Reason::ParameterRange).with("detail", "this node makes no such presignatures"));
@@ -254,7 +258,7 @@ impl Pool {
     }
 }
 
-/// A leader's turn to have presignatures made; it ends on drop.
+/// A leader's refill slot, released on drop.
 pub struct Filling {
     pool: Arc<Pool>,
     shelf: Shelf,
@@ -262,7 +266,7 @@ pub struct Filling {
 }
 
 impl Filling {
-    /// Puts the presignatures on their shelf.
+    /// Adds the presignatures to the pool.
     pub(super) fn finish(self, made: Vec<Presigned>, now: UnixMillis) {
         let (shelf, mut state) = (&self.shelf, self.pool.state());
         for _ in OF_A_LEADER_MAX..state.count_of(&shelf.leader) + made.len() {

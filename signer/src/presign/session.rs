@@ -1,4 +1,4 @@
-//! One order of presignatures, as one member of S sees it.
+//! The session that generates one batch of presignatures, as one member of the signer set sees it.
 //!
 //! ```text
 //! Committing -> Offline -> a member stocks its parts and says so
@@ -24,21 +24,21 @@ pub struct Start {
     pub record: Arc<KeyRecord>,
     /// This node's share.
     pub share: Arc<KeyShare>,
-    /// This start of this node.
+    /// This node's identity for the current start.
     pub boot: Arc<BootIdentity>,
-    /// S, with names.
+    /// The signer set, with node names.
     pub members: Members,
-    /// S.
+    /// The signer set.
     pub signers: SignerSet,
-    /// Who has ordered, and will propose them.
+    /// The node that requested the presignatures and will propose them.
     pub leader: NodeName,
-    /// How many.
+    /// The number of presignatures.
     pub count: usize,
-    /// Where they go.
+    /// The refill slot that receives them.
     pub filling: Filling,
 }
 
-/// One member's view of one order.
+/// One member's state in a presigning session.
 pub struct PresignSession {
     record: Arc<KeyRecord>,
     share: Arc<KeyShare>,
@@ -50,7 +50,7 @@ pub struct PresignSession {
     filling: Option<Filling>,
     seeds: Vec<Seed>,
     commitments: BTreeMap<PartyIndex, Vec<Digest>>,
-    /// The members that have stocked their parts.
+    /// The members that have added their parts to their pools.
     stocked: BTreeSet<PartyIndex>,
     stage: Stage,
 }
@@ -85,7 +85,7 @@ impl PresignSession {
         (this, actions)
     }
 
-    /// Takes an event.
+    /// Handles an event.
     ///
     /// # Errors
     /// [`SessionError`]; the session is over, and [`PresignSession::fail`] says what to do.
@@ -119,7 +119,7 @@ impl PresignSession {
         (stage, missing.into_iter().filter_map(|party| self.members.name(party)).collect())
     }
 
-    /// Ends the session. A failed check bans as in a signature.
+    /// Ends the session. A failed check causes a ban, as in a signing session.
     pub fn fail(self, trouble: &SessionError, now: UnixMillis) -> Failure {
         let step = after_check(trouble, &self.record.name, self.record.epoch, &self.members, &self.boot, now);
         Failure::after(step, trouble, &self.members, None, &self.boot, now)

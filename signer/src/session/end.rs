@@ -1,20 +1,20 @@
-//! Ends a failed session: first the ban, then the disk, then the message to the other members.
+//! Ends a failed session in a fixed order: enforce the ban, write to disk, then notify the other members.
 
 use super::Failure;
 use crate::claims::ClaimConflict;
 use tally_domain::ports::store::{BanRow, Step};
 use tally_domain::{NodeName, Reason, Refusal};
 
-/// What a leader learns from a session that ended without a result.
+/// The outcome that a leader gets from a failed session.
 #[derive(Debug)]
 pub struct Failed {
-    /// For the caller.
+    /// The error for the caller.
     pub refusal: Refusal,
     /// Peers to leave out of the next attempt.
     pub left_out: Vec<NodeName>,
-    /// The other members, if the failure names nobody.
+    /// The other members, if the failure is not attributed to any node.
     pub suspects: Vec<NodeName>,
-    /// Claims of other requests that voters outside S found in the way.
+    /// Conflicting reservations reported by voters outside the signer set.
     pub in_the_way: Vec<ClaimConflict>,
 }
 
@@ -24,14 +24,14 @@ impl From<Refusal> for Failed {
     }
 }
 
-/// The effects with which a driver leaves one session.
+/// The side effects that a driver provides for ending a session.
 #[expect(async_fn_in_trait, reason = "the node's futures are `Send`, the simulator's are not")]
 pub trait Exit {
     /// Puts a ban in force: no message about the key goes to the peer any more, and open sessions with it end.
     fn ban(&self, ban: BanRow);
-    /// Makes the session's last step durable, and removes the session's mark with it.
+    /// Commits the session's last write batch, and removes its pending-check marker in the same commit.
     async fn commit_last(&mut self, step: Step) -> Result<(), Refusal>;
-    /// Writes a ban in the background, for as long as it takes. The session's mark stays until then.
+    /// Retries writing a ban in the background until it succeeds. The session's pending-check marker stays until then.
     fn keep_writing(&mut self, ban: BanRow);
     /// Tells a member that this node has left, unless the member is banned.
     fn send_abort(&self, to: &NodeName);
@@ -49,7 +49,7 @@ pub fn end(
     if let Some(ban) = &ban {
         exit.ban(ban.clone());
     }
-    // No check has failed and no promise is owed, so the message reveals nothing that the disk should have first.
+    // No check has failed and no promise is owed, so the abort reveals nothing that must be durable first.
     let is_only_storage = failure.refusal.reason == Reason::Storage && failure.step.writes.is_empty();
     async move {
         if let Err(refusal) = exit.commit_last(failure.step).await {

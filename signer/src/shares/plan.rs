@@ -1,4 +1,4 @@
-//! Who deals, and for which epoch: the leader's choice, and each member's check of it.
+//! The leader's choice of dealers and of the new epoch, and each member's check of that choice.
 
 use super::ChangeShares;
 use crate::session::Members;
@@ -13,10 +13,10 @@ use tally_domain::roster::Roster;
 use tally_domain::{Epoch, KeyName, NodeName, PartyIndex, Quorum, Reason, Refusal, RequestId, UnixMillis};
 use tally_mpc::ResharePlan;
 
-/// What a node says of a key's epochs. Nothing of it is believed: a lie only makes a change fail.
+/// A node's report on a key's epochs. It is untrusted: a false report can only make a change fail.
 #[derive(Debug, Clone, Default)]
 pub struct Report {
-    /// Of the active epoch; without votes if the node has not switched to it but began with it.
+    /// The active epoch's certificate. It has no votes if the node began with that epoch instead of switching to it.
     pub certificate: Option<EpochCertificate>,
     /// The highest epoch that is active there or has the node's vote.
     pub last: u32,
@@ -32,7 +32,7 @@ pub struct Report {
 pub type Reports = BTreeMap<NodeName, Report>;
 
 impl Report {
-    /// This node's own.
+    /// Builds this node's own report.
     ///
     /// # Errors
     /// `STORAGE`, `TAMPERED`.
@@ -77,7 +77,7 @@ pub enum Next {
     Vote(Box<KeyRecord>),
 }
 
-/// No epoch is higher than the seconds since 1970. A fixed bound would let a liar use up the numbers.
+/// Bounds the epoch by the number of seconds since 1970. With a fixed bound, a malicious node could use up the numbers.
 fn epoch_max(now: UnixMillis) -> u32 {
     u32::try_from(now.0 / 1_000).unwrap_or(u32::MAX)
 }
@@ -129,7 +129,7 @@ impl ChangeShares {
         self.from.participants.iter().filter(stays).cloned().collect()
     }
 
-    /// Checks a proposal; gives the session's members: the new holders, then the dealers that leave, then the leader.
+    /// Checks a proposal. Returns the session's members: the new holders, then the departing dealers, then the leader.
     ///
     /// # Errors
     /// `PARAMETER_RANGE`.
@@ -160,7 +160,7 @@ impl ChangeShares {
     }
 }
 
-/// Requires that `needed` of these nodes are there, and otherwise names the others.
+/// Requires that `needed` of these nodes are available. The error names the missing ones.
 pub(super) fn need<'a>(
     needed: usize,
     nodes: impl IntoIterator<Item = &'a NodeName>,

@@ -28,11 +28,11 @@ use tally_mpc::{BareShare, Fault, KeygenOutput, Progress, Protocol, Reshare, Ses
 pub struct Start {
     /// This node's own permit.
     pub permit: Arc<Started<ChangeShares>>,
-    /// This start of this node.
+    /// This node's identity for the current start.
     pub boot: Arc<BootIdentity>,
     /// The leader's proposal.
     pub proposal: Proposal,
-    /// What [`ChangeShares::members`] has made of it.
+    /// The members that [`ChangeShares::members`] derived from the proposal.
     pub members: Members,
     /// This node's old share, if it deals.
     pub share: Option<BareShare>,
@@ -64,7 +64,7 @@ pub struct SharesSession {
 }
 
 impl SharesSession {
-    /// Begins: draws fresh randomness and greets the other members.
+    /// Starts the session by sending a hello with a fresh nonce to the other members.
     pub fn start<R: CryptoRng>(start: Start, rng: &mut R) -> (Self, Vec<Action<Prepared>>) {
         let mut nonce = [0; 32];
         rng.fill_bytes(&mut nonce);
@@ -73,7 +73,7 @@ impl SharesSession {
         (Self { start, stage: Stage::Hello { early: BTreeMap::new() }, hellos, ready: BTreeMap::new() }, actions)
     }
 
-    /// Takes an event.
+    /// Handles an event.
     ///
     /// # Errors
     /// [`SessionError`]; the session is over, and [`Self::fail`] says what to do.
@@ -97,7 +97,7 @@ impl SharesSession {
         Ok(actions)
     }
 
-    /// The share is sealed; the next step makes it durable.
+    /// Accepts the encrypted share, and returns the action that stores it.
     pub fn sealed(&mut self, sealed_share: Vec<u8>, now: UnixMillis) -> Vec<Action<Prepared>> {
         let Stage::Storing(record) = &self.stage else { return Vec::new() };
         let (intent, from) = (self.start.permit.intent(), self.start.permit.ask().from.epoch);
@@ -216,7 +216,7 @@ impl SharesSession {
         }]
     }
 
-    /// Names a cheat without a ban: no check of this session touches a secret that outlives it.
+    /// Attributes a fault without a ban, because no check in this session involves a secret that outlives it.
     fn blame(&self, fault: Fault) -> SessionError {
         let culprit = fault.culprit().and_then(|party| self.start.members.name(party));
         culprit.map_or(SessionError::Fault(fault), |culprit| self.violation(&culprit, &fault.to_string()))
@@ -232,7 +232,7 @@ impl Start {
         self.proposal.leader == self.boot.node
     }
 
-    /// What the members must agree on before any of them deals.
+    /// A digest of the parameters that the members must agree on before any of them deals.
     fn about(&self) -> Digest {
         self.session(BTreeMap::new()).digest()
     }

@@ -30,11 +30,11 @@ impl Started<ChangeShares> {
         EpochVote { record: record.clone(), request_id: self.intent().request_id, intent: self.opened().digest() }
     }
 
-    /// Signs this node's part for prepared shares, and gives the step that must be durable before it leaves. The store
-    /// refuses that step at a holder that has not prepared this very record.
+    /// Signs this node's assent to prepared shares. Also returns the write batch that must be durable before it is
+    /// sent. A holder's store rejects the batch unless it has prepared exactly this record.
     ///
     /// # Errors
-    /// `PARAMETER_RANGE` when the record is not what the client has ordered.
+    /// `PARAMETER_RANGE` if the record does not match the client's request.
     pub fn assent(&self, record: &KeyRecord, boot: &BootIdentity, now: UnixMillis) -> Result<(Assent, Step), Refusal> {
         let ask = self.ask();
         ask.check_number(record.epoch, now)?;
@@ -43,8 +43,8 @@ impl Started<ChangeShares> {
         }
         let vote = self.epoch_vote(record).sign(boot.key(), boot.cert());
         let holder = record.party(&boot.node).map(|_| record.sign(boot.key(), boot.cert()));
-        // Stored as a release too: the store refuses it after a rejection or a cancellation, and a later cancellation finds
-        // that it has left. The bytes are the same for every try of the request.
+        // Also store the vote like a released partial. The store then refuses it after a rejection or cancellation, and
+        // a later cancellation sees that it was released. The bytes are the same for every retry of the request.
         let attempt =
             AttemptId { tenant: record.tenant.clone(), request: self.intent().request_id, attempt: Attempt(1) };
         let body = self.opened().digest().0.to_vec();
@@ -58,7 +58,7 @@ impl Started<ChangeShares> {
         Ok((Assent { vote, holder }, while_active(step, self.bundle())))
     }
 
-    /// Makes the certificate of the valid ones among the nodes' answers.
+    /// Builds the quorum certificate from the nodes' valid answers.
     ///
     /// # Errors
     /// `PARTICIPANTS` with the nodes that are missing.
@@ -95,7 +95,7 @@ pub struct Certified {
 }
 
 impl Certified {
-    /// Checks a certificate of today's nodes.
+    /// Verifies a certificate against the current roster.
     ///
     /// # Errors
     /// `PROTOCOL_VIOLATION`.
@@ -105,9 +105,10 @@ impl Certified {
         Ok(Self { record: vote.record, certificate })
     }
 
-    /// The newest epoch of a key that peers prove. Machines that were replaced could forge a certificate of their time, and
-    /// one without votes proves no switch: those count only if more nodes than may lie have that epoch active, or if
-    /// this node has voted for it itself, as its rows `own` say. A leader may have shown the certificate to one node only.
+    /// Returns the newest epoch of a key that peers can prove. Replaced machines could forge a certificate under a past
+    /// roster, and a certificate without votes proves no switch. Both kinds count if more than the tolerated number of
+    /// faulty nodes have that epoch active. One with votes also counts if this node's rows `own` show that it voted for
+    /// the epoch, because a leader may have sent the certificate to only one node.
     pub fn newest(key: &KeyName, reports: &Reports, own: &[EpochRow], roster: &Roster) -> Option<Self> {
         let read = |certificate: &EpochCertificate| {
             let record = if certificate.votes.is_empty() {
@@ -139,7 +140,8 @@ impl Certified {
         &self.certificate
     }
 
-    /// The step that switches to this epoch and completes its request; none if this node is that far already.
+    /// Returns the write batch that switches to this epoch and completes its request. Returns `None` if this node has
+    /// already reached the epoch.
     ///
     /// # Errors
     /// `STORAGE`, `TAMPERED`.

@@ -1,5 +1,5 @@
-//! What an attempt is about, a member's vote in it, and what the member owes when it fails. A session and a
-//! [signature in one call](crate::direct) share these.
+//! An attempt's context, a member's vote in it, and the writes required when it fails. Sessions and the [signature in
+//! one call](crate::direct) share these.
 
 use crate::boot::BootIdentity;
 use crate::claims::{self, Binding, Claimed};
@@ -21,25 +21,25 @@ use tally_policy::Bundle;
 
 /// The inputs of a session.
 pub struct Start {
-    /// This node's own permit, with its claims on limits.
+    /// This node's own permit, with its limit reservations.
     pub claimed: Claimed,
     /// This node's share.
     pub share: Arc<KeyShare>,
-    /// This start of this node.
+    /// This node's identity for the current start.
     pub boot: Arc<BootIdentity>,
-    /// The bundle that permitted; its roster is what votes are checked against.
+    /// The bundle that permitted the request. Votes are verified against its roster.
     pub bundle: Arc<Bundle>,
-    /// S, with names.
+    /// The signer set S, with node names.
     pub members: Members,
-    /// S.
+    /// The signer set S.
     pub signers: SignerSet,
-    /// Which try.
+    /// The attempt's number.
     pub attempt: Attempt,
-    /// Who leads. It asks voters outside S, when a limit applies.
+    /// The leader, which asks voters outside S when a limit applies.
     pub leader: NodeName,
 }
 
-/// This node's vote, and the step that must be durable before it leaves.
+/// This node's vote, and the write batch that must be durable before it is sent.
 pub(crate) struct OwnVote {
     pub(crate) body: VoteBody,
     pub(crate) statement: Statement,
@@ -47,7 +47,8 @@ pub(crate) struct OwnVote {
 }
 
 impl OwnVote {
-    /// Binds the one-time material `nonce` to the request. If it was made `ahead` of time, the step uses it up.
+    /// Binds the one-time material `nonce` to the request. If it was generated `ahead` of time, the write batch marks
+    /// it as spent.
     pub(crate) fn new(start: &Start, nonce: Digest, session: Digest, ahead: bool, now: UnixMillis) -> Self {
         let binding = Binding { attempt: start.attempt, signers: start.members.names(), nonce, session };
         let body = claims::vote_body(&start.claimed, &binding);
@@ -58,7 +59,8 @@ impl OwnVote {
     }
 }
 
-/// The end of an attempt. A member that has voted and not released `owes_promise` never to.
+/// Builds an attempt's failure. Set `owes_promise` if this member has voted but not released, so that it promises never
+/// to release.
 pub(crate) fn failure(start: &Start, trouble: &SessionError, owes_promise: bool, now: UnixMillis) -> Failure {
     let Start { claimed, boot, members, attempt, .. } = start;
     let (record, intent) = (claimed.permit().subject().record(), claimed.permit().subject().intent());
@@ -70,7 +72,7 @@ pub(crate) fn failure(start: &Start, trouble: &SessionError, owes_promise: bool,
     Failure::after(step, trouble, members, Some(intent.request_id), boot, now)
 }
 
-/// The step that makes a promise never to release durable, with its leaf.
+/// Returns the write batch that stores and logs a promise never to release.
 pub fn abandon_step(abandonment: &Abandonment, boot: &BootIdentity, now: UnixMillis) -> Step {
     let statement = abandonment.sign(boot.key(), boot.cert());
     let write = Write::Abandon {
@@ -112,8 +114,8 @@ pub(super) fn context(start: &Start, nonces: BTreeMap<PartyIndex, [u8; 32]>) -> 
     }
 }
 
-/// Digest of the deciding bundle and rule, and of the claims on limits. Around a full hour two honest clocks may find
-/// two rules; members whose results would differ in the rule find out before they vote.
+/// Digest of the deciding bundle and rule, and of the limit reservations. Near a full hour, two honest clocks may
+/// select different rules. This digest lets members detect that before they vote.
 fn decision(claimed: &Claimed) -> Digest {
     let permit = claimed.permit();
     let hash = TaggedHash::new("tally/v1/decision").field(&permit.bundle().0).field(permit.rule().as_bytes());

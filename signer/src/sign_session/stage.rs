@@ -12,11 +12,12 @@ use tally_domain::vote::{Certificate, VoteBody};
 use tally_domain::{Digest, PartyIndex};
 use tally_mpc::{BatchCombiner, BatchOffline, Presignatures, Presigned, SessionId};
 
-/// Most messages of later stages kept for one member: a member can be ahead by one protocol round and a vote, and the
-/// leader by the votes that it passes on.
+/// Maximum number of early messages buffered per member. A member can be ahead by one protocol round and a vote, and
+/// the leader also by the votes that it forwards.
 const EARLY_MAX: usize = 4;
 
-/// Where the session is. Each stage holds only what it needs; the one-time material moves from stage to stage by value.
+/// The session's current stage. Each stage holds only what it needs, and the one-time material moves between stages by
+/// value.
 pub(super) enum Stage {
     Hello { about: Digest, hellos: BTreeMap<PartyIndex, [u8; 32]>, presigned: Option<Presigned> },
     Offline { session: SessionId, echo: Digest, machine: BatchOffline },
@@ -56,7 +57,7 @@ impl Stage {
 
     /// Whether a message is for an earlier stage, this one, or a later one.
     pub(super) fn order_of(&self, message: &Message) -> Ordering {
-        // While a step is being written, the next kind of message is early, not out of turn.
+        // During a commit, the next kind of message is early, not out of turn.
         let at: (u8, bool) = match self {
             Self::Hello { .. } => (0, true),
             Self::Offline { .. } => (1, true),

@@ -1,4 +1,4 @@
-//! The stage in which members vote, and the leader of a limited request asks voters outside S too.
+//! The voting stage. If a limit applies, the leader also asks voters outside the signer set S.
 
 use super::{SignSession, Stage};
 use crate::claims::{self, BadVote, Ballot, Unclosed};
@@ -19,12 +19,12 @@ pub(super) enum Answer {
     NoVote { voter: NodeName, why: Refusal },
 }
 
-/// Whose answer a session waits for when all of S have voted, and a limit needs the votes of others too.
+/// The nodes that a session waits for when all of S have voted but a limit needs more votes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Quorum {
-    /// The voters', which this node has asked.
+    /// The voters, which this node has asked.
     OfVoters,
-    /// The leader's, which has asked them.
+    /// The leader, which has asked the voters.
     FromLeader,
 }
 
@@ -68,8 +68,8 @@ impl SignSession {
         tally_domain::Quorum::of(self.start.bundle.roster())
     }
 
-    /// Takes the answer of a voter outside S; this node leads. While its own vote is being written the answer waits,
-    /// because each voter answers only once.
+    /// Handles the answer of a voter outside S, on the leader. The answer is buffered while the leader's own vote is
+    /// being written, because each voter answers only once.
     pub(super) fn answered(
         &mut self,
         answer: Answer,
@@ -101,19 +101,19 @@ impl SignSession {
         Ok(actions)
     }
 
-    /// Notes that a voter outside S refuses. When too few others are left, the session fails: the leader has to try
-    /// another place on the line.
+    /// Records that a voter outside S refuses. If too few others remain, the session fails, and the leader must try
+    /// another range of the limit bucket.
     fn refused(&mut self, voter: NodeName, why: Refusal) -> Result<Vec<Action<SignResult>>, SessionError> {
         let Stage::Voting { ballot, .. } = &mut self.stage else { return Ok(Vec::new()) };
         if ballot.missing_voters().is_empty() || ballot.refuse(voter) {
             return Ok(Vec::new());
         }
-        // When voters are away, name all of them.
+        // If voters are unreachable, name all of them.
         let names: Vec<_> = ballot.refused().map(NodeName::as_str).collect();
         Err(SessionError::Own(if why.reason == Reason::Voters { why.with("node", names.join(",")) } else { why }))
     }
 
-    /// Takes the votes of voters outside S, which the leader passes on.
+    /// Handles the votes from outside S that the leader forwards.
     pub(super) fn passed_on(
         &mut self,
         from: &NodeName,
@@ -149,7 +149,7 @@ impl SignSession {
             release::compute(certified, presignatures, &self.start.share, self.start.claimed.permit().subject())
                 .map_err(SessionError::Fault)?;
         let step = unless_frozen(unreleased.step(&self.start.boot, now), self.key());
-        // If the write's answer is lost, it may be on the disk: never promise not to release from here on.
+        // A commit that reports an error may still be on disk, so the attempt must not be abandoned from here on.
         self.released = true;
         let id = self.persist_id();
         self.stage = Stage::PersistingRelease { id, unreleased };
@@ -159,7 +159,7 @@ impl SignSession {
     pub(super) fn waiting_for_votes(&self, ballot: &Ballot) -> (&'static str, Vec<NodeName>) {
         match ballot.missing() {
             missing if !missing.is_empty() => (self.stage.name(), missing),
-            // Members hear of others' votes from the leader only.
+            // Members receive outside votes only from the leader.
             _ if !self.leads() => (QUORUM, vec![self.start.leader.clone()]),
             _ => (QUORUM, ballot.missing_voters()),
         }

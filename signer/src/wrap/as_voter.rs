@@ -1,5 +1,5 @@
-//! Admission of a wrapping call at a voter that is not the KEK's home, because a limit applies. The voter has the
-//! intent and the KEK's record. It has neither the versions nor the data beside the intent, which may be secret.
+//! Admission of a wrapping call on a node that votes on a limit but is not the KEK's home node. The voter has the
+//! intent and the KEK's record. It has neither the versions nor the attached data, which may be secret.
 
 use super::{facts, spec_of};
 use crate::admit::Opened;
@@ -11,13 +11,13 @@ use tally_domain::wrap::PLAINTEXT_MAX_BYTES;
 use tally_domain::{HsmKeyRecord, KekNumber, Reason, Refusal, UnixMillis, WrapCall, WrapKind, WrapLabel};
 use tally_policy::{Bundle, PolicyAction};
 
-/// Facts of a call that only the home can know and that rules may ask about. Where the intent states them too, they
-/// must agree with it; no charge depends on them.
+/// Facts of a call that rules may use but only the home node can know. They must agree with the intent where it states
+/// them too. No charge depends on them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FactsFromHome {
     /// Length of the plaintext.
     pub bytes: usize,
-    /// The version that wraps; to unwrap, the one that has wrapped.
+    /// The version that wraps the data, or for an unwrap the one that wrapped it.
     pub version: KekNumber,
 }
 
@@ -27,10 +27,10 @@ impl From<&WrapLabel> for FactsFromHome {
     }
 }
 
-/// Decides as the home does, from the facts that are known here.
+/// Makes the same decision as the home node, from the facts that are known here.
 ///
 /// # Errors
-/// A [`Refusal`]; `PROTOCOL_VIOLATION` when the home's facts contradict the intent.
+/// A [`Refusal`]. `PROTOCOL_VIOLATION` if the home node's facts contradict the intent.
 pub fn admit_wrap_as_voter(
     opened: &Opened,
     (record, state): (&HsmKeyRecord, KeyState),

@@ -1,4 +1,4 @@
-//! Turns the token's answer into one durable step, and only then into an answer to the client.
+//! Turns the HSM's output into one durable write batch, and only then into a response to the client.
 
 use crate::admit::Opened;
 use crate::boot::BootIdentity;
@@ -13,7 +13,7 @@ use tally_domain::{
     Digest, KekNumber, Reason, Refusal, SecretBytes, UnixMillis, WrapCall, WrapKind, WrapLabel, WrappedKey,
 };
 
-/// The answer without its plaintext: what is stored. Field numbers are those of `UnwrapResponse` and the like in
+/// The stored response, which omits the plaintext. Field numbers match `UnwrapResponse` and similar messages in
 /// `proto/`.
 #[derive(Clone, PartialEq, prost::Message)]
 struct WrapResult {
@@ -27,7 +27,7 @@ struct WrapResult {
     home: String,
 }
 
-/// A call that was permitted, while the token works on it.
+/// A permitted call that the HSM is working on.
 #[derive(Debug)]
 #[must_use]
 pub struct WrapInProgress {
@@ -39,23 +39,24 @@ pub struct WrapInProgress {
 }
 
 impl WrapInProgress {
-    /// Takes the data that the token has sealed.
+    /// Accepts the ciphertext from the HSM.
     pub fn sealed(self, sealed: Vec<u8>) -> WrapDone {
         let wrapped = WrappedKey { label: self.label.clone(), sealed }.to_bytes();
         let blob = Digest::of(&wrapped);
         self.done(wrapped, blob)
     }
 
-    /// Checks the plaintext that the token has opened. A repeated call needs only this check: its outcome is durable.
+    /// Checks the plaintext that the HSM has decrypted. A repeated call needs only this check, because its outcome is
+    /// already durable.
     ///
     /// # Errors
-    /// `INTERNAL` when the plaintext has another length than the label, which the token had bound and the rules decided
-    /// on.
+    /// `INTERNAL` if the plaintext's length differs from that in the label, which the HSM authenticated and the rules
+    /// evaluated.
     pub fn check(&self, plaintext: &SecretBytes) -> Result<(), Refusal> {
         if plaintext.len() == usize::from(self.label.bytes) { Ok(()) } else { Err(Reason::Bug.into()) }
     }
 
-    /// Takes the plaintext that the token has opened. By opening the wrapped data the token has proved its label.
+    /// Accepts the plaintext from the HSM. Successful decryption has authenticated the label.
     ///
     /// # Errors
     /// As [`WrapInProgress::check`].
@@ -72,7 +73,7 @@ impl WrapInProgress {
     }
 }
 
-/// A call that the token has done. The token's output leaves only after [`WrapDone::step`] is durable.
+/// A call that the HSM has completed. Its output may be sent only after [`WrapDone::step`] is durable.
 #[derive(Debug)]
 #[must_use]
 pub struct WrapDone {
@@ -82,8 +83,8 @@ pub struct WrapDone {
 }
 
 impl WrapDone {
-    /// The step that makes the outcome durable, with its leaf. It is refused if the KEK is frozen by then, or a version
-    /// is not enabled any more.
+    /// Returns the write batch that stores and logs the outcome. The batch fails if, at commit time, the KEK is frozen
+    /// or a version is no longer enabled.
     pub fn step(&self, boot: &BootIdentity, now: UnixMillis) -> Step {
         let WrapInProgress { opened, call, label, from, .. } = &self.in_progress;
         let used = |number, wrapped| Write::Kek(KekWrite::Use { kek: label.kek.clone(), number, wrapped });

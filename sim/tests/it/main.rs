@@ -1,4 +1,4 @@
-//! The simulator's tests, in one program. `SIM_SEED=n` plays one schedule again, `SIM_RUNS=n` so many of each kind.
+//! The simulator's tests, in one binary. `SIM_SEED=n` replays one schedule, and `SIM_RUNS=n` runs n of each kind.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

@@ -16,7 +16,7 @@ fn count(cluster: &Cluster, what: &str) -> u64 {
     cluster.history.counts.get(what).copied().unwrap_or(0)
 }
 
-/// Calls the leader, and gives the request and whether it was signed.
+/// Calls the leader. Returns the request and whether it was signed.
 fn ask(cluster: &mut Cluster, genesis: &Genesis, leader: &NodeName, id: u8) -> (Envelope, bool) {
     let request = match genesis.created.record.scheme {
         Scheme::Ed25519 | Scheme::Taproot => genesis.world.note(id, "nine byte"),
@@ -95,7 +95,7 @@ fn what_is_too_old_is_not_used() {
     assert_eq!(cluster.presignatures(leader).0, 1, "and the demand of then no longer counts");
 }
 
-/// The cheat is in every set that the first node orders from, and leads in the other half of the runs.
+/// The malicious node is in every signer set that the first node presigns with. In half of the runs it leads.
 #[test]
 fn a_cheat_gets_no_signature_of_its_choice_and_no_second_use() {
     use Behaviour::*;
@@ -109,11 +109,12 @@ fn a_cheat_gets_no_signature_of_its_choice_and_no_second_use() {
             cluster.presign();
             cluster.misbehave(lie);
             let asked = [1, 2].map(|id| ask(&mut cluster, genesis, if leads { cheat } else { first }, id));
-            // Of three signers the leader may hear only that another one has left, and ask the cheat again.
+            // With three signers, the leader may only see another member abort, and so pick the malicious node again.
             let goes_on = !leads && genesis.created.record.threshold.t() == 2;
             assert!(!goes_on || asked.iter().all(|(_, signed)| *signed), "{lie:?}: {:#?}", cluster.history.failures);
             let noticed = cluster.history.failures.len() as u64 + count(&cluster, "out of stock");
-            // A leader's partial never travels in one call, and a member proposes nothing.
+            // These cases have no effect: direct signing never sends the leader's partial, and a member proposes
+            // nothing.
             let is_idle = (lie, leads) == (SamePresignature, false) || (lie, leads) == (FlipPartial, true);
             assert!(is_idle || noticed > 0, "{lie:?} is not noticed");
             let honest = |name: &NodeName| name != cheat;
@@ -133,7 +134,7 @@ fn s_3_15_a_check_that_fails_in_an_order_bans_and_empties_the_shelves_of_that_pe
     cluster.corrupt(cheat);
     cluster.presign();
     cluster.misbehave(Behaviour::FlipProtocol);
-    // The signature takes a presignature; the order that replaces it fails.
+    // The signature uses up a presignature, and the refill fails.
     let requests = [1, 2, 3].map(|id| ask(&mut cluster, &ECDSA, first, id));
     assert!(requests.iter().all(|(_, signed)| *signed));
     assert!(cluster.journal(first).bans().eq([cheat]));

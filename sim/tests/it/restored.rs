@@ -1,4 +1,4 @@
-//! A node that was put back to an older copy of its disk, has written on, and meets those who knew more of it.
+//! A node is restored from an older copy of its disk, keeps writing, and then meets peers that saw its later state.
 
 use crate::TWO_OF_THREE;
 use tally_domain::NodeName;
@@ -18,7 +18,7 @@ fn signs(cluster: &mut Cluster, at: &NodeName, id: u8, text: &str) -> bool {
     matches!(cluster.answer(call), Some(Ok(_)))
 }
 
-/// One request id for two digests (I1): what a node that has forgotten its vote lets happen.
+/// Whether one request ID gets signed for two digests (I1), which a node that has lost its vote makes possible.
 fn signed_twice(mut cluster: Cluster) -> bool {
     let third = names()[2];
     signs(&mut cluster, third, 99, "that");
@@ -26,8 +26,8 @@ fn signed_twice(mut cluster: Cluster) -> bool {
     cluster.history.violations.iter().any(|broken| broken.starts_with("I1: "))
 }
 
-/// The third node has been away since before the copy was made. The first two sign; then the first is away, the second is put
-/// back, and it and the third write more than the first remembers. Then the first returns.
+/// The third node is down from before the disk copy. The first two sign. The first then goes down and the second is
+/// restored. With the third, it grows its log beyond the length that the first remembers. Then the first returns.
 fn outgrown(seed: u64, checks: bool) -> Cluster {
     let [away, restored, third] = names();
     let mut cluster = Cluster::new(&TWO_OF_THREE, seed, Faults::NONE);
@@ -51,7 +51,8 @@ fn outgrown(seed: u64, checks: bool) -> Cluster {
     cluster
 }
 
-/// Heads are shown now and then. The second node votes after it has shown its own, and the disk loses just that.
+/// Log heads are exchanged only periodically. The second node votes after its heartbeat, and its disk loses just those
+/// writes.
 fn lost_second(seed: u64, checks: bool) -> Cluster {
     let [first, restored, third] = names();
     let mut cluster = Cluster::new(&TWO_OF_THREE, seed, Faults::NONE);

@@ -1,4 +1,4 @@
-//! Machines are replaced, join and leave in a hostile world, and limits and request ids stay exact.
+//! Machines are replaced, join and leave under faults, while limits and request IDs stay exactly enforced.
 
 mod counterexamples;
 mod tellers;
@@ -14,7 +14,7 @@ use tally_sim::{Behaviour, Cluster, Faults, Genesis, World};
 
 const WINDOW_MS: u64 = 60_000;
 
-/// Three signers, of whom two sign, under a limit of so many bytes.
+/// A 2-of-3 key under a velocity limit of `max` bytes.
 fn limited(witnesses: u8, max: u128) -> Genesis {
     Genesis::of(World::new(3, witnesses, Some(Limit { max, window_ms: WINDOW_MS })), Scheme::Ed25519, 2, 7)
 }
@@ -41,7 +41,7 @@ fn activate(cluster: &mut Cluster) {
     }
 }
 
-/// A new machine takes a seat, and learns from all others.
+/// Replaces a node with a new machine, which syncs state from all others.
 fn replace(cluster: &mut Cluster, seat: u8) {
     cluster.seat(&n(seat)).unwrap();
     finish_learning(cluster, seat);
@@ -55,7 +55,7 @@ fn finish_learning(cluster: &mut Cluster, seat: u8) {
     assert!(cluster.learn(&n(seat)) || cluster.learn(&n(seat)), "node-{seat} does not learn");
 }
 
-/// The first node votes for every claim, remembers none, and so tells none.
+/// Makes the first node malicious. It votes for every reservation and stores none, so it reports none in state sync.
 fn with_liar(genesis: &Genesis, seed: u64) -> Cluster {
     let mut cluster = crate::cluster_of(genesis, seed, Faults::NONE);
     cluster.corrupt(&n(1));
@@ -69,7 +69,7 @@ enum Change {
     Unseat(u8),
 }
 
-/// Three more requests, and some earlier ones again, each at a signer that is drawn.
+/// Sends three new requests and repeats some earlier ones, each to a random signer.
 fn storm(cluster: &mut Cluster, requests: &mut Vec<Envelope>, rng: &mut StdRng) {
     cluster.set_faults(Faults::drawn(rng));
     for _ in 0..3 {
@@ -105,7 +105,7 @@ fn play(genesis: &Genesis, changes: &[Change], restored: Option<u8>) {
             }
             storm(&mut cluster, &mut requests, &mut rng);
         }
-        // A horizon later the line is free, and the cluster signs as it is now.
+        // Once all reservations have expired, the bucket is free and the new roster can sign.
         cluster.set_faults(Faults::NONE);
         cluster.skip_to(cluster.now().plus(horizon_ms(WINDOW_MS)));
         requests.push(genesis.world.note(200, "at last"));

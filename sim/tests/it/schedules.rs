@@ -1,5 +1,5 @@
-//! Honest nodes, a hostile world: seeded schedules with crashes, lost and repeated packets, partitions and races.
-//! `SIM_SEED=n` plays one schedule again, `SIM_RUNS=n` plays so many of each kind.
+//! Honest nodes under seeded schedules with crashes, lost and repeated packets, partitions and races. `SIM_SEED=n`
+//! replays one schedule, and `SIM_RUNS=n` runs n of each kind.
 
 use crate::{ECDSA, TAPROOT, THREE_OF_FIVE, TWO_OF_THREE, fail_if_broken, seeds};
 use rand::rngs::StdRng;
@@ -14,8 +14,9 @@ use tally_signer::release::sign_inputs;
 use tally_sim::world::{NIGHT, World};
 use tally_sim::{Cluster, Faults, Genesis};
 
-/// S-3.11: what re-randomises a presignature must not be known before the digest, or signatures can be forged (RUSTSEC-2025-0127).
-/// Here all else is the same, randomness too: material that was made ahead would give both digests the same.
+/// S-3.11: the entropy that re-randomises a presignature must not be known before the digest, or signatures can be
+/// forged (RUSTSEC-2025-0127). The runs differ only in the digest, not in randomness, so entropy that was fixed in
+/// advance would be equal in both.
 #[test]
 fn what_re_randomises_a_signature_is_fixed_only_after_its_digest() {
     let genesis = &*TWO_OF_THREE;
@@ -56,7 +57,7 @@ fn around_nightfall(cluster: &mut Cluster, rng: &mut StdRng) {
     }
 }
 
-/// One schedule: some requests, each called at one or more nodes; faults; then the good end.
+/// Runs one schedule. Each request is sent to one or more nodes under faults, and then the cluster is healed.
 fn play(genesis: &Genesis, seed: u64, requests: u8, counts: &mut BTreeMap<&'static str, u64>) {
     let mut rng = StdRng::seed_from_u64(seed ^ 0x5eed);
     let mut cluster = crate::cluster_of(genesis, seed, Faults::drawn(&mut rng));
@@ -69,7 +70,7 @@ fn play(genesis: &Genesis, seed: u64, requests: u8, counts: &mut BTreeMap<&'stat
             cluster.call(&any_node(genesis, &mut rng), envelope);
         }
     }
-    // A client that signs two intents under one id deserves no answer; nobody may sign both.
+    // A client that signs two intents under one request ID may get no result, but both must never be signed.
     let twins = match genesis.created.record.scheme {
         Scheme::Ed25519 | Scheme::Taproot => [genesis.world.note(99, "this"), genesis.world.note(99, "that")],
         Scheme::EcdsaSecp256k1 => [genesis.world.payout(99, 1), genesis.world.payout(99, 2)],
@@ -183,8 +184,9 @@ fn members_whose_clocks_find_different_rules_do_not_sign_together() {
     fail_if_broken(&cluster, 3);
 }
 
-/// Two leaders who do not know of each other use one number for two sets. Node 1 votes with node 3, which goes down
-/// before it does; then node 3 signs with node 2, and both partials are lost. What node 1 gives up must not count.
+/// Two leaders, unaware of each other, use one attempt number for two signer sets. Node 1 votes with node 3, which
+/// crashes before voting. Node 3 then signs with node 2, and both partials are lost. Node 1's abandonment must not end
+/// their attempt.
 #[test]
 fn a_vote_that_came_to_nothing_does_not_stand_in_the_way() {
     let genesis = &*TWO_OF_THREE;

@@ -1,4 +1,4 @@
-//! Changes of shares under loss, crashes, restored disks and a liar.
+//! Share changes under message loss, crashes, restored disks and a malicious node.
 
 use crate::seeds;
 use tally_domain::Scheme;

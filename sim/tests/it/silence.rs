@@ -1,5 +1,5 @@
-//! A member that falls silent, in each round of each protocol: the others say who and where, and it is nobody's fault; what
-//! is asked next gets its answer, from other signers or when the member is back.
+//! A member falls silent in each round of each protocol. The others report the member and the stage without blaming it.
+//! The next request succeeds, with other signers or once the member is back.
 
 use prost::Message as _;
 use std::collections::BTreeSet;
@@ -27,7 +27,7 @@ fn silence_in_making(scheme: Scheme, round: Option<u8>, stage: &str, seed: u64) 
         assert_eq!((fact("node").as_deref(), fact("round").as_deref()), (Some(node.as_str()), Some(stage)), "{what}");
         assert_eq!((&told.missing, &told.culprits), (&vec![node.clone()], &vec![]), "{what} at {at}");
     }
-    // The key signs: it is whole, whoever had said what before.
+    // The key signs, despite the messages of the failed attempt.
     let request = request(&genesis, 2);
     let mut cluster = Cluster::new(&genesis, seed, Faults::NONE);
     let call = cluster.call(&genesis.world.names[0], &request);
@@ -46,7 +46,7 @@ fn a_node_that_falls_silent_while_a_key_is_made_is_named_and_the_key_is_made_whe
     }
 }
 
-/// Odd ones are for a child of the key.
+/// Builds a signing request. Odd IDs use a child of the key.
 fn request(genesis: &Genesis, id: u8) -> Envelope {
     match genesis.created.record.scheme {
         Scheme::Ed25519 | Scheme::Taproot => genesis.world.note(id, "text"),
@@ -54,7 +54,7 @@ fn request(genesis: &Genesis, id: u8) -> Envelope {
     }
 }
 
-/// Who has signed.
+/// The nodes that signed a result.
 fn signers(genesis: &Genesis, result: &[u8]) -> BTreeSet<NodeName> {
     let certificate = SignResult::decode(result).unwrap().certificate.unwrap();
     certificate.voters(genesis.world.bundle.roster())
@@ -81,7 +81,7 @@ fn silence_in_signing(genesis: &Genesis, behaviour: Behaviour, stage: &str, id: 
         assert_eq!((&failure.missing, &failure.culprits), (&vec![cheat.clone()], &vec![]), "{what}");
     }
     let result = cluster.answer(call).unwrap().as_ref().unwrap_or_else(|refusal| panic!("{what}: {refusal:?}"));
-    // What both have released is a signature: nobody begins anew, and who is asked for it has it.
+    // Once both have released their partials, the signature exists. It is recovered, and no new attempt starts.
     let both = BTreeSet::from([leader.clone(), cheat.clone()]);
     assert_eq!(signers(genesis, result), if stage == "combine" { both } else { without.clone() }, "{what}");
     // It stays silent, and the next request does not need it.

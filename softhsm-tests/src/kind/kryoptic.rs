@@ -40,7 +40,7 @@ impl Kind for Kryoptic {
         dir.join("kryoptic.conf")
     }
 
-    /// One slot for each token, each with a database of its own.
+    /// Each HSM gets its own slot and database.
     fn create(dir: &Path, label: &str) -> String {
         let storage = Self::storage(dir);
         std::fs::create_dir_all(&storage).unwrap();

@@ -29,7 +29,7 @@ pub fn gcm_gives_wycheproofs_verdicts<K: Kind>(dir: &Path) {
     verdicts.finish::<K>();
 }
 
-/// Whether it decrypts to what the vector says; and if that is what it should, whether it encrypts so too.
+/// Whether the module accepts the vector. Unless the vector is invalid, both decryption and encryption must match it.
 fn both_ways(session: &Session, key: ObjectHandle, test: &Test) -> Result<bool> {
     let sealed = [test.ct.as_slice(), &test.tag].concat();
     let mut iv = test.nonce.to_vec();

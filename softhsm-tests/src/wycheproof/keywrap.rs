@@ -1,4 +1,4 @@
-//! AES-KW (RFC 3394): what it wraps is imported, what it unwraps is read.
+//! AES-KW (RFC 3394). The keys to wrap are imported, and the unwrapped keys are read back.
 
 use super::{Verdicts, import, with_key};
 use crate::kind::{Kind, Token};
@@ -22,9 +22,9 @@ pub fn aes_kw_gives_wycheproofs_verdicts<K: Kind>(dir: &Path) {
     verdicts.finish::<K>();
 }
 
-/// Whether it unwraps to what the vector says; and if that is what it should, whether it wraps so too.
+/// Whether the module accepts the vector. Unless the vector is invalid, both unwrapping and wrapping must match it.
 fn both_ways(session: &Session, key: ObjectHandle, test: &Test) -> Result<bool> {
-    // These have no ciphertext: there must be none.
+    // These vectors have no ciphertext, because wrapping must fail.
     if test.flags.contains(&TestFlag::WrongDataSize) {
         return wrap(session, key, &test.pt).map(|_| true);
     }

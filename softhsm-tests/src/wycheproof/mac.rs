@@ -29,7 +29,7 @@ fn judge<K: Kind>(dir: &Path, set: &'static str, name: TestName, key_type: KeyTy
     verdicts.finish::<K>();
 }
 
-/// Whether it gives the tag; and if the tag is all there, whether it takes it.
+/// Whether the module computes the expected tag and, for a full-length tag, also verifies it.
 fn both_ways(session: &Session, key: ObjectHandle, mechanism: &Mechanism, test: &Test) -> Result<bool> {
     let tag = session.sign(mechanism, key, &test.msg)?;
     if tag.len() != test.tag.len() {

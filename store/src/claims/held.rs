@@ -1,5 +1,5 @@
-//! The units that all claimants hold on a line, counting the largest claim of each. The sum is kept up to date as
-//! claims come and go, so that no write needs to read the whole line.
+//! The total units reserved in a limit bucket, counting each claimant's largest reservation. The sum is maintained
+//! incrementally, so that no write needs to read the whole bucket.
 
 use super::{near_from, of, together, whole as pieces};
 use crate::sql::{all, column};
@@ -9,7 +9,7 @@ use tally_domain::claim::{Claimant, Units, Voted, horizon_ms, most};
 use tally_domain::ports::store::StoreError;
 use tally_domain::{Digest, LineClaim, LineId, UnixMillis};
 
-/// Computes the sum by reading the whole line, once.
+/// Computes the sum with one scan of the whole bucket.
 pub fn whole(c: &Connection, line: &LineId) -> Result<Units, StoreError> {
     let mut requests: BTreeMap<Digest, u128> = BTreeMap::new();
     for voted in together(pieces(c, line)?) {
@@ -20,7 +20,8 @@ pub fn whole(c: &Connection, line: &LineId) -> Result<Units, StoreError> {
     Ok(requests.into_values().fold(Units::default(), Units::and))
 }
 
-/// The units that claimants other than `by` hold near `at`, computed from the sum of all claimants at any time.
+/// Returns the units of claimants other than `by` that count at `at`. Starts from `all`, the sum over all claimants and
+/// times.
 pub fn of_others(
     c: &Connection,
     claim: &LineClaim,
@@ -39,14 +40,14 @@ pub fn of_others(
     Ok(only(c, &line, apart, near, others)?.saturated())
 }
 
-/// The sum without claims that were last issued before `forgotten`.
+/// Returns the sum without the reservations that were last issued before `forgotten`.
 pub fn without_old(c: &Connection, line: &LineId, forgotten: UnixMillis, all: Units) -> Result<Units, StoreError> {
     let sql = "SELECT DISTINCT once FROM claim WHERE line = ?1 AND last < ?2";
     let old = requests(c, sql, params![line.0.0, forgotten.0.cast_signed()])?;
     only(c, line, old, |voted| voted.last >= forgotten, all)
 }
 
-/// The sum, in which only those claims of these claimants count that `counts` accepts.
+/// Adjusts the sum so that, for these claimants, it includes only the reservations that `counts` accepts.
 fn only(
     c: &Connection,
     line: &LineId,

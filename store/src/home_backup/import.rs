@@ -1,4 +1,4 @@
-//! Writes the rows of a backup. The schema's checks refuse what no node could have stored.
+//! Restores rows from a backup. The schema's constraints reject data that no node could have stored.
 
 use crate::sql::{column, damaged, first, run};
 use rusqlite::{Connection, params};
@@ -72,7 +72,8 @@ pub fn page(c: &Connection, name: &KeyName, page: &PageImage) -> Result<(), Stor
 }
 
 fn card(c: &Connection, domain: i64, per_subject: bool, card: &CardImage) -> Result<(), StoreError> {
-    // A higher page has had the token. Nothing of this outdated copy may come back, not even its subject's name.
+    // The card token was already restored from a later page. Restore nothing from this outdated copy, not even its
+    // subject's name.
     let sql = "SELECT 1 FROM token WHERE domain = ?1 AND token = ?2";
     if first(c, sql, params![domain, card.token], |_| Ok(()))?.is_some() {
         return Ok(());

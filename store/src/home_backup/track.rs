@@ -1,4 +1,4 @@
-//! Notes what a backup lacks, in the transaction of each change.
+//! Tracks the changes that are not backed up yet, in the same transaction as each change.
 
 use crate::read;
 use crate::sql::{all, column, first, run};
@@ -10,7 +10,8 @@ use tally_domain::ports::store::{KekWrite, KeyEndWrite, StoreError, Write};
 use tally_domain::token::{Token, TokenDomain};
 use tally_domain::{HsmKeyRecord, KekState, KeyName};
 
-/// Kinds of rows on a page. A token names its page itself; `backup_row` has those of the other kinds.
+/// The kinds of rows on a backup page. A card token's row stores its own page number. `backup_row` stores it for the
+/// other kinds.
 const TOKEN: u8 = 1;
 const BUCKET: u8 = 2;
 const IMPORT: u8 = 3;
@@ -39,12 +40,12 @@ pub fn note(c: &Connection, write: &Write) -> Result<(), StoreError> {
 
 fn vault(c: &Connection, write: &VaultWrite) -> Result<(), StoreError> {
     match write {
-        // A use changes a row only if uses are counted, and then notes that itself.
+        // A use changes a row only if uses are counted, and then records the change itself.
         VaultWrite::PutDomain(_) | VaultWrite::Use { .. } | VaultWrite::Backup(_) => Ok(()),
         VaultWrite::Gone(DoomedKey::Kek(kek)) => forget_copy(c, kek.object.0),
         VaultWrite::Gone(DoomedKey::Index(id)) => forget_copy(c, id.0),
         VaultWrite::PutTokens { domain, tokens, .. } => {
-            // The tokens have their places already.
+            // The card tokens have already been assigned to backup pages.
             let buckets =
                 Vec::from_iter(tokens.iter().filter_map(|new| Some((BUCKET, new.bucket.as_ref()?.0.as_str()))));
             if buckets.is_empty() { Ok(()) } else { rows_changed(c, domain, buckets) }
@@ -103,7 +104,7 @@ pub(super) fn key_changed(c: &Connection, name: &str) -> Result<(), StoreError> 
     run(c, "UPDATE backup_key SET changes = changes + 1 WHERE name = ?1", params![name]).map(|_| ())
 }
 
-/// Notes the change of a token that the write alone does not show.
+/// Records a change to a card token that cannot be inferred from the write alone.
 pub fn token_changed(c: &Connection, domain: i64, changed: &Token) -> Result<(), StoreError> {
     move_to_last_page(c, domain, [token(changed)])
 }
@@ -118,7 +119,8 @@ fn rows_changed<'a>(
     id.map_or(Ok(()), |id| move_to_last_page(c, id, rows))
 }
 
-/// Takes places for so many new tokens, and gives the page of each; none if the domain has no backup.
+/// Allocates backup slots for `count` new card tokens and returns the page of each. Returns nothing if the domain has
+/// no backup.
 pub fn pages_of_new(c: &Connection, domain: i64, count: usize) -> Result<Vec<i64>, StoreError> {
     let Some(taken) = places_taken(c, domain)? else { return Ok(Vec::new()) };
     let pages = Vec::from_iter((taken..).take(count).map(|place| place / i64::from(PAGE_ROWS)));

@@ -1,5 +1,5 @@
-//! The body of an entry: statements with their values, or a migration. A follower needs to know neither, so one of an
-//! older release keeps its copy up to date too.
+//! The body of a journal entry: SQL statements with their values, or a migration. A follower need not know either in
+//! advance, so one that runs an older release also stays up to date.
 
 use crate::migrate;
 use crate::sql::{damaged, engine};
@@ -11,7 +11,7 @@ use tally_domain::ports::store::StoreError;
 
 #[derive(Clone, PartialEq, Message)]
 pub struct Changes {
-    /// Each text once.
+    /// The distinct SQL texts.
     #[prost(string, repeated, tag = "1")]
     statements: Vec<String>,
     #[prost(message, repeated, tag = "2")]
@@ -26,7 +26,7 @@ struct Run {
     statement: u64,
     #[prost(message, repeated, tag = "2")]
     values: Vec<Value>,
-    /// Rows that it changed at the owner.
+    /// The number of rows that it changed on the owner.
     #[prost(uint64, tag = "3")]
     changed: u64,
 }
@@ -91,8 +91,8 @@ impl ToSql for Value {
 }
 
 thread_local! {
-    /// What the statements of this thread have changed, while [`Changes::record`] runs. Only the writer's thread has one;
-    /// the functions that write take a plain connection, and so need not know about replicas.
+    /// The changes made on this thread while [`Changes::record`] runs. Only the writer's thread records. This lets the
+    /// write functions take a plain connection and stay unaware of replicas.
     static RECORDING: RefCell<Option<Changes>> = const { RefCell::new(None) };
 }
 
@@ -111,7 +111,7 @@ pub fn note(sql: &str, values: &[&dyn ToSql], changed: usize) -> Result<(), Stor
 }
 
 impl Changes {
-    /// Does `step`, and adds what it changes. If it fails, its caller undoes it, and nothing is added.
+    /// Runs `step` and records its changes. If it fails, nothing is recorded and the caller rolls it back.
     pub fn record<T>(&mut self, step: impl FnOnce() -> Result<T, StoreError>) -> Result<T, StoreError> {
         let before = self.runs.len();
         RECORDING.set(Some(std::mem::take(self)));
@@ -135,7 +135,7 @@ impl Changes {
         self.encode_to_vec()
     }
 
-    /// Refuses fields of a later release, which it would otherwise leave out of the copy.
+    /// Decodes an entry. Rejects unknown fields from a later release, which would otherwise be missing from the copy.
     pub fn read(bytes: &[u8]) -> Result<Self, StoreError> {
         let read = Self::decode(bytes).ok().filter(|read| read.encoded_len() == bytes.len());
         read.ok_or_else(|| damaged("an entry of the journal does not read; run a newer program"))

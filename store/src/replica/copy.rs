@@ -1,4 +1,4 @@
-//! Whole copies of a store, and the digests that show two to be the same.
+//! Full copies of a store, and the digests that verify that two copies are equal.
 
 use super::history;
 use crate::SqliteStore;
@@ -13,7 +13,7 @@ use std::sync::PoisonError;
 use tally_domain::Digest;
 use tally_domain::ports::store::StoreError;
 
-/// What one table holds.
+/// A summary of one table's contents.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TableDigest {
     /// Its name.
@@ -25,7 +25,7 @@ pub struct TableDigest {
 }
 
 impl SqliteStore {
-    /// Writes the store as it is at one moment to a new file. Steps go on meanwhile.
+    /// Writes a consistent snapshot of the store to a new file. Writes continue in the meantime.
     ///
     /// # Errors
     /// [`StoreError`].
@@ -59,9 +59,9 @@ impl SqliteStore {
     }
 }
 
-/// Page by page: `VACUUM INTO` may give rows other row ids ("VACUUM" in SQLite's manual).
+/// Copies page by page, because `VACUUM INTO` may change row IDs ("VACUUM" in SQLite's manual).
 fn copy(from: &Connection, to: &mut Connection) -> Result<(), StoreError> {
-    // All pages in one step, which is one read transaction; in several, it would begin anew after each commit.
+    // Copy all pages in one call, which is one read transaction. An incremental copy would restart after each commit.
     match Backup::new(from, to).and_then(|backup| backup.step(-1)).map_err(engine)? {
         StepResult::Done => Ok(()),
         _ => Err(StoreError::Unavailable { what: "the file is in use, and was not copied".into() }),

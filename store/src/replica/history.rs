@@ -8,7 +8,7 @@ use tally_domain::ports::store::home_backup::BackupWrite;
 use tally_domain::ports::store::tokens::VaultWrite;
 use tally_domain::ports::store::{BundleWrite, FreezeWrite, KekWrite, Step, StoreError, Write};
 
-/// The two tables. They differ between a store and its copies while it moves.
+/// The two bookkeeping tables. They differ between a store and its copies while it is moved to another backend.
 pub const TABLES: [&str; 2] = ["replica", "term"];
 
 /// Whether the file is a replica's copy. It may be of a schema that has no such table.
@@ -31,7 +31,7 @@ pub fn has(c: &Connection, Position { seq, term }: Position) -> Result<bool, Sto
     Ok(first(c, sql, params![seq.cast_signed(), term.0], |row| column(row, 0))?.unwrap_or(false))
 }
 
-/// Notes that the file has the next entry. Each replica does this by itself, so it is no part of the entry.
+/// Records that the file has the next entry. Each replica does this itself, so it is not part of the entry.
 pub fn advance(c: &Connection, Position { seq, term }: Position) -> Result<(), StoreError> {
     let row = params![seq.cast_signed(), term.0];
     let write = |sql| c.prepare_cached(sql).and_then(|mut statement| statement.execute(row)).map_err(engine);
@@ -41,7 +41,7 @@ pub fn advance(c: &Connection, Position { seq, term }: Position) -> Result<(), S
     Ok(())
 }
 
-/// Earlier terms stay: by them, the copies of an earlier journal are known to be older states of this store.
+/// Earlier terms are kept, so that copies from an earlier journal are recognized as older states of this store.
 pub fn join(c: &Connection, term: Term) -> Result<Position, StoreError> {
     let next = first(c, "SELECT COALESCE(MAX(last) + 1, 0) FROM term", [], |row| number(row, 0))?;
     let position = Position { seq: next.ok_or_else(|| damaged("table term"))?, term };
@@ -61,7 +61,7 @@ pub fn revision(c: &Connection) -> Result<u64, StoreError> {
     Ok(first(c, "SELECT revision FROM replica", [], |row| number(row, 0))?.unwrap_or(0))
 }
 
-/// Counts a step that may have changed what a node keeps in memory.
+/// Increments the revision if a write batch may have changed state that a node caches in memory.
 pub fn revise(c: &Connection, step: &Step) -> Result<(), StoreError> {
     if step.writes.iter().all(is_routine) {
         return Ok(());
@@ -69,8 +69,8 @@ pub fn revise(c: &Connection, step: &Step) -> Result<(), StoreError> {
     run(c, "UPDATE replica SET revision = revision + 1", params![]).map(drop)
 }
 
-/// Whether a write changes only rows that followers read anew for each call. A new kind of write does not, until it is
-/// listed here.
+/// Whether a write changes only rows that followers reread for each call. A new kind of write is assumed to affect
+/// cached state until it is listed here.
 fn is_routine(write: &Write) -> bool {
     matches!(
         write,

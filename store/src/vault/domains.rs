@@ -67,8 +67,8 @@ pub fn delete(c: &Connection, domain: &TokenDomain, at: UnixMillis) -> Result<()
     Ok(())
 }
 
-/// Deletes tokens first, so that the remaining ones show that there is more to purge. The other rows go with the last
-/// token.
+/// Deletes card tokens first, so that any remaining ones show that there is more to purge. The other rows are deleted
+/// with the last card token.
 pub fn purge(c: &Connection, domain: &TokenDomain, tokens_max: u32) -> Result<(), StoreError> {
     let id = in_state(c, domain, Needs::Deleted)?.id;
     for sql in [

@@ -1,4 +1,5 @@
-//! New tokens: either all are stored, or none, with the reason for each that does not fit.
+//! Stores new card tokens atomically. On a conflict, none is stored and the error has a reason for each conflicting
+//! one.
 
 use super::{Domain, active};
 use crate::home_backup::track;
@@ -10,7 +11,7 @@ use tally_domain::ports::store::tokens::{NewToken, TokenConflict, VaultConflict}
 use tally_domain::token::{Fingerprint, IndexKeyNumber, Reuse, StoredState, Token, TokenDomain};
 use tally_domain::{Subject, UnixMillis};
 
-/// The state of the domain that new tokens have to fit.
+/// The domain state that new card tokens are checked against.
 struct Fit {
     domain: Domain,
     /// The current data key and its encryptions so far, if card numbers are kept.
@@ -25,7 +26,8 @@ pub fn put(c: &Connection, domain: &TokenDomain, new: &[NewToken], at: UnixMilli
     let pages = track::pages_of_new(c, fit.domain.id, new.len())?;
     let mut conflicts = Vec::new();
     for (place, token) in new.iter().enumerate() {
-        // The other tokens are tried too, so that one answer names all that do not fit; the step is undone as a whole.
+        // Try the remaining card tokens too, so that one error lists all conflicts. The whole write batch is rolled
+        // back.
         if let Err(conflict) = put_one(c, &fit, token, place as u64, pages.get(place).copied())? {
             conflicts.push((place, conflict));
         }
@@ -76,8 +78,8 @@ fn put_one(
     Ok(Ok(()))
 }
 
-/// The token that the card number has in this scope. An expired token loses its fingerprints: it stays, but is not
-/// found any more.
+/// Returns the card token that the card number has in this scope. An expired one loses its fingerprints, so it stays
+/// stored but can no longer be found.
 fn holder(
     c: &Connection,
     fit: &Fit,

@@ -1,4 +1,4 @@
-//! KEKs of token domains, and keys that the token is to destroy.
+//! KEKs of token domains, and the keys queued for destruction in the HSM.
 
 use super::word;
 use crate::read::number;

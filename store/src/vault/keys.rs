@@ -1,4 +1,4 @@
-//! A domain's keys: new versions, rows under them, and the end of old ones.
+//! A token domain's keys: adding versions, moving rows to them, and retiring old ones.
 
 use super::{alive, cursors};
 use crate::sql::{column, first, run};

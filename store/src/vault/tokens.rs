@@ -1,4 +1,4 @@
-//! Using, suspending and shredding tokens.
+//! Using, suspending and shredding card tokens.
 
 use super::{active, alive};
 use crate::home_backup::track;
@@ -43,7 +43,7 @@ pub fn shred(c: &Connection, domain: &TokenDomain, tokens: &[Token]) -> Result<(
             params![id, token.as_str()],
         )?;
         run(c, "DELETE FROM fingerprint WHERE domain = ?1 AND token = ?2", params![id, token.as_str()])?;
-        // A subject without tokens is forgotten: its name may be a person's.
+        // Delete a subject that has no card tokens left, because its name may identify a person.
         run(
             c,
             "DELETE FROM token_subject WHERE id = ?2

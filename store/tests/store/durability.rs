@@ -1,4 +1,5 @@
-//! What is answered is on the disk: groups, reopening, a killed process, a full disk, and files that are refused.
+//! Every acknowledged write is on disk. Covers group commits, reopening, a killed process, a full disk, and files that
+//! are refused.
 
 use crate::helpers::*;
 use rusqlite::Connection;
@@ -15,7 +16,7 @@ fn leaf(n: u64, part: u8) -> Vec<u8> {
     format!("{n}/{part}").into_bytes()
 }
 
-/// A step that leaves a row in each of two tables and two leaves.
+/// A write batch with a row in each of two tables and two audit log entries.
 fn step(n: u64) -> Step {
     Step { writes: vec![claim(n), vote(n, b"yes")], leaves: vec![leaf(n, 0), leaf(n, 1)] }
 }
@@ -146,7 +147,7 @@ fn reopening_keeps_everything_and_the_log_goes_on() {
 const CHILD_FILE: &str = "TALLY_STORE_TEST_FILE";
 const CHILD_FIRST: &str = "TALLY_STORE_TEST_FIRST";
 
-/// What the killed process runs: eight threads that say a step's number once the store has answered.
+/// The body of the process to kill. Eight threads print each write batch's number once the store acknowledges it.
 fn write_until_killed(path: &Path) -> ! {
     let s = SqliteStore::open(path).unwrap();
     let next = AtomicU64::new(std::env::var(CHILD_FIRST).unwrap().parse().unwrap());
@@ -198,7 +199,7 @@ fn a_killed_process_has_kept_every_step_it_acknowledged() {
         let s = SqliteStore::open(&path).unwrap();
         acknowledged.iter().for_each(|n| assert_whole(&s, *n));
 
-        // Steps that were cut off before the answer may be there, but then they are whole.
+        // Unacknowledged write batches may be present, but only in full.
         let requests = s.requests(&tenant(), None, u32::MAX).unwrap();
         let leaves = s.leaves(0, u32::MAX).unwrap();
         assert_eq!(leaves.len(), requests.len() * 2);
@@ -235,7 +236,7 @@ fn the_write_ahead_log_stays_short_under_writes_that_never_pause() {
     for n in 0..STEPS {
         wait(s.commit(Step { writes: vec![claim(n)], leaves: vec![large(n)] })).unwrap();
     }
-    // The file is never cut, so its size is the most that it has held.
+    // The file is never truncated, so its size is its high-water mark.
     let longest = PathBuf::from(format!("{}-wal", path.display())).metadata().unwrap().len();
     assert!(longest < STEPS * LEAF_BYTES as u64 / 2, "{longest}");
     drop(s);
@@ -333,7 +334,7 @@ fn files_of_a_newer_or_another_program_are_refused_and_left_alone() {
     assert!(unavailable(SqliteStore::open(&dir.path().join("no/such/dir.db"))).contains("no/such/dir.db"));
 }
 
-/// The files of a store as a killed process leaves them, somewhere else.
+/// Copies a store's files in the state that a killed process would leave them.
 fn left_behind(path: &Path) -> (tempfile::TempDir, PathBuf) {
     let (dir, copy) = database();
     for end in ["", "-wal"] {
@@ -357,7 +358,7 @@ fn what_a_killed_process_left_in_the_log_is_in_the_database_before_anything_buil
     assert_eq!(log.metadata().unwrap().len(), 0);
     (0..5).for_each(|n| assert_whole(&again, n));
 
-    // While another program reads the old end of the log nothing can be said of the disk, and the store stays closed.
+    // While another program reads the write-ahead log, durability cannot be confirmed, so the store does not open.
     let (_left, copy) = left_behind(&path);
     let reader = Connection::open(&copy).unwrap();
     reader.execute_batch("BEGIN; SELECT COUNT(*) FROM request").unwrap();

@@ -1,4 +1,4 @@
-//! A store of an older program is brought up to this one's schema, and says the same as before.
+//! A store from an older version is migrated to the current schema, and returns the same data as before.
 
 use crate::helpers::*;
 use rusqlite::{Connection, params};
@@ -9,7 +9,7 @@ use tally_domain::ports::store::{Approvals as _, AttemptState, Conflict, Store a
 use tally_domain::{Digest, Interval, LineId, UnixMillis};
 use tally_store::SqliteStore;
 
-/// What a program of schema 12 made its file with.
+/// The migrations that make up schema 12.
 const SCHEMA: [&str; 12] = [
     include_str!("../../migrations/0001_first.sql"),
     include_str!("../../migrations/0002_hsm_keys.sql"),
@@ -37,7 +37,7 @@ const ROWS: &str = "
     INSERT INTO peer_head VALUES ('n2', 40, zeroblob(32), 1);
     INSERT INTO checkpoint VALUES (0, 20000, 'note', x'0e');";
 
-/// What the release before claimants had.
+/// Rows in the schema from before reservations had claimants.
 const CLAIMS: &str = "
     INSERT INTO request (tenant, request, intent_digest, client, key, action, claimed_at, updated_at)
         VALUES ('acme', ?1, zeroblob(32), 'payouts', 'hot', 1, 1, 1);
@@ -111,13 +111,13 @@ fn votes_and_words_of_an_older_program_stay() {
     let said: Vec<_> = said.iter().map(|a| (a.person.as_str(), a.verdict, a.envelope.as_slice(), a.at.0)).collect();
     assert_eq!(said, [("alice", Verdict::Reject, &[12_u8][..], 7), ("bob", Verdict::Approve, &[11], 5)]);
     assert_eq!(s.cancellation(&tenant(), &request(2)).unwrap().map(|c| (c.envelope, c.at.0)), Some((vec![13], 9)));
-    // What peers had shown, and who was fenced, goes on counting; a frontier is known from the first day.
+    // Peer log heads and fences are preserved, and a frontier is available right after the migration.
     let head = s.peer_head(&node("n2")).unwrap().unwrap();
     assert_eq!((head.size, head.fenced, s.peer_incarnation(&node("n2")).unwrap()), (40, true, Some(Incarnation(7))));
     assert_eq!((s.peer_kept(&node("n2")).unwrap(), s.old_frontier(20_000).unwrap()), (None, Some(vec![14])));
     drop(s);
 
-    // Once of each, whoever writes.
+    // The schema itself enforces uniqueness, for any writer.
     let file = Connection::open(&path).unwrap();
     for twice in [
         "INSERT INTO attempt (tenant, request, attempt, abandoned) VALUES ('acme', ?1, 2, x'00')",

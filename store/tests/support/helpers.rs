@@ -1,4 +1,4 @@
-//! What the store's tests share: waiting without a runtime, and short ways to name things.
+//! Shared helpers for the store's tests: blocking without a runtime, and short constructors.
 
 pub mod replay;
 
@@ -28,7 +28,7 @@ pub fn wait<T>(mut future: Pending<T>) -> T {
     }
 }
 
-/// Commits writes without leaves.
+/// Commits writes without audit log entries.
 pub fn commit(s: &dyn Store, writes: Vec<Write>) -> Result<Committed, StoreError> {
     wait(s.commit(Step { writes, leaves: vec![] }))
 }

@@ -8,8 +8,8 @@ use tally_store::replica::{Entry, Journal, Position, Standing, Term};
 use tally_store::{Options, SqliteStore};
 use tempfile::TempDir;
 
-/// The directory of a store in `node.db`. At the end of the test a follower takes everything that the store has written,
-/// and must then have the same rows.
+/// The directory of a store in `node.db`. At the end of the test, a follower replays everything that the store has
+/// written, and must end up with the same rows.
 pub struct Replayed {
     dir: TempDir,
     entries: Entries,
@@ -58,7 +58,7 @@ impl Replayed {
         let follower = self.replica("follower.db");
         follower.with_writer(|c| {
             c.authorizer(Some(repeatable)).unwrap();
-            // A LIMIT without an order takes other rows here.
+            // This makes a LIMIT without an ORDER BY select different rows.
             c.pragma_update(None, "reverse_unordered_selects", true).unwrap();
         });
         follower.follow(&self.entries.0.lock().unwrap()).unwrap();
@@ -85,7 +85,7 @@ pub fn store() -> (Replayed, SqliteStore) {
     (dir, store)
 }
 
-/// SQL functions that may give something else the next time.
+/// Nondeterministic SQL functions.
 const UNREPEATABLE: [&str; 14] = [
     "changes",
     "current_date",

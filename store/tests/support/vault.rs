@@ -1,4 +1,4 @@
-//! Short ways to speak to the vault in tests.
+//! Helpers for the vault's tests.
 
 use super::helpers::replay::{Replayed, store};
 use super::helpers::wait;
@@ -50,7 +50,7 @@ pub fn kek(n: u8) -> DomainKek {
 }
 
 pub fn new_domain(domain: TokenDomain, reuse: Reuse) -> NewDomain {
-    // A number of its own, for the names of its keys on the token.
+    // A per-domain number for the IDs of its keys in the HSM.
     let record = hash(domain.name.as_str(), 0)[0];
     NewDomain {
         domain,

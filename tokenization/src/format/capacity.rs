@@ -4,21 +4,21 @@ use super::Format;
 use crate::pan::Pan;
 use std::fmt;
 
-/// Fewest tokens that must be possible for card numbers with the same kept digits. With fewer, a token is guessed in an
-/// afternoon, and a popular BIN runs out of them.
+/// Minimum number of possible card tokens for card numbers with the same preserved digits. With fewer, one could be
+/// guessed in an afternoon, and a popular BIN would run out.
 pub const CAPACITY_MIN: u128 = 100_000;
 
-/// Percent of a bucket's tokens from which an operator should be told.
+/// The percentage of a bucket's capacity at which an operator should be warned.
 const HEAVY_PERCENT: u128 = 25;
 
-/// Percent of a bucket's tokens that is never exceeded. At half, every second draw collides, and every second guess
-/// hits.
+/// The maximum percentage of a bucket's capacity that is issued. At half, every second draw collides and every second
+/// guess succeeds.
 const FULL_PERCENT: u128 = 50;
 
 /// Buckets with this many possible tokens or more are not counted: no one has so many cards with one BIN and last four.
 const COUNTED_BELOW: u128 = 1_000_000_000;
 
-/// `base^places`, less the `base^places` of `less`, which are never issued.
+/// The number of possible card tokens: `base^places`, minus the `base^places` of `less`, which are never issued.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Capacity {
     base: u128,
@@ -31,7 +31,7 @@ pub struct Capacity {
 pub struct Bucket {
     /// Name to count by: the kept digits and the length.
     pub name: String,
-    /// Most tokens that may ever be drawn in it.
+    /// The maximum number of card tokens that may ever be issued in it.
     pub tokens_max: u64,
 }
 
@@ -42,7 +42,7 @@ pub enum Load {
     Light,
     /// At least a quarter is drawn: an operator should be told.
     Heavy,
-    /// Half is drawn: no more are.
+    /// Half is issued, and no more will be.
     Full,
 }
 
@@ -51,8 +51,8 @@ impl Capacity {
         Self { base, places, less: None }
     }
 
-    /// Digits that make the check digit wrong. Whatever the other digits are, one in ten values of these `places`
-    /// digits makes it right, because each of a digit's ten values adds another share to the sum.
+    /// The number of digit strings that fail the Luhn check. Whatever the other digits are, one in ten values of these
+    /// `places` digits passes, because each of a digit's ten values adds a different amount to the sum.
     pub(super) fn luhn_invalid(places: u32) -> Self {
         Self { base: 10, places, less: Some((10, places.saturating_sub(1))) }
     }
@@ -68,7 +68,7 @@ impl Capacity {
         self.base.saturating_pow(self.places).saturating_sub(less)
     }
 
-    /// How full a bucket is from which so many tokens were drawn.
+    /// Returns a bucket's load after `drawn` card tokens have been issued.
     pub fn load(self, drawn: u64) -> Load {
         let percent = u128::from(drawn).saturating_mul(100) / self.tokens().max(1);
         match percent {

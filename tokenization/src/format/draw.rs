@@ -1,4 +1,4 @@
-//! Draws tokens, and checks whether a text has the form of a domain's tokens.
+//! Generates random card tokens, and checks whether a text matches a domain's format.
 
 use super::{BadFormat, Format};
 use crate::bind::of_domain;
@@ -8,8 +8,8 @@ use rand_core::CryptoRng;
 use tally_domain::digest::TaggedHash;
 use tally_domain::token::{Token, TokenDomain};
 
-/// Most draws for one token. After that the generator of randomness is taken for broken: the worst format refuses one
-/// draw in ten, so honest randomness never gets there.
+/// Maximum number of draws for one card token, after which the random number generator is considered broken. The worst
+/// format rejects one draw in ten, so a working generator never gets this far.
 const DRAWS_MAX: u32 = 128;
 
 /// RFC 4648 base 32 in lower case: no 0, 1, 8 or 9, which are mistaken for letters.
@@ -37,7 +37,7 @@ pub enum DrawError {
     /// The card number is too short for the domain's format.
     #[error(transparent)]
     Format(#[from] BadFormat),
-    /// Every draw was a card number or no token: a bug of ours, or a broken generator.
+    /// Every draw was a card number or an invalid card token. This means a bug or a broken generator.
     #[error("no token could be drawn; the generator of randomness is broken")]
     Randomness,
 }
@@ -164,13 +164,13 @@ fn random<R: CryptoRng + ?Sized>(rng: &mut R) -> [u8; 16] {
     bytes
 }
 
-/// Draws symbols evenly. The remainder of 64 bits by at most 36 is even to one part in 2^58.
+/// Draws symbols uniformly. Reducing 64 bits modulo at most 36 has a bias of at most one part in 2^58.
 fn symbols<R: CryptoRng + ?Sized>(alphabet: &[u8], count: u32, rng: &mut R) -> String {
     let size = alphabet.len() as u64;
     symbols_of(alphabet, (0..count).map(|_| (rng.next_u64() % size) as usize))
 }
 
-/// The symbols at these places of an alphabet; places beyond its end start over.
+/// Returns the symbols at these indices of an alphabet. Indices wrap around.
 fn symbols_of(alphabet: &[u8], places: impl Iterator<Item = usize>) -> String {
     places.filter_map(|place| alphabet.get(place % alphabet.len())).map(|b| char::from(*b)).collect()
 }

@@ -1,4 +1,4 @@
-//! What rows and fingerprints are bound to: every part counts, and no two ways of cutting give the same.
+//! The bindings of rows and fingerprints. Every field affects them, and field boundaries are unambiguous.
 
 use crate::helpers::{acme, domain, pan};
 use std::collections::BTreeSet;
@@ -25,7 +25,7 @@ fn a_row_is_bound_to_tenant_domain_token_and_key() {
     assert_eq!(all.iter().collect::<BTreeSet<_>>().len(), all.len());
 }
 
-/// Frozen: rows that were written must go on opening, and fingerprints go on being found.
+/// These values must never change, or stored rows would fail to decrypt and fingerprints would not be found.
 #[test]
 fn bindings_that_were_used_stay_the_same() {
     let aad = row_aad(&acme(), &token("tok_a"), DataKeyNumber(7));

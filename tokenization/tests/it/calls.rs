@@ -1,4 +1,4 @@
-//! What clients ask for reads back, in one encoding only.
+//! Client calls round-trip, and have only one encoding.
 
 use tally_domain::digest::Digest;
 use tally_domain::token::Token;
@@ -45,7 +45,7 @@ fn calls_and_changes_read_back_and_no_flipped_bit_reads_as_the_same() {
     for change in keyed.chain(whole) {
         assert_eq!(DomainChange::from_bytes(&change.to_bytes()), Ok(change));
     }
-    // A key or a version that the change has no use for, and none where it has.
+    // Changes with a superfluous key or version, or without a required one.
     for bad in [[8, 8, 16, 1].as_slice(), &[8, 1], &[8, 5, 16, 1], &[8, 1, 16, 1, 24, 1], &[8, 9], &[]] {
         assert!(DomainChange::from_bytes(bad).is_err(), "{bad:?}");
     }

@@ -1,4 +1,4 @@
-//! Card numbers: those that networks and processors publish for testing, and what is none.
+//! Card number parsing, with the test numbers that networks and processors publish and with invalid input.
 
 use crate::helpers::{pan, with_check_digit};
 use proptest::prelude::*;
@@ -84,7 +84,8 @@ fn spaces_and_dashes_are_left_out_and_nothing_else_is() {
         "4111-1111-1111-1111",
         " 4111111111111111 ",
         "4111 1111-11111111",
-        // No-break, narrow no-break and thin spaces; a non-breaking hyphen and an en dash; what is copied with a cell.
+        // No-break, narrow no-break and thin spaces; a non-breaking hyphen and an en dash; direction marks copied from
+        // a spreadsheet cell.
         "4111\u{a0}1111\u{202f}1111\u{2009}1111",
         "4111\u{2011}1111\u{2013}1111\u{2013}1111",
         "\u{202a}4111111111111111\u{202c}",

@@ -1,4 +1,5 @@
-//! Formats: what is drawn has the shape, is never a card number, and there are as many as the arithmetic says.
+//! Card token formats. A generated value matches its format and is never a card number, and the capacities match their
+//! formulas.
 
 use crate::helpers::{acme, domain, pan, rng, with_check_digit};
 use proptest::prelude::*;
@@ -11,7 +12,7 @@ use tally_tokenization::{Format, Pan};
 
 const VISA: &str = "4111111111111111";
 
-/// A generator that is broken: it always gives the same byte.
+/// A broken generator that always returns the same byte.
 struct Stuck(u8);
 
 impl TryRng for Stuck {
@@ -84,7 +85,7 @@ fn formats_whose_tokens_could_be_card_numbers_are_refused() {
     }
 }
 
-/// Counts instead of trusting the formula: of all settings of the open digits, nine in ten fail the check digit.
+/// Checks the formula by counting: nine in ten values of the free digits fail the Luhn check.
 #[test]
 fn the_share_of_settings_that_fail_the_check_digit_is_exact() {
     for (front, back) in [("37828", "0005"), ("22230", "3222"), ("41111", "1111")] {
@@ -116,7 +117,7 @@ fn tokens_have_their_formats_shape() {
     assert_eq!(token.as_str(), "00000000-0000-4000-8000-000000000000");
 }
 
-/// Frozen: tokens that were issued must go on being recognised.
+/// This value must never change, because issued card tokens must stay recognisable.
 #[test]
 fn an_opaque_token_that_was_issued_stays_one() {
     let token = Format::Opaque.draw(&acme(), &pan(VISA), &mut Stuck(0xa5)).unwrap();
@@ -164,7 +165,7 @@ fn a_generator_that_is_stuck_gives_no_card_number() {
             }
         }
     }
-    // All digits and no letter, for ever: refused instead of issued or awaited.
+    // This generator never produces a letter. The draw must fail rather than issue the value or loop forever.
     assert_eq!(Format::Bin6Last4Alnum.draw(&acme(), &pan(VISA), &mut Stuck(0)), Err(DrawError::Randomness));
 }
 
@@ -176,7 +177,7 @@ fn every_symbol_is_drawn_about_as_often() {
         let token = Format::Bin6Last4Alnum.draw(&acme(), &pan(VISA), &mut rng).unwrap();
         token.as_str().as_bytes()[6..12].iter().for_each(|b| counts[usize::from(*b)] += 1);
     }
-    // Six symbols of 36 a draw: 600 of each, with a deviation of 24.
+    // Each draw has six of 36 symbols, so expect 600 of each, with a standard deviation of 24.
     for symbol in (b'0'..=b'9').chain(b'A'..=b'Z') {
         let count = counts[usize::from(symbol)];
         assert!((450..750).contains(&count), "{}: {count}", char::from(symbol));

@@ -1,4 +1,4 @@
-//! S-4.15: card numbers that differ in their hidden digits only are asked about a few times, however it is tried.
+//! S-4.15: a client can query only a few card numbers that differ just in their hidden digits, whatever its strategy.
 
 use crate::helpers::{pan, with_check_digit};
 use proptest::prelude::*;
@@ -41,8 +41,8 @@ fn s_4_15_neighbours_are_refused_from_the_limit_on_and_known_ones_are_not() {
     g.ask(&client("a"), &pan("5555555555554444"), T).unwrap();
 }
 
-/// Eight and four digits are shown of sixteen: a thousand card numbers are left, and to try all of them takes as long as a
-/// hundred thousand where six and four are known.
+/// With the first eight and last four of sixteen digits shown, 1,000 candidates remain. Trying them all takes as long
+/// as trying the 100,000 that remain with the first six.
 #[test]
 fn s_4_15_whoever_sees_eight_digits_guesses_no_faster_than_whoever_sees_six() {
     let mut g = guard(GuardLimits::default());
@@ -87,7 +87,7 @@ fn s_4_15_a_flood_of_other_cards_does_not_make_it_forget_who_guesses() {
 }
 
 proptest! {
-    /// Against the plain definition: no window of the length holds more different card numbers that were answered.
+    /// Checks the definition directly: no window has more distinct answered card numbers than the limit.
     #[test]
     fn no_window_holds_more_than_the_limit(asked in prop::collection::vec((0_usize..6, 0_u64..40), 1..60)) {
         let cards: Vec<Pan> = (0..6).map(neighbour).collect();

@@ -1,4 +1,4 @@
-//! Short ways to name things.
+//! Short constructors for tests.
 
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
@@ -22,7 +22,7 @@ pub fn rng(seed: u64) -> StdRng {
     StdRng::seed_from_u64(seed)
 }
 
-/// The digits with their check digit: every tenth number is a card number.
+/// Appends the Luhn check digit, by trying all ten.
 pub fn with_check_digit(stem: &str) -> String {
     (b'0'..=b'9')
         .map(|check| format!("{stem}{}", char::from(check)))

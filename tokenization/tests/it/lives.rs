@@ -1,4 +1,4 @@
-//! What becomes of tokens and of key versions.
+//! The lifecycles of card tokens and key versions.
 
 use tally_domain::UnixMillis;
 use tally_domain::token::{DataKeyNumber, StoredState, VersionState};

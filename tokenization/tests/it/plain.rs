@@ -1,4 +1,4 @@
-//! Card numbers are found in text that is kept as it is, and nothing else is.
+//! Card numbers, and nothing else, are detected in text that is stored unencrypted.
 
 use crate::helpers::{acme, pan, rng};
 use std::collections::BTreeSet;
@@ -72,7 +72,7 @@ fn a_card_number_in_a_field_for_plain_text_is_found_and_the_field_named() {
         (with(ContentKind::WrapSpec, wrap("card", CARD)), "context"),
         (with(ContentKind::WrapSpec, wrap(CARD, "1")), "context"),
         (with(ContentKind::DomainSpec, domain(CARD)), "name"),
-        // Not a call: what it says instead of a purpose is kept all the same.
+        // The purpose is invalid, so this does not decode as a call, but its bytes would still be stored.
         (with(ContentKind::TokenCall, call("4111 1111 1111 1111", "tok_a")), "content"),
         (with(ContentKind::DomainChange, CARD.into()), "content"),
     ] {

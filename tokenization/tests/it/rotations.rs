@@ -1,4 +1,4 @@
-//! Rotations go forward only, can wait, and go on from what was written down.
+//! Rotations only move forward, can be paused, and resume from the stored cursor.
 
 use crate::helpers::acme;
 use proptest::prelude::*;

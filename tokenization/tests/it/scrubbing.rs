@@ -64,7 +64,8 @@ fn published_numbers_are_found_with_and_without_separators() {
     }
 }
 
-/// How often it fires on what we log. One digest in a hundred thousand would already be noise in an investigation.
+/// Measures false positives on typical log content. Even one digest in a hundred thousand would be noise in an
+/// investigation.
 #[test]
 fn it_leaves_digests_ids_tokens_and_times_alone() {
     let (mut rng, mut fired) = (rng(9), [0_u64; 7]);
@@ -91,7 +92,7 @@ fn it_leaves_digests_ids_tokens_and_times_alone() {
     assert!(fired.iter().all(|count| *count <= SAMPLES / 10_000), "{fired:?}");
 }
 
-/// Marks that come along when people copy a card number from a page, a table, a document or a file's name.
+/// Separators that appear when people copy a card number from a web page, a table, a document or a file name.
 const MARKS: &[&str] = &[
     "", " ", "-", "\t", ".", "_", "\u{a0}", "\u{2009}", "\u{202f}", "\u{3000}", "\u{2011}", "\u{2013}", "\u{2212}",
     "\u{200b}",

@@ -1,4 +1,4 @@
-//! Token domains: their bytes are canonical, and what cannot be is refused with a reason.
+//! Token domain specifications have a canonical encoding, and invalid ones are refused with a reason.
 
 use crate::helpers::acme;
 use std::num::NonZeroU32;
@@ -34,7 +34,7 @@ fn bytes_read_back() {
     }
 }
 
-/// Frozen: domains that were made must go on being read.
+/// This encoding must never change, because existing domains must stay readable.
 #[test]
 fn a_domain_that_was_made_stays_readable() {
     assert_eq!(

@@ -1,19 +1,20 @@
-//! The gaps of a line by place and by size, and the few of them that a search needs.
+//! Indexes the gaps (free ranges) of a limit bucket by position and by size, and selects candidates for a search.
 
 use super::{joined, union, without};
 use rand_core::Rng;
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::Interval;
 
-/// Gaps of each kind that a search gets: the largest, and those from the beginning of its part or from a random place
-/// on. They are many more than a claim has pieces, so that leaders who draw among them seldom collide.
+/// Number of candidate gaps of each kind: the largest ones, and those that follow the start of the leader's partition
+/// or a random position. This is far more than a reservation has ranges, so that leaders who choose at random rarely
+/// collide.
 const CHOICE: usize = 64;
 
-/// Most gaps that are examined for these. Reserved pieces and the pieces that voters report touch fewer gaps, unless a
-/// voter reports much that is useless.
+/// Maximum number of gaps examined to find the candidates. Held ranges and ranges reported by voters touch fewer gaps
+/// than this, unless a voter reports many useless ones.
 const LOOKED_AT_MAX: usize = 8192;
 
-/// The free pieces of a line; no two of them touch.
+/// The free ranges of a limit bucket. No two of them touch.
 #[derive(Debug, Clone)]
 pub(super) struct Gaps {
     max: u128,
@@ -22,14 +23,14 @@ pub(super) struct Gaps {
 }
 
 impl Gaps {
-    /// A whole line of this length.
+    /// Creates an entirely free bucket of `max` units.
     pub(super) fn of(max: u128) -> Self {
         let mut gaps = Self { max, by_place: BTreeMap::new(), by_size: BTreeSet::new() };
         Interval::new(0, max).into_iter().for_each(|line| gaps.insert(line));
         gaps
     }
 
-    /// Removes the free parts of a piece.
+    /// Marks a range as reserved.
     pub(super) fn take(&mut self, piece: Interval) {
         while let Some(gap) = self.last_before(piece.to()).filter(|gap| gap.overlaps(piece)) {
             self.remove(gap);
@@ -37,10 +38,10 @@ impl Gaps {
         }
     }
 
-    /// Gives a piece back, as far as it is on the line.
+    /// Frees the part of a range that lies within the bucket.
     pub(super) fn give(&mut self, piece: Interval) {
         let Some(mut free) = Interval::new(piece.from(), piece.to().min(self.max)) else { return };
-        // A gap that begins where the piece ends touches it too.
+        // A gap that begins where the range ends also touches it.
         while let Some(gap) = self.last_before(free.to().saturating_add(1)).filter(|gap| gap.to() >= free.from()) {
             self.remove(gap);
             free = union(free, gap);
@@ -53,8 +54,8 @@ impl Gaps {
         self.by_size.iter().rev().take(count).fold(0, |sum, (units, _)| sum.saturating_add(*units))
     }
 
-    /// Gaps to choose from: `free` counts as free too, and `beside` as taken. The largest gaps beside it are always
-    /// among them.
+    /// Returns candidate gaps, treating `free` as free and `beside` as reserved. The largest gaps outside `beside` are
+    /// always included.
     pub(super) fn some<R: Rng>(
         &self,
         free: &[Interval],
@@ -72,7 +73,7 @@ impl Gaps {
             }
         }
         for piece in free.iter().filter_map(|piece| Interval::new(piece.from(), piece.to().min(self.max))) {
-            // The gaps that the piece touches become one gap with it.
+            // Merge the range with the gaps that it touches.
             chosen.extend(self.by_place.get(&piece.to()).and_then(|to| Interval::new(piece.to(), *to)));
             chosen.extend(self.last_before(piece.from()).filter(|gap| gap.to() == piece.from()));
             chosen.push(piece);
@@ -80,7 +81,7 @@ impl Gaps {
         joined(chosen).into_iter().flat_map(|gap| without(gap, beside)).collect()
     }
 
-    /// Gaps from the one around this unit on.
+    /// Iterates over the gaps, starting with the one at or before this unit.
     fn from(&self, unit: u128) -> impl Iterator<Item = Interval> {
         let first = self.last_before(unit.saturating_add(1)).map_or(unit, Interval::from);
         self.by_place.range(first..).filter_map(|(from, to)| Interval::new(*from, *to))

@@ -1,5 +1,5 @@
-//! The counterexamples of the model in `signer/tests/claims/roster_change.rs`, played with the shipped code. Node 1 lies, and
-//! the limit has room for one of the requests A and B.
+//! The counterexamples of the model in `signer/tests/claims/roster_change.rs`, run against the production code. Node 1
+//! is malicious, and the limit has budget for only one of the requests A and B.
 
 use super::{activate, ask, finish_learning, limited, n, only, replace, with_liar};
 use crate::TWO_OF_THREE;
@@ -11,7 +11,7 @@ use tally_signer::boot::Uncertified;
 use tally_sim::world::identity;
 use tally_sim::{Cluster, Faults, Genesis, Guard};
 
-/// What the checks find after a schedule.
+/// Runs a schedule and returns the invariant violations.
 fn found(witnesses: u8, off: Option<Guard>, play: impl Fn(&mut Cluster, &Genesis, &[Envelope; 2])) -> String {
     let genesis = limited(witnesses, 9);
     let (mut cluster, requests) = (with_liar(&genesis, 1), [1, 2].map(|id| genesis.world.note(id, "nine byte")));
@@ -29,7 +29,7 @@ fn is_needed(guard: Guard, witnesses: u8, play: impl Fn(&mut Cluster, &Genesis, 
     assert!(without.contains(TWICE), "without {guard:?}: {without}");
 }
 
-/// The witness misses A. Node 3 is replaced, and node 2, the only honest one that knows, is away.
+/// The witness misses A. Node 3 is replaced while node 2, the only honest node that knows of A, is unreachable.
 #[test]
 fn a_machine_that_votes_at_once_or_hears_one_teller_too_few_spends_a_unit_twice() {
     for guard in [Guard::Learning, Guard::EveryTeller] {
@@ -48,7 +48,7 @@ fn a_machine_that_votes_at_once_or_hears_one_teller_too_few_spends_a_unit_twice(
     }
 }
 
-/// The second new machine does ask, but the first has nothing to pass on.
+/// The second new machine does sync state, but the first has nothing to pass on.
 #[test]
 fn among_three_a_machine_that_votes_at_once_breaks_the_next_replacement() {
     is_needed(Guard::Learning, 0, |cluster, genesis, [a, b]| {
@@ -62,7 +62,7 @@ fn among_three_a_machine_that_votes_at_once_breaks_the_next_replacement() {
     });
 }
 
-/// Node 2 tells that nothing binds it, and then votes beside the machine that was said to be lost.
+/// Node 2 reports no commitments in state sync, and then votes together with the supposedly lost machine.
 #[test]
 fn a_node_that_tells_under_the_old_bundle_spends_a_unit_twice() {
     is_needed(Guard::TellAfterChange, 1, |cluster, genesis, [a, b]| {
@@ -78,7 +78,7 @@ fn a_node_that_tells_under_the_old_bundle_spends_a_unit_twice() {
     });
 }
 
-/// No guard can help: among three, nobody honest is left who knows of A.
+/// No guard can help, because with three nodes no honest one is left that knows of A.
 #[test]
 fn a_rollback_beside_a_loss_and_a_liar_breaks_three_nodes_and_not_five() {
     let play = |cluster: &mut Cluster, genesis: &Genesis, [a, b]: &[Envelope; 2]| {
@@ -108,7 +108,7 @@ fn unseats(genesis: &Genesis, gone: u8, voters: &[u8]) -> bool {
     BundleCertificate { votes: voters.iter().map(cast).collect() }.open(active.roster()).is_ok()
 }
 
-/// The liar votes with node 2 against node 3, and with node 3 against node 2. A witness votes once.
+/// The malicious node votes with node 2 against node 3, and with node 3 against node 2. A witness votes only once.
 #[test]
 fn two_nodes_replace_each_other_unless_there_is_a_witness() {
     let (three, four) = (limited(0, 9), limited(1, 9));
@@ -132,8 +132,8 @@ fn a_roster_that_has_shrunk_must_not_lose_the_last_node_that_knows() {
     });
 }
 
-/// Nobody lies here. Nodes 3 and 1 release; node 3 answers the client and is replaced. Node 1 has the result, or has crashed
-/// just before. Gives the client's first answer too.
+/// All nodes are honest here. Nodes 3 and 1 release their partials. Node 3 answers the client and is replaced. Node 1
+/// has the result, or crashed just before storing it. Also returns the first answer to the client.
 fn signed_by_the_lost(request: &Envelope, has_result: bool, off: Option<Guard>) -> (Cluster, Vec<u8>) {
     let key = (Tenant::parse("acme").unwrap(), RequestId([1; 16]));
     let played = (0..500).find_map(|seed| {

@@ -1,4 +1,4 @@
-//! What a new machine takes from its tellers, and what one that lies can do to it.
+//! The data that a new machine accepts from its sync sources, and the harm that a malicious source can do.
 
 use super::{WINDOW_MS, activate, ask, limited, n, only, replace};
 use crate::{THREE_OF_FIVE, TWO_OF_THREE};
@@ -18,7 +18,7 @@ use tally_signer::hand_over::page::{Name, Page};
 use tally_sim::world::identity;
 use tally_sim::{Cluster, Faults, Genesis};
 
-/// A record as it is told, signed by the first machines of all its participants.
+/// A key record as sent in state sync, signed by the original machines of all its participants.
 fn certified(record: &KeyRecord) -> Name {
     let sign = |node: &NodeName| {
         let (boot, token) =
@@ -31,7 +31,7 @@ fn certified(record: &KeyRecord) -> Name {
     Name { name: record.name.to_string(), record: record.to_bytes(), certificate, intent: Vec::new() }
 }
 
-/// The records that the new node 3 believes if these tellers give these in place of the key.
+/// Returns the records that the new node 3 accepts if these sync sources send these entries in place of the key.
 fn believed(genesis: &Genesis, told: &[(u8, Option<&Name>)]) -> Vec<Vec<u8>> {
     let mut cluster = Cluster::new(genesis, 1, Faults::NONE);
     for (teller, name) in told.iter().map(|(teller, name)| (n(*teller), name.cloned())) {
@@ -56,7 +56,7 @@ fn a_liar_with_the_lost_token_plants_no_record_and_hides_none() {
     for lie in [None, Some(&unsigned), Some(&invented)] {
         assert_eq!(believed(&TWO_OF_THREE, &[(1, lie)]), [record.to_bytes()]);
     }
-    // One teller against the other: neither is believed.
+    // If two sources contradict each other, neither record is accepted.
     assert!(believed(&TWO_OF_THREE, &[(1, Some(&certified(&forged)))]).is_empty());
 }
 
@@ -111,14 +111,15 @@ fn a_machine_that_learns_tells_nobody_and_a_wrong_clock_holds_it_up() {
     let mut cluster = Cluster::new(&TWO_OF_THREE, 1, Faults::NONE);
     [4, 5].into_iter().for_each(|joiner| cluster.seat(&n(joiner)).unwrap());
     activate(&mut cluster);
-    // Three of the four before it would do, but a signer is missing; and then a signer's clock is off.
+    // Three of the four earlier nodes would be a quorum, but first a signer is missing, and then a signer's clock is
+    // wrong.
     assert!(cluster.learn(&n(4)));
     only(&mut cluster, &[1, 2, 4, 5]);
     assert!(!cluster.learn(&n(5)));
     cluster.mend(None);
     cluster.set_ahead(&n(3), 3_600_000);
     assert!(!cluster.learn(&n(5)));
-    // The next one needs four of five, and the other witness is away.
+    // The next machine needs four of five sources, and the other witness is unreachable.
     cluster.seat(&n(6)).unwrap();
     activate(&mut cluster);
     only(&mut cluster, &[1, 2, 3, 5, 6]);

@@ -1,4 +1,4 @@
-//! Requests that wait for persons: what is kept of them, and that a rejection is final from the step on in which it is written.
+//! Requests that are pending approval: their stored state, and that a rejection is final once it is written.
 
 use super::engines;
 use crate::helpers::*;
@@ -81,7 +81,7 @@ fn a_request_waits_with_what_is_shown_last_until_it_is_done_or_forgotten() {
     }
 }
 
-/// The end of a request's wait, which expires before the second moment.
+/// Ends a pending request that has expired before `at`.
 fn end(n: u64, at: u64) -> Write {
     Write::Approval(ApprovalWrite::End { tenant: tenant(), request: request(n), at: UnixMillis(at) })
 }
@@ -101,7 +101,7 @@ fn of_requests_whose_time_is_over_the_last_thousand_are_kept() {
         all(|n| end(n, n + 1_001));
         let ended: Vec<_> = s.ended_waiting(&tenant()).unwrap().into_iter().map(|row| row.request).collect();
         assert_eq!((ended.len(), ended.first(), ended.last()), (1_000, Some(&request(last)), Some(&request(2))));
-        // Done after all, it is no longer among them.
+        // A request that completes after all is no longer listed as expired.
         fits(s, complete(last, b"result"));
         assert_eq!(s.ended_waiting(&tenant()).unwrap().first().map(|row| row.request), Some(request(last - 1)));
     }
@@ -190,14 +190,15 @@ fn a_cancellation_is_final_and_stops_what_would_be_signed() {
         fits(s, refuse(1, "EXPIRED"));
         fits(s, Write::Unclaim { tenant: tenant(), request: request(1) });
         assert_eq!(state(s, 1), RequestState::Refused("CANCELLED".into()));
-        // Another request is left alone; what others have made is kept, and what is done is not cancelled.
+        // Other requests are unaffected, a result from other nodes is stored, and a completed request cannot be
+        // cancelled.
         fits(s, not_rejected(2));
         fits(s, complete(1, b"result"));
         assert_eq!(state(s, 1), RequestState::Completed(b"result".to_vec()));
         fits(s, complete(2, b"result"));
         clashes(s, cancel(2, b"too late"), Conflict::Completed);
         assert_eq!(state(s, 2), RequestState::Completed(b"result".to_vec()));
-        // A rejection says more.
+        // A rejection takes precedence, because it is more informative.
         fits(s, say(3, "bob", Verdict::Reject, b"b"));
         fits(s, cancel(3, b"c"));
         assert_eq!(state(s, 3), RequestState::Refused("REJECTED".into()));

@@ -1,4 +1,5 @@
-//! Policy bundles: one chain, one vote for what follows a bundle, and nothing under a bundle that is not the active one.
+//! Policy bundles form one chain. A node votes for only one successor of a bundle, and commits nothing under an
+//! inactive one.
 
 use super::engines;
 use crate::helpers::*;
@@ -49,7 +50,7 @@ fn s_2_4_what_was_signed_once_is_not_begun_again_with_anything_else() {
     for mut engine in engines() {
         let s = engine.store();
         let (first, other) = (name(1, "first"), name(1, "other"));
-        // Directories come and go.
+        // An unsigned policy directory can be replaced freely.
         fits(s, begin(other, None));
         fits(s, begin(first, Some("envelope")));
         clashes(s, begin(other, None), Conflict::OtherBundle);

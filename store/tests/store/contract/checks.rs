@@ -1,4 +1,4 @@
-//! Checks of peers' messages: who failed one, what is pending, and what was cut off.
+//! Checks of peers' messages: bans, pending checks and interrupted checks.
 
 use super::engines;
 use crate::helpers::*;

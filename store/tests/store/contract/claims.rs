@@ -1,4 +1,5 @@
-//! Claims on lines: the rule holds inside the transaction, all lines of a request or none, and across a restart.
+//! Limit reservations. The conflict rule holds inside the transaction, atomically over a request's buckets, and across
+//! a restart.
 
 use super::engines;
 use crate::helpers::replay::Replayed;
@@ -44,7 +45,7 @@ fn taken(line: LineId, from: u128, to: u128) -> Conflict {
     Conflict::Claim { line, why: Excluded::Taken(Interval::new(from, to).unwrap()) }
 }
 
-/// Of a limit of so much.
+/// A reservation under a limit of `max` units.
 fn of_limit(max: u128, from: u128, to: u128) -> LineClaim {
     let charge =
         Charge { limit: LimitId::parse("day").unwrap(), line: line(1), max, window_ms: WINDOW, amount: to - from };
@@ -182,7 +183,7 @@ fn old_claims_leave_the_table() {
     }
 }
 
-/// What programs made their file with before pieces had sizes and lines had sums.
+/// The schema from before ranges had size classes and buckets had totals.
 const SCHEMA_10: [&str; 10] = [
     include_str!("../../../migrations/0001_first.sql"),
     include_str!("../../../migrations/0002_hsm_keys.sql"),
@@ -239,7 +240,7 @@ fn s_3_4_claims_of_an_older_program_are_in_the_way_and_counted() {
     );
 }
 
-/// Lengths from one unit to nearly all that there are: whichever comes first, the other meets it.
+/// Overlaps are detected for range lengths from one unit to nearly the maximum, whichever is stored first.
 #[test]
 fn pieces_of_all_lengths_meet_pieces_of_all_lengths() {
     let lengths: Vec<u128> = (0..128).step_by(3).map(|bits| 1 << bits).collect();
@@ -269,7 +270,7 @@ fn pieces_of_all_lengths_meet_pieces_of_all_lengths() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
-    /// The store says yes and no exactly where the rule does that it was proved for, and remembers the same.
+    /// The store accepts, refuses and records exactly as the proven in-memory rule does.
     #[test]
     fn the_store_decides_as_the_rule_does(
         asked in proptest::collection::vec(
@@ -280,7 +281,7 @@ proptest! {
         let s = dir.open();
         let mut memory = LineMemory::default();
         let mut now = NOW;
-        // Raised, lowered and raised again.
+        // The limit starts high, is lowered, and is raised again.
         let lengths = [u128::MAX, 40, 90];
         let count = asked.len();
         for (i, (pass, skew, n, pieces)) in asked.into_iter().enumerate() {

@@ -1,4 +1,4 @@
-//! Freezes: what they stop from the very step on in which they are written, and that what is lifted stays lifted.
+//! A freeze blocks writes from the moment that it is written, and a lifted freeze stays lifted.
 
 use super::engines;
 use crate::helpers::*;
@@ -57,12 +57,12 @@ fn nothing_of_a_step_is_kept_when_its_key_is_frozen() {
         assert_eq!(refused, StoreError::Conflict(frozen(&name("node-1", 1), &of_key("hot"))));
         assert!(matches!(s.attempts(&tenant(), &request(1)).unwrap()[0].state, AttemptState::Voted(_)));
         assert_eq!(s.log_size().unwrap(), 0);
-        // What gives something up goes on.
+        // Abandoning an attempt is still allowed.
         fits(s, abandon(1, b"promise"));
     }
 }
 
-/// Steps that are queued together share a transaction; their order still decides.
+/// Write batches that are queued together share a transaction, but still apply in order.
 #[test]
 fn of_steps_in_one_transaction_those_after_the_freeze_are_refused() {
     for engine in engines() {
@@ -94,7 +94,7 @@ fn a_lifted_freeze_never_freezes_again_and_a_later_one_does() {
         clashes(s, unfrozen("hot"), frozen(&second, &of_key("hot")));
         fits(s, lift(b"two", &[&second]));
         fits(s, unfrozen("hot"));
-        // The old statements again, and again after a restart.
+        // Replay the old freezes, before and after a restart.
         fits(s, freeze(&first, &of_key("hot")));
         let s = engine.restart();
         fits(s, freeze(&second, &Scope::All));
@@ -124,7 +124,7 @@ fn rows_read_back_and_the_first_certificate_stays() {
         let (hot, all) = (name("node-1", 1), name("node-2", 1));
         fits(s, freeze(&all, &Scope::All));
         fits(s, freeze(&hot, &of_key("hot")));
-        // A second statement under the same name changes nothing.
+        // A second freeze with the same name changes nothing.
         fits(s, freeze(&hot, &Scope::All));
         let in_force = |scope| FreezeState::InForce { scope, statement: b"statement".to_vec() };
         let rows = s.freezes().unwrap();

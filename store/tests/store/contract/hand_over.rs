@@ -1,4 +1,5 @@
-//! The hand-over: a new machine votes for nothing until enough have told, and then for nothing against what they told.
+//! State sync: a new machine casts no vote until enough sources have completed, and then none that conflicts with their
+//! data.
 
 use super::engines;
 use crate::helpers::*;
@@ -16,7 +17,7 @@ fn page(teller: &str, pages: u64, next: Option<&[u8]>) -> Write {
     HandOver(Progress(TellerRow { pages, next: next.map(Vec::from), ..TellerRow::new(node(teller)) }))
 }
 
-/// A whole hand-over.
+/// Runs a complete state sync with this data.
 fn learn(s: &dyn Store, told: impl IntoIterator<Item = HandOverWrite>) {
     let told = [Begin { needed: 1 }].into_iter().chain(told).map(HandOver);
     commit(s, told.chain([page("n1", 1, None), HandOver(Finish)]).collect()).unwrap();
@@ -93,7 +94,7 @@ fn told_ids_attempts_and_objections_bind_for_ever() {
     let second_try =
         |n| Write::Vote { attempt: AttemptId { attempt: Attempt(2), ..attempt(n) }, statement: vec![1], body: vec![1] };
     for mut engine in engines() {
-        // A second teller knows less, which takes nothing back.
+        // A second sync source knows less, which must not undo anything.
         learn(engine.store(), first.iter().cloned().chain((1..=6).map(|n| bound(n, b"intent"))).map(Request));
         let s = engine.restart();
         commit(s, vec![claim(1), Write::Unclaim { tenant: tenant(), request: request(1) }]).unwrap();
@@ -148,7 +149,7 @@ fn a_told_name_goes_to_no_other_key_and_a_restored_key_keeps_its_own() {
     }
 }
 
-/// All rows of a list; pages of any size give the same.
+/// Returns all rows of a list, and checks that different page sizes return the same rows.
 fn paged<T: PartialEq + std::fmt::Debug>(list: impl Fn(Option<&T>, u32) -> Result<Vec<T>, StoreError>) -> Vec<T> {
     let whole = list(None, 1_000).unwrap();
     for limit in 1..4 {

@@ -1,4 +1,4 @@
-//! Versions of KEKs: each write's condition, both ways, and that nothing leads back from a destruction.
+//! KEK versions: each write's precondition, met and violated, and that destruction is irreversible.
 
 use super::engines;
 use crate::helpers::*;
@@ -75,7 +75,7 @@ fn a_change_needs_the_state_that_it_was_decided_on() {
         clashes(s, change(KekState::Disabled, KekState::Enabled), Conflict::KekState);
         fits(s, change(KekState::Enabled, pending(50)));
         assert_eq!(state(s), pending(50));
-        // Decided on another moment of destruction: cancelled and scheduled again in between.
+        // The change expects a different destruction time, as if it had been cancelled and rescheduled since.
         clashes(s, change(pending(40), KekState::Destroying), Conflict::KekState);
         fits(s, change(pending(50), KekState::Disabled));
         fits(s, change(KekState::Disabled, KekState::Enabled));
@@ -116,7 +116,7 @@ fn only_an_enabled_version_is_used_and_its_wraps_are_counted() {
             fits(s, used(1, wrapped));
         }
         fits(s, change(KekState::Enabled, KekState::Disabled));
-        // The step that it belongs to is not kept either: no result without the use.
+        // The whole write batch is rolled back, so no result is stored without its use being counted.
         let step = vec![claim(1), used(1, true), complete(1, b"blob")];
         assert!(commit(s, step).is_err());
         assert!(s.request(&tenant(), &request(1)).unwrap().is_none());

@@ -1,4 +1,5 @@
-//! The end of a key: a retired key is used in no step, and a share goes only under a certificate and without a freeze.
+//! Key retirement and destruction. No write batch can use a retired key, and a share is erased only with a quorum
+//! certificate and without a freeze.
 
 use super::engines;
 use crate::helpers::*;

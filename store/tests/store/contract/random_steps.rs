@@ -1,5 +1,5 @@
-//! Both engines take the same random steps, and must give the same verdicts and the same rows. Names and values come from
-//! small sets, so that writes meet.
+//! Both engines apply the same random write batches, and must produce the same outcomes and rows. Names and values come
+//! from small sets, so that writes collide.
 
 use super::engines;
 use crate::helpers::*;
@@ -21,7 +21,7 @@ const REQUESTS: u64 = 4;
 const TENANTS: [&str; 2] = ["acme", "globex"];
 const KEYS: [&str; 3] = ["cold", "hot", "warm"];
 const NODES: [&str; 2] = ["n2", "n3"];
-/// The variants of [`Conflict`]: the steps must meet them all.
+/// The number of [`Conflict`] variants. The write batches must trigger them all.
 const CONFLICTS: usize = 22;
 
 #[test]

@@ -1,4 +1,4 @@
-//! Every write's condition, both ways; all or nothing of a step.
+//! Each write's precondition, met and violated, and the atomicity of write batches.
 
 use super::engines;
 use crate::helpers::*;
@@ -58,7 +58,8 @@ fn s_6_1_an_id_whose_intent_only_lived_too_long_goes_to_another_of_the_same_clie
         assert_eq!((row.claim.intent_digest, row.state), (Digest::of(b"shorter"), RequestState::Received));
         assert_eq!((row.claim.at, row.updated_at), (UnixMillis(6_000), UnixMillis(6_000)));
         clashes(s, claim(1), Conflict::RequestDigest);
-        // Refused for anything else, done, or voted for under an earlier bundle, the id is the first one's for ever.
+        // The ID stays bound to the first intent if that was refused for another reason, completed, or voted for under
+        // an earlier bundle.
         fits(s, claim(2));
         fits(s, refuse(2, "POLICY_DENIED"));
         too_long(3);
@@ -79,7 +80,7 @@ fn what_was_refused_and_is_asked_for_again_is_open() {
         fits(s, refuse(1, "VELOCITY_LIMIT"));
         fits(s, claim(1));
         assert_eq!(state(s, 1), RequestState::Received);
-        // In one step as in two.
+        // One write batch has the same effect as two.
         commit(s, vec![claim(1), refuse(1, "VELOCITY_LIMIT")]).unwrap();
         assert_eq!(state(s, 1), RequestState::Refused("VELOCITY_LIMIT".into()));
     }

@@ -1,4 +1,4 @@
-//! What the store gives to backups makes the same vault again, whatever is written between two reads.
+//! The store's backup export restores the same vault, whatever is written between two reads.
 
 use crate::helpers::{self, replay};
 use crate::vault_helpers::*;
@@ -62,7 +62,8 @@ struct Medium {
 }
 
 impl Medium {
-    /// Saves up to three pages; tells whether that was all. `meanwhile` comes between the read and its receipt.
+    /// Saves up to three pages and returns whether the backup is complete. `meanwhile` is committed between the export
+    /// and its acknowledgement.
     fn save(&mut self, s: &SqliteStore, meanwhile: Vec<VaultWrite>) -> bool {
         let unsaved = s.unsaved(&name(), 3).unwrap();
         commit(s, meanwhile).unwrap();

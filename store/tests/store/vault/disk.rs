@@ -1,4 +1,4 @@
-//! The vault on the disk: what is gone is in no file, and a token takes little room.
+//! The vault on disk: deleted data remains in no file, and a card token takes little space.
 
 use crate::vault_helpers::*;
 use std::path::Path;
@@ -28,7 +28,7 @@ fn secrets(numbers: impl Iterator<Item = u64>) -> Vec<Vec<u8>> {
 fn what_was_shredded_is_in_no_file() {
     let (dir, s) = file_with_domains();
     let of = |n: u64| NewToken { subject: Some(subject(&format!("customer-number-{n:06}"))), ..new_token(n, n) };
-    // In many steps, and tokens are in no order: pages split and rows move.
+    // Use many write batches and unordered card tokens, so that pages split and rows move.
     for batch in (0..3_000).collect::<Vec<_>>().chunks(50) {
         fits(&s, put(&random(), batch.iter().map(|n| of(*n)).collect()));
     }
@@ -63,8 +63,8 @@ fn old_ciphertexts_and_destroyed_keys_are_in_no_file() {
     assert_eq!(found(dir.path(), &[sealed(10_007, 2).ciphertext, wrapped(2).wrapped]), [0, 1]);
 }
 
-/// Bytes of the database for each token, at most. A hundred thousand tokens take 313, and 390 where every other one has a
-/// subject of its own.
+/// Maximum database bytes per card token. With a hundred thousand of them, each takes 313, or 390 if every second one
+/// has its own subject.
 const TOKEN_BYTES_MAX: u64 = 400;
 
 #[test]

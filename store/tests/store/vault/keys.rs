@@ -1,4 +1,4 @@
-//! Keys of token domains: versions, rotations that can stop anywhere, retirement, and the end of a domain.
+//! Token domain keys: versions, rotations that can stop anywhere, retirement, and domain deletion.
 
 use crate::helpers::replay::store;
 use crate::vault_helpers::*;
@@ -33,7 +33,8 @@ fn running(s: &SqliteStore, domain: &TokenDomain, what: Rotated) -> Running {
     }
 }
 
-/// One page of a rotation of the data key to version `to`, with its cursor in the same step; whether there was one.
+/// Rotates one page to data key version `to`, with its cursor in the same write batch. Returns whether there was a
+/// page.
 fn reseal_page(s: &SqliteStore, to: u32, limit: u32) -> bool {
     let running = running(s, &random(), Rotated::DataKey);
     let page = s.tokens(&random(), running.after(), limit).unwrap();
@@ -78,7 +79,7 @@ fn a_data_key_is_rotated_page_by_page_and_the_tokens_stay() {
         [(1, VersionState::Previous, 50 - moved(&s), 50), (2, VersionState::Current, 1 + moved(&s), 1 + moved(&s))]
     );
 
-    // The node stops here, and goes on from what was written down.
+    // The node restarts here and resumes from the stored cursor.
     drop(s);
     let s = dir.open();
     assert_eq!(s.rotation(&random(), Rotated::DataKey).unwrap().unwrap().done, 20);
@@ -174,7 +175,7 @@ fn a_kek_goes_only_when_no_data_key_is_under_it_and_its_key_is_then_the_tokens_t
     }
     let states: Vec<_> = s.domain_keks(&random()).unwrap().iter().map(|k| k.state).collect();
     assert_eq!(states, [VersionState::Destroyed, VersionState::Current]);
-    // All that are left, when the domain goes.
+    // Deleting the domain queues all remaining keys for destruction.
     fits(&s, VaultWrite::DeleteDomain { domain: random(), at: AT });
     let index = s.index_keys(&random()).unwrap().remove(0).object;
     let left: std::collections::BTreeSet<_> = s.doomed_keys().unwrap().into_iter().collect();
@@ -302,7 +303,7 @@ fn an_import_goes_forward_in_its_own_file() {
     clashes(&s, imported(at(300, 1)), VaultConflict::Import);
     clashes(&s, imported(ImportRow { source: [2; 32], ..at(300, 2) }), VaultConflict::Import);
 
-    // A page that does not fit leaves the cursor where it was.
+    // A refused page leaves the cursor unchanged.
     fits(&s, put(&random(), vec![new_token(1, 1)]));
     let page = vec![imported(at(300, 3)), put(&random(), vec![new_token(1, 2)])];
     assert!(matches!(commit(&s, page), Err(StoreError::Vault(VaultConflict::Tokens(_)))));

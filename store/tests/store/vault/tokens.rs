@@ -1,4 +1,4 @@
-//! Token domains and tokens: every write's condition, both ways, and who wins when many write at once.
+//! Token domains and card tokens: each write's precondition, met and violated, and the outcome of concurrent writes.
 
 use crate::helpers::replay::store;
 use crate::helpers::wait;
@@ -70,7 +70,7 @@ fn a_token_reads_back_as_it_was_put() {
     assert_eq!(row(&s, &random(), 1), expected);
     assert_eq!(of_card(&s, &random(), 1, 1), [token(1)]);
     assert_eq!(s.tokens(&random(), None, 10).unwrap(), [expected]);
-    // Of another domain or tenant: nothing, as if it were unknown.
+    // In another domain or tenant, the card token is unknown.
     let elsewhere = TokenDomain { tenant: Tenant::parse("globex").unwrap(), ..random() };
     for other in [reusing(), elsewhere] {
         assert_eq!(s.token(&other, &token(1)).unwrap(), None);
@@ -282,7 +282,7 @@ fn new_tokens_are_under_the_current_keys_all_of_them_and_no_others() {
     assert_eq!(row(&s, &domain("one-way"), 1).sealed, None);
 }
 
-/// The AAD is the caller's: a row that somebody put under another token, domain or version does not open.
+/// The caller supplies the AAD, so a row that was moved to another card token, domain or key version fails to decrypt.
 #[test]
 fn swapped_rows_do_not_open() {
     let (dir, s) = file_with_domains();
@@ -312,14 +312,14 @@ fn swapped_rows_do_not_open() {
     let swapped = raw.execute(swap, params![a.as_str(), b.as_str(), one.iv, two.iv, one.ciphertext, two.ciphertext]);
     assert_eq!(swapped.unwrap(), 2);
     assert_eq!((open(1), open(2)), (None, None));
-    // What was sealed under another version: the number alone does not make it this one's.
+    // Changing only a row's key version number makes decryption fail.
     fits(&s, put(&random(), vec![seal(3, b"378282246310005")]));
     fits(&s, VaultWrite::Key(KeyWrite::AddDataKey { domain: random(), key: wrapped(2), shred: false, at: AT }));
     assert_eq!(raw.execute("UPDATE token SET data_key = 2 WHERE token = ?1", [token(3).as_str()]).unwrap(), 1);
     assert_eq!((row(&s, &random(), 3).sealed.unwrap().key, open(3)), (DataKeyNumber(2), None));
 }
 
-/// What the schema refuses, whoever writes.
+/// The schema itself rejects these changes, from any writer.
 #[test]
 fn the_tables_guard_themselves() {
     let (dir, s) = file_with_domains();
