@@ -1,9 +1,9 @@
-//! Quorums: how many votes certify something that must be unique, such as a claim on a limit, a bundle's successor or a
-//! key's epoch.
+//! Quorums: the number of votes that certify something that must be unique, such as a limit reservation, a bundle's
+//! successor or a key's epoch.
 //!
-//! With n voters of whom f may be bad and r more may have been restored from an older copy, any two sets of q votes
-//! share at least `2q - n` voters. `q = floor((n + f + r) / 2) + 1` makes that more than f + r. So at least one shared
-//! voter neither lies nor has forgotten, and it would have had to vote for both (`docs/adr/0009`).
+//! Of n voters, f may be malicious and r more may have been restored from an older copy. Any two sets of q votes share
+//! at least `2q - n` voters, and `q = floor((n + f + r) / 2) + 1` makes that more than f + r. So at least one shared
+//! voter is honest and has lost no votes, and it would not vote for two conflicting proposals (`docs/adr/0009`).
 
 mod change;
 mod consent;
@@ -15,32 +15,31 @@ use crate::ids::NodeName;
 use crate::roster::Roster;
 use std::collections::BTreeSet;
 
-/// How many faulty voters a certificate withstands.
+/// The number of faulty voters that a quorum certificate tolerates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Tolerance {
-    /// Voters that may be bad (f).
+    /// Voters that may be malicious (f).
     pub faulty: u8,
-    /// Honest voters that may have forgotten votes and not been found out yet (r).
+    /// Honest voters that may have lost votes in a restore that is not yet detected (r).
     pub restored: u8,
 }
 
 impl Tolerance {
-    /// The tolerance of a roster that names none: as many bad voters as the smallest threshold of its keys withstands,
-    /// t - 1; and one restored voter, wherever that costs no further vote.
+    /// The default tolerance of a roster. It allows t - 1 malicious voters, where t is the smallest threshold of its
+    /// keys. It also allows one restored voter if that does not enlarge the quorum.
     pub fn usual(signers: usize, voters: usize) -> Self {
         let faulty = u8::try_from(signers / 2).unwrap_or(u8::MAX);
         let restored = u8::from(voters.saturating_add(usize::from(faulty)).is_multiple_of(2));
         Self { faulty, restored }
     }
 
-    /// How many of so many voters make a certificate (q). It is more than there are voters if that many faults cannot
-    /// be withstood.
+    /// Returns the quorum size (q). It exceeds `voters` if they are too few to tolerate this many faults.
     pub fn votes_needed(self, voters: usize) -> usize {
         voters.saturating_add(usize::from(self.faulty)).saturating_add(usize::from(self.restored)) / 2 + 1
     }
 }
 
-/// Voters, and how many of them make a certificate.
+/// A set of voters, and the number of their votes that a quorum certificate needs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Quorum {
     voters: BTreeSet<NodeName>,
@@ -59,12 +58,12 @@ impl Quorum {
         Self::new(roster.nodes.iter().map(|n| n.name.clone()).collect(), roster.tolerance)
     }
 
-    /// Votes that make a certificate.
+    /// The number of votes that a quorum certificate needs.
     pub fn votes(&self) -> usize {
         self.votes
     }
 
-    /// How many voters may be away while certificates are still made. None if there are too few voters even with all.
+    /// The number of voters that may be unreachable without losing the quorum. `None` if even all voters are too few.
     pub fn spare(&self) -> Option<usize> {
         self.voters.len().checked_sub(self.votes)
     }
@@ -74,7 +73,7 @@ impl Quorum {
         &self.voters
     }
 
-    /// Whether these voters make a certificate.
+    /// Whether these voters form a quorum.
     pub fn reached(&self, voted: &BTreeSet<NodeName>) -> bool {
         self.voters.intersection(voted).count() >= self.votes
     }
@@ -92,7 +91,7 @@ mod tests {
 
     #[test]
     fn the_usual_tolerance_gives_the_table_of_the_reference() {
-        // Signers, witnesses; then f, r, q and how many voters may be away.
+        // Signers and witnesses; then f, r, q and the number of voters that may be unreachable.
         let table = [
             ((3, 0), (1, 1, 3, 0)),
             ((3, 2), (1, 1, 4, 1)),

@@ -1,5 +1,5 @@
-//! Statements about nodes that were restored from an older copy: a node's own statement of how far its log has come,
-//! and a peer's operator's acceptance of the node as it is now.
+//! Signed messages for handling nodes that were restored from an older copy. In one, a node states the position of its
+//! audit log. In the other, a peer's operator accepts the node's current state.
 
 use crate::boot::{BadStatement, BootCert, Statement};
 use crate::digest::Digest;
@@ -10,13 +10,13 @@ use crate::roster::Roster;
 use crate::time::UnixMillis;
 use prost::Message as _;
 
-/// DSSE payload type of a node's last leaf.
+/// DSSE payload type of a message that identifies a node's last audit log entry.
 pub const LAST_LEAF_TYPE: &str = "application/vnd.tally.last-leaf.v1+protobuf";
 /// DSSE payload type of an operator's acceptance.
 pub const ACCEPTANCE_TYPE: &str = "application/vnd.tally.acceptance.v1+protobuf";
 
-/// Most starts of a peer that a node remembers. A message waits for seconds at most, and no node starts so often in
-/// that time.
+/// Maximum number of a peer's starts that a node remembers. A message is delayed by seconds at most, and no node
+/// restarts this often in that time.
 pub const STARTS_MAX: usize = 16;
 
 /// One start of a node.
@@ -40,8 +40,8 @@ impl Start {
     }
 }
 
-/// The last leaf that a node had written when it sent a vote, a partial signature or a result. The node signs it and
-/// sends it along. Shown to the node later, it proves what the node's log had.
+/// The last audit log entry that a node had written when it sent a vote, a partial signature or a result. The node
+/// signs this and attaches it. A peer can later send it back as proof of what the node's log contained.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LastLeaf {
     /// Its index in the log.
@@ -50,17 +50,17 @@ pub struct LastLeaf {
     pub hash: Digest,
 }
 
-/// An operator's acceptance of a node that was restored from an older copy, as it is now.
+/// An operator's acceptance of the current state of a node that was restored from an older copy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Acceptance {
     /// The restored node.
     pub node: NodeName,
-    /// How many leaves of the restored node's log the operator's node had seen.
+    /// The number of the restored node's audit log entries that the operator's node had seen.
     pub leaves: u64,
-    /// Starts of the restored node that the operator's node knew, oldest first. The restored log goes on after the last
-    /// of them that it has.
+    /// Starts of the restored node that the operator's node knew, oldest first. The restored log continues from the
+    /// latest of these starts that it contains.
     pub starts: Vec<Start>,
-    /// When, by the clock of the operator's node.
+    /// Time of the acceptance, by the clock of the operator's node.
     pub at: UnixMillis,
 }
 
@@ -111,13 +111,13 @@ impl TryFrom<&StartBody> for Start {
 }
 
 impl LastLeaf {
-    /// Signs the statement with the node's boot key.
+    /// Signs the message with the node's boot key.
     pub fn sign(&self, boot_key: &SigningKey, boot_cert: &Envelope) -> Statement {
         let body = LastLeafBody { index: self.index, hash: self.hash.0.to_vec() };
         Statement::sign(LAST_LEAF_TYPE, body.encode_to_vec(), boot_key, boot_cert)
     }
 
-    /// Checks a node's statement; gives the boot certificate of the start that made it, and the leaf.
+    /// Verifies a node's signed message. Returns the boot certificate that it was signed under, and the log position.
     ///
     /// # Errors
     /// [`BadStatement`].
@@ -128,7 +128,7 @@ impl LastLeaf {
         Ok((cert, Self { index: body.index, hash }))
     }
 
-    /// Reads a statement without checking its signature. Use it only to find the last of a node's statements.
+    /// Decodes a message without verifying its signature. Use it only to find the latest of a node's messages.
     pub fn read_unverified(statement: &Statement) -> Option<Self> {
         let body: LastLeafBody = decode_canonical(&statement.signed.as_ref()?.payload).ok()?;
         Some(Self { index: body.index, hash: Digest::from_slice(&body.hash)? })
@@ -169,10 +169,10 @@ impl Acceptance {
         })
     }
 
-    /// Checks a statement; gives the node whose operator accepts, and the acceptance.
+    /// Verifies a signed acceptance. Returns the node whose operator accepts, and the acceptance.
     ///
     /// # Errors
-    /// [`BadStatement`]; a node that accepts itself is one.
+    /// [`BadStatement`], including when a node accepts itself.
     pub fn open(statement: &Statement, roster: &Roster) -> Result<(NodeName, Self), BadStatement> {
         let (cert, bytes) = statement.open(ACCEPTANCE_TYPE, roster)?;
         let acceptance = Self::from_bytes(bytes)?;

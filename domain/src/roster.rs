@@ -21,20 +21,20 @@ pub struct Roster {
     pub nodes: Vec<RosterNode>,
     /// All clients, in the order of the file.
     pub clients: Vec<RosterClient>,
-    /// How many faulty voters a quorum's certificate withstands.
+    /// The number of faulty voters that a quorum certificate tolerates.
     pub tolerance: Tolerance,
-    /// The voters before each change of them, oldest first.
+    /// The previous sets of voters, oldest first.
     pub earlier: Vec<Earlier>,
     /// Boot certificates that have been verified.
     pub boots: Believed,
 }
 
-/// The voters of an earlier time. What they signed still verifies ([`Roster::open_past`]); they vote for nothing.
+/// A previous set of voters. Its signatures still verify ([`Roster::open_past`]), but it casts no new votes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Earlier {
-    /// As [`Roster::voters`] gives them.
+    /// The voters, as returned by [`Roster::voters`].
     pub roster: Roster,
-    /// Keys that the admins gave up when these voters changed.
+    /// Keys that the admins declared lost when this set of voters was replaced.
     pub keys_lost: Vec<KeyName>,
 }
 
@@ -48,7 +48,7 @@ pub enum NodeRole {
 }
 
 impl NodeRole {
-    /// The role's word in configuration.
+    /// The role's name in configuration.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Signer => "signer",
@@ -56,7 +56,7 @@ impl NodeRole {
         }
     }
 
-    /// Reads the word.
+    /// Parses a role name.
     pub fn parse(word: &str) -> Option<Self> {
         [Self::Signer, Self::Witness].into_iter().find(|role| role.as_str() == word)
     }
@@ -75,12 +75,12 @@ pub struct RosterNode {
     pub identity: VerifyingKey,
     /// SHA-256 of the subject public key info of its TLS certificate, in hex.
     pub tls_spki_sha256: String,
-    /// The same of a second key that it may use, while its TLS key is being renewed.
+    /// The same hash for a second key, which the node may use while its TLS key is being renewed.
     pub next_tls_spki_sha256: Option<String>,
 }
 
 impl RosterNode {
-    /// A node as far as its signatures go: without address and TLS key.
+    /// Creates an entry that serves only to verify signatures. It has no address or TLS key.
     pub fn voter(name: NodeName, role: NodeRole, identity: VerifyingKey) -> Self {
         Self {
             name,
@@ -116,12 +116,12 @@ pub struct RosterClient {
     pub tls_spki_sha256: Vec<String>,
     /// Its groups, for policy.
     pub groups: Vec<String>,
-    /// The passkeys of the persons who operate it. They stop things in its name: they freeze, veto and cancel.
+    /// The passkeys of the console users who operate this client. They can freeze, veto and cancel on its behalf.
     pub operators: Vec<Passkey>,
 }
 
 impl RosterClient {
-    /// Opens an intent of this client.
+    /// Verifies and decodes an intent of this client.
     ///
     /// # Errors
     /// As [`Intent::open`].
@@ -129,7 +129,7 @@ impl RosterClient {
         if !self.is_by_operator(envelope, intent::PAYLOAD_TYPE) {
             return Intent::open(envelope, &self.intent_key);
         }
-        // A page can have a passkey sign anything, so nothing but a stop counts.
+        // A console can make a passkey sign anything, so only freezes and vetoes are accepted.
         Intent::claimed_client(envelope)?;
         let intent = Intent::read_unverified(envelope)?;
         if matches!(intent.action, Action::Freeze | Action::VetoPolicy) {
@@ -139,7 +139,7 @@ impl RosterClient {
         }
     }
 
-    /// Opens a cancellation of this client.
+    /// Verifies and decodes a cancellation of this client.
     ///
     /// # Errors
     /// As [`Cancellation::open`].
@@ -162,13 +162,13 @@ impl Roster {
         Self { cluster, nodes, clients: Vec::new(), tolerance, earlier: Vec::new(), boots: Believed::default() }
     }
 
-    /// The part that certificates are checked with: names, roles, identity keys and tolerance.
+    /// Returns the part needed to verify quorum certificates: names, roles, identity keys and tolerance.
     pub fn voters(&self) -> Self {
         let nodes = self.nodes.iter().map(|n| RosterNode::voter(n.name.clone(), n.role, n.identity.clone()));
         Self::of_voters(self.cluster.clone(), nodes.collect(), self.tolerance)
     }
 
-    /// The next roster, with other voters and with this one's in its history.
+    /// Returns a successor roster with new voters, and with the current voters added to its history.
     pub fn followed_by(&self, nodes: Vec<RosterNode>, tolerance: Tolerance) -> Self {
         let mut next = Self { nodes, tolerance, ..self.clone() };
         next.earlier.push(Earlier { roster: self.voters(), keys_lost: Vec::new() });
@@ -180,21 +180,21 @@ impl Roster {
         std::iter::once(self).chain(self.earlier.iter().rev().map(|earlier| &earlier.roster))
     }
 
-    /// Opens something that was signed once, with the newest roster that it verifies under. Never for a vote that is
-    /// being counted: whoever has the keys of discarded machines can sign for the past at any time.
+    /// Verifies historical data against the newest roster under which it is valid. Never use this for a vote that is
+    /// being counted: anyone with the keys of decommissioned machines can sign for a past roster at any time.
     ///
     /// # Errors
-    /// What `open` says of the present roster.
+    /// The error that `open` returns for the current roster.
     pub fn open_past<'a, T, E>(&'a self, open: impl Fn(&'a Self) -> Result<T, E>) -> Result<T, E> {
         open(self).or_else(|error| self.history().skip(1).find_map(|roster| open(roster).ok()).ok_or(error))
     }
 
-    /// The most nodes that a certificate of this cluster could ever do without.
+    /// The maximum number of nodes that a quorum certificate could omit, over all of this cluster's rosters.
     pub fn most_spare(&self) -> usize {
         self.history().filter_map(|roster| Quorum::of(roster).spare()).max().unwrap_or(0)
     }
 
-    /// The most nodes that this cluster has ever had, and so the most statements in a certificate.
+    /// The most nodes that this cluster has ever had, which bounds the number of votes in a quorum certificate.
     pub fn most_nodes(&self) -> usize {
         self.history().map(|roster| roster.nodes.len()).max().unwrap_or(0)
     }
@@ -214,7 +214,7 @@ impl Roster {
         self.clients.iter().find(|c| c.id == *id)
     }
 
-    /// How many nodes make a majority. A majority gives a key in an HSM its name, and lifts freezes.
+    /// The size of a majority, which is required to name an HSM key and to lift freezes.
     pub fn majority(&self) -> usize {
         self.nodes.len() / 2 + 1
     }

@@ -26,16 +26,16 @@ pub enum HsmScheme {
     Rsa3072,
 }
 
-/// How a key is kept.
+/// The way a key is stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Backing {
     /// In shares at n nodes; no machine ever has the whole key.
     Threshold,
-    /// In the token of one node, its home.
+    /// In the HSM of its home node.
     Hsm,
 }
 
-/// The one purpose of a key. With two, a "message" under one could be a transaction under the other.
+/// A key's single purpose. If a key had two, a "message" under one could be a transaction under the other.
 ///
 /// This list is closed, because programs match it exhaustively. `docs/reference/sdk-compatibility.md` says how to add a purpose.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -53,15 +53,15 @@ pub enum Purpose {
     Tokenize,
 }
 
-/// A word that names no scheme, purpose or kind.
+/// A string that is not a valid scheme, purpose or kind.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("`{given}` is not a {what}: use one of {allowed}")]
 pub struct UnknownWord {
-    /// What kind of word was expected.
+    /// The kind of name that was expected.
     pub what: &'static str,
-    /// What was given.
+    /// The invalid input.
     pub given: String,
-    /// The words that exist.
+    /// The valid names.
     pub allowed: &'static str,
 }
 

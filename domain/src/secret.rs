@@ -2,8 +2,8 @@
 
 use zeroize::Zeroizing;
 
-/// Whether a file of this mode and owner is one as systemd 254 gives credentials and Kubernetes gives secrets: root's, and
-/// readable by the group that stands for the service. PostgreSQL takes the same for its key.
+/// Whether a file has the mode and owner of a systemd 254 credential or a Kubernetes secret: owned by root, and
+/// readable by the service's group. PostgreSQL accepts the same for its key file.
 pub fn is_handed_over(mode: u32, owner: u32) -> bool {
     mode & 0o7777 == 0o440 && owner == 0
 }
@@ -12,7 +12,7 @@ pub fn is_handed_over(mode: u32, owner: u32) -> bool {
 pub struct SecretBytes(Zeroizing<Vec<u8>>);
 
 impl SecretBytes {
-    /// Takes the bytes over; the caller keeps no copy.
+    /// Takes ownership of the bytes, so that the caller keeps no copy.
     pub fn new(bytes: Vec<u8>) -> Self {
         Self(Zeroizing::new(bytes))
     }
@@ -27,7 +27,7 @@ impl SecretBytes {
         self.0.len()
     }
 
-    /// Whether there are none.
+    /// Whether the secret is empty.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

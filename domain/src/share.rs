@@ -1,24 +1,24 @@
 //! The state of a node's share of a key.
 
-/// State of a share, which is on the node's disk, sealed by the node's token.
+/// The state of a share, which the node stores on disk, encrypted by its HSM.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum ShareState {
-    /// The token opens it, and it matches the key's record.
+    /// The HSM decrypts the share, and it matches the key's record.
     Opens,
     /// The node no longer has it: its database was replaced or is an older copy.
     Missing,
-    /// The token does not have the key that sealed it.
+    /// The HSM does not have the key that encrypted the share.
     Unsealable,
-    /// It does not open, or does not match the key's record.
+    /// The share fails to decrypt, or does not match the key's record.
     Damaged,
-    /// It comes from a backup: it deals new shares, and signs nothing.
+    /// The share was restored from a backup. It can be used to create new shares, but not to sign.
     Hollow,
 }
 
 impl ShareState {
     const ALL: [Self; 5] = [Self::Opens, Self::Missing, Self::Unsealable, Self::Damaged, Self::Hollow];
 
-    /// The word between nodes and for clients.
+    /// The state's name in messages to peers and clients.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Opens => "opens",
@@ -29,7 +29,7 @@ impl ShareState {
         }
     }
 
-    /// Reads the word; words of other versions are unknown.
+    /// Parses a state name. Returns `None` for a name that only other versions know.
     pub fn parse(word: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|state| state.as_str() == word)
     }
@@ -39,7 +39,7 @@ impl ShareState {
         self != Self::Opens
     }
 
-    /// The state in words, after a node's name.
+    /// A description of the state, worded to follow a node's name.
     pub fn words(self) -> &'static str {
         match self {
             Self::Opens => "has its share",

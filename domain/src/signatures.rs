@@ -1,16 +1,16 @@
-//! Several signatures under one request: how many, which digest votes have for them, and lists of raw digests.
+//! Requests with several signatures: the maximum count, the digest that votes cover, and lists of raw digests.
 
 use crate::digest::{Digest, TaggedHash};
 use crate::intent::{BadIntent, decode_canonical};
 use crate::path::DerivationPath;
 use prost::Message as _;
 
-/// Most signatures of one request. Threshold ECDSA sends about 75 KB for each, to each other signer, and all of them
-/// must be made within one call.
+/// Maximum number of signatures in one request. Threshold ECDSA sends about 75 KB per signature to each other signer,
+/// and all signatures must complete within one call.
 pub const SIGNATURES_MAX: usize = 100;
 
-/// The digest that votes have for an ordered list of signatures, from the path and the digest of each. For one
-/// signature it is that signature's own digest, as nodes of every release compute it.
+/// Computes the digest that votes cover for an ordered list of signatures, from the path and digest of each. For a
+/// single signature it is that signature's own digest, which matches what nodes of every release compute.
 pub fn voted_digest(signatures: &[(&DerivationPath, Digest)]) -> Digest {
     if let [(_, only)] = signatures {
         return *only;

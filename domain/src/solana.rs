@@ -1,19 +1,21 @@
-//! The content of a request to sign a transaction of Solana. The transaction does not say at which paths our keys are,
-//! nor always who is paid in which token, so the client adds hints. Nodes check each of them by derivation.
+//! The content of a request to sign a Solana transaction. A transaction does not state the derivation paths of our
+//! keys, and may not state the payee or the token mint. The client therefore adds hints, and the nodes verify each by
+//! derivation.
 
 use crate::intent::{BadIntent, decode_canonical};
 use crate::path::DerivationPath;
 use prost::Message as _;
 
-/// Most hints of each kind: a transaction of 1,232 bytes names fewer accounts of any one kind.
+/// Maximum number of hints of each kind. A 1,232-byte transaction names fewer accounts of any one kind.
 pub const HINTS_MAX: usize = 32;
 
 /// A transaction with its hints.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct SolanaTransaction {
-    /// As wallets serialise it, with zeros for the signatures that are missing; or its message alone.
+    /// The transaction as wallets serialise it, with zeros for missing signatures, or only its message.
     pub transaction: Vec<u8>,
-    /// The whole paths of the children that sign, which must begin with the intent's path. None: the intent's path.
+    /// The full paths of the child keys that sign. Each must begin with the intent's path. An empty list means the
+    /// intent's path.
     pub signers: Vec<DerivationPath>,
     /// Wallets, in Base58, whose associated token accounts are paid.
     pub payees: Vec<String>,

@@ -1,7 +1,7 @@
-//! Statements of sources: what a risk engine or a screening service signs about one request.
+//! Attestations that risk providers, such as risk engines or screening services, sign about one request.
 //!
-//! Statements travel inside the intent, so that votes, approvals and logs cover them. A statement names the intent as it
-//! is without any statement ([`Intent::subject_digest`]), so that several sources can be asked at once.
+//! Attestations are part of the intent, so that votes, approvals and logs cover them. Each refers to the intent without
+//! its attestations ([`Intent::subject_digest`]), so that several providers can be queried concurrently.
 
 use crate::digest::Digest;
 use crate::dsse::{Envelope, SigningKey, VerifyingKey};
@@ -10,32 +10,33 @@ use crate::intent::{Intent, decode_canonical};
 use crate::time::UnixMillis;
 use prost::Message as _;
 
-/// DSSE payload type of a statement.
+/// DSSE payload type of an attestation.
 pub const STATEMENT_TYPE: &str = "application/vnd.tally.source-statement.v1+protobuf";
 
-/// Most sources of a bundle, and statements of an intent: each node checks a signature for each, at each decision.
+/// Maximum number of risk providers in a bundle, and of attestations in an intent. Each attestation costs every node
+/// one signature check per decision.
 pub const SOURCES_MAX: usize = 8;
 
-/// Room that all statements of an intent can take in it: one has at most 450 bytes with its envelope.
+/// Maximum total size of an intent's attestations. One takes at most 450 bytes, including its envelope.
 pub const STATEMENTS_MAX_BYTES: usize = SOURCES_MAX * 512;
 
 /// Length of a signature by Ed25519 or P-256.
 const SIGNATURE_BYTES: usize = 64;
 
-/// What a source says about one request.
+/// A risk provider's attestation about one request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SourceStatement {
-    /// The source, by its name in the policy bundle.
+    /// The risk provider's name in the policy bundle.
     pub source: SourceName,
     /// [`Intent::subject_digest`] of the request.
     pub subject: Digest,
-    /// The version of the model, or of the lists, that judged it.
+    /// The version of the model or lists that assessed the request.
     pub model: ModelName,
     /// Its score.
     pub score: Option<u32>,
     /// Its verdict.
     pub verdict: Option<VerdictName>,
-    /// Void from this moment on.
+    /// The time from which the attestation is invalid.
     pub expires_at: UnixMillis,
 }
 
@@ -56,7 +57,7 @@ struct Body {
     expires_at_ms: u64,
 }
 
-/// What a client sends to a source; field numbers are those of `SourceRequest` in `proto/`.
+/// A client's request to a risk provider. Field numbers are those of `SourceRequest` in `proto/`.
 #[derive(Clone, PartialEq, prost::Message)]
 struct RequestBody {
     #[prost(bytes = "vec", tag = "1")]
@@ -66,7 +67,7 @@ struct RequestBody {
 }
 
 impl SourceStatement {
-    /// Signs it with a key of the source.
+    /// Signs the attestation with a key of the risk provider.
     pub fn sign(&self, key: &SigningKey) -> Envelope {
         let body = Body {
             source: self.source.to_string(),
@@ -79,8 +80,8 @@ impl SourceStatement {
         key.seal(STATEMENT_TYPE, body.encode_to_vec())
     }
 
-    /// Reads what an envelope claims; [`is_signed_by`] says whether to believe it. `None` unless it has the one form of
-    /// a statement, which leaves no room for other text: intents are logged as they are.
+    /// Decodes an attestation without verifying it; [`is_signed_by`] checks the signature. Returns `None` unless the
+    /// envelope has the canonical form. That form allows no extra text, because intents are logged verbatim.
     pub fn claimed(envelope: &Envelope) -> Option<Self> {
         let [signature] = envelope.signatures.as_slice() else { return None };
         let names_a_key = signature.key_id.is_empty() || VerifyingKey::parse(&signature.key_id).is_ok();
@@ -100,26 +101,27 @@ impl SourceStatement {
     }
 }
 
-/// Whether one of these keys has signed the envelope as a statement.
+/// Whether one of these keys has signed the envelope as an attestation.
 pub fn is_signed_by<'a>(envelope: &Envelope, keys: impl IntoIterator<Item = &'a VerifyingKey>) -> bool {
     keys.into_iter().any(|key| key.verify_envelope(envelope, STATEMENT_TYPE).is_ok())
 }
 
-/// Whether these can be the statements of an intent: at most [`SOURCES_MAX`], in the order of their sources' names, one
-/// of each.
+/// Whether this is a valid list of attestations for an intent: at most [`SOURCES_MAX`], sorted by provider name, and
+/// one per provider.
 pub fn are_well_formed(statements: &[Envelope]) -> bool {
     let sources = || statements.iter().map(|envelope| Some(SourceStatement::claimed(envelope)?.source));
     statements.len() <= SOURCES_MAX
         && sources().collect::<Option<Vec<_>>>().is_some_and(|names| names.is_sorted_by(|a, b| a < b))
 }
 
-/// What a source is sent about an intent that has no statement yet: its body, and its content where that is detached.
+/// Encodes the request to a risk provider for an intent that has no attestations yet. It holds the intent's body and
+/// any detached content.
 pub fn request_for(intent: &Intent) -> Vec<u8> {
     let content = if intent.detached.is_some() { intent.content.clone() } else { Vec::new() };
     RequestBody { intent: intent.to_bytes(), content }.encode_to_vec()
 }
 
-/// Reads what a source is sent; detached content is checked against the intent and put in.
+/// Decodes a request to a risk provider. Detached content is checked against the intent and attached to it.
 pub fn read_request(bytes: &[u8]) -> Option<Intent> {
     let RequestBody { intent: payload, content } = RequestBody::decode(bytes).ok()?;
     let intent = Intent::read_unverified(&Envelope { payload, ..Envelope::default() }).ok()?;

@@ -1,8 +1,8 @@
 //! Public keys in the standard encoding (SubjectPublicKeyInfo, DER), and the check of their signatures.
 //!
-//! Each scheme has one encoding here: fixed bytes around the key, so that one key has one text and nothing is parsed that
-//! could be read in two ways. EC points are uncompressed (RFC 5480), RSA has 3072 bits and exponent 65537 (RFC 3279),
-//! Ed25519 is RFC 8410.
+//! Each scheme has one accepted encoding, with fixed bytes around the key. Every key therefore has a unique
+//! representation, and parsing is unambiguous. EC points are uncompressed (RFC 5480), RSA has 3072 bits and exponent
+//! 65537 (RFC 3279), and Ed25519 follows RFC 8410.
 
 use crate::dsse::BadSignature;
 use crate::scheme::HsmScheme;
@@ -80,7 +80,8 @@ impl PublicKey {
     /// Reads DER in the one encoding that [`PublicKey::to_spki`] writes.
     ///
     /// # Errors
-    /// [`BadPublicKey`] for any other bytes, and for keys that are off the curve, of small order, or no product of odd primes.
+    /// [`BadPublicKey`] for any other bytes, and for keys that are off the curve, are of small order, or have an even
+    /// modulus.
     pub fn from_spki(der: &[u8]) -> Result<Self, BadPublicKey> {
         if let Some(point) = der.strip_prefix(&P256_HEADER) {
             Self::from_key(HsmScheme::EcdsaP256, point)
@@ -99,7 +100,7 @@ impl PublicKey {
     /// # Errors
     /// [`BadPublicKey`], as [`PublicKey::from_spki`].
     pub fn from_key(scheme: HsmScheme, bytes: &[u8]) -> Result<Self, BadPublicKey> {
-        // SEC 1 has other spellings of the same point; a key must have one.
+        // SEC 1 allows other encodings of the same point, but a key must have only one.
         let uncompressed = bytes.len() == 65 && bytes.first() == Some(&4);
         let key = match scheme {
             HsmScheme::EcdsaP256 if uncompressed => {
@@ -230,7 +231,7 @@ impl PublicKey {
         }
     }
 
-    /// Which of the points that fit a secp256k1 signature is this key (0 or 1). None for other keys.
+    /// Returns the recovery ID (0 or 1) that recovers this key from a secp256k1 signature. `None` for other keys.
     pub fn recovery_id(&self, digest: &[u8; 32], signature: &[u8]) -> Option<u8> {
         let Self::Secp256k1(key) = self else { return None };
         let signature = k256::ecdsa::Signature::from_slice(signature).ok()?;
@@ -252,10 +253,10 @@ pub fn ethereum_signature(public_key: &[u8], signature: &[u8], recovery_id: u32)
     <[u8; 65]>::try_from([signature, &[v]].concat()).ok().filter(|_| fits)
 }
 
-/// Gives an ECDSA signature (r and s, 64 bytes) the lower of its two valid values of s.
+/// Normalizes an ECDSA signature (r and s, 64 bytes) to the lower of its two valid values of s.
 ///
 /// # Errors
-/// [`BadSignature`] when r or s are not numbers of the curve's field, and for schemes that are not ECDSA.
+/// [`BadSignature`] if r or s is not a valid scalar of the curve, or if the scheme is not ECDSA.
 pub fn low_s(scheme: HsmScheme, signature: &[u8]) -> Result<Vec<u8>, BadSignature> {
     match scheme {
         HsmScheme::EcdsaP256 => {

@@ -1,19 +1,19 @@
 //! Text files as common programs save them: UTF-8 with or without a byte-order mark, and UTF-16 and UTF-32 with one.
 //!
-//! Other encodings have no mark, and a wrong guess would silently change the text. They are refused, with the place of
-//! the first character that does not fit.
+//! Other encodings have no byte-order mark, and a wrong guess would silently change the text. They are rejected, with
+//! the position of the first invalid character.
 
 use std::borrow::Cow;
 
 /// Why bytes cannot be read as text without guessing.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NotText {
-    /// An older code page, or no text at all.
+    /// The file uses a legacy code page, or is not text.
     #[error("line {line} has the byte 0x{byte:02X}, which is not UTF-8: save the file as UTF-8")]
     NotUtf8 {
         /// The line, from 1.
         line: usize,
-        /// The first byte that does not fit.
+        /// The first invalid byte.
         byte: u8,
     },
     /// UTF-16 without a byte-order mark: every other byte is zero, and nothing says which byte of a pair comes first.
@@ -34,7 +34,7 @@ pub enum NotText {
 /// # Errors
 /// [`NotText`] if the encoding has no mark, or the bytes do not match the mark.
 pub fn read(bytes: &[u8]) -> Result<Cow<'_, str>, NotText> {
-    // The mark of UTF-32 begins as that of UTF-16 does.
+    // UTF-32 is checked first, because its byte-order mark starts with that of UTF-16.
     if let Some(rest) = bytes.strip_prefix(&[0xff, 0xfe, 0, 0]) {
         return units(rest, "UTF-32", u32::from_le_bytes, char::from_u32).map(Cow::Owned);
     }
@@ -59,7 +59,7 @@ pub fn read(bytes: &[u8]) -> Result<Cow<'_, str>, NotText> {
     }
 }
 
-/// The bytes without UTF-8's byte-order mark, for content that is signed or hashed as it came, and also read.
+/// Strips a UTF-8 byte-order mark. Use it to parse content that is also signed or hashed exactly as received.
 pub fn without_mark(bytes: &[u8]) -> &[u8] {
     bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes)
 }

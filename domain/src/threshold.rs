@@ -3,15 +3,15 @@
 use crate::ids::PartyIndex;
 use std::collections::BTreeSet;
 
-/// t of n with 2 <= t <= n <= 16 and 2t > n. By the last condition any two signer sets share a node, so one vote of
-/// each node is enough to make a request's attempts exclusive.
+/// A threshold t of n, with 2 <= t <= n <= 16 and 2t > n. The last condition ensures that any two signer sets share a
+/// node. One vote per node is therefore enough to make a request's attempts mutually exclusive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Threshold {
     t: u8,
     n: u8,
 }
 
-/// t and n that do not make a key.
+/// An invalid combination of t and n.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("threshold {t} of {n} is not possible: 2 <= t <= n <= 16 and 2t > n")]
 pub struct BadThreshold {
@@ -96,7 +96,7 @@ impl SignerSet {
         self.0.len()
     }
 
-    /// Never true; here for the sake of `len`.
+    /// Always false. Provided because the type has `len`.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

@@ -12,10 +12,11 @@ const DAY_MS: u64 = 24 * HOUR_MS;
 /// How far two honest clocks may be apart (δ, S-2.2 step 5). NTP keeps hosts within a few milliseconds.
 pub const CLOCK_TOLERANCE_MS: u64 = 1_000;
 
-/// Longest validity of an intent that no person has to approve (S-2.2 step 4).
+/// Maximum validity of an intent that needs no approval (S-2.2 step 4).
 pub const INTENT_VALIDITY_MAX_MS: u64 = 10 * 60 * 1_000;
 
-/// Longest validity of an intent that persons have to approve (S-2.2 step 4): people answer within a day, or are asked anew.
+/// Maximum validity of an intent that needs approval (S-2.2 step 4). If approvers do not respond within a day, the
+/// client must ask again.
 pub const APPROVED_INTENT_VALIDITY_MAX_MS: u64 = 24 * 60 * 60 * 1_000;
 
 impl UnixMillis {
@@ -26,7 +27,8 @@ impl UnixMillis {
         days.filter(|days| civil(*days) == (year, month, day)).map(|days| Self(days * DAY_MS))
     }
 
-    /// Reads a day, `2026-12-01`, or a moment of RFC 3339 in UTC, `2026-12-01T08:00:00Z`, with up to nine places.
+    /// Parses a date (`2026-12-01`) or an RFC 3339 timestamp in UTC (`2026-12-01T08:00:00Z`) with up to nine fractional
+    /// digits.
     pub fn parse_utc(text: &str) -> Option<Self> {
         let number = |digits: &str| digits.parse::<u64>().ok().filter(|_| !digits.starts_with('+'));
         let three = |text: &str, between| {
@@ -41,13 +43,13 @@ impl UnixMillis {
         Some(midnight.plus(hour * HOUR_MS + minute * MINUTE_MS + second * SECOND_MS + ms))
     }
 
-    /// This moment plus `ms`; stays at the end of time instead of wrapping.
+    /// Adds `ms`, saturating instead of wrapping.
     #[must_use]
     pub fn plus(self, ms: u64) -> Self {
         Self(self.0.saturating_add(ms))
     }
 
-    /// This moment minus `ms`; stays at the epoch instead of wrapping.
+    /// Subtracts `ms`, saturating at the Unix epoch.
     #[must_use]
     pub fn minus(self, ms: u64) -> Self {
         Self(self.0.saturating_sub(ms))
@@ -98,7 +100,7 @@ fn civil(days: u64) -> (u64, u64, u64) {
     (era * 400 + year + u64::from(month <= 2), month, day)
 }
 
-/// A span in words, of its two largest units: `1 day 3 h`, `10 min`, `45 s`, `250 ms`.
+/// Formats a duration with its two largest units: `1 day 3 h`, `10 min`, `45 s`, `250 ms`.
 pub fn span_words(ms: u64) -> String {
     let days = ms / DAY_MS;
     let units = [
@@ -113,20 +115,20 @@ pub fn span_words(ms: u64) -> String {
     two.map(|(count, unit)| format!("{count} {unit}")).collect::<Vec<_>>().join(" ")
 }
 
-/// Says in words how far a clock is off that is `offset_ms` away.
+/// Formats a clock offset, for example `7 ms ahead`.
 pub fn offset_words(offset_ms: i64) -> String {
     let way = if offset_ms < 0 { "behind" } else { "ahead" };
     format!("{} {way}", span_words(offset_ms.unsigned_abs()))
 }
 
-/// Says in a sentence how far one clock is off by another. `offset_ms` is the clock of `whose` minus that of `others`.
+/// Describes the offset between two clocks in a sentence. `offset_ms` is the clock of `whose` minus that of `others`.
 pub fn offset_between(offset_ms: i64, whose: &str, others: &str) -> String {
     let way = if offset_ms < 0 { "behind" } else { "ahead of" };
     format!("{whose}'s clock is {} {way} {others}'s", span_words(offset_ms.unsigned_abs()))
 }
 
-/// How far the median of all clocks, this node's own included, is from this node's clock. If two are in the middle, the
-/// nearer one counts. As long as a majority of clocks is right, so is the median.
+/// Returns the offset of the median of all clocks, including this node's, from this node's clock. With an even count,
+/// the middle value nearer to this node's clock is used. The median is correct as long as a majority of clocks is.
 pub fn most_are_apart(others: impl Iterator<Item = i64>) -> i64 {
     let mut clocks: Vec<i64> = others.chain([0]).collect();
     clocks.sort_unstable();
@@ -135,7 +137,7 @@ pub fn most_are_apart(others: impl Iterator<Item = i64>) -> i64 {
     middle.min_by_key(|offset| offset.unsigned_abs()).unwrap_or_default()
 }
 
-/// Reads a span as people write it, in seconds: `90s`, `15m`, `24h` or `7d`.
+/// Parses a duration such as `90s`, `15m`, `24h` or `7d` into seconds.
 pub fn parse_span(text: &str) -> Option<u32> {
     let (digits, seconds) = match text.chars().last()? {
         's' => (text.strip_suffix('s')?, 1),
@@ -160,7 +162,7 @@ mod tests {
         assert!(bad.into_iter().all(|text| parse_span(text).is_none()));
     }
 
-    /// Each moment as `date --utc --rfc-3339` gives it.
+    /// The expected values come from `date --utc --rfc-3339`.
     #[test]
     fn moments_are_those_of_the_calendar() {
         for (ms, text) in [
@@ -174,7 +176,7 @@ mod tests {
         ] {
             assert_eq!(UnixMillis(ms).to_string(), text);
         }
-        // Far beyond all calendars, and still no panic.
+        // The largest value must not cause a panic.
         assert!(UnixMillis(u64::MAX).to_string().ends_with('Z'));
     }
 

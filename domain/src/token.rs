@@ -1,4 +1,4 @@
-//! The types that the vault of card numbers and the rules about it share. None of them holds a card number.
+//! Types shared by the card vault and its policy rules. None of them holds a card number.
 
 mod facts;
 
@@ -7,7 +7,7 @@ pub use facts::*;
 use crate::ids::{DomainName, Tenant};
 use std::fmt;
 
-/// Longest token. The longest format has 36 characters; a token that was issued elsewhere may be longer.
+/// Maximum length of a card token. The longest format has 36 characters, but a token issued elsewhere may be longer.
 pub const TOKEN_MAX_BYTES: usize = 64;
 
 /// A token domain. A token has a meaning only within its domain.
@@ -25,7 +25,8 @@ impl fmt::Display for TokenDomain {
     }
 }
 
-/// A token: it stands for a card number outside the vault. It is no secret, because without the vault it says nothing.
+/// A card token, which stands for a card number (PAN) outside the vault. It is not a secret, because it cannot be
+/// resolved without the vault.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Token(String);
 
@@ -69,7 +70,7 @@ impl std::str::FromStr for Token {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Bin(String);
 
-/// Most digits of a BIN (ISO/IEC 7812-1:2017).
+/// Maximum number of digits in a BIN (ISO/IEC 7812-1:2017).
 pub const BIN_MAX_DIGITS: usize = 8;
 
 impl Bin {
@@ -109,8 +110,8 @@ pub struct DataKeyNumber(pub u32);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct IndexKeyNumber(pub u32);
 
-/// Fingerprint of a card number: an HMAC that the HSM makes with a blind-index key. It tells whether two card numbers
-/// are the same, so it is kept away from BIN and last four, and out of logs.
+/// A card number's fingerprint: an HMAC that the HSM computes with a blind-index key. It reveals whether two card
+/// numbers are equal, so it is kept separate from the BIN and last four digits, and is never logged.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Fingerprint(pub [u8; 32]);
 
@@ -127,7 +128,7 @@ macro_rules! words {
         pub enum $t { $($(#[$vdoc])* $v),+ }
 
         impl $t {
-            /// All of them.
+            /// All variants.
             pub const ALL: &'static [Self] = &[$(Self::$v),+];
 
             /// The number on the wire and in the store; it never changes.
@@ -140,12 +141,12 @@ macro_rules! words {
                 match number { $($n => Some(Self::$v),)+ _ => None }
             }
 
-            /// The word in answers, rules and commands.
+            /// The name used in responses, rules and commands.
             pub fn as_str(self) -> &'static str {
                 match self { $(Self::$v => $word),+ }
             }
 
-            /// The value with that word.
+            /// Parses the name.
             pub fn parse(word: &str) -> Option<Self> {
                 match word { $($word => Some(Self::$v),)+ _ => None }
             }
@@ -154,7 +155,7 @@ macro_rules! words {
 }
 
 words!(
-    /// The card network, told from a card number's first digits.
+    /// The card network, derived from a card number's first digits.
     Brand {
         /// No known network.
         Unknown = 0 "unknown",
@@ -190,7 +191,7 @@ words!(
 );
 
 words!(
-    /// Whether a card number that comes again gets the same token.
+    /// Whether a repeated card number gets the same card token.
     Reuse {
         /// No: it gets a new token every time.
         Random = 1 "random",
@@ -216,9 +217,9 @@ words!(
 words!(
     /// State of a domain.
     DomainState {
-        /// It does everything.
+        /// All operations are allowed.
         Active = 1 "active",
-        /// It does nothing until it is resumed, and can only be deleted.
+        /// No card token is issued or revealed until the domain is resumed. It can still be deleted.
         Suspended = 2 "suspended",
         /// Its keys are destroyed. Its name stays taken.
         Deleted = 3 "deleted",

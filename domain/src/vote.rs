@@ -1,5 +1,5 @@
-//! Votes, and the certificate that they make together: the votes of the whole signer set S and, where a limit applies,
-//! of a quorum of all voters. A node votes once for each attempt, for ever, and stores its vote before it sends it.
+//! Votes and quorum certificates. A certificate holds the votes of the whole signer set S and, if a limit applies, of a
+//! quorum of all voters. A node never votes twice in one attempt, and stores its vote before sending it.
 
 mod home;
 
@@ -18,10 +18,10 @@ use std::collections::BTreeSet;
 
 /// DSSE payload type of a vote.
 pub const VOTE_TYPE: &str = "application/vnd.tally.vote.v1+protobuf";
-/// DSSE payload type of a promise never to release for an attempt.
+/// DSSE payload type of a promise never to release a partial signature for an attempt.
 pub const ABANDON_TYPE: &str = "application/vnd.tally.abandon.v1+protobuf";
 
-/// The content of a vote. All votes of one certificate must have the same, to the byte.
+/// The content of a vote. All votes in a quorum certificate must have byte-identical content.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VoteBody {
     /// Tenant of the request.
@@ -30,7 +30,7 @@ pub struct VoteBody {
     pub request_id: RequestId,
     /// Digest of the client's intent.
     pub intent_digest: Digest,
-    /// Number of the try. A node has one vote for each (tenant, request, attempt).
+    /// The attempt number. A node has one vote for each (tenant, request, attempt).
     pub attempt: Attempt,
     /// Nodes of S, in the order of their party index.
     pub signers: Vec<NodeName>,
@@ -45,14 +45,14 @@ pub struct VoteBody {
     pub bundle: Digest,
     /// The rule by which each member decided.
     pub rule: String,
-    /// The pieces of limits that the request claims, if limits apply. With claims, a quorum of all voters must vote,
-    /// not S alone.
+    /// The budget ranges that the request reserves, if limits apply. Reservations need a quorum of all voters, not only
+    /// S.
     pub claims: Option<Claims>,
-    /// Digests of the approvals under which each member decided, in the order of their persons.
+    /// Digests of the approvals on which each member based its decision, ordered by approver.
     pub approvals: Vec<Digest>,
-    /// Names the one-time event that the request causes, whichever request asks for it: see
-    /// [`account_nonce`](crate::claim::account_nonce). Set from edition 2 on, and only with claims; older nodes do not
-    /// know the field.
+    /// Identifies an effect that can happen only once, whichever request causes it: see
+    /// [`account_nonce`](crate::claim::account_nonce). Set only from edition 2 and only with reservations, because
+    /// older nodes do not know the field.
     pub once: Option<Digest>,
 }
 
@@ -78,7 +78,7 @@ struct Body {
     bundle: Vec<u8>,
     #[prost(string, tag = "10")]
     rule: String,
-    /// Encoded claims; empty when no limit applies.
+    /// Encoded reservations; empty when no limit applies.
     #[prost(bytes = "vec", tag = "11")]
     claims: Vec<u8>,
     #[prost(bytes = "vec", repeated, tag = "12")]
@@ -141,20 +141,20 @@ impl VoteBody {
         })
     }
 
-    /// The claimant of `claims`.
+    /// The owner of the reservations in `claims`.
     pub fn claimant(&self) -> Claimant {
         let request = Claimant::of_intent(&self.tenant, self.request_id, &self.intent_digest);
         Claimant { once: self.once.unwrap_or(request.once), ..request }
     }
 
-    /// Signs the vote with the node's boot key. The caller writes it down before it leaves.
+    /// Signs the vote with the node's boot key. The caller must store the vote before sending it.
     pub fn sign(&self, boot_key: &SigningKey, boot_cert: &Envelope) -> Statement {
         Statement::sign(VOTE_TYPE, self.to_bytes(), boot_key, boot_cert)
     }
 }
 
-/// The votes for one body. A node releases its partial signature only with such a certificate. The votes of S come
-/// first; where a limit applies, those of other voters follow.
+/// A quorum certificate: the votes for one body. A node releases its partial signature only with such a certificate.
+/// The votes of S come first. If a limit applies, those of other voters follow.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Certificate {
     /// One vote of each voter.
@@ -174,7 +174,7 @@ pub enum BadCertificate {
     /// A member of S is missing, a node votes twice, or a node votes that may not.
     #[error("the votes are not those of exactly S")]
     NotAllOfS,
-    /// A limit applies, and too few voters agree that it leaves room.
+    /// A limit applies, and too few voters confirm that it has enough budget.
     #[error("a limit applies, and the votes are too few for it")]
     TooFew,
     /// A certificate for a [`HomeTask`] where a session's is needed, or the other way round.
@@ -183,7 +183,7 @@ pub enum BadCertificate {
 }
 
 impl Certificate {
-    /// Checks every vote, and that all nodes have voted that must; gives the votes' body.
+    /// Verifies every vote and checks that all required nodes have voted. Returns the votes' body.
     ///
     /// # Errors
     /// [`BadCertificate`].
@@ -199,15 +199,15 @@ impl Certificate {
         if Quorum::of(roster).reached(&voters) { Ok(body) } else { Err(BadCertificate::TooFew) }
     }
 
-    /// The voters, as far as their boot certificates are valid. Does not check the votes.
+    /// Returns the voters whose boot certificates are valid. Does not verify the votes.
     pub fn voters(&self, roster: &Roster) -> BTreeSet<NodeName> {
         let certs = self.votes.iter().filter_map(|vote| vote.boot_cert.as_ref());
         certs.filter_map(|cert| BootCert::open(cert, roster).ok()).map(|cert| cert.node).collect()
     }
 
-    /// As [`Certificate::open`], for the certificate in a result: exactly the votes of S, whatever limits apply. The
-    /// signature itself proves that its signers saw the whole certificate. Each member may have seen other voters
-    /// beside S, and a result must be the same everywhere.
+    /// Like [`Certificate::open`], but for the certificate in a result, which holds exactly the votes of S even if
+    /// limits apply. Other votes are omitted because each member may have seen different ones, and a result must be
+    /// identical everywhere. The signature itself proves that its signers saw the whole certificate.
     ///
     /// # Errors
     /// [`BadCertificate`].
@@ -216,7 +216,7 @@ impl Certificate {
         exactly_signers(body, &voters)
     }
 
-    /// Keeps the votes that [`Certificate::open_signers`] takes: the first ones, as many as there are signers.
+    /// Keeps only the first `signers` votes, which are those that [`Certificate::open_signers`] expects.
     #[must_use]
     pub fn signers_part(mut self, signers: usize) -> Self {
         self.votes.truncate(signers);
@@ -228,7 +228,7 @@ impl Certificate {
         if body.home().is_some() { Err(BadCertificate::OtherKind) } else { Ok((body, voters)) }
     }
 
-    /// Checks every vote; gives the body that they share, and the voters.
+    /// Verifies every vote. Returns their common body and the voters.
     fn read(&self, roster: &Roster) -> Result<(VoteBody, BTreeSet<NodeName>), BadCertificate> {
         let mut first: Option<VoteBody> = None;
         let mut voters = BTreeSet::new();
@@ -276,7 +276,7 @@ struct AbandonBody {
 }
 
 impl Abandonment {
-    /// Signs the promise. The caller writes it down before it leaves.
+    /// Signs the promise. The caller must store it before sending it.
     pub fn sign(&self, boot_key: &SigningKey, boot_cert: &Envelope) -> Statement {
         let body = AbandonBody {
             tenant: self.tenant.as_str().into(),
@@ -286,7 +286,7 @@ impl Abandonment {
         Statement::sign(ABANDON_TYPE, body.encode_to_vec(), boot_key, boot_cert)
     }
 
-    /// Checks a promise; gives the node that made it, and the promise.
+    /// Verifies a promise, and returns it with the node that made it.
     ///
     /// # Errors
     /// [`BadStatement`].

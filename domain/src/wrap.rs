@@ -13,10 +13,10 @@ use crate::kek::KekNumber;
 use context::Pair;
 use prost::Message as _;
 
-/// Lengths of a data key that the token generates: from AES-128 to a key for HMAC-SHA-512 or AES-256-XTS.
+/// Allowed lengths of a data key that the HSM generates: from AES-128 to a key for HMAC-SHA-512 or AES-256-XTS.
 pub const DATA_KEY_BYTES: std::ops::RangeInclusive<usize> = 16..=64;
 
-/// Longest plaintext that a client may have wrapped, as in cloud key services: a key, and not the data itself.
+/// Maximum size of a plaintext to wrap. As in cloud key services, clients wrap keys rather than bulk data.
 pub const PLAINTEXT_MAX_BYTES: usize = 4_096;
 
 /// Bytes of the salt in a commitment: as strong as the hash.
@@ -57,8 +57,8 @@ impl WrapKind {
     }
 }
 
-/// Specification of a call to a KEK: the content of an intent. It holds nothing secret: the plaintext travels beside
-/// the intent, which has only a commitment to it.
+/// The specification of a call to a KEK, which is the content of an intent. It holds no secret. The plaintext is sent
+/// alongside the intent, which contains only a commitment to it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WrapSpec {
     /// The encryption context that the wrapped data is bound to. Unwrapping needs the same.
@@ -67,31 +67,31 @@ pub struct WrapSpec {
     pub call: WrapCall,
 }
 
-/// A call to a KEK. `version` is the KEK version that wraps; without it, the newest that is enabled does.
+/// A call to a KEK. `version` selects the KEK version that wraps, and defaults to the newest enabled one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum WrapCall {
-    /// Draw a data key.
+    /// Generate a data key.
     GenerateDataKey {
         /// Length of the key in bytes; see [`DATA_KEY_BYTES`].
         bytes: usize,
-        /// Whether the client also wants the key in plain.
+        /// Whether to also return the key in plaintext.
         plaintext: bool,
         /// The KEK version that wraps.
         version: Option<KekNumber>,
     },
-    /// Wrap the plaintext that travels beside the intent.
+    /// Wrap the plaintext that is sent alongside the intent.
     Wrap {
         /// [`commitment`] to the plaintext.
         commitment: Digest,
         /// The KEK version that wraps.
         version: Option<KekNumber>,
     },
-    /// Unwrap the data that travels beside the intent.
+    /// Unwrap the data that is sent alongside the intent.
     Unwrap {
         /// SHA-256 of the wrapped data.
         blob: Digest,
     },
-    /// Unwrap the data that travels beside the intent and wrap it again.
+    /// Unwrap the data that is sent alongside the intent, and wrap it again.
     Rewrap {
         /// SHA-256 of the wrapped data.
         blob: Digest,
@@ -184,7 +184,7 @@ impl WrapSpec {
     }
 }
 
-/// The facts about a call to a KEK that rules can ask for.
+/// The facts about a call to a KEK that policy rules can read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct WrapFacts<'a> {
     /// The kind of call.

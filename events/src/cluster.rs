@@ -1,4 +1,4 @@
-//! Events of bundles, keys, backups and nodes. The node checked each signature before it wrote the leaf.
+//! Events about bundles, keys, backups and nodes. The node verified each signature before it wrote the audit log entry.
 
 use crate::event::{Audience, Told};
 use crate::kind::Kind;
@@ -10,9 +10,9 @@ use tally_domain::key::end::KeyEnd;
 use tally_domain::{HsmKeyRecord, KeyName, NodeName, RequestId, Tenant};
 use tally_policy::SignedBundle;
 
-/// The event of a leaf that is not about the course of a request.
+/// Builds the event for an audit log entry that is not about a request's lifecycle.
 pub(crate) fn told(log: &impl Log, index: u64, leaf: &Event) -> Option<Told> {
-    // What happens at one node happens anew each time.
+    // Each node-local event is a distinct occurrence.
     let here = || format!("{}/{index}/{}", leaf.node, leaf.time.0);
     let of_key = |kind, key| of_key(log, kind, key);
     let of_node = |kind, node: &NodeName| Told::new(kind, Audience::Everyone, node).instance(here());
@@ -73,7 +73,7 @@ fn asked(told: Told, tenant: &Tenant, request: RequestId) -> Told {
     told.with(json!({ "tenant": tenant, "request": request.to_string() }))
 }
 
-/// What a certificate of several nodes has done to a key.
+/// Builds the event for a key change that a quorum certificate records.
 fn key(what: &What) -> Option<Told> {
     let of = |kind, key: &KeyName, tenant: Tenant, request| {
         asked(Told::new(kind, Audience::Unknown, key), &tenant, request).with(json!({ "key": key }))

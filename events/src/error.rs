@@ -1,4 +1,4 @@
-//! What can be wrong with the settings of a sink or a reader of events.
+//! Errors in the settings of an event sink or reader.
 
 /// A setting that is not valid. No variant holds a secret.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -15,7 +15,7 @@ pub enum EventsError {
     /// A tenant's name is not valid.
     #[error(transparent)]
     Tenant(#[from] tally_domain::ids::BadName),
-    /// A place to begin at cannot be read.
+    /// A start position is invalid.
     #[error(
         "`{given}` is no place in a log: give `beginning`, a moment in UTC such as 2026-12-01 or 2026-12-01T08:00:00Z, or \
          an event's cursor such as node-1/42.1"
@@ -24,7 +24,7 @@ pub enum EventsError {
         /// The text.
         given: String,
     },
-    /// A secret for webhooks cannot be read.
+    /// A webhook secret is invalid.
     #[error(
         "it needs one or two lines, each `whsec_` and the Base64 of 24 to 64 bytes; make one with: \
          echo \"whsec_$(openssl rand -base64 32)\""

@@ -12,34 +12,35 @@ use tally_domain::{ClusterId, Digest, RequestId, Tenant, UnixMillis};
 /// The media type of an event in structured mode.
 pub const CONTENT_TYPE: &str = "application/cloudevents+json";
 
-/// Bytes of the leaf's hash in an id. A node that was restored or replaced uses indices again, and a receiver must not
-/// take its new events for repeats.
+/// The number of bytes of the log entry's hash in an event ID. A restored or replaced node reuses log indices, and a
+/// receiver must not mistake its new events for duplicates.
 const ID_HASH_BYTES: usize = 8;
 
-/// Room for the event of a payment.
+/// Initial buffer size, enough for a payment event.
 const USUAL_BYTES: usize = 1280;
 
-/// Whose event it is.
+/// The tenants that may receive an event.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Audience {
-    /// It is about the cluster.
+    /// The event concerns the whole cluster.
     Everyone,
-    /// This tenant's.
+    /// The event belongs to this tenant.
     Tenant(Tenant),
-    /// Some tenant's, and this node cannot tell whose. Only those get it who get all.
+    /// The event belongs to a tenant that this node cannot identify. Only subscribers to all tenants receive it.
     Unknown,
 }
 
-/// An event before it has its place in a log.
+/// An event that has not yet been assigned a log position.
 pub(crate) struct Told {
     pub(crate) kind: Kind,
     pub(crate) slot: u32,
     pub(crate) audience: Audience,
     /// The CloudEvents `subject`: the request, key, bundle or node.
     pub(crate) subject: String,
-    /// What tells it from others of its kind and subject; the same at each node that tells it.
+    /// Distinguishes the event from others with the same kind and subject. Every node that reports it uses the same
+    /// value.
     pub(crate) instance: String,
-    /// What every event of its request says, and what this one adds. No name is in both.
+    /// The fields common to all events of the request. `data` holds this event's own fields. No name is in both.
     pub(crate) request: Option<Arc<Map<String, Value>>>,
     pub(crate) data: Map<String, Value>,
 }
@@ -65,7 +66,7 @@ impl Told {
     }
 }
 
-/// The members of an object, but those that are null.
+/// Returns the non-null members of an object.
 pub(crate) fn members(object: Value) -> Map<String, Value> {
     let Value::Object(mut members) = object else { return Map::new() };
     members.retain(|_, value| !value.is_null());
@@ -77,20 +78,21 @@ pub(crate) fn members(object: Value) -> Map<String, Value> {
 pub struct CloudEvent {
     /// Its type.
     pub kind: Kind,
-    /// Its place in the log.
+    /// Its position in the audit log.
     pub position: Position,
     /// Its id, which never changes. It has no full stop, as Standard Webhooks demands.
     pub id: String,
-    /// When its leaf was written.
+    /// The time at which its audit log entry was written.
     pub time: UnixMillis,
-    /// Whose it is.
+    /// The tenants that may receive it.
     pub audience: Audience,
     /// The bytes that are sent.
     pub body: String,
     pub(crate) is_from_peer: bool,
 }
 
-/// An event as it is written. It borrows all: copying trees of JSON was much of what a sink costs.
+/// The serialized form of an event. All fields are borrowed, because copying JSON trees would be a large part of a
+/// sink's cost.
 #[derive(Serialize)]
 struct Written<'a> {
     specversion: &'static str,
@@ -145,18 +147,18 @@ impl CloudEvent {
             cursor: &position.after().cursor(node),
             data: Data { request, own: &data, node: node.as_str(), leaf: LeafName { index, hash: &hash } },
         };
-        // Texts and JSON values into memory: that cannot fail.
+        // Serializing strings and JSON values to memory cannot fail.
         let body = serde_json::to_writer(&mut body, &written).ok().and_then(|()| String::from_utf8(body).ok());
         let is_from_peer = request.and_then(|request| request.get("origin")).is_some_and(|origin| origin == "peer");
         Self { kind, position, id, time: leaf.time, audience, body: body.unwrap_or_default(), is_from_peer }
     }
 
-    /// All of it, read back.
+    /// Parses the body as JSON.
     pub fn json(&self) -> Value {
         serde_json::from_str(&self.body).unwrap_or_default()
     }
 
-    /// The request, if this says that it waits for persons.
+    /// Returns the request if this event reports that it is pending approval.
     pub fn waiting_request(&self) -> Option<(&Tenant, RequestId)> {
         let (Kind::Waiting, Audience::Tenant(tenant)) = (self.kind, &self.audience) else { return None };
         Some((tenant, RequestId::from_slice(&hex::decode(self.json().pointer("/data/request")?.as_str()?).ok()?)?))

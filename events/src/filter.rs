@@ -1,4 +1,4 @@
-//! Which events a sink or a reader wants.
+//! Selects the events that a sink or a reader receives.
 
 use crate::error::EventsError;
 use crate::event::{Audience, CloudEvent};
@@ -7,10 +7,10 @@ use std::collections::BTreeSet;
 use tally_domain::Tenant;
 use tally_domain::ids::NAME_MAX_BYTES;
 
-/// Stands for all types but those that come in bulk, and for all tenants.
+/// The wildcard for all tenants, and for all event types except the high-volume ones.
 const ALL: &str = "*";
 
-/// A choice of events.
+/// An event filter.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Filter {
     kinds: BTreeSet<Kind>,
@@ -35,7 +35,7 @@ impl Filter {
         Ok(Self { kinds, tenants: (!is_all).then_some(named), only_asked_here: false })
     }
 
-    /// If `only` is set, leaves out the events of requests that another node has brought.
+    /// If `only` is set, omits the events of requests that reached this node through a peer.
     #[must_use]
     pub fn only_asked_here(self, only: bool) -> Self {
         Self { only_asked_here: only, ..self }

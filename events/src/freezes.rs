@@ -1,4 +1,5 @@
-//! Events of freezes. A lift has the subject of its freezes, so that both stay in order and with their tenant.
+//! Freeze events. An unfreeze event has the same subject as the freezes it lifts, so that they stay in order and reach
+//! the same tenant.
 
 use crate::cluster::of_key;
 use crate::event::{Audience, Told};
@@ -24,7 +25,7 @@ pub(crate) fn told(log: &impl Log, leaf: &Event) -> Result<Option<Told>, Refusal
         What::Unfrozen { certificate } => {
             let body = certificate.statements.first().and_then(|statement| statement.claimed());
             let lifted = body.and_then(|(_, body)| Unfreeze::from_bytes(body).ok()).ok_or(Reason::Tampered)?;
-            // Nodes vote only for lifts of one scope.
+            // Nodes vote for an unfreeze only if all its freezes have the same scope.
             let scope = lifted.lifts.iter().find_map(|name| log.freeze_scope(name).transpose()).transpose()?;
             let unknown = || Told::new(Kind::Unfrozen, Audience::Unknown, "freezes");
             let names: Vec<_> = lifted.lifts.iter().map(ToString::to_string).collect();

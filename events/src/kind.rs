@@ -1,8 +1,8 @@
-//! The types of events. `docs/events.schema.json` describes each; a test holds the two together.
+//! The event types. `docs/events.schema.json` describes each, and a test checks that the two agree.
 
 macro_rules! kinds {
     ($($(#[$doc:meta])* $kind:ident = $word:literal;)+) => {
-        /// What an event tells.
+        /// The type of an event.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Kind { $($(#[$doc])* $kind),+ }
 
@@ -15,7 +15,8 @@ macro_rules! kinds {
                 match self { $(Self::$kind => $word),+ }
             }
 
-            /// The CloudEvents `type`. Fields are only added to a version; anything else is the next version.
+            /// The CloudEvents `type`. Within a version, fields can only be added. Any other change needs a new
+            /// version.
             pub fn type_name(self) -> &'static str {
                 match self { $(Self::$kind => concat!("tally.", $word, ".v1")),+ }
             }
@@ -24,45 +25,45 @@ macro_rules! kinds {
 }
 
 kinds! {
-    /// This node decides about a request for the first time.
+    /// This node evaluates a request for the first time.
     Asked = "request.asked";
-    /// Its policy permits a request.
+    /// This node's policy permits a request.
     Permitted = "request.permitted";
-    /// A request waits for persons.
+    /// A request is pending approval.
     Waiting = "request.waiting";
-    /// A person has approved it.
+    /// An approver has approved a request.
     Approved = "request.approved";
-    /// A person has rejected it.
+    /// An approver has rejected a request.
     Rejected = "request.rejected";
-    /// Its client has taken it back.
+    /// A client has cancelled its request.
     Cancelled = "request.cancelled";
-    /// Its time ran out while it waited.
+    /// A request expired while it was pending approval.
     Expired = "request.expired";
-    /// This node refuses it.
+    /// This node denies a request.
     Refused = "request.refused";
-    /// An attempt has failed, and nobody has said no.
+    /// An attempt has failed for a reason other than a denial.
     Failed = "request.failed";
-    /// It is signed.
+    /// A request is signed.
     Signed = "request.signed";
-    /// A client says what became of its signature.
+    /// A client reports the outcome of using a signature.
     Reported = "request.reported";
-    /// A request takes a limit near to its end.
+    /// A request nearly exhausts a velocity limit's budget.
     LimitNearlyUsed = "limit.nearly_used";
-    /// A limit has no room for a request.
+    /// A velocity limit has too little budget left for a request.
     LimitReached = "limit.reached";
-    /// A key or everything is frozen.
+    /// A key or the whole cluster is frozen.
     Frozen = "freeze.set";
     /// Freezes are lifted.
     Unfrozen = "freeze.lifted";
-    /// A signed bundle has come.
+    /// This node has received a signed bundle.
     BundleProposed = "bundle.proposed";
-    /// A bundle decides from here on.
+    /// A bundle has become active.
     BundleActivated = "bundle.activated";
     /// A node has vetoed a bundle.
     BundleVetoed = "bundle.vetoed";
-    /// Admins have signed two bundles of one number.
+    /// Admins have signed two bundles with the same version.
     BundleForked = "bundle.forked";
-    /// A key, KEK or token domain has its name.
+    /// A key, KEK or token domain has been created.
     KeyCreated = "key.created";
     /// A threshold key has new shares.
     KeyReshared = "key.reshared";
@@ -74,27 +75,27 @@ kinds! {
     KeyErased = "key.erased";
     /// A version of a KEK is made or changed.
     KekChanged = "kek.changed";
-    /// A KEK has wrapped or opened something.
+    /// A KEK has wrapped or unwrapped data.
     KekUsed = "kek.used";
     /// A token domain is changed.
     DomainChanged = "domain.changed";
-    /// A token domain has kept, shown or deleted cards.
+    /// A token domain has stored, revealed or deleted card numbers.
     DomainUsed = "domain.used";
     /// This node has backed up its share.
     BackupWritten = "backup.written";
-    /// A key with one home has come from a backup.
+    /// A key that has a home node has been restored from a backup.
     BackupRestored = "backup.restored";
     /// This node has started.
     NodeStarted = "node.started";
-    /// This machine is new, and votes from here on.
+    /// This new machine has finished state sync, and now votes.
     NodeJoined = "node.joined";
-    /// A machine has lost its seat.
+    /// A machine has been removed from the roster.
     NodeLeft = "node.left";
     /// Another operator accepts this node after a restore.
     NodeAccepted = "node.accepted";
     /// This node has banned a peer for a key.
     NodeBanned = "node.banned";
-    /// Its operator has lifted that ban.
+    /// This node's operator has lifted a ban.
     NodeUnbanned = "node.unbanned";
 }
 
@@ -104,7 +105,8 @@ impl Kind {
         Self::ALL.iter().copied().find(|kind| kind.type_name() == name)
     }
 
-    /// Whether there can be thousands a second. Those are sent only where they are named.
+    /// Whether this type can occur thousands of times a second. Such events are sent only if a filter names the type
+    /// explicitly.
     pub fn is_bulk(self) -> bool {
         matches!(self, Self::KekUsed | Self::DomainUsed)
     }

@@ -1,12 +1,14 @@
-//! A node's log as events for other systems. The log is the outbox: it is dense, append-only and written in the step that
-//! it tells of, so a sink is no more than a [`Position`] in it.
+//! Presents a node's audit log as events for other systems. The log serves as the outbox: it has no gaps, is
+//! append-only, and is written in the same batch as the change it records. A sink therefore needs only a [`Position`]
+//! in it.
 //!
-//! Does: turns leaves into CloudEvents 1.0 ([`Reader`]), picks those that a sink wants ([`Filter`]), words them for
-//! people ([`notice`]), signs webhooks ([`webhook`]), and says when to try again ([`retry`]).
-//! Does not: read a store, open a connection or know the time.
+//! This crate converts log entries into CloudEvents 1.0 ([`Reader`]), selects them for a sink ([`Filter`]), formats
+//! them for people ([`notice`]), signs webhooks ([`webhook`]) and schedules retries ([`retry`]). It does not read a
+//! store, open a connection or read a clock.
 //!
-//! Each field of an event is written by name, from a leaf or from what never changes after it. So a replay gives the
-//! same event, and nothing gets in by accident: no client's free text, payload, signature, token or card number.
+//! Each event field is set explicitly, from a log entry or from data that never changes afterwards. A replay therefore
+//! produces the same event. It also means that nothing is included by accident: no free text from a client, payload,
+//! signature, card token or card number.
 
 mod cluster;
 mod error;

@@ -1,18 +1,18 @@
-//! Events in words: a line for a terminal, a message for Slack, a card for Teams.
+//! Human-readable notices for events: a terminal line, a Slack message or a Teams card.
 //!
-//! A notice has no link and no button. An approval is a person's signature over what several nodes show, and nothing
-//! that arrives in a chat may look like a way around that. All text is sent as plain text, so that no name becomes one.
+//! A notice has no link and no button. An approval is an approver's signature over what several nodes display, and no
+//! chat message may look like a way around that. All text is sent as plain text, so that no name is rendered as a link.
 
 use crate::kind::Kind;
 use serde_json::{Value, json};
 
-/// Movements that a notice lists, the characters of a payee's name in it, and its longest line. With these it stays below
-/// the 3,000 characters of a section in Slack, even where each character of the names is escaped.
+/// Limits on the number of movements in a notice, the length of a payee's name, and the length of a line. They keep a
+/// notice below Slack's 3,000 characters per section, even if every character of the names is escaped.
 const MOVEMENTS_SHOWN: usize = 5;
 const NAME_MAX_CHARS: usize = 40;
 const LINE_MAX_CHARS: usize = 260;
 
-/// Fields of an event's data that words leave out: digests, and what the first words have.
+/// Data fields omitted from a notice's field list: digests, and values that the start of the notice already covers.
 const UNSAID: [&str; 15] = [
     "tenant",
     "request",
@@ -31,7 +31,8 @@ const UNSAID: [&str; 15] = [
     "needs",
 ];
 
-/// Fields that tell amounts or rules. Chats are read by many, so those are told only where the operator says so.
+/// Fields that reveal amounts or rules. Chats have many readers, so these are included only if the operator enables
+/// them.
 const DETAILS: [&str; 5] = ["condition", "used", "max", "decimals", "transaction_id"];
 
 const NO_APPROVAL: &str = "This notice approves nothing, and no true one has a link or asks you to sign in.";
@@ -81,7 +82,7 @@ fn lines(event: &Value, details: bool) -> Vec<String> {
     lines.iter().map(|line| line.chars().take(LINE_MAX_CHARS).collect()).collect()
 }
 
-/// Words of our own alone.
+/// Returns the title, which consists only of fixed text.
 fn title(event: &Value) -> String {
     let pays = event.pointer("/data/movement_count").and_then(Value::as_u64).is_some_and(|count| count > 0);
     match kind(event) {

@@ -1,42 +1,43 @@
-//! Places in a node's log.
+//! Positions in a node's audit log.
 
 use crate::error::EventsError;
 use std::str::FromStr;
 use tally_domain::{NodeName, UnixMillis};
 
-/// A place among the events of one log.
+/// A position among the events of one audit log.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position {
-    /// Index of the leaf.
+    /// Index of the audit log entry.
     pub leaf: u64,
-    /// The number of an event among those of the leaf. Each sort of event has its own for ever, so there are gaps.
+    /// The event's number within its log entry. Each sort of event has a permanently assigned number, so there are
+    /// gaps.
     pub slot: u32,
 }
 
 impl Position {
-    /// Before all events of a leaf.
+    /// The position before all events of a log entry.
     pub fn at(leaf: u64) -> Self {
         Self { leaf, slot: 0 }
     }
 
-    /// Just behind the event at this place.
+    /// The position immediately after this event.
     #[must_use]
     pub fn after(self) -> Self {
         Self { slot: self.slot.saturating_add(1), ..self }
     }
 
-    /// As a cursor of this node's log, which [`Since`] reads.
+    /// Formats the position as a cursor into `node`'s log, which [`Since`] parses.
     pub fn cursor(self, node: &NodeName) -> String {
         format!("{node}/{}.{}", self.leaf, self.slot)
     }
 }
 
-/// Where to begin.
+/// The point from which to read events.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Since {
-    /// At the first leaf that is not before this moment.
+    /// The first log entry at or after this time.
     Moment(UnixMillis),
-    /// At a place in this node's log.
+    /// A position in the named node's log.
     Cursor(NodeName, Position),
 }
 

@@ -1,4 +1,4 @@
-//! Reads a log page by page, and gives its events.
+//! Reads an audit log page by page, and returns its events.
 
 use crate::event::{CloudEvent, Told};
 use crate::filter::Filter;
@@ -14,16 +14,17 @@ use tally_domain::{
 };
 use tally_policy::{Bundle, Need};
 
-/// Leaves of a page: a millisecond or two of reading, and at most 16 MiB.
+/// Audit log entries per page. A page takes a millisecond or two to read, and is at most 16 MiB.
 pub const PAGE_LEAVES: u32 = 256;
 
-/// A node's log, and what never changes about the things that it names. An error is a [`Refusal`] such as `STORAGE`.
+/// Access to a node's audit log, and to immutable data about the objects that it refers to. Every error is a
+/// [`Refusal`] such as `STORAGE`.
 #[expect(clippy::missing_errors_doc, reason = "all methods fail alike")]
 pub trait Log {
-    /// Leaves from an index on, at most `limit`.
+    /// Returns up to `limit` log entries, starting at index `from`.
     fn leaves(&self, from: u64, limit: u32) -> Result<Vec<Vec<u8>>, Refusal>;
 
-    /// What a request id was taken for, and where.
+    /// The intent that a request ID is reserved for, and its position in the log.
     fn origin(&self, tenant: &Tenant, request: RequestId) -> Result<Option<RequestOrigin>, Refusal>;
 
     /// The tenants that have a request of this id.
@@ -32,28 +33,28 @@ pub trait Log {
     /// The bundle of this digest; without one, the bundle that was active at that time.
     fn bundle(&mut self, digest: Option<Digest>, at: UnixMillis) -> Result<Option<Arc<Bundle>>, Refusal>;
 
-    /// What a request to sign does, if it can be decoded.
+    /// The effects of a signing request, if it can be decoded.
     fn facts(&self, intent: &Intent, edition: Edition) -> Result<Option<Facts>, Refusal>;
 
-    /// The approvals that a request needs while it has none.
+    /// The approvals that a request needs before any has been given.
     fn needs(&self, intent: &Intent, bundle: &Bundle, at: UnixMillis) -> Result<Vec<Need>, Refusal>;
 
-    /// The id on its chain of a signed transaction.
+    /// The on-chain ID of a signed transaction.
     fn transaction_id(&self, tenant: &Tenant, request: RequestId) -> Result<Option<String>, Refusal>;
 
-    /// What a freeze has stopped, if that is known.
+    /// The scope of a freeze, if known.
     fn freeze_scope(&self, name: &FreezeName) -> Result<Option<Scope>, Refusal>;
 
-    /// Whose key it is.
+    /// The tenant that owns a key.
     fn owner(&self, key: &KeyName) -> Option<Tenant>;
 }
 
-/// The events of some leaves.
+/// The events from a range of audit log entries.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Page {
-    /// In the order of the log.
+    /// The events, in log order.
     pub events: Vec<CloudEvent>,
-    /// Where the next page begins; where this one did, if the log has no more.
+    /// The start of the next page. It equals this page's start if the log has no more entries.
     pub next: Position,
 }
 
@@ -66,12 +67,13 @@ pub struct Reader<L> {
 }
 
 impl<L: Log> Reader<L> {
-    /// A reader of the events that a filter takes.
+    /// Creates a reader of the events that match a filter.
     pub fn new(log: L, cluster: ClusterId, filter: Filter) -> Self {
         Self { log, filter, known: request::Known::default(), cluster }
     }
 
-    /// The next events from a place on, of leaves before `end`. A page may have none, although the log goes on.
+    /// Returns the next page of events from position `from`, reading only log entries before `end`. An empty page does
+    /// not mean that the log has ended.
     ///
     /// # Errors
     /// `STORAGE`, `TAMPERED`.

@@ -1,4 +1,4 @@
-//! Events of the course of a request.
+//! Events about a request's lifecycle.
 
 mod about;
 mod limits;
@@ -18,7 +18,7 @@ use tally_domain::reason::Class;
 use tally_domain::source::SourceStatement;
 use tally_domain::{Approval, Digest, NodeName, Reason, Refusal, RequestId, Tenant, approval};
 
-/// The slots of the events of a decision. Those of its limits follow.
+/// The slot numbers of a decision's events. Limit events come last.
 const ASKED: u32 = 0;
 const VERDICT: u32 = 1;
 const LIMITS: u32 = 2;
@@ -67,7 +67,7 @@ impl<L: Log> Reader<L> {
         Ok(Vec::from_iter(told))
     }
 
-    /// What events leave out of a request, for a reader within the node. `None` if the log does not have its intent.
+    /// Returns the request details that events omit, for use inside the node. `None` if the intent is not in the log.
     ///
     /// # Errors
     /// `STORAGE`, `TAMPERED`.
@@ -82,7 +82,7 @@ impl<L: Log> Reader<L> {
         self.known.about(&mut self.log, at, &Request::new(tenant, id, intent))?.particulars(&mut self.log)
     }
 
-    /// Why a person has rejected a request, by the event of that; empty if the person has not said.
+    /// Returns the approver's reason for a rejection event, or an empty string if none was given.
     ///
     /// # Errors
     /// `STORAGE`, `TAMPERED`.
@@ -94,7 +94,7 @@ impl<L: Log> Reader<L> {
         })
     }
 
-    /// The hash of a leaf, if the log has it.
+    /// The hash of an audit log entry, if it exists.
     ///
     /// # Errors
     /// `STORAGE`.
@@ -102,7 +102,7 @@ impl<L: Log> Reader<L> {
         Ok(self.log.leaves(index, 1)?.first().map(|leaf| tally_audit::merkle::leaf_hash(leaf)))
     }
 
-    /// An event with all that is said of every request, if the filter wants its kind.
+    /// Builds an event with the fields common to all request events, if the filter selects its kind.
     fn tell(&mut self, kind: Kind, at: Leaf, request: &Request) -> Result<Option<Told>, Refusal> {
         if !self.filter.wants(kind) {
             return Ok(None);
@@ -120,9 +120,9 @@ impl<L: Log> Reader<L> {
     ) -> Result<Vec<Told>, Refusal> {
         let (kind, instance, data) = match verdict {
             Verdict::Permitted { rule } => (Some(Kind::Permitted), rule, json!({ "rule": rule })),
-            // The id is another request's, of which this says nothing.
+            // The ID belongs to a different request, which this decision does not concern.
             Verdict::Refused { reason, .. } if reason == Reason::RequestIdConflict.as_str() => return Ok(Vec::new()),
-            // The leaf that it waits follows.
+            // A separate log entry follows, which records that the request is pending approval.
             Verdict::Refused { reason, .. } if reason == Reason::ApprovalsRequired.as_str() => {
                 (None, reason, Value::Null)
             }
@@ -139,7 +139,7 @@ impl<L: Log> Reader<L> {
         }
         let about = self.known.about(&mut self.log, at, request)?;
         let mut all = Vec::new();
-        // Each call that goes well with a KEK or with cards has one event of its own, for those who ask for it.
+        // A successful KEK or card call has its own opt-in event, and produces no request events.
         if !(about.is_bulk && kind == Some(Kind::Permitted)) {
             all.extend(about.is_first_decided_at(at).then(|| about.told(Kind::Asked).slot(ASKED)));
             let told = kind.map(|kind| about.told(kind).slot(VERDICT).instance(instance).with(data));
@@ -174,7 +174,8 @@ impl<L: Log> Reader<L> {
         Ok(about.told(Kind::Waiting).instance(waiting.bundle).with(data))
     }
 
-    /// The end of a wait or of a session. Its leaf names no tenant, and two tenants may use one id.
+    /// Builds the event for an expired approval period or a failed session. The log entry names no tenant, and two
+    /// tenants may use the same request ID.
     fn ended(
         &mut self,
         at: Leaf,
@@ -207,7 +208,7 @@ impl<L: Log> Reader<L> {
     }
 }
 
-/// Whether something did not work, as opposed to somebody saying no.
+/// Whether the reason is an operational failure rather than a denial.
 fn is_failure(reason: &str) -> bool {
     Reason::parse(reason).is_some_and(|reason| {
         use Class::{Aborted, DataLoss, DeadlineExceeded, Internal, Unavailable};

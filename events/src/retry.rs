@@ -1,7 +1,8 @@
-//! When a sink that has failed is tried again.
+//! The retry schedule for a failing sink.
 //!
-//! Events leave in order, so a sink has one delivery to repeat, not one for each event. That allows more tries than the
-//! example of Standard Webhooks has, and a receiver that was away for a minute is served again in seconds.
+//! Events are sent in order, so a sink retries one delivery rather than one per event. That allows more retries than
+//! the example schedule in Standard Webhooks. Delivery to a receiver that was unreachable for a minute resumes within
+//! seconds.
 
 use tally_domain::UnixMillis;
 
@@ -9,17 +10,17 @@ use tally_domain::UnixMillis;
 const PAUSE_MIN_MS: u64 = 1_000;
 const PAUSE_MAX_MS: u64 = 60 * 60 * 1_000;
 
-/// The pause is this part of the time that the sink has failed, so pauses grow exponentially.
+/// The pause is the duration of the outage divided by this, so pauses grow exponentially.
 const PAUSE_DIVISOR: u64 = 4;
 
 /// Longest `Retry-After` that is obeyed.
 const ASKED_MAX_MS: u64 = 24 * PAUSE_MAX_MS;
 
-/// After so long without a success a sink is dead: a long weekend does not suffice.
+/// A sink is considered dead after this long without a success. The period outlasts a long weekend.
 pub const DEAD_AFTER_MS: u64 = 5 * 24 * PAUSE_MAX_MS;
 
-/// The time of the next try; `None` when the sink is dead. `asked_ms` is how long the receiver has asked to wait, and
-/// `chance` adds up to a tenth, so that the nodes of a cluster do not come back together.
+/// Returns the time of the next retry, or `None` if the sink is dead. `asked_ms` is the delay that the receiver
+/// requested. `chance` adds up to 10% of jitter, so that the nodes of a cluster do not retry together.
 pub fn next_try(failing_since: UnixMillis, now: UnixMillis, asked_ms: u64, chance: u64) -> Option<UnixMillis> {
     let failed_ms = now.0.saturating_sub(failing_since.0);
     let pause = (failed_ms / PAUSE_DIVISOR).clamp(PAUSE_MIN_MS, PAUSE_MAX_MS).max(asked_ms.min(ASKED_MAX_MS));

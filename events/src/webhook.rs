@@ -9,11 +9,11 @@ use std::ops::RangeInclusive;
 use tally_domain::UnixMillis;
 use zeroize::Zeroizing;
 
-/// How a secret begins, and its length, by the specification.
+/// The prefix and the allowed lengths of a secret, as the specification defines them.
 const PREFIX: &str = "whsec_";
 const SECRET_BYTES: RangeInclusive<usize> = 24..=64;
 
-/// Most secrets of an endpoint: the old and the new one, while it changes.
+/// Maximum number of secrets per endpoint: the old and the new one during a rotation.
 const SECRETS_MAX: usize = 2;
 
 /// The secrets of one endpoint.
@@ -33,7 +33,8 @@ impl Secrets {
         all.filter(|all| (1..=SECRETS_MAX).contains(&all.len())).map(Self).ok_or(EventsError::Secret)
     }
 
-    /// The three headers of one try. Each try is signed anew: receivers refuse a time that is five minutes off.
+    /// Returns the three headers for one delivery attempt. Each attempt is signed again, because receivers reject a
+    /// timestamp that is five minutes off.
     pub fn headers(&self, id: &str, now: UnixMillis, body: &[u8]) -> [(&'static str, String); 3] {
         let timestamp = (now.0 / 1_000).to_string();
         let signature = |secret: &Zeroizing<Vec<u8>>| {

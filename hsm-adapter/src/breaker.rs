@@ -1,44 +1,44 @@
-//! The circuit breaker of a token: stops calls to a token that keeps failing, and says when to try it again. Pure: the
-//! clock is an argument.
+//! An HSM's circuit breaker. It stops calls to an HSM that keeps failing, and decides when to probe it again. The code
+//! is pure: the time is an argument.
 
 use std::time::{Duration, Instant};
 use tally_domain::ports::hsm::BreakerState;
 
-/// Failures of the device in a row that open the breaker. One may be an accident, three are not.
+/// The number of consecutive device failures that open the breaker. A single failure may be transient.
 const FAILURES_MAX: u32 = 3;
 
-/// First wait before the token is tried again; doubles with each try that fails.
+/// Initial delay before the HSM is probed. It doubles after each failed probe.
 const WAIT_FIRST: Duration = Duration::from_millis(100);
 
-/// Longest wait: what an operator who mends a token will put up with.
+/// Maximum delay, kept short so that an operator who repairs an HSM sees it recover promptly.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// The breaker of one token.
+/// The circuit breaker of one HSM.
 #[derive(Debug)]
 pub enum Breaker {
-    /// Operations go to the token.
+    /// Operations go to the HSM.
     Closed {
         /// Failures in a row.
         failures: u32,
     },
-    /// Operations fail at once. Tried again at `until`.
+    /// Operations fail immediately. The HSM is probed at `until`.
     Open {
-        /// When the next try is due.
+        /// The time of the next probe.
         until: Instant,
-        /// The wait before this try; doubles if the try fails.
+        /// The delay before this probe. It doubles if the probe fails.
         wait: Duration,
     },
-    /// A try is on its way; given up at `until`.
+    /// A probe is in progress, and times out at `until`.
     HalfOpen {
-        /// When the try counts as failed.
+        /// The probe's deadline.
         until: Instant,
-        /// The wait before this try; doubles if the try fails.
+        /// The delay before this probe. It doubles if the probe fails.
         wait: Duration,
     },
 }
 
 impl Breaker {
-    /// Closed.
+    /// Creates a closed breaker.
     pub fn new() -> Self {
         Self::Closed { failures: 0 }
     }
@@ -59,8 +59,8 @@ impl Breaker {
         }
     }
 
-    /// Records a failure of the device. `jitter` (0 to 1) keeps nodes from trying in step. Returns whether this opened
-    /// the breaker.
+    /// Records a device failure, and returns whether it opened the breaker. `jitter` (0 to 1) keeps nodes from probing
+    /// in lockstep.
     pub fn failed(&mut self, now: Instant, jitter: f64) -> bool {
         let Self::Closed { failures } = self else { return false };
         *failures += 1;
@@ -71,7 +71,7 @@ impl Breaker {
         opens
     }
 
-    /// Whether to try the token now. If so, the try counts as failed after `within`.
+    /// Returns whether to probe the HSM now. If so, the probe times out after `within`.
     pub fn begin_try(&mut self, now: Instant, within: Duration) -> bool {
         let (Self::Open { until, wait } | Self::HalfOpen { until, wait }) = *self else { return false };
         if now < until {
@@ -81,7 +81,7 @@ impl Breaker {
         true
     }
 
-    /// Records the outcome of a try.
+    /// Records the outcome of a probe.
     pub fn tried(&mut self, works: bool, now: Instant, jitter: f64) {
         if let (Self::Open { wait, .. } | Self::HalfOpen { wait, .. }, false) = (&*self, works) {
             let wait = (*wait * 2).min(WAIT_MAX);
@@ -133,7 +133,7 @@ mod tests {
         assert_eq!(wait, WAIT_MAX);
         now += wait;
         assert!(breaker.begin_try(now, WAIT_MAX));
-        // A try that never comes back does not keep the next from being made.
+        // A probe that never returns does not prevent the next one.
         now += WAIT_MAX;
         assert!(breaker.begin_try(now, WAIT_MAX));
         breaker.tried(true, now, 1.0);

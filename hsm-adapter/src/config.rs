@@ -1,4 +1,4 @@
-//! The adapter's configuration: which token, with which PIN, by how many workers.
+//! The adapter's configuration: the HSM, its PIN and the number of workers.
 
 use crate::profile::Profile;
 use serde::{Deserialize, Serialize};
@@ -7,28 +7,28 @@ use std::time::Duration;
 use tally_domain::SecretBytes;
 use tally_domain::ports::hsm::HsmError;
 
-/// Most workers: tokens allow few sessions, and a worker is a thread.
+/// Maximum number of workers. HSMs allow few sessions, and each worker is a thread.
 pub const WORKERS_MAX: u32 = 64;
 
-/// Where a node's token is and how it is used.
+/// The location of a node's HSM, and the settings for using it.
 pub struct Config {
     /// The PKCS#11 library.
     pub module: PathBuf,
-    /// The token's label.
+    /// The PKCS#11 token label.
     pub token_label: String,
-    /// The token's serial number. May be left out only where a single token has the label.
+    /// The PKCS#11 token's serial number. It may be omitted only if the label is unique.
     pub token_serial: Option<String>,
     /// The user PIN.
     pub pin: SecretBytes,
-    /// Sessions that work at the same time, 1 to [`WORKERS_MAX`].
+    /// The number of concurrent sessions, 1 to [`WORKERS_MAX`].
     pub workers: u32,
     /// How long one operation may take, waiting in the queue included.
     pub deadline: Duration,
-    /// The operator's profile of the token's capabilities, in place of the built-in profile of its model.
+    /// The operator's capability profile for the HSM, which overrides the built-in profile of its model.
     pub profile: Option<Profile>,
-    /// The token's role in its node.
+    /// The HSM's role in its node.
     pub role: Role,
-    /// Whether the node has a recovery key. Only then may the token hold keys of clients that it has unwrapped from a copy.
+    /// Whether the node has a recovery key. Only then may the HSM hold client keys that it unwrapped from a backup.
     pub recoverable: bool,
     /// Whether modules that record the calls passing through them may be used.
     pub mode: Mode,
@@ -43,14 +43,14 @@ pub enum Mode {
     Development,
 }
 
-/// A token's role in its node.
+/// An HSM's role in its node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Role {
-    /// The node's only token. Its KEKs are made on it and never leave it.
+    /// The node's only HSM. Its KEKs are generated in it and never leave it.
     Only,
-    /// The first of two tokens. It makes all keys; its KEKs can be copied to the standby.
+    /// The first of two HSMs. It generates all keys, and its KEKs can be copied to the standby.
     Primary,
-    /// The second of two tokens. It wraps while the primary cannot.
+    /// The second of two HSMs. It wraps while the primary is unavailable.
     Standby,
 }
 
@@ -70,7 +70,7 @@ impl Config {
     }
 }
 
-/// An error that an operator has to mend.
+/// An error that an operator must fix.
 pub(crate) fn configuration(what: String) -> HsmError {
     HsmError::Configuration { what }
 }

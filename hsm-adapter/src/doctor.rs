@@ -1,9 +1,11 @@
-//! Examines a token that is to become a node's: what it offers, whether its answers are right, and how it differs. The
-//! result is a capability file for the node's configuration, and a line for each check.
+//! Examines an HSM before a node uses it: its features, the correctness of its results, and its quirks. The output is a
+//! capability file for the node's configuration, and a line for each check.
 //!
-//! Keys that are there are left alone. The checks make their own objects and remove them again: in a session or, where
-//! that was ordered, on the token under a label of its own. The module is called in a process of its own ([`mod@examine`]
-//! starts it and [`attend`] is its main function), so that a module that crashes or hangs is a finding.
+//! Existing keys are not touched. The checks create their own objects and remove them afterwards. These are session
+//! objects or, if requested, persistent objects with a dedicated label.
+//!
+//! The module runs in a child process, so that a crash or hang can be reported as a finding. [`mod@examine`] starts
+//! that process, and [`attend`] is its main function.
 
 mod attributes;
 mod capability;
@@ -26,23 +28,23 @@ use std::path::PathBuf;
 
 pub use examine::{attend, examine};
 
-/// Which token to examine, and how far.
+/// The parameters of an examination: the HSM and the extent of the checks.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Order {
     /// The PKCS#11 library.
     pub module: PathBuf,
-    /// The token's label.
+    /// The PKCS#11 token label.
     pub label: String,
-    /// The token's serial number. May be left out only where a single token has the label.
+    /// The PKCS#11 token's serial number. It may be omitted only if the label is unique.
     pub serial: Option<String>,
     /// File with the user PIN.
     pub pin_file: PathBuf,
-    /// Whether objects may be stored on the token, and removed again.
+    /// Whether checks may create persistent objects in the HSM, which they remove afterwards.
     pub write_token_objects: bool,
     /// Only say what would be done.
     pub dry_run: bool,
-    /// Longest that one check may take, in seconds.
+    /// Timeout for one check, in seconds.
     pub patience_s: u64,
 }
 
@@ -51,24 +53,24 @@ pub struct Order {
 pub struct Report {
     /// One or more for each check.
     pub findings: Vec<Finding>,
-    /// The capability file, if the token could be looked at.
+    /// The capability file, if the HSM could be examined.
     pub capability: Option<String>,
-    /// Whether a node can use the token; unknown after a dry run.
+    /// Whether a node can use the HSM. `None` after a dry run.
     pub usable: Option<bool>,
 }
 
-/// What a check found.
+/// One finding of a check.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
-    /// Which check.
+    /// The name of the check.
     pub check: String,
     /// The verdict.
     pub verdict: Verdict,
     /// Whether a node needs what was checked.
     pub needed: bool,
-    /// What was seen.
+    /// The observed behaviour.
     pub what: String,
-    /// What to do about it, if anything.
+    /// The recommended action, if any.
     pub todo: Option<String>,
 }
 
@@ -76,23 +78,23 @@ pub struct Finding {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Verdict {
-    /// As it should be.
+    /// The HSM behaves as expected.
     Ok,
-    /// Unlike other tokens, but a node can live with it.
+    /// The HSM differs from others in a way that a node tolerates.
     Differs,
-    /// The token refuses it.
+    /// The HSM rejects the operation.
     Refused,
-    /// The token does not offer it.
+    /// The HSM does not support the operation.
     NotOffered,
-    /// The token does it wrongly.
+    /// The HSM performs the operation incorrectly.
     Wrong,
     /// The call fails.
     Failed,
-    /// The call ended the process.
+    /// The call crashed the process.
     Crashed,
     /// The call did not return in time.
     Hangs,
-    /// A dry run: it would be done.
+    /// The check was not run, for example in a dry run.
     Planned,
 }
 
@@ -108,7 +110,7 @@ struct Check {
     makes: &'static str,
     /// Whether a node needs what is checked.
     needed: bool,
-    /// Whether it stores objects on the token.
+    /// Whether the check creates persistent objects in the HSM.
     stores: bool,
     run: fn(&Patient<'_>) -> Result<Vec<Finding>, Fault>,
 }
@@ -119,7 +121,7 @@ const fn check(name: &'static str, makes: &'static str, run: fn(&Patient<'_>) ->
     Check { name, makes, needed: true, stores: false, run }
 }
 
-/// A check of something that a node can do without, or without a part of.
+/// A check of a feature that is wholly or partly optional for a node.
 const fn extra(name: &'static str, makes: &'static str, run: fn(&Patient<'_>) -> Result<Vec<Finding>, Fault>) -> Check {
     Check { name, makes, needed: false, stores: false, run }
 }
@@ -175,7 +177,7 @@ impl Check {
     }
 }
 
-/// A finding of a check that has come to its end; the check's name and need are filled in by its caller.
+/// Creates a finding for a check that ran to completion. The check's caller fills in `check` and `needed`.
 fn found(verdict: Verdict, what: impl Into<String>) -> Finding {
     Finding { check: String::new(), verdict, needed: true, what: what.into(), todo: None }
 }
@@ -185,7 +187,7 @@ impl Finding {
         Self { todo: Some(todo.into()), ..self }
     }
 
-    /// Marks a finding that a node can live with, whatever the verdict.
+    /// Marks a finding as tolerable for a node, whatever the verdict.
     fn optional(self) -> Self {
         Self { needed: false, ..self }
     }

@@ -45,8 +45,8 @@ const STARTS: [&str; 13] = [
     "CLOUDSDK_CONFIG",
 ];
 
-/// Parts of names that concern tokens of any vendor: `SOFTHSM2_CONF`, `YUBIHSM_PKCS11_CONF`, `P11NETHSM_CONFIG_FILE`,
-/// `TPM2_PKCS11_STORE`, `OPENCRYPTOKI_TRACE_LEVEL`.
+/// Substrings that mark HSM variables of any vendor, such as `SOFTHSM2_CONF`, `YUBIHSM_PKCS11_CONF`,
+/// `P11NETHSM_CONFIG_FILE`, `TPM2_PKCS11_STORE` and `OPENCRYPTOKI_TRACE_LEVEL`.
 const PARTS: [&str; 4] = ["PKCS11", "P11", "HSM", "CRYPTOKI"];
 
 fn is_needed(name: &OsStr) -> bool {
@@ -56,8 +56,8 @@ fn is_needed(name: &OsStr) -> bool {
         || PARTS.iter().any(|part| name.to_ascii_uppercase().contains(part))
 }
 
-/// The environment of a module's process: the variables of `inherited` that it needs, and the `configured` ones, which
-/// win.
+/// Builds the environment of a module's process from the `inherited` variables that it needs and the `configured` ones.
+/// Configured values take precedence.
 pub fn of_module(
     inherited: impl Iterator<Item = (OsString, OsString)>,
     configured: &BTreeMap<String, PathBuf>,

@@ -1,4 +1,4 @@
-//! What a PKCS#11 return code means, by the function that gave it: one table, for all modules.
+//! Classifies PKCS#11 errors by return code and function. One table serves all modules.
 
 use crate::config::configuration;
 use cryptoki::context::Function;
@@ -11,19 +11,19 @@ use tally_domain::ports::hsm::HsmError;
 pub enum Class {
     /// The session, the login or a handle is gone: a new session may help.
     Session,
-    /// The token or the way to it is broken: counts against it.
+    /// The HSM or the connection to it has failed. This counts towards opening the circuit breaker.
     Device,
-    /// The PIN is refused: never tried again.
+    /// The PIN was rejected, and is never tried again.
     Auth,
-    /// The data is bad, or there is no such key. Says nothing of the token.
+    /// The data is invalid, or the key does not exist. This says nothing about the HSM's health.
     Input,
-    /// The token works and will not do this: an operator has to look.
+    /// The HSM works but rejects the operation. An operator must investigate.
     Refused,
-    /// No time was left to ask.
+    /// The operation ran out of time, or the HSM was too busy to accept it.
     Late,
-    /// Either the data or the token is bad: a probe with the same key tells which (S-4.2).
+    /// Either the data or the HSM is at fault. A probe with the same key determines which (S-4.2).
     Doubt,
-    /// Either the session or the token is bad: a signature on a new session tells which.
+    /// Either the session or the HSM is at fault. A signature on a new session determines which.
     Unknown,
 }
 
@@ -40,7 +40,7 @@ impl Fault {
         Self { class: Class::Session, error: HsmError::Device { operation: function, code: code.into() } }
     }
 
-    /// A wrong answer of the token to `function`.
+    /// An incorrect result from the HSM for `function`.
     pub fn broken(function: &'static str, what: &str) -> Self {
         Self { class: Class::Device, error: HsmError::Device { operation: function, code: what.into() } }
     }
@@ -88,7 +88,7 @@ impl From<Error> for Fault {
     }
 }
 
-/// The table: codes that mean something else from some functions, and then all others.
+/// Classifies a return code. Function-specific meanings take precedence over the general ones.
 fn class(function: Function, rv: RvError) -> Class {
     use Function as F;
     use RvError as R;
@@ -103,11 +103,13 @@ fn class(function: Function, rv: RvError) -> Class {
             F::Decrypt,
             R::EncryptedDataInvalid | R::EncryptedDataLenRange | R::UnknownErrorCode(CKR_AEAD_DECRYPT_FAILED),
         ) => Class::Input,
-        // SoftHSM 2.6 reports a wrong tag so (its issue 690), and any module a broken token.
+        // SoftHSM 2.6 reports a wrong tag this way (its issue 690), but any module may report a broken HSM the same
+        // way.
         (F::Decrypt, R::GeneralError | R::FunctionFailed | R::DataInvalid | R::DataLenRange) => Class::Doubt,
 
         (F::UnwrapKey, R::WrappedKeyInvalid | R::WrappedKeyLenRange) => Class::Input,
-        // SoftHSM 2.6 and Kryoptic (`CKR_DEVICE_ERROR`) report a changed blob so, and any module a broken token.
+        // SoftHSM 2.6 and Kryoptic (`CKR_DEVICE_ERROR`) report a modified blob this way, but any module may report a
+        // broken HSM the same way.
         (
             F::UnwrapKey,
             R::GeneralError | R::FunctionFailed | R::DeviceError | R::EncryptedDataInvalid | R::EncryptedDataLenRange,
@@ -117,7 +119,7 @@ fn class(function: Function, rv: RvError) -> Class {
     }
 }
 
-/// What a code means from any function.
+/// Classifies a return code regardless of the function.
 fn class_from_any(rv: RvError) -> Class {
     use RvError as R;
     match rv {
@@ -128,7 +130,7 @@ fn class_from_any(rv: RvError) -> Class {
         | R::KeyHandleInvalid
         | R::WrappingKeyHandleInvalid
         | R::UnwrappingKeyHandleInvalid
-        // A session with another operation stuck in it, or without the one begun, is of no more use.
+        // A session is unusable if another operation is stuck in it, or if it has lost the operation just started.
         | R::OperationActive
         | R::OperationNotInitialized => Class::Session,
 
@@ -169,7 +171,7 @@ fn class_from_any(rv: RvError) -> Class {
         | R::TokenWriteProtected
         | R::UserTypeInvalid => Class::Refused,
 
-        // GENERAL_ERROR and FUNCTION_FAILED from anything but decrypting, codes out of place, codes of vendors.
+        // GENERAL_ERROR and FUNCTION_FAILED outside decryption and unwrapping, unexpected codes, and vendor codes.
         _ => Class::Unknown,
     }
 }
@@ -240,7 +242,7 @@ mod tests {
         assert_eq!(of(Function::Decrypt, RvError::EncryptedDataInvalid).error, HsmError::Integrity);
         assert_eq!(of(Function::Sign, RvError::EncryptedDataInvalid).class, Class::Unknown);
         assert_eq!(of(Function::Login, RvError::PinIncorrect).error, HsmError::PinRefused);
-        // A code out of place must not latch the login.
+        // A PIN error from another function must not block future logins.
         assert_eq!(of(Function::Sign, RvError::PinIncorrect).class, Class::Unknown);
         for function in [Function::Login, Function::GenerateKeyPair] {
             let expired = of(function, RvError::PinExpired).error;

@@ -1,5 +1,5 @@
-//! The locks of a module: which operations may be inside it together. Every wait has a deadline, because a call into a
-//! module may never return, and a worker that hangs loses its locks.
+//! A module's locks, which decide which operations may run in it concurrently. Every wait has a deadline, because a
+//! call into a module may never return. A hung worker loses its locks.
 
 use crate::turn::wait;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
@@ -18,15 +18,16 @@ pub struct Gate {
 
 #[derive(Default)]
 struct State {
-    /// Operations inside, those that hang included.
+    /// The number of operations inside the module, including hung ones.
     inside: usize,
-    /// An operation inside has the module to itself, or waits for that.
+    /// An operation has exclusive access to the module, or is waiting for it.
     alone: bool,
     /// Workers that use keys.
     using: Vec<WorkerId>,
     /// The worker that finds, makes or destroys keys.
     changing: Option<WorkerId>,
-    /// Workers that wait to change keys. They go before workers that use keys, or they would wait for ever.
+    /// The number of workers waiting to change keys. They take priority over workers that use keys, to avoid
+    /// starvation.
     waiting: usize,
 }
 
@@ -54,7 +55,7 @@ impl Gate {
         Some(Inside(self))
     }
 
-    /// Takes the shared hold for using keys.
+    /// Takes the shared lock for using keys.
     pub fn using(&'static self, worker: WorkerId, due: Instant) -> Option<Hold> {
         let mut state = self.state();
         while state.changing.is_some() || state.waiting > 0 {
@@ -65,7 +66,7 @@ impl Gate {
         Some(Hold { gate: self, worker, changing: false })
     }
 
-    /// Takes the exclusive hold for finding, making or destroying keys (SoftHSM issue 573).
+    /// Takes the exclusive lock for finding, creating or destroying keys (SoftHSM issue 573).
     pub fn changing(&'static self, worker: WorkerId, due: Instant) -> Option<Hold> {
         let mut state = self.state();
         state.waiting += 1;
@@ -89,8 +90,8 @@ impl Gate {
         Some(Hold { gate: self, worker, changing: true })
     }
 
-    /// Releases the holds of a worker that hangs, so that others go on. The worker still counts as inside. The outcome
-    /// of its operation is unknown and is given to nobody.
+    /// Releases a hung worker's locks, so that others can continue. The worker still counts as inside the module. The
+    /// outcome of its operation is unknown and is never returned.
     pub fn abandon(&self, worker: WorkerId) {
         let mut state = self.state();
         state.using.retain(|d| *d != worker);
@@ -103,14 +104,16 @@ impl Gate {
     }
 }
 
-/// `None` after `due`: the watchdog has already abandoned this worker, which would keep a new hold for as long as it
-/// hangs. Called under the lock, so that a worker that is in time is abandoned only afterwards.
+/// Returns `None` after `due`. By then the watchdog has abandoned this worker, so a new lock would stay held for as
+/// long as the worker hangs. Called under the state mutex, so that a worker that passes the check can be abandoned only
+/// after it has its lock.
 fn in_time(due: Instant) -> Option<()> {
     (Instant::now() < due).then_some(())
 }
 
 impl Inside {
-    /// Waits until all other operations have left, and keeps them out. `None` if one stays, or also waits to be alone.
+    /// Waits for all other operations to leave the module, and blocks new ones. Returns `None` if one does not leave in
+    /// time, or also wants exclusive access.
     pub fn alone(&self, due: Instant) -> Option<Alone<'_>> {
         let gate = self.0;
         let mut state = gate.state();
@@ -133,8 +136,7 @@ impl Inside {
 }
 
 impl Hold {
-    /// Turns the exclusive hold into the shared one, with no change of keys in between. `None` for a worker that has been
-    /// abandoned.
+    /// Atomically downgrades the exclusive lock to a shared one. Returns `None` if the worker has been abandoned.
     pub fn into_using(mut self) -> Option<Self> {
         let mut state = self.gate.state();
         state.changing.take_if(|worker| *worker == self.worker)?;
@@ -194,7 +196,7 @@ mod tests {
         drop(second);
         gate.abandon(one);
         let changing = gate.changing(three, soon()).unwrap();
-        // What was taken from a worker is not given back by it.
+        // Dropping a lock that was already revoked has no effect.
         drop(first);
         assert!(gate.using(one, soon()).is_none());
         gate.abandon(three);

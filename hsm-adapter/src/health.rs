@@ -1,4 +1,4 @@
-//! The health of a token: its breaker, its regular checks, and how long operations take.
+//! An HSM's health: its circuit breaker, periodic checks and operation latencies.
 
 use crate::breaker::Breaker;
 use crate::fault::{Class, Fault};
@@ -8,24 +8,23 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tally_domain::ports::hsm::{BreakerState, HsmError, Latency, PinState};
 
-/// How often a token that works is tried: as often as a person would look.
+/// The interval between checks of a healthy HSM, about as often as an operator would look at it.
 const CHECK_EVERY: Duration = Duration::from_secs(10);
 
-/// How soon a token that failed once is tried again, so that a lasting fault opens the breaker before many operations
-/// fail.
+/// The delay before a check after a failure. It is short, so that a lasting fault opens the breaker before many
+/// operations fail.
 const CHECK_SOON: Duration = Duration::from_millis(100);
 
-/// Tries that fail before the module is started anew.
+/// The number of failed checks before the module is reinitialized.
 const TRIES_BEFORE_RESTART: u32 = 2;
 
 /// Durations that are kept for each operation: enough for a 99th percentile.
 const SAMPLES_MAX: usize = 256;
 
-/// Longest to make a pair of keys: a token looks for the primes of an RSA key for a second on average, and for several
-/// now and then.
+/// Timeout for generating a key pair. An HSM takes a second on average to find RSA primes, and occasionally several.
 const PAIR_MAX: Duration = Duration::from_secs(15);
 
-/// An operation of a token.
+/// An HSM operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Operation {
     Sign,
@@ -76,7 +75,7 @@ impl Operation {
         Self::Check,
     ];
 
-    /// The name of the operation, for people.
+    /// The operation's display name.
     pub fn name(self) -> &'static str {
         match self {
             Self::Sign => "signing",
@@ -103,7 +102,7 @@ impl Operation {
         }
     }
 
-    /// The time that the operation may take; `deadline` is the usual one.
+    /// Returns the operation's timeout, given the default `deadline`.
     pub fn time(self, deadline: Duration) -> Duration {
         match self {
             Self::MakePair | Self::MakeRecoverable | Self::RestoreKey => deadline.max(PAIR_MAX),
@@ -139,11 +138,11 @@ impl Operation {
 pub struct Check {
     /// Begin with a new session: the breaker is open, and this check may close it.
     pub anew: bool,
-    /// If it fails, the module may be started anew.
+    /// The module may be reinitialized if the check fails.
     pub restart: bool,
 }
 
-/// The health of one token.
+/// The health of one HSM.
 pub struct Health {
     state: Mutex<State>,
     random: RandomState,
@@ -166,7 +165,7 @@ struct Samples {
     count: u64,
 }
 
-/// The health as operators are shown it.
+/// A health snapshot for operators.
 pub struct Shown {
     pub breaker: BreakerState,
     pub pin: PinState,
@@ -175,7 +174,7 @@ pub struct Shown {
 }
 
 impl Health {
-    /// The health of a token that has just been connected to.
+    /// The initial health of a newly connected HSM.
     pub fn new(pin: PinState) -> Self {
         let now = Instant::now();
         let state = State {
@@ -214,7 +213,7 @@ impl Health {
         }
     }
 
-    /// Records a failure of the token: an error, or no answer.
+    /// Records an HSM failure: an error or a timeout.
     pub fn failed(&self, why: String) {
         let (now, jitter) = (Instant::now(), self.jitter());
         let mut state = self.state();
@@ -225,7 +224,7 @@ impl Health {
         }
     }
 
-    /// The check that is due now, if any. It may take `within`.
+    /// Returns the check that is due now, if any. `within` is its timeout.
     pub fn due(&self, within: Duration) -> Option<Check> {
         let now = Instant::now();
         let mut state = self.state();
@@ -265,7 +264,7 @@ impl Health {
         }
     }
 
-    /// The health for the operator.
+    /// Returns a health snapshot for the operator.
     pub fn show(&self) -> Shown {
         let state = self.state();
         let latencies = Operation::ALL.iter().zip(&state.samples).filter_map(|(o, s)| s.latency(o.name()));

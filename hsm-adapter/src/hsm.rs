@@ -1,4 +1,4 @@
-//! [`Pkcs11Hsm`], the HSM port on a PKCS#11 token: gives each operation to a pool of workers.
+//! [`Pkcs11Hsm`] implements the HSM port over PKCS#11. It submits each operation to a worker pool.
 
 mod backup;
 mod vault;
@@ -29,18 +29,19 @@ use tally_domain::ports::hsm::{
 };
 use tally_domain::{HsmScheme, PublicKey, SecretBytes};
 
-/// Longest time to load a module, log in and look at the token. A network HSM takes seconds; what takes longer hangs.
+/// Timeout for loading a module, logging in and inspecting the HSM. A network HSM takes seconds, so anything slower is
+/// treated as hung.
 pub const CONNECT_MAX: Duration = Duration::from_secs(30);
 
-/// Sessions beside those of the workers: the keeper's, and one to prove a new key on.
+/// Sessions needed in addition to the workers': one holds the login, and one tests new keys.
 const SESSIONS_BESIDE: u64 = 2;
 
 /// The worker that connects. Those of the pool are counted from 1.
 pub const FIRST_WORKER: WorkerId = WorkerId(0);
 
-/// A node's token, logged in, with its workers.
+/// A node's logged-in HSM and its workers.
 ///
-/// Fields drop in order: the workers' sessions close before the keeper's, which logs out.
+/// Fields drop in order, so the workers' sessions close before the login session, whose closing logs out.
 pub struct Pkcs11Hsm {
     pool: Pool<WorkerSession>,
     health: Arc<Health>,
@@ -50,7 +51,7 @@ pub struct Pkcs11Hsm {
     _login: LoggedIn,
 }
 
-/// Makes the identity key if the token has none; gives its public half. Blocks.
+/// Generates the identity key if the HSM has none, and returns its public key. Blocks.
 ///
 /// # Errors
 /// [`HsmError`].
@@ -67,13 +68,13 @@ pub fn provision(config: Config) -> Result<VerifyingKey, HsmError> {
 }
 
 impl Pkcs11Hsm {
-    /// Finds the token, logs in, refuses a token with keys that are not as they must be, and starts the workers. Blocks.
+    /// Finds the HSM, logs in and starts the workers. Fails if any key in the HSM has the wrong attributes. Blocks.
     ///
-    /// A PIN that the token has refused is not tried again in this process. While this process is logged in to the
-    /// token already, the PIN is not tried at all: PKCS#11 has one login for a process.
+    /// This process never retries a PIN that the HSM has rejected. If the process is already logged in to the HSM, the
+    /// PIN is not checked at all, because PKCS#11 has one login per process.
     ///
     /// # Errors
-    /// [`HsmError`]; [`HsmError::KeyNotFound`] when the token has no identity key.
+    /// [`HsmError`]; [`HsmError::KeyNotFound`] if the HSM has no identity key.
     pub fn connect(config: Config) -> Result<Self, HsmError> {
         within(CONNECT_MAX, "connecting", move |turn| Self::establish(config, turn))
     }
@@ -113,8 +114,8 @@ impl Pkcs11Hsm {
         })
     }
 
-    /// Answers what is queued, ends the workers and logs out; as dropping does. SoftHSM crashes when a process ends
-    /// while workers are inside it.
+    /// Answers the queued operations, stops the workers and logs out, as dropping does. SoftHSM crashes if a process
+    /// exits while workers are inside it.
     pub fn shutdown(self) {}
 
     /// How many workers hang in a call into the module, and how many workers there should be.
@@ -126,7 +127,7 @@ impl Pkcs11Hsm {
         &self.shared
     }
 
-    /// Gives an operation to the workers, unless the token is known to be down.
+    /// Submits an operation to the workers, unless the HSM is known to be down.
     fn ask<T: Send + 'static>(
         &self,
         operation: Operation,
@@ -273,7 +274,7 @@ fn callbacks(shared: &Arc<SharedState>, health: &Arc<Health>, deadline: Duration
     }
 }
 
-/// Queues a check. If it never comes back, the next one is due in time.
+/// Queues a health check. The next one is still scheduled if this one never returns.
 fn begin(work_queue: &Arc<WorkQueue<WorkerSession>>, health: &Arc<Health>, check: Check) {
     let health = Arc::clone(health);
     let operation = Operation::Check;
@@ -306,7 +307,7 @@ fn pin_state(worker: &WorkerSession) -> Result<PinState, Fault> {
     Ok(token.pin_state(&token.info()?))
 }
 
-/// Loads the module, finds the token and logs in.
+/// Loads the module, finds the HSM and logs in.
 pub fn log_in(config: Config, turn: &Turn) -> Result<(Arc<SharedState>, LoggedIn), Fault> {
     config.check()?;
     let module = Module::load(&config.module, config.mode)?;

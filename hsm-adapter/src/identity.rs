@@ -1,5 +1,5 @@
-//! A node's identity key: Ed25519, or ECDSA on P-256 where the token has no Ed25519, as in the FIPS modes of Thales Luna 7
-//! and AWS CloudHSM. Callers hold the module's lock for changing objects, except to sign.
+//! A node's identity key. It is Ed25519, or ECDSA on P-256 if the HSM lacks Ed25519, as in the FIPS modes of Thales
+//! Luna 7 and AWS CloudHSM. Callers hold the module's lock for changing objects, except when signing.
 
 use crate::config::configuration;
 use crate::fault::{Class, Fault};
@@ -13,10 +13,11 @@ use tally_domain::dsse::VerifyingKey;
 use tally_domain::ports::hsm::ObjectId;
 use tally_domain::{Digest, HsmScheme, PublicKey, spki};
 
-/// The scheme of a new identity on this token. The list of mechanisms does not tell: a mode may forbid what it lists.
+/// Chooses the scheme of a new identity key by trying it. The mechanism list is not reliable, because an HSM's mode may
+/// forbid a listed mechanism.
 pub fn scheme_for(session: &Session, templates: Templates) -> Result<HsmScheme, Fault> {
     match resident::try_signing(session, HsmScheme::Ed25519, templates) {
-        // Vendors refuse with codes of their own too. If P-256 works, the token is not broken.
+        // Some HSMs reject Ed25519 with a vendor-specific code. If P-256 works, the HSM is not broken.
         Err(fault) if matches!(fault.class, Class::Refused | Class::Unknown) => {}
         outcome => return outcome.map(|()| HsmScheme::Ed25519),
     }
@@ -38,7 +39,7 @@ fn unfit(seen: Templates) -> Fault {
     configuration(what).into()
 }
 
-/// Makes the pair; gives the private half.
+/// Generates the key pair, and returns the private key's handle.
 pub fn generate(session: &Session, templates: Templates) -> Result<ObjectHandle, Fault> {
     let scheme = scheme_for(session, templates)?;
     let (mechanism, public) = resident::public_template(IDENTITY_LABEL, ObjectId(IDENTITY_ID), scheme);
@@ -46,7 +47,7 @@ pub fn generate(session: &Session, templates: Templates) -> Result<ObjectHandle,
     Ok(session.generate_key_pair(&mechanism, &templates.fit(public), &private)?.1)
 }
 
-/// The public half, and how the token writes it.
+/// Returns the public key, and the encoding that the HSM uses for its point.
 pub fn public(session: &Session) -> Result<(VerifyingKey, EcPoint), Fault> {
     let found = resident::public_halves(session, ObjectId(IDENTITY_ID))?;
     let [only] = found.as_slice() else {
@@ -65,7 +66,8 @@ pub fn public(session: &Session) -> Result<(VerifyingKey, EcPoint), Fault> {
     Ok((key, if bare == *point { EcPoint::Raw } else { EcPoint::Der }))
 }
 
-/// Signs as [`VerifyingKey::verify`] wants it: for P-256 over the SHA-256 of the message, with the lower s.
+/// Signs in the form that [`VerifyingKey::verify`] expects. For P-256, that is over the message's SHA-256 and with low
+/// s.
 pub fn sign(session: &Session, key: ObjectHandle, public: &VerifyingKey, message: &[u8]) -> Result<Vec<u8>, Fault> {
     match public {
         VerifyingKey::Ed25519(_) => resident::sign(session, key, HsmScheme::Ed25519, message),

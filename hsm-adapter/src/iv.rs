@@ -1,34 +1,35 @@
-//! IVs of AES-GCM where we make them (S-4.3): 64 random bits, drawn from the token when the adapter starts, and a 32-bit
-//! counter (NIST SP 800-38D, section 8.2.1, with the random bits as the fixed field).
+//! Generates AES-GCM IVs for HSMs that take the IV from the caller (S-4.3). An IV consists of 64 random bits, drawn
+//! from the HSM after the adapter starts, and a 32-bit counter. This follows NIST SP 800-38D, section 8.2.1, with the
+//! random bits as the fixed field.
 //!
-//! INVARIANT: no two calls of one adapter are given one IV, and no IV begins with 64 zero bits: those are the check
-//! values' (docs/adr/0006).
+//! INVARIANT: an adapter never issues the same IV twice. No IV begins with 64 zero bits, because those IVs are reserved
+//! for key check values (docs/adr/0006).
 
 use crate::fault::Fault;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// As GCM likes them: 96 bits.
+/// The recommended IV length for GCM: 96 bits.
 pub const IV_BYTES: usize = 12;
 
 const PREFIX_BYTES: usize = 8;
 
-/// Random bytes for one series: a prefix, and another to hold against it.
+/// Random bytes for one series: a prefix, and a second value that is compared with it to detect a stuck generator.
 pub type Drawn = [[u8; PREFIX_BYTES]; 2];
 
-/// Gives IVs, each once.
+/// A generator of unique IVs.
 #[derive(Default)]
 pub struct Ivs(Mutex<Series>);
 
-/// IVs with one prefix; before the first one is begun, none are left.
+/// The IVs that share one prefix. The initial series is empty.
 #[derive(Default)]
 struct Series {
     prefix: [u8; PREFIX_BYTES],
-    /// Counts down to nothing.
+    /// The number of IVs left, which also serves as the counter.
     left: u64,
 }
 
 impl Ivs {
-    /// The next IV; `draw` gives random bytes for a new series, if one is due.
+    /// Returns the next IV. `draw` supplies random bytes if a new series is needed.
     pub fn next(&self, draw: impl Fn(&mut Drawn) -> Result<(), Fault>) -> Result<[u8; IV_BYTES], Fault> {
         loop {
             if let Some(iv) = self.series().next() {
@@ -47,7 +48,7 @@ impl Ivs {
 }
 
 impl Series {
-    /// One for each value of the counter.
+    /// The number of IVs in a series: one per counter value.
     const LENGTH: u64 = 1 << 32;
 
     fn next(&mut self) -> Option<[u8; IV_BYTES]> {
@@ -58,13 +59,13 @@ impl Series {
         Some(iv)
     }
 
-    /// Begins with another prefix, if nobody else has done so meanwhile.
+    /// Starts a series with a new prefix, unless another thread already has.
     fn renew(&mut self, [one, other]: Drawn) -> Result<(), Fault> {
         if self.left > 0 {
             return Ok(());
         }
         let prefix = if one == [0; PREFIX_BYTES] { other } else { one };
-        // By chance once in 2^63; by a generator that is stuck, always.
+        // This happens by chance once in 2^63 draws, but always if the generator is stuck.
         if one == other || prefix == self.prefix {
             return Err(Fault::broken("C_GenerateRandom", "the same bytes again"));
         }

@@ -1,5 +1,5 @@
-//! The keys we keep on a token: what they are made as, how they are found, and the check that they are what we asked for
-//! (S-4.4). Callers hold the module's lock for changing objects.
+//! The keys that a node stores in its HSM: their templates, their lookup, and the check of their attributes (S-4.4).
+//! Callers hold the module's lock for changing objects.
 
 use crate::config::{Role, configuration};
 use crate::fault::Fault;
@@ -22,13 +22,13 @@ const INDEX_LABEL: &str = "tally-index";
 /// `CKA_ID` of the identity key. A node has one; another label with this id is not ours.
 pub const IDENTITY_ID: [u8; 16] = *b"tally-identity-1";
 
-/// `CKA_ID` of the transfer key. A token has one.
+/// `CKA_ID` of the transfer key. An HSM has at most one.
 const TRANSFER_ID: [u8; 16] = *b"tally-transfer-1";
 
 /// AES-256.
 pub const SECRET_KEY_BYTES: u64 = 32;
 
-/// What decides the attributes of keys on one token.
+/// The settings that determine the attributes of keys in one HSM.
 #[derive(Clone, Copy)]
 pub struct Rules {
     pub role: Role,
@@ -37,16 +37,16 @@ pub struct Rules {
     pub templates: Templates,
 }
 
-/// A key that a node keeps on its token.
+/// A key that a node stores in its HSM.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Key {
     /// Signs votes' boot certificates and log checkpoints.
     Identity,
-    /// Seals the shares of one (key, epoch).
+    /// Encrypts the shares of one (key, epoch).
     Sealing(SealingKeyId),
     /// Wraps keys for clients.
     Kek(KekId),
-    /// Carries KEKs and keys of token domains between the two tokens of a node, which both have it.
+    /// Wraps KEKs and token domain keys for transfer between a node's two HSMs. Both HSMs hold it.
     Transfer,
     /// Signs for clients.
     Signing(ObjectId, HsmScheme),
@@ -92,7 +92,7 @@ impl Key {
         self.attributes_with(HsmScheme::Ed25519)
     }
 
-    /// The same, on a token whose identity key has this scheme.
+    /// Like `attributes`, for an HSM whose identity key has this scheme.
     pub fn attributes_with(self, identity: HsmScheme) -> Vec<Attribute> {
         let (label, key_type, mechanism, usage) = match self {
             Self::Identity => {
@@ -122,12 +122,13 @@ impl Key {
             Attribute::Label(label.into()),
             self.id(),
         ];
-        // Last: SoftHSM applies the attributes of a key that it unwraps one by one, and none after this one.
+        // `Modifiable(false)` must be last. SoftHSM applies an unwrapped key's attributes one by one, and accepts none
+        // after this one.
         common.into_iter().chain(usage).chain([Attribute::Modifiable(false)]).collect()
     }
 }
 
-/// The handle of a key, if the token has it, after checking its attributes.
+/// Returns a key's handle, if the HSM has the key, after checking its attributes.
 pub fn find(session: &Session, key: Key, rules: Rules) -> Result<Option<ObjectHandle>, Fault> {
     let found = session.find_objects(&[Attribute::Class(key.class()), key.id()])?;
     match found.as_slice() {
@@ -137,11 +138,11 @@ pub fn find(session: &Session, key: Key, rules: Rules) -> Result<Option<ObjectHa
     }
 }
 
-/// Makes a key on the token, where there is none.
+/// Generates a key that does not yet exist in the HSM.
 pub fn generate(session: &Session, key: Key, rules: Rules) -> Result<(), Fault> {
     if key.class() == ObjectClass::PRIVATE_KEY {
-        // An earlier try may have destroyed a private half with wrong attributes and left its public half, which is in
-        // the way.
+        // An earlier attempt may have destroyed a private key with wrong attributes and left its public key, which
+        // would conflict with the new one.
         for left in session.find_objects(&[Attribute::Class(ObjectClass::PUBLIC_KEY), key.id()])? {
             session.destroy_object(left)?;
         }
@@ -169,7 +170,8 @@ pub fn generate(session: &Session, key: Key, rules: Rules) -> Result<(), Fault> 
     keep(session, key, made, rules)
 }
 
-/// How often, and after what pause, a new key is looked for again: within half of an operation's usual time.
+/// The number of retries, and the pause between them, when looking up a new key. Together they fit in half of the
+/// default operation timeout.
 const LOOKS_AGAIN: usize = 10;
 const LOOK_PAUSE: std::time::Duration = std::time::Duration::from_millis(100);
 
@@ -203,7 +205,7 @@ pub fn keep(session: &Session, key: Key, made: ObjectHandle, rules: Rules) -> Re
     }
 }
 
-/// Refuses a token on which a private or secret key is not one of ours, or not as we make them (S-4.4).
+/// Rejects an HSM that holds a private or secret key that is not ours, or that has the wrong attributes (S-4.4).
 pub fn inspect(session: &Session, rules: Rules) -> Result<(), Fault> {
     for class in [ObjectClass::PRIVATE_KEY, ObjectClass::SECRET_KEY] {
         for handle in session.find_objects(&[Attribute::Class(class), Attribute::Token(true)])? {
@@ -226,7 +228,7 @@ pub fn inspect(session: &Session, rules: Rules) -> Result<(), Fault> {
     Ok(())
 }
 
-/// Tells which of our secret keys this is, by its label.
+/// Identifies one of our secret keys by its label.
 fn recognize(id: &[u8], named: &[Attribute]) -> Option<Key> {
     let id = id.try_into().ok()?;
     named.iter().find_map(|attribute| match attribute {
@@ -241,8 +243,8 @@ fn recognize(id: &[u8], named: &[Attribute]) -> Option<Key> {
     })
 }
 
-/// Checks that a key has the attributes that it was made with; and that it was generated on the token and never left
-/// it, unless it is one of those that a node's two tokens share, or that have a copy for the recovery key.
+/// Checks that a key's attributes match its template. Also checks that it was generated in the HSM and never left it,
+/// except for keys that a node's two HSMs share or that are backed up under the recovery key.
 fn check(session: &Session, key: Key, handle: ObjectHandle, rules: Rules) -> Result<(), Fault> {
     let born_here = [Attribute::Local(true), Attribute::AlwaysSensitive(true), Attribute::NeverExtractable(true)];
     let may_be_shared = matches!(key, Key::Kek(_) | Key::Transfer | Key::Vault(_));
@@ -252,7 +254,7 @@ fn check(session: &Session, key: Key, handle: ObjectHandle, rules: Rules) -> Res
     let wanted = |identity| [rules.templates.fit(key.attributes_with(identity)).as_slice(), origin].concat();
     let types: Vec<_> = wanted(HsmScheme::Ed25519).iter().map(Attribute::attribute_type).collect();
     let given = session.get_attributes(handle, &types)?;
-    // An identity of either scheme has the same attributes, with other values.
+    // Identity keys of both schemes have the same attribute types, with different values.
     let is_ecdsa = given.contains(&Attribute::KeyType(KeyType::EC));
     let wanted = wanted(if is_ecdsa { HsmScheme::EcdsaP256 } else { HsmScheme::Ed25519 });
     match wanted.iter().find(|w| !given.contains(w)) {
@@ -274,7 +276,7 @@ fn check(session: &Session, key: Key, handle: ObjectHandle, rules: Rules) -> Res
     }
 }
 
-/// For keys that wrap and unwrap, and do nothing else: a key that could also decrypt would give out the keys that it
+/// Usage attributes for keys that only wrap and unwrap. A key that could also decrypt would expose the keys that it
 /// wraps.
 fn wraps() -> Vec<Attribute> {
     vec![

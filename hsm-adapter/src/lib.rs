@@ -1,41 +1,47 @@
-//! A node's own PKCS#11 token behind [`tally_domain::ports::hsm::Hsm`].
+//! Implements [`tally_domain::ports::hsm::Hsm`] for a node's own PKCS#11 HSM.
 //!
-//! Does: finds the token by label and serial, logs in once, and signs with the node's identity key. Makes sealing keys
-//! that never leave the token, and seals and opens under them. Makes signing keys for clients, and signs with them.
-//! Makes KEKs, and wraps under them what the token draws or a client brings. Answers in time, or says that it did not.
-//! Survives lost sessions, hanging calls, errors and wrong answers of the module, and reconnects to a token that has
-//! come back.
+//! The adapter finds the HSM by label and serial number, logs in once, and signs with the node's identity key. It
+//! creates sealing keys that never leave the HSM, and encrypts and decrypts with them. It creates signing keys for
+//! clients and signs with them. It creates KEKs, and uses them to wrap data keys from the HSM or plaintext from
+//! clients.
 //!
-//! Does not: keep any key in software, fall back to one, unload a module, finalize one while a thread is inside (it
-//! crashes), or try a refused PIN again. The caller verifies clients' signatures, because it has the record of the key.
+//! Every operation finishes by its deadline or reports a timeout. The adapter survives lost sessions, hung calls,
+//! errors and incorrect results from the module, and reconnects when the HSM recovers.
 //!
-//! The two tokens of a node ([`TokenPair`]) hold the same KEKs. The primary makes them, and they are copied to the
-//! standby under a transfer key, which both got by [`provision_pair`] and neither gives out. While the primary cannot,
-//! the standby wraps and serves token domains; nothing else fails over.
+//! The adapter never stores a key in software or falls back to a software key. It never unloads a module, finalizes one
+//! while a thread is inside it (which crashes), or retries a rejected PIN. The caller verifies signatures made with
+//! client keys, because it has the key record.
 //!
-//! How: [`Pkcs11Hsm`] gives each operation to a pool of worker threads, each with a session of its own (`pool`,
-//! `worker_session`). Every wait ends when the operation is due (`turn`, `gate`). An error is classed by its code and
-//! the function that gave it (`fault`): a lost session is replaced and the operation begun again, a broken device
-//! counts (`health`, `breaker`). Differences between tokens are data (`profile`, `templates`, `profiles/*.toml`).
-//! What all tokens must compute alike is tested before a token is used (`selftest`). IVs are counted (`iv`).
+//! A node's two HSMs ([`TokenPair`]) hold the same KEKs. The primary generates them, and they are copied to the standby
+//! under a transfer key. [`provision_pair`] installs that key in both HSMs, and neither exports it. While the primary
+//! is unavailable, the standby wraps and serves token domains. Nothing else fails over.
 //!
-//! A module is best kept in a process of its own, `hsmd`. [`RemoteHsm`] is the port on the node's side (`remote`);
-//! [`serve()`] is the main loop of the process, around a [`Pkcs11Hsm`]; `wire` is the protocol between them. A process
-//! that crashes, hangs or is stopped is killed and replaced. [`doctor`] examines a token before a node is given it.
+//! [`Pkcs11Hsm`] submits each operation to a pool of worker threads, each with its own session (`pool`,
+//! `worker_session`). Every wait ends at the operation's deadline (`turn`, `gate`). Errors are classified by return
+//! code and function (`fault`). A lost session is replaced and the operation retried, while a device failure counts
+//! towards the circuit breaker (`health`, `breaker`). Differences between HSMs are described as data (`profile`,
+//! `templates`, `profiles/*.toml`). Computations on which all HSMs must agree are tested before use (`selftest`). IVs
+//! come from a counter (`iv`).
 //!
-//! Oddities of the modules, all of them measured:
+//! A module should run in its own process, `hsmd`. [`RemoteHsm`] implements the port on the node's side (`remote`).
+//! [`serve()`] is the process's main loop around a [`Pkcs11Hsm`], and `wire` is the protocol between the two. A process
+//! that crashes, hangs or is stopped is killed and replaced. [`doctor`] examines an HSM before a node uses it.
 //!
-//! - SoftHSM 2.6.1 fails now and then when objects are found while others are made. So finding, making and destroying
-//!   exclude everything else here.
-//! - It answers a wrong tag with `CKR_GENERAL_ERROR`. So a probe decides whether the data or the token is bad (S-4.2).
-//! - In a logged-out session it finds nothing instead of failing. So "nothing" is believed only while logged in and
-//!   while the identity key is found.
-//! - It applies the attributes of a key that it unwraps one by one. So `CKA_MODIFIABLE = false` comes last.
-//! - It finds no token that was made after it was initialized.
-//! - Its token file is empty for a moment during each login. So processes that share it take turns (`softhsm_lock`).
-//! - Kryoptic answers a curve that it does not have with `CKR_GENERAL_ERROR`. So connecting tries which keys a token
-//!   makes (`schemes`).
-//! - Both go on with the parent's sessions in a forked child. So a forked child is refused (`owner_process`).
+//! Observed quirks of the modules:
+//!
+//! - SoftHSM 2.6.1 occasionally fails when objects are searched for while others are created. Searching, creating and
+//!   destroying therefore take an exclusive lock.
+//! - SoftHSM reports a wrong tag as `CKR_GENERAL_ERROR`. A probe determines whether the data or the HSM is at fault
+//!   (S-4.2).
+//! - In a logged-out session, a SoftHSM search returns nothing instead of failing. An empty result is trusted only if
+//!   the session is logged in and can find the identity key.
+//! - SoftHSM applies an unwrapped key's attributes one by one, so `CKA_MODIFIABLE = false` comes last.
+//! - SoftHSM does not see a PKCS#11 token that was created after the module was initialized.
+//! - SoftHSM's token file is briefly empty during each login, so processes that share it take a lock (`softhsm_lock`).
+//! - Kryoptic reports an unsupported curve as `CKR_GENERAL_ERROR`, so the adapter probes the supported key types when
+//!   it connects (`schemes`).
+//! - Both modules keep using the parent's sessions in a forked child, so calls from a forked child are rejected
+//!   (`owner_process`).
 //!
 //! `cryptoki` logs an error for each mechanism that it has no name for; programs should filter its log target.
 

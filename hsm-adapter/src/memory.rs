@@ -1,5 +1,5 @@
-//! Locks the memory of a process, so that none of it gets into swap areas. Only locking all of it helps: libraries
-//! leave shares, PINs and what is computed with them anywhere in ordinary memory.
+//! Locks a process's memory so that none of it is swapped out. All of it must be locked, because libraries leave
+//! shares, PINs and derived values anywhere in ordinary memory.
 
 use rustix::mm::{MapFlags, MlockAllFlags, ProtFlags, mlockall, mmap_anonymous, munlockall, munmap};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -7,13 +7,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 static LOCKED: AtomicBool = AtomicBool::new(false);
 
-/// Locks all memory that this process has and will have; returns whether it did. Does not if the system limits how much
-/// may be locked: the process would later be refused memory that it needs.
+/// Locks all current and future memory of this process, and returns whether it succeeded. Locks nothing if the system
+/// limits locked memory, because later allocations would then fail.
 pub fn lock_all() -> bool {
     let Rlimit { maximum, .. } = getrlimit(Resource::Memlock);
-    // If the system refuses this, the present limit has to do.
+    // If the limit cannot be raised, continue with the current one.
     let _ = setrlimit(Resource::Memlock, Rlimit { current: maximum, maximum });
-    // Pages are locked when they are first used: whole stacks of threads would take gigabytes.
+    // Lock pages on first use, because locking whole thread stacks would take gigabytes.
     let all = MlockAllFlags::CURRENT | MlockAllFlags::FUTURE | MlockAllFlags::ONFAULT;
     let mut locked = mlockall(all).is_ok();
     if locked && !maximum.is_none_or(takes_more_than) {
@@ -33,7 +33,8 @@ pub fn is_locked() -> bool {
 #[expect(unsafe_code, reason = "a mapping that nobody uses is made and taken away again")]
 fn takes_more_than(limit: u64) -> bool {
     let Ok(length) = usize::try_from(limit.saturating_add(1)) else { return false };
-    // SAFETY: the system chooses the place, so that no other memory is touched; nobody else knows of the mapping.
+    // SAFETY: the kernel chooses the address, so no existing memory is affected, and no other code knows of the
+    // mapping.
     unsafe {
         let flags = MapFlags::PRIVATE | MapFlags::NORESERVE;
         let mapped = mmap_anonymous(std::ptr::null_mut(), length, ProtFlags::empty(), flags);

@@ -19,7 +19,7 @@ use tally_domain::ports::hsm::HsmError;
 
 static MODULES: Mutex<BTreeMap<PathBuf, &'static Module>> = Mutex::new(BTreeMap::new());
 
-/// The module that is being loaded and initialized. If that never ends, the error names it.
+/// The module that is being loaded and initialized, so that a timeout error can name it.
 static STARTING: Mutex<Option<PathBuf>> = Mutex::new(None);
 
 /// A loaded module.
@@ -27,12 +27,13 @@ pub struct Module {
     pub context: Pkcs11,
     pub path: PathBuf,
     pub gate: Gate,
-    /// Locked around the calls in which SoftHSM reads or writes a token's own file.
+    /// Locked around the calls in which SoftHSM reads or writes its token file.
     pub directory: TokenDirectory,
     pub owner: OwnerProcess,
     /// The version of PKCS#11 that it claims.
     pub cryptoki: String,
-    /// How often it has been initialized. Sessions of an earlier start must not be touched: their numbers are given out again.
+    /// The number of times the module has been initialized. Sessions from an earlier initialization must not be used,
+    /// because their handles are reassigned.
     starts: AtomicU64,
     /// Logins that depend on it.
     users: AtomicU32,
@@ -40,12 +41,12 @@ pub struct Module {
 }
 
 impl Module {
-    /// The module at `path`, loaded now or before. Lives as long as the process: unloading one that other threads may be
-    /// inside crashes.
+    /// Returns the module at `path`, loading it if necessary. It lives as long as the process, because unloading a
+    /// module while another thread is inside it crashes.
     pub fn load(path: &Path, mode: Mode) -> Result<&'static Self, HsmError> {
         let shown = path.display();
         let real = path.canonicalize().map_err(|e| configuration(format!("the PKCS#11 module `{shown}`: {e}")))?;
-        // Before it is loaded: a library runs code of its own when it is.
+        // Check before loading, because loading a library already runs its code.
         if mode == Mode::Production && (spy::is_named(path) || spy::is_named(&real) || spy::is_inside(&real)) {
             return Err(spy::refused(path));
         }
@@ -79,7 +80,7 @@ impl Module {
         Ok(module)
     }
 
-    /// The number of the module's present start.
+    /// The number of the module's current initialization.
     pub fn start(&self) -> u64 {
         self.starts.load(Ordering::SeqCst)
     }
@@ -89,16 +90,16 @@ impl Module {
         self.users.fetch_add(1, Ordering::SeqCst);
     }
 
-    /// Counts a login less.
+    /// Removes a login from the count.
     pub fn leave(&self) {
         self.users.fetch_sub(1, Ordering::SeqCst);
     }
 
-    /// Finalizes the module and initializes it again, for a token that it does not find by itself. Does so only while
-    /// no other login or operation uses the module, which would crash. All sessions are gone afterwards. Returns
-    /// whether it did.
+    /// Finalizes and reinitializes the module so that it finds a lost HSM again, which destroys all sessions. Does
+    /// nothing while another login or operation uses the module, because that would crash. Returns whether it restarted
+    /// the module.
     pub fn restart(&self, token: &Token, inside: &Inside, turn: &Turn) -> Result<bool, Fault> {
-        // Another login may be at another token of this module, which works.
+        // Another login may be using a different, healthy HSM of this module.
         let Some(_alone) = (self.users.load(Ordering::SeqCst) == 1).then(|| inside.alone(turn.due)).flatten() else {
             return Ok(false);
         };
@@ -116,7 +117,7 @@ impl Module {
         Ok(true)
     }
 
-    /// The one token with the configured label and serial.
+    /// Finds the single HSM with the configured label and serial number.
     pub fn token(&'static self, config: &Config, _inside: &Inside) -> Result<&'static Token, Fault> {
         let _locked = self.directory.read();
         let slots = self.context.get_slots_with_token()?;
@@ -159,7 +160,7 @@ impl Drop for Starting {
     }
 }
 
-/// The error when connecting has not come back in time. Names the module if it is still starting.
+/// The error for a connection timeout. It names the module if that is still initializing.
 pub fn not_initialised(operation: &'static str) -> HsmError {
     match &*STARTING.lock().unwrap_or_else(PoisonError::into_inner) {
         Some(path) => configuration(format!(
@@ -171,7 +172,7 @@ pub fn not_initialised(operation: &'static str) -> HsmError {
     }
 }
 
-/// The error when no token is as configured, or `several` are. Lists the tokens that there are.
+/// The error when no HSM matches the configuration, or `several` do. It lists the HSMs that were found.
 fn not_one<'a>(config: &Config, several: bool, seen: impl Iterator<Item = &'a TokenInfo>) -> HsmError {
     let (label, module) = (&config.token_label, config.module.display());
     let serial = config.token_serial.as_deref().map(|s| format!(" and serial `{s}`")).unwrap_or_default();
@@ -190,7 +191,7 @@ fn not_one<'a>(config: &Config, several: bool, seen: impl Iterator<Item = &'a To
 
 /// Without OS locking SoftHSM turns all its mutexes off and crashes under threads.
 fn initialize(context: &Pkcs11, directory: &TokenDirectory) -> Result<(), Error> {
-    // SoftHSM also rewrites each token's file `generation` here.
+    // SoftHSM also rewrites the `generation` file of each PKCS#11 token here.
     let _locked = directory.write();
     context.initialize(CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK))
 }

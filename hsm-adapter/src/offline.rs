@@ -1,4 +1,5 @@
-//! A token that holds a recovery key, on a machine without a node. A person waits at it, so it needs no workers or deadlines.
+//! An HSM that holds a recovery key, on a machine without a node. It is used interactively, so it needs no workers or
+//! deadlines.
 
 use crate::config::{Config, Mode, Role, configuration};
 use crate::fault::Fault;
@@ -19,7 +20,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 const LABEL: &[u8] = b"tally-recovery";
 
-/// A session at a token with RSA keys that only decrypt.
+/// A session on an offline HSM, whose RSA keys only decrypt.
 pub struct OfflineToken {
     session: Session,
     _login: LoggedIn,
@@ -32,7 +33,7 @@ impl OfflineToken {
     /// Logs in; the PIN is tried once.
     ///
     /// # Errors
-    /// When module, token or PIN are wrong.
+    /// If the module, label or PIN is wrong.
     pub fn connect(module: &Path, label: &str, pin: SecretBytes) -> Result<Self, HsmError> {
         let config = Config {
             recoverable: false,
@@ -53,10 +54,10 @@ impl OfflineToken {
         Ok(Self { session: module.context.open_rw_session(token.slot()).map_err(error)?, _login: login })
     }
 
-    /// Makes a key whose private half never leaves the token; gives its modulus.
+    /// Generates a key pair whose private key never leaves the HSM, and returns its modulus.
     ///
     /// # Errors
-    /// When the token does not make it.
+    /// If the HSM fails to generate the key.
     pub fn generate(&self, bits: u64) -> Result<Vec<u8>, HsmError> {
         let public = [
             Attribute::Token(true),
@@ -81,10 +82,10 @@ impl OfflineToken {
         }
     }
 
-    /// Whether the token has the private key with this modulus.
+    /// Whether the HSM has the private key with this modulus.
     ///
     /// # Errors
-    /// When the token fails.
+    /// If the HSM fails.
     pub fn has(&self, modulus: &[u8]) -> Result<bool, HsmError> {
         Ok(self.find(modulus)?.is_some())
     }
@@ -92,13 +93,13 @@ impl OfflineToken {
     /// Decrypts by RSA-OAEP with SHA-1.
     ///
     /// # Errors
-    /// When the token has no such key, or refuses the ciphertext.
+    /// If the HSM has no such key, or rejects the ciphertext.
     pub fn decrypt(&self, modulus: &[u8], ciphertext: &[u8]) -> Result<SecretBytes, HsmError> {
         let key = self.find(modulus)?.ok_or_else(|| configuration("the token does not have the key".into()))?;
         self.session.decrypt(&Mechanism::RsaPkcsOaep(oaep()), key, ciphertext).map(SecretBytes::new).map_err(error)
     }
 
-    /// By its modulus, so that a key from the vendor's own tools is found too.
+    /// Looks a key up by its modulus, so that a key created with the vendor's tools is found too.
     fn find(&self, modulus: &[u8]) -> Result<Option<ObjectHandle>, HsmError> {
         let template = [Attribute::Class(ObjectClass::PRIVATE_KEY), Attribute::Modulus(modulus.to_vec())];
         Ok(self.session.find_objects(&template).map_err(error)?.first().copied())

@@ -1,10 +1,10 @@
-//! Detects that this process is a forked copy. A fork copies the memory of a module and of its users, but none of their
-//! threads. The copy has to initialize the module again (PKCS#11 2.20, section 6.6.1), but most modules do not notice a
-//! fork and go on with the parent's sessions.
+//! Detects that this process is a forked child. A fork copies the memory of a module and its users, but not their
+//! threads. The child must initialize the module again (PKCS#11 2.20, section 6.6.1), but most modules do not notice a
+//! fork and keep using the parent's sessions.
 
 use tally_domain::ports::hsm::HsmError;
 
-/// The process that made something.
+/// The process that created an object.
 #[derive(Clone, Copy)]
 pub struct OwnerProcess(u32);
 
@@ -14,7 +14,7 @@ impl OwnerProcess {
         Self(std::process::id())
     }
 
-    /// Whether this is that process, and not a copy of it.
+    /// Whether the current process is the owner, and not a fork of it.
     pub fn is_current(self) -> bool {
         self.0 == std::process::id()
     }

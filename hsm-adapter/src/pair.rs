@@ -1,8 +1,8 @@
-//! Two tokens of one node that hold the same KEKs and the same keys of token domains. The primary makes all keys and
-//! does all work while it can. While it cannot, the standby wraps, unwraps and serves token domains.
+//! A node's two HSMs, which hold the same KEKs and token domain keys. The primary generates all keys, and does all work
+//! while it is available. Otherwise the standby wraps, unwraps and serves token domains.
 //!
-//! INVARIANT: an operation that changes a token, or needs a key that only the primary has, never fails over. The others
-//! leave nothing on a token, so that asking both does no harm.
+//! INVARIANT: an operation that changes an HSM, or needs a key that only the primary has, never fails over. Other
+//! operations store nothing in an HSM, so it is safe to try them on both.
 
 mod backup;
 mod vault;
@@ -23,31 +23,31 @@ use tally_domain::ports::hsm::{
 };
 use tally_domain::{HsmScheme, PublicKey, SecretBytes};
 
-/// Sealed to show that two tokens hold one KEK. Not secret.
+/// The test plaintext that shows that two HSMs hold the same KEK. It is not secret.
 const SAME_KEK: &[u8] = b"tally/v1/same-kek";
 
-/// A primary token and its standby.
+/// A primary HSM and its standby.
 pub struct TokenPair {
     primary: Arc<dyn Hsm>,
     standby: Standby,
-    /// Whether the standby did the last work, so that each change is logged once.
+    /// Whether the standby served the last operation, so that each failover and recovery is logged once.
     failed_over: Arc<AtomicBool>,
 }
 
-/// The standby, if it could be connected to.
+/// The standby's connection state.
 #[derive(Clone)]
 enum Standby {
     Here(Arc<dyn Hsm>),
-    /// Not connected to. It is tried again when the node starts again.
+    /// The connection failed. It is retried when the node restarts.
     Away(Box<HsmStatus>, HsmError),
 }
 
 impl TokenPair {
-    /// Connects to both tokens. The primary is enough for a node to start: an error of the standby is logged and stays
-    /// in the status. Blocks.
+    /// Connects to both HSMs. A node can start with only the primary: a standby error is logged and reported in the
+    /// status. Blocks.
     ///
     /// # Errors
-    /// As [`Pkcs11Hsm::connect`] of the primary; [`HsmError::Configuration`] when both are one token.
+    /// As [`Pkcs11Hsm::connect`] for the primary; [`HsmError::Configuration`] if both are the same HSM.
     pub fn connect(primary: Config, standby: Config) -> Result<Self, HsmError> {
         let serial = standby.token_serial.as_deref();
         let away = unreached(&standby.module, &standby.token_label, serial, Isolation::Thread);
@@ -60,10 +60,10 @@ impl TokenPair {
         Ok(Self::with(Arc::new(primary), other.map(|other| Arc::new(other) as Arc<dyn Hsm>), away))
     }
 
-    /// As [`TokenPair::connect`], each token behind a process of its own.
+    /// Like [`TokenPair::connect`], but each HSM's module runs in its own process.
     ///
     /// # Errors
-    /// As [`RemoteHsm::connect`] of the primary; [`HsmError::Configuration`] when both are one token.
+    /// As [`RemoteHsm::connect`] for the primary; [`HsmError::Configuration`] if both are the same HSM.
     pub fn connect_remote(primary: RemoteConfig, standby: RemoteConfig) -> Result<Self, HsmError> {
         let serial = standby.token_serial.as_deref();
         let away = unreached(&standby.module, &standby.token_label, serial, Isolation::Process);
@@ -95,7 +95,7 @@ impl TokenPair {
         }
     }
 
-    /// Makes a pair of two connected tokens, each in its [`Role`].
+    /// Creates a pair from two connected HSMs, each configured with its [`Role`].
     pub fn new(primary: Arc<dyn Hsm>, standby: Arc<dyn Hsm>) -> Self {
         Self::of(primary, Standby::Here(standby))
     }
@@ -104,7 +104,7 @@ impl TokenPair {
         Self { primary, standby, failed_over: Arc::default() }
     }
 
-    /// Asks the primary, and if that does not work the standby.
+    /// Runs an operation on the primary, and fails over to the standby if the primary is unavailable.
     fn either<T: Send + 'static>(
         &self,
         ask: impl Fn(&dyn Hsm) -> Pending<Result<T, HsmError>> + Send + 'static,
@@ -130,7 +130,7 @@ impl TokenPair {
                     Ok(done)
                 }
                 Err(HsmError::Integrity) => Err(HsmError::Integrity),
-                // The primary's error is of more use than the news that the standby cannot help either.
+                // If both fail, the primary's error is the more useful one.
                 Err(_) => Err(error),
             }
         })
@@ -193,7 +193,7 @@ impl Hsm for TokenPair {
         let (primary, standby) = (Arc::clone(&self.primary), self.standby.clone());
         Box::pin(async move {
             let check_value = taken.await?;
-            // Tokens without check values hold the same key if one opens what the other has sealed.
+            // Without key check values, compare the keys by decrypting on one HSM what the other encrypted.
             if let (NO_CHECK_VALUE, Standby::Here(standby)) = (check_value, standby) {
                 let under = Seal { kek: id, aad: SAME_KEK.to_vec() };
                 let sealed = primary.wrap(under.clone(), SecretBytes::new(SAME_KEK.to_vec())).await?;
@@ -236,8 +236,8 @@ impl Hsm for TokenPair {
     }
 }
 
-/// Whether the error lies with the token and not with the request, and no operation is under way. Once an operation has
-/// started, its caller has waited for a whole deadline already and is told so.
+/// Whether to fail over: the HSM rather than the request is at fault, and no operation is still running. If a started
+/// operation times out, the caller has already waited a full deadline and receives the error.
 fn does_not_work(error: &HsmError) -> bool {
     match error {
         HsmError::Down { .. } | HsmError::Device { .. } | HsmError::PinRefused | HsmError::Busy => true,
@@ -246,7 +246,7 @@ fn does_not_work(error: &HsmError) -> bool {
     }
 }
 
-/// The status of a token that was never reached.
+/// The status of an HSM that was never reached.
 pub(crate) fn unreached(module: &Path, label: &str, serial: Option<&str>, isolation: Isolation) -> HsmStatus {
     HsmStatus {
         module: module.display().to_string(),

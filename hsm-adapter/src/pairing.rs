@@ -1,10 +1,11 @@
-//! Makes two tokens a pair: both get one transfer key, which neither gives out.
+//! Pairs two HSMs by installing the same non-extractable transfer key in both.
 //!
-//! The primary generates the transfer key in a session, and wraps it under an RSA key of the standby and under one of
-//! its own. Both tokens unwrap it for good. The RSA keys and the generated original end with their sessions.
+//! The primary generates the transfer key as a session object. It wraps the key once under an RSA key of the standby
+//! and once under its own. Each HSM unwraps it into a persistent key. The RSA keys and the original disappear with
+//! their sessions.
 //!
-//! Each token may be in a process of its own, with an environment of its own. [`Partner`] is a token in either place.
-//! All that passes between the two is wrapped or public.
+//! Each HSM's module may run in its own process, with its own environment. [`Partner`] abstracts over where it runs.
+//! All data exchanged between the two is wrapped or public.
 
 mod local;
 
@@ -18,20 +19,20 @@ use tally_domain::ports::hsm::HsmError;
 
 pub use local::LocalPartner;
 
-/// Longest time to pair two tokens: each looks for the primes of an RSA key.
+/// Timeout for pairing two HSMs, each of which must generate an RSA key.
 pub const PAIR_MAX: Duration = Duration::from_secs(60);
 
 /// The name of the operation, for errors.
 pub const PAIRING: &str = "pairing two tokens";
 
-/// The description of a token that is to be one of a pair.
+/// The description of an HSM that is being paired.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Met {
-    /// The token's label.
+    /// The PKCS#11 token label.
     pub label: String,
-    /// The token's serial number.
+    /// The PKCS#11 token's serial number.
     pub serial: String,
-    /// Who made the token.
+    /// The HSM's manufacturer.
     pub manufacturer: String,
     /// Its identity key.
     pub identity: VerifyingKey,
@@ -45,9 +46,9 @@ impl Met {
     }
 }
 
-/// One of the two tokens, wherever its module runs.
+/// One of the two HSMs, wherever its module runs.
 pub trait Partner {
-    /// Makes an RSA key for [`Partner::take`]; gives its modulus.
+    /// Generates an RSA key for [`Partner::take`], and returns its modulus.
     fn transport(&mut self) -> Result<Vec<u8>, HsmError>;
     /// Makes the transfer key and wraps it for both RSA keys.
     fn generate_transfer_key(&mut self, moduli: [&[u8]; 2]) -> Result<[Vec<u8>; 2], HsmError>;
@@ -55,19 +56,19 @@ pub trait Partner {
     fn take(&mut self, wrapped: &[u8]) -> Result<(), HsmError>;
     /// Removes the transfer key.
     fn forget(&mut self) -> Result<(), HsmError>;
-    /// Makes a proof that only a token with the same transfer key can open.
+    /// Creates a proof that only an HSM with the same transfer key can verify.
     fn prove(&mut self) -> Result<Proof, HsmError>;
-    /// Refuses a proof that this token cannot open.
+    /// Verifies a proof from the other HSM.
     fn must_open(&mut self, proof: &Proof) -> Result<(), HsmError>;
 }
 
-/// Makes the identity keys of both tokens if they have none, and a transfer key if neither has one; gives the public half
-/// of the primary's identity key, which is the node's. Blocks.
+/// Generates any missing identity keys in the two HSMs, and a transfer key if neither has one. Returns the primary's
+/// public identity key, which is the node's identity. Blocks.
 ///
-/// The standby's identity key signs no messages. It only shows that the token is there, as each token's does.
+/// The standby's identity key signs no messages. It serves only for the liveness checks that every HSM gets.
 ///
 /// # Errors
-/// [`HsmError`]; [`HsmError::Configuration`] when both are one token, or each belongs to another pair.
+/// [`HsmError`]; [`HsmError::Configuration`] if both are the same HSM, or they belong to different pairs.
 pub fn provision_pair(primary: Config, standby: Config) -> Result<VerifyingKey, HsmError> {
     within(PAIR_MAX, PAIRING, move |turn| {
         let (mut primary, one) = LocalPartner::open(Config { role: Role::Primary, ..primary }, *turn)?;
@@ -76,7 +77,7 @@ pub fn provision_pair(primary: Config, standby: Config) -> Result<VerifyingKey, 
     })
 }
 
-/// Makes two tokens a pair, if they are not; gives the primary's identity.
+/// Pairs two HSMs unless they are already paired, and returns the primary's identity key.
 pub fn join<P: Partner>(primary: (&mut P, &Met), standby: (&mut P, &Met)) -> Result<VerifyingKey, HsmError> {
     let ((primary, one), (standby, other)) = (primary, standby);
     must_differ(one.names(), other.names())?;
@@ -88,14 +89,14 @@ pub fn join<P: Partner>(primary: (&mut P, &Met), standby: (&mut P, &Met)) -> Res
     }
     let compared = compare(primary, standby);
     if !one.is_paired && matches!(compared, Err(HsmError::Configuration { .. })) {
-        // These two will never be a pair, and with a transfer key the primary would be refused alone too.
+        // These HSMs cannot be paired. Remove the transfer key, or the primary would also be rejected when used alone.
         primary.forget()?;
         standby.forget()?;
     }
     compared.map(|()| one.identity.clone())
 }
 
-/// Refuses two tokens that do not have one transfer key. Blocks.
+/// Fails unless both HSMs have the same transfer key. Blocks.
 pub fn must_be_a_pair(primary: &Arc<SharedState>, standby: &Arc<SharedState>) -> Result<(), HsmError> {
     let (primary, standby) = (Arc::clone(primary), Arc::clone(standby));
     within(CONNECT_MAX, "comparing two tokens", move |turn| {
@@ -103,7 +104,7 @@ pub fn must_be_a_pair(primary: &Arc<SharedState>, standby: &Arc<SharedState>) ->
     })
 }
 
-/// Refuses one token in two roles. Label, serial number and manufacturer tell tokens apart.
+/// Fails if one HSM is configured in both roles. HSMs are identified by label, serial number and manufacturer.
 pub fn must_differ(one: [&str; 3], other: [&str; 3]) -> Result<(), HsmError> {
     if one == other {
         let [label, ..] = one;
@@ -119,20 +120,20 @@ fn create_transfer_key<P: Partner>(primary: &mut P, standby: &mut P) -> Result<(
     standby.take(&for_standby)?;
     let kept = primary.take(&for_primary);
     if kept.is_err() {
-        // Half a pair would be in the way of the next try.
+        // A transfer key in only one HSM would block the next attempt.
         standby.forget()?;
     }
     kept
 }
 
-/// Refuses two tokens that do not have one transfer key.
+/// Fails unless both HSMs have the same transfer key.
 pub fn compare<P: Partner>(primary: &mut P, standby: &mut P) -> Result<(), HsmError> {
     let proof = primary.prove()?;
     standby.must_open(&proof)
 }
 
-/// The error when only one token has a transfer key. That key is not destroyed here: KEKs may still wait under it for
-/// their standby.
+/// The error when only one HSM has a transfer key. That key is not destroyed here, because KEKs wrapped under it may
+/// still await replication to their standby.
 fn half(with: &Met) -> HsmError {
     let label = &with.label;
     let what = format!(

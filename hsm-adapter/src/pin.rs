@@ -1,5 +1,5 @@
-//! Where the PIN comes from (S-4.5): a private file, an open descriptor, or a credential of systemd. Never an argument or a
-//! variable, which any process of the machine may see.
+//! PIN sources (S-4.5): a private file, an open descriptor or a systemd credential. The PIN never comes from an
+//! argument or an environment variable, which other processes on the machine may see.
 
 use crate::config::configuration;
 use serde::{Deserialize, Serialize};
@@ -23,7 +23,8 @@ const CREDENTIALS: &str = "CREDENTIALS_DIRECTORY";
 /// Modes of a file that only its owner can read.
 const PRIVATE: [u32; 2] = [0o400, 0o600];
 
-/// systemd lets the service's user in by an access list, whose mask shows as the group's bits.
+/// Modes of a systemd credential. systemd grants the service's user access through an ACL, whose mask appears as the
+/// group bits.
 const CREDENTIAL: [u32; 3] = [0o400, 0o600, 0o440];
 
 /// Where a PIN comes from.
@@ -33,7 +34,7 @@ pub enum PinSource {
     File(PathBuf),
     /// A descriptor that the parent process has left open. It can be read once.
     Descriptor(u32),
-    /// A credential of this name, as `LoadCredential=` or `LoadCredentialEncrypted=` of the systemd unit gives it.
+    /// A named credential, from `LoadCredential=` or `LoadCredentialEncrypted=` in the systemd unit.
     Credential(String),
 }
 
@@ -110,7 +111,7 @@ fn private_line(path: &Path, what: &str, modes: &[u32]) -> Result<SecretBytes, H
 }
 
 fn line(file: File, what: &str) -> Result<SecretBytes, HsmError> {
-    // Room for all of it at once: a vector that grows leaves copies behind.
+    // Allocate the full capacity up front, because a growing vector leaves copies in freed memory.
     let mut bytes = Vec::with_capacity(2 * PIN_MAX_BYTES);
     let read = file.take(PIN_MAX_BYTES as u64 + 1).read_to_end(&mut bytes);
     let bytes = SecretBytes::new(bytes);

@@ -1,6 +1,5 @@
-//! A pool of worker threads, each with its own session, behind bounded queues. A watchdog answers callers
-//! whose deadline has passed, so a module that hangs keeps its thread but never its caller. Another thread then takes
-//! the place of the one that hangs, up to a cap.
+//! A pool of worker threads, each with its own session, behind bounded queues. A watchdog answers callers whose
+//! deadline has passed, so a hung module blocks a thread but never a caller. Hung threads are replaced, up to a cap.
 
 use crate::gate::WorkerId;
 use crate::owner_process::OwnerProcess;
@@ -14,14 +13,15 @@ use std::time::{Duration, Instant};
 use tally_domain::ports::Pending;
 use tally_domain::ports::hsm::HsmError;
 
-/// Operations of one priority that may wait: at tens of microseconds each they wait some milliseconds; more is overload.
+/// Maximum queue length per priority. At tens of microseconds per operation, a full queue takes a few milliseconds.
+/// More is treated as overload.
 pub const QUEUE_MAX: usize = 256;
 
-/// How often the watchdog looks: small against any deadline that makes sense for a token.
+/// The watchdog's polling interval. It is short compared with any reasonable HSM deadline.
 const WATCH_EVERY: Duration = Duration::from_millis(20);
 
-/// Threads for each worker: its own, and one more that took its place while it hangs. More would pile up behind a token
-/// that is gone.
+/// Threads per worker: its own, and one replacement while that one hangs. More would only pile up on an unreachable
+/// HSM.
 const THREADS_PER_WORKER: usize = 2;
 
 /// The number of the next worker. Numbers are unique in the process, because several pools may share a module.
@@ -32,27 +32,28 @@ static NEXT_WORKER: AtomicU64 = AtomicU64::new(1);
 pub enum Priority {
     /// A signature that others wait for.
     Sign,
-    /// Shares, and the keys that seal them.
+    /// Shares, and the keys that encrypt them.
     Seal,
     /// Data keys of clients.
     Wrap,
-    /// Checks of the token, and making and destroying its KEKs.
+    /// HSM health checks, and creating and destroying KEKs.
     Maintenance,
 }
 
-/// Workers of type `D`. Dropping it answers what is queued, then ends the workers; one that hangs is left behind.
+/// A pool of workers of type `D`. Dropping it answers the queued operations and then stops the workers. A hung worker
+/// is abandoned.
 pub struct Pool<D: 'static> {
     work_queue: Arc<WorkQueue<D>>,
     watchdog: Option<JoinHandle<()>>,
     owner: OwnerProcess,
 }
 
-/// What the workers, the watchdog and the callers share.
+/// The state shared by the workers, the watchdog and the callers.
 pub struct WorkQueue<D: 'static> {
     state: Mutex<State<D>>,
     /// Wakes a worker for a job.
     queued: Condvar,
-    /// Wakes the watchdog and whoever drops the pool: a worker has ended, or all are to.
+    /// Wakes the watchdog and the thread that drops the pool, when a worker exits or shutdown begins.
     ending: Condvar,
     deadline: Duration,
     workers: usize,
@@ -62,7 +63,7 @@ pub struct WorkQueue<D: 'static> {
 /// An operation of a worker.
 type Work<D> = Box<dyn FnOnce(&mut D) + Send>;
 
-/// What the watchdog calls each time it looks.
+/// A callback for each watchdog tick.
 type Tick<D> = Box<dyn Fn(&Arc<WorkQueue<D>>) + Send + Sync>;
 
 /// The callbacks that a pool needs from its owner.
@@ -71,7 +72,7 @@ pub struct PoolCallbacks<D: 'static> {
     pub open: Box<dyn Fn(WorkerId) -> D + Send + Sync>,
     /// Called when a worker has hung. Must not call the pool.
     pub hung: Box<dyn Fn(WorkerId) + Send + Sync>,
-    /// Called by the watchdog each time it looks.
+    /// Called on each watchdog tick.
     pub tick: Tick<D>,
 }
 
@@ -114,8 +115,9 @@ impl<D> Pool<D> {
 }
 
 impl<D> WorkQueue<D> {
-    /// Queues `work` at once. The future gives its answer, or [`HsmError::Deadline`] when the turn is over. An
-    /// operation that has started by then goes on, and its outcome is unknown; one that has not will never start.
+    /// Queues `work` immediately. The future returns its result, or [`HsmError::Deadline`] when `turn` expires. An
+    /// operation that has started by then keeps running, and its outcome is unknown. One that has not started never
+    /// will.
     pub fn submit<T: Send + 'static>(
         &self,
         priority: Priority,
@@ -134,12 +136,12 @@ impl<D> WorkQueue<D> {
         Box::pin(async move { later.await.unwrap_or_else(lost) })
     }
 
-    /// How long an operation usually has.
+    /// The default timeout of an operation.
     pub fn deadline(&self) -> Duration {
         self.deadline
     }
 
-    /// Workers that there should be.
+    /// The target number of workers.
     pub fn workers(&self) -> usize {
         self.workers
     }
@@ -154,7 +156,7 @@ impl<D> WorkQueue<D> {
         self.state().hung()
     }
 
-    /// Operations that wait.
+    /// The number of queued operations.
     pub fn queued(&self) -> usize {
         self.state().queues.iter().map(VecDeque::len).sum()
     }
@@ -184,7 +186,7 @@ impl<D> WorkQueue<D> {
     fn start_worker(self: &Arc<Self>) -> Result<(), HsmError> {
         let id = WorkerId(NEXT_WORKER.fetch_add(1, Ordering::Relaxed));
         let work_queue = Arc::clone(self);
-        // The lock is held until the thread is known: it removes itself when it ends.
+        // Hold the lock until the thread is registered, because the thread removes itself when it exits.
         let mut state = self.state();
         state.threads.insert(id, spawn("tally-hsm", move || work_queue.work(id))?);
         Ok(())
@@ -204,8 +206,8 @@ impl<D> WorkQueue<D> {
         let mut state = self.state();
         state.busy.remove(&id);
         loop {
-            // A worker that hung has come back after another took its place, so there is one too many. Whichever ends
-            // is removed at once, so that only one does.
+            // A hung worker has returned after being replaced, so there is one too many. The worker that exits removes
+            // itself immediately, so that only one does.
             if state.live() > self.workers {
                 state.threads.remove(&id);
                 return None;
@@ -257,7 +259,8 @@ impl<D> WorkQueue<D> {
             busy.answer.late(true);
             busy.hung = true;
             tracing::warn!(desk = id.0, "a call into the PKCS#11 module does not come back");
-            // Under the lock: a worker that comes back just now must not be taken for hung in its next operation.
+            // Call this under the lock, so that a worker that returns just now is not treated as hung in its next
+            // operation.
             (self.callbacks.hung)(*id);
         }
         if let Some(down) = self.down(&state) {
@@ -284,7 +287,7 @@ impl<D> State<D> {
     }
 }
 
-/// Removes a worker when its thread ends, by a panic too.
+/// Removes a worker when its thread exits, including by a panic.
 struct Leaving<'a, D: 'static> {
     work_queue: &'a WorkQueue<D>,
     id: WorkerId,
@@ -296,7 +299,7 @@ impl<D> Drop for Leaving<'_, D> {
         state.busy.remove(&self.id);
         state.threads.remove(&self.id);
         drop(state);
-        // It may have been the one that was woken for a job.
+        // This worker may have consumed the wakeup for a job.
         self.work_queue.queued.notify_all();
         self.work_queue.ending.notify_all();
     }
@@ -320,8 +323,8 @@ impl<D> Drop for Pool<D> {
         if self.watchdog.take().is_some_and(|w| w.join().is_err()) {
             tracing::error!("the watchdog of the HSM had died");
         }
-        // The callers that are left wait for a worker that hangs, or behind one. A whole deadline has passed, so all
-        // are due.
+        // The remaining callers are waiting for a hung worker, or are queued behind one. A full deadline has passed, so
+        // time them all out.
         self.work_queue.expire(until + self.work_queue.deadline);
         if !self.work_queue.state().threads.is_empty() {
             tracing::warn!("a worker hangs in the PKCS#11 module and is left behind");
@@ -329,7 +332,7 @@ impl<D> Drop for Pool<D> {
     }
 }
 
-/// An answer that is owed; given once, by the worker or by the watchdog.
+/// A pending response. Either the worker or the watchdog sends it, once.
 struct Ticket<T> {
     sender: Mutex<Option<oneshot::Sender<Result<T, HsmError>>>>,
     turn: Turn,

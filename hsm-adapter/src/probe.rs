@@ -1,4 +1,4 @@
-//! Tries what a token can do when it is connected to, with keys that live in a session and are destroyed again.
+//! Probes an HSM's capabilities at connection time, using session keys that are destroyed afterwards.
 
 use crate::fault::{Class, Fault};
 use crate::identity;
@@ -13,7 +13,7 @@ use cryptoki::session::Session;
 
 const KEY_BYTES: u64 = 32;
 
-/// Tries the token, and adds the profile of its kind.
+/// Probes the HSM, and combines the result with its profile.
 pub fn capabilities(worker: &WorkerSession) -> Result<Capabilities, Fault> {
     let token = worker.token();
     let profile = worker.profile().clone();

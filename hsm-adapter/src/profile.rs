@@ -1,5 +1,5 @@
-//! What differs between tokens, as data: a profile for each kind of token that is known, corrected by what the token at
-//! hand was seen to do when it was connected to.
+//! Differences between HSMs, described as data. Each known model has a profile, and the capabilities probed at
+//! connection time override it.
 
 use crate::config::configuration;
 use crate::schemes::Schemes;
@@ -8,7 +8,7 @@ use cryptoki::object::Attribute;
 use serde::{Deserialize, Serialize};
 use tally_domain::ports::hsm::HsmError;
 
-/// One file for each kind of token. The last one is for all others.
+/// One file per HSM model. The last is the fallback for all other models.
 const PROFILES: [&str; 5] = [
     include_str!("../profiles/softhsm-2.6.toml"),
     include_str!("../profiles/kryoptic-1.5.toml"),
@@ -17,25 +17,25 @@ const PROFILES: [&str; 5] = [
     include_str!("../profiles/other.toml"),
 ];
 
-/// Who makes the IV of AES-GCM.
+/// The side that generates the AES-GCM IV.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum GcmIv {
-    /// We do.
+    /// The adapter supplies the IV.
     Caller,
-    /// The token writes its own into our buffer.
+    /// The HSM writes its own IV into the caller's buffer.
     Token,
-    /// The token makes one of 16 bytes, and appends it to ciphertext and tag.
+    /// The HSM generates a 16-byte IV, and appends it to the ciphertext and tag.
     Appended,
 }
 
-/// How `CKA_EC_POINT` is written.
+/// The encoding of `CKA_EC_POINT`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum EcPoint {
     /// As an octet string in DER.
     Der,
-    /// As it is.
+    /// As the raw point.
     Raw,
 }
 
@@ -43,13 +43,13 @@ pub enum EcPoint {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum UnwrapValueLen {
-    /// It may.
+    /// The attribute is optional.
     Allowed,
-    /// It must not.
+    /// The attribute must be absent.
     Forbidden,
-    /// It must.
+    /// The attribute must be present.
     Required,
-    /// The token does not wrap keys as we do (RFC 3394).
+    /// The HSM does not support RFC 3394 key wrapping.
     Unavailable,
 }
 
@@ -60,26 +60,26 @@ impl UnwrapValueLen {
     }
 }
 
-/// How the token's mechanisms were tested when it was connected to.
+/// The method used to test the HSM's mechanisms at connection time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SelfTest {
-    /// By published keys and answers.
+    /// Published test vectors.
     Vectors,
-    /// By undoing what it did, because it imports no keys.
+    /// A round trip, because the HSM does not import keys.
     RoundTrip,
 }
 
-/// A kind of token.
+/// The profile of an HSM model.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Profile {
-    /// The name of this kind.
+    /// The profile's name.
     pub name: String,
     /// Whether our tests have been run against it.
     pub run: bool,
-    /// What `manufacturerID` begins with.
+    /// The prefix of `manufacturerID` to match.
     manufacturer: String,
-    /// What `model` begins with.
+    /// The prefix of `model` to match.
     model: String,
     /// See [`GcmIv`].
     pub gcm_iv: GcmIv,
@@ -87,17 +87,18 @@ pub struct Profile {
     pub ec_point: EcPoint,
     /// See [`UnwrapValueLen`].
     pub unwrap_value_len: UnwrapValueLen,
-    /// The number of the mechanism that does RFC 5649, if it is known. Not tried: `cryptoki` cannot name the standard's own.
+    /// The number of the mechanism that implements RFC 5649, if known. It is not probed, because `cryptoki` has no name
+    /// for the standard mechanism.
     pub kwp_mechanism: Option<u64>,
-    /// Whether finalizing and initializing the module brings a lost token back.
+    /// Whether finalizing and reinitializing the module recovers a lost HSM.
     pub restart: bool,
-    /// Which attributes it takes in templates; all, unless the file says otherwise.
+    /// The attributes that the HSM accepts in templates. The default is all of them.
     #[serde(default)]
     pub templates: Templates,
 }
 
 impl Profile {
-    /// Reads a capability file, such as `tally hsm doctor` writes: no field that is not known.
+    /// Parses a capability file, as written by `tally hsm doctor`. Unknown fields are rejected.
     ///
     /// # Errors
     /// [`HsmError::Configuration`] with the line.
@@ -118,7 +119,7 @@ impl Profile {
     }
 }
 
-/// The capabilities that the token at hand has shown.
+/// The capabilities observed on the connected HSM.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Probed {
     /// See [`GcmIv`].
@@ -127,20 +128,20 @@ pub struct Probed {
     pub ec_point: EcPoint,
     /// See [`UnwrapValueLen`].
     pub unwrap_value_len: UnwrapValueLen,
-    /// How many read-write sessions it allows, if it says.
+    /// The maximum number of read-write sessions, if the HSM reports one.
     pub sessions_max: Option<u64>,
-    /// Which signing keys it makes.
+    /// The signature schemes for which it can generate keys.
     pub schemes: Schemes,
     /// See [`SelfTest`].
     pub self_test: SelfTest,
 }
 
-/// The profile of a token's kind, and the capabilities that the token has shown. Where they differ, the latter count.
+/// An HSM's profile and its observed capabilities. Where they differ, the observed ones apply.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Capabilities {
-    /// The profile of its kind.
+    /// The profile of its model.
     pub profile: Profile,
-    /// The capabilities that it has shown.
+    /// The observed capabilities.
     pub probed: Probed,
 }
 
@@ -158,7 +159,7 @@ impl Capabilities {
         Self { profile, probed }
     }
 
-    /// The capabilities in one line, for people.
+    /// A human-readable, one-line summary.
     pub fn summary(&self) -> String {
         let Probed { gcm_iv, ec_point, unwrap_value_len, sessions_max, schemes, self_test } = self.probed;
         let word = |word: String| word.to_ascii_lowercase();

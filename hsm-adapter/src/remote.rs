@@ -1,5 +1,5 @@
-//! The port on a token whose module runs in a process of its own (`hsmd`), so that a module that crashes or hangs takes
-//! nothing with it.
+//! The HSM port for a module that runs in its own process (`hsmd`), so that a crash or hang in the module does not take
+//! the node down.
 
 mod backup;
 mod child;
@@ -28,11 +28,11 @@ use tally_domain::{HsmScheme, PublicKey, SecretBytes};
 pub use child::beside_this_program;
 pub use partner::{compare_pair_remote, provision_pair_remote};
 
-/// How much later than the process the node gives an operation up: the time that an answer may be on its way. The
-/// process should answer first, because it knows whether the operation had started.
+/// Extra time that the node waits beyond `hsmd`'s deadline, to allow for a response in transit. `hsmd` should time out
+/// first, because it knows whether the operation had started.
 const GRACE: Duration = Duration::from_millis(50);
 
-/// Which token, and how its process is started. Holds no PIN: the process reads it.
+/// The HSM to use, and the settings of its process. It holds no PIN, because the process reads that itself.
 #[derive(Debug, Clone)]
 pub struct RemoteConfig {
     /// The program `hsmd`, of the same version as this one.
@@ -41,38 +41,38 @@ pub struct RemoteConfig {
     pub env: BTreeMap<String, PathBuf>,
     /// The PKCS#11 library.
     pub module: PathBuf,
-    /// The token's label.
+    /// The PKCS#11 token label.
     pub token_label: String,
-    /// The token's serial number. May be left out only where a single token has the label.
+    /// The PKCS#11 token's serial number. It may be omitted only if the label is unique.
     pub token_serial: Option<String>,
     /// Where the user PIN comes from.
     pub pin: PinSource,
-    /// Sessions that work at the same time.
+    /// The number of concurrent sessions.
     pub workers: u32,
     /// How long one operation may take, waiting in the queue included.
     pub deadline: Duration,
-    /// The token's role in its node.
+    /// The HSM's role in its node.
     pub role: Role,
-    /// Whether the node has a recovery key. Only then may the token hold keys of clients that it has unwrapped from a copy.
+    /// Whether the node has a recovery key. Only then may the HSM hold client keys that it unwrapped from a backup.
     pub recoverable: bool,
     /// Whether modules that record the calls passing through them may be used.
     pub mode: Mode,
-    /// The operator's profile of the token's capabilities, in place of the built-in profile of its model.
+    /// The operator's capability profile for the HSM, which overrides the built-in profile of its model.
     pub profile: Option<Profile>,
-    /// A filter for what the process logs to this one's standard error.
+    /// The log filter for `hsmd`, which writes to this process's standard error.
     pub log_level: String,
     /// Whether the log is written as JSON.
     pub log_json: bool,
 }
 
-/// A node's token behind a process of its own. Dropping it lets the process end, or ends it.
+/// A node's HSM, accessed through a separate process. Dropping it lets the process exit, or else kills it.
 pub struct RemoteHsm {
     keeper: Keeper,
     deadline: Duration,
     identity: VerifyingKey,
 }
 
-/// Makes the identity key if the token has none; gives its public half. Blocks.
+/// Generates the identity key if the HSM has none, and returns its public key. Blocks.
 ///
 /// # Errors
 /// [`HsmError`].
@@ -85,7 +85,7 @@ impl RemoteHsm {
     /// Starts the process, which connects as [`crate::Pkcs11Hsm::connect`] does, and keeps one running from then on. Blocks.
     ///
     /// # Errors
-    /// [`HsmError`], as connecting in this process would give.
+    /// The same [`HsmError`] as an in-process connection would return.
     pub fn connect(config: RemoteConfig) -> Result<Self, HsmError> {
         Config::check_limits(config.workers, config.deadline)?;
         config.pin.must_be_readable_again()?;

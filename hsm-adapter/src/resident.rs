@@ -1,5 +1,5 @@
-//! Signing keys of clients: the templates that they are made by, the mechanisms that sign, and how their public half is
-//! read from a token. Callers hold the module's lock for changing objects.
+//! Clients' HSM signing keys: their templates, their signing mechanisms, and reading their public keys. Callers hold
+//! the module's lock for changing objects.
 
 use crate::config::configuration;
 use crate::fault::Fault;
@@ -15,7 +15,7 @@ use tally_domain::{HsmScheme, PublicKey};
 
 const LABEL: &str = "tally-signing";
 
-/// `CKA_ID` of a pair that is made only to try the token.
+/// `CKA_ID` of a key pair that is generated only to probe the HSM.
 const TRIAL_ID: ObjectId = ObjectId(*b"tally-trial-pair");
 
 /// Curves as DER object identifiers: 1.2.840.10045.3.1.7, 1.3.132.0.10, 1.3.101.112.
@@ -29,8 +29,8 @@ const RSA_EXPONENT: [u8; 3] = [1, 0, 1];
 /// Bits of a modulus.
 pub const RSA_BITS: u64 = 3072;
 
-/// DER header of an octet string of 65 or 32 bytes, which some tokens put before a point (as PKCS#11 says for curves in
-/// Weierstrass form) and some do not.
+/// DER headers of octet strings of 65 and 32 bytes. Some HSMs put one before a point, as PKCS#11 specifies for
+/// Weierstrass curves, and some do not.
 const POINT_HEADERS: [[u8; 2]; 2] = [[0x04, 0x41], [0x04, 0x20]];
 
 /// The label, type, mechanism and usage of a private key.
@@ -44,8 +44,8 @@ pub fn private_half(scheme: HsmScheme) -> (&'static str, KeyType, MechanismType,
     (LABEL, key_type, mechanism, usage)
 }
 
-/// Tells by label, id and type which of our signing keys a private key is. Both curves of ECDSA count as P-256 here,
-/// because their private halves are made alike.
+/// Identifies one of our signing keys by its label, ID and type. Both ECDSA curves count as P-256 here, because their
+/// private keys have the same template.
 pub fn recognize(named: &[Attribute]) -> Option<Key> {
     let ours = named.contains(&Attribute::Label(LABEL.into()));
     let id = named.iter().find_map(|a| if let Attribute::Id(id) = a { Some(id.as_slice()) } else { None })?;
@@ -59,13 +59,13 @@ pub fn recognize(named: &[Attribute]) -> Option<Key> {
     Some(Key::Signing(ObjectId(id), scheme))
 }
 
-/// Makes the pair; gives the private half.
+/// Generates the key pair, and returns the private key's handle.
 pub fn generate(session: &Session, id: ObjectId, scheme: HsmScheme, taken: Templates) -> Result<ObjectHandle, Fault> {
     let (mechanism, public, private) = templates(id, scheme, taken);
     Ok(session.generate_key_pair(&mechanism, &public, &private).map(|(_, private)| private)?)
 }
 
-/// The mechanism that makes a pair, and the templates of its public and its private half.
+/// Returns the generation mechanism, the public key template and the private key template.
 pub fn templates(
     id: ObjectId,
     scheme: HsmScheme,
@@ -75,7 +75,7 @@ pub fn templates(
     (mechanism, taken.fit(public), taken.fit(Key::Signing(id, scheme).attributes()))
 }
 
-/// The mechanism that makes a pair, and all attributes of its public half.
+/// Returns the generation mechanism and all attributes of the public key.
 pub fn public_template(label: &str, id: ObjectId, scheme: HsmScheme) -> (Mechanism<'static>, Vec<Attribute>) {
     let (mechanism, shape) = shape(scheme);
     let mut public = vec![
@@ -92,7 +92,8 @@ pub fn public_template(label: &str, id: ObjectId, scheme: HsmScheme) -> (Mechani
     (mechanism, public)
 }
 
-/// Makes a pair as [`generate`] does, but in the session; runs `work` with its private half, and destroys it.
+/// Generates a key pair like [`generate`], but as session objects. Runs `work` with the private key, and then destroys
+/// the pair.
 pub fn try_pair(
     session: &Session,
     scheme: HsmScheme,
@@ -110,7 +111,7 @@ pub fn try_pair(
     outcome
 }
 
-/// Fails unless the token makes such a pair and signs with it.
+/// Fails unless the HSM can generate such a key pair and sign with it.
 pub fn try_signing(session: &Session, scheme: HsmScheme, taken: Templates) -> Result<(), Fault> {
     try_pair(session, scheme, taken, |key| sign(session, key, scheme, &[1; 32]).map(drop))
 }
@@ -129,7 +130,7 @@ fn shape(scheme: HsmScheme) -> (Mechanism<'static>, Vec<Attribute>) {
     }
 }
 
-/// The public half of a key, as the token tells it.
+/// Reads a public key from the HSM.
 pub fn public_half(session: &Session, id: ObjectId, scheme: HsmScheme) -> Result<PublicKey, Fault> {
     let name = || Key::Signing(id, scheme).name();
     let found = public_halves(session, id)?;
@@ -149,7 +150,7 @@ pub fn public_half(session: &Session, id: ObjectId, scheme: HsmScheme) -> Result
         (HsmScheme::EcdsaSecp256k1, [Attribute::EcPoint(p), Attribute::EcParams(c)]) if *c == SECP256K1_PARAMS => {
             Some(bare(p))
         }
-        // Tokens write the Edwards curve as an identifier or as a name; the point tells.
+        // HSMs identify the Edwards curve either by OID or by name, so only the point is checked.
         (HsmScheme::Ed25519, [Attribute::EcPoint(p), _]) => Some(bare(p)),
         _ => None,
     };
@@ -157,12 +158,12 @@ pub fn public_half(session: &Session, id: ObjectId, scheme: HsmScheme) -> Result
     key.ok_or_else(|| configuration(format!("the token's {} is no {scheme} key", name())).into())
 }
 
-/// The token's public keys with this id.
+/// Finds the HSM's public keys with this ID.
 pub fn public_halves(session: &Session, id: ObjectId) -> Result<Vec<ObjectHandle>, Fault> {
     Ok(session.find_objects(&[Attribute::Class(ObjectClass::PUBLIC_KEY), Attribute::Id(id.0.to_vec())])?)
 }
 
-/// Signs what the scheme signs: a 32-byte digest, or for Ed25519 the message.
+/// Signs a 32-byte digest or, for Ed25519, the message itself.
 pub fn sign(session: &Session, key: ObjectHandle, scheme: HsmScheme, to_sign: &[u8]) -> Result<Vec<u8>, Fault> {
     let mechanism = match scheme {
         HsmScheme::EcdsaP256 | HsmScheme::EcdsaSecp256k1 => Mechanism::Ecdsa,

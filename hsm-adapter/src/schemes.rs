@@ -1,4 +1,4 @@
-//! Finds out which signing keys a token can make, with pairs that live in a session and are destroyed again.
+//! Probes which signing keys an HSM can generate, using session key pairs that are destroyed afterwards.
 
 use crate::fault::{Class, Fault};
 use crate::resident;
@@ -8,7 +8,7 @@ use cryptoki::mechanism::MechanismType;
 use cryptoki::session::Session;
 use tally_domain::HsmScheme;
 
-/// The kinds of signing keys that a token makes.
+/// The signature schemes that an HSM supports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Schemes {
     p256: bool,
@@ -18,16 +18,16 @@ pub struct Schemes {
 }
 
 impl Schemes {
-    /// Tries which keys the token makes.
+    /// Probes the schemes that the HSM supports.
     pub fn probe(token: &Token, session: &Session, templates: Templates) -> Result<Self, Fault> {
-        // Go by the list of mechanisms: SoftHSM also describes mechanisms that it does not let us use.
+        // Use the mechanism list, because SoftHSM also returns information about mechanisms that it does not allow.
         let list = token.module.context.get_mechanism_list(token.slot())?;
         let ecdsa = list.contains(&MechanismType::ECDSA);
         let tried = |scheme| resident::try_signing(session, scheme, templates);
         let p256 = ecdsa && refused_is_no(tried(HsmScheme::EcdsaP256))?;
         let offers = |scheme| match tried(scheme) {
-            // A token may answer an unknown curve with any code (Kryoptic: `CKR_GENERAL_ERROR`). This one is not
-            // broken: it has just made a pair on another curve.
+            // An HSM may report an unknown curve with any code (Kryoptic: `CKR_GENERAL_ERROR`). This HSM is not broken,
+            // because it has just generated a pair on another curve.
             Err(fault) if p256 && fault.class == Class::Unknown => Ok(false),
             outcome => refused_is_no(outcome),
         };
@@ -35,7 +35,7 @@ impl Schemes {
         Ok(Self { p256, secp256k1, ed25519: offers(HsmScheme::Ed25519)?, rsa: makes_rsa(token, &list)? })
     }
 
-    /// Whether the token makes such a key.
+    /// Whether the HSM supports this scheme.
     pub fn has(self, scheme: HsmScheme) -> bool {
         match scheme {
             HsmScheme::EcdsaP256 => self.p256,
@@ -45,7 +45,7 @@ impl Schemes {
         }
     }
 
-    /// The names of these kinds.
+    /// The names of the supported schemes.
     pub fn names(self) -> Vec<&'static str> {
         use HsmScheme::{EcdsaP256, EcdsaSecp256k1, Ed25519, Rsa3072};
         let all = [EcdsaP256, EcdsaSecp256k1, Ed25519, Rsa3072];
@@ -53,7 +53,8 @@ impl Schemes {
     }
 }
 
-/// Whether the token makes RSA keys, by its description of the mechanisms: making a pair would take it a second.
+/// Whether the HSM supports RSA keys, according to its mechanism information. Generating a trial pair would take a
+/// second.
 fn makes_rsa(token: &Token, list: &[MechanismType]) -> Result<bool, Fault> {
     for mechanism in [MechanismType::RSA_PKCS_KEY_PAIR_GEN, MechanismType::RSA_PKCS_PSS] {
         if !list.contains(&mechanism) {

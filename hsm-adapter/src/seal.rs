@@ -1,11 +1,14 @@
-//! AES-256-GCM on the token. A blob that a sealing key sealed is `2 (1) || IV (12) || ciphertext || tag (16)`, one that a KEK
-//! sealed is `3 (1) || KEK id (16) || IV (12) || ciphertext || tag (16)`; the ciphertext is that of `digest (32) || plaintext`.
+//! AES-256-GCM in the HSM. A blob under a sealing key is `2 (1) || IV (12) || ciphertext || tag (16)`.
 //!
-//! The tag is checked inside the token. The digest is checked here: it catches what goes wrong between the token and
-//! us, which only the user of the plaintext would notice otherwise.
+//! A blob under a KEK is `3 (1) || KEK id (16) || IV (12) || ciphertext || tag (16)`. In both, the encrypted data is
+//! `digest (32) || plaintext`.
 //!
-//! Where the token appends an IV of 16 bytes, it stays behind the tag, and the field of the IV repeats its first 12 bytes.
-//! So the bytes tell by themselves how they open, on any token and in any mode: a tag begins with its own IV once in 2^96.
+//! The HSM verifies the tag. The adapter verifies the digest, which detects corruption between the HSM and this
+//! process. Without it, only the user of the plaintext would notice.
+//!
+//! If the HSM appends a 16-byte IV, that IV stays after the tag, and the IV field repeats its first 12 bytes. The blob
+//! is therefore self-describing on any HSM and in any mode. The chance that an ordinary tag starts with its own IV is 1
+//! in 2^96.
 
 mod large;
 
@@ -23,20 +26,20 @@ use tally_domain::digest::TaggedHash;
 use tally_domain::ports::hsm::{HsmError, KeyCheckValue};
 use tally_domain::wrap::PLAINTEXT_MAX_BYTES;
 
-/// Most plaintext that a token is given in one call: what a client may have wrapped. AWS CloudHSM takes 16 KB, and an
-/// ECDSA share has 50 KB for each other party.
+/// Maximum plaintext passed to the HSM in one call, equal to the most that a client may wrap. AWS CloudHSM accepts 16
+/// KB, while an ECDSA share takes 50 KB for each other party.
 pub const IN_TOKEN_MAX_BYTES: usize = PLAINTEXT_MAX_BYTES;
 
-/// Stands for the check value on a token that makes the IVs, and so cannot compute one (docs/adr/0006).
+/// The placeholder key check value for an HSM that generates its own IVs, and so cannot compute one (docs/adr/0006).
 pub const NO_CHECK_VALUE: KeyCheckValue = KeyCheckValue([0; 3]);
 
 /// The IV that a Thales Luna 7 makes in FIPS mode (its SDK reference, `CKM_AES_GCM`).
 const APPENDED_IV_BYTES: usize = 16;
 
-/// First byte of what a sealing key sealed.
+/// Format byte of a blob encrypted under a sealing key.
 const SEALED: u8 = 2;
 
-/// First byte of what a KEK sealed.
+/// Format byte of a blob encrypted under a KEK.
 const WRAPPED: u8 = 3;
 
 const TAG_BYTES: usize = 16;
@@ -46,10 +49,10 @@ pub const DIGEST_BYTES: usize = 32;
 /// AAD of a check value (docs/adr/0006).
 const CHECK_VALUE: &[u8] = b"tally/v1/kcv";
 
-/// Test input, sealed and opened to check that the token works. Not secret.
+/// Test input that is encrypted and decrypted to check that the HSM works. It is not secret.
 const PROBE: &[u8] = b"tally/v1/sealing-probe";
 
-/// Encrypts under a fresh IV (S-4.3), and opens what came out before it is relied on.
+/// Encrypts under a fresh IV (S-4.3), and checks that the result decrypts before returning it.
 pub fn seal(worker: &WorkerSession, key: Key, aad: &[u8], plaintext: &[u8]) -> Result<Vec<u8>, Fault> {
     match key {
         Key::Sealing(_) if plaintext.len() > IN_TOKEN_MAX_BYTES => large::seal(worker, key, aad, plaintext),
@@ -69,7 +72,7 @@ fn seal_in_token(worker: &WorkerSession, key: Key, aad: &[u8], plaintext: &[u8])
     })
 }
 
-/// Decrypts what [`seal`] gave.
+/// Decrypts the output of [`seal`].
 pub fn open(worker: &WorkerSession, key: Key, aad: &[u8], sealed: &[u8]) -> Result<SecretBytes, Fault> {
     match (key, sealed) {
         (Key::Sealing(_), [large::FORMAT, rest @ ..]) => large::open(worker, key, aad, rest),
@@ -81,8 +84,8 @@ fn open_in_token(worker: &WorkerSession, key: Key, aad: &[u8], sealed: &[u8]) ->
     let in_doubt = |outcome: &Result<_, Fault>| outcome.as_ref().is_err_and(|e: &Fault| e.class == Class::Doubt);
     worker.with_key(key, |session, handle| {
         let first = opened(session, handle, key, aad, sealed);
-        // Either the data or the token is bad: a probe with the same key tells which (S-4.2). Bad data fails again
-        // after it; a passing fault of the token does not.
+        // Either the data or the HSM is at fault. A probe with the same key determines which (S-4.2). Bad data fails
+        // again after the probe, while a transient HSM fault does not.
         if !in_doubt(&first) || !probe(worker, session, handle, key)? {
             return first;
         }
@@ -91,26 +94,26 @@ fn open_in_token(worker: &WorkerSession, key: Key, aad: &[u8], sealed: &[u8]) ->
     })
 }
 
-/// Whether the key seals and opens here and now.
+/// Whether an encryption round trip with this key currently succeeds.
 pub fn probe(worker: &WorkerSession, session: &Session, handle: ObjectHandle, key: Key) -> Result<bool, Fault> {
     let sealed = sealed(worker, session, handle, key, PROBE, PROBE)?;
     match opened(session, handle, key, PROBE, &sealed) {
         Ok(back) => Ok(back.expose() == PROBE),
-        // The token itself has just made this data, so the fault is not in the data.
+        // The HSM has just produced this data, so the fault is not in the data.
         Err(e) if e.class == Class::Input => Ok(false),
         Err(e) => Err(e),
     }
 }
 
-/// A key's check value: the first bytes of the tag over nothing, under an IV that nothing is ever sealed with
-/// (docs/adr/0006).
+/// Computes a key check value: the first bytes of the tag of an empty plaintext, under an IV that is never used for
+/// data (docs/adr/0006).
 pub fn check_value(worker: &WorkerSession, key: Key) -> Result<KeyCheckValue, Fault> {
     if worker.gcm_iv() != GcmIv::Caller {
         return worker.with_key(key, |_, _| Ok(NO_CHECK_VALUE));
     }
     worker.with_key(key, |session, handle| {
         let tag = encrypt(session, handle, GcmIv::Caller, &mut [0; IV_BYTES], CHECK_VALUE, &[])?;
-        // The check value is recorded for as long as the key lives, so the token verifies the tag first.
+        // The check value is stored for the lifetime of the key, so the HSM verifies the tag first.
         decrypt(session, handle, [0; IV_BYTES], CHECK_VALUE, &tag).map_err(|fault| match fault.class {
             Class::Input | Class::Doubt => Fault::broken("C_Encrypt", "a tag that does not check"),
             _ => fault,
@@ -135,7 +138,7 @@ fn sealed(
     let (mut used, digest) = (iv, digest(key, aad, plaintext));
     let framed = SecretBytes::new([&digest, plaintext].concat());
     let encrypted = encrypt(session, handle, who, &mut used, aad, framed.expose())?;
-    // A token that makes the IV has put it in place of ours; another must leave ours alone.
+    // An HSM that generates the IV must have overwritten ours. Any other HSM must leave ours unchanged.
     let as_asked = (used == iv) == (who == GcmIv::Caller);
     if !as_asked || encrypted.len() != framed.len() + added_bytes(who) {
         return Err(Fault::broken("C_Encrypt", "another IV or length than asked for"));
@@ -143,7 +146,7 @@ fn sealed(
     Ok([header(key).as_slice(), &used, &encrypted].concat())
 }
 
-/// Opens a blob. Its shape is checked first, because SoftHSM takes an IV of any length.
+/// Decrypts a blob. Its layout is checked first, because SoftHSM accepts an IV of any length.
 fn opened(session: &Session, handle: ObjectHandle, key: Key, aad: &[u8], sealed: &[u8]) -> Result<SecretBytes, Fault> {
     let Some(rest) = sealed.strip_prefix(header(key).as_slice()) else { return Err(HsmError::Integrity.into()) };
     let Some((&iv, encrypted)) = rest.split_first_chunk::<IV_BYTES>() else { return Err(HsmError::Integrity.into()) };
@@ -157,7 +160,7 @@ fn opened(session: &Session, handle: ObjectHandle, key: Key, aad: &[u8], sealed:
     }
 }
 
-/// The header of the blobs that a key seals.
+/// The header of blobs encrypted under `key`.
 fn header(key: Key) -> Vec<u8> {
     match key {
         Key::Kek(id) => [&[WRAPPED], id.0.as_slice()].concat(),
@@ -183,7 +186,8 @@ fn added_bytes(who: GcmIv) -> usize {
     }
 }
 
-/// Finds out who makes the IV, and where it goes, by encrypting with `key`, which must serve nothing else.
+/// Detects which side generates the IV and where it is placed, by encrypting with `key`. The key must have no other
+/// use.
 pub fn who_makes_the_iv(session: &Session, key: ObjectHandle) -> Result<GcmIv, Fault> {
     let mut iv = [0; IV_BYTES];
     let unusual = match encrypt(session, key, GcmIv::Caller, &mut iv, PROBE, PROBE) {
@@ -213,7 +217,7 @@ pub fn encrypt(
             iv.fill(0);
             iv
         }
-        // No IV asks a Luna for one of 128 bits.
+        // An empty IV makes a Luna generate a 128-bit one.
         GcmIv::Appended => &mut [],
     };
     let params = GcmParams::new(given, aad, TAG_BITS.into())?;
@@ -222,14 +226,14 @@ pub fn encrypt(
         let appended = encrypted.get(plaintext.len() + TAG_BYTES..).filter(|rest| rest.len() == APPENDED_IV_BYTES);
         *iv = appended.and_then(<[u8]>::first_chunk).copied().unwrap_or_default();
     }
-    // A token whose mode was changed may have encrypted under the zeros, or under nothing.
+    // An HSM whose mode was changed may have encrypted with the all-zero or empty IV.
     if who != GcmIv::Caller && *iv == [0; IV_BYTES] {
         return Err(Fault::broken("C_Encrypt", "no IV of its own"));
     }
     Ok(encrypted)
 }
 
-/// The IV, and ciphertext with tag, as a token takes them for decrypting.
+/// Returns the IV and the ciphertext with its tag, in the form that the HSM needs for decryption.
 pub fn parts(iv: [u8; IV_BYTES], encrypted: &[u8]) -> (Vec<u8>, &[u8]) {
     match encrypted.split_last_chunk::<APPENDED_IV_BYTES>() {
         Some((rest, appended)) if appended.starts_with(&iv) && rest.len() >= TAG_BYTES => (appended.to_vec(), rest),

@@ -1,5 +1,5 @@
-//! Compares the token's AES-GCM and AES-KW with published answers before the token is used. The keys are public and
-//! live in a session. A token that computes something else is refused.
+//! Known-answer tests of an HSM's AES-GCM and AES-KW, run before the HSM is used. The test keys are published values,
+//! held as session objects. An HSM that computes a different result is rejected.
 
 use crate::config::configuration;
 use crate::fault::{Class, Fault};
@@ -51,14 +51,14 @@ const KW_WRAPPED: [u8; 40] = [
 
 const KEY_BYTES: u64 = 32;
 
-/// The name of the mechanism, for people.
+/// The mechanism's display name.
 const GCM: &str = "AES-GCM";
 
-/// The name of the mechanism, for people.
+/// The mechanism's display name.
 pub const KEY_WRAP: &str = "AES-KW (RFC 3394)";
 
-/// Tests the mechanisms that are used, by vectors if the token lets us import their keys. What it makes in the session it
-/// destroys again; what is stored on the token is not touched.
+/// Tests the mechanisms in use, with test vectors if the HSM allows their keys to be imported. Destroys the session
+/// objects that it creates, and does not touch persistent objects.
 pub fn run(session: &Session, gcm_iv: GcmIv, value_len: UnwrapValueLen) -> Result<SelfTest, Fault> {
     let how = on_bench(session, gcm_iv, value_len, |bench| {
         bench.gcm()?;
@@ -76,7 +76,7 @@ pub fn gcm(session: &Session, gcm_iv: GcmIv) -> Result<SelfTest, Fault> {
     on_bench(session, gcm_iv, UnwrapValueLen::Unavailable, |bench| bench.gcm())
 }
 
-/// Tests AES-GCM with the largest message that a token is given.
+/// Tests AES-GCM with the largest message that the adapter sends to an HSM.
 pub fn largest(session: &Session, gcm_iv: GcmIv) -> Result<(), Fault> {
     on_bench(session, gcm_iv, UnwrapValueLen::Unavailable, |bench| bench.largest()).map(drop)
 }
@@ -100,7 +100,7 @@ fn on_bench(
     Ok(bench.how)
 }
 
-/// The session, what is known of its token, and what was made in it.
+/// The state of a self-test: the session, the HSM's known capabilities, and the objects created.
 struct Bench<'a> {
     session: &'a Session,
     how: SelfTest,
@@ -127,7 +127,7 @@ impl Bench<'_> {
         if self.gcm_iv != GcmIv::Caller {
             let mut next = GCM_IV;
             encrypt(self.session, key, self.gcm_iv, &mut next, &GCM_AAD, &GCM_PLAIN)?;
-            // One IV twice gives away the key of the tags (NIST SP 800-38D, appendix A).
+            // A repeated IV reveals the authentication key (NIST SP 800-38D, appendix A).
             if next == iv {
                 return Err(wrong(GCM));
             }
@@ -143,7 +143,7 @@ impl Bench<'_> {
         if opened.expose() == plain { Ok(()) } else { Err(wrong(GCM)) }
     }
 
-    /// Tests AES-KW, unless the token does not wrap keys.
+    /// Tests AES-KW, unless the HSM does not support key wrapping.
     fn key_wrap(&mut self) -> Result<(), Fault> {
         if self.value_len == UnwrapValueLen::Unavailable {
             return Ok(());
@@ -167,14 +167,14 @@ impl Bench<'_> {
         }
         let back = understood(KEY_WRAP, unwrap(&wrapped))?;
         self.made.push(back);
-        // The unwrapped key cannot be read. It is right if it opens what the original key has sealed.
+        // The unwrapped key cannot be read. It is correct if it decrypts what the original key encrypted.
         let mut iv = GCM_IV;
         let sealed = encrypt(self.session, data, self.gcm_iv, &mut iv, &GCM_AAD, &GCM_PLAIN)?;
         let opened = understood(KEY_WRAP, decrypt(self.session, back, iv, &GCM_AAD, &sealed))?;
         if opened.expose() == GCM_PLAIN { Ok(()) } else { Err(wrong(KEY_WRAP)) }
     }
 
-    /// A key of this session: the published one, or where the token imports none, one of its own.
+    /// Creates a session key with the published value, or generates one if the HSM does not import keys.
     fn key(&mut self, value: &[u8], usage: &[Attribute]) -> Result<ObjectHandle, Fault> {
         let template: Vec<_> = common().into_iter().chain(usage.iter().cloned()).collect();
         if self.how == SelfTest::Vectors {
@@ -218,8 +218,8 @@ fn flipped(bytes: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// Whether the token refused bad data. It may say so with any code, a broken device's too; what follows tells whether
-/// it works.
+/// Whether the HSM rejected bad data. It may use any error code, even a device error. The next step of the test shows
+/// whether it still works.
 fn refuses<T>(outcome: Result<T, Fault>) -> Result<bool, Fault> {
     match outcome {
         Ok(_) => Ok(false),
@@ -228,7 +228,7 @@ fn refuses<T>(outcome: Result<T, Fault>) -> Result<bool, Fault> {
     }
 }
 
-/// Counts it as a wrong answer if the token refuses good data.
+/// Treats the HSM's rejection of valid data as a failed self-test.
 pub fn understood<T>(mechanism: &str, outcome: Result<T, Fault>) -> Result<T, Fault> {
     outcome.map_err(|fault| match fault.class {
         Class::Input | Class::Doubt => wrong(mechanism),

@@ -1,4 +1,4 @@
-//! The main loop of `hsmd`: serves one [`Pkcs11Hsm`] to one node until the node has gone.
+//! The main loop of `hsmd`. It serves one [`Pkcs11Hsm`] to one node until the node disconnects.
 
 mod tasks;
 mod vault;
@@ -20,12 +20,12 @@ use tally_domain::ports::hsm::{Hsm, HsmError, KekId, ObjectId, SealingKeyId};
 use tally_domain::{HsmScheme, SecretBytes};
 use tasks::Tasks;
 
-/// Serves the requests from the other end of `socket`. Returns when the other end has gone and the token is logged out.
+/// Serves requests from `socket`. When the other end disconnects, logs out of the HSM and returns.
 ///
 /// `start_log` is given the filter of the log, and whether to write JSON.
 ///
 /// # Errors
-/// When the other end does not keep to the protocol, or nothing can be read from it.
+/// If the other end violates the protocol, or the socket cannot be read.
 pub fn serve(socket: UnixStream, start_log: impl FnOnce(&str, bool) -> Result<(), String>) -> std::io::Result<()> {
     let mut incoming = socket.try_clone()?;
     let out = Arc::new(Out(Mutex::new(socket)));
@@ -66,7 +66,7 @@ fn malformed(e: Malformed) -> std::io::Error {
     std::io::Error::new(std::io::ErrorKind::InvalidData, e)
 }
 
-/// Refuses a node that was not installed together with this program.
+/// Rejects a node whose version differs from this program's.
 fn current(theirs: &str) -> Result<(), HsmError> {
     let ours = env!("CARGO_PKG_VERSION");
     if theirs == ours {
@@ -76,7 +76,7 @@ fn current(theirs: &str) -> Result<(), HsmError> {
     Err(configuration(what))
 }
 
-/// The configuration of the token, with its PIN read.
+/// Reads the PIN and builds the HSM's configuration.
 fn chosen(token: Chosen) -> Result<Config, HsmError> {
     Ok(Config {
         module: token.module,
@@ -92,7 +92,7 @@ fn chosen(token: Chosen) -> Result<Config, HsmError> {
     })
 }
 
-/// Does the steps of pairing this token with another, as the node asks for them.
+/// Performs the steps of pairing this HSM with another, as the node requests them.
 fn take_part(incoming: &mut UnixStream, mut partner: LocalPartner, out: &Out) -> std::io::Result<()> {
     while let Some((id, frame)) = wire::read(incoming)? {
         match wire::body(&frame).map_err(malformed)? {
@@ -107,7 +107,7 @@ fn take_part(incoming: &mut UnixStream, mut partner: LocalPartner, out: &Out) ->
     Ok(())
 }
 
-/// Answers requests until the node has gone. Answers leave as they are ready, in any order.
+/// Serves requests until the node disconnects. Responses are sent as they become ready, in any order.
 fn answer_all(incoming: &mut UnixStream, hsm: &Pkcs11Hsm, out: &Arc<Out>) -> std::io::Result<()> {
     let tasks = Tasks::start()?;
     while let Some((id, frame)) = wire::read(incoming)? {
@@ -162,7 +162,7 @@ fn begin(hsm: &dyn Hsm, id: u64, ask: Ask<'_>, out: Arc<Out>) -> Result<Pending<
             let status = hsm.status();
             later(Box::pin(async move { Ok(status.await) }), id, out)
         }
-        // `answer_all` has answered it already, without the token.
+        // `answer_all` handles liveness probes itself, without the HSM.
         Ask::Pulse => return Err(Malformed),
     })
 }
@@ -184,7 +184,7 @@ impl Out {
 
     fn write(&self, frame: Option<Frame>) {
         let mut socket = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        // A node that has gone reads nothing any more; the reading side notices that and ends.
+        // The write fails if the node has disconnected. The read loop notices that and exits.
         if let Some(frame) = frame
             && let Err(e) = socket.write_all(&frame)
         {
@@ -193,7 +193,7 @@ impl Out {
     }
 }
 
-/// A frame; in place of one that would be too long, an error that says so.
+/// Encodes a response frame, or an error frame if the response is too long.
 fn framed(id: u64, answer: &(impl Serialize + ?Sized)) -> Option<Frame> {
     wire::frame(id, &answer).or_else(|| {
         let code = "an answer that is too long".into();

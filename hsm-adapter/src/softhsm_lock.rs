@@ -9,8 +9,8 @@ use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// Longest wait for the lock. A login takes milliseconds. A holder that takes this long hangs, and must not keep the
-/// other replicas from the token.
+/// Maximum wait for the lock. A login takes milliseconds, so a holder that takes this long is hung. It must not lock
+/// the other replicas out of the HSM.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Pause between two attempts to take the lock: about as long as a login.
@@ -44,7 +44,7 @@ impl TokenDirectory {
         Self(conf.as_deref().and_then(token_directory))
     }
 
-    /// Takes the lock for a call that writes the token's files.
+    /// Takes the lock for a call that writes SoftHSM's token files.
     pub fn write(&self) -> Option<Locked> {
         self.lock(File::try_lock)
     }
@@ -54,7 +54,8 @@ impl TokenDirectory {
         self.lock(File::try_lock_shared)
     }
 
-    /// Without the lock the call goes ahead: at worst it fails, and the module reports a missing directory itself.
+    /// If the lock cannot be taken, the call proceeds without it. At worst the call fails, and the module reports a
+    /// missing directory itself.
     fn lock(&self, try_lock: fn(&File) -> Result<(), TryLockError>) -> Option<Locked> {
         let (directory, end) = (File::open(self.0.as_ref()?).ok()?, Instant::now() + WAIT_MAX);
         loop {

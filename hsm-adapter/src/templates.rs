@@ -1,7 +1,7 @@
-//! Templates by device: attributes that PKCS#11 defines and some tokens refuse.
+//! Device-specific templates, for attributes that PKCS#11 defines but some HSMs reject.
 //!
-//! Only a profile leaves an attribute out. What a token refuses is tried in order to tell the operator, and never acted
-//! on: a passing fault must not weaken a key that lives for years.
+//! Only a profile can omit an attribute. Probe results are reported to the operator and never applied automatically,
+//! because a transient fault must not weaken a key that lives for years.
 
 use crate::fault::{Class, Fault};
 use crate::resident;
@@ -10,12 +10,12 @@ use cryptoki::session::Session;
 use serde::{Deserialize, Serialize};
 use tally_domain::HsmScheme;
 
-/// Which attributes a token takes in templates. Those that keep a key inside its token are not among them: every token
-/// must take these.
+/// The optional attributes that an HSM accepts in templates. Attributes that keep a key inside the HSM are not listed,
+/// because every HSM must accept them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Templates {
-    /// `CKA_PRIVATE = false`. Without it, public halves are seen only after the login.
+    /// `CKA_PRIVATE = false`. Without it, public keys are visible only after login.
     pub public_objects: bool,
     /// `CKA_SIGN_RECOVER`.
     pub sign_recover: bool,
@@ -35,7 +35,7 @@ impl Templates {
 
     const LEAST: Self = Self { public_objects: false, sign_recover: false, allowed_mechanisms: false };
 
-    /// A template as this token takes it, in the same order.
+    /// Adapts a template to this HSM, preserving the order of attributes.
     pub fn fit(self, template: impl IntoIterator<Item = Attribute>) -> Vec<Attribute> {
         let fitted = template.into_iter().filter_map(|attribute| match attribute {
             Attribute::Private(false) if !self.public_objects => Some(Attribute::Private(true)),
@@ -46,7 +46,7 @@ impl Templates {
         fitted.collect()
     }
 
-    /// Tries which attributes the token takes, with pairs that live in the session. `None` if it makes no pair at all.
+    /// Probes which attributes the HSM accepts, using session key pairs. Returns `None` if it generates no pair at all.
     pub(crate) fn probe(session: &Session) -> Result<Option<Self>, Fault> {
         for scheme in [HsmScheme::EcdsaP256, HsmScheme::Ed25519] {
             let takes = |templates| match resident::try_pair(session, scheme, templates, |_| Ok(())) {

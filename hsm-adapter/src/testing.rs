@@ -11,14 +11,14 @@ use std::process::Command;
 use std::time::Duration;
 use tally_domain::ports::hsm::HsmError;
 
-/// The environment variable that names SoftHSM's configuration. SoftHSM reads it when a module starts, and it is the
-/// whole process's: a process that is to use a token must be started with it.
+/// The environment variable that names SoftHSM's configuration. SoftHSM reads it when the module initializes. It is
+/// process-wide, so a process that uses a SoftHSM token must be started with it.
 pub const SOFTHSM_ENV: &str = "SOFTHSM2_CONF";
 
-/// What to do when SoftHSM is not there.
+/// The error message when SoftHSM is not installed.
 pub const MISSING: &str = "SoftHSM is missing: run `apt-get install softhsm2`";
 
-/// User and security officer PIN of throw-away tokens.
+/// The user and security officer PIN of throw-away SoftHSM tokens.
 pub const PIN: &str = "tally-throw-away";
 
 /// Where distributions put the module.
@@ -30,10 +30,10 @@ const MODULES: [&str; 5] = [
     "/usr/local/lib/softhsm/libsofthsm2.so",
 ];
 
-/// Plenty for a software token, even on a loaded machine.
+/// Ample for a software HSM, even on a loaded machine.
 const DEADLINE: Duration = Duration::from_secs(30);
 
-/// A token in a directory of its own or shared with others.
+/// A SoftHSM token, in its own directory or a shared one.
 #[derive(Debug, Clone)]
 pub struct SoftHsmToken {
     /// The SoftHSM module.
@@ -44,12 +44,12 @@ pub struct SoftHsmToken {
     pub serial: String,
     /// File with the user PIN, mode 0600.
     pub pin_file: PathBuf,
-    /// The variable and value that a process needs in order to use the token.
+    /// The environment variable and value that a process needs to use this SoftHSM token.
     pub env: (&'static str, PathBuf),
 }
 
 impl SoftHsmToken {
-    /// Makes a token called `label` below `dir`, beside those that are there.
+    /// Creates a SoftHSM token named `label` under `dir`, alongside any existing ones.
     ///
     /// # Errors
     /// [`HsmError::Configuration`], with [`MISSING`] where SoftHSM is not installed.
@@ -58,7 +58,7 @@ impl SoftHsmToken {
         let conf = prepare(dir).map_err(|e| configuration(format!("`{}`: {e}", dir.display())))?;
         let args = ["--init-token", "--free", "--label", label, "--so-pin", PIN, "--pin", PIN];
         let made = softhsm(&conf, &args)?;
-        // "... is reassigned to slot 123": only the number tells tokens of one label apart.
+        // Parse "... is reassigned to slot 123". Only the slot number distinguishes SoftHSM tokens with the same label.
         let slot = made.split_ascii_whitespace().next_back().unwrap_or_default().to_owned();
         let serial = serial_of(&softhsm(&conf, &["--show-slots"])?, &slot);
         let serial = serial.ok_or_else(|| configuration(format!("softhsm2-util shows no slot `{slot}`")))?;
@@ -73,7 +73,7 @@ impl SoftHsmToken {
         MODULES.iter().map(PathBuf::from).find(|p| p.exists()).ok_or_else(|| configuration(MISSING.into()))
     }
 
-    /// A configuration for this token.
+    /// An adapter configuration for this SoftHSM token.
     ///
     /// # Errors
     /// [`HsmError::Configuration`] when the PIN file cannot be read.
@@ -93,7 +93,7 @@ impl SoftHsmToken {
     }
 }
 
-/// Token directory, PIN file and SoftHSM's configuration; gives the path of the last. The directory is `dir`.
+/// Creates SoftHSM's token directory, PIN file and configuration file in `dir`. Returns the configuration file's path.
 fn prepare(dir: &Path) -> std::io::Result<PathBuf> {
     let dir = {
         std::fs::create_dir_all(dir.join("tokens"))?;
@@ -126,7 +126,7 @@ fn softhsm(conf: &Path, args: &[&str]) -> Result<String, HsmError> {
     }
 }
 
-/// The serial number in a slot's part of what `softhsm2-util --show-slots` prints.
+/// Extracts a slot's serial number from the output of `softhsm2-util --show-slots`.
 fn serial_of(shown: &str, slot: &str) -> Option<String> {
     let heading = format!("Slot {slot}");
     let mut lines = shown.lines().skip_while(|l| l.trim() != heading);

@@ -1,4 +1,4 @@
-//! One token: its login, held by a keeper session, and the handles of its keys.
+//! One HSM (a PKCS#11 token): its login, which a dedicated session holds, and the handles of its keys.
 
 use crate::fault::{Class, Fault};
 use crate::gate::Inside;
@@ -20,14 +20,14 @@ use tally_domain::ports::hsm::{HsmError, PinState};
 /// How long the last user of a login waits in order to log out.
 const LOG_OUT_MAX: Duration = Duration::from_secs(1);
 
-/// Counts the sessions of this process. A module's own numbers come again.
+/// Assigns unique numbers to this process's sessions, because modules reuse their own session handles.
 static SESSIONS: AtomicU64 = AtomicU64::new(0);
 
-/// The handles of each key, by the session that found them. On AWS CloudHSM, a handle holds in its own session only; in
-/// another it may mean another key.
+/// The handles of each key, by the session that found them. On AWS CloudHSM, a handle is valid only in its own session,
+/// and may refer to a different key in another.
 type Handles = HashMap<Key, HashMap<u64, ObjectHandle>>;
 
-/// A token, known for as long as the process runs, so that a refused PIN is remembered.
+/// An HSM. The value lives as long as the process, so that a rejected PIN is remembered.
 pub struct Token {
     pub module: &'static Module,
     pub label: String,
@@ -42,27 +42,27 @@ pub struct Token {
     handles: Mutex<Handles>,
 }
 
-/// A session, and the start of the module that it belongs to. After another start, another session may have its number.
-/// So [`Opened::close`] closes it, and dropping does not.
+/// A session, and the module initialization that it belongs to. After a reinitialization, another session may have the
+/// same handle. The session is therefore closed only by [`Opened::close`], never on drop.
 pub struct Opened {
     session: Session,
     start: u64,
     number: u64,
 }
 
-/// The login. PKCS#11 has one for all sessions of a process, and ends it with the last session.
+/// The login state. PKCS#11 has one login for all sessions of a process, and ends it when the last session closes.
 enum Keeper {
-    /// Not logged in, because nobody needs the token.
+    /// Not logged in, because nothing is using the HSM.
     Out,
-    /// Logged in for so many users.
+    /// Logged in, with `users` as the reference count.
     In { session: Opened, users: u32 },
-    /// The PIN was refused. Final: a token locks after a few tries.
+    /// The PIN was rejected. This is final, because an HSM locks after a few attempts.
     Refused { users: u32 },
     /// Taken by a thread that is calling the module and may never come back.
     Away,
 }
 
-/// The keeper, taken by a thread. Dropping this gives it back.
+/// The login state while a thread has taken it. Dropping this puts it back.
 struct Taken {
     token: &'static Token,
     keeper: Keeper,
@@ -95,12 +95,12 @@ impl Drop for LoggedIn {
 }
 
 impl Opened {
-    /// The session, if the module has not been started anew since.
+    /// Returns the session, unless the module has since been reinitialized.
     pub fn get(&self, module: &Module) -> Option<&Session> {
         (self.start == module.start()).then_some(&self.session)
     }
 
-    /// Closes the session, unless the module does not know it: its number may by now be another's.
+    /// Closes the session only if the module still knows it. Otherwise its handle may now belong to another session.
     pub fn close(self, module: &Module) {
         if self.get(module).is_some_and(|session| session.get_session_info().is_ok())
             && let Err(e) = self.session.close()
@@ -118,7 +118,7 @@ impl Drop for Taken {
 }
 
 impl Token {
-    /// Label, serial number and manufacturer, which tell tokens apart.
+    /// The label, serial number and manufacturer, which together identify the HSM.
     pub fn names(&self) -> [&str; 3] {
         [&self.label, &self.serial, &self.manufacturer]
     }
@@ -139,22 +139,22 @@ impl Token {
         }
     }
 
-    /// Whether this is the token that `info` describes.
+    /// Whether `info` describes this HSM.
     pub fn is(&self, info: &TokenInfo) -> bool {
         self.label == info.label() && self.serial == info.serial_number()
     }
 
-    /// The slot that the token is in. It may be another after the module has been started anew.
+    /// The HSM's slot. It may change when the module is reinitialized.
     pub fn slot(&self) -> Slot {
         *self.slot.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Notes where the token is now.
+    /// Records the HSM's current slot.
     pub fn moved_to(&self, slot: Slot) {
         *self.slot.lock().unwrap_or_else(PoisonError::into_inner) = slot;
     }
 
-    /// Logs in, or shares the login there is. A PIN is tried only while nobody is logged in.
+    /// Logs in, or shares the existing login. The PIN is tried only if there is no login yet.
     pub fn log_in(&'static self, pin: &SecretBytes, turn: &Turn, _inside: &Inside) -> Result<LoggedIn, Fault> {
         let mut taken = self.take_keeper(turn).ok_or_else(|| turn.late())?;
         match &mut taken.keeper {
@@ -174,7 +174,7 @@ impl Token {
         Ok(LoggedIn(self))
     }
 
-    /// After a session was lost: makes sure that the login stands, and forgets the handles, which may have changed.
+    /// Restores the login after a session was lost, and clears the cached handles, which may have changed.
     pub fn renew_login(&'static self, pin: &SecretBytes, turn: &Turn) -> Result<(), Fault> {
         let mut taken = self.take_keeper(turn).ok_or_else(|| turn.late())?;
         self.forget_handles();
@@ -204,18 +204,18 @@ impl Token {
         Ok(Opened { session: self.module.context.open_rw_session_no_drop(self.slot())?, start, number })
     }
 
-    /// The token's description of itself, such as the state of its PIN and how many sessions it allows.
+    /// The information that the HSM reports about itself, such as its PIN state and session limit.
     pub fn info(&self) -> Result<TokenInfo, Fault> {
         let _locked = self.module.directory.read();
         Ok(self.module.context.get_token_info(self.slot())?)
     }
 
-    /// Whether the token has refused our PIN.
+    /// Whether the HSM has rejected our PIN.
     pub fn has_refused(&self) -> bool {
         matches!(*self.keeper(), Keeper::Refused { .. })
     }
 
-    /// What is known of the PIN from `info`, and from our own try.
+    /// Derives the PIN state from `info` and from our own login attempt.
     pub fn pin_state(&self, info: &TokenInfo) -> PinState {
         if info.user_pin_locked() {
             PinState::Locked
@@ -230,7 +230,8 @@ impl Token {
         }
     }
 
-    /// The handle under which this session has found a key. To be used under the hold under which it was read.
+    /// Returns this session's cached handle for a key. Use the handle without releasing the lock under which it was
+    /// read.
     pub fn handle(&self, session: &Opened, key: Key) -> Option<ObjectHandle> {
         self.handles().get(&key)?.get(&session.number).copied()
     }
@@ -257,7 +258,8 @@ impl Token {
         self.keeper.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes the keeper, so that the module can be called without a lock. `None` if it is away until the turn is over.
+    /// Takes the login state, so that the module can be called without holding a mutex. Returns `None` if another
+    /// thread holds it past the deadline.
     fn take_keeper(&'static self, turn: &Turn) -> Option<Taken> {
         let mut keeper = self.keeper();
         while matches!(*keeper, Keeper::Away) {

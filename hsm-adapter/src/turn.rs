@@ -10,12 +10,12 @@ use tally_domain::ports::hsm::HsmError;
 pub struct Turn {
     /// The name of the operation, for errors.
     pub operation: &'static str,
-    /// The deadline. By then the caller has been answered, if only that the operation is late.
+    /// The deadline. By then the caller has received either a result or a timeout.
     pub due: Instant,
 }
 
 impl Turn {
-    /// A turn that ends `after` now.
+    /// Sets the deadline to `after` from now.
     pub fn new(operation: &'static str, after: Duration) -> Self {
         Self { operation, due: Instant::now() + after }
     }

@@ -1,8 +1,8 @@
 //! The protocol between a node and the process that its PKCS#11 module runs in: frames, over a pair of connected
 //! sockets.
 //!
-//! A frame is `length (4, little endian) || id (8, little endian) || body`; the length counts id and body. Answers carry the
-//! id of what they answer and come in any order. A frame that does not read ends the connection.
+//! A frame is `length (4, little endian) || id (8, little endian) || body`, where the length covers the ID and the
+//! body. Responses carry the ID of their request and arrive in any order. A malformed frame closes the connection.
 
 mod answer;
 mod ask;
@@ -22,7 +22,8 @@ use serde::{Deserialize, Serialize};
 use std::io::{ErrorKind, Read};
 use zeroize::Zeroizing;
 
-/// Longest frame: the largest message that a client may have signed (1 MiB with Bitcoin's previous transactions), twice.
+/// Maximum frame size: twice the largest message that a client may submit for signing (1 MiB, including Bitcoin's
+/// previous transactions).
 pub const FRAME_MAX_BYTES: usize = 2 * 1024 * 1024;
 
 const LENGTH_BYTES: usize = 4;
@@ -52,11 +53,11 @@ impl<'de: 'a, 'a> Deserialize<'de> for Bytes<'a> {
     }
 }
 
-/// A frame with this body; nothing if it would be too long.
+/// Encodes a frame with this body. Returns `None` if it would be too long.
 pub fn frame(id: u64, body: &impl Serialize) -> Option<Frame> {
     let size = postcard::experimental::serialized_size(body).ok()?;
     let length = size.checked_add(ID_BYTES).filter(|length| *length <= FRAME_MAX_BYTES)?;
-    // Made at its full length: one that grows leaves copies behind.
+    // Allocate the full length up front, because a growing buffer leaves copies in freed memory.
     let mut frame = Zeroizing::new(vec![0; LENGTH_BYTES + length]);
     let (head, rest) = frame.split_first_chunk_mut::<LENGTH_BYTES>()?;
     *head = u32::try_from(length).ok()?.to_le_bytes();
@@ -66,7 +67,7 @@ pub fn frame(id: u64, body: &impl Serialize) -> Option<Frame> {
     Some(frame)
 }
 
-/// The next frame's id and body; nothing when the other side has ended between two frames.
+/// Reads the next frame's ID and body. Returns `None` if the other side closed the connection between frames.
 pub fn read(from: &mut impl Read) -> std::io::Result<Option<(u64, Frame)>> {
     let (mut length, mut id) = ([0; LENGTH_BYTES], [0; ID_BYTES]);
     match from.read(&mut length) {
@@ -84,7 +85,7 @@ pub fn read(from: &mut impl Read) -> std::io::Result<Option<(u64, Frame)>> {
     Ok(Some((u64::from_le_bytes(id), frame)))
 }
 
-/// Reads a body to its end.
+/// Decodes a body, and rejects trailing bytes.
 pub fn body<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, Malformed> {
     match postcard::take_from_bytes(bytes) {
         Ok((body, [])) => Ok(body),

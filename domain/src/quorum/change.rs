@@ -1,7 +1,8 @@
-//! Which roster may follow which, who votes for that, and who tells a new machine what binds the others.
+//! Roster changes: which are allowed, which nodes vote on them, and which nodes are a new machine's sync sources.
 //!
-//! At most [`Roster::most_spare`] nodes do not know of a certificate, and f lie. So among more nodes than that, one is
-//! honest and knows. Every rule here asks for that many (`docs/adr/0012`).
+//! At most [`Roster::most_spare`] nodes have missed a given quorum certificate, and at most f are malicious. Any set
+//! larger than the sum includes an honest node that knows the certificate. Every rule here requires such a set
+//! (`docs/adr/0012`).
 
 use super::{Quorum, Tolerance};
 use crate::ids::NodeName;
@@ -24,23 +25,23 @@ pub struct Change {
 /// Why a roster may not follow another.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BadChange {
-    /// Those that stay may all be liars, or ignorant of a certificate.
+    /// Each of the remaining nodes could be malicious or have missed a quorum certificate.
     #[error("{stay} of the nodes stay, and it takes {needed} to be sure that an honest one knows all that was signed")]
     TooFewStay {
         /// Nodes that stay.
         stay: usize,
-        /// The fewest that must.
+        /// The minimum number that must stay.
         needed: usize,
     },
-    /// A new certificate need not meet an old one.
+    /// A new quorum is not guaranteed to overlap enough with an earlier one.
     #[error("a quorum would be {votes} nodes, and it takes {needed} to meet every earlier quorum; keep more nodes")]
     QuorumTooSmall {
         /// Votes of a quorum of the new roster.
         votes: usize,
-        /// The fewest that it must have.
+        /// The minimum quorum size.
         needed: usize,
     },
-    /// The history is not carried on.
+    /// The new roster does not continue the history of voters correctly.
     #[error(
         "`[[earlier]]` must stay as it is, with one more entry for the present voters if and only if they change; \
          run `tally policy nodes` once on the files of the active bundle"
@@ -58,7 +59,7 @@ pub enum BadChange {
     /// Operators confirm one TLS key of a machine at a time.
     #[error("the new machine of {0} has two TLS keys; begin with one")]
     TwoTlsKeys(NodeName),
-    /// The order gives parties of new keys their numbers.
+    /// The order of the nodes changed. It determines the party numbers of new keys.
     #[error("the order of the nodes has changed; keep it")]
     Order,
 }
@@ -119,7 +120,7 @@ fn check_counts(before: &Roster, after: &Roster) -> Result<(), BadChange> {
     if votes < needed { Err(BadChange::QuorumTooSmall { votes, needed }) } else { Ok(()) }
 }
 
-/// The fewest nodes among which an honest one knows of any given certificate.
+/// The minimum number of nodes that must include an honest one that knows any given quorum certificate.
 fn one_knows(most_spare: usize, roster: &Roster) -> usize {
     most_spare + usize::from(roster.tolerance.faulty) + 1
 }
@@ -134,7 +135,8 @@ fn check_keys(before: &Roster, node: &RosterNode) -> Result<(), BadChange> {
         return Err(BadChange::TwoTlsKeys(name()));
     }
     let ever = || before.history().flat_map(|roster| &roster.nodes);
-    // TLS alone tells a peer's calls apart: with the old key, the new machine would be answered before the change.
+    // Peers identify a caller by TLS alone. With the old key, the new machine would be served before the change takes
+    // effect.
     if ever().any(|old| old.identity == node.identity) || before.nodes.iter().any(shares_tls) {
         return Err(BadChange::KeyReused(name()));
     }
@@ -144,8 +146,8 @@ fn check_keys(before: &Roster, node: &RosterNode) -> Result<(), BadChange> {
     Ok(())
 }
 
-/// The quorum without the nodes that are `gone`: as many as before, or all that stay if those are fewer. It is never
-/// reached if too few stay.
+/// The quorum without the nodes in `gone`. It needs as many votes as before, or all remaining nodes if those are fewer.
+/// It can never be reached if too few remain.
 pub fn staying(before: &Roster, gone: &BTreeSet<NodeName>) -> Quorum {
     let all = Quorum::of(before);
     if gone.is_empty() {
@@ -156,8 +158,9 @@ pub fn staying(before: &Roster, gone: &BTreeSet<NodeName>) -> Quorum {
     Quorum { voters, votes }
 }
 
-/// The nodes that must all be willing before anyone votes for a change. A new machine would wait for ever for a signer
-/// that is dead; and only a node itself knows which of its TLS keys it can do without.
+/// The nodes that must all consent before any node votes for a change. Signers are needed when a machine joins, because
+/// it would wait indefinitely for a dead signer. A node that loses a TLS key is needed because only it knows which keys
+/// it can do without.
 pub fn indispensable(before: &Roster, after: &Roster) -> Quorum {
     let one_comes = after.nodes.iter().any(|node| !before.has_machine(node));
     let is_needed = |old: &&RosterNode| {
@@ -170,9 +173,11 @@ pub fn indispensable(before: &Roster, after: &Roster) -> Quorum {
     Quorum { votes: voters.len(), voters }
 }
 
-/// The nodes that must tell the machine of `me` what binds them before it votes: those that stayed when it came and are
-/// still there. No later change lowers their number. `None` for a founder, also of a cluster that was rebuilt: a step
-/// that no node would have voted for can only be in a first bundle.
+/// The sync sources that the machine of `me` must copy state from before it votes. These are the nodes that remained
+/// when it joined and are still in the roster. No later change lowers the number required.
+///
+/// Returns `None` for a founding node. That includes the founders of a rebuilt cluster: a roster change that no node
+/// would have voted for can appear only in a first bundle.
 pub fn tellers(roster: &Roster, me: &NodeName) -> Option<Quorum> {
     let own = roster.node(me)?;
     let history: Vec<&Roster> = roster.history().collect();

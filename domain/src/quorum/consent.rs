@@ -1,5 +1,5 @@
-//! What the operator of each voter confirms by hand before the node votes for a change of nodes. The admins sign the
-//! bundle; neither they nor the operators alone put a machine into a seat.
+//! The manual confirmation that each voter's operator gives before the node votes for a membership change. The admins
+//! sign the bundle, so neither the admins nor the operators alone can add a machine.
 
 use super::{Change, Tolerance};
 use crate::dsse::VerifyingKey;
@@ -8,17 +8,18 @@ use crate::roster::{NodeRole, Roster, RosterNode};
 use std::fmt;
 use std::str::FromStr;
 
-/// Who is to have a seat: `NODE=IDENTITY,TLS_KEY` for a signer, the same with `,witness`, or `NODE=none`.
+/// The assignment of a machine to a node name: `NODE=IDENTITY,TLS_KEY` for a signer, the same with `,witness` for a
+/// witness, or `NODE=none`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Seat {
     /// The node's name.
     pub node: NodeName,
-    /// The machine's identity key, the hash of its TLS key, and its role; `None` if the node leaves. Shares travel under
-    /// the TLS key, so the identity alone would not do.
+    /// The machine's identity key, the hash of its TLS key, and its role; `None` if the node leaves. The TLS key
+    /// protects shares in transit, so confirming only the identity key is not enough.
     pub machine: Option<(VerifyingKey, String, NodeRole)>,
 }
 
-/// Why a text is no [`Seat`].
+/// The reason why a string is not a valid [`Seat`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum BadSeat {
     /// Parts are missing.
@@ -26,13 +27,13 @@ pub enum BadSeat {
         "write NODE=IDENTITY,TLS_SPKI_SHA256 with the values of the node's card and `,witness` after it for a witness, or NODE=none"
     )]
     Form,
-    /// The name is none.
+    /// The node name is invalid.
     #[error("the part before `=` is no name of a node")]
     Name,
-    /// The identity is no key.
+    /// The identity key is invalid.
     #[error("the identity is not `ed25519:` and 64 hex digits or `p256:` and 66, or a digit is wrong")]
     Identity,
-    /// The hash is none.
+    /// The TLS key hash is invalid.
     #[error("the part after `,` is not 64 hex digits")]
     TlsKey,
 }
@@ -43,7 +44,7 @@ impl FromStr for Seat {
     fn from_str(text: &str) -> Result<Self, BadSeat> {
         let (node, machine) = text.split_once('=').ok_or(BadSeat::Form)?;
         let node = NodeName::parse(node.trim()).map_err(|_| BadSeat::Name)?;
-        // Keys that are read out arrive in groups, and in either case.
+        // Keys that were read aloud may be typed in groups, and in upper or lower case.
         let machine = machine.split_whitespace().collect::<String>().to_ascii_lowercase();
         if machine == "none" {
             return Ok(Self { node, machine: None });
@@ -70,7 +71,7 @@ impl fmt::Display for Seat {
 }
 
 impl Seat {
-    /// Whether it takes the seat from the machine that has it in this roster.
+    /// Whether this assignment replaces or removes the node's machine in `roster`.
     pub fn unseats(&self, roster: &Roster) -> bool {
         let identity = self.machine.as_ref().map(|(identity, ..)| identity);
         roster.node(&self.node).is_some_and(|node| identity != Some(&node.identity))
@@ -80,9 +81,9 @@ impl Seat {
 /// One thing that operators confirm. It is shown as the arguments of `tallyd` that confirm it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Consent {
-    /// Who has a seat.
+    /// The assignment of a machine to a node name.
     Seat(Box<Seat>),
-    /// What votes withstand.
+    /// The fault tolerance of votes.
     Voting(Tolerance),
 }
 
@@ -95,7 +96,7 @@ impl fmt::Display for Consent {
     }
 }
 
-/// All that operators confirm of a change that [may follow](super::may_follow). Dropping a TLS key needs nothing.
+/// Returns the operator confirmations that an [allowed](super::may_follow) change needs. Dropping a TLS key needs none.
 pub fn consents(before: &Roster, after: &Roster) -> Vec<Consent> {
     let left = before.nodes.iter().filter(|old| after.node(&old.name).is_none());
     let left = left.map(|old| Seat { node: old.name.clone(), machine: None });

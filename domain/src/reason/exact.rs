@@ -1,13 +1,14 @@
-//! Reasons that are more exact than [`Reason`], which cannot get variants because programs match it exhaustively.
+//! Error codes that are more specific than [`Reason`], which cannot gain variants because programs match it
+//! exhaustively.
 //!
-//! Each exact reason belongs to one `Reason`, its category. A refusal carries the category as its reason and the exact
-//! word in its metadata, so a client or peer that does not know the word still retries and exits correctly.
+//! Each exact reason belongs to one `Reason`, its category. An error carries the category as its reason and the exact
+//! code in its metadata, so a client or peer that does not know the code still retries and exits correctly.
 //! `docs/reference/sdk-compatibility.md` has the steps for adding one.
 
 use super::{Reason, Refusal};
 use std::collections::BTreeMap;
 
-/// Longest word of an exact reason: it comes from the network and is printed on one line.
+/// Maximum length of an exact reason's code, which comes from the network and is printed on one line.
 const WORD_MAX_BYTES: usize = 64;
 
 /// A reason within a category. Each is a constant of this type, and is listed in [`ExactReason::ALL`].
@@ -19,7 +20,7 @@ pub struct ExactReason {
 }
 
 impl ExactReason {
-    /// The name of the metadata entry that holds the word.
+    /// The name of the metadata entry that holds the error code.
     pub const METADATA_KEY: &'static str = "exact_reason";
 
     /// Every exact reason that this version knows.
@@ -28,7 +29,7 @@ impl ExactReason {
         tests::EXAMPLE,
     ];
 
-    /// The stable word.
+    /// The stable error code.
     pub fn as_str(self) -> &'static str {
         self.word
     }
@@ -38,18 +39,18 @@ impl ExactReason {
         self.category
     }
 
-    /// What is wrong and what to do.
+    /// The error message, which states the problem and the remedy.
     pub fn sentence(self) -> &'static str {
         self.sentence
     }
 
-    /// The exact reason of a refusal, if it has one that this version knows.
+    /// The exact reason of an error, if it has one that this version knows.
     pub fn of(category: Reason, metadata: &BTreeMap<String, String>) -> Option<Self> {
         let word = Self::word_in(metadata)?;
         Self::ALL.iter().copied().find(|exact| exact.word == word && exact.category == category)
     }
 
-    /// The exact word in a refusal's metadata, whether or not this version knows it. Malformed text is ignored.
+    /// The exact code in an error's metadata, whether or not this version knows it. Malformed text is ignored.
     pub fn word_in(metadata: &BTreeMap<String, String>) -> Option<&str> {
         let word = metadata.get(Self::METADATA_KEY)?.as_str();
         let is_plain = word.bytes().all(|b| b.is_ascii_uppercase() || b.is_ascii_digit() || b == b'_');
@@ -64,12 +65,12 @@ impl From<ExactReason> for Refusal {
 }
 
 impl Refusal {
-    /// The exact reason, if the refusal has one that this version knows.
+    /// The exact reason, if the error has one that this version knows.
     pub fn exact(&self) -> Option<ExactReason> {
         ExactReason::of(self.reason, &self.metadata)
     }
 
-    /// The sentence of the exact reason, or else that of the category. It is a constant, never a peer's text.
+    /// The message of the exact reason, or else that of the category. It is a constant, never a peer's text.
     pub fn sentence(&self) -> &'static str {
         self.exact().map_or(self.reason.sentence(), ExactReason::sentence)
     }

@@ -1,45 +1,46 @@
-//! A refusal: its reason, a typed cause for programs, and texts for people.
+//! The error that a caller receives: a reason, a typed cause for programs, and human-readable details.
 
 use super::Reason;
 use crate::{FreezeName, LimitId, PersonName, Scope};
 use std::collections::BTreeMap;
 
-/// A refusal or failure on its way to the caller: the reason, with facts about it. It never has secrets or the text of
-/// a source error.
+/// A denial or other error that is returned to the caller, with its details. It never contains secrets or the text of
+/// an underlying error.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{}: {}", .reason.as_str(), self.sentence())]
 pub struct Refusal {
     /// The reason.
     pub reason: Reason,
-    /// The facts that code acts on. Boxed, because most refusals have none and every `Result` carries their size.
+    /// The details that code acts on. Boxed, because most errors have none and they would enlarge every `Result`.
     pub cause: Option<Box<Cause>>,
-    /// Texts for people: `rule`, `condition`, `node`, `ours`, `theirs`... Code shows them and never acts on them.
+    /// Human-readable details such as `rule`, `condition`, `node`, `ours` and `theirs`. Code displays them and never
+    /// acts on them.
     pub metadata: BTreeMap<String, String>,
 }
 
-/// The facts of a refusal that steer retries and waits. On the wire they are entries of the metadata.
+/// The details of an error that control retries and delays. On the wire they are metadata entries.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Cause {
     /// `VELOCITY_LIMIT`: a limit does not allow the request.
     Limit {
         /// The limit.
         id: LimitId,
-        /// In how many seconds it has room for the request, if that is known.
+        /// Seconds until the limit has enough budget for the request, if known.
         room_in_s: Option<u64>,
     },
     /// `VOTERS`: a voter has answered, but cannot vote for this reason.
     Voter(Reason),
     /// Too few nodes take part.
     TooFew {
-        /// How many it takes.
+        /// The number of nodes required.
         needed: usize,
-        /// How many there are.
+        /// The number of nodes available.
         available: usize,
     },
 }
 
 impl Refusal {
-    /// A refusal without further facts.
+    /// Creates an error without details.
     pub fn new(reason: Reason) -> Self {
         Self { reason, cause: None, metadata: BTreeMap::new() }
     }
@@ -49,12 +50,12 @@ impl Refusal {
         Self::new(Reason::Malformed).with("field", field)
     }
 
-    /// `VELOCITY_LIMIT`, with the limit, and the seconds until it has room if they are known.
+    /// `VELOCITY_LIMIT`, with the limit and, if known, the seconds until it has enough budget.
     pub fn over_limit(id: LimitId, room_in_s: Option<u64>) -> Self {
         Self::new(Reason::VelocityLimit).because(Cause::Limit { id, room_in_s })
     }
 
-    /// `REJECTED`, with the person.
+    /// `REJECTED`, with the approver.
     pub fn rejected_by(person: &PersonName) -> Self {
         Self::new(Reason::Rejected).with("rejected_by", person.as_str())
     }
@@ -72,7 +73,7 @@ impl Refusal {
         }
     }
 
-    /// Adds a text for people.
+    /// Adds a human-readable detail.
     #[must_use]
     pub fn with(mut self, name: &str, value: impl Into<String>) -> Self {
         self.metadata.insert(name.into(), value.into());
@@ -90,7 +91,7 @@ impl Refusal {
         if let Cause::Limit { id, .. } = self.cause.as_deref()? { Some(id) } else { None }
     }
 
-    /// In how many seconds that limit has room for the request.
+    /// Seconds until the exceeded limit has enough budget for the request.
     pub fn room_in_s(&self) -> Option<u64> {
         if let Cause::Limit { room_in_s, .. } = self.cause.as_deref()? { *room_in_s } else { None }
     }
@@ -100,7 +101,7 @@ impl Refusal {
         if let Cause::Voter(reason) = self.cause.as_deref()? { Some(*reason) } else { None }
     }
 
-    /// All facts as texts, the cause included: for the wire and for the operator's log.
+    /// Returns all details as strings, including the cause, for the wire and the operator's log.
     pub fn to_metadata(&self) -> BTreeMap<String, String> {
         let mut all = self.metadata.clone();
         let mut add = |name: &str, value: &dyn ToString| drop(all.insert(name.into(), value.to_string()));
@@ -119,7 +120,7 @@ impl Refusal {
         all
     }
 
-    /// Reads a refusal from the wire. Entries that do not parse give no cause.
+    /// Decodes an error from the wire. Entries that do not parse produce no cause.
     pub fn from_metadata(reason: Reason, metadata: BTreeMap<String, String>) -> Self {
         let limit = || {
             let room_in_s = metadata.get("room_in_s").and_then(|seconds| seconds.parse().ok());

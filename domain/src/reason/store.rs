@@ -1,4 +1,5 @@
-//! The refusal that a caller gets for an error of the store. The error's text is for the operator's log and stays out.
+//! Maps store errors to the errors that callers receive. The store's error text is omitted, because it is meant for the
+//! operator's log.
 
 use super::{Reason, Refusal};
 use crate::ports::store::tokens::{TokenConflict, VaultConflict};
@@ -27,13 +28,13 @@ impl From<Conflict> for Refusal {
             Conflict::Rejected(person) => Self::rejected_by(&person),
             Conflict::Cancelled => Reason::Cancelled.into(),
             Conflict::Learning => Reason::Learning.into(),
-            // The bundle changed between the decision and the step; if the client asks again, the new bundle decides.
+            // The bundle changed between the decision and the write. A retry is decided under the new bundle.
             Conflict::OtherBundle => Reason::BundleMismatch.into(),
             Conflict::BundleForked => Reason::BundleForked.into(),
             Conflict::BundleVetoed => Reason::BundleVetoed.into(),
             Conflict::Frozen(name, scope) => Self::frozen(&name, &scope),
-            // The request, KEK version or claim changed between the decision and the step; if the client asks again,
-            // the answer fits the new state.
+            // The request, KEK version or reservation changed between the decision and the write. A retry sees the new
+            // state.
             Conflict::Voted
             | Conflict::Spent
             | Conflict::Released
@@ -69,7 +70,7 @@ impl From<VaultConflict> for Refusal {
 impl From<TokenConflict> for Refusal {
     fn from(conflict: TokenConflict) -> Self {
         match conflict {
-            // The keys, or the card's token, changed between the read and the step; a repeated call succeeds.
+            // The keys or the card's token changed between the read and the write. A retry succeeds.
             TokenConflict::Fingerprint(_) | TokenConflict::Taken | TokenConflict::Keys => Reason::Contention.into(),
             TokenConflict::BucketFull => Reason::TokensExhausted.into(),
             TokenConflict::Spent => Reason::DataKeySpent.into(),

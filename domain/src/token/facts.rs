@@ -1,4 +1,4 @@
-//! The facts about token domains that rules can ask for.
+//! The facts about token domains that policy rules can read.
 
 use crate::intent::Action;
 
@@ -11,9 +11,9 @@ pub struct TokenFacts<'a> {
     pub purpose: &'a str,
     /// How much of card numbers the call shows: `full`, `masked`, `bin-last4`, or nothing.
     pub form: &'a str,
-    /// Most rows of the call.
+    /// Maximum number of rows in the call.
     pub rows: u32,
-    /// The token that the call is about, or empty. Persons are shown it; no rule sees it.
+    /// The card token that the call concerns, or empty. Approvers see it, but rules do not.
     pub token: &'a str,
 }
 
@@ -37,7 +37,7 @@ pub const DOMAIN_CHANGES: &[&str] =
 /// How much of a card number can be shown.
 pub const FORMS: &[&str] = &["full", "masked", "bin-last4", ""];
 
-/// How domains keep card numbers.
+/// The modes in which a domain can store card numbers.
 pub const MODES: &[&str] = &["strict", "hybrid", "one-way"];
 
 impl TokenFacts<'_> {

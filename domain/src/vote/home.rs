@@ -1,10 +1,10 @@
-//! Votes on a task that one node does alone: signing with a key in its HSM, or wrapping and unwrapping with its KEK.
-//! Voters guard the limits that apply, and that the request has one intent. There is no session and no one-time
-//! material.
+//! Votes on a task that a home node performs alone: signing with an HSM key, or wrapping and unwrapping with a KEK.
+//! Voters enforce the applicable limits and ensure that the request has only one intent. There is no session and no
+//! one-time material.
 //!
-//! Three fields together tell such a vote from one of a signing session. S is the home alone, which no threshold key
-//! allows; and `nonce_binding` and `session` are hashes with tags that no session uses. A certificate for one of the
-//! two kinds is therefore never accepted for the other.
+//! Three fields distinguish such a vote from a vote in a signing session. The signer set S contains only the home node,
+//! which no threshold key allows. `nonce_binding` and `session` are hashes with tags that no session uses. A quorum
+//! certificate of one kind is therefore never accepted as the other.
 
 use super::{BadCertificate, Certificate, VoteBody};
 use crate::claim::Claims;
@@ -37,8 +37,8 @@ pub struct HomeTask {
 }
 
 impl HomeTask {
-    /// The body of the vote on this task. The home votes once for each attempt: to claim other pieces, or at another
-    /// time, it takes the next attempt.
+    /// Builds the vote body for this task. The home node votes once per attempt, so it needs a new attempt to reserve
+    /// different ranges or to reserve at a different time.
     pub fn body(&self, attempt: Attempt, claims: Claims) -> VoteBody {
         let body = VoteBody {
             tenant: self.tenant.clone(),
@@ -68,8 +68,8 @@ impl VoteBody {
     }
 }
 
-/// The values of `nonce_binding` and `session`, which have no one-time material and no session to name here. Both
-/// differ from attempt to attempt, as one-time material does.
+/// Derives substitute values for `nonce_binding` and `session`, since there is no one-time material and no session.
+/// Both differ between attempts, as one-time material does.
 fn marks(body: &VoteBody, home: &NodeName) -> [Digest; 2] {
     ["tally/v1/home-task", "tally/v1/home-session"].map(|tag| {
         TaggedHash::new(tag)
@@ -84,7 +84,7 @@ fn marks(body: &VoteBody, home: &NodeName) -> [Digest; 2] {
 }
 
 impl Certificate {
-    /// As [`Certificate::open`], for a [`HomeTask`]; gives the votes' body and the home.
+    /// Like [`Certificate::open`], but for a [`HomeTask`]. Returns the votes' body and the home node.
     ///
     /// # Errors
     /// [`BadCertificate`].

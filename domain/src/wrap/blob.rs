@@ -1,5 +1,4 @@
-//! Wrapped data as clients store it. It names the KEK and the version that can open it, so that it can be opened years
-//! later.
+//! Wrapped data as clients store it. It names its KEK and version, so that it can be unwrapped years later.
 
 use super::{EncryptionContext, PLAINTEXT_MAX_BYTES};
 use crate::digest::{Digest, TaggedHash};
@@ -7,10 +6,10 @@ use crate::ids::{ClusterId, KeyName, NAME_MAX_BYTES, Tenant};
 use crate::kek::KekNumber;
 use crate::ports::hsm::KekId;
 
-/// The first bytes: a mark for wrapped data, and the format's number.
+/// The prefix of wrapped data: magic bytes and the format version.
 const MAGIC: [u8; 5] = *b"tlyw\x01";
 
-/// Most bytes that a token adds to a plaintext: format, KEK id, IV and tag, with room for other tokens' formats.
+/// Maximum overhead of HSM encryption: format, KEK ID, IV and tag, plus a margin for the formats of other HSMs.
 const SEALED_OVERHEAD_MAX_BYTES: usize = 128;
 
 /// Largest wrapped data: the largest plaintext under the longest name.
@@ -20,20 +19,20 @@ pub const BLOB_MAX_BYTES: usize =
 /// Wrapped data, split into its parts. Nothing in it has been checked yet; unwrapping does that.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WrappedKey {
-    /// The KEK that opens it, and the plaintext's length.
+    /// The KEK that unwraps it, and the plaintext's length.
     pub label: WrapLabel,
-    /// The sealed bytes of the token.
+    /// The ciphertext from the HSM.
     pub sealed: Vec<u8>,
 }
 
-/// The plain part of wrapped data. The token binds the sealed bytes to it.
+/// The unencrypted header of wrapped data. The HSM binds the ciphertext to it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WrapLabel {
     /// The KEK's name.
     pub kek: KeyName,
     /// Version of the KEK.
     pub number: KekNumber,
-    /// Id of the version's key on the token.
+    /// The HSM object ID of the KEK version.
     pub id: KekId,
     /// Length of the plaintext, in bytes.
     pub bytes: u16,
@@ -45,8 +44,8 @@ pub struct WrapLabel {
 pub struct BadBlob;
 
 impl WrappedKey {
-    /// Encodes magic and format, length and bytes of the KEK's name, version as four big-endian bytes, KEK id, length
-    /// of the plaintext as two, and the sealed bytes.
+    /// Encodes, in order: magic and format, the length-prefixed KEK name, the version (four bytes, big-endian), the KEK
+    /// ID, the plaintext length (two bytes) and the ciphertext.
     pub fn to_bytes(&self) -> Vec<u8> {
         let WrapLabel { kek, number, id, bytes } = &self.label;
         let name = kek.as_str().as_bytes();
@@ -87,8 +86,8 @@ impl WrappedKey {
 }
 
 impl WrapLabel {
-    /// The AAD of the sealed bytes: cluster and tenant, this label, and the client's encryption context. A token that
-    /// unwraps the bytes has checked all of it.
+    /// The AAD of the ciphertext: cluster, tenant, this label and the client's encryption context. The HSM
+    /// authenticates all of it when it unwraps.
     pub fn aad(&self, cluster: &ClusterId, tenant: &Tenant, context: &EncryptionContext) -> Digest {
         let head = TaggedHash::new("tally/v1/wrapped-key")
             .field(cluster.as_str().as_bytes())

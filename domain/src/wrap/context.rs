@@ -1,12 +1,12 @@
-//! The encryption context: pairs of words that wrapped data is bound to, and that rules can ask for.
+//! The encryption context: key-value pairs that wrapped data is bound to, and that policy rules can read.
 
 use std::collections::BTreeMap;
 
-/// Most pairs: enough for who, what, where and which; all of them go into the log.
+/// Maximum number of pairs. It is enough to describe the data, and small because every pair is logged.
 pub const CONTEXT_PAIRS_MAX: usize = 16;
-/// Longest key of a pair, a name.
+/// Maximum length of a pair's key, which is a name.
 pub const CONTEXT_KEY_MAX_BYTES: usize = 128;
-/// Longest value of a pair, an identifier.
+/// Maximum length of a pair's value, which is an identifier.
 pub const CONTEXT_VALUE_MAX_BYTES: usize = 256;
 
 /// Pairs of key and value, each key once, ordered by bytes. They are not secret: they are in the intent and in the log.
@@ -16,20 +16,20 @@ pub struct EncryptionContext(BTreeMap<String, String>);
 /// Why pairs are not an encryption context.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BadContext {
-    /// Too many.
+    /// There are too many pairs.
     #[error("an encryption context has at most {CONTEXT_PAIRS_MAX} pairs")]
     TooMany,
-    /// A key that is empty, too long, or has other characters.
+    /// A key is empty, is too long, or contains a forbidden character.
     #[error(
         "`{0}` is no key of an encryption context: 1 to {CONTEXT_KEY_MAX_BYTES} bytes without `=` and control characters"
     )]
     Key(String),
-    /// A value that is too long or has other characters.
+    /// A value is too long or contains a control character.
     #[error(
         "the value of `{0}` is none of an encryption context: at most {CONTEXT_VALUE_MAX_BYTES} bytes without control characters"
     )]
     Value(String),
-    /// One key twice.
+    /// A key occurs twice.
     #[error("the encryption context has `{0}` twice")]
     Twice(String),
 }

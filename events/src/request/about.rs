@@ -1,5 +1,5 @@
-//! What every event of a request says of it: who asks for what, and what it pays. That is read from its intent, which may
-//! be a day back in the log.
+//! The fields common to all events of a request: the client, the action and the payments. They are read from the
+//! intent, which may have been logged a day earlier.
 
 use crate::event::{Audience, Told, members};
 use crate::kind::Kind;
@@ -13,24 +13,26 @@ use tally_domain::{Action, ContentKind, Digest, Intent, Refusal, RequestId, Tena
 use tally_policy::{Bundle, Payout, payouts, summary};
 use tally_tokenization::scrub::scrub;
 
-/// Most movements in an event, which then has some 40 KiB: CloudEvents asks everybody to pass on 64.
+/// Maximum number of movements in an event, which then takes about 40 KiB. CloudEvents requires intermediaries to
+/// forward events of up to 64 KiB.
 const MOVEMENTS_MAX: usize = 100;
 
-/// Requests that a reader remembers. The leaves of one mostly stand close together.
+/// Maximum number of requests that a reader caches. A request's log entries are usually close together.
 const KNOWN_MAX: usize = 256;
 
-/// Leaves of a step among which its intent and the decision stand, and how far an intent is before its `waiting`.
+/// `STEP_LEAVES` is the number of a write batch's log entries to search for the intent and its decision.
+/// `INTENT_BEFORE` is the distance from an intent to its `waiting` entry.
 const STEP_LEAVES: u32 = 4;
 const INTENT_BEFORE: u64 = 2;
 
-/// The leaf that is told of.
+/// The audit log entry that an event reports.
 #[derive(Clone, Copy)]
 pub(super) struct Leaf {
     pub(super) index: u64,
     pub(super) time: UnixMillis,
 }
 
-/// A request as leaves name it.
+/// A request as audit log entries identify it.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct Request {
     tenant: Tenant,
@@ -44,28 +46,28 @@ impl Request {
     }
 }
 
-/// What is said of one request.
+/// The common event data of one request.
 pub(super) struct About {
     request: Request,
-    /// Where the log first has its intent.
+    /// Index of the first log entry that holds the intent.
     intent_leaf: Option<u64>,
-    /// Whether it is a call to a KEK or with cards.
+    /// Whether the request is a KEK or card call.
     pub(super) is_bulk: bool,
     data: Arc<Map<String, Value>>,
 }
 
-/// What events do not say of a request.
+/// The request details that events omit.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Particulars {
     /// The client's note.
     pub note: String,
-    /// What it signs, in words; empty for other requests.
+    /// A description of the content to sign; empty for other kinds of request.
     pub summary: String,
-    /// All that it pays.
+    /// All of the request's payments.
     pub payouts: Vec<Payout>,
 }
 
-/// The last requests that were told of.
+/// A cache of recently reported requests.
 #[derive(Default)]
 pub(crate) struct Known(HashMap<Request, Arc<About>>);
 
@@ -85,7 +87,8 @@ impl Known {
             return Ok(known.clone());
         }
         let origin = log.origin(&request.tenant, request.id)?.filter(|origin| origin.intent_digest == request.intent);
-        // A request from before store schema 23 has no first leaf. Its intent is found only beside a decision.
+        // A request from before store schema 23 has no recorded first log entry. Its intent can be found only next to a
+        // decision.
         let first_leaf = origin.as_ref().and_then(|origin| origin.first_leaf).filter(|first| *first <= at.index);
         let received = find(log, first_leaf.unwrap_or(at.index.saturating_sub(INTENT_BEFORE)), request.intent)?;
         let received = received.filter(|received| received.index <= at.index);
@@ -109,7 +112,7 @@ impl Known {
             is_bulk: matches!(order, Some(ContentKind::WrapSpec | ContentKind::TokenCall)),
             data: Arc::new(data),
         });
-        // Without a first leaf the answer depends on the leaf that asks.
+        // Without a recorded first entry, the result depends on the entry being read, so it is not cached.
         if first_leaf.is_some() {
             if self.0.len() >= KNOWN_MAX {
                 self.0.clear();
@@ -149,7 +152,7 @@ impl About {
     }
 }
 
-/// The intent of this digest among the leaves of the step that begins at `from`.
+/// Finds the intent with this digest in the write batch whose log entries start at `from`.
 fn find(log: &impl Log, from: u64, digest: Digest) -> Result<Option<Received>, Refusal> {
     let leaves = log.leaves(from, STEP_LEAVES)?;
     let mut leaves = (from..).zip(&leaves);
@@ -166,7 +169,7 @@ fn find(log: &impl Log, from: u64, digest: Digest) -> Result<Option<Received>, R
     Ok(None)
 }
 
-/// What a request to sign does, under the bundle of its time.
+/// Decodes the effects of a signing request under the bundle that was active at the time.
 fn decoded(log: &mut impl Log, received: &Received) -> Result<Option<(Arc<Bundle>, Facts)>, Refusal> {
     if received.intent.action != Action::Sign {
         return Ok(None);
@@ -183,7 +186,8 @@ fn content(log: &mut impl Log, received: &Received) -> Result<Value, Refusal> {
     Ok(json!({ "content": sort(&facts), "chain": chain, "movement_count": all.len(), "movements": movements }))
 }
 
-/// Payment files are signed as they are, and an account without an IBAN may be a card's number.
+/// Masks card numbers in an account. Payment files are signed unchanged, and an account without an IBAN may be a card
+/// number.
 fn account(to: &str) -> String {
     if to.starts_with("other:") { masked(to) } else { to.to_owned() }
 }

@@ -1,4 +1,4 @@
-//! Events of limits that a request finds near their end, by what this node knew of them when it decided.
+//! Events for velocity limits that are exhausted or nearly so, based on this node's view when it decided a request.
 
 use crate::event::Told;
 use crate::kind::Kind;
@@ -6,11 +6,11 @@ use serde_json::json;
 use tally_audit::event::LineStood;
 use tally_policy::Bundle;
 
-/// From here on a limit is near its end. Each further percent is told too: a warning that came only once would be lost
-/// when two requests cross the mark together.
+/// The usage at which a limit counts as nearly exhausted. Each further percent is also reported, because a single
+/// warning would be missed if two requests crossed the threshold concurrently.
 const NEAR_PERCENT: u128 = 80;
 
-/// A line of a limit that is worth an event.
+/// A limit bucket that warrants an event.
 pub(super) struct Near<'a> {
     pub(super) kind: Kind,
     number: u32,
@@ -18,7 +18,8 @@ pub(super) struct Near<'a> {
     used: u128,
 }
 
-/// The lines that have no room for a request, or that a permitted one takes to the next percent near their end.
+/// Returns the limit buckets that have too little budget for a request, or that a permitted request raises to a new
+/// percentage at or above `NEAR_PERCENT`.
 pub(super) fn near(lines: &[LineStood], is_permitted: bool) -> Vec<Near<'_>> {
     (0..).zip(lines).filter_map(|(number, line)| one(number, line, is_permitted)).collect()
 }
@@ -26,7 +27,7 @@ pub(super) fn near(lines: &[LineStood], is_permitted: bool) -> Vec<Near<'_>> {
 fn one(number: u32, line: &LineStood, is_permitted: bool) -> Option<Near<'_>> {
     let LineStood { taken, amount, max, room_at, .. } = *line;
     let used = taken.saturating_add(amount);
-    // A permit is logged before room is looked for; if there is none, a refusal follows.
+    // A permit is logged before budget is reserved. If there is not enough, a denial follows.
     let is_near = used <= max && percent(used, max) >= NEAR_PERCENT && percent(used, max) > percent(taken, max);
     match room_at {
         Some(_) if !is_permitted => Some(Near { kind: Kind::LimitReached, number, line, used: taken }),
@@ -42,7 +43,7 @@ fn percent(part: u128, whole: u128) -> u128 {
 }
 
 impl Near<'_> {
-    /// Adds the limit to an event of the request. The lines of a decision have the slots from `first_slot` on.
+    /// Adds the limit's fields to a request event. A decision's limit buckets use consecutive slots from `first_slot`.
     pub(super) fn told(&self, told: Told, first_slot: u32, bundle: Option<&Bundle>) -> Told {
         let LineStood { limit, line, max, window_ms, room_at, .. } = self.line;
         let shown = bundle.and_then(|bundle| bundle.limits_shown().into_iter().find(|shown| shown.id == *limit));

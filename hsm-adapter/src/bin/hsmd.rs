@@ -1,7 +1,8 @@
 //! `hsmd`: a PKCS#11 module in a process of its own.
 //!
-//! Does: serves one token to the node that started it, over the socket that is its standard input, and ends when the node
-//! has gone; examines a token for `tally hsm doctor`. Does not: listen anywhere, take secrets as arguments or from the environment, or outlive its node.
+//! It serves one HSM to the node that started it, over the socket on its standard input, and exits with the node. It
+//! also examines an HSM for `tally hsm doctor`. It never listens for connections, and never takes secrets from
+//! arguments or the environment.
 
 use rustix::process::{DumpableBehavior, Resource, Rlimit, Signal, getpid, kill_process};
 use std::io::IsTerminal as _;
@@ -27,15 +28,16 @@ fn main() -> ExitCode {
     }
 }
 
-/// Keeps other programs out of this process's memory, and ends it with its node.
+/// Protects this process's memory from other programs, and makes the process exit with its node.
 fn harden() -> std::io::Result<()> {
-    // A core dump would hold the PIN and what is sealed, and a debugger of the same user could read them (S-3.1).
+    // A core dump would contain the PIN and the data being encrypted, and a debugger run by the same user could read
+    // them (S-3.1).
     rustix::process::setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) })?;
     rustix::process::set_dumpable_behavior(DumpableBehavior::NotDumpable)?;
     // If the system forbids locking, the node has already reported that, or has refused to start.
     let _ = tally_hsm_adapter::memory::lock_all();
-    // The socket closes when the node ends, but a hanging module keeps this process from noticing; the signal does not
-    // wait. A node that ended before this call has already closed its end of the socket.
+    // The socket closes when the node exits, but a hung module would keep this process from noticing. The signal works
+    // regardless. A node that exited before this call has already closed its end of the socket.
     rustix::process::set_parent_process_death_signal(Some(Signal::KILL))?;
     // Log only where a panic happened: its text may hold secrets of the computation.
     std::panic::set_hook(Box::new(|info| {
@@ -55,12 +57,12 @@ fn serve() -> std::io::Result<()> {
     if let Err(e) = &served {
         say(e);
     }
-    // Not by leaving `main`: SoftHSM crashes in its own clearing-up when a process ends while a call hangs in it.
+    // Do not return from `main`: SoftHSM crashes in its cleanup if the process exits while a call is hung inside it.
     kill_process(getpid(), Signal::KILL)?;
     served
 }
 
-/// Examines the token that the order on standard input names; the report goes to standard output.
+/// Reads the parameters from standard input, examines the HSM, and writes the report to standard output.
 fn doctor() -> std::io::Result<()> {
     let order = serde_json::from_reader(std::io::stdin())?;
     let report = tally_hsm_adapter::doctor::examine(&order, &std::env::current_exe()?)?;

@@ -1,4 +1,4 @@
-//! Checks that the token enforces the attributes of its keys.
+//! Checks that the HSM enforces the attributes of its keys.
 
 use super::patient::Patient;
 use super::{Finding, Verdict, found};
@@ -9,7 +9,7 @@ use cryptoki::mechanism::Mechanism;
 use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectHandle};
 use tally_domain::ports::hsm::SealingKeyId;
 
-/// The template of a node's sealing keys, for a key in this session or `on_token`.
+/// The template of a node's sealing keys. The key is persistent if `on_token` is set, and a session object otherwise.
 pub fn sealing(patient: &Patient<'_>, on_token: bool) -> Vec<Attribute> {
     let own = patient.templates().fit(Key::Sealing(SealingKeyId(patient.id())).attributes());
     let mut template: Vec<_> = own
@@ -24,7 +24,7 @@ pub fn sealing(patient: &Patient<'_>, on_token: bool) -> Vec<Attribute> {
     template
 }
 
-/// The attributes that are not as they were asked for.
+/// Returns the template attributes that the key does not match.
 pub fn not_as_asked(patient: &Patient<'_>, key: ObjectHandle, template: &[Attribute]) -> Result<Vec<String>, Fault> {
     let types: Vec<_> = template.iter().map(Attribute::attribute_type).collect();
     let given = patient.call("C_GetAttributeValue", |s| s.get_attributes(key, &types))?;
@@ -83,7 +83,7 @@ fn usual(patient: &Patient<'_>, more: &[Attribute]) -> Result<ObjectHandle, Faul
     patient.aes(&[&usage, more].concat())
 }
 
-/// The finding for a request that the token should have refused.
+/// The finding for a request that the HSM should have rejected.
 fn accepted(what: &str) -> Finding {
     found(Verdict::Wrong, what).so("do not use this token: its keys are not what they say")
 }
@@ -100,7 +100,7 @@ pub fn extractable(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
         if let Ok(copy) = copied {
             patient.keep(Ok(copy))?;
         }
-        // A module may say yes and change nothing.
+        // A module may report success without changing anything.
         let weak = |key| Ok::<_, Fault>(not_as_asked(patient, key, std::slice::from_ref(&weaker))?.is_empty());
         if (changed.is_ok() && weak(key)?) || copied.is_ok_and(|copy| weak(copy).unwrap_or(true)) {
             findings.push(accepted(what));

@@ -1,11 +1,11 @@
-//! The capability file: a profile of the token at hand, for `[hsm] profile` of a node's configuration.
+//! The capability file: a profile of the examined HSM, for `[hsm] profile` in a node's configuration.
 
 use crate::profile::Profile;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-/// The text of the file. Capabilities that were not seen come from the built-in profile of the token's model. `None` if
-/// the token was not seen at all.
+/// Returns the text of the file, or `None` if the HSM was not examined at all. Capabilities that were not observed come
+/// from the built-in profile of the HSM's model.
 pub fn file(seen: &BTreeMap<String, String>) -> Option<String> {
     let (manufacturer, model) = (seen.get("manufacturer")?, seen.get("model")?);
     let known = Profile::of(manufacturer, model).ok()?;

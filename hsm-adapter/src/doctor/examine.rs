@@ -1,5 +1,5 @@
-//! The examination: this process starts another, which calls the module and announces each call before it makes it. If
-//! that process crashes or hangs, a new one goes on with the next check.
+//! Runs the examination in a child process, which reports each module call before making it. If the child crashes or
+//! hangs, a new one continues with the next check.
 
 use super::capability;
 use super::patient::Patient;
@@ -23,34 +23,34 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::{Duration, Instant};
 use tally_domain::ports::hsm::HsmError;
 
-/// Events of that process that may wait to be read; with more it has to wait.
+/// Maximum number of unread events from the child process. Beyond that, the child must wait.
 const EVENTS_MAX: usize = 256;
 
 /// The check that comes before all others.
 const CONNECTING: &str = "connecting";
 
-/// The order to the process that calls the module.
+/// The input of the child process that calls the module.
 #[derive(Serialize, Deserialize)]
 struct Job {
     order: Order,
-    /// The label of everything that is made.
+    /// The label of every object that the checks create.
     label: String,
-    /// The first check to be made.
+    /// Index of the first check to run.
     from: usize,
 }
 
-/// An event that this process reports, one to a line.
+/// An event that the child process reports, one per line.
 #[derive(Serialize, Deserialize)]
 pub enum Event {
     /// A check begins.
     Begun(usize),
     /// A function of the module is called.
     Calling(String),
-    /// A capability of the token: its name and value.
+    /// The name and value of an HSM capability.
     Seen(String, String),
-    /// Something was found.
+    /// A check produced a finding.
     Found(Finding),
-    /// The token could not be looked at.
+    /// The HSM could not be examined.
     Stopped(Finding),
     /// All checks have been made.
     Done,
@@ -59,13 +59,13 @@ pub enum Event {
 /// The main function of the process that calls the module: reads its job from `from`, and writes events to `to`.
 ///
 /// # Errors
-/// When the job does not read.
+/// If the job cannot be parsed.
 pub fn attend(from: impl Read, to: impl Write) -> std::io::Result<()> {
     let job: Job = serde_json::from_reader(from)?;
     let to = std::cell::RefCell::new(to);
     let tell = |event: &Event| {
         let mut to = to.borrow_mut();
-        // A failed write has no reader left to tell; the process that started this one will end it.
+        // If the write fails, there is no reader left to report it to. The parent will terminate this process.
         let _told = serde_json::to_string(event).map(|line| writeln!(to, "{line}").and_then(|()| to.flush()));
     };
     if let Err(fault) = attended(&job, &tell) {
@@ -101,7 +101,7 @@ fn attended(job: &Job, tell: &dyn Fn(&Event)) -> Result<(), Fault> {
         deadline: CONNECT_MAX,
         role: Role::Only,
         recoverable: false,
-        // A module that writes down what passes through it would write down the PIN.
+        // A module that logs its calls would log the PIN.
         mode: Mode::Production,
         profile: None,
     };
@@ -127,7 +127,7 @@ fn attended(job: &Job, tell: &dyn Fn(&Event)) -> Result<(), Fault> {
     Ok(())
 }
 
-/// The token, logged in to.
+/// The HSM after login.
 struct Seen<'a> {
     module: &'static Module,
     token: &'static Token,
@@ -137,7 +137,7 @@ struct Seen<'a> {
 }
 
 impl Seen<'_> {
-    /// A session of its own for each check: one may leave an operation stuck in it.
+    /// Opens a new session for each check, because a check may leave an operation stuck in its session.
     fn patient(&self) -> Result<Patient<'_>, Fault> {
         (self.tell)(&Event::Calling("C_OpenSession".into()));
         let session = self.module.context.open_rw_session(self.token.slot())?;
@@ -170,7 +170,7 @@ impl Seen<'_> {
     }
 }
 
-/// Examines a token by processes of `program`, which is `hsmd`.
+/// Examines an HSM using child processes of `program`, which is `hsmd`.
 ///
 /// # Errors
 /// When such a process cannot be started.
@@ -214,8 +214,8 @@ struct Visit<'a> {
 }
 
 impl Visit<'_> {
-    /// Starts the process and collects its findings. Returns the check to go on with, or `None` if the examination is
-    /// over.
+    /// Starts the child process and collects its findings. Returns the next check to run, or `None` if the examination
+    /// is over.
     fn make(&mut self, job: &Job, program: &Path) -> std::io::Result<Option<usize>> {
         let mut child = Command::new(program)
             .arg("checks")
@@ -249,7 +249,7 @@ impl Visit<'_> {
                 }
             }
         };
-        // End the process in any case: one that hangs would stay.
+        // Always kill the child, because a hung one would never exit.
         let _gone = child.kill();
         child.wait()?;
         let Some((verdict, what)) = how else { return Ok(None) };

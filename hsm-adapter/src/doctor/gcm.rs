@@ -1,4 +1,4 @@
-//! AES-GCM: who makes the IV, the right answers, and how a wrong tag is refused.
+//! AES-GCM checks: which side generates the IV, known-answer tests, and the error for a wrong tag.
 
 use super::patient::Patient;
 use super::{Finding, Verdict, found};
@@ -14,7 +14,7 @@ use cryptoki::object::Attribute;
 
 const CALLS: &str = "C_Encrypt or C_Decrypt";
 
-/// About an ECDSA share of three nodes.
+/// The approximate size of an ECDSA share of a three-node key.
 const SHARE_BYTES: usize = 100_000;
 
 fn usage() -> [Attribute; 4] {

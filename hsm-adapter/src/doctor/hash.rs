@@ -1,4 +1,4 @@
-//! HMAC-SHA-256, which a node does not use yet.
+//! Checks HMAC-SHA-256.
 
 use super::patient::Patient;
 use super::{Finding, Verdict, found};

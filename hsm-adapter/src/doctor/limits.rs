@@ -1,4 +1,4 @@
-//! Measures how many sessions the token allows, whether they share handles, and how fast it is.
+//! Measures how many sessions the HSM allows, whether they share handles, and how fast it is.
 
 use super::patient::Patient;
 use super::signing::pair;
@@ -11,7 +11,7 @@ use crate::seal::encrypt;
 use cryptoki::object::{Attribute, ObjectClass};
 use tally_domain::HsmScheme;
 
-/// A worker, the keeper of the login, and one to prove new keys on.
+/// A node needs one session for a worker, one to hold the login, and one to test new keys.
 const SESSIONS_MIN: usize = 3;
 
 pub fn sessions(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
@@ -24,7 +24,7 @@ pub fn sessions(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
             Err(_) => break,
         }
     }
-    // One more: the session that all checks run on.
+    // Add the session that this check runs on.
     let count = open.len() + 1;
     for session in open {
         patient.ask("C_CloseSession", |_| session.close())?;
@@ -41,7 +41,7 @@ pub fn sessions(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
 }
 
 pub fn handles(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
-    // Two keys: sessions that each count from one would agree on the first.
+    // Create two keys, because sessions that each number their handles from one would agree on the first.
     patient.aes(&[Attribute::Sensitive(true)])?;
     let id = Attribute::Id(patient.id().to_vec());
     let here = patient.aes(&[Attribute::Sensitive(true), id.clone()])?;

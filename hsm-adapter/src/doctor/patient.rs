@@ -1,4 +1,4 @@
-//! The token under examination: a session, and objects that are gone when their check is over.
+//! The HSM under examination: a session, and the objects that are removed when their check ends.
 
 use super::examine::Event;
 use crate::fault::Fault;
@@ -14,13 +14,13 @@ use std::time::{Duration, Instant};
 
 const AES_KEY_BYTES: u64 = 32;
 
-/// A token, logged in to.
+/// A logged-in session on the HSM under examination.
 pub struct Patient<'a> {
     pub context: &'a Pkcs11,
     pub slot: Slot,
     pub session: Session,
     pub info: TokenInfo,
-    /// The label of everything that is made.
+    /// The label of every object that the checks create.
     pub label: String,
     /// Reports an event to the process that started this one.
     pub tell: &'a dyn Fn(&Event),
@@ -40,7 +40,7 @@ impl<'a> Patient<'a> {
         Self { context, slot, session, info, label, tell, made: RefCell::default(), next_id: Cell::new(0) }
     }
 
-    /// Calls the module, and reports `function` first: if the call does not come back, the report says where.
+    /// Reports `function` and then calls the module, so that the report can name a call that never returns.
     pub fn call<T, E: Into<Fault>>(
         &self,
         function: &str,
@@ -69,7 +69,8 @@ impl<'a> Patient<'a> {
         Ok(took.get(TIMES / 2).copied().unwrap_or_default())
     }
 
-    /// Which attributes the token takes. Where that cannot be seen all are used, and the check `templates` says why.
+    /// Probes which attributes the HSM accepts. If the probe fails, all are used, and the check `templates` reports
+    /// why.
     pub fn templates(&self) -> Templates {
         self.call("C_GenerateKeyPair", Templates::probe).ok().flatten().unwrap_or_default()
     }
@@ -79,7 +80,7 @@ impl<'a> Patient<'a> {
         (self.tell)(&Event::Seen(key.into(), value.to_string()));
     }
 
-    /// An id that nothing else on the token has, most likely.
+    /// Returns an object ID that is very unlikely to be in use in the HSM.
     pub fn id(&self) -> [u8; 16] {
         let mut id = *b"tally-doctor-000";
         self.next_id.set(self.next_id.get().wrapping_add(1));
@@ -101,26 +102,26 @@ impl<'a> Patient<'a> {
         common.into_iter().chain(usage.iter().cloned()).collect()
     }
 
-    /// An AES key of this session.
+    /// Generates an AES key as a session object.
     pub fn aes(&self, usage: &[Attribute]) -> Result<ObjectHandle, Fault> {
         let mut template = self.temporary(KeyType::AES, usage);
         template.push(Attribute::ValueLen(AES_KEY_BYTES.into()));
         self.generated(&template)
     }
 
-    /// A key by this template.
+    /// Generates a key from this template.
     pub fn generated(&self, template: &[Attribute]) -> Result<ObjectHandle, Fault> {
         self.keep(self.call("C_GenerateKey", |s| s.generate_key(&Mechanism::AesKeyGen, template)))
     }
 
-    /// A key with this value.
+    /// Imports a key with this value.
     pub fn imported(&self, key_type: KeyType, value: &[u8], usage: &[Attribute]) -> Result<ObjectHandle, Fault> {
         let mut template = self.temporary(key_type, usage);
         template.push(Attribute::Value(value.to_vec()));
         self.keep(self.call("C_CreateObject", |s| s.create_object(&template)))
     }
 
-    /// Removes an object when the check is over.
+    /// Registers an object for removal when the check ends.
     pub fn keep(&self, made: Result<ObjectHandle, Fault>) -> Result<ObjectHandle, Fault> {
         made.inspect(|object| self.made.borrow_mut().push(*object))
     }

@@ -1,16 +1,16 @@
-//! Checks the token's random numbers for gross faults. No test can show that they are good.
+//! Checks the HSM's random numbers for gross faults. No test can show that they are good.
 
 use super::patient::Patient;
 use super::{Finding, Verdict, found};
 use crate::fault::Fault;
 
-/// Enough for bits that are biased by a hundredth to show.
+/// A sample large enough to detect a bit bias of 1%.
 const BYTES: usize = 64 * 1024;
 
-/// Most that Nitrokey's NetHSM gives in one call, by its module's list of features. A node asks for less.
+/// The most that Nitrokey's NetHSM returns in one call, according to its module's feature list. A node requests less.
 const AT_ONCE_BYTES: usize = 1024;
 
-/// Share of ones that a fair source stays within: some fifteen standard deviations.
+/// The accepted fraction of one bits: about fifteen standard deviations for an unbiased source.
 const ONES: std::ops::RangeInclusive<f64> = 0.49..=0.51;
 
 pub fn numbers(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {

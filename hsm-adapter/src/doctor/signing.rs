@@ -1,4 +1,5 @@
-//! Pairs of keys: the adapter's own templates, in a session, and signatures that the node's code verifies.
+//! Key pair checks. They generate session keys from the adapter's templates, and verify signatures with the node's
+//! code.
 
 use super::patient::Patient;
 use super::{Finding, Verdict, found};
@@ -9,7 +10,7 @@ use cryptoki::object::{Attribute, AttributeType, ObjectClass, ObjectHandle};
 use tally_domain::ports::hsm::ObjectId;
 use tally_domain::{Digest, HsmScheme, PublicKey, spki};
 
-/// Signatures of each key: enough for both kinds of s to appear.
+/// Signatures per key: enough for both high and low s to appear.
 const SIGNATURES: u8 = 16;
 
 pub fn identity(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
@@ -57,7 +58,7 @@ pub fn rsa(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
     signs(patient, pair, id, HsmScheme::Rsa3072)
 }
 
-/// Makes a pair by the adapter's own templates, but in the session.
+/// Generates a key pair from the adapter's templates, but as session objects.
 pub fn pair(patient: &Patient<'_>, scheme: HsmScheme) -> Result<(ObjectHandle, ObjectId), Fault> {
     let id = ObjectId(patient.id());
     let here = |template: Vec<Attribute>| -> Vec<Attribute> {

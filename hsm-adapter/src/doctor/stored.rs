@@ -1,4 +1,4 @@
-//! Checks keys that are stored on the token, where that was ordered.
+//! Checks persistent keys in the HSM, if the operator requested that.
 
 use super::attributes::{not_as_asked, sealing};
 use super::patient::Patient;
@@ -26,7 +26,7 @@ pub fn keys(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
     }])
 }
 
-/// Removes the objects that an interrupted examination has left on the token, by their label.
+/// Removes the objects that an interrupted examination left in the HSM. They are found by their label.
 pub fn sweep(patient: &Patient<'_>) -> Result<(), Fault> {
     let label = [Attribute::Label(patient.label.clone().into()), Attribute::Token(true)];
     let left: Vec<ObjectHandle> = patient.call("C_FindObjects", |s| s.find_objects(&label))?;

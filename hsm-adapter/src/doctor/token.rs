@@ -1,4 +1,4 @@
-//! Checks what the token and its module report about themselves.
+//! Checks what the HSM and its module report about themselves.
 
 use super::patient::Patient;
 use super::{Finding, Verdict, found};
@@ -82,7 +82,7 @@ pub fn mechanisms(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
     Ok(std::iter::once(found(Verdict::Ok, what)).chain(missing).collect())
 }
 
-/// The last check: sessions, and what was made in them, are gone afterwards.
+/// Reinitializes the module. This check must be last, because it destroys all sessions and their objects.
 pub fn restart(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
     patient.call("C_Finalize", |_| patient.context.clone().finalize())?;
     let begin = CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK);

@@ -25,7 +25,8 @@ const KWP_WRAPPED: [u8; 32] = [
     0x53, 0x60, 0xd1, 0xae, 0x6a, 0x5f, 0x54, 0xf3, 0x73, 0xfa, 0x54, 0x3b, 0x6a,
 ];
 
-/// The number of AES-KWP in PKCS#11 3.0, and that of a mechanism of PKCS#11 2.40 that some tokens take for the same.
+/// The mechanism number of AES-KWP in PKCS#11 3.0, and that of a PKCS#11 2.40 mechanism that some HSMs treat as
+/// AES-KWP.
 const KWP: u64 = 0x210b;
 const KEY_WRAP_PAD: u64 = 0x210a;
 

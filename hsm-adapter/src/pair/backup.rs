@@ -1,4 +1,5 @@
-//! Backups with two tokens: the primary makes and restores keys, and the caller gives them to the standby as ever.
+//! Backups with two HSMs. The primary creates and restores keys, and the caller replicates them to the standby as
+//! usual.
 
 use super::TokenPair;
 use tally_domain::SecretBytes;

@@ -1,6 +1,6 @@
-//! Token domains on two tokens: the primary makes their keys, and the standby gets copies. While the primary cannot,
-//! the standby does the operations that leave nothing on a token. A key counts as destroyed when both tokens have
-//! destroyed it.
+//! Token domains on two HSMs. The primary generates their keys, and the standby receives copies. While the primary is
+//! unavailable, the standby serves the operations that store nothing in an HSM. A key counts as destroyed once both
+//! HSMs have destroyed it.
 
 use super::TokenPair;
 use tally_domain::SecretBytes;
@@ -11,7 +11,7 @@ use tally_domain::ports::hsm::{
 use tally_domain::token::Fingerprint;
 
 impl TokenPair {
-    /// Asks both tokens; succeeds when both have done it.
+    /// Runs an operation on both HSMs, and succeeds only if both do.
     pub(super) fn both(
         &self,
         ask: impl Fn(&dyn Hsm) -> Pending<Result<(), HsmError>>,
@@ -63,7 +63,7 @@ impl VaultHsm for TokenPair {
     }
 }
 
-/// A copy to give away, because the other token may be asked next.
+/// Copies a secret for one call, because a failover may need the original.
 fn copy(secret: &SecretBytes) -> SecretBytes {
     SecretBytes::new(secret.expose().to_vec())
 }

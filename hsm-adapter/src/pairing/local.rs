@@ -1,4 +1,4 @@
-//! One of two tokens, with its module in this process.
+//! One HSM of a pair, with its module in this process.
 
 use super::{Met, Partner};
 use crate::config::Config;
@@ -12,7 +12,7 @@ use crate::worker_session::{Proof, SharedState, Transport, Try, WorkerSession};
 use std::sync::Arc;
 use tally_domain::ports::hsm::HsmError;
 
-/// A session at the token. Fields drop in order: it closes before the login ends.
+/// A session on the HSM. Fields drop in order, so the session closes before the logout.
 pub struct LocalPartner {
     worker: WorkerSession,
     turn: Turn,
@@ -21,7 +21,7 @@ pub struct LocalPartner {
 }
 
 impl LocalPartner {
-    /// Works at a token that its [`SharedState`] keeps logged in.
+    /// Uses an HSM that its [`SharedState`] keeps logged in.
     pub fn at(shared: Arc<SharedState>, turn: Turn) -> Self {
         Self { worker: WorkerSession::new(FIRST_WORKER, shared), turn, transport: None, _login: None }
     }

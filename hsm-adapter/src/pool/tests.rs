@@ -1,4 +1,4 @@
-//! Deadlines, replacement and shutdown, with workers that are nothing.
+//! Tests of deadlines, worker replacement and shutdown, using stateless workers.
 
 use super::*;
 use std::sync::atomic::AtomicU32;
@@ -40,7 +40,7 @@ fn ask<T: Send + 'static>(
     )
 }
 
-/// A call that is inside until the sender of the second part is dropped.
+/// Starts a call that hangs until the returned sender is dropped.
 fn hang(pool: &Pool<()>) -> (Pending<Result<(), HsmError>>, std::sync::mpsc::SyncSender<()>) {
     let (release, hung) = sync_channel::<()>(0);
     let (entered, inside) = sync_channel::<()>(1);
@@ -63,7 +63,7 @@ fn until(mut holds: impl FnMut() -> bool) {
 #[test]
 fn a_hung_operation_is_answered_in_time_and_what_waited_behind_it_is_never_started() {
     let pool = pool(1, 100);
-    // Both threads that a worker may have are taken.
+    // Hang both threads that a worker may have.
     let (first, one) = hang(&pool);
     assert_eq!(wait(first), Err(HsmError::Deadline { operation: "hang", started: true }));
     until(|| pool.work_queue().live() == 1);
@@ -79,7 +79,7 @@ fn a_hung_operation_is_answered_in_time_and_what_waited_behind_it_is_never_start
     until(|| pool.work_queue().hung() == 0);
     assert_eq!(wait(ask(&pool, "after", || 7)), Ok(7));
     assert_eq!(started.load(Ordering::SeqCst), 0);
-    // Who had taken the place of one that hung leaves again.
+    // The surplus thread exits once the hung calls return.
     until(|| pool.work_queue().live() == 1);
 }
 

@@ -1,4 +1,4 @@
-//! The process itself: how it is found, started and ended.
+//! Locates, starts and stops the `hsmd` process.
 
 use crate::config::configuration;
 use crate::environment;
@@ -12,12 +12,12 @@ use tally_domain::ports::hsm::HsmError;
 
 const PROGRAM: &str = "hsmd";
 
-/// How long a process may take to end after its socket has: its own exit status tells why it ended.
+/// Time allowed for a process to exit after its socket has closed. Its own exit status shows why it ended.
 const ENDING_MAX: Duration = Duration::from_millis(200);
 
 const ENDING_TICK: Duration = Duration::from_millis(2);
 
-/// The `hsmd` that was installed with the program that runs.
+/// Returns the path of the `hsmd` installed next to the running program.
 ///
 /// # Errors
 /// [`HsmError::Configuration`] that says where it should be.
@@ -39,8 +39,8 @@ pub fn beside_this_program() -> Result<PathBuf, HsmError> {
 pub struct Process(Child);
 
 impl Process {
-    /// Starts a process, and returns the socket that it serves. The calling thread has to live as long as the process
-    /// may: the process ends with the thread that started it.
+    /// Starts a process, and returns it with the socket that it serves. The calling thread must outlive the process,
+    /// which is killed when that thread exits.
     pub fn start(config: &super::RemoteConfig) -> Result<(Self, UnixStream), HsmError> {
         let failed = |e: std::io::Error| configuration(format!("cannot start `{}`: {e}", config.program.display()));
         let (ours, theirs) = UnixStream::pair().map_err(failed)?;
@@ -50,7 +50,7 @@ impl Process {
             .envs(environment::of_module(std::env::vars_os(), &config.env))
             .stdin(Stdio::from(OwnedFd::from(theirs)))
             .stdout(Stdio::null())
-            // Ctrl-C at a terminal is for the node, which then ends it in good order.
+            // Ctrl-C at a terminal should reach only the node, which then shuts this process down cleanly.
             .process_group(0)
             .spawn()
             .map_err(failed)?;
@@ -62,7 +62,7 @@ impl Process {
         self.0.id()
     }
 
-    /// Ends it, unless it has ended; says how it ended.
+    /// Waits briefly for the process to exit, and otherwise kills it. Returns its exit status as text.
     pub fn end(mut self) -> String {
         match self.wait(ENDING_MAX) {
             Some(status) => status.to_string(),
@@ -70,16 +70,16 @@ impl Process {
         }
     }
 
-    /// Ends it now.
+    /// Kills the process immediately.
     pub fn kill(&mut self) -> String {
-        // The signal cannot be refused, not even by a process that is stopped; so the wait is short.
+        // SIGKILL also works on a stopped process and cannot be ignored, so the wait is short.
         match self.0.kill().and_then(|()| self.0.wait()) {
             Ok(status) => status.to_string(),
             Err(e) => format!("cannot be ended: {e}"),
         }
     }
 
-    /// Waits for its end.
+    /// Waits up to `max` for the process to exit.
     pub fn wait(&mut self, max: Duration) -> Option<ExitStatus> {
         let end = Instant::now() + max;
         loop {

@@ -1,4 +1,4 @@
-//! Keeps an `hsmd` running: ends a process that hangs or no longer answers, and starts another after a while.
+//! Supervises `hsmd`: kills a process that hangs or stops responding, and starts a new one after a delay.
 
 mod process_state;
 
@@ -19,35 +19,34 @@ use tally_domain::dsse::VerifyingKey;
 use tally_domain::ports::Pending;
 use tally_domain::ports::hsm::{HsmError, HsmStatus};
 
-/// How often to look for calls that are due: small against any deadline that makes sense for a token.
+/// The interval between checks for expired calls. It is short compared with any reasonable HSM deadline.
 const WATCH_EVERY: Duration = Duration::from_millis(20);
 
-/// How often the process is asked whether it lives.
+/// The interval between liveness probes.
 const PULSE_EVERY: Duration = Duration::from_millis(500);
 
-/// Longest that the process may take to answer this. It needs no token for the answer, and a busy machine does not
-/// delay it for so long.
+/// Timeout of a liveness probe. The response does not involve the HSM, and a busy machine does not delay it this long.
 const PULSE_MAX: Duration = Duration::from_secs(2);
 
-/// First wait before another process is started; doubles with each one that does not last.
+/// Initial restart delay. It doubles with each short-lived process.
 const WAIT_FIRST: Duration = Duration::from_millis(50);
 
-/// Longest wait: what an operator who mends a module will put up with.
+/// Maximum restart delay, kept short so that an operator who repairs a module sees it recover promptly.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// A process that has lived for so long sets the wait back to the first.
+/// A process that has run this long resets the restart delay to its initial value.
 const LASTING: Duration = Duration::from_secs(30);
 
 /// The first process reports once whether it came up.
 const FIRST_ONLY: usize = 1;
 
-/// The thread that keeps a process running, and the state that it shares with callers.
+/// The supervisor thread that keeps a process running, and the state that it shares with callers.
 pub struct Keeper {
     process_state: Arc<ProcessState>,
     thread: Option<JoinHandle<()>>,
 }
 
-/// A process that has connected to the token.
+/// A process that has connected to the HSM.
 struct Running {
     process: Process,
     link: Arc<Link>,
@@ -58,9 +57,9 @@ struct Running {
 enum End {
     /// The port was dropped.
     Dismissed,
-    /// It has closed its socket, or has not kept to the protocol.
+    /// The process closed its socket or violated the protocol.
     Gone,
-    /// It runs, but does not work.
+    /// The process is running but hung or unresponsive.
     Useless(&'static str),
 }
 
@@ -80,7 +79,7 @@ pub fn once<T: Carried>(config: &RemoteConfig, opening: Opening, time: Duration)
 }
 
 impl Keeper {
-    /// Starts the first process, and the thread that looks after it and those after it.
+    /// Starts the first process, and the thread that supervises it and its replacements.
     pub fn start(config: RemoteConfig) -> Result<(Self, VerifyingKey), HsmError> {
         let process_state = Arc::new(ProcessState::new(&config));
         let (connected, first) = sync_channel(FIRST_ONLY);
@@ -113,7 +112,8 @@ impl Drop for Keeper {
     }
 }
 
-/// The main loop of the keeper. It starts every process itself: a process ends with the thread that started it.
+/// The supervisor's main loop. It starts every process itself, because a process is killed when the thread that started
+/// it exits.
 fn keep(config: &RemoteConfig, process_state: &ProcessState, connected: &SyncSender<Result<VerifyingKey, HsmError>>) {
     let (first, identity) = match start(config, process_state, None) {
         Ok((running, identity)) => (running, identity),
@@ -149,7 +149,7 @@ fn keep(config: &RemoteConfig, process_state: &ProcessState, connected: &SyncSen
     }
 }
 
-/// Looks after a process until it ends, and returns why it has to be replaced. `None` if it is not to be replaced.
+/// Supervises a process until it ends. Returns the reason for replacing it, or `None` if it should not be replaced.
 fn serve_out(config: &RemoteConfig, process_state: &ProcessState, running: Running) -> Option<String> {
     let Running { mut process, link, .. } = running;
     let end = watch(&link, process_state);
@@ -160,7 +160,7 @@ fn serve_out(config: &RemoteConfig, process_state: &ProcessState, running: Runni
         link.fail("shut down");
         return None;
     }
-    // Before any caller hears of it: one that asks again at once must not be given this process again.
+    // Mark it down before failing any call, so that an immediate retry does not reach this process again.
     process_state.note_down("its process is being replaced".into());
     link.end();
     let why = match end {
@@ -180,7 +180,7 @@ fn serve_out(config: &RemoteConfig, process_state: &ProcessState, running: Runni
     Some(why)
 }
 
-/// Looks after a process that serves.
+/// Monitors a running process.
 fn watch(link: &Arc<Link>, process_state: &ProcessState) -> End {
     let mut pulse: Option<Pending<Result<Pulse, HsmError>>> = None;
     let mut next = Instant::now() + PULSE_EVERY;
@@ -206,7 +206,7 @@ fn watch(link: &Arc<Link>, process_state: &ProcessState) -> End {
             Some(Poll::Ready(Ok(Pulse { stuck: true, .. }))) => {
                 return End::Useless("its calls into the PKCS#11 module do not come back");
             }
-            // It may have too much work to take the question. That is no fault: ask again later.
+            // The process may be too busy to accept the probe. That is not a fault, so probe again later.
             Some(Poll::Ready(Err(HsmError::Busy))) => (pulse, next) = (None, Instant::now() + PULSE_EVERY),
             Some(Poll::Ready(Err(_))) => return End::Useless("it gives no sign of life"),
             None | Some(Poll::Pending) => {}
@@ -214,7 +214,7 @@ fn watch(link: &Arc<Link>, process_state: &ProcessState) -> End {
     }
 }
 
-/// Starts a process and waits until it has connected: to the same token, if there was one before.
+/// Starts a process and waits until it has connected. A replacement must connect to the same HSM as before.
 fn start(
     config: &RemoteConfig,
     process_state: &ProcessState,
@@ -240,7 +240,7 @@ fn start(
     }
 }
 
-/// Ends a process that has not done its task. If it had ended by itself, that is the reason given.
+/// Stops a process that failed its task. If it had already exited without responding, the returned error reports that.
 pub fn blamed(e: HsmError, config: &RemoteConfig, mut process: Process, link: &Link) -> HsmError {
     match e {
         HsmError::Device { .. } | HsmError::Down { .. } if link.rest(Duration::ZERO) && !link.has_answered() => {
@@ -258,7 +258,7 @@ pub fn blamed(e: HsmError, config: &RemoteConfig, mut process: Process, link: &L
     }
 }
 
-/// Waits for an answer. Fails if the process ends, the call is due, or the port is `dismissed`.
+/// Waits for a response. Fails if the process exits, the call times out, or the port is `dismissed`.
 pub fn attend<T>(
     link: &Link,
     mut answer: Pending<Result<T, HsmError>>,

@@ -1,5 +1,5 @@
-//! The connection to one process: calls under way, their deadlines, and the frames that wait to be sent. No caller ever
-//! waits for the socket, so a process that does not read delays nobody.
+//! The connection to one process: calls in flight, their deadlines, and queued outgoing frames. Callers never block on
+//! the socket, so a process that stops reading cannot stall them.
 
 mod outgoing;
 
@@ -17,8 +17,8 @@ use std::time::{Duration, Instant};
 use tally_domain::ports::Pending;
 use tally_domain::ports::hsm::HsmError;
 
-/// Most calls under way. The process has a queue for each priority and refuses calls that do not fit. More calls than
-/// all queues hold mean that it does not even refuse.
+/// Maximum number of calls in flight. The process has a queue for each priority, and rejects calls that do not fit.
+/// More outstanding calls than all queues hold means that it has stopped responding.
 const CALLS_MAX: usize = 4 * crate::pool::QUEUE_MAX;
 
 /// The connection to one process.
@@ -35,7 +35,7 @@ pub struct Link {
 #[derive(Default)]
 struct Calls {
     open: HashMap<u64, Call>,
-    /// No call is taken any more.
+    /// The connection accepts no more calls.
     ended: bool,
 }
 
@@ -74,7 +74,7 @@ impl Link {
         Ok(link)
     }
 
-    /// Sends a request at once. The future gives the answer, or an error in time.
+    /// Sends a request immediately. The future returns the response, or an error by the deadline.
     pub fn call<T: Carried>(
         self: &Arc<Self>,
         operation: &'static str,
@@ -129,7 +129,7 @@ impl Link {
         self.calls().open.remove(&id).map_or(Ok(()), |call| Err((call, HsmError::Busy)))
     }
 
-    /// Answers calls that are due. A request of which nothing has been sent yet never will be.
+    /// Fails calls whose deadline has passed. A request that is still wholly unsent is never sent.
     pub fn expire(&self, now: Instant) {
         let due: Vec<_> = self.calls().open.extract_if(|_, call| now >= call.due).collect();
         for (id, call) in due {
@@ -147,14 +147,14 @@ impl Link {
         self.changed.wait_timeout(calls, time).unwrap_or_else(PoisonError::into_inner).0.ended
     }
 
-    /// Ends the connection; calls that are under way stay so until [`Link::fail`].
+    /// Closes the connection. Calls in flight stay pending until [`Link::fail`].
     pub fn end(&self) {
         self.calls().ended = true;
         self.outgoing.end();
         self.changed.notify_all();
     }
 
-    /// Lets the process know that nothing more will come.
+    /// Signals to the process that no more requests will follow.
     pub fn say_farewell(&self) {
         self.outgoing.say_farewell();
     }
@@ -168,12 +168,12 @@ impl Link {
         }
     }
 
-    /// Whether the token has refused the PIN.
+    /// Whether the HSM has rejected the PIN.
     pub fn has_refused(&self) -> bool {
         self.refused.load(Ordering::SeqCst)
     }
 
-    /// Whether the process has answered anything: its own words then say more than how it ended.
+    /// Whether the process has sent any response. If so, its own error is more informative than its exit status.
     pub fn has_answered(&self) -> bool {
         self.answered.load(Ordering::SeqCst)
     }
@@ -183,7 +183,7 @@ impl Link {
         loop {
             match wire::read(&mut socket) {
                 Ok(Some((id, body))) => {
-                    // A late answer finds no call: the caller has been told of the deadline.
+                    // A late response has no matching call, because the caller has already received a timeout.
                     let call = self.calls().open.remove(&id);
                     if call.is_some_and(|call| (call.answer)(Reply::Body(&body)).is_err()) {
                         tracing::error!("the PKCS#11 module's process does not keep to the protocol");

@@ -1,4 +1,4 @@
-//! One of two tokens, with its module in a process of its own.
+//! One HSM of a pair, with its module in a separate process.
 
 use super::child::Process;
 use super::keeper::{attend, blamed};
@@ -12,7 +12,7 @@ use std::sync::Arc;
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::ports::hsm::HsmError;
 
-/// A token in a process of its own, which lives as long as this does.
+/// An HSM whose module runs in a separate process, which lives as long as this value.
 struct RemotePartner {
     process: Process,
     link: Arc<Link>,
@@ -31,7 +31,7 @@ pub fn provision_pair_remote(primary: &RemoteConfig, standby: &RemoteConfig) -> 
     Ok(identity)
 }
 
-/// Refuses two tokens that are not a pair. Blocks.
+/// Fails unless the two HSMs are paired with each other. Blocks.
 pub fn compare_pair_remote(primary: &RemoteConfig, standby: &RemoteConfig) -> Result<(), HsmError> {
     let (mut primary, _) = RemotePartner::open(primary, Role::Primary)?;
     let (mut standby, _) = RemotePartner::open(standby, Role::Standby)?;

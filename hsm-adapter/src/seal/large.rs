@@ -1,7 +1,10 @@
-//! Shares that are larger than tokens take in one call. The token seals a fresh data key, and this process encrypts the
-//! share under it: `4 (1) || length (2) || the sealed data key || ciphertext || tag (16)`.
+//! Envelope encryption for shares that are too large for one HSM call. The HSM encrypts a fresh data key, and this
+//! process encrypts the share under that key.
 //!
-//! The data key opens this one share, which passes through this process anyway. Destroying the sealing key shreds both.
+//! The format is `4 (1) || length (2) || encrypted data key || ciphertext || tag (16)`.
+//!
+//! The data key decrypts only this share, which passes through this process anyway. Destroying the sealing key makes
+//! both unrecoverable.
 
 use super::{TAG_BYTES, open_in_token, seal_in_token};
 use crate::fault::Fault;
@@ -17,7 +20,7 @@ use zeroize::Zeroizing;
 /// First byte of such a blob.
 pub const FORMAT: u8 = 4;
 
-/// Encrypts, and opens what came out before it is relied on.
+/// Encrypts, and checks that the result decrypts before returning it.
 pub fn seal(worker: &WorkerSession, key: Key, aad: &[u8], plaintext: &[u8]) -> Result<Vec<u8>, Fault> {
     let failed = || Fault::broken("sealing", "a fault of AES-GCM in software");
     let mut data_key = Zeroizing::new([0; 32]);
@@ -25,7 +28,7 @@ pub fn seal(worker: &WorkerSession, key: Key, aad: &[u8], plaintext: &[u8]) -> R
     let sealed_key = seal_in_token(worker, key, &key_aad(aad), data_key.as_slice())?;
     let length = u16::try_from(sealed_key.len()).map_err(|_| failed())?;
     let cipher = cipher(data_key.as_slice()).ok_or_else(failed)?;
-    // Room for the tag from the start: a buffer that grows leaves a copy behind.
+    // Reserve space for the tag up front, because a growing buffer leaves a copy in freed memory.
     let mut body = Zeroizing::new(Vec::with_capacity(plaintext.len() + TAG_BYTES));
     body.extend_from_slice(plaintext);
     cipher.seal_in_place_append_tag(only_nonce(), Aad::from(aad), &mut *body).map_err(|_| failed())?;
@@ -33,11 +36,11 @@ pub fn seal(worker: &WorkerSession, key: Key, aad: &[u8], plaintext: &[u8]) -> R
     Ok([&[FORMAT], length.to_be_bytes().as_slice(), &sealed_key, &body].concat())
 }
 
-/// Decrypts what [`seal`] gave, less its first byte.
+/// Decrypts the output of [`seal`], without its first byte.
 pub fn open(worker: &WorkerSession, key: Key, aad: &[u8], sealed: &[u8]) -> Result<SecretBytes, Fault> {
     let (length, rest) = sealed.split_first_chunk().ok_or(HsmError::Integrity)?;
     let length = usize::from(u16::from_be_bytes(*length));
-    // A changed length must not bring the token more than it takes: that would count as a fault of the token.
+    // A tampered length must not send the HSM more than it accepts, because the error would count as an HSM fault.
     let parts = rest.split_at_checked(length).filter(|_| length <= super::IN_TOKEN_MAX_BYTES);
     let (sealed_key, body) = parts.ok_or(HsmError::Integrity)?;
     let data_key = open_in_token(worker, key, &key_aad(aad), sealed_key)?;
@@ -59,7 +62,8 @@ fn only_nonce() -> Nonce {
     Nonce::assume_unique_for_key([0; IV_BYTES])
 }
 
-/// Differs from the share's AAD, so that a sealed data key that is cut out of its blob does not open as a share.
+/// The data key's AAD differs from the share's, so that an encrypted data key cut out of its blob does not decrypt as a
+/// share.
 fn key_aad(aad: &[u8]) -> [u8; 32] {
     TaggedHash::new("tally/v1/sealed-data-key").field(aad).finish().0
 }

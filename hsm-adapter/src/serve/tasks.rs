@@ -1,4 +1,4 @@
-//! A small executor: one thread that takes futures to their ends.
+//! A small executor: one thread that drives futures to completion.
 
 use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -17,7 +17,7 @@ struct Task {
 }
 
 impl Tasks {
-    /// Starts the thread. It ends when nothing more can come.
+    /// Starts the executor thread, which exits once no more tasks can arrive.
     #[expect(clippy::disallowed_methods, reason = "a waker must not wait; each future is in the queue at most once")]
     pub fn start() -> std::io::Result<Self> {
         let (ready, woken) = channel::<Arc<Task>>();
@@ -29,7 +29,7 @@ impl Tasks {
         Ok(Self { ready })
     }
 
-    /// Takes a future to its end. The calling thread polls it first.
+    /// Drives a future to completion. The calling thread polls it first.
     pub fn spawn(&self, future: Pending<()>) {
         Arc::new(Task { future: Mutex::new(Some(future)), ready: self.ready.clone() }).step();
     }

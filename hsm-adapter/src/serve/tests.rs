@@ -23,7 +23,7 @@ fn hello(version: &str, pin: &str) -> Hello {
     Hello { version: version.into(), opening: Opening::Serve(token), log_level: "info".into(), log_json: false }
 }
 
-/// What a hello is refused with, after which the connection ends.
+/// Sends a hello that must be rejected, checks that the connection closes, and returns the error message.
 fn refused(hello: &Hello, log: Result<(), String>) -> String {
     let (mut ours, serving) = served(log);
     ours.write_all(&wire::frame(7, hello).unwrap()).unwrap();

@@ -1,4 +1,4 @@
-//! Reads and writes the frames between a node and its token's process, for tests with malformed ones.
+//! Reads and writes the frames between a node and `hsmd`, for tests with malformed frames.
 
 use crate::wire::{self, Answer, Ask, Bytes, Hello, Made, Part, VaultAsk};
 use serde::{Deserialize, Serialize};
@@ -30,7 +30,7 @@ pub fn written(id: u64, body: &[u8]) -> Vec<u8> {
     wire::frame(id, &Raw(body)).map(|frame| frame.to_vec()).unwrap_or_default()
 }
 
-/// Reads a body as the kind of message that `which` says, and writes it again.
+/// Decodes a body as the message type selected by `which`, and encodes it again.
 pub fn reread(which: u8, body: &[u8]) -> Option<Vec<u8>> {
     match which {
         0 => again::<Hello>(body),

@@ -1,4 +1,4 @@
-//! The answers of the module's process, and how each result of the port is put into one.
+//! Responses from the module's process, and the encoding of each port result as a response.
 
 use super::backup::{WireInstalled, WireRecoverable};
 use super::fault::WireError;
@@ -35,7 +35,7 @@ pub enum Answer<'a> {
     Recoverable(WireRecoverable),
 }
 
-/// How the process is, without asking the token.
+/// The response to a liveness probe, which does not involve the HSM.
 pub struct Pulse {
     /// Workers that hang in a call into the module.
     pub hung: u32,

@@ -9,10 +9,10 @@ use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 use tally_domain::ports::hsm::Seal;
 
-/// The first frame: which token, and what for. Holds no secret: the PIN is read where it is used.
+/// The first frame, which names the HSM and the task. It holds no secret, because `hsmd` reads the PIN itself.
 #[derive(Serialize, Deserialize)]
 pub struct Hello {
-    /// Version of the program that asks. Both sides are built together.
+    /// The version of the calling program. Both sides are built together.
     pub version: String,
     /// The task of the process.
     pub opening: Opening,
@@ -27,38 +27,38 @@ pub struct Hello {
 pub enum Opening {
     /// Connect and serve.
     Serve(Chosen),
-    /// Make the identity key if there is none, tell its public half, and end.
+    /// Generate the identity key if there is none, return its public key, and exit.
     Provision(Chosen),
-    /// Make the identity key if there is none, tell what the token is, and do what a [`super::Part`] asks.
+    /// Generate the identity key if there is none, describe the HSM, and then serve [`super::Part`] requests.
     Pair(Chosen),
 }
 
-/// A token and how it is used: a [`crate::Config`] without its PIN.
+/// An HSM's settings: a [`crate::Config`] without its PIN.
 #[derive(Serialize, Deserialize)]
 pub struct Chosen {
     /// The PKCS#11 library.
     pub module: PathBuf,
-    /// The token's label.
+    /// The PKCS#11 token label.
     pub token_label: String,
-    /// The token's serial number.
+    /// The PKCS#11 token's serial number.
     pub token_serial: Option<String>,
     /// Where the PIN comes from.
     pub pin: PinSource,
-    /// Sessions that work at the same time.
+    /// The number of concurrent sessions.
     pub workers: u32,
     /// How long one operation may take, in milliseconds.
     pub deadline_ms: u64,
-    /// The token's role in its node.
+    /// The HSM's role in its node.
     pub role: Role,
     /// Whether the node has a recovery key.
     pub recoverable: bool,
     /// Whether modules that record calls are refused.
     pub mode: Mode,
-    /// The operator's profile of the token's capabilities.
+    /// The operator's capability profile for the HSM.
     pub profile: Option<Profile>,
 }
 
-/// One operation of the port. Borrows everything from the caller, so that no secret is copied.
+/// A request for one port operation. It borrows everything from the caller, so that no secret is copied.
 #[derive(Serialize, Deserialize)]
 #[serde(bound(deserialize = "'de: 'a"))]
 pub enum Ask<'a> {
@@ -117,10 +117,10 @@ pub enum Ask<'a> {
     DestroyKek {
         id: [u8; 16],
     },
-    /// About a token domain.
+    /// A token domain operation.
     Vault(super::VaultAsk<'a>),
     Status,
-    /// Whether the process lives and its workers come back. Answered without the token.
+    /// A liveness probe, which also reports hung workers. It does not involve the HSM.
     Pulse,
     DestroySigningKey {
         id: [u8; 16],

@@ -1,5 +1,5 @@
-//! From nothing to joined nodes by the commands of docs/operate/install.md, and on to new certificates and keys by those of
-//! docs/operate/certificates.md.
+//! Installs a cluster from scratch with the commands in docs/operate/install.md, then renews certificates and keys with
+//! those in docs/operate/certificates.md.
 
 use crate::harness::cluster::tallyd;
 use crate::harness::wait::wait_blocking;
@@ -96,7 +96,7 @@ impl Site {
             .unwrap()
     }
 
-    /// Gives the node's address.
+    /// Initializes a node, and returns its address.
     fn make_node(&self, name: &str) -> String {
         let token = SoftHsmToken::create(&self.path(&format!("{name}-token")), name).unwrap();
         let address = format!("127.0.0.1:{}", ports::free());
@@ -140,7 +140,7 @@ fn the_manuals_commands_lead_from_nothing_to_joined_nodes_and_to_new_keys() {
         let config = format!("{name}/node.toml");
         let checked = tallyd(&site.path(&config)).arg("--check-config").output().unwrap();
         assert!(checked.status.success(), "{checked:?}");
-        // Good for production as it is; but the next bundle must not wait a day here.
+        // The generated configuration suits production, but this test cannot wait out a one-day time lock.
         site.edit(&config, |text| format!("mode = \"development\"\n{text}delay_max = \"1s\"\n"));
         site.nodes.push(site.start(name));
     }
@@ -180,7 +180,7 @@ fn new_certificates_and_keys(site: &mut Site) {
     site.tally("policy enrol last ops/card.toml");
     site.activate("last", 3);
     site.tally("cert install ops ops-new.pem --bundle 3.bundle");
-    // A restart, so that no connection of the old key is left.
+    // Restart the node, so that no connection still uses the old key.
     site.nodes[1].kill().unwrap();
     site.nodes[1].wait().unwrap();
     site.nodes[1] = site.start("n2");

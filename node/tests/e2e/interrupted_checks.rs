@@ -1,5 +1,5 @@
-//! A node that goes down during OT checks counts an interruption, and at the bound it blocks the peer until a refresh. A
-//! normal shutdown counts none.
+//! A node that crashes during oblivious transfer (OT) checks counts an interruption. When the count reaches its limit,
+//! the node blocks the peer until a refresh. A normal shutdown counts none.
 
 use crate::bans::{Pair, ask};
 use crate::harness::cluster::Cluster;
@@ -52,7 +52,7 @@ async fn s_3_16_a_peer_whose_bans_are_never_stored_is_blocked_at_the_bound_until
         assert_eq!((counted(&status), status.bans.len()), (times, 0));
     }
 
-    // A further check would kill it again. It runs none as a leader, as a member, or for a pool.
+    // Another check would kill the node again. It must run none as a leader, as a member, or for a presignature pool.
     for leader in 0..2 {
         let error = sign(&pair.cluster.at(leader), pay(100 + leader as u64, 1)).await.unwrap_err();
         let refused = error.refused().unwrap_or_else(|| panic!("node {leader} did not refuse: {error:?}"));
@@ -88,7 +88,7 @@ async fn s_3_16_a_peer_whose_bans_are_never_stored_is_blocked_at_the_bound_until
 async fn s_3_16_a_crash_bans_nobody_and_counts_once_however_many_sessions_are_open() {
     let mut pair = Pair::start(Cluster::prepare(3)).await;
     for times in 1..=2 {
-        // The vote would remove a session's mark.
+        // Pause before the vote, which would remove the session's pending-check record.
         let (vote, first) = (pair.cluster.hold(0, "vote.before"), u64::from(times) * 100);
         let calls = [ask(&pair.cluster, 0, first..first + 2), ask(&pair.cluster, 1, first + 2..first + 4)];
         vote.reached().await;
@@ -112,7 +112,8 @@ async fn s_3_16_a_crash_bans_nobody_and_counts_once_however_many_sessions_are_op
 async fn s_3_16_a_shutdown_waits_for_the_verdicts_of_open_checks_and_counts_no_interruption() {
     let mut pair = Pair::start(Cluster::prepare(3)).await;
 
-    // The checks have passed, and their mark is still on the disk. The node takes no new session meanwhile.
+    // The checks have passed, but their pending-check record is still on disk. Meanwhile the node accepts no new
+    // session.
     let vote = pair.cluster.hold(0, "vote.before");
     let call = ask(&pair.cluster, 1, 0..1);
     vote.reached().await;
@@ -125,7 +126,7 @@ async fn s_3_16_a_shutdown_waits_for_the_verdicts_of_open_checks_and_counts_no_i
     pair.start_node(0).await;
     assert_eq!(counted(&pair.status(0).await), 0);
 
-    // The peer cheats in many sessions at once. Only one check fails, and the disk does not take its ban at first.
+    // The peer cheats in many concurrent sessions. Only one check fails, and writing the ban to disk fails at first.
     std::fs::write(&pair.full, "ban").unwrap();
     std::fs::write(&pair.cheat, "offline").unwrap();
     let calls = ask(&pair.cluster, 1, 100..116);
@@ -162,7 +163,7 @@ async fn s_3_16_a_replica_counts_a_ban_that_a_cut_database_link_lost_and_nothing
     let ports = [all[0].port, all[1].port];
     let status = async |i: usize| client_at(&cluster, "payouts-1", ports[i]).node().await.unwrap();
 
-    // The owner hands its lease over while a mark is on the disk.
+    // The owner hands over its lease while a pending-check record is on disk.
     let vote = cluster.hold(0, "vote.before");
     let call = ask(&cluster, 1, 0..1);
     vote.reached().await;

@@ -1,5 +1,5 @@
-//! The end of keys on real nodes: a retired key signs nothing, and a destroyed one is in no file and on no token, whoever was
-//! away or died meanwhile.
+//! Key retirement and destruction on real nodes. A retired key signs nothing. A destroyed key is in no file and no HSM,
+//! even if nodes were unreachable or crashed meanwhile.
 
 use crate::cards_keys::at_token;
 use crate::freezes::{freeze, of_key, unfreeze};
@@ -148,7 +148,7 @@ async fn a_certificate_ends_no_other_key_of_its_name(cluster: &mut Cluster) {
     }
     destroy(&client, "double").await.unwrap();
     start(cluster, 2, &[]).await;
-    // Certificates come in the order of their names.
+    // Quorum certificates arrive in key name order.
     comes_to(cluster, 2, "later", "retired").await;
     let holder = destroy(&client, "double").await.unwrap().nodes.remove(2);
     assert_eq!((holder.state, holder.reason), (None, Some(Reason::KeyExists)));
@@ -182,7 +182,7 @@ async fn only_a_majority_that_permits_it_ends_a_signing_key(cluster: &Cluster) {
     assert_eq!(reason(retire(&client, "none").await), Reason::KeyNotFound);
     assert_eq!(reason(destroy(&client, "fast").await), Reason::KeyNotRetired);
 
-    // A peer decides by itself, and its one vote is no certificate, however often it is shown.
+    // A peer evaluates the policy itself. Its single vote is not a quorum certificate, however often it is repeated.
     let mut peer = PeerServiceClient::new(raw::as_node(cluster, 0, 1).await);
     let denied = proposal(cluster, Order::retire_key(key("kept")));
     assert_eq!(raw::typed(peer.propose_key_end(denied).await).1, Reason::PolicyDenied);
@@ -212,7 +212,7 @@ fn proposal(cluster: &Cluster, order: Order) -> v1::ProposeKeyEndRequest {
     v1::ProposeKeyEndRequest { intent, bundle_digest, ..Default::default() }
 }
 
-/// Gives a request that still waits.
+/// Returns a request that is still pending approval.
 async fn persons_see_the_key_and_decide(cluster: &Cluster) -> RequestId {
     let client = cluster.at(0);
     let public_key: String = create_board(&client).await.iter().map(|byte| format!("{byte:02x}")).collect();
@@ -262,7 +262,7 @@ async fn a_retired_key_signs_nothing_and_stays_known(cluster: &mut Cluster, wait
     let intent = client.seal(Order::retire_key(key("fast"))).unwrap();
     assert_eq!(reason(client.retire_key(&intent).await), Reason::Participants);
     sign(&client, say("two of four retire nothing")).await.unwrap();
-    // If one of the two lies, it makes a majority with the two that are away.
+    // If one of the two reachable nodes is malicious, it could form a majority with the two unreachable ones.
     assert_eq!(reason(client.cancel_request(waiting).await), Reason::InDoubt);
     start(cluster, WITNESS, &[]).await;
     client.cancel_request(waiting).await.unwrap();

@@ -1,4 +1,4 @@
-//! `kill -9` just before and just after each durable step: nothing is lost, and never two results for one request.
+//! `kill -9` just before and just after each durable write. Nothing is lost, and no request ever has two results.
 
 use crate::harness::cluster::Cluster;
 use crate::harness::orders::*;

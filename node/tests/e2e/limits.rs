@@ -32,19 +32,19 @@ per = "24h"
 /// The fourth and fifth node.
 const WITNESSES: [usize; 2] = [3, 4];
 
-/// A refusal's reason and facts; anything else fails the test.
+/// Returns an error's reason and metadata. Any other outcome fails the test.
 fn refused(outcome: Result<Signed, ClientError>) -> (Reason, BTreeMap<String, String>) {
     let error = outcome.expect_err("this must be refused");
     let refused = error.refused().unwrap_or_else(|| panic!("not a typed refusal: {error:?}"));
     (refused.reason, refused.metadata.clone())
 }
 
-/// Refused for this limit, with room in so many seconds at most.
+/// Asserts that the request exceeded this limit, and that budget is available again in about `window_s` seconds.
 fn full(outcome: Result<Signed, ClientError>, limit: &str, window_s: u64) {
     let (reason, facts) = refused(outcome);
     assert_eq!((reason, facts["limit"].as_str()), (Reason::VelocityLimit, limit), "{facts:?}");
     let room_in_s: u64 = facts["room_in_s"].parse().unwrap();
-    // What is voted for excludes others for the window, a certificate's life and what clocks may be off.
+    // A reservation lasts for the window, plus a quorum certificate's lifetime and the clock tolerance.
     assert!((window_s - 120..=window_s + 67).contains(&room_in_s), "{facts:?}");
 }
 
@@ -64,7 +64,7 @@ async fn a_limit_holds_exactly_whichever_leader_is_asked() {
         full(cluster.at(leader).sign(&intent).await, "fast-hour", 3_600);
         refused_for_room(&cluster.at(leader), &intent).await;
     }
-    // Amounts, to the last unit.
+    // Amount limits are exact to the last unit.
     for (nonce, leader, whole) in [(0, 0, 600), (1, 1, 399)] {
         sign(&cluster.at(leader), pay(nonce, whole)).await.unwrap();
     }
@@ -82,11 +82,12 @@ async fn a_limit_holds_exactly_whichever_leader_is_asked() {
         watch::value(&numbers, &format!("tally_refusals_total{{{labels}}}"))
     };
     assert_eq!(["fast-hour", "hot-usdc-day"].map(refused_by), [2.0, 1.0]);
-    // Every certificate is of a quorum, and no unit was certified twice.
+    // Every certificate has a quorum of votes, and no unit of budget was certified twice.
     assert_eq!(verified(&cluster).await.len(), 5);
 }
 
-/// The log tells of the refusal and of the line as it stood, once however often it is asked for; simulating says the same.
+/// The audit log records the denial and the limit bucket's state once, however often the request is retried. A
+/// simulation reports the same.
 async fn refused_for_room(node: &Client, intent: &SealedIntent) {
     let explained = node.explain(intent.request_id()).await.unwrap();
     let outcome = explained.outcome.unwrap();
@@ -139,7 +140,7 @@ async fn one_voter_may_be_away_two_may_not_and_what_an_attempt_had_taken_is_its_
     let third = client.seal(say("three of five")).unwrap();
     let (reason, facts) = refused(cluster.at(0).sign(&third).await);
     assert_eq!(reason, Reason::Voters, "{facts:?}");
-    // However often it is tried, each node writes its decision down once.
+    // Each node logs its decision once, however often the request is retried.
     for _ in 0..3 {
         assert_eq!(refused(cluster.at(0).sign(&third).await).0, Reason::Voters);
     }
@@ -149,10 +150,10 @@ async fn one_voter_may_be_away_two_may_not_and_what_an_attempt_had_taken_is_its_
         assert!(verdicts.len() <= 1 && verdicts.iter().all(|verdict| verdict == "permit"), "node {node}: {verdicts:?}");
         assert!(node != 0 || verdicts.len() == 1);
     }
-    // Its votes were written down; whoever leads it next has no other pieces to ask for.
+    // The request's votes are stored, so its next leader needs no other budget ranges.
     let second = client.seal(say("meanwhile")).unwrap();
     assert_eq!(refused(cluster.at(1).sign(&second).await).0, Reason::Voters);
-    // A signer away and both witnesses back is four again.
+    // With one signer down and both witnesses back, there are four voters again.
     for witness in WITNESSES {
         cluster.launch(witness, &[]);
         cluster.serving(witness).await;
@@ -164,7 +165,7 @@ async fn one_voter_may_be_away_two_may_not_and_what_an_attempt_had_taken_is_its_
     let state = async |c: &Client| c.find_request(last.request_id()).await.unwrap().state;
     full(cluster.at(0).sign(&last).await, "fast-hour", 3_600);
     assert_eq!(state(&client).await, RequestState::Refused("VELOCITY_LIMIT".into()));
-    // Without a quorum nobody knows whether there is room by now, and nobody says that there is none.
+    // Without a quorum, no node knows whether budget has become available, so none reports the limit as exceeded.
     cluster.kill(WITNESSES[0]);
     let known = async |c: Client| {
         let peers = c.node().await.ok()?.peers;
@@ -185,8 +186,8 @@ async fn a_clock_that_is_a_day_off_is_named_and_the_others_go_on() {
         cluster.kill(node);
         cluster.launch(node, &[("TALLY_TEST_CLOCK_OFFSET_MS", &i64::to_string(&offset))]);
         cluster.serving(node).await;
-        // It is one of five: the other four agree, whoever leads.
-        // A client that begins at it goes on to the next.
+        // The other four nodes form a quorum, whichever leads. A client that starts at the skewed node moves on to the
+        // next.
         sign(&client.rotated(node), say(&format!("without node {node}"))).await.unwrap();
         if node == 2 {
             let (reason, facts) = refused(sign(&cluster.at(node), say("to the one that is off")).await);
@@ -199,7 +200,7 @@ async fn a_clock_that_is_a_day_off_is_named_and_the_others_go_on() {
     let status = cluster.at(0).node().await.unwrap();
     let off = |name: &str| status.peers.iter().find(|p| p.node.as_str() == name).unwrap().clock_offset_ms.unwrap();
     assert!(off("node-4").abs_diff(-day) < 60_000 && off("node-2").abs() < 60_000, "{status:?}");
-    // Back with the right clock, it votes again: the second witness may now be away.
+    // With its clock corrected the witness votes again, so the second witness may now be down.
     cluster.kill(WITNESSES[0]);
     cluster.launch(WITNESSES[0], &[]);
     cluster.serving(WITNESSES[0]).await;
@@ -222,7 +223,7 @@ async fn voters_that_hang_are_named_and_what_waited_for_them_goes_on_when_they_a
     assert_eq!((reason, away(&facts).as_str()), (Reason::Voters, "node-4,node-5"), "{facts:?}");
     let asked_again = refused(client.sign(&first).await);
     assert_eq!((asked_again.0, away(&asked_again.1).as_str()), (Reason::Voters, "node-4,node-5"), "{asked_again:?}");
-    // Once it is known, nothing more is claimed for it.
+    // Once the node knows that the voters are unreachable, it reserves nothing more for the request.
     let known = async |c: Client| {
         let peers = c.node().await.ok()?.peers;
         let unheard: Vec<_> = peers.iter().filter(|p| !p.reachable).map(|p| p.node.as_str()).collect();
@@ -234,7 +235,7 @@ async fn voters_that_hang_are_named_and_what_waited_for_them_goes_on_when_they_a
     assert_eq!((facts["needed"].as_str(), facts["available"].as_str()), ("4", "3"));
     WITNESSES.iter().for_each(|witness| cluster.freeze(*witness, false));
     client.sign(&first).await.unwrap();
-    // One hangs: the other is enough, whoever leads.
+    // If one witness hangs, the other is enough, whichever node leads.
     cluster.freeze(WITNESSES[0], true);
     sign(&cluster.at(1), say("one hangs")).await.unwrap();
     sign(&cluster.at(2), say("and again")).await.unwrap();
@@ -242,7 +243,7 @@ async fn voters_that_hang_are_named_and_what_waited_for_them_goes_on_when_they_a
     cluster.freeze(WITNESSES[0], false);
 }
 
-/// The request that is made of a voter which dies at its vote.
+/// Signs a request while one voter crashes at its vote.
 async fn past_a_dying_voter(cluster: &mut Cluster, client: &Client, place: &str, id: u8) {
     cluster.kill(WITNESSES[0]);
     cluster.launch(WITNESSES[0], &[("TALLY_FAILPOINT", place)]);
@@ -261,7 +262,8 @@ async fn s_3_3_a_voter_killed_at_its_vote_remembers_what_it_wrote_and_nothing_el
     create_fast(&client).await;
     past_a_dying_voter(&mut cluster, &client, "concur.before", 1).await;
     past_a_dying_voter(&mut cluster, &client, "concur.after", 2).await;
-    // Node 1 led both and began with its part of the line: the first unit, and then another.
+    // Node 1 led both requests and started in its own part of the limit bucket: it reserved the first unit, then
+    // another.
     let asker = Asker::new(&cluster, 0, WITNESSES[0]).await;
     let first_unit = asker.ask_unit(&asker.intent(&client, 40), 0).await.unwrap();
     assert!(first_unit.vote.is_some(), "what was not written is not remembered");

@@ -1,4 +1,5 @@
-//! What a voter is asked by another node, in person: everything but what it would itself charge is refused by name.
+//! Vote requests sent directly to a voter, as if from a peer. The voter rejects, with a specific error, any reservation
+//! that differs from what it would charge itself.
 
 use crate::harness::cluster::{Cluster, TENANT};
 use crate::harness::orders::*;
@@ -22,7 +23,7 @@ const LIMIT: &str = "fast-hour";
 const COUNT: u128 = 3;
 const HOUR_MS: u64 = 3_600_000;
 
-/// What a node asks another one to vote for, made by hand.
+/// Builds and sends vote requests on behalf of a node.
 pub struct Asker<'a> {
     cluster: &'a Cluster,
     pub peer: PeerServiceClient<Channel>,
@@ -36,7 +37,7 @@ impl<'a> Asker<'a> {
         let bundle = tally_node::load_bundle(&cluster.dir.path().join("policy")).unwrap();
         let mut signer = PeerServiceClient::new(raw::as_node(cluster, 1, 0).await);
         let answer = signer.fetch_key(v1::FetchKeyRequest { name: "fast".into() }).await.unwrap().into_inner();
-        // The wire's statements have the very form of those that are kept.
+        // Signed messages have the same encoding on the wire as in the store.
         let statements = answer.certificate.iter().map(prost::Message::encode_to_vec);
         let statements = statements.map(|bytes| prost::Message::decode(bytes.as_slice()).unwrap()).collect();
         let record = KeyCertificate { statements }.open(bundle.roster()).unwrap();
@@ -44,12 +45,12 @@ impl<'a> Asker<'a> {
         Self { cluster, peer, bundle, record }
     }
 
-    /// An intent of its own for each id.
+    /// Creates a distinct intent for each ID.
     pub fn intent(&self, client: &Client, id: u8) -> SealedIntent {
         client.seal(say(&format!("request {id}")).request_id(RequestId([id; 16]))).unwrap()
     }
 
-    /// What all of S would vote for, if the claims were right.
+    /// The body that all signers would vote for, provided that the reservations are correct.
     pub fn body(&self, intent: &SealedIntent, claims: Option<Claims>) -> VoteBody {
         let subject = self.subject(intent);
         VoteBody {
@@ -110,7 +111,7 @@ pub fn now() -> UnixMillis {
     UnixMillis(u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis()).unwrap())
 }
 
-/// As many units as are charged, from `from` on.
+/// Reserves the charged number of units, starting at `from`.
 pub fn claims(charge: &Charge, from: u128) -> Claims {
     claims_at(charge, from, now())
 }
@@ -131,7 +132,8 @@ async fn a_vote_is_for_what_the_voter_itself_charges_within_the_line_and_beside_
     let asker = Asker::new(&cluster, 0, 3).await;
     let right = charge();
 
-    // Outside the line: beyond its end no claim can be written down at all, and a longer line is another one.
+    // A reservation past the end of the limit bucket is malformed, and one with a larger maximum does not match the
+    // voter's bucket.
     let intent = asker.intent(&client, 1);
     let mut bytes = asker.body(&intent, Some(claims(&right, COUNT - 1))).to_bytes();
     let last_unit = [(COUNT - 1).to_be_bytes(), COUNT.to_be_bytes()].concat();
@@ -149,18 +151,18 @@ async fn a_vote_is_for_what_the_voter_itself_charges_within_the_line_and_beside_
     }
     assert_eq!(asker.refused(&intent, None).await, violation);
 
-    // Issued at another time than the voter's.
+    // The reservation's time differs from the voter's clock.
     for at in [now().minus(30_000), now().plus(30_000)] {
         let skew = asker.refused(&intent, Some(claims_at(&right, 0, at))).await;
         assert_eq!(skew, (Code::Unavailable, Reason::ClockSkew));
     }
 
-    // By somebody who is no node.
+    // The caller is not a node.
     let outsider = Asker { peer: PeerServiceClient::new(raw::as_client(&cluster, 3).await), ..asker };
     assert_eq!(typed(outsider.ask_unit(&intent, 0).await), (Code::Unauthenticated, Reason::UnknownNode));
     let asker = Asker { peer: PeerServiceClient::new(raw::as_node(&cluster, 0, 3).await), ..outsider };
 
-    // In its place it is voted for, and then in the way of others; the very same again is the same vote.
+    // A valid reservation gets a vote, and then excludes other requests. Repeating it yields the same vote.
     let first = asker.ask_unit(&intent, 0).await.unwrap();
     assert!(first.vote.is_some());
     let second = asker.intent(&client, 2);
@@ -171,7 +173,7 @@ async fn a_vote_is_for_what_the_voter_itself_charges_within_the_line_and_beside_
     assert_eq!(over_it.in_the_way[0].taken, [unit]);
     assert!(asker.ask_unit(&second, 1).await.unwrap().vote.is_some());
 
-    // A request may move elsewhere, and come back.
+    // A request may move its reservation to another range, and back.
     for unit in [2, 0] {
         assert!(asker.ask_unit(&intent, unit).await.unwrap().vote.is_some());
     }

@@ -1,4 +1,5 @@
-//! Several signatures under one request: one decision, one vote, one charge, one leaf; all signatures or none.
+//! Several signatures in one request share one decision, one vote, one limit charge and one audit log entry. Either all
+//! are produced or none.
 
 use crate::cancelled::tally_json;
 use crate::children::output;

@@ -30,7 +30,7 @@ async fn three_nodes_sign_what_policy_permits_and_refuse_the_rest() {
     let other = cluster.client("payouts-2");
     verified_ed25519(&fast, b"p-256", &sign(&other, say("p-256")).await.unwrap().signature);
 
-    // Refusals name the rule and the condition; what nothing decodes is opaque.
+    // Denials name the rule and the condition. Content that cannot be decoded is opaque.
     let refused = sign(&client, pay(2, 5_000)).await.unwrap_err();
     let refused = refused.refused().unwrap();
     assert_eq!((refused.reason, refused.metadata["rule"].as_str()), (Reason::PolicyDenied, "payouts-small"));
@@ -64,7 +64,7 @@ pub async fn logs_of(cluster: &Cluster) -> Vec<ExportedLog> {
     logs
 }
 
-/// Every node's log checks offline, alone and together, and shows permits and refusals.
+/// Every node's audit log verifies offline, alone and with the others, and shows permits and denials.
 async fn logs_verify(cluster: &Cluster) {
     let bundle = tally_node::load_bundle(&cluster.dir.path().join("policy")).unwrap();
     let mut logs = logs_of(cluster).await;

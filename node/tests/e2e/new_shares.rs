@@ -1,4 +1,4 @@
-//! Refresh, repair and reshare on real nodes: the addresses stay, signing goes on, and old shares are gone.
+//! Refresh, repair and reshare on real nodes. Addresses stay the same, signing continues, and old shares are erased.
 
 mod faults;
 mod kills;
@@ -69,8 +69,8 @@ async fn change(cluster: &Cluster, name: &str, change: ShareChange) -> Result<Ne
     ordered(cluster, 0, &order(cluster, name, change)).await
 }
 
-/// Waits until all nodes but those that are `away` have switched and erased. The order is idempotent and its answer names
-/// the nodes that are behind, so it serves as the probe. Every call must succeed.
+/// Waits until all nodes except those in `away` have switched epochs and erased their old shares. The request is
+/// idempotent and its response names the lagging nodes, so it serves as the probe. Every call must succeed.
 async fn confirmed(cluster: &Cluster, i: usize, intent: &SealedIntent, away: &[NodeName]) -> NewShares {
     let by_all = async |_| Some(ordered(cluster, i, intent).await.unwrap()).filter(|done| done.behind == away);
     until(cluster, i, "all that run must confirm the switch", by_all).await
@@ -81,7 +81,8 @@ async fn changed(cluster: &Cluster, name: &str, change: ShareChange) -> NewShare
     confirmed(cluster, 0, &order(cluster, name, change), &[]).await
 }
 
-/// Waits until all nodes have the key's newest epoch, and have erased the old share, which ends a consent to a repair.
+/// Waits until all nodes have the key's newest epoch and have erased the old share. The erasure also uses up an
+/// operator's consent to a repair.
 async fn all_follow(cluster: &Cluster, name: &str) {
     let newest = (0..cluster.nodes.len()).map(|i| record(cluster, i, name).epoch).max().unwrap();
     for i in 0..cluster.nodes.len() {
@@ -90,7 +91,7 @@ async fn all_follow(cluster: &Cluster, name: &str) {
     }
 }
 
-/// The reason of a refusal, and one of its facts.
+/// Returns an error's reason and one of its metadata values.
 fn refusal(outcome: Result<NewShares, ClientError>, fact: &str) -> (Reason, String) {
     let refused = outcome.unwrap_err().refused().unwrap().clone();
     (refused.reason, refused.metadata.get(fact).cloned().unwrap_or_else(|| panic!("{refused:?}")))
@@ -105,7 +106,7 @@ fn database(cluster: &Cluster, i: usize) -> rusqlite::Connection {
     rusqlite::Connection::open(cluster.nodes[i].dir.join("data/tally.db")).unwrap()
 }
 
-/// Waits until a node has no epoch left of which this is true.
+/// Waits until none of a node's epoch rows matches the SQL condition.
 async fn none_left(cluster: &Cluster, i: usize, condition: &str) {
     let sql = format!("SELECT count(*) = 0 FROM key_epoch WHERE {condition}");
     until(cluster, i, condition, async |_| {
@@ -167,7 +168,7 @@ async fn every_scheme_signs_while_its_shares_change(cluster: &Cluster, fast: &[u
         for name in ["hot", "tap", "fast"] {
             let child =
                 client.derive(&key(name), &tally_domain::DerivationPath::parse("m/0/7").unwrap()).await.unwrap();
-            // The second leader holds nothing.
+            // The second leader holds no share.
             let first = changed(cluster, name, reshare(2, &[0, 1, 2])).await;
             let second = confirmed(cluster, 4, &order(cluster, name, ShareChange::Refresh), &[]).await;
             assert_eq!((first.epoch, second.epoch), (Epoch(2), Epoch(3)));
@@ -214,7 +215,7 @@ async fn orders_that_cannot_be_are_refused_by_name(cluster: &mut Cluster) {
     assert_eq!(refusal(stale, "epoch"), (Reason::StaleEpoch, "3".into()));
 
     let [one, other] = [(); 2].map(|()| order(cluster, "fast", ShareChange::Refresh));
-    // Concurrent orders may keep each other out. The later call for each order then shows which one has won.
+    // Concurrent requests may block each other. Retrying each then shows which one has won.
     let raced = tokio::join!(ordered(cluster, 0, &one), ordered(cluster, 1, &other));
     assert!(raced.0.is_err() || raced.1.is_err(), "{raced:?}");
     sessions_end(cluster, 0..5).await;
@@ -225,7 +226,7 @@ async fn orders_that_cannot_be_are_refused_by_name(cluster: &mut Cluster) {
     all_follow(cluster, "fast").await;
 
     assert_eq!(tally(cluster, "freeze --key fast").0, 0);
-    // The command leaves a node that is slow for the next one.
+    // The command skips a slow node, so the freeze may have been sent to a different one.
     until(cluster, 0, "it must hear of the freeze", async |c: Client| c.freezes().await.ok()?.pop()).await;
     assert_eq!(reason(change(cluster, "fast", reshare(2, &[0, 1, 3])).await), Reason::Frozen);
     changed(cluster, "fast", ShareChange::Refresh).await;
@@ -237,7 +238,7 @@ async fn orders_that_cannot_be_are_refused_by_name(cluster: &mut Cluster) {
         exit == 5 && ["PARTICIPANTS", r#""waits_for":"node-3""#, "until"].iter().all(|w| said.to_string().contains(w)),
         "{said}"
     );
-    // The key can leave a node that is away, which follows when it is back.
+    // A reshare can drop an unreachable holder, which catches up when it returns.
     confirmed(cluster, 0, &order(cluster, "tap", reshare(2, &[0, 1, 3])), &[node(2)]).await;
     start(cluster, 2, &[]).await;
     let is_erased = async |_| stored(cluster, 2, "sealed_share FROM key", "tap").is_empty().then_some(());
@@ -257,7 +258,7 @@ async fn prepared_shares_are_taken_or_discarded(cluster: &mut Cluster, fast: &[u
     assert_eq!(tally(cluster, &format!("key refresh fast --request-id {stopped}")).1["reason"], "CANCELLED");
     none_left(cluster, 1, "state IN ('prepared', 'discarded')").await;
 
-    // A prepared share expires with its order. The test moves that time into the past instead of waiting for it.
+    // A prepared share expires with its request. The test moves that time into the past instead of waiting for it.
     let asked_at = now();
     let (exit, said) = tally(cluster, &format!("key refresh fast --prepare --valid-for {LONG_S}s"));
     assert_eq!(exit, 0, "{said}");
@@ -320,7 +321,7 @@ async fn persons_decide_who_holds_a_key_and_it_can_still_end(cluster: &Cluster) 
     for person in ["alice", "bob"] {
         approves(&client, intent.request_id(), person).await.unwrap();
     }
-    // Only one holder stays, so one that leaves deals too.
+    // Only one holder stays, so a departing holder must also act as a dealer.
     assert_eq!(ordered(cluster, 0, &intent).await.unwrap().rule.as_deref(), Some("no-spare"));
     all_follow(cluster, "tap").await;
     signature(cluster, 4, &client.seal(Order::sign_message(key("tap"), b"hi".to_vec())).unwrap()).await.unwrap();

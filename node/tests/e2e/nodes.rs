@@ -19,7 +19,7 @@ use tally_proto::v1::{self, peer_service_client::PeerServiceClient};
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 
-/// Proposes a bundle at node 0 until the nodes that it waits for are described with these words.
+/// Proposes a bundle at node 0 until its description of the outstanding nodes contains `words`.
 async fn waits_for(cluster: &Cluster, bundle: &Signed, words: &str) {
     let said = async |c: Client| {
         propose(&c, bundle).await.ok()?.not_active.filter(|not| not.waits_for.concat().contains(words))
@@ -27,7 +27,7 @@ async fn waits_for(cluster: &Cluster, bundle: &Signed, words: &str) {
     until(cluster, 0, words, said).await;
 }
 
-/// A peer's word that enough nodes are willing.
+/// A peer's message claiming that enough nodes are willing to vote.
 fn asks_for_a_vote(bundle: &Signed) -> v1::TellBundleRequest {
     let (version, digest) = (bundle.bundle.version(), bundle.digest().0.into());
     v1::TellBundleRequest { version, digest, enough_willing: true, ..Default::default() }
@@ -37,7 +37,7 @@ async fn signs(cluster: &Cluster, i: usize) {
     sign(&cluster.at(i), say("still")).await.unwrap();
 }
 
-/// Starts a new machine, and pauses it where its hand-over is finished on the disk but calls are still refused.
+/// Starts a new machine, and pauses it when state sync is complete on disk but calls are still refused.
 async fn is_reported_ready_only_when_it_serves(cluster: &mut Cluster, i: usize) {
     let finished_on_disk = cluster.hold(i, "learnt.after");
     cluster.launch(i, &[]);
@@ -62,7 +62,8 @@ async fn one_of_three_signers_is_replaced_without_a_restart_and_all_that_it_sign
     let doomed = cluster.at(2);
     create_fast(&doomed).await;
     create_hsm(&doomed, "bank", &in_hsm_of(2, HsmScheme::Ed25519, Purpose::Message)).await.unwrap();
-    // The home spreads the certificate in the background, and only an active key counts as lost with it.
+    // The home node gossips the quorum certificate in the background. Only an active key counts as lost with its home
+    // node.
     for i in 0..2 {
         let is_active = async |c: Client| c.key(&key("bank")).await.ok().filter(|bank| bank.state == "active");
         until(&cluster, i, "has the certificate", is_active).await;
@@ -83,7 +84,7 @@ async fn one_of_three_signers_is_replaced_without_a_restart_and_all_that_it_sign
     let removal = first.with_nodes(2, &first.nodes_without("node-3"), &[]);
     assert_eq!(reason(propose(&cluster.at(0), &removal).await), Reason::NodeHoldsKeys);
 
-    // A renewal gets both survivors' only votes. It must not block the chain.
+    // A renewal uses up both survivors' single votes. That must not block the chain of bundles.
     let machine = cluster.new_machine(2, "signer");
     let renewal = first.next(2, SAME, &[ALICE, BOB]);
     waits_for(&cluster, &renewal, "node-3: does not answer").await;
@@ -99,7 +100,7 @@ async fn one_of_three_signers_is_replaced_without_a_restart_and_all_that_it_sign
     impostor.tls_spki_sha256 = "ab".repeat(32);
     let wrong = renewal.with_nodes(4, &renewal.nodes_with(&impostor), &[]);
     waits_for(&cluster, &wrong, "node-2: NODE_NOT_ACCEPTED, its operator has accepted something else").await;
-    // One operator's consent alone spends no vote.
+    // One operator's consent alone does not make the node cast its vote.
     cluster.accept(0, &renewal, &wrong, &[]);
     assert_eq!(propose(&cluster.at(0), &wrong).await.unwrap().not_active.unwrap().votes, 1);
     let told = asks_for_a_vote(&wrong);
@@ -155,7 +156,7 @@ async fn audit(cluster: &Cluster, chain: &[&Signed], old_log: tally_audit::verif
     logs.push(old_log);
     let former: Vec<_> = verify_together(basis, &logs).unwrap().iter().map(|report| report.former).collect();
     assert_eq!(former, [false, false, false, true]);
-    // The old machine's log does not stand for the new one's, and must be what its peers saw.
+    // The old machine's log cannot substitute for the new machine's, and must match what its peers saw.
     let new_log = logs.remove(2);
     logs[2].entries.splice(1..1, new_log.entries);
     let problems: Vec<_> = verify_together(basis, &logs).unwrap_err().into_iter().map(|found| found.problem).collect();
@@ -170,14 +171,14 @@ async fn a_change_outlives_a_loss_among_its_votes_an_expired_bundle_and_a_kill_a
     let (both, rival) = (first.with_tls_key(2, 2, &"ab".repeat(32)), first.with_tls_key(3, 2, &"cd".repeat(32)));
     only_the_first_node_votes(&mut cluster, &first, &both, &rival).await;
     let machine = cluster.new_machine(2, "signer");
-    // After a restart the second node does not even know which program the lost one ran.
+    // After a restart, the second node does not even know which software version the lost node ran.
     cluster.kill(1);
     for i in 0..2 {
         cluster.launch(i, &[]);
         cluster.serving(i).await;
     }
     let removal = first.with_nodes(9, &first.nodes_without("node-3"), &[]);
-    // The word that it is gone is no consent to its new TLS key.
+    // Accepting a node's removal is not consent to its new TLS key.
     cluster.accept(1, &first, &both, &["--withdraw"]);
     (0..2).for_each(|i| cluster.accept(i, &first, &removal, &[]));
     waits_for(&cluster, &both, "node-2: NODE_NOT_ACCEPTED, its operator has accepted something else").await;
@@ -198,8 +199,8 @@ async fn a_change_outlives_a_loss_among_its_votes_an_expired_bundle_and_a_kill_a
     admins::logs_verify(&cluster, &[&first, &rival, &both, &short, &next, &again]).await;
 }
 
-/// All are willing to vote for `next`, and the first node dies after its vote. The later `rival` keeps the others from
-/// beginning by themselves.
+/// All nodes are willing to vote for `next`, and the first crashes after its vote. The later bundle `rival` keeps the
+/// others from starting the vote themselves.
 async fn only_the_first_node_votes(cluster: &mut Cluster, active: &Signed, next: &Signed, rival: &Signed) {
     cluster.kill(0);
     cluster.launch(0, &[("TALLY_FAILPOINT", "bundle-vote.after")]);
@@ -214,7 +215,7 @@ async fn only_the_first_node_votes(cluster: &mut Cluster, active: &Signed, next:
     cluster.died(0).await;
 }
 
-/// The third seat changes hands while the `victim` is killed at each write. Node 0 proposes.
+/// Replaces the third node's machine while `victim` is killed at each write. Node 0 proposes.
 async fn replaces_between_kills(cluster: &mut Cluster, victim: usize, active: &Signed, next: &Signed) {
     cluster.kill(victim);
     (0..2).for_each(|i| cluster.accept(i, active, next, &[]));
@@ -266,7 +267,7 @@ async fn a_tls_key_is_renewed_a_node_moves_a_signer_is_thrown_out_and_others_joi
     renewed.write(&cluster.nodes[0].dir, "node");
     cluster.hang_up(0);
     until(&cluster, 0, "reloads", async |c: Client| propose(&c, &only_new).await.ok()).await;
-    // The third node too: it is given the successor below.
+    // Wait for the third node too, because it receives the successor bundle below.
     for i in 0..3 {
         decides_by(&cluster, i, &only_new).await;
     }

@@ -1,4 +1,5 @@
-//! Nodes that are away: t live ones sign, fewer refuse with the reason and leave nothing half done.
+//! Unreachable nodes. With t live nodes, signing works. With fewer, requests fail with a reason and leave nothing half
+//! done.
 
 use crate::freezes::{freeze, knows, of_key};
 use crate::harness::cluster::Cluster;
@@ -73,25 +74,26 @@ async fn a_client_signs_and_freezes_at_another_node_while_the_first_one_hangs() 
     let cluster = Cluster::start_with_production_timings().await;
     let fast = create_fast(&cluster.client("payouts-1")).await;
     cluster.freeze(0, true);
-    // Each with a client of its own, as each command has one.
+    // Use a new client for each call, as each CLI command does.
     let said = sign(&cluster.client("payouts-1"), say("the first hangs")).await.unwrap();
     verified_ed25519(&fast, b"the first hangs", &said.signature);
     let client = cluster.client("payouts-1");
     let frozen = freeze(&client, &of_key("fast")).await.unwrap();
     assert_ne!(frozen.freeze.name.by.as_str(), "node-1");
     assert!(frozen.told.waiting.iter().any(|node| node.as_str() == "node-1"), "{frozen:?}");
-    // One of three that has not heard of it signs with nobody; two would.
+    // One node of three that has missed the freeze cannot sign alone, but two could.
     let mut told = frozen.clone();
     told.told.waiting = ["node-1"].map(|node| NodeName::parse(node).unwrap()).into();
     assert_eq!(client.not_yet_stopped(&told).await.unwrap(), []);
     told.told.waiting.push(NodeName::parse("node-3").unwrap());
     assert_eq!(client.not_yet_stopped(&told).await.unwrap(), [key("fast")]);
-    // It is told when it answers again.
+    // The node receives the freeze once it responds again.
     cluster.freeze(0, false);
     knows(&cluster, 0, 1).await;
 }
 
-/// In the middle of a session, where a stopped process is not noticed before it is asked: each stage has its own patience.
+/// The signer falls silent in the middle of a session, where that is noticed only when its next message is due. Each
+/// stage has its own timeout.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_signer_that_falls_silent_in_a_session_is_named_within_its_time_and_another_signs() {
     let mut cluster = Cluster::prepare(3);
@@ -112,7 +114,7 @@ async fn a_signer_that_falls_silent_in_a_session_is_named_within_its_time_and_an
                 |line: &str| line.contains(&format!("\"{stage}\"")) && line.contains("missing=[NodeName(node-2)]");
             failed.into_iter().any(here)
         };
-        // Who signs is drawn by lot: node 2 is among them sooner or later.
+        // Signers are chosen at random, so node 2 is eventually among them.
         for n in 0..20 {
             let text = format!("silent from {stage} on, {n}");
             let said = sign(&client, say(&text)).await.unwrap();
@@ -123,7 +125,7 @@ async fn a_signer_that_falls_silent_in_a_session_is_named_within_its_time_and_an
         }
         assert!(named(&cluster.log_of(0)), "{stage}: {}", cluster.log_of(0));
     }
-    // Silence is counted, and it is nobody's fault.
+    // Missing responses are counted, but no node is blamed.
     let numbers = watch::shown(&cluster, 0);
     let of = |metric: &str| watch::value(&numbers, &format!("{metric}{{peer=\"node-2\"}}"));
     assert!(of("tally_missing_total") >= 3.0 && of("tally_blame_total") == 0.0, "{numbers}");
@@ -139,7 +141,7 @@ async fn one_request_can_be_followed_through_the_logs_of_all_its_nodes() {
     let client = cluster.client("payouts-1");
     create_fast(&client).await;
     let id = RequestId([0xab; 16]);
-    // Nobody can complete this: node 2 dies when it should vote, node 3 is away.
+    // The request cannot complete: node 2 crashes before its vote, and node 3 is down.
     cluster.kill(2);
     cluster.kill(1);
     cluster.launch(1, &[("TALLY_FAILPOINT", "vote.before")]);

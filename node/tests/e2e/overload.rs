@@ -1,5 +1,5 @@
-//! Much more than a node can do, and callers that mean harm: a healthy client still gets its signature, and who is shed is
-//! told so, with a time to come again.
+//! Overload and hostile callers. A well-behaved client still gets its signature, and shed calls receive an error with a
+//! retry delay.
 
 use crate::harness::certs::Issued;
 use crate::harness::cluster::Cluster;
@@ -23,20 +23,20 @@ use tokio_rustls::client::TlsStream;
 use tonic::Code;
 use tonic_types::StatusExt as _;
 
-/// Connections that say nothing, if this process may have as many.
+/// The number of idle connections to open, if this process's descriptor limit allows.
 const IDLE: usize = 10_000;
 
-/// Descriptors of this process for all else.
+/// Descriptors that this process reserves for everything else.
 const OTHERS: u64 = 1_000;
 
-/// Descriptors that a node has at most with any number of connections that say nothing: 512 handshakes that have not ended, and
-/// what it needs for itself.
+/// Maximum descriptors of a node, however many idle connections there are: 512 unfinished handshakes, plus those for
+/// its own use.
 const DESCRIPTORS_MAX: usize = 700;
 
-/// Far more calls than a caller ever takes back before they are looked at.
+/// Far more calls than a legitimate caller ever cancels before they are processed.
 const RESETS: usize = 20_000;
 
-/// Calls that one client may have at a node at once, and how many more the flood has.
+/// The limit on one client's concurrent calls at a node, and the number by which the flood exceeds it.
 const CALLS_OF_ONE: usize = 144;
 const TOO_MANY: u32 = 16;
 
@@ -78,19 +78,19 @@ async fn hostile_connections_and_messages_do_no_harm() {
     create_fast(&client).await;
     let before = resident_kib(&cluster);
 
-    // Connections that never say anything.
+    // Connections that never send anything.
     let port = cluster.nodes[0].port;
     let idle: Vec<_> = (0..idle_max()).map(|_| TcpStream::connect(("127.0.0.1", port)).unwrap()).collect();
     healthy(&cluster.at(0), "beside idle connections").await;
     let open = cluster.descriptors(0);
     assert!(open < DESCRIPTORS_MAX, "{open} descriptors for {} connections", idle.len());
 
-    // Slowloris: a known caller opens more than its share, begins a head and never ends it.
+    // Slowloris: a known caller exceeds its connection limit, and starts request headers that it never finishes.
     let who = &cluster.clients["payouts-2"].tls;
     let mut slow = Vec::new();
     for _ in 0..CONNECTIONS_OF_ONE + TOO_MANY_CONNECTIONS {
         let mut stream = tls(&cluster, who).await.unwrap();
-        // The preface, empty settings, and a frame of HEADERS that announces 16 KiB and brings one byte.
+        // The preface, empty settings, and a HEADERS frame that announces 16 KiB but delivers one byte.
         let begun = [b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0\0\x40\0\x01\x04\0\0\0\x01\x82".as_slice()];
         let _ = stream.write_all(begun.concat().as_slice()).await;
         let _ = stream.flush().await;
@@ -104,7 +104,7 @@ async fn hostile_connections_and_messages_do_no_harm() {
     let connections = || watch::number(&cluster, 0, "tally_connections");
     wait_until("the slow caller may connect again", async || connections() < f64::from(CONNECTIONS_OF_ONE) / 2.0).await;
 
-    // Rapid reset: the connection is ended, not the node.
+    // Rapid reset: the node closes the connection and survives.
     let (mut send, connection) =
         h2::client::handshake(tls(&cluster, &cluster.clients["reader"].tls).await.unwrap()).await.unwrap();
     let driven = tokio::spawn(connection);
@@ -123,7 +123,7 @@ async fn hostile_connections_and_messages_do_no_harm() {
     assert!(driven.await.unwrap().is_err() && opened < RESETS, "the connection stayed after {opened} resets");
     healthy(&cluster.at(0), "after rapid resets").await;
 
-    // Heads without end, and bodies of nothing but fields.
+    // Oversized headers, and bodies that consist only of empty fields.
     let mut service = SigningServiceClient::new(raw::connect(&cluster, 0, who).await.unwrap());
     let mut request = tonic::Request::new(v1::SignRequest::default());
     for i in 0..100 {
@@ -158,7 +158,8 @@ pub fn idle_max() -> usize {
     room.min(IDLE)
 }
 
-/// What an allocator keeps of large messages, in a debug build: locked pages go back to the system only with whole mappings.
+/// Memory that the allocator may retain after large messages in a debug build. Locked pages return to the system only
+/// as whole mappings.
 const ALLOWANCE_KIB: u64 = 48 * 1024;
 
 fn resident_kib(cluster: &Cluster) -> u64 {
@@ -174,7 +175,7 @@ async fn who_asks_for_too_much_is_shed_with_a_time_to_come_again_and_others_are_
     create_fast(&client).await;
     flood(&cluster).await;
 
-    // Who does not wait is not worked for: with the only other signers silent, nothing goes on after the caller's time.
+    // Work stops at the caller's deadline. The other signers are paused so that the deadline passes.
     cluster.freeze(1, true);
     cluster.freeze(2, true);
     let (hurried, who) = (RequestId([8; 16]), &cluster.clients["payouts-1"].tls);
@@ -187,7 +188,7 @@ async fn who_asks_for_too_much_is_shed_with_a_time_to_come_again_and_others_are_
     healthy(&client, "after all that").await;
     let went_on = client.request(hurried).await.is_ok_and(|r| matches!(r.state, RequestState::Completed(_)));
     assert!(!went_on, "the others were back, and nobody waited");
-    // And who does not wait at all is not even looked at.
+    // A call whose deadline has already passed is not processed at all.
     let late = RequestId([9; 16]);
     let intent = Some(raw::envelope_of(&client.seal(say("too late").request_id(late)).unwrap()));
     let refused = too_late(&cluster, who, SIGN, &v1::SignRequest { intent }).await;
@@ -226,7 +227,7 @@ async fn flood(cluster: &Cluster) {
         assert_eq!(typed::<()>(Err(status)), (Code::ResourceExhausted, Reason::Overloaded));
     }
     healthy(&cluster.at(0), "during a flood").await;
-    // A stream is no way around the limit: each of its messages needs a slot.
+    // A stream does not bypass the limit: each of its messages needs a slot.
     let Outcome::Failure(failure) = over_the_stream().await else { panic!("the stream has signed") };
     assert_eq!((failure.reason.as_str(), failure.retry_after_ms), ("OVERLOADED", 1_000));
 
@@ -245,12 +246,12 @@ async fn flood(cluster: &Cluster) {
     assert_eq!(counted.map(|series| watch::value(&numbers, series)), [TOO_MANY + 1, TOO_MANY].map(f64::from));
 }
 
-/// What node 1 says to a call whose time is over as it comes, to a caller that listens all the same.
+/// Returns node 1's response to a call whose deadline has passed on arrival. The caller still waits for the response.
 pub async fn too_late(cluster: &Cluster, who: &Issued, method: &str, message: &impl prost::Message) -> tonic::Status {
     refusal_within("0n", cluster, who, method, message).await
 }
 
-/// The refusal of a call with this `grpc-timeout`. Only the node enforces the timeout.
+/// Returns the error of a call with this `grpc-timeout`. Only the node enforces the timeout.
 async fn refusal_within(
     timeout: &str,
     cluster: &Cluster,
@@ -271,7 +272,7 @@ async fn http2(cluster: &Cluster, who: &Issued) -> SendRequest<Bytes> {
     send
 }
 
-/// Sends the head of a gRPC call, without its message.
+/// Sends the headers of a gRPC call, without its message.
 async fn begin_call(
     connection: &SendRequest<Bytes>,
     method: &str,

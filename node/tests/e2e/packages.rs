@@ -1,4 +1,5 @@
-//! The Debian package, the wheel and the npm file, built of today's programs and used outside the checkout (`clients/test`).
+//! The Debian package, the wheel and the npm package, built from the current code and used outside the checkout
+//! (`clients/test`).
 
 use crate::harness::{released, stock};
 use std::path::Path;

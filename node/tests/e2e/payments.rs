@@ -31,7 +31,7 @@ async fn a_payment_file_is_signed_by_its_rule_and_a_wrong_one_is_refused() {
     let sum = FILE.split("<CtrlSum>").nth(1).unwrap().split('<').next().unwrap();
     let wrong_sum = FILE.replacen(&format!("<CtrlSum>{sum}<"), "<CtrlSum>1.00<", 1);
     assert_eq!(reason(sign(&client, payment(&wrong_sum)).await), Reason::PaymentInvalid);
-    // Whoever only asks is told the same.
+    // A simulation reports the same error.
     let judged = client.simulate(&client.seal(payment(&wrong_sum)).unwrap(), None).await.unwrap();
     assert_eq!(judged.reason.as_deref(), Some(Reason::PaymentInvalid.as_str()));
     assert!(judged.errors[0].contains("`CtrlSum` of `GrpHdr` says 1.00"), "{:?}", judged.errors);
@@ -61,7 +61,7 @@ count = 1000
 per = "1h"
 "#;
 
-/// A file that pays each of `count` persons so many euros.
+/// A payment file that pays `euros` to each of `count` payees.
 fn payroll(count: usize, euros: u32) -> String {
     let one = include_str!("../../../chains/tests/samples/pain.001.001.11.xml");
     let one = one.replace("\"USD\">0.01", &format!("\"EUR\">{euros}"));
@@ -77,7 +77,7 @@ async fn a_payroll_travels_beside_its_intent_and_each_log_has_it_once() {
     let mut cluster = Cluster::of_edition_two(makeup, PAYROLL_RULES).await;
     let client = cluster.client("payouts-1");
     let hot = create_hot(&client).await;
-    // More than one piece of an upload, and than one answer to a peer.
+    // The file is larger than one upload chunk, and larger than one response to a peer.
     let small = payroll(300, 1) + &format!("<!--{}-->", " ".repeat(1_000_000));
     let intent = client.seal(payment(&small)).unwrap();
     let send = async |node, intent| raw::sign(raw::as_client(&cluster, node).await, intent).await;
@@ -97,7 +97,7 @@ async fn a_payroll_travels_beside_its_intent_and_each_log_has_it_once() {
     let by_hsm = || tally_json(&cluster, &["sign", "bank", "--payment", file.to_str().unwrap(), "--request-id", &id]);
     assert_eq!((Some(0), by_hsm().1), by_hsm());
 
-    // Persons see every transfer at any node, and the nodes sign without the client, also after a restart.
+    // Approvers see every transfer at any node. The nodes then sign without the client, even after a restart.
     let large = payroll(400, 3_000);
     let id = asked(&client, payment(&large)).await.request_id();
     assert!(holds(&cluster, 2, id, 0).await.summary.contains("/700400"));

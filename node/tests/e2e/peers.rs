@@ -1,4 +1,5 @@
-//! What other nodes may say: only members, only for themselves, only what the protocol says; everything else is typed.
+//! Validation of peer messages. Only members may send them, only in their own name, and only as the protocol allows.
+//! Anything else gets a typed error.
 
 use crate::harness::cluster::Cluster;
 use crate::harness::orders::*;
@@ -16,7 +17,7 @@ use tally_signer::session::SessionError;
 use tonic::Code;
 use tonic::transport::Channel;
 
-/// Node 2, in person, proposes to node 1 to sign `intent` with S = {1, 2}.
+/// Acting as node 2, proposes to node 1 to sign `intent` with S = {1, 2}.
 async fn propose(
     cluster: &Cluster,
     peer: &mut PeerServiceClient<Channel>,
@@ -51,7 +52,7 @@ async fn s_3_20_a_peer_that_lies_about_its_index_or_breaks_the_protocol_is_refus
     let intent = client.seal(say("with a liar").request_id(RequestId([1; 16]))).unwrap();
     propose(&cluster, &mut node2, [1; 16], &intent).await.unwrap();
 
-    // Node 2 claims to be party 3; node 3, which is not in S, claims to be party 2, and then says who it is.
+    // Node 2 claims to be party 3. Node 3, which is not in S, first claims to be party 2 and then uses its real index.
     let lie = node2.deliver(frame([1; 16], 3, vec![1, 0])).await;
     assert_eq!(typed(lie), (Code::InvalidArgument, Reason::ProtocolViolation));
     for claimed in [2, 3] {
@@ -88,12 +89,12 @@ async fn proposals_are_admitted_by_the_peer_itself() {
     create_hot(&client).await;
     let mut node2 = PeerServiceClient::new(raw::as_node(&cluster, 1, 0).await);
 
-    // A leader that proposes what policy denies is told so by the peer.
+    // The peer refuses a leader's proposal that the policy denies.
     let denied = client.seal(pay(0, 5_000)).unwrap();
     let outcome = propose(&cluster, &mut node2, [1; 16], &denied).await;
     assert_eq!(typed(outcome), (Code::PermissionDenied, Reason::PolicyDenied));
 
-    // Signer sets that are not t members with leader and peer in them.
+    // A signer set must have exactly t members, including the leader and the peer.
     let intent = client.seal(say("sets")).unwrap();
     let bundle = tally_node::load_bundle(&cluster.dir.path().join("policy")).unwrap();
     let mut request = v1::ProposeSignRequest {
@@ -117,7 +118,7 @@ async fn proposals_are_admitted_by_the_peer_itself() {
     request.attempt = 0;
     assert_eq!(typed(node2.propose_sign(request.clone()).await).1, Reason::ParameterRange);
 
-    // A leader that does not wait for the answer is not worked for: nothing is written down.
+    // A proposal whose deadline has passed is not processed, and nothing is stored.
     let hurried = client.seal(say("too late").request_id(RequestId([7; 16]))).unwrap();
     request.intent = Some(raw::signed(&cluster, hurried.intent()));
     request.attempt = 1;
@@ -126,14 +127,14 @@ async fn proposals_are_admitted_by_the_peer_itself() {
     assert_eq!(typed::<()>(Err(refused)), (Code::DeadlineExceeded, Reason::Deadline));
     assert_eq!(reason(cluster.at(0).request(RequestId([7; 16])).await), Reason::RequestNotFound);
 
-    // A made-up result is not kept.
+    // A forged result is not stored.
     let made_up =
         v1::CompleteRequest { intent: Some(raw::signed(&cluster, intent.intent())), result: vec![1, 2, 3], leaf: None };
     assert_eq!(typed(node2.complete(made_up).await).1, Reason::ProtocolViolation);
 }
 
-/// Otherwise node 3 would hold the request and refuse the next try, while node 2 joins that try and refuses the one after
-/// it: a client that keeps asking would get no key.
+/// Without the dismissal, node 3 would hold the request and refuse the next attempt. Node 2 would join that attempt and
+/// refuse the one after it, so a retrying client would never get a key.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_signer_is_dismissed_from_a_key_generation_that_another_has_refused() {
     let cluster = Cluster::start().await;
@@ -171,7 +172,7 @@ async fn clients_are_not_nodes_and_nodes_are_not_clients() {
     let outcome = raw::sign(channel, raw::signed(&cluster, intent.intent())).await;
     assert_eq!(typed(outcome), (Code::Unauthenticated, Reason::UnknownClient));
 
-    // Another node's greeting, brought by node 2.
+    // Node 2 sends an empty heartbeat, and asks for an unknown key.
     let mut node2 = PeerServiceClient::new(raw::as_node(&cluster, 1, 0).await);
     let mut node3 = PeerServiceClient::new(raw::as_node(&cluster, 1, 2).await);
     assert_eq!(typed(node2.greet(v1::GreetRequest::default()).await).1, Reason::Malformed);
@@ -181,13 +182,13 @@ async fn clients_are_not_nodes_and_nodes_are_not_clients() {
     assert_eq!(bundle.version(), 1);
 }
 
-/// The number of the greeting with which node 1 answers node 2.
+/// Returns the sequence number of the heartbeat with which node 1 answers node 2.
 async fn number_of_greeting(node2: &mut PeerServiceClient<Channel>, greeting: &v1::Greeting) -> u64 {
     let request = v1::GreetRequest { greeting: Some(greeting.clone()), ..Default::default() };
     node2.greet(request).await.unwrap().into_inner().greeting.unwrap().sequence
 }
 
-/// Peers skip a greeting whose number is not above the last one's.
+/// Peers ignore a heartbeat whose sequence number is not higher than the previous one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn greetings_are_numbered_on_when_callers_hang_up_while_the_token_signs_a_checkpoint() {
     let mut cluster = Cluster::prepare(3);
@@ -209,7 +210,7 @@ async fn greetings_are_numbered_on_when_callers_hang_up_while_the_token_signs_a_
     create_fast(&client).await;
     sign(&client, say("opens the share")).await.unwrap();
 
-    // A greeting of node 2 that later ones have overtaken: it is answered, and changes nothing.
+    // A stale heartbeat from node 2 is answered, but changes nothing.
     let mut node2 = PeerServiceClient::new(raw::as_node(&cluster, 1, 0).await);
     let held = node2.fetch_key(v1::FetchKeyRequest { name: "fast".into() }).await.unwrap().into_inner();
     let mut starts = held.certificate.into_iter().filter_map(|statement| statement.boot_cert);

@@ -1,4 +1,5 @@
-//! Signed bundles on real nodes: what tightens bites at once, what loosens waits and can be vetoed, and all walk one chain.
+//! Signed bundles on real nodes. A restrictive change takes effect immediately. A permissive change is time-locked and
+//! can be vetoed. All nodes follow one chain of bundles.
 
 use crate::harness::admins::{self, *};
 use crate::harness::cluster::{CLUSTER, Cluster};
@@ -24,7 +25,7 @@ fn veto_of(client: &Client, bundle: &Signed) -> tally_client::SealedIntent {
     client.seal(Order::veto_policy(name).unwrap()).unwrap()
 }
 
-/// 100 bytes: permitted by the first bundle, and not by what tightens it.
+/// A 100-byte message, which the first bundle permits and the more restrictive one denies.
 fn long(n: usize) -> Order {
     say(&format!("{n:0>100}"))
 }
@@ -43,7 +44,7 @@ async fn s_2_3_what_tightens_decides_at_once_at_all_nodes_under_load() {
                     if done.load(Ordering::Relaxed) {
                         break;
                     }
-                    // Short: permitted by both. A change of bundle in the middle costs nobody anything.
+                    // Both bundles permit short messages, so a bundle change in mid-request must cause no failure.
                     let text = format!("{i} {n}");
                     let result = sign(&node, say(&text)).await.unwrap_or_else(|e| panic!("node {i}, {n}: {e}"));
                     verified_ed25519(&fast, text.as_bytes(), &result.signature);
@@ -69,7 +70,7 @@ async fn s_2_3_what_tightens_decides_at_once_at_all_nodes_under_load() {
     for task in load {
         task.await.unwrap();
     }
-    // The same once more is no news; the old one is over.
+    // Proposing the same bundle again changes nothing, and the old bundle stays replaced.
     assert_eq!(admins::propose(&client, &tighter).await.unwrap().proposal.state, "active");
     assert_eq!(admins::propose(&client, &first).await.unwrap().proposal.state, "replaced");
     logs_verify(&cluster, &[&first, &tighter]).await;
@@ -103,7 +104,7 @@ async fn s_2_3_what_loosens_waits_at_every_node_and_then_decides_by_itself() {
     restart_ahead(&mut cluster, AHEAD_MS).await;
     activates_after_its_time_lock(&cluster, &looser, LONG_S).await;
     sign(&client, pay(2, 2_000)).await.unwrap();
-    // These nodes shorten the wait, which only development may: an auditor is told.
+    // These nodes shorten the time lock, which only development mode allows. The audit reports a warning.
     let reports = logs_verify(&cluster, &[&first, &looser]).await;
     let early = |r: &Report| r.warnings.iter().any(|w| w.what == Oddity::VotedEarly { version: 2 });
     assert!(reports.iter().all(early), "{reports:?}");
@@ -121,8 +122,8 @@ async fn activates_after_its_time_lock(cluster: &Cluster, bundle: &Signed, secon
     }
 }
 
-/// A client gets another certificate by a bundle: from then on the new one is let in and the old one is not, on connections that
-/// are open, and no node is started again.
+/// A bundle changes a client's TLS certificate. The new one is then accepted and the old one rejected, even on open
+/// connections and without a restart.
 async fn the_roster_changes_while_nodes_run(cluster: &Cluster, before: &Signed) {
     let old = &cluster.clients["reader"].tls;
     let new = cluster.authority.issue(&format!("spiffe://{CLUSTER}/client/reader"));
@@ -149,7 +150,7 @@ async fn s_2_3_a_veto_of_one_node_keeps_all_from_it_and_the_next_number_goes_on(
     create_fast(&client).await;
     let looser = first.next(2, LOOSER, &[ALICE, BOB]);
     admins::propose(&client, &looser).await.unwrap();
-    // A client without the right, and the wrong digest.
+    // Vetoes fail for an unauthorized client, and for the wrong digest.
     let reader = cluster.as_at("reader", 2);
     assert_eq!(reason(reader.veto(&veto_of(&reader, &looser)).await), Reason::PolicyDenied);
     let other = first.next(2, TIGHTER, &[ALICE, BOB]);
@@ -164,7 +165,7 @@ async fn s_2_3_a_veto_of_one_node_keeps_all_from_it_and_the_next_number_goes_on(
         assert_eq!(state(&cluster, i, 2).await, "vetoed", "node {i}");
         assert_eq!(reason(cluster.at(i).activate(2).await), Reason::BundleVetoed, "node {i}");
     }
-    // The number is used up; its successor follows the same bundle.
+    // The vetoed version number cannot be reused. The next version follows the same predecessor.
     let again = admins::propose(&client, &other).await.unwrap_err();
     assert_eq!(again.refused().unwrap().reason, Reason::BundleForked);
     let third = first.next(3, TIGHTER, &[ALICE, BOB]);

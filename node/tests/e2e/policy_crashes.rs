@@ -1,4 +1,5 @@
-//! Nodes that are away, killed or given other files while bundles change: the highest version stays, and all come to it.
+//! Nodes are unreachable, killed or given other files while bundles change. The highest version stays active, and all
+//! nodes converge on it.
 
 use crate::harness::admins::{self, *};
 use crate::harness::cluster::{Cluster, refuses, tallyd};
@@ -19,7 +20,7 @@ async fn s_2_3_a_node_killed_at_any_durable_step_comes_to_the_bundle_that_the_ot
     let places = ["bundle-seen", "bundle-vote", "bundle-active"];
     let moments = places.iter().flat_map(|place| [format!("{place}.before"), format!("{place}.after")]);
     for (n, place) in moments.enumerate() {
-        // The one that is asked, and one that is told.
+        // The victim alternates between the node that receives the proposal and one of its peers.
         let (victim, asked) = (n % 2, 0);
         cluster.kill(victim);
         cluster.launch(victim, &[("TALLY_FAILPOINT", &place)]);
@@ -31,7 +32,7 @@ async fn s_2_3_a_node_killed_at_any_durable_step_comes_to_the_bundle_that_the_ot
         cluster.died(victim).await;
         cluster.launch(victim, &[]);
         cluster.serving(victim).await;
-        // Whoever was asked and died before it had told anyone knows nothing.
+        // Propose again, because the proposal can be lost if the receiving node crashed before announcing it.
         admins::propose(&cluster.at(asked), &next).await.unwrap();
         for i in 0..3 {
             decides_by(&cluster, i, &next).await;
@@ -55,7 +56,7 @@ async fn s_3_3_a_node_killed_in_its_first_start_starts_again() {
     logs_verify(&cluster, &[&first]).await;
 }
 
-/// Waits until a node has heard of a veto.
+/// Waits until a node has received a veto.
 async fn vetoed_at(cluster: &Cluster, i: usize, version: u64) {
     let is_vetoed = async || state(cluster, i, version).await == "vetoed";
     wait_until(&format!("node {i} has the veto of version {version}"), is_vetoed).await;
@@ -66,7 +67,7 @@ async fn s_2_3_a_veto_holds_once_it_is_durable_and_can_be_given_again_until_then
     let (mut cluster, first) = admins::start_with_delay(LONG_S).await;
     let client = cluster.client("payouts-1");
     let mut vetoed = Vec::new();
-    // The node that is asked, and one that is told.
+    // The victim is either the node that receives the veto or one of its peers.
     let places = [(0, "before"), (0, "after"), (1, "before"), (1, "after")];
     for (version, (victim, moment)) in (2..).zip(places) {
         let looser = first.next(version, LOOSER, &[ALICE, BOB]);
@@ -88,10 +89,10 @@ async fn s_2_3_a_veto_holds_once_it_is_durable_and_can_be_given_again_until_then
         match (victim, moment) {
             (0, "before") => assert_eq!(own, "waiting"),
             (_, "after") => assert_eq!(own, "vetoed"),
-            // It may have been told again meanwhile.
+            // A peer may have resent the veto meanwhile.
             _ => {}
         }
-        // The same request once more: it vetoes now, or says that it has.
+        // Retrying the request either applies the veto now, or reports that it was already applied.
         let again = cluster.at(0).veto(&veto).await.unwrap();
         assert_eq!(again.rule.is_some(), (victim, moment) == (0, "before"), "{victim} {moment}");
         for i in 0..3 {
@@ -110,7 +111,7 @@ async fn s_2_3_a_veto_holds_once_it_is_durable_and_can_be_given_again_until_then
 async fn a_node_that_was_away_catches_up_before_it_serves_and_a_veto_reaches_it() {
     let (mut cluster, first) = admins::prepare();
     set_delay(&cluster, 1);
-    // The third node votes for the bundle but cannot store its activation, so it goes away with the old bundle.
+    // The third node votes for the bundle but cannot store its activation, so it goes down with the old bundle.
     let full = cluster.file("disk-full");
     std::fs::write(&full, "bundle-active").unwrap();
     (0..2).for_each(|i| cluster.launch(i, &[]));
@@ -125,9 +126,9 @@ async fn a_node_that_was_away_catches_up_before_it_serves_and_a_veto_reaches_it(
     }
     assert_eq!(cluster.at(2).policy().await.unwrap().digest, first.digest());
     cluster.kill(2);
-    // What was opened meanwhile is decided under the new bundle by those that have it.
+    // Meanwhile, the nodes that have the new bundle decide requests under it.
     sign(&client, say("two of three")).await.unwrap();
-    // Two nodes are no quorum of three: it waits for the third, which has also missed a veto.
+    // Two of three nodes are not a quorum, so the bundle waits for the third. That node also misses a veto.
     let waits = looser.next(3, SAME, &[ALICE, BOB]);
     let proposed = admins::propose(&client, &waits).await.unwrap();
     assert_eq!(proposed.proposal.state, "ready");
@@ -157,7 +158,7 @@ async fn s_2_4_no_file_takes_a_node_back_to_an_older_bundle() {
     for i in 0..3 {
         decides_by(&cluster, i, &tighter).await;
     }
-    // The first bundle's file is still there, and is not what a restart goes by.
+    // The first bundle's file still exists, but a restart does not use it.
     cluster.stop(0);
     cluster.launch(0, &[]);
     cluster.serving(0).await;

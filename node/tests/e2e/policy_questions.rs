@@ -1,4 +1,5 @@
-//! Simulate, explain and replay: what a bundle would say, did say, and would have said. Nothing is consumed by asking.
+//! Simulate, explain and replay show what a bundle would decide, did decide, and would have decided. These queries
+//! consume nothing.
 
 use crate::harness::admins::{self, *};
 use crate::harness::cards::*;
@@ -13,7 +14,7 @@ async fn what_a_draft_would_say_is_told_without_a_trace() {
     let (client, reader) = (cluster.at(0), cluster.as_at("reader", 0));
     create_hot(&client).await;
     let leaves = client.node().await.unwrap().log_size;
-    // Nobody has signed it, and it is not proposed.
+    // The draft is neither signed nor proposed.
     let draft = first.next(2, LOOSER, &[]).bytes();
     for (whole, now, then) in [(900, "permit", "permit"), (2_000, "deny", "permit"), (6_000, "deny", "deny")] {
         let intent = client.seal(pay(1, whole)).unwrap();
@@ -30,7 +31,7 @@ async fn what_a_draft_would_say_is_told_without_a_trace() {
             assert_eq!(active.rules, ["payouts-small"]);
         }
     }
-    // Who is no auditor sees codes, and asks for itself only.
+    // A client that is not an auditor sees only error codes, and can simulate only its own requests.
     let own = reader.seal(pay(2, 900)).unwrap();
     let seen = reader.simulate(&own, None).await.unwrap();
     assert_eq!((seen.verdict.as_str(), seen.reason.as_deref()), ("deny", Some("POLICY_DENIED")));
@@ -38,7 +39,7 @@ async fn what_a_draft_would_say_is_told_without_a_trace() {
     let others = client.seal(pay(3, 900)).unwrap();
     assert_eq!(reason(reader.simulate(&others, None).await), Reason::Acl);
     assert_eq!(reason(client.simulate(&own, Some(b"draft".to_vec())).await), Reason::BundleInvalid);
-    // Nothing was written, and the very intents can still be signed.
+    // Nothing was written, and the same intents can still be signed.
     assert_eq!(client.node().await.unwrap().log_size, leaves);
     client.sign(&others).await.unwrap();
 }
@@ -150,12 +151,12 @@ async fn a_drafts_limits_fill_and_persons_count_as_they_had_approved() {
     let persons: Vec<_> = asks.approvers.iter().map(|person| person.as_str()).collect();
     assert_eq!((asks.verdict.as_str(), persons), ("needs-approval", vec!["alice", "bob"]));
 
-    // The same rules: nothing changes, though what was approved was approved under another bundle.
+    // With the same rules nothing changes, although the approvals were given under another bundle.
     let same = first.next(2, SAME, &[]);
     let counts = node.replay(same.bytes(), UnixMillis(0), |change| panic!("{change:?}")).await.unwrap();
     assert_eq!((counts.requests, counts.unchanged), (7, 7));
     assert!(!counts.assumes.is_empty());
-    // A limit of one an hour, and one person is enough.
+    // The draft has a limit of one per hour, and requires only one approver.
     let mut files = same.files.clone();
     files.insert("limits.toml".into(), LIMIT.to_vec());
     let rules =
@@ -169,7 +170,7 @@ async fn a_drafts_limits_fill_and_persons_count_as_they_had_approved() {
         [(two.request_id(), "permit", "deny VELOCITY_LIMIT"), (waits, "needs-approval APPROVALS_REQUIRED", "permit")];
     assert_eq!(seen, expected);
     assert_eq!(changes[0].limits[0].stands.map(|s| (s.taken, s.left)), Some((1, 0)));
-    // Three of them: whoever was signed for by two would have waited.
+    // With three approvers required, the request that two approved would still be pending.
     let stricter = first.next(2, ("policy.cedar", "2 of treasury\")", "2 of treasury, 1 of risk\")"), &[]).bytes();
     let mut changes = Vec::new();
     node.replay(stricter, UnixMillis(0), |change| changes.push(change)).await.unwrap();

@@ -1,4 +1,4 @@
-//! Bundles that are refused over gRPC: code, reason, and words that a person can act on.
+//! Bundles that are rejected over gRPC, each with a status code, a reason and an actionable message.
 
 use crate::harness::admins::{self, *};
 use crate::harness::orders::*;
@@ -34,7 +34,7 @@ fn with(first: &Signed, file: &str, text: &str) -> Vec<u8> {
     by_hand(first, &files, |_| {})
 }
 
-/// What no honest desk packs: the body as protobuf, signed by two admins.
+/// Builds a bundle that the normal tools would not pack: a raw protobuf body, signed by two admins.
 fn by_hand(first: &Signed, files: &tally_policy::Files, edit: impl FnOnce(&mut Body)) -> Vec<u8> {
     use prost::Message as _;
     let mut body = Body {
@@ -135,7 +135,7 @@ async fn every_bad_bundle_is_refused_with_code_reason_and_words() {
         let detail = metadata.get("detail").cloned().unwrap_or_default();
         assert!(detail.contains(words), "{what}: {detail}");
     }
-    // None of them has left a trace but the refusals.
+    // None of the rejected bundles is in any node's history.
     for i in 0..3 {
         assert_eq!(cluster.at(i).policy_history().await.unwrap().len(), 1);
         assert_eq!(reason(cluster.at(i).activate(2).await), Reason::BundleNotFound);
@@ -182,7 +182,7 @@ async fn s_2_4_nothing_is_signed_under_a_bundle_that_has_expired_and_a_new_one_e
     clock_passes(soon.plus(CLOCK_TOLERANCE_MS)).await;
     assert_eq!(reason(sign(&cluster.at(0), say("too late")).await), Reason::BundleExpired);
     assert!(Reason::BundleExpired.sentence().contains("must sign a new one"));
-    // Reads go on, also after a restart; and so does the way out.
+    // Reads still work, even after a restart, and so does proposing a new bundle.
     assert_eq!(client.keys().await.unwrap().len(), 1);
     cluster.stop(1);
     cluster.launch(1, &[("TALLY_TEST_CLOCK_OFFSET_MS", &ahead_ms.to_string())]);

@@ -1,5 +1,5 @@
-//! Presignatures that nodes make ahead of time: as many as were asked for of late, used once, and gone with a restart,
-//! new shares, a freeze or a ban.
+//! Presignature pools follow recent demand. Each presignature is used once, and is discarded on a restart, new shares,
+//! a freeze or a ban.
 
 use crate::freezes::{freeze, of_key, unfreeze};
 use crate::harness::cluster::Cluster;
@@ -14,7 +14,7 @@ use tally_client::SealedIntent;
 const REFRESH: &str =
     r#"@id("refresh") permit (principal in Group::"operators", action == Action::"refresh_key", resource);"#;
 
-/// How many presignatures of a key the first node has ready, and how many it aims at.
+/// The first node's number of ready presignatures for a key, and its target.
 async fn pool(cluster: &Cluster, name: &str) -> (u32, u32) {
     pool_of(cluster, 0, name).await
 }
@@ -98,13 +98,14 @@ async fn demand_fills_the_pool_and_new_shares_a_freeze_and_a_ban_empty_it() {
     let is_empty = async || pool(&cluster, "hot").await.0 == 0 && (1..3).all(|i| kept_for_peers(&cluster, i) == 0.0);
     wait_until("a frozen key has no presignatures", is_empty).await;
 
-    // The second node is the only peer. It signs honestly, and cheats when it orders the next presignatures.
+    // The second node is the only peer. It signs honestly, but cheats when it requests the next presignatures.
     let cheat = cluster.nodes[1].dir.join("cheat");
     cluster.stop(2);
     restart(&mut cluster, 1, &[("TALLY_CHEAT", cheat.to_str().unwrap())]).await;
-    // Only now: presignatures made with the third node would be ordered anew at any time, and meet the cheat too early.
+    // Unfreeze only now. Otherwise presignatures made with the third node could be replaced at any time, and trigger
+    // the cheating too early.
     unfreeze(&client, &of_key("hot"), &[&frozen]).await.unwrap();
-    // Shows too that both nodes have heard of the lift.
+    // This also shows that both nodes have received the unfreeze.
     filled(&cluster, "hot").await;
     let second = cluster.at(1);
     sign(&second, pay(20, 1)).await.unwrap();
@@ -123,15 +124,15 @@ async fn demand_fills_the_pool_and_new_shares_a_freeze_and_a_ban_empty_it() {
     logs_verify(&cluster).await;
 }
 
-/// Every node gives one and the same signature, whoever has died meanwhile.
+/// Checks that the nodes return the same signature, whichever node has crashed meanwhile.
 async fn has_one_result(cluster: &Cluster, intent: &SealedIntent, hot: &[u8], what: &str) {
     let first = cluster.client("payouts-1").sign(intent).await.unwrap();
     assert_eq!(recovered(&first), hot);
     assert_eq!(cluster.client("payouts-1").rotated(1).sign(intent).await.unwrap(), first, "{what}");
 }
 
-/// The third node is away, so the first two make every presignature and sign. The member writes its vote and its partial
-/// in one step, the leader its partial and the result.
+/// The third node is down, so the first two make every presignature and signature. The member writes its vote and
+/// partial signature in one batch. The leader writes its partial signature and the result in one batch.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn s_3_3_a_kill_at_any_step_of_a_signature_in_one_call_loses_nothing() {
     let mut cluster = presigning_cluster().await;
@@ -145,10 +146,11 @@ async fn s_3_3_a_kill_at_any_step_of_a_signature_in_one_call_loses_nothing() {
         steps.into_iter().flat_map(|(victim, step)| ["before", "after"].map(|at| (victim, format!("{step}.{at}"))));
     for (n, (victim, place)) in (0..).step_by(2).zip(places) {
         restart(&mut cluster, victim, &env).await;
-        // Demand at the leader. If the member has restarted, the leader finds out here that its shelf is gone.
+        // Create demand at the leader. If the member has restarted, the leader discovers here that the member has lost
+        // its presignatures.
         let demand = client.seal(pay(n, 1)).unwrap();
         cluster.at(0).sign(&demand).await.unwrap();
-        // The member may write this result after the leader has answered, and must not die of that.
+        // The member may write this result after the leader has responded. That write must not hit the failpoint.
         cluster.at(1).sign(&demand).await.unwrap();
         filled(&cluster, "hot").await;
         let (intent, direct) = (client.seal(pay(n + 1, 1)).unwrap(), times(&cluster, "direct").await);

@@ -1,5 +1,5 @@
-//! Nodes whose PKCS#11 module's process is killed, stopped or crashes: shares that are open go on signing, the rest is refused with
-//! a reason until another process has taken its place; and no process outlives its node.
+//! The process of a node's PKCS#11 module is killed, stopped or crashes. Shares that are already decrypted keep
+//! signing. Other operations fail with a reason until the process is replaced. No process outlives its node.
 
 use crate::harness::cluster::{Cluster, refuses, tallyd};
 use crate::harness::orders::*;
@@ -20,7 +20,7 @@ fn process(hsm: &HsmInfo) -> Pid {
     Pid::from_raw(i32::try_from(hsm.process.unwrap()).unwrap()).unwrap()
 }
 
-/// Waits until the node's token works in a process that has been replaced so often.
+/// Waits until the node's HSM works, after at least `restarts` restarts of its process.
 async fn replaced(node: &Client, restarts: u32) -> HsmInfo {
     let works = async || Some(hsm(node).await).filter(|hsm| hsm.error.is_none() && hsm.restarts >= restarts);
     wait_for(&format!("the token works after {restarts} restarts of its process"), works).await
@@ -58,7 +58,7 @@ async fn a_node_goes_on_while_its_tokens_process_is_killed_and_stopped() {
             let before = signatures.get();
             wait_until("the token signs under load", async || signatures.get() >= before + 10).await;
             kill_process(process(&hsm(&node).await), signal).unwrap();
-            // Nobody waits for the token, and nobody's share is gone.
+            // Threshold signing does not wait for the HSM, and no share is lost.
             let text = format!("without a token, {round}");
             verified_ed25519(&fast, text.as_bytes(), &sign(&node, say(&text)).await.unwrap().signature);
             replaced(&node, round).await;
@@ -108,7 +108,7 @@ async fn no_process_outlives_its_node() {
     for i in 0..3 {
         processes.push(process(&hsm(&cluster.at(i)).await));
     }
-    // One that hangs does not either.
+    // A hung process must not outlive its node either.
     kill_process(processes[1], Signal::STOP).unwrap();
     cluster.kill(0);
     cluster.kill(1);

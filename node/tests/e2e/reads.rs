@@ -1,4 +1,4 @@
-//! Reading: requests, keys, policy, nodes, logs, reflection and health; each to whom it may be shown.
+//! Read calls and their access control: requests, keys, policy, nodes, logs, reflection and health.
 
 use crate::harness::cluster::{Cluster, TENANT};
 use crate::harness::orders::*;

@@ -1,4 +1,5 @@
-//! Nodes and programs of the last release and of today together: a cluster is updated node by node and goes on with everything.
+//! Mixed versions: a cluster is upgraded node by node from the last release to the current code, and everything keeps
+//! working.
 
 use crate::harness::admins::{self, ALICE, BOB, Signed, decides_by};
 use crate::harness::cluster::Cluster;
@@ -19,7 +20,7 @@ fn schema(cluster: &Cluster, i: usize) -> u32 {
     store.pragma_query_value(None, "user_version", |row| row.get(0)).unwrap()
 }
 
-/// Stops a node and starts it with another program; gives the schema that the one before has left.
+/// Restarts a node with another program. Returns the store schema version that the previous program left.
 async fn exchange(cluster: &mut Cluster, i: usize, program: PathBuf) -> u32 {
     cluster.stop(i);
     let schema = schema(cluster, i);
@@ -29,7 +30,7 @@ async fn exchange(cluster: &mut Cluster, i: usize, program: PathBuf) -> u32 {
     schema
 }
 
-/// All that a cluster does, led by one node.
+/// Exercises the cluster's operations with one node as the leader.
 async fn everything(cluster: &Cluster, made: &Made, leader: usize, round: &str) {
     let (text, client) = (format!("{round}, led by {leader}"), cluster.client("payouts-1").rotated(leader));
     released::signs_all(&client, made, &text).await;
@@ -50,7 +51,7 @@ async fn a_cluster_of_the_release_is_updated_node_by_node_and_goes_on_with_every
 
     let waiting = asked(&client, minute("asked of the release")).await.request_id();
 
-    // One node of today among two of the release.
+    // One upgraded node and two on the release.
     let released_schema = exchange(&mut cluster, 2, todays("tallyd")).await;
     everything(&cluster, &made, 0, "one of three").await;
     everything(&cluster, &made, 2, "one of three").await;
@@ -59,7 +60,7 @@ async fn a_cluster_of_the_release_is_updated_node_by_node_and_goes_on_with_every
     cluster.printed(0, "tally key refresh fast");
     let second = takes_a_bundle(&cluster, &first, 0).await;
 
-    // Two of three; signing goes on while a node is exchanged.
+    // Upgrade a second node. Signing continues meanwhile.
     let signing = tokio::spawn({
         let (client, made) = (cluster.client("payouts-1").rotated(1), made.clone());
         async move {
@@ -75,7 +76,7 @@ async fn a_cluster_of_the_release_is_updated_node_by_node_and_goes_on_with_every
     pays_with_a_presignature(&cluster, &made, 1, 20).await;
     goes_back_if_its_store_allows(&mut cluster, &made, released_schema).await;
 
-    // All: the limit is remembered to the last unit.
+    // With all nodes upgraded, the limit's usage is still exact to the last unit.
     exchange(&mut cluster, 1, todays("tallyd")).await;
     everything(&cluster, &made, 1, "all").await;
     assert_eq!(reason(sign(&cluster.at(0), pay(3, LIMIT - PAID + 1)).await), Reason::VelocityLimit);
@@ -89,7 +90,7 @@ async fn a_cluster_of_the_release_is_updated_node_by_node_and_goes_on_with_every
     admins::logs_verify(&cluster, &[&first, &second]).await;
 }
 
-/// Nothing that is asked for here is so long.
+/// A restrictive change that affects no request in this test, because none is this long.
 const TIGHTER: (&str, &str, &str) = (
     "policy.cedar",
     "@id(\"raw\")",
@@ -113,7 +114,7 @@ async fn pays_with_a_presignature(cluster: &Cluster, made: &Made, leader: usize,
     assert_eq!(offline_rounds().await, before, "node {leader} has not used its presignature");
 }
 
-/// A bundle that tightens, given to one node, decides at all.
+/// Proposes a restrictive bundle at one node, and waits until it is active at all nodes.
 async fn takes_a_bundle(cluster: &Cluster, first: &Signed, at: usize) -> Signed {
     let second = first.next(2, TIGHTER, &[ALICE, BOB]);
     assert_eq!(admins::propose(&cluster.at(at), &second).await.unwrap().proposal.state, "active");
@@ -123,7 +124,7 @@ async fn takes_a_bundle(cluster: &Cluster, first: &Signed, at: usize) -> Signed 
     second
 }
 
-/// A node that today's program has run goes back to the release's if that knows the schema, or says that it does not.
+/// Downgrades a node to the release. The release runs if it knows the store's schema, and otherwise refuses to start.
 async fn goes_back_if_its_store_allows(cluster: &mut Cluster, made: &Made, released_schema: u32) {
     cluster.stop(2);
     let schema = schema(cluster, 2);

@@ -1,4 +1,4 @@
-//! Today's nodes open the data folders that the nodes of each release have left.
+//! The current code opens the data directories that each release has written.
 //!
 //! `released/<version>/folder.tar.gz` is a whole cluster as that release's programs wrote it; `TALLY_RECORD=1` writes the newest
 //! one. Its last bundle has expired, so the admins sign the next one first.
@@ -27,24 +27,24 @@ use tempfile::TempDir;
 /// The one release whose folder has nothing of what [`later`] checks.
 const FIRST_RELEASE: &str = "0.1.0";
 
-/// The roster names addresses, so they are the same for ever: loopback ones of which nobody else has heard, with a port below those
-/// that systems give away.
+/// The addresses are fixed, because the recorded roster contains them. They are unusual loopback addresses, with a port
+/// below the ephemeral range.
 const PORT: u16 = 20_101;
 
 fn host(node: usize) -> Ipv4Addr {
     Ipv4Addr::new(127, 84, 76, u8::try_from(node + 1).unwrap())
 }
 
-/// What its files say in place of the directory, and of the PKCS#11 module.
+/// The placeholders in the recorded files for the directory and the PKCS#11 module.
 const PLACES: [&str; 2] = ["/released", "/softhsm.so"];
 
 /// Whole USDC that the release has paid.
 const PAID: u128 = 400;
 
-/// The limit's window is a year: what was paid is forgotten after that, as it should be.
+/// The limit's window is a year, after which the recorded payment no longer counts.
 const REMEMBERED_MS: u64 = 364 * 24 * 3_600_000;
 
-/// Nobody else on this machine may have the addresses meanwhile: another checkout runs the same test.
+/// Waits for exclusive use of the fixed addresses, because another checkout may be running the same test.
 async fn alone() -> TcpListener {
     wait_for("no other run uses the folders' addresses", async || TcpListener::bind((host(99), PORT)).ok()).await
 }
@@ -55,7 +55,7 @@ fn replace(file: &Path, pairs: &[(String, String)]) {
     std::fs::write(file, text).unwrap();
 }
 
-/// Replaces paths of this machine by those of the folder, or the other way round.
+/// Replaces this machine's paths with the placeholders, or the other way round.
 fn name_places(cluster: &Cluster, pair: fn(String, &str) -> (String, String)) {
     for node in &cluster.nodes {
         let here = [cluster.dir.path().canonicalize().unwrap(), node.token.module.clone()];
@@ -66,7 +66,7 @@ fn name_places(cluster: &Cluster, pair: fn(String, &str) -> (String, String)) {
     }
 }
 
-/// Unpacks the folder elsewhere; gives what was made.
+/// Unpacks the archive into a temporary directory. Returns the cluster and its recorded facts.
 fn unpacked(version: &str) -> (Cluster, Value) {
     let dir = TempDir::new().unwrap();
     let root = dir.path().canonicalize().unwrap();
@@ -122,7 +122,7 @@ async fn open(version: &str) {
     cluster.all_serving().await;
     let client = cluster.client("payouts-1");
 
-    // What was signed is there; what waited has ended or waits.
+    // The signed request is still stored. The pending request is also stored, although it may have expired.
     let request = client.request(RequestId::from_hex(&made.request).unwrap()).await.unwrap();
     let RequestState::Completed(Some(signed)) = request.state else { panic!("{request:?}") };
     verified_ed25519(&made.fast, b"the first", &signed.signature);
@@ -157,7 +157,7 @@ async fn open(version: &str) {
     if let Some(servers) = &servers {
         later::check(&mut cluster, servers, &made, &facts).await;
     }
-    // The release's leaves with today's behind them.
+    // The audit logs hold the release's entries, followed by those of the current code.
     let reports = admins::logs_verify(&cluster, &chain.iter().collect::<Vec<_>>()).await;
     assert!(reports.iter().all(|report| report.keys > 4), "{reports:?}");
 }
@@ -168,7 +168,8 @@ fn recorded_bundles(cluster: &Cluster) -> Vec<Signed> {
     std::iter::once(cluster.file("first.bundle")).chain(later).map(|file| Signed::read(&file)).collect()
 }
 
-/// The first node's folder moves to PostgreSQL as the release has left it. It comes back on an empty disk, with the same rows.
+/// Migrates the first node's store, as the release left it, to PostgreSQL. Then migrates it back to an empty disk, with
+/// the same rows.
 async fn to_postgres_and_back(cluster: &mut Cluster, made: &Made) {
     let (server, dir) = (Postgres::start(ports::free()), cluster.nodes[0].dir.clone());
     let (config, alone) = (dir.join("node.toml"), std::fs::read_to_string(dir.join("node.toml")).unwrap());
@@ -187,7 +188,7 @@ async fn to_postgres_and_back(cluster: &mut Cluster, made: &Made) {
     let back = replicas::move_store(&config, "sqlite");
     assert_eq!((&back["tables"], &back["log"]), (&there["tables"], &there["log"]));
 
-    // Once more, and the node runs in between.
+    // Migrate again, and this time run the node in between.
     replicas::move_store(&config, "postgres");
     cluster.launch(0, &[]);
     cluster.serving(0).await;

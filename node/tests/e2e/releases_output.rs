@@ -1,5 +1,5 @@
-//! What `tally --json` prints: whatever the last release's program prints at its own nodes is there at today's nodes, and from
-//! today's program at both.
+//! Compatibility of `tally --json` output. Every field that the last release's CLI prints against its own nodes must
+//! also appear against current nodes. The current CLI must print it against both.
 
 use crate::harness::cluster::Cluster;
 use crate::harness::orders::usdc;
@@ -13,7 +13,7 @@ use std::process::{Command, Stdio};
 /// Exit code, arguments, standard input.
 type Call = (i32, &'static str, &'static str);
 
-/// What is made has the name of the run in it.
+/// The calls to compare. Created objects have the run's name in their names.
 const CALLS: &[Call] = &[
     (0, "key create k-{run} --scheme ed25519 --threshold 2 --of 3", ""),
     (0, "key list", ""),
@@ -74,7 +74,8 @@ const CALLS: &[Call] = &[
     (1, "recovery status", ""),
 ];
 
-/// The same of what asks no node: once is enough. `{drafted}` is a bundle that the release's program has written.
+/// Calls that contact no node, and so need to run only once. `{drafted}` is a bundle that the release's CLI has
+/// written.
 const ALONE: [Call; 6] = [
     (0, "policy check policy", ""),
     (0, "policy show policy", ""),
@@ -84,10 +85,10 @@ const ALONE: [Call; 6] = [
     (0, "man man-{run}", ""),
 ];
 
-/// Members by call: their paths, with the kind of value.
+/// For each call, the paths of the JSON members and the types of their values.
 pub type Output = BTreeMap<&'static str, BTreeSet<String>>;
 
-/// What a program prints for each call.
+/// Runs each call, and returns the shape of its output.
 fn output(calls: &[Call], program: &Path, (who, phase): (&str, &str), cluster: &Cluster, made: &Made) -> Output {
     let (dir, run) = (cluster.dir.path(), format!("{who}-{phase}"));
     let drafted = format!("p-old-{phase}");
@@ -129,7 +130,7 @@ fn read(value: &Value, path: &str, members: &mut BTreeSet<String>) {
             "a list"
         }
         Value::Object(all) => {
-            // Also where there is no value.
+            // Record a member's presence even if its value is null.
             members.extend(all.keys().map(|name| format!("{path}.{name} is there")));
             all.iter().for_each(|(name, one)| read(one, &format!("{path}.{name}"), members));
             "an object"
@@ -138,7 +139,8 @@ fn read(value: &Value, path: &str, members: &mut BTreeSet<String>) {
     members.insert(format!("{path} is {kind}"));
 }
 
-/// Asks with both programs. Without `released` it is what the release's program prints, at whatever nodes there are.
+/// Runs both CLIs and compares their output with `released`. If that is `None`, the baseline is the released CLI's
+/// output against the running nodes.
 pub fn same(cluster: &Cluster, made: &Made, phase: &str, released: Option<&Output>) -> Output {
     let calls = if released.is_some() { CALLS.to_vec() } else { [CALLS, &ALONE].concat() };
     let old = output(&calls, &program("tally"), ("old", phase), cluster, made);

@@ -1,4 +1,4 @@
-//! Reading certificates again while the node runs.
+//! Reloading TLS certificates while the node runs.
 
 use crate::harness::certs::{Authority, Issued};
 use crate::harness::cluster::{CLUSTER, Cluster, TENANT};
@@ -22,7 +22,7 @@ async fn status(channel: &Channel) -> Result<v1::GetStatusResponse, tonic::Statu
     service.get_status(v1::GetStatusRequest {}).await.map(tonic::Response::into_inner)
 }
 
-/// Has the node read its files again; gives what it says of that.
+/// Makes the node reload its files, and returns the error that it reports, or an empty string.
 async fn reloaded(cluster: &Cluster, channel: &Channel) -> String {
     let before = status(channel).await.unwrap().reload.map(|r| r.at_ms);
     // Reloads are told apart by their times.
@@ -45,7 +45,7 @@ async fn certificates_are_read_again_and_what_does_not_check_changes_nothing() {
     let node = new.renew(&format!("spiffe://{CLUSTER}/node/node-1"), &cluster.nodes[0].tls);
     let client = new.renew(&format!("spiffe://{CLUSTER}/client/payouts-1"), &cluster.clients["payouts-1"].tls);
 
-    // Half of a change: the node's certificate is not of the authority that is configured.
+    // Half of a CA change: the node's certificate is not from the configured CA.
     std::fs::write(dir.join("node.pem"), &node.cert).unwrap();
     let fault = reloaded(&cluster, &old).await;
     assert!(fault.contains("node.pem is not valid now under"), "{fault}");
@@ -55,7 +55,8 @@ async fn certificates_are_read_again_and_what_does_not_check_changes_nothing() {
     std::fs::write(dir.join("node.pem"), "nonsense").unwrap();
     assert!(reloaded(&cluster, &old).await.contains("holds no certificate"));
 
-    // The other half: who is of the new authority comes in, who is of the old one does not, and who is in stays.
+    // Complete the change. New connections work under the new CA but not the old one, and existing connections stay
+    // open.
     std::fs::write(dir.join("node.pem"), &node.cert).unwrap();
     std::fs::write(cluster.dir.path().join("ca.pem"), new.pem()).unwrap();
     assert_eq!(reloaded(&cluster, &old).await, "");
@@ -65,7 +66,7 @@ async fn certificates_are_read_again_and_what_does_not_check_changes_nothing() {
     assert!(raw::connect_under(&cluster.authority, &cluster, 0, &client).await.is_err());
     status(&old).await.unwrap();
 
-    // A directory is no way to change who may do what.
+    // Editing the policy directory and reloading does not change the policy.
     let bundle = cluster.dir.path().join("policy/bundle.toml");
     std::fs::write(&bundle, "version = 2\n").unwrap();
     let fault = reloaded(&cluster, &old).await;
@@ -73,7 +74,8 @@ async fn certificates_are_read_again_and_what_does_not_check_changes_nothing() {
     whose_certificate_has_expired_is_nobody(&cluster, &new, &client).await;
 }
 
-/// On connections that are open, in streams that run, and in new connections that would go on from an old one.
+/// An expired certificate is rejected on open connections and in running streams, and TLS session resumption cannot
+/// extend it.
 async fn whose_certificate_has_expired_is_nobody(cluster: &Cluster, authority: &Authority, client: &Issued) {
     let ends = SystemTime::now() + Duration::from_secs(10);
     let uri = format!("spiffe://{CLUSTER}/client/payouts-1");
@@ -92,16 +94,16 @@ async fn whose_certificate_has_expired_is_nobody(cluster: &Cluster, authority: &
         assert!(detail.contains("the certificate of this connection expired at"), "{detail}");
         assert_eq!(raw::typed::<()>(Err(refused)).1, Reason::UnknownClient);
     }
-    // Soon the connection is closed: a client that has a new certificate would not show it otherwise.
+    // The node soon closes the connection. Otherwise a client with a renewed certificate would never present it.
     let is_closed = async || status(&open).await.unwrap_err().get_details_error_info().is_none();
     wait_until("the node closes the connection", is_closed).await;
-    // Nobody comes in anew, and the SDK says why.
+    // New connections fail, and the SDK reports why.
     std::fs::write(cluster.dir.path().join("payouts-1/client.pem"), &short.cert).unwrap();
     let told = cluster.at(0).node().await.unwrap_err().to_string();
     assert!(told.contains("the profile's certificate has expired"), "{told}");
 }
 
-/// How two handshakes of one client, which keeps what it is given to resume sessions with, have gone.
+/// Connects twice with a client that stores session tickets, and returns the kind of each handshake.
 async fn twice(cluster: &Cluster, authority: &Authority, who: &Issued) -> [HandshakeKind; 2] {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_slice(authority.pem().as_bytes()).unwrap()).unwrap();
@@ -116,7 +118,7 @@ async fn twice(cluster: &Cluster, authority: &Authority, who: &Issued) -> [Hands
     let shake = async || {
         let tcp = tokio::net::TcpStream::connect(("127.0.0.1", cluster.nodes[0].port)).await.unwrap();
         let mut stream = connector.connect("localhost".try_into().unwrap(), tcp).await.unwrap();
-        // What resumes sessions comes before the first words of HTTP/2.
+        // Session tickets would arrive before the first HTTP/2 bytes.
         stream.read_u8().await.unwrap();
         stream.get_ref().1.handshake_kind().unwrap()
     };

@@ -1,4 +1,5 @@
-//! A node of several processes on PostgreSQL: what followers do by themselves, updates, and a database that loses commits.
+//! A node with several replicas on PostgreSQL: the work that followers do themselves, upgrades, and a database that
+//! loses commits.
 
 mod faults;
 
@@ -32,7 +33,8 @@ async fn steps_of_followers(cluster: &Cluster) -> u64 {
     cluster.at(0).node().await.unwrap().replicas.unwrap().steps_of_followers
 }
 
-/// Does `call` until the follower has done it by itself, in so many steps: for a second after a change it leaves all to the owner.
+/// Repeats `call` until the follower has served it itself, in `steps` write batches. For a second after a change, a
+/// follower forwards everything to the owner.
 async fn at_follower<T>(cluster: &Cluster, steps: u64, call: impl AsyncFn() -> T) -> T {
     wait_for("the follower does the work", async || {
         let (before, answer) = (steps_of_followers(cluster).await, call().await);
@@ -75,7 +77,7 @@ async fn followers_work_and_read_by_the_owners_state_and_are_updated_one_by_one(
     );
     let signed = at_follower(&cluster, 2, async || sign(&direct, jwt("by a follower")).await.unwrap()).await;
     verified_ed25519(&signed.public_key[signed.public_key.len() - 32..], b"by a follower", &signed.signature);
-    // The owner's work, through a follower's two addresses.
+    // Work that only the owner can do, sent to each of a follower's two addresses.
     for through in [&direct, &client_at(&cluster, "payouts-1", all[1].port)] {
         verified_ed25519(&fast, b"passed on", &sign(through, say("passed on")).await.unwrap().signature);
     }
@@ -127,7 +129,7 @@ async fn one_result_and_no_old_answers(cluster: &Cluster, direct: &Client, token
         cards::set_suspended(&at_owner, "cards", token, false).await.unwrap();
         assert_eq!(cards::reveal(direct, "cards", token).await.unwrap(), cards::CANARY);
     }
-    // No step's condition covers this: only the revision does.
+    // No write precondition covers this case. Only the revision check does.
     at_follower(cluster, 1, async || vault::wrap(direct, "vault", &[1; 32]).await.unwrap()).await;
     vault::change(&at_owner, "vault", tally_domain::KekChange::Rotate).await.unwrap();
     assert_eq!(vault::wrap(direct, "vault", &[1; 32]).await.unwrap().by.version.0, 2);
@@ -140,7 +142,7 @@ async fn callers_stay_who_they_are(cluster: &Cluster, direct: u16) {
     let reader = client_at(cluster, "reader", direct);
     assert_eq!(reason(cards::tokenize(&reader, "cards", &nth_card(7)).await), Reason::PolicyDenied);
     assert_eq!(reason(reader.checkpoint().await), Reason::Acl);
-    // The node's TLS key without its token is no replica.
+    // The node's TLS key is not enough to act as a replica without its HSM.
     let thief = raw::as_node(cluster, 0, 0).await;
     let steps = v1::CommitStepsRequest { sealed: vec![0; 100] };
     let written = v1::replica_service_client::ReplicaServiceClient::new(thief.clone()).commit_steps(steps).await;
@@ -175,7 +177,7 @@ async fn a_standby_without_the_last_commits_is_healed_by_a_replica_or_else_found
     let intent = client.seal(say("only the primary has this")).unwrap();
     let signed = client.sign(&intent).await.unwrap();
     let token = cards::tokenize(&client, "cards", &nth_card(1)).await.unwrap().token;
-    // The follower has it by now; the owner's disk goes with the primary.
+    // Once the follower has the commits, destroy both the owner's disk and the primary database.
     let head = first.sql(DB, "SELECT head FROM tally_owner");
     first.until(DB, &format!("SELECT min(seq) >= {head} FROM tally_replica"));
     all[old].wipe();
@@ -202,7 +204,7 @@ async fn a_standby_without_the_last_commits_is_healed_by_a_replica_or_else_found
     all[old].launch();
     owner(&cluster, &all, None, 0).await;
     assert_eq!(reason(sign(&cluster.at(0), say("with a vote forgotten")).await), Reason::Recovering);
-    // An owner that is told to stop while its database is away ends, and does not start again.
+    // An owner that is told to stop while its database is unreachable exits, and does not restart.
     third.kill();
     all[old].stop();
 }

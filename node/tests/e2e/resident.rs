@@ -1,4 +1,4 @@
-//! Keys in the HSM of one node: made there, signing there, known everywhere, and of one name for ever.
+//! HSM keys are generated and used at their home node, are known to every node, and keep their name permanently.
 
 use crate::harness::cluster::Cluster;
 use crate::harness::orders::*;
@@ -60,7 +60,7 @@ async fn keys_of_every_scheme_sign_at_their_home_whichever_node_is_asked_and_sur
     for (n, scheme) in ALL.into_iter().enumerate() {
         let (name, home) = (format!("key-{scheme}"), n % 3);
         let spec = in_hsm_of(home, scheme, Purpose::Message);
-        // Asked for at a node that is not the home: the client goes there.
+        // The request first goes to another node, and the client follows the redirect to the home node.
         let public = create_hsm(&client.rotated(home + 1), &name, &spec).await.unwrap();
         assert_eq!(public.scheme(), scheme);
         let intent = client.seal(message(&name, "first")).unwrap();
@@ -68,7 +68,7 @@ async fn keys_of_every_scheme_sign_at_their_home_whichever_node_is_asked_and_sur
         verified(&public, b"first", &first.signature);
         assert_eq!((first.home.as_ref(), first.certificate.votes.len()), (Some(&spec.home), 0));
         assert_eq!((first.rule.as_str(), &first.public_key), ("messages", &public.to_spki()));
-        // Again, and from anywhere: the same bytes, though the token would make others.
+        // A retry through any node returns the same bytes, although the HSM could produce a different signature.
         for i in 0..3 {
             assert_eq!(client.rotated(i).sign(&intent).await.unwrap(), first);
         }
@@ -79,7 +79,7 @@ async fn keys_of_every_scheme_sign_at_their_home_whichever_node_is_asked_and_sur
         // The id names this intent for ever.
         let other = client.seal(message(&name, "second").request_id(intent.request_id())).unwrap();
         assert_eq!(reason(client.sign(&other).await), Reason::RequestIdConflict);
-        // Every node shows the key, and the home the request; the client finds it there.
+        // Every node shows the key. The home node has the request, and the client finds it there.
         for i in 0..3 {
             let shown = active_key(&cluster, i, &name).await;
             assert_eq!(shown.to_public_key(), Some(public.clone()), "node {i}");
@@ -124,7 +124,7 @@ async fn a_key_has_one_purpose_and_raw_digests_need_a_rule_of_their_own() {
     assert_eq!(reason(sign(&client, message("jwt", "")).await), Reason::Malformed);
     let child = message("jwt", "x").path(DerivationPath::parse("m/1").unwrap());
     assert_eq!(reason(sign(&client, child).await), Reason::ParameterRange);
-    // Policy asks who, too; the refusal is in the home's log.
+    // The policy also checks the client. The denial is in the home node's audit log.
     let denied = sign(&cluster.client("reader"), message("jwt", "x")).await;
     assert_eq!(reason(denied), Reason::PolicyDenied);
     let made = create_hsm(&cluster.client("reader"), "mine", &p256(Purpose::Message)).await;
@@ -150,7 +150,7 @@ async fn a_key_has_one_purpose_and_raw_digests_need_a_rule_of_their_own() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_scheme_that_the_homes_token_does_not_offer_is_said_to_be_so_and_another_node_may_offer_it() {
     let mut cluster = Cluster::start().await;
-    // SoftHSM denies what such a list names, but for the first.
+    // SoftHSM disables the mechanisms in such a list, except for the first.
     let configuration = &cluster.nodes[0].token.env.1;
     let text = std::fs::read_to_string(configuration).unwrap();
     let less = text.replace("slots.mechanisms = ALL", "slots.mechanisms = -CKM_AES_KEY_WRAP_PAD,CKM_RSA_PKCS_PSS");
@@ -163,7 +163,7 @@ async fn a_scheme_that_the_homes_token_does_not_offer_is_said_to_be_so_and_anoth
     let spec = |home, scheme| in_hsm_of(home, scheme, Purpose::Message);
     let refused = create_hsm(&client, "pay", &spec(0, HsmScheme::Rsa3072)).await;
     assert_eq!(reason(refused), Reason::HsmNotOffered);
-    // The token stays in use, and the name is free.
+    // The HSM stays in use, and the name is free.
     create_hsm(&client, "jwt", &spec(0, HsmScheme::EcdsaP256)).await.unwrap();
     let public = create_hsm(&client, "pay", &spec(1, HsmScheme::Rsa3072)).await.unwrap();
     let signed = sign(&client, message("pay", "text")).await.unwrap();
@@ -192,7 +192,7 @@ async fn a_name_is_one_keys_whoever_asks_and_wherever() {
     let taken = client.seal(Order::create_key(key("jwt"), threshold)).unwrap();
     assert_eq!(reason(client.create_key(&taken).await), Reason::KeyExists);
 
-    // Three homes want one name at the same moment: at most one key is active, and all nodes agree which.
+    // Three home nodes request the same name concurrently. At most one key becomes active, and all nodes agree which.
     for round in 0..5 {
         let name = format!("race-{round}");
         let wishes: Vec<_> = (0..3).map(|home| (client.rotated(home), spec(home))).collect();
@@ -206,7 +206,7 @@ async fn a_name_is_one_keys_whoever_asks_and_wherever() {
             let active = shown.filter(|k| k.state == "active").and_then(|k| k.to_public_key());
             assert!(active.is_none() || active.as_ref() == made.first().copied(), "node {i}");
         }
-        // A key that has lost its name never signs, whoever asks its home.
+        // A key that lost the race for its name never signs, even at its home node.
         for i in 0..3 {
             match sign(&cluster.at(i), message(&name, "whose?")).await {
                 Ok(signed) => verified(made[0], b"whose?", &signed.signature),
@@ -240,14 +240,14 @@ async fn a_key_is_made_by_a_majority_signs_alone_and_is_told_to_who_was_away() {
     cluster.kill(1);
     let public = made.to_public_key().unwrap();
     verified(&public, b"alone", &sign(&home, message("jwt", "alone")).await.unwrap().signature);
-    // Those who were away are told.
+    // Nodes that were down receive the key when they return.
     cluster.launch(1, &[]);
     cluster.launch(2, &[]);
     for i in [1, 2] {
         cluster.serving(i).await;
         assert_eq!(active_key(&cluster, i, "jwt").await.to_public_key(), Some(public.clone()));
     }
-    // Without its home a key does nothing, and the client says who is missing.
+    // The key is unusable without its home node, and the client reports that node as unreachable.
     cluster.kill(0);
     let error = sign(&client.rotated(1), message("jwt", "home?")).await.unwrap_err();
     assert!(matches!(error, ClientError::Unreachable { .. }), "{error:?}");

@@ -1,4 +1,4 @@
-//! Disks that are restored from an older copy, or touched: the node has forgotten votes, and must not vote again.
+//! Disks that are restored from an older copy or tampered with. The node has lost votes, and must not vote again.
 
 use crate::harness::cluster::{Cluster, tallyd};
 use crate::harness::orders::*;
@@ -55,7 +55,7 @@ async fn s_3_6_a_node_restored_from_an_older_copy_takes_part_in_nothing_until_th
     let client = cluster.client("payouts-1");
     let fast = create_fast(&client).await;
     let (data, backup) = (cluster.nodes[2].dir.join("data"), cluster.dir.path().join("backup"));
-    // The disk as it is at one moment, and the power fails right after the next signatures: no greeting has shown them.
+    // Snapshot the disk, then kill the node right after the next signatures, before any heartbeat has reported them.
     cluster.freeze(2, true);
     copy(&data, &backup);
     cluster.freeze(2, false);
@@ -70,7 +70,7 @@ async fn s_3_6_a_node_restored_from_an_older_copy_takes_part_in_nothing_until_th
 
     let said = sign(&cluster.at(2), say("from the restored node")).await;
     assert_eq!(reason(said), Reason::Recovering);
-    // Alone with it, node 1 does not sign; with node 2 it does.
+    // Node 1 signs with node 2, but not with only the restored node.
     for n in 0..4 {
         sign(&cluster.at(0), say(&format!("without it {n}"))).await.unwrap();
     }
@@ -78,7 +78,7 @@ async fn s_3_6_a_node_restored_from_an_older_copy_takes_part_in_nothing_until_th
     let refused = reason(sign(&cluster.at(0), say("with it")).await);
     assert!(matches!(refused, Reason::Signers | Reason::RolledBack), "{refused:?}");
 
-    // The fence outlives a restart of those who have put it up, and ends when their operators say so.
+    // Fencing survives a restart of the peers that imposed it, and ends when their operators accept the node.
     cluster.kill(0);
     for i in [0, 1] {
         cluster.launch(i, &[]);
@@ -100,7 +100,8 @@ async fn s_3_6_a_node_restored_from_an_older_copy_takes_part_in_nothing_until_th
     accepted(&cluster, 2, &[0, 1]).await;
     let said = sign(&cluster.at(2), say("back")).await.unwrap();
     verified_ed25519(&fast, b"back", &said.signature);
-    // The log says what it was, and by whose word the node is back: it is no finding any more.
+    // The audit log records the restore and which operators accepted it, so the audit reports a warning instead of a
+    // finding.
     wait_until("the log has both operators' acceptances", async || {
         let reports = check_logs(&cluster).await.unwrap();
         let told = reports[2].warnings.iter().filter_map(|warning| match &warning.what {
@@ -113,8 +114,8 @@ async fn s_3_6_a_node_restored_from_an_older_copy_takes_part_in_nothing_until_th
     sinks::assert_told(&cluster, 2, &["node.accepted"]).await;
 }
 
-/// Node 3 has been away since before the backup. Nodes 1 and 2 sign; node 1 goes away, node 2's disk is restored, node 3 comes back,
-/// and the two write more than node 1 remembers of node 2. Then node 1 returns.
+/// Node 3 has been down since before the backup, and nodes 1 and 2 sign. Then node 1 stops, node 2's disk is restored,
+/// and node 3 returns. Nodes 2 and 3 sign until node 2's log is longer than node 1 remembers. Then node 1 returns.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restored_node_is_found_though_its_log_has_grown_past_what_others_remember() {
     let mut cluster = Cluster::start().await;
@@ -185,7 +186,7 @@ async fn a_node_with_an_empty_store_is_fenced_by_those_who_knew_it() {
 
 const ONE_LIMIT: &str = "[[limit]]\nid = \"fast-hour\"\nkey = \"fast\"\ncount = 9\nper = \"1h\"\n";
 
-/// ADR 12: a witness comes back into its seat with nothing on its disk, and is the vote that a limit needs.
+/// ADR 12: a witness rejoins with an empty disk, and casts the vote that completes a limit's quorum.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_witness_with_an_empty_store_votes_again_once_all_others_have_accepted_it() {
     let mut cluster = Cluster::limited(ONE_LIMIT).await;
@@ -214,7 +215,7 @@ async fn a_witness_with_an_empty_store_votes_again_once_all_others_have_accepted
         let output = tallyd(&cluster.nodes[i].dir.join("node.toml")).args(["--accept-restore", "node-5"]).output();
         assert!(output.unwrap().status.success(), "node {i}");
     }
-    // It believes that it is fenced until it starts again.
+    // The witness considers itself fenced until it restarts.
     for i in [0, 1, 2, 4] {
         cluster.launch(i, &[]);
         cluster.serving(i).await;

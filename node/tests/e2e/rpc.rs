@@ -1,5 +1,5 @@
-//! The JSON-RPC endpoint: what alloy, ethers and web3.py send, byte for byte; who may send it; and what is told to those who
-//! send something else.
+//! The JSON-RPC endpoint: the exact requests that alloy, ethers and web3.py send, access control, and the errors for
+//! invalid requests.
 
 use crate::evm::{MAIL, MAIL_DIGEST};
 use crate::harness::cluster::{Cluster, USDC, VENDOR};
@@ -17,13 +17,14 @@ use tally_domain::{DerivationPath, HsmScheme, PayloadKind, Purpose, RequestId, S
 const ACCOUNTS: &str = "{ key = \"later\" }, { key = \"hot\" }, { key = \"hot\", path = \"m/0/7\" }, { key = \"said\" }, \
                         { key = \"house\" }";
 
-/// What node 1 works on at once for JSON-RPC.
+/// The number of JSON-RPC requests that node 1 handles concurrently.
 const BODIES_MAX: usize = 64;
 
-/// Connections that say nothing: more than there can be handshakes at once.
+/// The number of idle connections, which exceeds the limit on concurrent handshakes.
 const IDLE: usize = 700;
 
-/// Calls that arrive while all slots are taken. With the slots' own, fewer connections than one client may have.
+/// Calls that arrive while all slots are taken. Together with the calls that hold the slots, they stay within one
+/// client's connection limit.
 const FLOOD: u32 = 30;
 
 struct Endpoint {
@@ -54,7 +55,7 @@ impl Endpoint {
         Caller::new(&self.cluster, self.port, Some(&self.cluster.clients[client].tls))
     }
 
-    /// As alloy's `TransactionRequest` is written.
+    /// A transfer in the form that alloy's `TransactionRequest` serializes to.
     fn transfer(&self, from: &str, micro: u64) -> Value {
         json!({
             "from": from, "to": USDC, "gas": "0xea60", "nonce": "0x0", "value": "0x0", "chainId": "0x1", "type": "0x2",
@@ -73,7 +74,7 @@ fn signer(digest: &[u8], signature: &str) -> String {
     evm_address(&point.serialize()).unwrap()
 }
 
-/// The fields of a list in RLP; of a list within it the bytes of its fields.
+/// Splits an RLP list into its fields. A nested list is returned as its raw payload.
 fn rlp_fields(list: &[u8]) -> Vec<Vec<u8>> {
     let (mut rest, mut fields) = (rlp_item(list).0, Vec::new());
     while !rest.is_empty() {
@@ -132,7 +133,7 @@ async fn libraries_sign_as_the_client_whose_key_the_endpoint_has() {
     assert!(signed["raw"].as_str().unwrap().contains(r), "{signed}");
 
     let digest = hex::decode(MAIL_DIGEST).unwrap();
-    // web3.py has the shorter name, and sends text.
+    // web3.py uses the shorter method name, and sends the typed data as a string.
     let mails = [("eth_signTypedData", json!(MAIL)), ("eth_signTypedData_v4", serde_json::from_str(MAIL).unwrap())];
     for (method, mail) in mails {
         let signature = caller.call(method, json!([hot.to_lowercase(), mail])).await.unwrap();
@@ -150,7 +151,7 @@ async fn libraries_sign_as_the_client_whose_key_the_endpoint_has() {
     flood(&endpoint, &caller).await;
 }
 
-/// The endpoint is a client as any other: what policy denies is denied, and says so.
+/// The policy applies to the endpoint as to any other client, and denials carry their reason.
 async fn refusals(endpoint: &Endpoint, caller: &Caller) {
     let [hot, ..] = &endpoint.addresses;
     let denied = endpoint.transfer(hot, 1_001_000_000);
@@ -166,7 +167,7 @@ async fn refusals(endpoint: &Endpoint, caller: &Caller) {
 
     let purpose = caller.call("personal_sign", json!(["0x68", hot])).await.unwrap_err();
     assert_eq!(purpose["data"]["reason"], "KEY_PURPOSE");
-    // A child that is not listed is no account, though the client could ask for it over gRPC.
+    // An unlisted child key is not an account, although the client could use it over gRPC.
     let path = DerivationPath::parse("m/0/8").unwrap();
     let unlisted = endpoint.client.derive(&key("hot"), &path).await.unwrap().public_key;
     let tx = endpoint.transfer(&evm_address(&unlisted).unwrap(), 1);
@@ -179,7 +180,7 @@ async fn refusals(endpoint: &Endpoint, caller: &Caller) {
     }
 }
 
-/// Only the client's own certificates speak for it.
+/// Only the configured client's own certificates are accepted.
 async fn strangers(endpoint: &Endpoint) {
     let nobody = Caller::new(&endpoint.cluster, endpoint.port, None);
     assert!(nobody.http("POST / HTTP/1.1\r\ncontent-type: application/json", b"{}").await.is_err());
@@ -205,7 +206,7 @@ async fn http(endpoint: &Endpoint, caller: &Caller) {
     assert!(endpoint.client.healthy().await.unwrap());
 }
 
-/// What JSON-RPC 2.0 says of batches, notifications, ids and methods, and what is counted of them.
+/// Checks the JSON-RPC 2.0 rules for batches, notifications, IDs and methods, and the resulting metrics.
 async fn json_rpc(endpoint: &Endpoint, caller: &Caller) {
     let [hot, ..] = &endpoint.addresses;
     let notification =
@@ -221,7 +222,7 @@ async fn json_rpc(endpoint: &Endpoint, caller: &Caller) {
         json!([[1, "0x1", null], [2, null, -32601], [null, null, -32600], [7, null, -32600]]),
         "{answers}"
     );
-    // Nobody waits for a notification: it is not answered, and nothing is signed.
+    // A notification gets no response, and nothing is signed for it.
     for body in [notification.clone(), json!([notification, notification])] {
         let answer = caller.http(&post_to("/"), body.to_string().as_bytes()).await.unwrap();
         assert_eq!(answer, (204, String::new()));
@@ -244,14 +245,14 @@ async fn json_rpc(endpoint: &Endpoint, caller: &Caller) {
     let counted = |method: &str, outcome: &str| {
         watch::value(&numbers, &format!("tally_calls_total{{method=\"{method}\",outcome=\"{outcome}\"}}"))
     };
-    // Of both transactions above, of the one that was refused, and of all that is no call or no method.
+    // The metrics count the denied transaction, the signed ones, and all invalid calls and unknown methods.
     assert_eq!(counted("eth_signTransaction", "POLICY_DENIED"), 1.0);
     assert_eq!(counted("eth_signTransaction", "ok"), 3.0);
     assert_eq!(counted("unknown", "MALFORMED"), 9.0);
     assert!(watch::value(&numbers, "tally_call_seconds_count{method=\"eth_signTransaction\"}") >= 4.0);
 }
 
-/// What the endpoint says to a call for the chain's id.
+/// Returns the endpoint's response to `eth_chainId`.
 async fn chain(caller: &Caller) -> (u16, Value) {
     let body = call(7, "eth_chainId", json!([])).to_string();
     let (status, answer) = caller.http(&post_to("/"), body.as_bytes()).await.unwrap();
@@ -270,7 +271,7 @@ async fn idle_connections_and_strangers_take_no_slot(endpoint: &Endpoint, caller
     assert_eq!(chain(caller).await.0, 200, "a caller without access takes no slot");
 }
 
-/// While unfinished bodies hold all slots, every further call is told when to come again, and gRPC is served as usual.
+/// While unfinished bodies hold all slots, further calls are shed with a retry delay, and gRPC is served as usual.
 async fn flood(endpoint: &Endpoint, caller: &Caller) {
     let [.., house] = &endpoint.addresses;
     create_fast(&endpoint.client).await;
@@ -306,13 +307,13 @@ async fn flood(endpoint: &Endpoint, caller: &Caller) {
     wait_until("a slot is free", async || chain(caller).await.0 == 200).await;
 }
 
-/// The head and the JSON body of an answer.
+/// Splits a response into its headers and JSON body.
 fn parts(answer: &str) -> (String, Value) {
     let (head, body) = answer.split_once("\r\n\r\n").unwrap();
     (head.to_owned(), serde_json::from_str(body).unwrap_or_else(|e| panic!("{e}: {answer}")))
 }
 
-/// The published EIP-191 hash of "hello" is what was signed, with this address's key.
+/// Checks that this address's key signed the published EIP-191 hash of "hello".
 fn said_hello(address: &str, signature: &Value) {
     let digest = hex::decode("50b2c43fd39106bafbba0da34fc430e1f91e3c96ea2acee2bc34119f92b37750").unwrap();
     assert_eq!(signer(&digest, signature.as_str().unwrap_or_else(|| panic!("{signature}"))), address);

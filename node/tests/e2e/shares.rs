@@ -1,4 +1,4 @@
-//! A share that is lost is seen by all before the next one is missed.
+//! Every node reports a lost share, so that it is noticed before a second one is lost.
 
 use crate::cards_keys::at_token;
 use crate::harness::cluster::Cluster;
@@ -11,7 +11,7 @@ use tally_domain::ports::hsm::{Hsm as _, SealingKeyId};
 use tally_domain::ports::store::Store as _;
 use tally_domain::share::ShareState;
 
-/// Takes the key that has sealed a node's share of `fast` from the node's token, while the node does not run.
+/// Stops a node, destroys the sealing key of its share of `fast` in its HSM, and restarts it.
 async fn lose_share(cluster: &mut Cluster, i: usize) {
     cluster.stop(i);
     let store = tally_store::SqliteStore::open(&cluster.nodes[i].dir.join("data/tally.db")).unwrap();
@@ -25,7 +25,7 @@ async fn lose_share(cluster: &mut Cluster, i: usize) {
     cluster.serving(i).await;
 }
 
-/// What a node says of a key once it knows of each share.
+/// Waits until a node reports the `wanted` share states for a key, and returns its report.
 async fn known(cluster: &Cluster, at: usize, name: &str, wanted: [ShareState; 3]) -> KeySigners {
     wait_for(&format!("node {at} reports the shares of {name} as {wanted:?}"), async || {
         let told = cluster.at(at).node().await.unwrap().key_signers;
@@ -35,7 +35,7 @@ async fn known(cluster: &Cluster, at: usize, name: &str, wanted: [ShareState; 3]
     .await
 }
 
-/// Of a cluster with the keys `fast` and `hot`, whose third node loses its share of the first.
+/// Expects a cluster with the keys `fast` and `hot`. The third node loses its share of `fast`.
 pub async fn a_lost_share_is_seen_by_all(cluster: &mut Cluster) {
     use ShareState::{Opens, Unsealable};
     known(cluster, 0, "fast", [Opens; 3]).await;
@@ -49,6 +49,6 @@ pub async fn a_lost_share_is_seen_by_all(cluster: &mut Cluster) {
     }
     assert_eq!((lost(cluster), number(cluster, 0, "tally_keys_by_signers{signers=\"last\"}")), (1.0, 1.0));
     assert!(cluster.log_of(2).contains("this node has lost its share: its token does not have the key that sealed it"));
-    // Which is why nobody would notice.
+    // Signing still works, so the loss would otherwise go unnoticed.
     sign(&cluster.at(0), say("without the third")).await.unwrap();
 }

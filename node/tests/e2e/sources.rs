@@ -1,4 +1,4 @@
-//! Statements of sources in a real cluster, from the example in Python and from `tally source sign`.
+//! Risk providers' attestations in a real cluster, from the Python example and from `tally source sign`.
 
 use crate::cancelled::tally_json;
 use crate::harness::certs::write_secret;
@@ -73,7 +73,7 @@ async fn what_a_source_signs_about_a_request_decides_at_every_node() {
     let knows = |log: &&Value| log["permits"].to_string().contains("source risk says: score 25 of 100 (model demo-1");
     assert_eq!(audit["logs"].as_array().unwrap().iter().filter(knows).count(), 2, "each signer has checked it");
 
-    // The directory is a draft from here on: nodes read it at their start.
+    // The directory can now serve as a draft, because nodes load it only at startup.
     std::fs::write(dir.join("policy/sources.toml"), sources().replace("demo-1", "demo-2")).unwrap();
     let (_, replay) = tally_json(&cluster, &["policy", "replay", &path("policy"), "--since", "1h"]);
     let tightened = |change: &&Value| change["was"] == "permit" && change["now"] == "deny STATEMENT_MISSING";

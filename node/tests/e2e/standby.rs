@@ -1,5 +1,5 @@
-//! A node with two tokens: KEKs and keys of token domains reach the standby, which works while the primary does not; making keys
-//! never fails over.
+//! A node with two HSMs. KEKs and token domain keys are replicated to the standby, which serves while the primary is
+//! down. Key creation never fails over.
 
 use crate::harness::cards::{self, delete, hybrid, make_domain, nth_card, reveal, search, spec, strict, tokenize};
 use crate::harness::cluster::{Cluster, tallyd};
@@ -17,11 +17,11 @@ use tally_hsm_adapter::testing::SoftHsmToken;
 use tally_hsm_adapter::{PinSource, RemoteConfig, RemoteHsm, Role};
 use tally_tokenization::{DomainChange, RotatedKey};
 
-/// Gives the first node, which is stopped, a standby token.
+/// Adds a standby HSM to the first node, which must be stopped.
 pub fn give_standby(cluster: &Cluster) {
     let node = &cluster.nodes[0];
     let other = SoftHsmToken::create(node.token.pin_file.parent().unwrap(), "other").unwrap();
-    // A module that has been told to fail has the real one loaded; the standby's is another file.
+    // The fault-injecting module has the real one loaded, so the standby uses a separate copy of the file.
     let module = node.dir.join("standby.so");
     std::fs::copy(&other.module, &module).unwrap();
     let standby = format!(
@@ -36,7 +36,7 @@ pub fn give_standby(cluster: &Cluster) {
     assert!(tallyd(&config).arg("--init").output().unwrap().status.success());
 }
 
-/// A cluster whose first node has a standby token, and a module that can be told to fail before its primary.
+/// Starts a cluster whose first node has a standby HSM, and a fault-injecting module in front of its primary.
 async fn with_standby() -> (Cluster, Faults) {
     let mut cluster = Cluster::prepare(3);
     give_standby(&cluster);
@@ -84,7 +84,7 @@ async fn the_standby_wraps_while_the_primary_does_not_and_makes_no_keys() {
     verified(&cluster).await;
 }
 
-/// The standby as a token of its own, which nobody asks for anything.
+/// Connects directly to the standby HSM, independently of the node.
 pub fn standby_alone(cluster: &Cluster) -> RemoteHsm {
     let node = &cluster.nodes[0];
     RemoteHsm::connect(RemoteConfig {
@@ -106,7 +106,7 @@ pub fn standby_alone(cluster: &Cluster) -> RemoteHsm {
     .unwrap()
 }
 
-/// Blind-index keys of the node's domains, as the token knows them, out of its database.
+/// Reads the HSM object IDs of the blind-index keys from the first node's database.
 pub fn index_keys(cluster: &Cluster) -> Vec<IndexKeyId> {
     let c = rusqlite::Connection::open(cluster.nodes[0].dir.join("data/tally.db")).unwrap();
     let mut all = c.prepare("SELECT object FROM index_key ORDER BY domain, number").unwrap();
@@ -153,7 +153,7 @@ async fn cards_are_kept_found_and_shown_by_the_standby_and_what_is_shredded_is_g
     }
     drop(standby);
 
-    // Without its standby the node goes on, and makes no key that it alone would have.
+    // Without its standby the node keeps working, but creates no domain key that only the primary would have.
     cluster.stop(0);
     let config = cluster.nodes[0].dir.join("node.toml");
     let text = std::fs::read_to_string(&config).unwrap().replace("token_label = \"other\"", "token_label = \"lost\"");

@@ -1,6 +1,7 @@
 //! The part of the store port for the vault: token domains, their keys, tokens, fingerprints, rotations and imports.
 //!
-//! The store sees no card number: card numbers come sealed, and fingerprints are made with a key that the HSM keeps.
+//! The store never sees a plaintext card number. Card numbers arrive encrypted, and fingerprints are computed with a
+//! key in the HSM.
 
 mod keks;
 mod rows;
@@ -15,18 +16,18 @@ use crate::token::{
     Bin, Brand, DataKeyNumber, DomainState, Fingerprint, IndexKeyNumber, Last4, Reuse, Token, TokenDomain,
 };
 
-/// Most encryptions under one data key, ever: half of what NIST SP 800-38D allows with random 96-bit nonces.
+/// Lifetime limit on encryptions under one data key: half of what NIST SP 800-38D allows with random 96-bit nonces.
 pub const DATA_KEY_SEALS_MAX: u64 = 1 << 31;
 
 /// One write to the vault, with the condition under which it is allowed.
 ///
-/// Every write needs its domain to exist: otherwise [`VaultConflict::NoDomain`]. All but deletion and purge need one
-/// that is not deleted: otherwise [`VaultConflict::Deleted`]. New tokens and uses need an active one: otherwise
-/// [`VaultConflict::Suspended`].
+/// Every write fails with [`VaultConflict::NoDomain`] if its domain does not exist. All writes except deletion and
+/// purge fail with [`VaultConflict::Deleted`] in a deleted domain. Creating or using a card token fails with
+/// [`VaultConflict::Suspended`] in a suspended domain.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum VaultWrite {
-    /// A new domain with its first keys. Writing the same record again changes nothing. Another record, or the name of
-    /// a deleted domain: [`VaultConflict::DomainExists`].
+    /// Creates a domain with its first keys. Writing the same record again changes nothing. Fails with
+    /// [`VaultConflict::DomainExists`] if the name has a different record or belongs to a deleted domain.
     PutDomain(NewDomain),
     /// Suspends or resumes a domain.
     SetDomainState {
@@ -34,31 +35,31 @@ pub enum VaultWrite {
         domain: TokenDomain,
         /// [`DomainState::Active`] or [`DomainState::Suspended`].
         state: DomainState,
-        /// When.
+        /// Time of the write.
         at: UnixMillis,
     },
-    /// Deletes a domain. The store overwrites the wrapped data keys at once and marks the domain's keys on the token
-    /// for destruction. The name stays taken; [`VaultWrite::PurgeDomain`] removes the rows.
+    /// Deletes a domain. The store immediately overwrites the wrapped data keys and marks the domain's keys in the HSM
+    /// for destruction. The name stays reserved. [`VaultWrite::PurgeDomain`] removes the rows.
     DeleteDomain {
         /// The domain.
         domain: TokenDomain,
-        /// When.
+        /// Time of the write.
         at: UnixMillis,
     },
-    /// Removes rows of a deleted domain. A domain that is not deleted: [`VaultConflict::NotDeleted`].
+    /// Removes rows of a deleted domain. Fails with [`VaultConflict::NotDeleted`] for any other domain.
     PurgeDomain {
         /// The domain.
         domain: TokenDomain,
-        /// Most tokens to remove.
+        /// Maximum number of card tokens to remove.
         tokens_max: u32,
     },
-    /// New tokens, all or none. If some do not fit, [`VaultConflict::Tokens`] lists them by position.
+    /// Inserts card tokens atomically. If any conflict, [`VaultConflict::Tokens`] lists them by position.
     PutTokens {
         /// The domain.
         domain: TokenDomain,
         /// The tokens, in order.
         tokens: Vec<NewToken>,
-        /// When.
+        /// Time of the write.
         at: UnixMillis,
     },
     /// A reveal; counts one use if uses are counted. The token must be active, not expired, and have a use left:
@@ -68,7 +69,7 @@ pub enum VaultWrite {
         domain: TokenDomain,
         /// The token.
         token: Token,
-        /// When.
+        /// Time of the write.
         at: UnixMillis,
     },
     /// Suspends or resumes a token. If it is shredded: [`VaultConflict::Token`].
@@ -80,21 +81,21 @@ pub enum VaultWrite {
         /// `true` to suspend the token, `false` to resume it.
         suspended: bool,
     },
-    /// Destroys card numbers: the store overwrites ciphertext, metadata and fingerprints. The tokens stay taken. An
-    /// unknown token: [`VaultConflict::Token`]. A shredded one stays shredded.
+    /// Destroys card numbers by overwriting ciphertext, metadata and fingerprints. The card tokens stay reserved, and a
+    /// shredded one stays shredded. Fails with [`VaultConflict::Token`] for an unknown card token.
     Shred {
         /// The domain.
         domain: TokenDomain,
         /// The tokens.
         tokens: Vec<Token>,
     },
-    /// The token has destroyed a key that was marked for it. For any other key nothing changes.
+    /// Records that the HSM has destroyed a key that was marked for destruction. Has no effect on any other key.
     Gone(DoomedKey),
     /// A write about a domain's keys.
     Key(KeyWrite),
     /// The progress of a rotation or an import.
     Cursor(CursorWrite),
-    /// A write about the backups of domains, and of the other keys that have their home here.
+    /// A write about the backups of domains, and of the other keys for which this node is the home node.
     Backup(super::home_backup::BackupWrite),
 }
 
@@ -107,13 +108,13 @@ pub struct NewDomain {
     pub record: Vec<u8>,
     /// The node whose HSM has its keys.
     pub home: NodeName,
-    /// Whether a card number that comes again gets the same token.
+    /// Whether a repeated card number gets the same card token.
     pub reuse: Reuse,
     /// First KEK and, under it, first data key; none in a domain whose card numbers cannot be revealed.
     pub data_key: Option<(DomainKek, WrappedKey)>,
-    /// First blind-index key, by its id on the token (`CKA_ID`).
+    /// The HSM object ID (`CKA_ID`) of the first blind-index key.
     pub index_key: [u8; 16],
-    /// When.
+    /// Creation time.
     pub at: UnixMillis,
 }
 
@@ -137,21 +138,21 @@ pub enum KeyWrite {
         domain: TokenDomain,
         /// The key.
         kek: DomainKek,
-        /// When.
+        /// Time of the write.
         at: UnixMillis,
     },
-    /// Marks a previous KEK for destruction by the token. If a data key is still under it: [`VaultConflict::Needed`].
-    /// If it is the current one: [`VaultConflict::Key`].
+    /// Marks a previous KEK for destruction in the HSM. Fails with [`VaultConflict::Needed`] if it still wraps a data
+    /// key, and with [`VaultConflict::Key`] if it is the current KEK.
     RetireKek {
         /// The domain.
         domain: TokenDomain,
         /// Number of the version.
         number: KekNumber,
-        /// When.
+        /// Time of the write.
         at: UnixMillis,
     },
-    /// A new data key, current from now on, and the rotation that brings old rows under it. If a data key is being
-    /// rotated already: [`VaultConflict::Rotating`].
+    /// Adds a data key, makes it current, and starts the rotation that re-encrypts existing rows. Fails with
+    /// [`VaultConflict::Rotating`] if a data key rotation is in progress.
     AddDataKey {
         /// The domain.
         domain: TokenDomain,
@@ -159,7 +160,7 @@ pub enum KeyWrite {
         key: WrappedKey,
         /// Whether the old key is destroyed when the rotation ends.
         shred: bool,
-        /// When.
+        /// Time of the write.
         at: UnixMillis,
     },
     /// Replaces a data key's wrapping by one under another KEK or version. If the stored wrapping is not `from`:
@@ -174,66 +175,67 @@ pub enum KeyWrite {
         /// The new wrapping.
         to: WrappedKey,
     },
-    /// Rows sealed anew under the current data key. A row that is gone, or no longer has the old key and IV, stays as
-    /// it is.
+    /// Stores rows re-encrypted under the current data key. Skips rows that were removed or no longer have the old key
+    /// and IV.
     Reseal {
         /// The domain.
         domain: TokenDomain,
         /// The rows.
         rows: Vec<Resealed>,
     },
-    /// Overwrites a previous data key. If a token is still under it: [`VaultConflict::Needed`]. If it is the current
-    /// one: [`VaultConflict::Key`].
+    /// Overwrites a previous data key. Fails with [`VaultConflict::Needed`] if a card token still uses it, and with
+    /// [`VaultConflict::Key`] if it is the current key.
     RetireDataKey {
         /// The domain.
         domain: TokenDomain,
         /// Number of the version.
         number: DataKeyNumber,
-        /// When.
+        /// Time of the write.
         at: UnixMillis,
     },
-    /// A new blind-index key, which a rotation fills from now on. If an index key is being rotated already:
-    /// [`VaultConflict::Rotating`].
+    /// Adds a blind-index key and starts the rotation that backfills its fingerprints. Fails with
+    /// [`VaultConflict::Rotating`] if an index key rotation is in progress.
     AddIndexKey {
         /// The domain.
         domain: TokenDomain,
-        /// Its id on the token (`CKA_ID`).
+        /// Its HSM object ID (`CKA_ID`).
         object: [u8; 16],
         /// Whether the old key is destroyed when the rotation ends.
         shred: bool,
-        /// When.
+        /// Time of the write.
         at: UnixMillis,
     },
-    /// Fingerprints of old tokens under the index key that is being filled. The store skips tokens that are gone.
+    /// Stores fingerprints of existing card tokens under the index key being backfilled. Skips tokens that were
+    /// removed.
     PutFingerprints {
         /// The domain.
         domain: TokenDomain,
         /// Token and fingerprint.
         rows: Vec<(Token, Fingerprint)>,
     },
-    /// Makes the filled index key the current one, and the old one previous. If its rotation has not ended:
-    /// [`VaultConflict::Cursor`]. If a token lacks a fingerprint: [`VaultConflict::Needed`].
+    /// Makes the backfilled index key current and marks the old one as previous. Fails with [`VaultConflict::Cursor`]
+    /// if the rotation has not finished, and with [`VaultConflict::Needed`] if a card token lacks a fingerprint.
     SwitchIndexKey {
         /// The domain.
         domain: TokenDomain,
-        /// When.
+        /// Time of the write.
         at: UnixMillis,
     },
-    /// Removes fingerprints under a previous index key. When none is left, the store marks that key for destruction by
-    /// the token.
+    /// Removes fingerprints under a previous index key. When none is left, the store marks that key for destruction in
+    /// the HSM.
     RetireIndexKey {
         /// The domain.
         domain: TokenDomain,
         /// Number of the version.
         number: IndexKeyNumber,
-        /// Most fingerprints to remove.
+        /// Maximum number of fingerprints to remove.
         fingerprints_max: u32,
-        /// When.
+        /// Time of the write.
         at: UnixMillis,
     },
 }
 
-/// A row sealed anew under the current data key.
+/// A row re-encrypted under the current data key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Resealed {
     /// The token.
@@ -246,10 +248,10 @@ pub struct Resealed {
     pub sealed: Sealed,
 }
 
-/// A sealed card number.
+/// An encrypted card number.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sealed {
-    /// The data key that sealed it.
+    /// The data key that encrypted it.
     pub key: DataKeyNumber,
     /// IV of AES-GCM.
     pub iv: [u8; 12],
@@ -257,48 +259,49 @@ pub struct Sealed {
     pub ciphertext: Vec<u8>,
 }
 
-/// Progress of a rotation or an import. It belongs into the step that did the work.
+/// Progress of a rotation or an import. It belongs in the same write batch as the work it records.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CursorWrite {
-    /// A rotation has done another page of tokens. It must be running, and the page must be behind the last one:
-    /// otherwise [`VaultConflict::Cursor`].
+    /// Records that a rotation has processed another page of card tokens. Fails with [`VaultConflict::Cursor`] unless
+    /// the rotation is running and the page comes after the previous one.
     Rotated {
         /// The domain.
         domain: TokenDomain,
-        /// Which rotation.
+        /// The kind of key being rotated.
         what: Rotated,
         /// The last token of the page.
         after: Token,
         /// How many tokens the page had.
         tokens: u32,
-        /// When.
+        /// Time of the write.
         at: UnixMillis,
     },
     /// A rotation is paused, resumed or finished. If its present state does not allow that: [`VaultConflict::Cursor`].
     SetRotation {
         /// The domain.
         domain: TokenDomain,
-        /// Which rotation.
+        /// The kind of key being rotated.
         what: Rotated,
         /// The new state.
         state: RotationState,
-        /// When.
+        /// Time of the write.
         at: UnixMillis,
     },
-    /// An import has come to a line. If it would go back or change its source: [`VaultConflict::Import`].
+    /// Records the line that an import has reached. Fails with [`VaultConflict::Import`] if the import would move
+    /// backwards or change its source file.
     Imported(ImportRow),
 }
 
-/// A new token, with its sealed card number unless the domain cannot reveal any.
+/// A new card token, with its encrypted card number if the domain allows reveals.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewToken {
     /// The token; it must be new.
     pub token: Token,
     /// Its card number, under the current data key.
     pub sealed: Option<Sealed>,
-    /// Its card number's fingerprint under each index key that is current or being filled.
+    /// Its card number's fingerprint under each index key that is current or being backfilled.
     pub fingerprints: Vec<(IndexKeyNumber, Fingerprint)>,
-    /// The public facts of its card number.
+    /// The non-secret attributes of its card number.
     pub about: CardFacts,
     /// The subject whose card it is.
     pub subject: Option<Subject>,
@@ -306,11 +309,12 @@ pub struct NewToken {
     pub expires_at: Option<UnixMillis>,
     /// How often it may be revealed.
     pub uses_left: Option<u32>,
-    /// Name of the bucket of tokens that share its kept digits, and the most tokens that may ever be drawn in it.
+    /// The bucket of card tokens with the same preserved digits: its name, and the maximum number of tokens that may
+    /// ever be generated in it.
     pub bucket: Option<(String, u64)>,
 }
 
-/// The public facts of a card number.
+/// The non-secret attributes of a card number.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CardFacts {
     /// Brand.
@@ -341,7 +345,7 @@ pub enum VaultConflict {
     /// The domain is not deleted.
     #[error("the token domain is not deleted")]
     NotDeleted,
-    /// New tokens that do not fit, with their positions.
+    /// The new card tokens that conflict, with their positions.
     #[error("{} of the new tokens do not fit", .0.len())]
     Tokens(Vec<(usize, TokenConflict)>),
     /// The token's state does not allow the write.
@@ -362,21 +366,21 @@ pub enum VaultConflict {
     /// The cursor would go back, or its state does not allow the change.
     #[error("the cursor does not go on from there")]
     Cursor,
-    /// The stored import has come further, or is of another file.
+    /// The stored import has progressed further, or is for a different file.
     #[error("the import does not go on from there")]
     Import,
 }
 
-/// Why a new token does not fit, or an existing one is not used.
+/// The reason why a card token cannot be inserted or used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TokenConflict {
-    /// The card number already has this token. An earlier one of the new tokens may have given it.
+    /// The card number already has this card token, possibly from an earlier entry of the same write.
     #[error("the card number has a token")]
     Fingerprint(Token),
     /// The token is taken by another card number.
     #[error("the token is taken")]
     Taken,
-    /// Too many tokens share the kept digits.
+    /// Too many card tokens share the same preserved digits.
     #[error("too many tokens share the kept digits")]
     BucketFull,
     /// The token was made for a data key or index keys that the domain no longer has.

@@ -1,4 +1,4 @@
-//! What a node writes: steps, and each write with its condition.
+//! Write batches, and the individual writes with their preconditions.
 
 use super::{
     ApprovalWrite, AttemptId, BundleWrite, EpochWrite, FreezeWrite, HandOverWrite, KekWrite, KeyEndWrite, NamedLine,
@@ -15,96 +15,99 @@ use crate::ids::{Epoch, Incarnation, KeyName, NodeName, RequestId, Tenant};
 use crate::key::KeyRecord;
 use crate::time::UnixMillis;
 
-/// Writes that belong together, in order, and the log leaves that record them.
+/// A write batch: an ordered group of writes, and the audit log entries that record them.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Step {
-    /// Applied in order. The first write whose condition does not hold undoes the whole step.
+    /// Applied in order. If any write's precondition fails, the whole batch is rolled back.
     pub writes: Vec<Write>,
-    /// Appended to the log in order.
+    /// Audit log entries, appended in order.
     pub leaves: Vec<Vec<u8>>,
 }
 
 /// One write with the condition under which it is allowed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Write {
-    /// Reserves (tenant, request id) for one intent digest, for ever.
+    /// Permanently reserves (tenant, request ID) for one intent digest.
     ///
-    /// Written again with the same digest, it reopens a refused request, unless the request is completed, a person has
-    /// rejected it or its client has cancelled it.
+    /// Repeating the write with the same digest reopens a failed request, unless it is completed, rejected by an
+    /// approver or cancelled by its client.
     ///
-    /// With another digest: [`Conflict::RequestDigest`]. But if the request [yields](RequestRow::yields_to), and this
-    /// node has neither voted nor claimed anything for it and knows no person's verdict on it, the new intent takes
-    /// over the id.
+    /// A different digest fails with [`Conflict::RequestDigest`], with one exception. The new intent takes over the ID
+    /// if the request [yields](RequestRow::yields_to) and this node has no vote, limit reservation or approver's
+    /// verdict for it.
     ReserveId(ReserveId),
-    /// Frees a request id that this node reserved for one intent while other nodes reserved it for another. Does
-    /// nothing once this node has voted for the request, in an attempt or outside one, has a result or knows a person's
-    /// verdict on it.
+    /// Frees a request ID that this node reserved for one intent while other nodes reserved it for another. Does
+    /// nothing once this node has voted for the request (in an attempt or otherwise), or has a result or an approver's
+    /// verdict for it.
     Unclaim {
         /// Tenant.
         tenant: Tenant,
         /// Request.
         request: RequestId,
     },
-    /// Notes why a request was refused, unless it is completed, rejected or cancelled. The request must be claimed.
+    /// Records why a request was refused, unless it is completed, rejected or cancelled. The request ID must be
+    /// reserved.
     Refuse {
         /// Tenant.
         tenant: Tenant,
         /// Request.
         request: RequestId,
-        /// Reason word.
+        /// Error code.
         reason: String,
-        /// When.
+        /// Time of the write.
         at: UnixMillis,
     },
-    /// This node's one vote for an attempt. Writing the same statement again changes nothing. Another statement:
-    /// [`Conflict::Voted`]. After an abandonment: [`Conflict::Abandoned`]; after a rejection: [`Conflict::Rejected`];
-    /// after a cancellation: [`Conflict::Cancelled`].
+    /// Stores this node's only vote for an attempt. Writing the same vote again changes nothing. Fails with
+    /// [`Conflict::Voted`] for a different vote, [`Conflict::Abandoned`] after an abandonment, [`Conflict::Rejected`]
+    /// after a rejection and [`Conflict::Cancelled`] after a cancellation.
     Vote {
         /// The attempt.
         attempt: AttemptId,
-        /// Encoded statement.
+        /// The encoded signed vote.
         statement: Vec<u8>,
         /// Encoded vote body, for later reads.
         body: Vec<u8>,
     },
-    /// The pieces of limits that a vote of the same step claims, on all its lines or on none. The store applies the
-    /// rule, [`LineMemory::consider`], once more: two votes that were considered at the same time cannot both be
-    /// written. If another claim excludes this one: [`Conflict::Claim`].
+    /// Reserves budget ranges for a vote in the same write batch, on all of its limit buckets or on none. The store
+    /// applies [`LineMemory::consider`] again, so that two conflicting votes that were checked concurrently cannot both
+    /// be written. Fails with [`Conflict::Claim`] if another reservation excludes this one.
     Claim {
-        /// Tenant of the request. From here on [`Write::Unclaim`] does not free the request's id.
+        /// Tenant of the request. After this write, [`Write::Unclaim`] no longer frees the request ID.
         tenant: Tenant,
-        /// The claimant.
+        /// The owner of the reservations.
         by: Claimant,
-        /// The claims.
+        /// The reservations.
         claims: Claims,
     },
-    /// Uses up a presignature that was made ahead of time, named by its binding; it goes with the vote. A second time,
-    /// for whatever request: [`Conflict::Spent`].
+    /// Consumes a precomputed presignature, identified by its binding. It is written together with the vote. A second
+    /// use, for any request, fails with [`Conflict::Spent`].
     Spend(Digest),
-    /// Stores a line's name, for people. Writing it again changes nothing.
+    /// Stores a limit bucket's display name. Writing it again changes nothing.
     NameLine(NamedLine),
-    /// The leaves of this step, from its first on, hold this detached content. An earlier place of it stays.
+    /// Records that this batch's audit log entries, starting with the first, hold this detached content. If the content
+    /// is already indexed, the earlier position is kept.
     IndexContent(ContentId),
-    /// The partial signature that is about to leave. Needs this node's vote. Writing the same bytes again changes
-    /// nothing. Other bytes: [`Conflict::Released`]. After an abandonment, a rejection or a cancellation: as for
-    /// [`Write::Vote`].
+    /// Stores a partial signature before it is sent. Requires this node's vote. Writing the same bytes again changes
+    /// nothing, and different bytes fail with [`Conflict::Released`]. After an abandonment, a rejection or a
+    /// cancellation, it fails like [`Write::Vote`].
     Release {
         /// The attempt.
         attempt: AttemptId,
         /// Encoded partial signature.
         partial: Vec<u8>,
-        /// Encoded certificate that allowed it.
+        /// The encoded quorum certificate that allowed the release.
         certificate: Vec<u8>,
     },
-    /// A promise never to release a partial signature for the attempt. After a release: [`Conflict::Released`]. Written
-    /// again, the first statement stays.
+    /// A promise never to release a partial signature for the attempt. Fails with [`Conflict::Released`] after a
+    /// release. If the write is repeated, the first promise is kept.
     Abandon {
         /// The attempt.
         attempt: AttemptId,
-        /// Encoded statement.
+        /// The encoded signed promise.
         statement: Vec<u8>,
     },
-    /// The one result of a request. Writing the same bytes again changes nothing. Other bytes: [`Conflict::Completed`].
+    /// Stores the only result of a request. Writing the same bytes again changes nothing, and different bytes fail with
+    /// [`Conflict::Completed`].
     Complete {
         /// Tenant.
         tenant: Tenant,
@@ -112,11 +115,11 @@ pub enum Write {
         request: RequestId,
         /// Encoded result, returned byte for byte ever after.
         result: Vec<u8>,
-        /// When.
+        /// Time of the write.
         at: UnixMillis,
     },
-    /// This node's share of a new key, sealed. The name must be free, or pending from the same request:
-    /// otherwise [`Conflict::KeyExists`].
+    /// Stores this node's encrypted share of a new key. Fails with [`Conflict::KeyExists`] unless the name is free, or
+    /// pending for the same request.
     PutPendingKey {
         /// Name.
         name: KeyName,
@@ -124,9 +127,9 @@ pub enum Write {
         request: RequestId,
         /// Encoded record.
         record: Vec<u8>,
-        /// Sealed share.
+        /// Encrypted share.
         sealed_share: Vec<u8>,
-        /// When.
+        /// Time of the write.
         at: UnixMillis,
     },
     /// All n nodes have signed the record. The key must be pending or active with this very record.
@@ -135,13 +138,14 @@ pub enum Write {
         name: KeyName,
         /// Encoded record.
         record: Vec<u8>,
-        /// Encoded certificate.
+        /// Encoded quorum certificate.
         certificate: Vec<u8>,
-        /// When.
+        /// Time of the write.
         at: UnixMillis,
     },
-    /// An active key that this node did not help to make. The name must be free, or have this very record: otherwise
-    /// [`Conflict::KeyExists`], or [`Conflict::StaleEpoch`] for another epoch of the same key. An empty share replaces none.
+    /// Stores an active key that this node did not help to generate. The name must be free or have exactly this record.
+    /// Otherwise the write fails with [`Conflict::KeyExists`], or with [`Conflict::StaleEpoch`] for another epoch of
+    /// the same key. An empty share never overwrites a stored one.
     PutKey {
         /// Name.
         name: KeyName,
@@ -149,14 +153,14 @@ pub enum Write {
         request: RequestId,
         /// Encoded record.
         record: Vec<u8>,
-        /// Encoded certificate.
+        /// Encoded quorum certificate.
         certificate: Vec<u8>,
-        /// Sealed share from a backup; empty if this node has none.
+        /// Encrypted share from a backup; empty if this node has none.
         sealed_share: Vec<u8>,
-        /// When.
+        /// Time of the write.
         at: UnixMillis,
     },
-    /// A write about the epoch of a key's shares that has this record.
+    /// A write about the key epoch that this record describes.
     Epoch(Box<KeyRecord>, EpochWrite),
     /// Gives a name to a key of this or another node's HSM. The name must be free, or have this very record: otherwise
     /// [`Conflict::KeyExists`]. Writing it again changes nothing.
@@ -167,7 +171,7 @@ pub enum Write {
         record: Vec<u8>,
         /// Encoded envelope of the client's intent to make it.
         intent: Vec<u8>,
-        /// When.
+        /// Time of the write.
         at: UnixMillis,
     },
     /// A majority of nodes has signed an HSM key's record. The name must have this very record: otherwise
@@ -177,12 +181,12 @@ pub enum Write {
         name: KeyName,
         /// Encoded record.
         record: Vec<u8>,
-        /// Encoded certificate.
+        /// Encoded quorum certificate.
         certificate: Vec<u8>,
-        /// When.
+        /// Time of the write.
         at: UnixMillis,
     },
-    /// A write about the end of this key.
+    /// A write about the retirement or destruction of this key.
     KeyEnd(KeyName, KeyEndWrite),
     /// A write about a version of a KEK.
     Kek(KekWrite),
@@ -190,7 +194,7 @@ pub enum Write {
     Vault(tokens::VaultWrite),
     /// A write about freezes.
     Freeze(FreezeWrite),
-    /// A write of a new machine about what other nodes tell it.
+    /// A state sync write on a new machine.
     HandOver(HandOverWrite),
     /// A write about approvals.
     Approval(ApprovalWrite),
@@ -204,7 +208,7 @@ pub enum Write {
         epoch: Epoch,
         /// The peer.
         peer: NodeName,
-        /// Which check failed.
+        /// The check that failed.
         what: String,
     },
     /// This node is about to check a peer's messages in a session (S-3.16). If this record is still there at the next
@@ -219,8 +223,8 @@ pub enum Write {
         /// The peers whose messages are checked.
         peers: Vec<NodeName>,
     },
-    /// A check of a peer's messages was cut off, and the cause is unknown. The store counts it, once for each start,
-    /// and bans nobody.
+    /// A check of a peer's messages was interrupted for an unknown reason. The store counts it once per node start, and
+    /// does not ban the peer.
     CheckInterrupted {
         /// Key.
         key: KeyName,
@@ -243,45 +247,46 @@ pub enum Write {
     },
     /// Number of this node's new start. Must be the last one plus one.
     Incarnation(Incarnation),
-    /// The highest start number that a peer has shown. Never goes back.
+    /// The highest start number that a peer has reported. It never decreases.
     PeerIncarnation {
         /// Peer.
         node: NodeName,
-        /// Its start.
+        /// The peer's start number.
         incarnation: Incarnation,
     },
-    /// The longest log that a peer has shown with a signed checkpoint. Never goes back, and never changes at one size.
+    /// The longest audit log that a peer has reported with a signed checkpoint. The size never decreases, and the root
+    /// for a given size never changes.
     PeerHead {
         /// Peer.
         node: NodeName,
-        /// Leaves.
+        /// Number of log entries.
         size: u64,
-        /// Root over them.
+        /// Merkle root of those entries.
         root: Digest,
     },
-    /// How far a sink of events has come. Replaces the former row.
+    /// The progress of an event sink. Replaces the previous row.
     Sink(super::SinkRow),
     /// Everything else that this node remembers of a peer. Replaces the former value.
     PeerKept {
         /// Peer.
         node: NodeName,
-        /// Encoded.
+        /// The encoded state.
         kept: Vec<u8>,
     },
-    /// A peer has shown less than it had shown before: it was restored from an older copy, and has forgotten votes. It
+    /// Fences a peer that reports an older state than before: it was restored from an older copy and has lost votes. It
     /// stays fenced until an operator of this node accepts it.
     FencePeer {
         /// Peer.
         node: NodeName,
     },
-    /// An operator of this node accepts a peer as it is now. The store forgets what the peer had shown before.
+    /// An operator of this node accepts a peer's current state. The store discards what the peer reported earlier.
     AcceptPeer {
         /// Peer.
         node: NodeName,
     },
     /// A signed checkpoint of the log and the Merkle frontier at its size.
     Checkpoint {
-        /// Leaves covered.
+        /// Number of log entries covered.
         size: u64,
         /// Signed note.
         note: String,

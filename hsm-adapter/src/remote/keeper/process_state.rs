@@ -7,7 +7,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tally_domain::ports::hsm::{BreakerState, HsmError, HsmStatus, Isolation, PinState};
 
-/// The state of the process, shared between the keeper and callers.
+/// The state of the process, shared between the supervisor and callers.
 pub struct ProcessState {
     state: Mutex<State>,
     changed: Condvar,
@@ -27,12 +27,12 @@ enum Availability {
     Serving { link: Arc<Link>, process: u32 },
     /// No process serves.
     Down {
-        /// Why.
+        /// The reason for the outage.
         why: String,
         /// Whether another is being started.
         trying: bool,
     },
-    /// No process will be started any more: the token has refused the PIN, and every process would try it again.
+    /// No further process will be started, because the HSM rejected the PIN and each new process would retry it.
     Refused,
 }
 
@@ -73,30 +73,30 @@ impl ProcessState {
         }
     }
 
-    /// Notes that no process will be started any more, because the token refused the PIN.
+    /// Records that the HSM rejected the PIN, so that no further process is started.
     pub fn note_pin_refused(&self) {
         tracing::error!("the token refused the PIN; no process tries it again");
         self.state().availability = Availability::Refused;
     }
 
-    /// Notes that no process is needed any more, and wakes the keeper.
+    /// Requests shutdown, and wakes the supervisor.
     pub fn dismiss(&self) {
         self.state().dismissed = true;
         self.changed.notify_all();
     }
 
-    /// Whether no process is needed any more.
+    /// Whether shutdown was requested.
     pub fn is_dismissed(&self) -> bool {
         self.state().dismissed
     }
 
-    /// Waits for `time`, or until no process is needed any more. Returns whether that is so.
+    /// Waits for `time`, or until shutdown is requested. Returns whether shutdown was requested.
     pub fn rest(&self, time: Duration) -> bool {
         let waited = self.changed.wait_timeout_while(self.state(), time, |state| !state.dismissed);
         waited.unwrap_or_else(PoisonError::into_inner).0.dismissed
     }
 
-    /// Keeps the status that a process has reported.
+    /// Stores the status that a process has reported.
     pub fn note(&self, status: &HsmStatus) {
         self.state().last = status.clone();
     }

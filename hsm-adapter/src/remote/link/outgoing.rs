@@ -1,4 +1,5 @@
-//! Frames on their way to the process. A frame that the socket does not take at once waits, and another thread sends it.
+//! Outgoing frames to the process. A frame that the socket does not accept immediately is queued, and another thread
+//! sends it.
 
 use crate::wire::{FRAME_MAX_BYTES, Frame};
 use rustix::event::{PollFd, PollFlags, poll};
@@ -9,8 +10,8 @@ use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 
-/// Bytes that may wait: room for one frame of any size and many of the usual ones. A process that leaves more unread does not
-/// work.
+/// Maximum size of the backlog: enough for one frame of any size and many ordinary ones. A process that leaves more
+/// unread is not working.
 const BACKLOG_MAX_BYTES: usize = 2 * FRAME_MAX_BYTES;
 
 /// The sending side of a socket.
@@ -49,7 +50,7 @@ impl Outgoing {
         true
     }
 
-    /// Takes back a frame of which nothing has been sent. Returns whether it could.
+    /// Removes a frame if none of it has been sent, and returns whether it did.
     pub fn cancel(&self, id: u64) -> bool {
         let mut backlog = self.backlog();
         let found = backlog.frames.iter().position(|(waiting, _)| *waiting == id);
@@ -60,7 +61,7 @@ impl Outgoing {
         true
     }
 
-    /// Sends what waits, until the socket ends.
+    /// Sends queued frames until the socket closes.
     pub fn flush(&self) {
         loop {
             {
@@ -82,20 +83,20 @@ impl Outgoing {
         }
     }
 
-    /// Nothing more will be sent; the other side may still answer.
+    /// Shuts down the write side. The other side can still respond.
     pub fn say_farewell(&self) {
-        // One that has gone already need not be told.
+        // Ignore errors, because a process that has exited needs no notice.
         let _gone = self.socket.shutdown(Shutdown::Write);
     }
 
-    /// Ends the socket, and drops the frames that wait.
+    /// Shuts down the socket, and drops the queued frames.
     pub fn end(&self) {
         *self.backlog() = Backlog { ended: true, ..Backlog::default() };
         let _gone = self.socket.shutdown(Shutdown::Both);
         self.changed.notify_all();
     }
 
-    /// Sends what the socket takes now. Returns whether nothing is left.
+    /// Sends as much as the socket accepts without blocking. Returns whether the backlog is empty.
     fn drain(&self, backlog: &mut Backlog) -> bool {
         while let Some((_, frame)) = backlog.frames.front() {
             let rest = frame.get(backlog.begun..).unwrap_or_default();
@@ -108,8 +109,8 @@ impl Outgoing {
                 }
                 Err(Errno::INTR) => {}
                 Err(Errno::AGAIN) => return false,
-                // The process has gone. The thread that reads notices that and ends the connection; the keeper then
-                // answers the callers.
+                // The process has exited. The reader thread notices and closes the connection, and the supervisor then
+                // fails the pending calls.
                 Err(_) => *backlog = Backlog { ended: true, ..Backlog::default() },
             }
         }

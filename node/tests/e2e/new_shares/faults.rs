@@ -1,4 +1,5 @@
-//! Changes of the key `fast`, 2 of nodes 1 to 3, with nodes that lie, compete, or have missed a signature.
+//! Share changes for the key `fast` (2 of nodes 1 to 3), with nodes that are malicious, compete, or have missed a
+//! signature.
 
 use super::*;
 use crate::harness::{raw, watch};
@@ -55,7 +56,7 @@ pub async fn a_wrong_term_names_its_dealer(cluster: &mut Cluster, fast: &[u8]) {
     fast_signs(cluster, 0, fast).await;
 }
 
-/// As node 5: collects the votes of the others for prepared shares, and keeps the certificate to itself.
+/// Acting as node 5, collects the other nodes' votes for prepared shares and withholds the quorum certificate.
 async fn certified(cluster: &Cluster, intent: &SealedIntent) -> v1::AnnounceEpochRequest {
     let sql = "SELECT record FROM key_epoch WHERE name = 'fast' AND state = 'prepared'";
     let record = database(cluster, 0).query_row(sql, [], |row| row.get(0)).unwrap();
@@ -80,7 +81,7 @@ pub async fn a_rival_waits_for_the_leader_that_has_the_votes(cluster: &mut Clust
     let of_first = certified(cluster, &first).await;
     assert_eq!(refusal(ordered(cluster, 0, &rival).await, "leader"), (Reason::KeyChanging, "node-5".into()));
 
-    // The leader denies that it is at it, and shows both certificates after all.
+    // The leader denies that it is running a change, and later announces both quorum certificates anyway.
     start(cluster, 4, &[]).await;
     all_meet(cluster).await;
     prepared(cluster, &rival).await;
@@ -93,7 +94,7 @@ pub async fn a_rival_waits_for_the_leader_that_has_the_votes(cluster: &mut Clust
     confirmed(cluster, 0, &rival, &[]).await;
 }
 
-/// What node 1 reports of a request to a leader in that epoch.
+/// Returns node 1's recovery report on a request, for a leader in `epoch`.
 async fn report(cluster: &Cluster, intent: &SealedIntent, epoch: u32) -> Result<v1::RecoverResponse, tonic::Status> {
     let mut peer = PeerServiceClient::new(raw::as_node(cluster, 1, 0).await);
     let request = v1::RecoverRequest { intent: Some(raw::envelope_of(intent)), epoch };
@@ -116,14 +117,14 @@ pub async fn peers_of_another_epoch_are_refused(cluster: &Cluster) {
         assert_eq!(raw::typed(peer.propose_sign(proposal).await).1, Reason::StaleEpoch, "epoch {epoch}");
     }
     assert_eq!(cluster.at(0).node().await.unwrap().bans, []);
-    // A node that could still sign with shares older than the leader's does not say that it knows nothing.
+    // A node that could still sign with older shares than the leader's must not report that it has no attempts.
     assert_eq!(raw::typed(report(cluster, &intent, active + 1).await).1, Reason::StaleEpoch);
     for epoch in [0, active] {
         assert!(report(cluster, &intent, epoch).await.unwrap().attempts.is_empty());
     }
 }
 
-/// Leaves what a hand-over leaves of a signed request at a stopped node.
+/// Inserts into a stopped node's database the row that state sync stores for a signed request.
 fn tell(cluster: &Cluster, i: usize, intent: &SealedIntent) {
     let bundle = tally_node::load_bundle(&cluster.dir.path().join("policy")).unwrap();
     let digest = tally_signer::admit::open(&bundle, intent.envelope().clone()).unwrap().digest();
@@ -135,7 +136,8 @@ fn tell(cluster: &Cluster, i: usize, intent: &SealedIntent) {
 
 pub async fn an_id_has_one_signature_across_a_reshare(cluster: &mut Cluster, fast: &[u8]) {
     let (seal, yields) = (cluster.at(0), RequestId([9; 16]));
-    // Until it has copied the ids, the leader needs former holders, which may be among those that go.
+    // Until it has copied the request IDs, the leader needs the former holders, which may be among the nodes killed
+    // below.
     none_left(cluster, 0, "until = -1").await;
     for i in 2..5 {
         let too_long = seal.seal(say("long").request_id(yields).valid_for(3_600_000)).unwrap();

@@ -6,13 +6,14 @@ use crate::harness::wait::wait_until;
 /// One key of each scheme.
 const KEYS: [&str; 3] = ["fast", "tap", "hot"];
 
-/// Before and after each of these writes.
+/// Returns the failpoints before and after each of these writes.
 fn points(writes: &[&str]) -> Vec<String> {
     writes.iter().flat_map(|write| ["before", "after"].map(|at| format!("{write}.{at}"))).collect()
 }
 
-/// The three operations write the same steps for every scheme, so both take turns. With `TALLY_ALL_KILLS` each operation
-/// meets each kill of each holder, and a newcomer and a dealer that leaves meet all of theirs.
+/// All three operations make the same writes for every scheme, so the test rotates through operations and schemes. With
+/// `TALLY_ALL_KILLS`, every operation runs against every failpoint of every holder. A new holder and a departing dealer
+/// are then also killed at all of their failpoints.
 pub async fn a_node_dies_at_each_write(cluster: &mut Cluster) {
     [0, 1].into_iter().for_each(|i| accept_repair(cluster, i, "*", 2));
     changed(cluster, "tap", reshare(2, &[0, 1, 2])).await;
@@ -32,7 +33,8 @@ pub async fn a_node_dies_at_each_write(cluster: &mut Cluster) {
     let of_leaver = points(&["epoch-switch", "epoch-erased", "epoch-ids"]).into_iter();
     kills.extend(of_leaver.filter(|point| all || point == "epoch-switch.after").map(|point| (point, 1, &leaves)));
     for (turn, (point, victim, operation)) in kills.iter().enumerate() {
-        // A period of 7 lets each scheme meet each operation and each victim. ECDSA is the slowest, and has one turn.
+        // A period of 7 combines each scheme with each operation and each victim. ECDSA is the slowest, so it appears
+        // once per period.
         dies_at(cluster, KEYS[[0, 1, 0, 1, 0, 1, 2][turn % 7]], point, *victim, operation).await;
     }
     for &victim in if all { victims } else { &[2] } {
@@ -49,7 +51,7 @@ pub async fn a_node_dies_at_each_write(cluster: &mut Cluster) {
     }
 }
 
-/// Waits until a node has nothing left to write to its medium, so that its next backup is of new shares.
+/// Waits until a node has nothing left to write to its backup directory, so that its next backup is of new shares.
 async fn is_backed_up(cluster: &Cluster, i: usize) {
     for name in KEYS {
         let certificate = format!("certificate.{name}.{}.", record(cluster, 0, name).epoch.0);
@@ -84,7 +86,8 @@ async fn dies_at(cluster: &mut Cluster, name: &str, point: &str, victim: usize, 
     let (intent, before) = (order(cluster, name, operation.clone()), record(cluster, 0, name));
     let (what, client) = (format!("{name}: {operation:?}, node {victim} at {point}"), cluster.client("payouts-1"));
     println!("{what}");
-    // The answer depends on whether the change needed the victim. Its death shows that the change came to that write.
+    // The response depends on whether the change needed the victim. The victim's crash shows that the change reached
+    // that write.
     println!("  {:?}", ordered(cluster, 0, &intent).await);
     cluster.died(victim).await;
     let others = || (0..cluster.nodes.len()).filter(|i| *i != victim);
@@ -104,7 +107,7 @@ async fn dies_at(cluster: &mut Cluster, name: &str, point: &str, victim: usize, 
         assert!(stored(cluster, victim, "sealed_share FROM key", name).is_empty(), "{what}: it has no share");
     }
     if matches!(operation, ShareChange::Reshare { .. }) {
-        // A node that is behind would meet the next failpoint as it follows this change.
+        // Wait for all nodes, because a lagging one would hit the next failpoint while catching up with this change.
         changed(cluster, name, reshare(2, &[0, 1, 2])).await;
     }
 }

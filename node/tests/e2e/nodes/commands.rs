@@ -1,4 +1,4 @@
-//! A change of nodes as people type it.
+//! A membership change made through the command line.
 
 use crate::harness::admins;
 use crate::harness::released::todays;
@@ -12,7 +12,7 @@ fn tally(dir: &Path, words: &str) -> Command {
     command
 }
 
-/// `tally dev up`, which stops its nodes when it is told to end.
+/// A running `tally dev up`, which stops its nodes on SIGTERM.
 struct Up(Child);
 
 impl Drop for Up {

@@ -1,4 +1,4 @@
-//! Two signers and a witness grow by a signer, and then lose a founder and two disks.
+//! A cluster of two signers and a witness adds a signer, then loses a founding node and two disks.
 
 use super::signs;
 use crate::harness::admins::{self, Signed};
@@ -44,7 +44,8 @@ pub async fn a_signer_joins_and_gets_a_share(cluster: &mut Cluster, active: &Sig
     let order = ShareOrder { from: Epoch(1), change: ShareChange::Reshare { t: 2, nodes: nodes.into() } };
     let client = cluster.at(0);
     client.change_shares(&client.seal(Order::change_shares(key("fast"), &order)).unwrap()).await.unwrap();
-    // As the manual asks before a former holder goes: of the other two, one has left the roster.
+    // Wait for the request IDs to be copied, as the manual requires before a former holder is stopped. One of the other
+    // two former holders has already left the roster.
     for i in [0, 1, JOINER] {
         let has_copied = async |_| cluster.log_of(i).find("has the request ids of the key's former holders");
         until(cluster, i, "copies the ids", has_copied).await;
@@ -56,7 +57,8 @@ pub async fn a_signer_joins_and_gets_a_share(cluster: &mut Cluster, active: &Sig
     next
 }
 
-/// No request fails while the second node is replaced. The client repeats one only as it does by itself, with the same id.
+/// No request fails while the second node is replaced. The only retries are the client's automatic ones, with the same
+/// request ID.
 pub async fn signing_goes_on_beside_a_replacement(cluster: &mut Cluster, active: &Signed, fast: &[u8]) -> Signed {
     let is_done = Arc::new(AtomicBool::new(false));
     let signing = tokio::spawn({
@@ -85,7 +87,7 @@ fn lose_disk(cluster: &mut Cluster, i: usize) {
     std::fs::remove_dir_all(cluster.nodes[i].dir.join("data")).unwrap();
 }
 
-/// One of the witness's two tellers has been replaced, and the first node has renewed its TLS key.
+/// One of the witness's two sync sources has been replaced, and the first node has renewed its TLS key.
 pub async fn disks_that_cannot_come_back_say_so(cluster: &mut Cluster) {
     lose_disk(cluster, WITNESS);
     cluster.launch(WITNESS, &[]);

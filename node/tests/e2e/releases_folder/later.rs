@@ -1,5 +1,5 @@
-//! What the folders of 0.2.0 and later releases have beyond that of 0.1.0: backups, a reshared key, a replaced node, a
-//! PostgreSQL journal, a passkey and a sink's position.
+//! Checks the data that the archives of 0.2.0 and later add to that of 0.1.0: backups, a reshared key, a replaced node,
+//! a PostgreSQL journal, a passkey and a sink's position.
 
 use super::{PORT, host};
 use crate::harness::cluster::Cluster;

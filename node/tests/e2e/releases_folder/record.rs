@@ -20,8 +20,8 @@ use tally_domain::roster::RosterNode;
 use tally_domain::{Purpose, Scheme};
 use tally_replica::testing::Postgres;
 
-/// How long the last bundle is valid: long enough to finish the folder on a busy machine. It has expired on every later day,
-/// so the test does the same on all of them.
+/// The validity of the last bundle: long enough to finish recording on a busy machine. It has expired on any later day,
+/// so the test behaves the same whenever it runs.
 const VALID_MS: u64 = 15 * 60_000;
 
 pub async fn run() {
@@ -139,7 +139,7 @@ fn keep(cluster: &Cluster, bundle: &Signed) {
     std::fs::write(cluster.file(&format!("{}.bundle", bundle.bundle.version())), bundle.bytes()).unwrap();
 }
 
-/// Gives the third node's seat to a new machine. The former machine's log stays in the folder, as an auditor would keep it.
+/// Replaces the third node's machine. The former machine's log stays in the archive, as an auditor would keep it.
 async fn replace_third_node(cluster: &mut Cluster, active: &Signed) -> Signed {
     command(cluster, "tally audit export --out exported");
     std::fs::rename(cluster.file("exported/node-3"), cluster.file(later::FORMER_LOG)).unwrap();
@@ -153,7 +153,7 @@ async fn replace_third_node(cluster: &mut Cluster, active: &Signed) -> Signed {
     cluster.pin(2, &next);
     cluster.launch(2, &[]);
     cluster.has_learnt(2).await;
-    // The release reports the end of the hand-over a moment before it takes calls.
+    // The release reports the end of state sync shortly before it accepts calls.
     until(cluster, 2, "it takes calls", async |c: Client| c.keys().await.ok()).await;
     for i in 0..2 {
         let reaches_all =

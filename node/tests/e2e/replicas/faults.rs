@@ -18,7 +18,7 @@ use tally_domain::token::Token;
 use tally_replica::testing::{Postgres, Relay, url};
 use tally_tokenization::Call;
 
-/// Whole USDC; each payment is of one.
+/// The limit in whole USDC. Each payment is 1 USDC.
 const LIMIT: usize = 30;
 
 /// So many payments may be signed before each fault, so that the limit is reached only after the last.
@@ -70,7 +70,7 @@ async fn keep_cards(clients: Vec<Client>, progress: &Progress) -> Vec<Token> {
     tokens
 }
 
-/// Returns while more payments are under way, when some and a card have gone through.
+/// Waits until a card and a payment have succeeded, and returns while more payments are in flight.
 async fn under_way(progress: &Progress) {
     let (cards, payments) = (progress.cards.load(SeqCst), progress.payments.load(SeqCst));
     wait_until("a card is kept", async || progress.cards.load(SeqCst) > cards).await;
@@ -147,7 +147,7 @@ async fn nothing_is_lost(
     tokens: &[Token],
 ) {
     let client = cluster.client("payouts-1");
-    // An attempt that a fault has cut off may keep its room.
+    // An attempt that a fault interrupted may keep its reservation.
     assert!((LIMIT / 2..=LIMIT).contains(&paid.len()), "{} payments", paid.len());
     for (intent, signed) in paid {
         assert_eq!(recovered(signed), hot);

@@ -35,7 +35,7 @@ fn judge<'a>(tables: &dyn Tables, row: &'a ApprovalRow) -> Edits<'a> {
         return store();
     }
     let mut edits = Vec::new();
-    // A person's first rejection stays, because other nodes may have been told of it.
+    // An approver's first rejection is never replaced, because it may already have been sent to other nodes.
     if !tables.verdicts(request)?.iter().any(|known| known.person == row.person && known.verdict == row.verdict) {
         edits.push(Edit::Store);
     }

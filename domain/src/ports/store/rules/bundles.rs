@@ -1,4 +1,4 @@
-//! Bundles form one chain, and a node votes once for what follows a bundle.
+//! Bundles form a single chain, and a node votes for only one successor of each bundle.
 
 use super::{Edits, Read, Tables, require, store, unchanged};
 use crate::activation::BundleName;
@@ -44,7 +44,8 @@ pub fn edits(tables: &dyn Tables, write: &BundleWrite) -> Edits<'static> {
     }
 }
 
-/// A store without an active bundle passes: a node begins with one, so only tests of other things have none.
+/// Requires that `digest` is the active bundle. A store without an active bundle passes: a node always starts with one,
+/// so only unrelated tests have none.
 fn require_active(tables: &dyn Tables, digest: &Digest) -> Read<Option<BundleName>> {
     let active = tables.active_bundle()?.map(|active| active.name);
     require(active.is_none_or(|active| active.digest == *digest), Conflict::OtherBundle)?;

@@ -1,4 +1,4 @@
-//! Starts, peers' logs and checkpoints never go back; interrupted checks are counted.
+//! Start numbers, peers' log heads and checkpoints never decrease. Interrupted checks are counted.
 
 use super::{Edit, Edits, Tables, require, store};
 use crate::ports::store::{Conflict, InterruptedCheck};

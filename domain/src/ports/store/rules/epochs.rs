@@ -1,5 +1,6 @@
-//! A key's epochs only go forward, and a share that this node has voted for stays until that epoch or a later one is
-//! certified. So all honest holders of the latest certified epoch have their shares, whoever has seen its certificate.
+//! A key's epoch only increases. A node that has voted for an epoch keeps its share until that epoch or a later one is
+//! certified. Every honest holder of the latest certified epoch therefore has its share, regardless of which nodes have
+//! seen the quorum certificate.
 
 use super::{Edit, Edits, Tables, require, unchanged};
 use crate::Epoch;
@@ -44,7 +45,7 @@ pub fn edits<'a>(tables: &dyn Tables, record: &'a KeyRecord, write: &EpochWrite)
     Ok(vec![put(record, state)])
 }
 
-/// Requires that `next` may follow the active epoch `from`, after all that this node has voted for.
+/// Requires that `next` may follow the active epoch `from`, given the epochs that this node has already voted for.
 fn require_next(tables: &dyn Tables, rows: &[EpochRow], from: Epoch, next: &KeyRecord) -> Result<(), StoreError> {
     require(tables.key_end(&next.name)?.is_none(), Conflict::Retired)?;
     require(earlier(tables, next)?.is_some_and(|active| active.epoch == from), Conflict::StaleEpoch)?;
@@ -52,7 +53,7 @@ fn require_next(tables: &dyn Tables, rows: &[EpochRow], from: Epoch, next: &KeyR
     Ok(require(voted.all(|row| row.record.epoch < next.epoch || row.record == *next), Conflict::EpochTaken)?)
 }
 
-/// Ends the active epoch, and every change that `next` has overtaken.
+/// Marks the active epoch as replaced, and discards every pending epoch that `next` supersedes.
 fn replace(tables: &dyn Tables, rows: &[EpochRow], next: &KeyRecord) -> Edits<'static> {
     let overtaken = rows.iter().filter(|row| row.record.epoch < next.epoch && row.open_share().is_some());
     let replaced = earlier(tables, next)?.map(|active| {

@@ -1,4 +1,4 @@
-//! A freeze stops its keys from the step on that stores it, and a lifted one never freezes again.
+//! A freeze blocks its keys starting with the write batch that stores it. A lifted freeze never takes effect again.
 
 use super::{Edits, Stops, Tables, require, store, unchanged};
 use crate::ports::store::{Conflict, FreezeWrite, StoreError};
@@ -17,7 +17,7 @@ pub fn edits(tables: &dyn Tables, write: &FreezeWrite) -> Edits<'static> {
     }
 }
 
-/// Of several freezes the conflict names the widest, and among those the first by name.
+/// If several freezes cover the key, the conflict reports the one with the widest scope. Ties are broken by name.
 pub fn require_unfrozen(stops: Stops, key: &KeyName) -> Result<(), StoreError> {
     let covering = stops.freezes.into_iter().filter(|(_, scope)| scope.covers(key));
     match covering.min_by_key(|(name, scope)| (*scope != Scope::All, name.clone())) {

@@ -1,4 +1,5 @@
-//! A new machine binds itself to nothing until enough nodes have told it what binds them, and then to nothing against that.
+//! State sync rules. A new machine makes no commitment until enough peers have sent it theirs. After that, it makes no
+//! commitment that contradicts the synced state.
 
 use super::{Edit, Edits, Objections, Read, RequestRef, Tables, require, store, unchanged};
 use crate::bound::BoundRequest;
@@ -7,7 +8,7 @@ use crate::key::KeyRecord;
 use crate::ports::store::{ApprovalWrite, Conflict, FreezeWrite, HandOverWrite, KeyEndWrite, ToldName, Write};
 use crate::{Action, KeyName};
 
-/// Refuses a write that a new machine must not make yet, or not after what it was told.
+/// Rejects a write that must wait for state sync to finish, or that contradicts the synced state.
 pub fn gate(tables: &dyn Tables, write: &Write) -> Read<()> {
     if !is_gated(write) {
         return Ok(());
@@ -23,7 +24,7 @@ pub fn gate(tables: &dyn Tables, write: &Write) -> Read<()> {
             let bound = require_open(tables, (&attempt.tenant, &attempt.request))?;
             Ok(require(!bound.is_some_and(|bound| bound.has_used(attempt.attempt)), Conflict::Voted)?)
         }
-        // The machine that had this seat before may have released its partial signature.
+        // This node's previous machine may have released its partial signature.
         Write::Abandon { attempt, .. } => {
             let bound = tables.bound_request((&attempt.tenant, &attempt.request))?;
             Ok(require(!bound.is_some_and(|bound| bound.has_used(attempt.attempt)), Conflict::Released)?)
@@ -34,7 +35,7 @@ pub fn gate(tables: &dyn Tables, write: &Write) -> Read<()> {
         }
         Write::Approval(ApprovalWrite::Await(row)) => require_open(tables, (&row.tenant, &row.request)).map(drop),
         Write::PutHsmKey { name, record, .. } => require_name(tables, name, |told| told.record == *record),
-        // A key generation that is tried again makes another record.
+        // A retried key generation produces a different record.
         Write::PutPendingKey { name, request, .. } => require_name(tables, name, |told| {
             told.certificate.is_empty() && KeyRecord::from_bytes(&told.record).is_ok_and(|r| r.request_id == *request)
         }),
@@ -44,7 +45,7 @@ pub fn gate(tables: &dyn Tables, write: &Write) -> Read<()> {
 
 fn is_gated(write: &Write) -> bool {
     match write {
-        // These only stop things.
+        // Freezes and vetoes only block operations, so they need not wait for state sync.
         Write::ReserveId(id) => !matches!(id.action, Action::Freeze | Action::VetoPolicy),
         Write::Vote { .. }
         | Write::Claim { .. }
@@ -58,7 +59,7 @@ fn is_gated(write: &Write) -> bool {
     }
 }
 
-/// What was told of a request, unless that is a rejection or a cancellation.
+/// Returns the synced state of a request. Fails if that state includes a rejection or a cancellation.
 fn require_open(tables: &dyn Tables, request: RequestRef<'_>) -> Read<Option<BoundRequest>> {
     let bound = tables.bound_request(request)?;
     if let Some(objection) = bound.as_ref().and_then(|bound| bound.objection.as_ref()) {
@@ -105,8 +106,8 @@ pub fn edits(tables: &dyn Tables, write: &HandOverWrite) -> Edits<'static> {
     }
 }
 
-/// The record to keep for a [`HandOverWrite::Claim`], given the claims that its claimant has on the line. A claim that
-/// several nodes tell is kept once.
+/// Returns the record to store for a [`HandOverWrite::Claim`], given the claimant's existing reservations on the limit
+/// bucket. A reservation that several sync sources report is stored once.
 pub fn told_claim(known: &[Voted], told: &Voted) -> Voted {
     let own = || known.iter().filter(|known| known.by == told.by);
     match own().find(|known| known.intervals == told.intervals) {

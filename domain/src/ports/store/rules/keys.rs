@@ -1,4 +1,5 @@
-//! A name belongs to one key for ever; a key's end and a KEK's versions only go forward.
+//! A name belongs to one key permanently. A key's retirement and destruction cannot be reversed, and a KEK's version
+//! number only increases.
 
 use super::freezes::require_unfrozen;
 use super::{Edit, Edits, Tables, require, store, unchanged};
@@ -39,7 +40,7 @@ pub fn put_in_hsm(tables: &dyn Tables, name: &KeyName, record: &[u8]) -> Edits<'
     }
 }
 
-/// The first certificate stays: any majority proves the same.
+/// Keeps the first quorum certificate, because any majority proves the same fact.
 pub fn activate_in_hsm(tables: &dyn Tables, name: &KeyName, record: &[u8]) -> Edits<'static> {
     let key = tables.hsm_key(name)?.filter(|key| key.record == record).ok_or(Conflict::NoKey)?;
     if key.certificate.is_none() { store() } else { unchanged() }
@@ -50,7 +51,8 @@ pub fn end(tables: &dyn Tables, name: &KeyName, write: &KeyEndWrite) -> Edits<'s
     let reached = |needed| require(state >= Some(needed), Conflict::NotRetired);
     match write {
         KeyEndWrite::Certified { end, .. } if state >= Some(end.certified()) => unchanged(),
-        // A node that was away may learn of the destruction alone: its voters had the retirement.
+        // A node that was unreachable may receive the destruction without the retirement. The nodes that voted for the
+        // destruction had seen the retirement.
         KeyEndWrite::Certified { .. } => store(),
         KeyEndWrite::Destroyable => {
             reached(EndState::Retired)?;

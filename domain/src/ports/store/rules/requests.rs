@@ -11,13 +11,13 @@ pub fn reserve<'a>(tables: &dyn Tables, claim: &'a ReserveId) -> Edits<'a> {
         return set_refusal(tables, request, &known.state, None, claim.at);
     }
     require(known.yields_to(&claim.client), Conflict::RequestDigest)?;
-    // The former intent may have come further under an earlier bundle.
+    // The previous intent may have progressed further under an earlier bundle.
     let former = tables.activity(request)?;
     require(!(former.voted || former.attempted || former.waited || former.judged), Conflict::RequestDigest)?;
     Ok(vec![Edit::ReplaceIntent(claim)])
 }
 
-/// Frees an id that nothing was done for.
+/// Frees a request ID if no action has been taken for it.
 pub fn free<'a>(tables: &dyn Tables, request: RequestRef<'a>) -> Edits<'a> {
     if tables.request(request)?.is_none_or(|known| matches!(known.state, RequestState::Completed(_))) {
         return unchanged();
@@ -33,7 +33,7 @@ pub fn refuse<'a>(tables: &dyn Tables, request: RequestRef<'a>, reason: &'a str,
     set_refusal(tables, request, &state(tables, request)?, Some(reason), at)
 }
 
-/// Keeps a result even after a rejection or a cancellation: other nodes have made it, so it exists.
+/// Stores a result even after a rejection or a cancellation, because other nodes have already produced it.
 pub fn complete<'a>(tables: &dyn Tables, request: RequestRef<'a>, result: &[u8]) -> Edits<'a> {
     let progress = tables.progress(request)?.ok_or(Conflict::NoRequest)?;
     match progress.result {
@@ -49,7 +49,7 @@ pub fn state(tables: &dyn Tables, request: RequestRef<'_>) -> Read<RequestState>
     Ok(tables.request(request)?.ok_or(Conflict::NoRequest)?.state)
 }
 
-/// A result, a rejection and a cancellation stay, whatever follows.
+/// Sets or clears the failure reason. Never overwrites a result, a rejection or a cancellation.
 fn set_refusal<'a>(
     tables: &dyn Tables,
     request: RequestRef<'a>,

@@ -14,21 +14,22 @@ use crate::{Digest, FreezeName, Incarnation, KekNumber, KekState, KeyName, NodeN
 /// The outcome of a read, which fails if the engine does or a row is corrupt.
 pub type Read<T> = Result<T, StoreError>;
 
-/// An engine's rows inside a transaction, with the earlier writes of the step. SQLite answers each read with one statement.
+/// A storage engine's rows inside a transaction, including the earlier writes of the same batch. SQLite serves each
+/// read with one statement.
 pub trait Tables {
     /// One request.
     fn request(&self, request: RequestRef<'_>) -> Read<Option<RequestRow>>;
-    /// What a result finds of a request whose id is reserved.
+    /// The state needed to store a request's result, if its ID is reserved.
     fn progress(&self, request: RequestRef<'_>) -> Read<Option<Progress>>;
     /// The other rows that a request has.
     fn activity(&self, request: RequestRef<'_>) -> Read<Activity>;
     /// A request's rejection and cancellation.
     fn objections(&self, request: RequestRef<'_>) -> Read<Objections>;
-    /// Persons' verdicts on a request, ordered by person.
+    /// The approvers' verdicts on a request, ordered by approver.
     fn verdicts(&self, request: RequestRef<'_>) -> Read<Vec<ApprovalRow>>;
     /// One attempt.
     fn attempt(&self, attempt: &AttemptId) -> Read<Option<StoredAttempt>>;
-    /// Whether a presignature that was made ahead of time has served a vote.
+    /// Whether a precomputed presignature has already been used for a vote.
     fn is_spent(&self, presignature: &Digest) -> Read<bool>;
 
     /// One threshold key.
@@ -37,27 +38,27 @@ pub trait Tables {
     fn key_epochs(&self, name: &KeyName) -> Read<Vec<EpochRow>>;
     /// One HSM key.
     fn hsm_key(&self, name: &KeyName) -> Read<Option<HsmKeyRow>>;
-    /// How far this node has come with a key's end.
+    /// This node's progress in retiring or destroying a key.
     fn key_end(&self, name: &KeyName) -> Read<Option<EndState>>;
     /// The state of one version of a KEK.
     fn kek_state(&self, kek: &KeyName, number: KekNumber) -> Read<Option<KekState>>;
     /// The number of a KEK's last version.
     fn last_kek_number(&self, kek: &KeyName) -> Read<Option<KekNumber>>;
-    /// Whether a version of any KEK has this key of the token.
+    /// Whether a version of any KEK uses this HSM object ID.
     fn has_kek_id(&self, id: KekId) -> Read<bool>;
 
     /// Whether a freeze is known, in force or lifted.
     fn has_freeze(&self, name: &FreezeName) -> Read<bool>;
-    /// What may stop the use of a key.
+    /// The freezes and the retirement that may block a key.
     fn stops(&self, key: &KeyName) -> Read<Stops>;
 
-    /// The hand-over to this machine.
+    /// This machine's state sync.
     fn hand_over(&self) -> Read<Option<HandOverRow>>;
-    /// The nodes that have told it anything.
+    /// The sync sources that have sent any data.
     fn tellers(&self) -> Read<Vec<TellerRow>>;
-    /// What they have told of a request.
+    /// The synced state of a request.
     fn bound_request(&self, request: RequestRef<'_>) -> Read<Option<BoundRequest>>;
-    /// What they have told of a name.
+    /// The synced records for a key name.
     fn told_name(&self, name: &KeyName) -> Read<Vec<ToldName>>;
 
     /// The active bundle.
@@ -69,9 +70,9 @@ pub trait Tables {
     /// The nodes that have vetoed a bundle.
     fn vetoed_by(&self, bundle: &Digest) -> Read<Vec<NodeName>>;
 
-    /// The last start of a peer, or of this node.
+    /// The latest start number of a peer, or of this node.
     fn incarnation(&self, peer: Option<&NodeName>) -> Read<Option<Incarnation>>;
-    /// The longest log that a peer has shown.
+    /// The head of the longest audit log that a peer has reported.
     fn peer_head(&self, peer: &NodeName) -> Read<Option<PeerHead>>;
     /// The size of the last checkpoint.
     fn checkpoint_size(&self) -> Read<Option<u64>>;
@@ -79,32 +80,33 @@ pub trait Tables {
     fn interrupted_check(&self, key: &KeyName, peer: &NodeName) -> Read<Option<InterruptedCheck>>;
 }
 
-/// How far a request has come.
+/// The progress of a request.
 #[derive(Debug, Clone)]
 pub struct Progress {
     /// Its encoded result, if it has one.
     pub result: Option<Vec<u8>>,
-    /// It waits for persons, or has waited until it expired.
+    /// The request is pending approval, or expired while pending.
     pub waited: bool,
 }
 
-/// What has happened for a request besides its own row's state.
+/// The actions recorded for a request, apart from the state in its own row.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Activity {
-    /// This node has voted for its claims on limits, or an older program's row does not tell.
+    /// This node has voted for the request's limit reservations, or the row is from an older version that did not
+    /// record this.
     pub voted: bool,
     /// This node has voted in an attempt, or abandoned one.
     pub attempted: bool,
-    /// It waits for persons, or has waited until it expired.
+    /// The request is pending approval, or expired while pending.
     pub waited: bool,
-    /// A person has approved or rejected it.
+    /// An approver has approved or rejected the request.
     pub judged: bool,
 }
 
-/// What stops a request for good.
+/// The rejection or cancellation that permanently blocks a request.
 #[derive(Debug, Clone, Default)]
 pub struct Objections {
-    /// The first by name of the persons who have rejected it.
+    /// The approver who rejected the request. If there are several, the first by name.
     pub rejected_by: Option<PersonName>,
     /// Whether its client has cancelled it.
     pub cancelled: bool,
@@ -123,7 +125,7 @@ impl Objections {
     }
 }
 
-/// What may stop the use of a key.
+/// The freezes and the retirement that may block a key.
 #[derive(Debug, Clone)]
 pub struct Stops {
     /// Freezes in force, in any order. The engine may leave out those of other keys.
@@ -132,20 +134,20 @@ pub struct Stops {
     pub retired: bool,
 }
 
-/// An attempt with this node's vote, which outlasts the state `Voted`.
+/// An attempt and this node's vote, which remains stored after the attempt leaves the state `Voted`.
 #[derive(Debug, Clone)]
 pub struct StoredAttempt {
-    /// Encoded statement of the vote, if there is one.
+    /// The encoded signed vote, if there is one.
     pub statement: Option<Vec<u8>>,
     /// The attempt.
     pub row: AttemptRow,
 }
 
-/// The bundle that decides.
+/// The active policy bundle.
 #[derive(Debug, Clone, Copy)]
 pub struct ActiveBundle {
     /// The bundle.
     pub name: BundleName,
-    /// False for a directory of rules.
+    /// False for an unsigned directory of rules.
     pub signed: bool,
 }

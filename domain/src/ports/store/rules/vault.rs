@@ -1,7 +1,9 @@
-//! The vault's rules. Each takes the rows that decide one write, and fails with the conflict that refuses it.
+//! The card vault's write rules. Each takes the rows that one write depends on, and returns a conflict if the write is
+//! not allowed.
 //!
-//! The engine keeps what an index or a compare-and-set decides, because a read before the write would cost a statement for
-//! each card: a token or fingerprint that is taken, a full bucket, a wrapping or an import's cursor that has moved on.
+//! The storage engine enforces the conditions that an index or a compare-and-set can check, because reading first would
+//! cost one statement per card. These are: a duplicate card token or fingerprint, a full bucket, and a wrapped key or
+//! import cursor that has changed.
 
 use super::require;
 use crate::ports::store::tokens::{
@@ -10,12 +12,12 @@ use crate::ports::store::tokens::{
 use crate::token::{DataKeyNumber, DomainState, IndexKeyNumber, StoredState, Token};
 use crate::{KekNumber, UnixMillis};
 
-/// The states of its domain that a write allows.
+/// The domain states in which a write is allowed.
 #[derive(Debug, Clone, Copy)]
 pub enum Needs {
     /// Tokens are issued and used in an active domain.
     Active,
-    /// Tokens and keys are looked after in a suspended domain too.
+    /// Card tokens and keys can also be maintained in a suspended domain.
     Alive,
     /// Rows are purged from a deleted domain.
     Deleted,
@@ -33,7 +35,7 @@ pub fn check_domain(state: DomainState, needs: Needs) -> Result<(), VaultConflic
     }
 }
 
-/// A domain whose name is taken is written again only as it is, and never after its deletion.
+/// An existing domain can be written again only with identical values, and never after its deletion.
 pub fn check_same_domain(known: &DomainRow, new: &NewDomain) -> Result<(), VaultConflict> {
     let same = known.record == new.record && known.home == new.home && known.reuse == new.reuse;
     require(same && known.state != DomainState::Deleted, VaultConflict::DomainExists)
@@ -44,12 +46,12 @@ pub fn check_same_domain(known: &DomainRow, new: &NewDomain) -> Result<(), Vault
 pub struct CurrentDataKey {
     /// Its number.
     pub number: DataKeyNumber,
-    /// How often it has encrypted.
+    /// The number of encryptions under it.
     pub sealed: u64,
 }
 
-/// A new token is sealed under the current data key, and has a fingerprint under each index key in use. `earlier` tokens of
-/// the same write have used the data key too.
+/// A new card token must be encrypted under the current data key and have a fingerprint under each index key in use.
+/// `earlier` counts the preceding tokens of the same write, which also used the data key.
 pub fn check_new_token(
     new: &NewToken,
     data_key: Option<CurrentDataKey>,
@@ -63,7 +65,7 @@ pub fn check_new_token(
     require(data_key.is_none_or(|key| key.sealed.saturating_add(earlier) < DATA_KEY_SEALS_MAX), TokenConflict::Spent)
 }
 
-/// Rows are sealed anew under the current data key, as far as it may still encrypt.
+/// Rows must be re-encrypted under the current data key, within its encryption limit.
 pub fn check_reseal(data_key: Option<CurrentDataKey>, rows: &[Resealed]) -> Result<(), VaultConflict> {
     let key = data_key.filter(|key| rows.iter().all(|row| row.sealed.key == key.number)).ok_or(VaultConflict::Key)?;
     let fits = key.sealed.saturating_add(rows.len() as u64) <= DATA_KEY_SEALS_MAX;
@@ -91,7 +93,8 @@ pub fn check_not_shredded(token: TokenState) -> Result<(), TokenConflict> {
     require(token.state != StoredState::Shredded, TokenConflict::Shredded)
 }
 
-/// Decides a reveal, and gives the uses that are left after it if they are counted. A lasting reason comes before a suspension.
+/// Checks that a card token may be revealed, and returns its remaining uses if they are counted. A permanent failure is
+/// reported in preference to a suspension.
 pub fn spend(token: TokenState, at: UnixMillis) -> Result<Option<u32>, TokenConflict> {
     check_not_shredded(token)?;
     require(!is_expired(token.expires_at, at), TokenConflict::Expired)?;
@@ -105,7 +108,7 @@ pub fn next_kek(last: Option<(KekNumber, KekKind)>, kind: KekKind) -> Result<Kek
     last.filter(|(_, last)| *last == kind).map(|(number, _)| number.next()).ok_or(VaultConflict::Key)
 }
 
-/// A key's version ends only when no token or data key depends on it.
+/// A key version can be retired only when no card token or data key depends on it.
 pub fn check_unneeded(dependents: u64) -> Result<(), VaultConflict> {
     require(dependents == 0, VaultConflict::Needed { tokens: dependents })
 }
@@ -124,7 +127,7 @@ pub fn check_rotation_turns(from: Option<RotationState>, to: RotationState) -> R
     require(from == Some(needed), VaultConflict::Cursor)
 }
 
-/// A running rotation goes on behind the last token that it has done.
+/// A rotation must be running, and its cursor must move past the last card token it processed.
 pub fn check_rotation_advances(
     cursor: Option<(RotationState, Option<Token>)>,
     to: &Token,

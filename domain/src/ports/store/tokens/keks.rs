@@ -1,4 +1,4 @@
-//! KEKs of token domains, and keys that the token is to destroy.
+//! KEKs of token domains, and keys that await destruction in the HSM.
 
 use crate::kek::KekNumber;
 use crate::ports::hsm::{IndexKeyId, KekId};
@@ -10,14 +10,14 @@ use crate::token::VersionState;
 pub enum KekKind {
     /// Encrypts data keys that the node may hold for a while (KEK-E).
     Sealing,
-    /// Wraps data keys that stay in the token (KEK-W).
+    /// Wraps data keys that stay in the HSM (KEK-W).
     Wrapping,
 }
 
-/// A KEK of a token domain, as the token has it.
+/// A token domain's KEK in the HSM.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DomainKek {
-    /// Its id on the token.
+    /// Its HSM object ID.
     pub object: KekId,
     /// How it protects data keys.
     pub kind: KekKind,
@@ -38,7 +38,7 @@ pub struct DomainKekRow {
     pub made_at: UnixMillis,
 }
 
-/// A key that the token is to destroy.
+/// A key that awaits destruction in the HSM.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum DoomedKey {
     /// A KEK.

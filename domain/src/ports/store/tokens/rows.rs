@@ -18,7 +18,7 @@ pub struct DomainRow {
     pub record: Vec<u8>,
     /// The node whose HSM has its keys.
     pub home: NodeName,
-    /// Whether a card number that comes again gets the same token.
+    /// Whether a repeated card number gets the same card token.
     pub reuse: Reuse,
     /// Its state.
     pub state: DomainState,
@@ -35,7 +35,7 @@ pub struct DataKeyRow {
     pub state: VersionState,
     /// The key under its KEK, unless it is destroyed.
     pub wrapped: Option<WrappedKey>,
-    /// How often it has encrypted.
+    /// The number of encryptions under it.
     pub sealed: u64,
     /// How many tokens are under it.
     pub tokens: u64,
@@ -50,7 +50,7 @@ pub struct IndexKeyRow {
     pub number: IndexKeyNumber,
     /// Its state.
     pub state: VersionState,
-    /// Its id on the token (`CKA_ID`).
+    /// Its HSM object ID (`CKA_ID`).
     pub object: [u8; 16],
     /// When it was made.
     pub made_at: UnixMillis,
@@ -63,9 +63,9 @@ pub struct TokenRow {
     pub token: Token,
     /// Its stored state.
     pub state: StoredState,
-    /// Its sealed card number; none if the domain cannot reveal any, or the token is shredded.
+    /// Its encrypted card number. `None` if the domain allows no reveals or the card token is shredded.
     pub sealed: Option<Sealed>,
-    /// The public facts of its card number, unless it is shredded.
+    /// The non-secret attributes of its card number, unless it is shredded.
     pub about: Option<CardFacts>,
     /// The subject whose card it is.
     pub subject: Option<Subject>,
@@ -80,7 +80,7 @@ pub struct TokenRow {
 /// The kind of key that a rotation replaces.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Rotated {
-    /// The data key: rows are sealed again.
+    /// The data key: rows are re-encrypted.
     DataKey,
     /// The blind-index key: fingerprints are computed again.
     IndexKey,
@@ -89,7 +89,7 @@ pub enum Rotated {
 /// State of a rotation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum RotationState {
-    /// It goes on, also after a restart.
+    /// The rotation is in progress, and continues after a restart.
     Running,
     /// It waits to be resumed.
     Paused,
@@ -102,7 +102,7 @@ pub enum RotationState {
 pub struct RotationRow {
     /// The kind of key that it replaces.
     pub what: Rotated,
-    /// The key version that it leads to.
+    /// The target key version.
     pub to: u32,
     /// Its state.
     pub state: RotationState,
@@ -119,11 +119,11 @@ pub struct RotationRow {
 /// Progress of an import.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ImportRow {
-    /// The domain that it fills.
+    /// The target domain.
     pub domain: TokenDomain,
-    /// Names the import: id of the request that began it.
+    /// The ID of the request that started the import, which identifies it.
     pub import: RequestId,
-    /// SHA-256 of the imported file, so that another file is not taken for the rest of this one.
+    /// SHA-256 of the imported file, so that the import cannot be resumed with a different file.
     pub source: [u8; 32],
     /// Lines that are done.
     pub lines: u64,
@@ -133,7 +133,7 @@ pub struct ImportRow {
     pub updated_at: UnixMillis,
 }
 
-/// Durable state of the vault. Reads see every step whose future was ready before they began.
+/// Durable state of the card vault. A read sees every write batch whose future completed before the read began.
 pub trait Vault: HomeBackupStore {
     /// One domain.
     ///
@@ -171,7 +171,7 @@ pub trait Vault: HomeBackupStore {
     /// [`StoreError`].
     fn has_rows(&self, domain: &TokenDomain) -> Result<bool, StoreError>;
 
-    /// Keys that the token has yet to destroy.
+    /// Keys that await destruction in the HSM.
     ///
     /// # Errors
     /// [`StoreError`].
@@ -183,13 +183,13 @@ pub trait Vault: HomeBackupStore {
     /// [`StoreError`].
     fn token(&self, domain: &TokenDomain, token: &Token) -> Result<Option<TokenRow>, StoreError>;
 
-    /// Tokens of a domain behind `after`, in order, at most `limit`. Includes shredded ones.
+    /// Up to `limit` card tokens of a domain that follow `after`, in order. Includes shredded ones.
     ///
     /// # Errors
     /// [`StoreError`].
     fn tokens(&self, domain: &TokenDomain, after: Option<&Token>, limit: u32) -> Result<Vec<TokenRow>, StoreError>;
 
-    /// Tokens of one subject behind `after`, in order, at most `limit`.
+    /// Up to `limit` card tokens of one subject that follow `after`, in order.
     ///
     /// # Errors
     /// [`StoreError`].
@@ -229,6 +229,6 @@ pub trait Vault: HomeBackupStore {
     /// Removes overwritten and deleted data from the write-ahead log too, so that no file of the store holds it.
     ///
     /// # Errors
-    /// [`StoreError::Unavailable`] when a reader was in the way; ask again.
+    /// [`StoreError::Unavailable`] if a reader blocked the operation. The caller should retry.
     fn forget(&self) -> Result<(), StoreError>;
 }
