@@ -1,4 +1,5 @@
-//! Searches a million made requests, beside a plain read of the index's file. Prints the rows of docs/reference/benchmarks.md.
+//! Searches a million synthetic requests, with a plain read of the index file as the baseline. Prints the rows of
+//! docs/reference/benchmarks.md.
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a measurement fails loudly, and prints")]
 
 use serde_json::json;

@@ -1,4 +1,4 @@
-//! What an approver should know of a request's payees. It is advice of one node, and no part of what is signed.
+//! Warnings for an approver about a request's payees. They come from a single node and are not part of the signed text.
 
 use crate::error::ActivityError;
 use crate::index::Index;
@@ -8,17 +8,18 @@ use serde::Serialize;
 use std::collections::BTreeSet;
 use tally_policy::{Bundle, likeness};
 
-/// Most payees that advice names; of a payroll's first run all are new.
+/// Maximum number of payees in each list. In the first run of a payroll, every payee is new.
 const NAMED_MAX: usize = 100;
 
-/// What stands out among the payees.
+/// The payees that deserve an approver's attention.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct Advice {
-    /// How many of them this key has never signed a payment to.
+    /// Number of new payees, to which this key has never signed a payment.
     pub first_count: usize,
-    /// The first of those.
+    /// The new payees, up to `NAMED_MAX`.
     pub first: Vec<String>,
-    /// Payees, each with another address that begins and ends alike: one on a list, or one that this key has paid.
+    /// Pairs of a payee and a lookalike address with the same start and end. The lookalike is on a list or has been
+    /// paid by this key.
     pub alike: Vec<(String, String)>,
 }
 

@@ -1,6 +1,6 @@
-//! Amounts as decimal text, compared and added exactly: 256 bits fit no number of SQLite.
+//! Exact comparison and addition of amounts as decimal text, because no SQLite numeric type holds 256 bits.
 
-/// Digits before and after the point. 2^256 has 78, and no sum of requests has 20 more.
+/// Maximum digits before and after the decimal point. 2^256 has 78 digits, and summing requests adds fewer than 20.
 const WHOLE_DIGITS: usize = 99;
 const PLACES: usize = 78;
 

@@ -6,7 +6,7 @@ use crate::language::Language;
 use crate::search::{Filter, Payment, Scope};
 use tally_domain::UnixMillis;
 
-/// Requests that are read at once, and the bytes from which a part ends with its request.
+/// Number of requests read per chunk, and the size at which a chunk ends after the current request.
 const PAGE: u32 = 200;
 const PART_BYTES: usize = 256 * 1024;
 
@@ -30,8 +30,9 @@ const HEADINGS: [&str; 16] = [
 ];
 
 impl Index {
-    /// A part of the file, newest first, and `after` for the next; that is empty at the end. The first part, with
-    /// an empty `after`, has the byte-order mark by which Excel knows UTF-8, and the headings.
+    /// Returns one chunk of the file, newest request first, and the `after` cursor for the next chunk. The cursor is
+    /// empty at the end. The first chunk (empty `after`) starts with a byte-order mark, which Excel needs to detect
+    /// UTF-8, and the headings.
     ///
     /// # Errors
     /// [`ActivityError`].
@@ -84,9 +85,11 @@ pub(crate) fn moment(time: i64) -> String {
     UnixMillis(time.cast_unsigned()).to_string().replace('T', " ").chars().take("2026-12-01 08:00:00".len()).collect()
 }
 
-/// A text that stays text. A spreadsheet runs what begins like a formula (OWASP, "CSV Injection"), also in the wide forms
-/// of East Asia, and turns what has no word in it into a number or a date. An apostrophe before it stops both. Where
-/// the separator is `;` it would split at that too, so a formula after one gets the same.
+/// Escapes a cell so that spreadsheets treat it as text.
+///
+/// A spreadsheet executes cells that start like a formula (OWASP, "CSV Injection"), including full-width East Asian
+/// forms. It also converts cells without words to numbers or dates. A leading apostrophe prevents both. Some locales
+/// split cells at `;`, so a formula after a semicolon is escaped too.
 fn cell(text: &str) -> String {
     let is_formula = |part: &str| {
         part.trim_start_matches([' ', '"']).starts_with(['=', '+', '-', '@', '\t', '\r', '＝', '＋', '－', '＠'])

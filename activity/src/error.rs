@@ -1,25 +1,25 @@
-//! What can go wrong with the index.
+//! Errors of the activity index.
 
 use tally_domain::{Reason, Refusal};
 
-/// Why there is no answer.
+/// The reason that an index operation failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ActivityError {
-    /// The index's database.
+    /// The index database failed.
     #[error("the index of the log: {0}")]
     Database(#[from] rusqlite::Error),
-    /// Its file.
+    /// The index file could not be accessed.
     #[error("the file of the log's index: {0}")]
     File(#[from] std::io::Error),
-    /// The log itself.
+    /// The audit log could not be read.
     #[error("the log: {0}")]
     Log(Refusal),
-    /// A field of a search.
+    /// A search field is invalid.
     #[error("`{field}` must be {want}")]
     Filter {
-        /// Its name.
+        /// The field's name.
         field: &'static str,
-        /// How a valid one looks.
+        /// A description of the valid values.
         want: &'static str,
     },
 }

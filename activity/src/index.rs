@@ -1,4 +1,4 @@
-//! The index's file, and how it follows the log.
+//! Opens the index file and keeps it up to date with the audit log.
 
 use crate::error::ActivityError;
 use crate::take::{Taken, take};
@@ -9,12 +9,12 @@ use std::path::Path;
 use tally_domain::{Digest, RequestId, Tenant};
 use tally_events::{CloudEvent, Kind, Log, Position, Reader};
 
-/// A file with another number is made anew: nothing is ever migrated.
+/// Schema version. A file with a different version is rebuilt, never migrated.
 const VERSION: u32 = 1;
 
-/// `request` has all that a search reads in one narrow row, so that the worst search is one pass over it. `groups` are
-/// those that were asked, each between commas; `low` and `high` are its least and greatest payment, sortable; `payees`
-/// and `words` are in lower case.
+/// `request` holds everything that a search reads in one narrow row, so the worst case is a single table scan. `groups`
+/// lists the groups asked for approval, each enclosed in commas. `low` and `high` are the smallest and largest payment
+/// in sortable form. `payees` and `words` are in lower case.
 const SCHEMA: &str = "
     CREATE TABLE position (leaf INTEGER NOT NULL, hash BLOB NOT NULL) STRICT;
     CREATE TABLE request (
@@ -51,7 +51,7 @@ pub struct Index {
 }
 
 impl Index {
-    /// Opens the file. One that is missing, damaged or of another version is made anew, and empty.
+    /// Opens the index file. Creates an empty one if the file is missing, corrupt or of a different version.
     ///
     /// # Errors
     /// [`ActivityError`].
@@ -81,12 +81,12 @@ impl Index {
     }
 
     fn connect(path: &Path) -> Result<Option<Self>, ActivityError> {
-        // It has clients' notes, so it is as private as the store.
+        // The index contains clients' notes, so it must be as private as the store.
         OpenOptions::new().append(true).create(true).mode(0o600).open(path)?;
         let connection = Connection::open(path)?;
         connection.set_prepared_statement_cache_capacity(64);
         connection.pragma_update_and_check(None, "journal_mode", "WAL", |_| Ok(()))?;
-        // A power cut may take the last commits, which are then read again.
+        // A power failure may lose the last commits. Their entries are then read from the log again.
         connection.pragma_update(None, "synchronous", "NORMAL")?;
         match connection.pragma_query_value(None, "user_version", |row| row.get::<_, u32>(0))? {
             0 => connection.execute_batch(&format!("BEGIN; {SCHEMA} PRAGMA user_version = {VERSION}; COMMIT"))?,
@@ -96,8 +96,8 @@ impl Index {
         Ok(Some(Self { connection }))
     }
 
-    /// Takes the next page of the log's leaves before `end`; gives how many leaves the index has then. If the log is not
-    /// the one that was read, as after a restore, it begins again.
+    /// Indexes the next page of audit log entries before `end`, and returns the total number of entries indexed. Starts
+    /// over if the log differs from the one indexed so far, for example after a restore.
     ///
     /// # Errors
     /// [`ActivityError`].
@@ -130,7 +130,7 @@ impl Index {
         Ok(page.next.leaf)
     }
 
-    /// Takes events that come from no log, in one step: made data, for tests and measurements.
+    /// Inserts synthetic events in one transaction, for tests and benchmarks.
     ///
     /// # Errors
     /// [`ActivityError`].
@@ -155,7 +155,7 @@ fn particulars(
 }
 
 impl ActivityError {
-    /// Whether the file is damaged, so that only a new one helps.
+    /// Whether the file is corrupt and must be rebuilt.
     pub fn is_damage(&self) -> bool {
         let Self::Database(error) = self else { return false };
         matches!(error.sqlite_error_code(), Some(ErrorCode::DatabaseCorrupt | ErrorCode::NotADatabase))

@@ -1,4 +1,4 @@
-//! The words of reports and of CSV, in English and Simplified Chinese.
+//! Labels for reports and CSV files, in English and Simplified Chinese.
 
 /// A language.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Deserialize)]
@@ -112,7 +112,7 @@ impl Language {
         }
     }
 
-    /// One of our own words, given in English.
+    /// Translates a built-in English label into this language.
     pub(crate) fn say(self, english: &str) -> String {
         let found = CHINESE.iter().find(|(word, _)| self == Self::Chinese && *word == english);
         found.map_or(english, |(_, chinese)| chinese).to_owned()

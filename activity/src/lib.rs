@@ -1,8 +1,8 @@
-//! An index of one node's log, for people who look something up.
+//! A search index over one node's audit log.
 //!
-//! Does: takes the log's events into a SQLite file of its own ([`Index`]), finds requests and tells their stories, knows
-//! who has been paid before, and writes reports and CSV.
-//! Does not: decide anything. The file is no part of what a node must keep: it is made again from the log.
+//! Does: copies the log's events into a separate SQLite file ([`Index`]), finds requests and their histories, tracks
+//! previous payees, and writes reports and CSV. Does not: decide anything. The file is disposable, because it can be
+//! rebuilt from the log.
 
 mod advice;
 mod amount;

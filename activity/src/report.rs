@@ -1,4 +1,4 @@
-//! A period in tables, from one pass over its events.
+//! Builds the report tables for a period in one pass over its events.
 
 mod html;
 
@@ -13,35 +13,35 @@ use serde::Serialize;
 use std::collections::{BTreeMap, VecDeque};
 use tally_domain::{Digest, NodeName, Reason, UnixMillis};
 
-/// Most changes that one table lists: some pages of print.
+/// Maximum number of changes listed in one table, which is several printed pages.
 const LISTED_MAX: usize = 500;
 
-/// From one moment up to another.
+/// A time range.
 #[derive(Debug, Clone, Copy)]
 pub struct Period {
-    /// The first moment of it.
+    /// The start, inclusive.
     pub since: UnixMillis,
-    /// The first after it.
+    /// The end, exclusive.
     pub until: UnixMillis,
 }
 
 /// The log that a report is made from.
 #[derive(Debug, Clone)]
 pub struct Root {
-    /// Whose it is.
+    /// The node that owns the log.
     pub node: NodeName,
-    /// Its leaves.
+    /// Number of log entries.
     pub size: u64,
-    /// Their Merkle root.
+    /// Merkle root of those entries.
     pub root: Digest,
-    /// The node's signed note on both.
+    /// The node's signed checkpoint over the size and root.
     pub checkpoint: String,
 }
 
-/// One table. All is text, in the report's language.
+/// One table of a report. All cells are text in the report's language.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Table {
-    /// Its name for programs, the same in each language.
+    /// Machine-readable name, the same in every language.
     pub id: &'static str,
     /// Its heading.
     pub title: String,
@@ -51,7 +51,7 @@ pub struct Table {
     pub rows: Vec<Vec<String>>,
     /// The column whose whole numbers are drawn as bars.
     pub bars: Option<usize>,
-    /// What is said below it, or empty.
+    /// A remark shown below the table. May be empty.
     pub remark: String,
 }
 
@@ -73,11 +73,11 @@ struct Counts {
     refusals: BTreeMap<(String, String), u64>,
     persons: BTreeMap<String, [u64; 2]>,
     limits: BTreeMap<String, [u64; 2]>,
-    /// Of rules, of keys, and backups; each with whether some are left out.
+    /// Rows for policy changes, key changes and backups. The flag is set if the list was truncated.
     changes: [(VecDeque<Vec<String>>, bool); 3],
 }
 
-/// Leaf, time, kind, key, who and detail.
+/// Log position, time, kind, key, actor and detail.
 type Event = (i64, i64, String, Option<String>, String, String);
 
 impl Counts {
@@ -119,7 +119,7 @@ impl Counts {
 }
 
 impl Index {
-    /// What has happened in a period, as far as a scope shows it and the log of `root` has it.
+    /// Builds a report of the events in `period` that are visible in `scope` and covered by `root`.
     ///
     /// # Errors
     /// [`ActivityError`].

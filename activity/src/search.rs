@@ -1,4 +1,4 @@
-//! Finds requests, and tells their stories.
+//! Request search and request histories.
 
 use crate::amount::sortable;
 use crate::error::ActivityError;
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use tally_domain::{RequestId, Tenant};
 use tally_policy::Sight;
 
-/// How a request can stand. `signed` also finds the three after it, which are a client's word.
+/// The states of a request. A search for `signed` also matches the three states after it, which clients report.
 pub const STATES: [&str; 12] = [
     "asked",
     "permitted",
@@ -25,44 +25,44 @@ pub const STATES: [&str; 12] = [
     "unpaid",
 ];
 
-/// Longest text that is searched for: a note has as many bytes.
+/// Maximum length of a search text. It equals the maximum length of a note.
 const TEXT_MAX_BYTES: usize = 256;
 
-/// Events of a story: a request that is refused again and again has no end of them.
+/// Maximum number of events in a request's history. Repeated denials could otherwise make it arbitrarily long.
 const STORY_MAX: u32 = 200;
 
-/// Whose requests somebody may see.
+/// The requests that a caller may see.
 #[derive(Debug, Clone)]
 pub enum Scope {
-    /// An auditor: all.
+    /// An auditor sees all requests.
     All,
-    /// A client: its tenant's.
+    /// A client sees the requests of its tenant.
     Tenant(Tenant),
-    /// A person.
+    /// A console user sees the requests in their views and those that asked their groups for approval.
     Person(Sight),
 }
 
-/// What is searched for; all that is given must hold. Texts are found anywhere, in any case.
+/// Search criteria. Every field that is set must match. Texts match as case-insensitive substrings.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Filter {
-    /// Asked for from this time on, in Unix milliseconds.
+    /// Matches requests submitted at or after this time, in Unix milliseconds.
     pub since: Option<u64>,
-    /// And before this one.
+    /// Matches requests submitted before this time.
     pub until: Option<u64>,
     /// One of [`STATES`].
     pub state: String,
     /// The key's name.
     pub key: String,
-    /// In a payee's address or name.
+    /// Text in a payee's address or name.
     pub payee: String,
-    /// In the note.
+    /// Text in the note.
     pub note: String,
-    /// In either; or the whole id of the request or of its transaction.
+    /// Text in a payee or the note, or a complete request ID or transaction ID.
     pub text: String,
-    /// One payment is of at least so many whole units.
+    /// Minimum amount, in whole units, that one of the request's payments must have.
     pub least: String,
-    /// And the same one of at most so many.
+    /// Maximum amount of that same payment.
     pub most: String,
 }
 
@@ -76,12 +76,12 @@ pub struct Payment {
     pub payee: String,
 }
 
-/// A request as the index has it. A text is empty where there is none.
+/// An indexed request. Absent text fields are empty.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Entry {
     #[serde(skip)]
     pub(crate) place: i64,
-    /// When this node first heard of it, in Unix milliseconds.
+    /// The time when this node first saw the request, in Unix milliseconds.
     pub time: i64,
     /// Its tenant.
     pub tenant: String,
@@ -89,53 +89,53 @@ pub struct Entry {
     pub id: String,
     /// The digest of its intent, in hex.
     pub intent: String,
-    /// Who asks.
+    /// The requesting client.
     pub client: String,
-    /// For what.
+    /// The requested action.
     pub action: String,
-    /// With which key.
+    /// The key's name.
     pub key: String,
     /// One of [`STATES`].
     pub state: String,
     /// The rule of the last decision.
     pub rule: String,
-    /// The word of a refusal, or what a person gave for a rejection.
+    /// The error code of a denial or failure, or an approver's reason for a rejection.
     pub reason: String,
     /// The client's note.
     pub note: String,
-    /// The beginning of what it signs, in words.
+    /// The start of the human-readable summary of the content to sign.
     pub summary: String,
     /// Its transaction on the chain or at the bank.
     pub transaction: String,
     /// How many payments it has.
     pub payment_count: i64,
-    /// The first of them.
+    /// The first payments, up to the number that the caller asked for.
     pub payments: Vec<Payment>,
 }
 
 impl Entry {
-    /// Names it as the end of a page.
+    /// Returns the pagination cursor for a page that ends with this entry.
     pub fn token(&self) -> String {
         format!("{}/{}", self.tenant, self.id)
     }
 }
 
-/// One step of a request's story.
+/// One event in a request's history.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Happening {
-    /// Its leaf in the log.
+    /// Position of its audit log entry.
     pub leaf: i64,
     /// In Unix milliseconds.
     pub time: i64,
     /// The event's type, such as `request.approved`.
     pub kind: String,
-    /// The person, client, rule or limit.
+    /// The approver, client, rule or limit.
     pub who: String,
-    /// The reason, progress, percentage or end.
+    /// The reason, progress, percentage or deadline.
     pub detail: String,
 }
 
-/// Conditions of a query on `request`, with their values. No text of a user gets into the SQL itself.
+/// Conditions of a query on `request`, with their bound values. User input is never interpolated into the SQL.
 #[derive(Default)]
 pub(crate) struct Conditions {
     all: Vec<String>,
@@ -143,7 +143,7 @@ pub(crate) struct Conditions {
 }
 
 impl Conditions {
-    /// The placeholder of a value.
+    /// Binds a value and returns its placeholder.
     pub(crate) fn bind(&mut self, value: impl Into<Value>) -> String {
         self.values.push(value.into());
         format!("?{}", self.values.len())
@@ -161,7 +161,8 @@ impl Conditions {
         format!("{column} IN ({})", bound.join(", "))
     }
 
-    /// What a scope shows of a table with `tenant` and `key`; of `request` also what has asked the person's groups.
+    /// Returns the SQL condition that restricts a table with `tenant` and `key` columns to `scope`. On `request`, it
+    /// also admits requests that asked one of the console user's groups for approval.
     pub(crate) fn shown(&mut self, scope: &Scope, table: &str) -> String {
         let [tenant, key] = ["tenant", "key"].map(|column| format!("{table}.{column}"));
         let sight = match scope {
@@ -243,7 +244,7 @@ impl Conditions {
     }
 }
 
-/// A text as the index has it: in lower case, and an IBAN without the spaces that people write into it.
+/// Normalises a search text to match the index: lower case, and without spaces if it is an IBAN.
 fn folded(text: &str) -> String {
     let iban = tally_domain::Account::iban(&text.split_whitespace().collect::<String>().to_uppercase());
     iban.map_or_else(|| text.trim().to_lowercase(), |iban| iban.as_str().to_lowercase())
@@ -292,8 +293,8 @@ fn entry(row: &Row<'_>) -> rusqlite::Result<Entry> {
 }
 
 impl Index {
-    /// The newest requests that a filter finds, each with its first `payments`. `after` is the [`Entry::token`] of the
-    /// last one of the page before, or empty.
+    /// Returns the newest matching requests, each with up to `payments` payments. `after` is the [`Entry::token`] of
+    /// the last entry of the previous page, or empty.
     ///
     /// # Errors
     /// [`ActivityError`].
@@ -318,7 +319,7 @@ impl Index {
         self.entries(&format!("seq IN ({found})"), conditions.values, payments)
     }
 
-    /// One request, if the scope shows it.
+    /// Returns one request, if it is visible in `scope`.
     ///
     /// # Errors
     /// [`ActivityError`].
@@ -357,7 +358,7 @@ impl Index {
             .collect::<Result<_, _>>()?)
     }
 
-    /// What has happened to a request, in order; of a very long story the end.
+    /// Returns a request's history, oldest event first. A very long history is cut to its most recent events.
     ///
     /// # Errors
     /// [`ActivityError`].

@@ -1,4 +1,4 @@
-//! What one event changes in the index.
+//! Applies one event to the index.
 
 use crate::amount::sortable;
 use crate::error::ActivityError;
@@ -8,21 +8,21 @@ use tally_domain::{Reason, UnixMillis};
 use tally_events::{Kind, Particulars};
 use tally_policy::likeness;
 
-/// As much of a request's summary as a list shows.
+/// Maximum length of a request summary shown in a list.
 const SUMMARY_MAX_CHARS: usize = 300;
 
-/// An event as the index takes it.
+/// An event to be indexed.
 #[derive(Debug, Clone)]
 pub struct Taken {
     /// Its type.
     pub kind: Kind,
-    /// Its leaf.
+    /// Position of its audit log entry.
     pub leaf: u64,
-    /// When that was written.
+    /// The time when the entry was written.
     pub time: UnixMillis,
     /// Its `data`, as `docs/events.schema.json` has it.
     pub data: Value,
-    /// Why a person rejects.
+    /// The approver's reason, if the event is a rejection.
     pub reason: String,
 }
 
@@ -39,7 +39,7 @@ impl Taken {
             .unwrap_or_default()
     }
 
-    /// Who or what it names, and what else a story or a report says of it.
+    /// Returns the `who` and `detail` columns, which histories and reports display.
     fn words(&self) -> (String, String) {
         let (who, detail) = match self.kind {
             Kind::Rejected => return (self.any("person"), self.reason.clone()),
@@ -83,8 +83,8 @@ pub(crate) fn take(
     Ok(())
 }
 
-/// The request's number, which it gets now if it is new. `None` for an event that names no request, or another intent
-/// than the one that has the id.
+/// Returns the request's sequence number, inserting the request if it is new. Returns `None` if the event names no
+/// request, or if its request ID belongs to a different intent.
 fn request(
     c: &Connection,
     taken: &Taken,
@@ -96,7 +96,7 @@ fn request(
     match known {
         _ if tenant.is_empty() => return Ok(None),
         Some((seq, known, _)) if known == intent => return Ok(Some(seq)),
-        // The one refusal that leaves an id free.
+        // This is the only error that leaves a request ID free for reuse.
         Some((seq, _, reason)) if reason == Reason::ValidityTooLong.as_str() => {
             for table in ["request", "detail", "payment", "event"] {
                 c.execute(&format!("DELETE FROM {table} WHERE seq = ?1"), [seq])?;
@@ -136,8 +136,8 @@ fn request(
     Ok(Some(seq))
 }
 
-/// How final a state is. A request never goes back to a lower one: a node may hear late, or tell `expired` of what others
-/// have signed.
+/// Ranks states by finality. A request never moves to a lower rank, because a node may receive events late, or report
+/// `expired` for a request that other nodes signed.
 fn finality(state: &str) -> u8 {
     match state {
         "sent" | "final" | "unpaid" => 4,
@@ -172,7 +172,7 @@ fn advance(c: &Connection, seq: i64, taken: &Taken) -> Result<(), ActivityError>
         .execute(params![seq, state, groups])?;
     let rule = ways.clone().find_map(|way| way.get("rule")?.as_str()).unwrap_or(taken.text("rule"));
     let reason = if taken.kind == Kind::Rejected { &taken.reason } else { taken.text("reason") };
-    // An id that the node has computed of the signed transaction stays, whatever a client says.
+    // A transaction ID that the node computed from the signed transaction overrides any that a client reports.
     let sql = "UPDATE detail SET rule = iif(?2 = '', rule, ?2), reason = ?3, reported = ?5, transaction_id = coalesce(
                    (SELECT detail FROM event WHERE seq = ?1 AND kind = 'request.signed' AND detail NOT IN ('', 'null')),
                    nullif(?4, ''), transaction_id)

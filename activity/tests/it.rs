@@ -1,4 +1,4 @@
-//! The index over made events: search, who sees what, advice, CSV and reports.
+//! Tests the index with synthetic events: search, visibility, advice, CSV and reports.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests fail loudly")]
 
 use serde_json::{Value, json};
@@ -19,7 +19,7 @@ fn paid(amount: &str, to: &str, payee: &str) -> Payout {
     Payout { asset, amount: Some(amount.into()), contract: None, item: None, units: 0.into(), to: to.into(), payee }
 }
 
-/// Request n is asked on day n.
+/// Builds the test index. Request n is submitted on day n.
 fn made() -> Made {
     let needs = |group: &str| json!({ "needs": [[{ "rule": "large", "groups": { group: 1 } }]] });
     let reported =

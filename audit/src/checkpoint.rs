@@ -1,4 +1,4 @@
-//! Checkpoints (c2sp.org/tlog-checkpoint): the signed statement of how long a log is and what its root is.
+//! Checkpoints (c2sp.org/tlog-checkpoint): a signature over a log's size and root hash.
 
 use crate::merkle::Frontier;
 use crate::note::{self, BadNote};
@@ -7,10 +7,10 @@ use base64::engine::general_purpose::STANDARD;
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::{ClusterId, Digest, NodeName};
 
-/// How long a log is, and the root over its leaves.
+/// A log's size and Merkle root.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Checkpoint {
-    /// Which log: [`origin`] for a node's.
+    /// Identifies the log. For a node's log, see [`origin`].
     pub origin: String,
     /// Number of leaves.
     pub size: u64,
@@ -39,7 +39,7 @@ impl Checkpoint {
         note::assemble(&self.text(), name, key, signature)
     }
 
-    /// Checks a signed note and reads it strictly: three lines and no more, of the expected log.
+    /// Verifies a signed note and parses it strictly. It must have exactly three lines and the expected origin.
     ///
     /// # Errors
     /// [`BadNote`].
@@ -59,7 +59,7 @@ impl Checkpoint {
             size: lines.next()?.parse().ok()?,
             root: Digest::from_slice(&STANDARD.decode(lines.next()?).ok()?)?,
         };
-        // Writing it again refuses `+7`, `007`, further lines and a missing last newline.
+        // Comparing with the re-encoded text rejects `+7`, `007`, extra lines and a missing final newline.
         (!this.origin.is_empty() && this.text() == text).then_some(this)
     }
 }

@@ -1,8 +1,8 @@
 //! The events of a node's log. A node writes each one before its effect leaves the node (S-3.3, S-5.1).
 //!
-//! A leaf is canonical protobuf behind a version field: [`Event::from_leaf`] accepts exactly what [`Event::to_leaf`]
-//! gives, so a leaf has one reading and a reading has one leaf. No field can hold a share, a nonce, a partial signature or
-//! anything that was wrapped: of those only digests are kept (S-5.5).
+//! An audit log entry (a Merkle leaf) is canonical protobuf that starts with a version field. [`Event::from_leaf`]
+//! accepts exactly the output of [`Event::to_leaf`], so entries and events map one to one. No field can hold a share, a
+//! nonce, a partial signature or wrapped data. Only their digests are stored (S-5.5).
 
 mod approval;
 mod bundle;
@@ -33,22 +33,22 @@ use tally_domain::{
     Attempt, ClientId, DerivationPath, Digest, Epoch, Incarnation, KeyName, NodeName, RequestId, Tenant, UnixMillis,
 };
 
-/// Version of the leaf format, the first field of every leaf.
+/// Version of the audit log entry format. It is the first field of every entry.
 pub const LEAF_VERSION: u32 = 1;
 
-/// Largest leaf. The largest real one carries a client's envelope (64 KiB) or a key certificate of 16 nodes (about as
-/// much); the rest is room for later kinds.
+/// Maximum size of an audit log entry. The largest real entries carry a client's envelope (64 KiB) or a key certificate
+/// of 16 nodes (about the same). The rest is headroom for future event kinds.
 pub const LEAF_MAX_BYTES: usize = 1024 * 1024;
 
-/// Bytes of detached content in one leaf: no more than an intent has, so that readers of the log need no larger pages.
+/// Bytes of detached content per entry. This is no more than an intent's size, so log readers need no larger pages.
 pub const CONTENT_PIECE_BYTES: usize = 64 * 1024;
 
-/// One leaf: which node, in which of its starts, when, and what.
+/// One audit log entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Event {
     /// The node whose log this is.
     pub node: NodeName,
-    /// Which start of the node.
+    /// The run of the node that wrote the entry.
     pub incarnation: Incarnation,
     /// The node's own clock.
     pub time: UnixMillis,
@@ -59,7 +59,7 @@ pub struct Event {
 /// The kinds of events, each with its data.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum What {
-    /// The node started; the first leaf of every incarnation.
+    /// The node started. This is the first entry of every incarnation.
     Boot {
         /// The identity key's certificate for the boot key of this start.
         boot_cert: Envelope,
@@ -68,7 +68,7 @@ pub enum What {
         /// Version of the program.
         version: String,
     },
-    /// A signed intent came in; nothing about it has been believed yet.
+    /// A signed intent was received. It has not been verified yet.
     IntentReceived {
         /// The envelope, as received.
         envelope: Envelope,
@@ -77,15 +77,15 @@ pub enum What {
         /// [`tally_domain::dsse::content_digest`] of the envelope.
         digest: Digest,
     },
-    /// A piece of content that travelled beside an intent. The pieces follow each other, once in a log, before the first
-    /// intent that names the content.
+    /// A chunk of detached content, which was sent alongside an intent. The chunks are logged once, consecutively,
+    /// before the first intent that refers to the content.
     Content {
-        /// Which content.
+        /// The content's ID.
         id: ContentId,
-        /// [`CONTENT_PIECE_BYTES`] of it, or the rest.
+        /// The chunk: [`CONTENT_PIECE_BYTES`] bytes, or fewer for the last one.
         piece: Vec<u8>,
     },
-    /// This node decided about an intent.
+    /// This node made a policy decision on an intent.
     Decided {
         /// Tenant of the request.
         tenant: Tenant,
@@ -93,13 +93,13 @@ pub enum What {
         request_id: RequestId,
         /// Digest of the intent that was decided about.
         intent_digest: Digest,
-        /// Permitted or refused, and by what.
+        /// The decision, with its rule or reason.
         verdict: Verdict,
         /// The policy bundle that decided.
         bundle: Digest,
-        /// The request as this node decoded it, in words for people.
+        /// Human-readable summary of the request as this node decoded it.
         summary: String,
-        /// The lines that it is charged on; none where no limit applies.
+        /// The limit buckets that the request is charged to. Empty if no limit applies.
         limits: Vec<LineStood>,
     },
     /// This node voted.
@@ -113,19 +113,20 @@ pub enum What {
         tenant: Tenant,
         /// The request.
         request_id: RequestId,
-        /// Which try.
+        /// The attempt number.
         attempt: Attempt,
-        /// The votes of all of S that demanded it.
+        /// The quorum certificate that required the release: the votes of the whole signer set S.
         certificate: Certificate,
         /// Digest of the partial signature; never the partial itself.
         partial_digest: Digest,
     },
-    /// A quorum has agreed that limits leave room for what this node is about to do alone; it is done after this leaf.
+    /// A quorum has agreed that the limits have budget for an operation that this node performs alone. The operation
+    /// runs after this entry is written.
     Certified {
-        /// The votes, which say what it is.
+        /// The votes, which identify the operation.
         certificate: Certificate,
     },
-    /// A node promised never to release for an attempt.
+    /// A node promised never to release a partial signature for an attempt.
     Abandoned {
         /// The promise.
         statement: Statement,
@@ -153,41 +154,42 @@ pub enum What {
         /// Their signatures.
         certificate: KeyCertificate,
     },
-    /// This node has given a name to a key of an HSM, its own or another node's, and gives it to no other.
+    /// This node has reserved a name for an HSM key, its own or another node's, and will not assign it to any other
+    /// key.
     HsmKeyPending {
         /// [`tally_domain::HsmKeyRecord::to_bytes`].
         record: Vec<u8>,
     },
-    /// A majority of nodes, the home among them, has given a key of an HSM its name.
+    /// A majority of nodes, including the home node, has agreed on the name of an HSM key.
     HsmKeyActive {
         /// Their signatures.
         certificate: HsmKeyCertificate,
     },
     /// A KEK has a new version.
     KekMade(KekMade),
-    /// Something became of a version of a KEK.
+    /// A KEK version changed state.
     KekChanged(KekChanged),
-    /// A key with one home was restored from a backup.
+    /// A key that has a home node was restored from a backup.
     HomeRestored(HomeRestored),
-    /// A KEK has wrapped or opened something.
+    /// A KEK wrapped or unwrapped data.
     Wrapped(Wrapped),
-    /// Something became of a token domain.
+    /// A token domain changed.
     DomainChanged(DomainChanged),
-    /// Something was done with cards and tokens.
+    /// An operation on cards or card tokens was performed.
     TokensUsed(TokensUsed),
-    /// A node, this or another, has frozen a key or everything; from here on this node uses nothing of it.
+    /// This node or a peer has frozen a key or the cluster. From this entry on, this node uses no affected key.
     Frozen {
-        /// That node's word.
+        /// The signed message of the node that imposed the freeze.
         statement: Statement,
     },
-    /// This node has said that freezes shall be lifted.
+    /// This node has voted to lift freezes.
     Unfreezing {
-        /// Its word.
+        /// Its vote.
         statement: Statement,
     },
     /// A majority of nodes has lifted freezes.
     Unfrozen {
-        /// Their words.
+        /// Their votes.
         certificate: UnfreezeCertificate,
     },
     /// This node votes for new shares of a key.
@@ -195,12 +197,12 @@ pub enum What {
         /// Its vote.
         vote: Statement,
     },
-    /// This node goes over to new shares of a key.
+    /// This node switches to new shares of a key.
     EpochActive {
         /// The holders' signatures and the votes.
         certificate: EpochCertificate,
     },
-    /// This node's token no longer opens a share that was replaced or never used.
+    /// This node's HSM can no longer decrypt a share that was replaced or never used.
     EpochErased {
         /// Encoded record of that epoch.
         record: Vec<u8>,
@@ -215,44 +217,44 @@ pub enum What {
         /// Their votes.
         certificate: KeyEndCertificate,
     },
-    /// This node holds nothing of a destroyed key's secret any more.
+    /// This node has erased all of its secret material for a destroyed key.
     KeyErased {
         /// The key.
         key: KeyName,
     },
-    /// This node has written its share to its medium, and has read it back.
+    /// This node has written its share to its backup directory and has read it back.
     BackedUp {
         /// The key.
         key: KeyName,
         /// The share's epoch.
         epoch: Epoch,
-        /// SHA-256 of the file, which a drill's report names too.
+        /// SHA-256 of the file. The report of a recovery drill shows the same digest.
         file: Digest,
-        /// The recovery key whose custodians can open it.
+        /// The recovery key whose custodians can decrypt the file.
         recovery_key: Digest,
     },
-    /// A request waits for persons.
+    /// A request is pending approval.
     Waiting(Waiting),
-    /// A person's approval or rejection of a request; checked by this node.
+    /// An approval or rejection of a request, verified by this node.
     Said {
-        /// The person's signed [`tally_domain::Approval`].
+        /// The approver's signed [`tally_domain::Approval`].
         approval: Envelope,
     },
-    /// The client has taken a request back; checked by this node.
+    /// The client cancelled a request. This node has verified the cancellation.
     Cancelled {
         /// The client's signed [`tally_domain::cancel::Cancellation`].
         cancellation: Envelope,
     },
-    /// A client says what became of a signature; checked by this node.
+    /// A client reported the outcome of a signature. This node has verified the report.
     Reported {
         /// The client's signed [`tally_domain::outcome::Outcome`].
         outcome: Envelope,
     },
-    /// Something happened with a policy bundle.
+    /// A policy bundle event.
     Bundle(BundleEvent),
     /// The operator of another node accepts this node as it is, after it was restored from an older copy.
     Accepted {
-        /// The word of that operator's node: a [`tally_domain::restored::Acceptance`].
+        /// The [`tally_domain::restored::Acceptance`] signed by that operator's node.
         statement: Statement,
     },
     /// A peer failed a check that a correct peer cannot fail, and is banned for this key.
@@ -266,9 +268,9 @@ pub enum What {
         /// The check that failed, in words.
         what: String,
     },
-    /// This machine is new. Other nodes have told it what binds them, and it votes from here on.
+    /// This new machine has completed state sync, and votes from this entry on.
     HandedOver {
-        /// The nodes that have told all.
+        /// The sync sources that sent their complete state.
         tellers: Vec<NodeName>,
     },
     /// The operator of this node has lifted its ban of a peer for this key.
@@ -282,7 +284,7 @@ pub enum What {
     SessionFailed {
         /// The request, where there is one.
         request_id: Option<RequestId>,
-        /// A [`tally_domain::Reason`] word.
+        /// A [`tally_domain::Reason`] code.
         what: String,
         /// The node at fault, if the protocol identifies one.
         culprit: Option<NodeName>,
@@ -324,23 +326,23 @@ pub enum Verdict {
     },
     /// Denied, or not a request that can be decided.
     Refused {
-        /// A [`tally_domain::Reason`] word.
+        /// A [`tally_domain::Reason`] code.
         reason: String,
-        /// The rule that decided or came nearest; empty where no rule was asked.
+        /// The deciding rule or the nearest miss. Empty if no rule was evaluated.
         rule: String,
         /// The first condition of it that failed; empty where there is none.
         condition: String,
     },
 }
 
-/// Why bytes are not a leaf.
+/// The reason that bytes are not a valid audit log entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BadLeaf {
     /// Larger than [`LEAF_MAX_BYTES`].
     #[error("the leaf is larger than {} bytes", LEAF_MAX_BYTES)]
     Oversized,
-    /// Not protobuf, or not the one encoding of what it says (unknown fields included).
+    /// Not protobuf, or not the canonical encoding. Unknown fields count as non-canonical.
     #[error("the leaf is not canonical protobuf of the known fields")]
     NotCanonical,
     /// Written in a format that this version does not read.
@@ -357,7 +359,7 @@ impl Event {
         wire::Leaf::from(self).encode_to_vec()
     }
 
-    /// Reads a leaf strictly.
+    /// Parses an audit log entry strictly.
     ///
     /// # Errors
     /// [`BadLeaf`] for anything that [`Event::to_leaf`] would not have written.

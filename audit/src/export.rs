@@ -1,14 +1,14 @@
-//! The offline form of one node's log: two files in a directory. Reading and writing them is the caller's.
+//! The export format of one node's log: two files in a directory. The caller does the file I/O.
 
 use crate::event::LEAF_MAX_BYTES;
 
-/// All leaves, oldest first, each behind its length as four big-endian bytes.
+/// All audit log entries, oldest first, each prefixed with its length as four big-endian bytes.
 pub const ENTRIES_FILE: &str = "entries.bin";
 
-/// The signed checkpoint over exactly these leaves.
+/// The signed checkpoint over exactly these entries.
 pub const CHECKPOINT_FILE: &str = "checkpoint.txt";
 
-/// Why bytes are not the leaves of a log.
+/// The reason that an entries file cannot be parsed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BadEntries {
@@ -28,7 +28,7 @@ pub enum BadEntries {
     },
 }
 
-/// A leaf is larger than [`LEAF_MAX_BYTES`] and cannot be exported.
+/// An entry is larger than [`LEAF_MAX_BYTES`] and cannot be exported.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("a leaf of {length} bytes is larger than {} bytes", LEAF_MAX_BYTES)]
 pub struct LeafTooLarge {
@@ -36,7 +36,7 @@ pub struct LeafTooLarge {
     pub length: usize,
 }
 
-/// Adds one leaf to the bytes of [`ENTRIES_FILE`].
+/// Appends one entry to the bytes of [`ENTRIES_FILE`].
 ///
 /// # Errors
 /// [`LeafTooLarge`]; nothing was added.
@@ -51,7 +51,7 @@ pub fn append_entry(out: &mut Vec<u8>, leaf: &[u8]) -> Result<(), LeafTooLarge> 
     Ok(())
 }
 
-/// The bytes of [`ENTRIES_FILE`] for all leaves.
+/// Encodes all entries as the contents of [`ENTRIES_FILE`].
 ///
 /// # Errors
 /// [`LeafTooLarge`].

@@ -1,10 +1,9 @@
-//! Each node's audit log: what its leaves say, how they are proven, and how anyone checks them offline.
+//! The audit log of a node: its entry format, Merkle proofs and offline verification.
 //!
-//! Does: events as canonical leaves ([`event`]), RFC 6962 hashing, frontiers and proofs ([`merkle`]), C2SP signed notes
-//! and checkpoints ([`note`], [`checkpoint`]), the offline files ([`export`]), and the check of one log or of several
-//! together ([`verify`]).
-//! Does not: read or write files, hold keys, read clocks, cosign other nodes' checkpoints, or run policy again. It
-//! trusts the roster it is given and nothing else.
+//! Does: canonical encoding of events ([`event`]), RFC 6962 hashing, frontiers and proofs ([`merkle`]), C2SP signed
+//! notes and checkpoints ([`note`], [`checkpoint`]), the export format ([`export`]), and verification of one log or
+//! several together ([`verify`]). Does not: read or write files, hold keys, read clocks, cosign other nodes'
+//! checkpoints, or re-evaluate policy. It trusts only the roster that it is given.
 
 pub mod checkpoint;
 pub mod event;

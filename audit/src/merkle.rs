@@ -6,7 +6,7 @@ use sha2::{Digest as _, Sha256};
 use std::ops::Range;
 use tally_domain::Digest;
 
-/// Largest log. It takes 30,000 leaves a second for 300 years to fill it; a larger size in stored bytes is damage.
+/// Maximum log size, enough for 30,000 leaves per second for 300 years. A larger stored size indicates corruption.
 pub const SIZE_MAX: u64 = 1 << 48;
 
 /// Hash of a leaf: SHA-256(0x00 || leaf).
@@ -80,7 +80,8 @@ impl Frontier {
         lengths.zip(&self.roots).map(subtree).collect()
     }
 
-    /// The frontier of the longest shorter log that these subtrees tell, with at most `size` leaves.
+    /// Returns the frontier of the longest prefix that consists of whole subtrees of this frontier and has at most
+    /// `size` leaves.
     pub fn before(&self, size: u64) -> Self {
         let within: Vec<_> = self.subtrees().into_iter().take_while(|s| s.leaves.end <= size).collect();
         Self { size: within.last().map_or(0, |s| s.leaves.end), roots: within.into_iter().map(|s| s.root).collect() }
@@ -129,13 +130,13 @@ pub fn root(leaf_hashes: &[Digest]) -> Digest {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("there is no leaf or size {asked} in a log of {size} leaves")]
 pub struct OutOfRange {
-    /// What was asked for.
+    /// The requested leaf index or size.
     pub asked: u64,
-    /// Leaves in the log.
+    /// Number of leaves in the log.
     pub size: u64,
 }
 
-/// A proof does not show what it should.
+/// A Merkle proof failed verification.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the Merkle proof does not verify")]
 pub struct BadProof;
@@ -180,8 +181,8 @@ pub fn consistency_proof(leaf_hashes: &[Digest], old_size: u64) -> Result<Vec<Di
     consistency_ranges(old_size, size).into_iter().map(of).collect()
 }
 
-/// Which leaves stand behind each hash of a consistency proof. Those before `old_size` are subtrees of the frontier there:
-/// a caller that has that frontier reads only the leaves after it.
+/// Returns the range of leaves covered by each hash of a consistency proof. The ranges before `old_size` are subtrees
+/// of the frontier at that size, so a caller that has that frontier only needs to read the later leaves.
 pub fn consistency_ranges(old_size: u64, size: u64) -> Vec<Range<u64>> {
     if old_size == 0 {
         return Vec::new();
@@ -189,7 +190,7 @@ pub fn consistency_ranges(old_size: u64, size: u64) -> Vec<Range<u64>> {
     let (mut tree, mut whole) = (0..size, true);
     let mut proof = Vec::new();
     while old_size < tree.end {
-        // Left part of the largest power of two below the length.
+        // The left subtree's size is the largest power of two below the length.
         let middle = tree.start + (1 << (tree.end - tree.start - 1).ilog2());
         if old_size <= middle {
             proof.push(middle..tree.end);
@@ -208,7 +209,7 @@ pub fn consistency_ranges(old_size: u64, size: u64) -> Vec<Range<u64>> {
     proof
 }
 
-/// Left part of the largest power of two below the length, and the rest; nothing for one leaf.
+/// Splits a tree at the largest power of two below its length. Returns `None` for a single leaf.
 fn split(tree: &[Digest]) -> Option<(&[Digest], &[Digest])> {
     let below = tree.len().checked_sub(1).filter(|n| *n > 0)?;
     tree.split_at_checked(1 << below.ilog2())

@@ -15,10 +15,11 @@ pub const NOTE_MAX_BYTES: usize = 1024;
 /// Signature type of Ed25519.
 const TYPE_ED25519: &[u8] = &[0x01];
 
-/// Signature type of ECDSA P-256 with SHA-256, r and s: 0xff marks a type without a number, spelt out behind it.
+/// Signature type of ECDSA P-256 with SHA-256, encoded as r and s. 0xff marks a type without an assigned number, and is
+/// followed by its name.
 const TYPE_P256: &[u8] = b"\xfftally/ecdsa-p256-sha256";
 
-/// Why a note is not believed.
+/// The reason that a note fails verification.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BadNote {
@@ -34,7 +35,7 @@ pub enum BadNote {
     /// The signature does not verify.
     #[error("the note's signature does not verify")]
     Signature,
-    /// The text is not origin, size and root in their one form.
+    /// The text is not the canonical form of origin, size and root.
     #[error("the note's text is not a checkpoint: origin, size in decimal, root in base64, one a line")]
     Checkpoint,
     /// The checkpoint of another log.
@@ -53,14 +54,14 @@ pub fn key_id(name: &str, key: &VerifyingKey) -> [u8; 4] {
     [a, b, c, d]
 }
 
-/// Puts a signature over `text` under it. `text` ends with a newline; the signature is over exactly its bytes.
+/// Appends the signature line to `text`. `text` ends with a newline, and the signature covers exactly its bytes.
 pub fn assemble(text: &str, name: &str, key: &VerifyingKey, signature: &[u8]) -> String {
     let mut blob = key_id(name, key).to_vec();
     blob.extend_from_slice(signature);
     format!("{text}\n— {name} {}\n", STANDARD.encode(blob))
 }
 
-/// Checks the one signature; gives the text, with its last newline.
+/// Verifies the note's single signature and returns the text, including its final newline.
 ///
 /// # Errors
 /// [`BadNote`].
@@ -75,7 +76,7 @@ pub fn open<'a>(note: &'a str, name: &str, key: &VerifyingKey) -> Result<&'a str
     let text = note.get(..=text.len()).ok_or(BadNote::Form)?;
     let line = line.strip_suffix('\n').and_then(|l| l.strip_prefix("— ")).ok_or(BadNote::Form)?;
     let (signer, blob) = line.split_once(' ').ok_or(BadNote::Form)?;
-    // The standard engine refuses missing padding and stray bits, so a signature has one spelling.
+    // The standard engine rejects missing padding and stray bits, so a signature has only one encoding.
     let blob = STANDARD.decode(blob).map_err(|_| BadNote::Form)?;
     let (id, signature) = blob.split_first_chunk::<4>().ok_or(BadNote::Form)?;
     if signer != name || *id != key_id(name, key) {

@@ -1,13 +1,17 @@
-//! The offline check: of one node's log, and of several together. Needs the roster, the leaves and the checkpoints.
+//! Offline verification of one or several audit logs. It needs the roster, the entries and the checkpoints.
 //!
-//! One log shows that its node kept the rules by itself: it voted only for what it had permitted, released only on a
-//! certificate, never used a nonce twice, used no key while it was frozen, and wrapped and opened only what clients asked
-//! for, with versions of KEKs that were enabled; of limited work that it did alone, that a quorum had certified it. Given the
-//! bundle's persons and rules, that whatever a rule asks persons for was signed by enough of them, and nothing after one of
-//! them rejected it. That no two nodes tell different stories shows only together, and so does that no node has shortened
-//! its own: a certificate in any log names votes that their voters' logs must hold. What the check does not do: run policy
-//! again, or decode content again; it takes the node's word for what it permitted, and that no limit applied where it asked
-//! for no votes. Nor can it find what a node did alone, such as a refusal, once the node has rewritten its log.
+//! A single log shows that its node followed the rules. The node voted only for requests that it had permitted,
+//! released partial signatures only with a quorum certificate, never reused a nonce, and used no frozen key. It wrapped
+//! and unwrapped only what clients requested, with enabled KEK versions. Operations that it performed alone under a
+//! limit had a quorum certificate. Given the bundle's approvers and rules, the log also shows that every request had
+//! the required approvals, and that nothing was signed after a rejection.
+//!
+//! Several logs are needed to show that the nodes agree and that none has shortened its log. A certificate in any log
+//! names votes that must appear in the voters' own logs.
+//!
+//! Verification does not re-evaluate policy or decode content again. It trusts the node's permits, and assumes that no
+//! limit applied if the node asked for no votes. Once a node has rewritten its log, events that involved no peer, such
+//! as denials, cannot be recovered.
 
 mod absence;
 mod basis;
@@ -37,27 +41,27 @@ use tally_domain::key::end::EndState;
 use tally_domain::{Approval, Digest, KeyName, NodeName, RequestId, Tenant, UnixMillis};
 use walk::Walk;
 
-/// Most findings that are collected from one log: a damaged log is as wrong with a thousand of them as with a million.
+/// Maximum number of findings collected per log. Further findings would add nothing about a damaged log.
 pub const FINDINGS_MAX: usize = 1_000;
 
 /// The contents of a checked log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Report {
-    /// Whose log.
+    /// The node that owns the log.
     pub node: NodeName,
     /// Whether the log's machine has since been replaced or removed.
     pub former: bool,
-    /// Number of leaves.
+    /// Number of audit log entries.
     pub entries: u64,
-    /// Root over them.
+    /// Merkle root of the entries.
     pub root: Digest,
-    /// Intents that came in.
+    /// Number of intents received.
     pub intents: u64,
     /// Permitted requests, in order.
     pub permits: Vec<PermitLine>,
     /// Refused requests, in order.
     pub refusals: Vec<RefusalLine>,
-    /// What persons have signed, in order.
+    /// Signed approvals and rejections, in order.
     pub approvals: Vec<ApprovalLine>,
     /// Partial signatures that were released.
     pub releases: u64,
@@ -67,9 +71,9 @@ pub struct Report {
     pub keys: u64,
     /// Retirements and destructions of keys, in order.
     pub key_ends: Vec<KeyEndLine>,
-    /// How often KEKs have wrapped or opened data.
+    /// Number of KEK wrap and unwrap operations.
     pub wraps: u64,
-    /// Cards and tokens that token domains have done something with.
+    /// Number of cards and card tokens that token domains have processed.
     pub tokens: u64,
     /// Events that are allowed but worth a look.
     pub warnings: Vec<Warning>,
@@ -78,7 +82,7 @@ pub struct Report {
 /// One permitted request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PermitLine {
-    /// Index of the leaf.
+    /// Index of the audit log entry.
     pub leaf: u64,
     /// Tenant of the request.
     pub tenant: Tenant,
@@ -88,27 +92,27 @@ pub struct PermitLine {
     pub rule: String,
     /// The request, as the node decoded it.
     pub summary: String,
-    /// The statements of sources that counted for it, each in words.
+    /// Descriptions of the risk provider attestations that counted for the request.
     pub statements: Vec<String>,
 }
 
 /// One approval or rejection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ApprovalLine {
-    /// What the person has signed.
+    /// The decision that the approver signed.
     pub approval: Approval,
-    /// With which key or passkey.
+    /// The key or passkey that signed it.
     pub key: String,
-    /// Why the person rejects; empty if that is not said.
+    /// The reason for a rejection. Empty if none was given.
     pub reason: String,
 }
 
-/// One step of a key's end at one node.
+/// One stage of a key's retirement or destruction at one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyEndLine {
-    /// Index of the leaf.
+    /// Index of the audit log entry.
     pub leaf: u64,
-    /// Time of the leaf.
+    /// Time of the entry.
     pub time: UnixMillis,
     /// The key.
     pub key: KeyName,
@@ -121,13 +125,13 @@ pub struct KeyEndLine {
 /// One refused request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RefusalLine {
-    /// Index of the leaf.
+    /// Index of the audit log entry.
     pub leaf: u64,
     /// Tenant of the request.
     pub tenant: Tenant,
     /// The request.
     pub request_id: RequestId,
-    /// A [`tally_domain::Reason`] word.
+    /// A [`tally_domain::Reason`] code.
     pub reason: String,
     /// The rule that decided, if any.
     pub rule: String,
@@ -140,9 +144,9 @@ pub struct RefusalLine {
 /// One node's log as exported.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ExportedLog {
-    /// Whose log it is said to be.
+    /// The node that the log is claimed to belong to.
     pub node: NodeName,
-    /// All leaves ([`crate::export::parse_entries`]).
+    /// All entries ([`crate::export::parse_entries`]).
     pub entries: Vec<Vec<u8>>,
     /// The signed checkpoint.
     pub checkpoint: String,
@@ -167,8 +171,8 @@ pub fn verify_log<'a>(
 /// be among them.
 ///
 /// # Errors
-/// Everything that is wrong, at most [`FINDINGS_MAX`] a log and as many across them. A node of the roster without a log
-/// is one of it.
+/// All findings: at most [`FINDINGS_MAX`] per log, and as many across logs. A roster node without a log is a finding
+/// too.
 pub fn verify_together<'a>(basis: impl Into<Basis<'a>>, logs: &[ExportedLog]) -> Result<Vec<Report>, Vec<Finding>> {
     let basis = basis.into();
     let walks = walk_all(basis, logs);
@@ -186,9 +190,9 @@ pub fn verify_together<'a>(basis: impl Into<Basis<'a>>, logs: &[ExportedLog]) ->
     }
 }
 
-/// As [`verify_together`] with the logs of some nodes only. What only an absent log holds is not found; and only with
-/// the logs of all share-holders can it be told that a signature has no certificate or no key anywhere, so that with
-/// fewer these are warnings.
+/// Like [`verify_together`], but with the logs of only some nodes. Faults that appear only in a missing log are not
+/// found. Proving that a signature has no certificate or key anywhere takes the logs of all share holders, so with
+/// fewer logs these cases are warnings.
 ///
 /// # Errors
 /// Everything that is wrong with the logs that are given.
@@ -215,7 +219,7 @@ fn compare<'a>(basis: Basis<'a>, walks: Vec<Walk<'a>>) -> Result<Vec<Report>, Ve
     conclude(basis, walks, scope)
 }
 
-/// Puts what the logs say into one ledger, looks for what they leave out, and sorts the outcome.
+/// Merges the facts of all logs into one ledger, checks for omitted events, and returns the reports or the findings.
 fn conclude<'a>(basis: Basis<'a>, mut walks: Vec<Walk<'a>>, scope: Scope) -> Result<Vec<Report>, Vec<Finding>> {
     let last = machines::last_roster(basis, &walks);
     walks.iter_mut().for_each(|walk| walk.report.former = !walk.machine.is_in(last));

@@ -1,5 +1,5 @@
-//! Reading a PSBT of 1 MiB, 100 inputs with their whole previous transactions, beside the floor: hashing its bytes as a
-//! transaction's id does. Prints the memory that one reading takes, by the kernel's high-water mark.
+//! Decodes a 1 MiB PSBT that has 100 inputs with full previous transactions. The baseline hashes the same bytes as for
+//! a transaction id. Also prints the memory that one decode uses, from the kernel's high-water mark.
 #![allow(clippy::unwrap_used, clippy::print_stdout, missing_docs, reason = "a benchmark fails loudly")]
 
 use bitcoin::bip32::{ChildNumber, Fingerprint};
@@ -47,7 +47,7 @@ fn reading(criterion: &mut Criterion) {
     let wallet = Wallet { scheme: Scheme::EcdsaSecp256k1, public_key, chain_code, account: DerivationPath::default() };
     let psbt = psbt(&wallet);
     let read = || wallet.decode(Edition::Two, WalletKind::Psbt, Network::Bitcoin.chain(), &psbt).unwrap();
-    // Building the PSBT has left free memory behind, in which reading would hide: a new thread has an arena of its own.
+    // Building the PSBT left freed memory that decoding would reuse unmeasured. A new thread gets its own arena.
     let grown = std::thread::scope(|scope| {
         let measure = || {
             // Sets the mark back to what is resident now.

@@ -11,27 +11,27 @@ const DIGITS: usize = 40;
 /// Chains whose wallets put the chain id into the checksum (EIP-1191, "adopted_eip1191"): Rootstock and its test network.
 const WITH_CHAIN_ID: [u64; 2] = [30, 31];
 
-/// What is wrong with the text of an address.
+/// The reason that a text is not a valid address.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BadAddress {
     /// No `0x`.
     #[error("it begins with 0x, and 40 hex digits follow")]
     Prefix,
-    /// A character that is no hex digit.
+    /// A character is not a hex digit.
     #[error("its character {place} is {character:?} (U+{:04X}), which is no hex digit", u32::from(*character))]
     Digit {
-        /// The first one.
+        /// The first invalid character.
         character: char,
-        /// Where, from 1.
+        /// Its position, counted from 1.
         place: usize,
     },
     /// Too few or too many digits.
     #[error("it has {digits} hex digits, not 40")]
     Length {
-        /// How many.
+        /// Number of digits found.
         digits: usize,
     },
-    /// Capital letters that are no checksum.
+    /// The mixed-case checksum does not match.
     #[error(
         "its capital letters are the checksum (EIP-55), which does not fit: a digit may be mistyped. Copy it again; if you are \
          sure of each digit, write it in lower case"
@@ -42,7 +42,7 @@ pub enum BadAddress {
 /// The address of a public key, as `0x` and 40 hex digits with the EIP-55 checksum.
 ///
 /// # Errors
-/// [`ChainError::PublicKey`] when the bytes are no SEC1 point of secp256k1, compressed or not.
+/// [`ChainError::PublicKey`] if the bytes are not a compressed or uncompressed SEC1 point of secp256k1.
 pub fn evm_address(public_key_sec1: &[u8]) -> Result<String, ChainError> {
     address_of(public_key_sec1).map(|address| address.to_checksum(None))
 }
@@ -56,7 +56,8 @@ pub(crate) fn address_of(public_key_sec1: &[u8]) -> Result<Address, ChainError> 
     Ok(Address::from_raw_public_key(coordinates))
 }
 
-/// Reads an address whose chain is not known: `0x` and 40 hex digits, of one case, or of both with the right EIP-55 checksum.
+/// Parses an address whose chain is unknown: `0x` and 40 hex digits, either in a single case or with a valid EIP-55
+/// checksum.
 ///
 /// # Errors
 /// [`ChainError::Address`].

@@ -1,7 +1,8 @@
-//! Bitcoin: PSBTs, proofs of addresses (BIP-322) and descriptors; and the digests that Taproot keys sign otherwise.
+//! Bitcoin: PSBTs, address proofs (BIP-322), descriptors, and the other digests that Taproot keys sign.
 //!
-//! A PSBT is read in layers: `maps` has its records, `psbt` the transaction, `coin` what each input provably is. `spend`
-//! adds what is ours (`keys`, `change`) and gives the facts; `answer` puts signatures in.
+//! A PSBT is parsed in layers. `maps` reads its records, `psbt` the transaction, and `coin` verifies each input.
+//! `spend` identifies our inputs and outputs (`keys`, `change`) and produces the policy facts. `answer` inserts the
+//! signatures.
 
 mod account;
 mod answer;
@@ -31,10 +32,11 @@ use bech32::{Fe32, Hrp, hrp, segwit};
 use sha2::{Digest as _, Sha256};
 use tally_domain::{Digest, Network};
 
-/// What messages are hashed under. BIP-340 asks for a tag of one's own, so that no message is a transaction's digest.
+/// The hash tag for messages. BIP-340 recommends an application-specific tag, so that a message hash can never be a
+/// transaction digest.
 const MESSAGE_TAG: &str = "tally/message";
 
-/// Which addresses are wanted.
+/// The network to format addresses for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BitcoinNetwork {
     /// `bc1p...`
@@ -77,7 +79,7 @@ fn tagged(tag: &str, content: &[u8]) -> Digest {
     Digest(Sha256::new().chain_update(tag).chain_update(tag).chain_update(content).finalize().into())
 }
 
-/// Reads a digest, or one and the Merkle root of the scripts that the output commits to.
+/// Parses a digest, optionally followed by the Merkle root of the scripts that the output commits to.
 pub(crate) fn raw(content: &[u8]) -> Result<ToSign, ChainError> {
     let (digest, root) = content.split_at_checked(32).ok_or(ChainError::RawOutput)?;
     let digest = Digest::from_slice(digest).filter(|d| d.0 != [0; 32]).ok_or(ChainError::RawOutput)?;

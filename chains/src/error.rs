@@ -1,4 +1,4 @@
-//! Why content is refused. All but those that give [`Reason::Bug`] are the caller's fault.
+//! Errors for rejected content. All are the caller's fault, except those that map to [`Reason::Bug`].
 
 use crate::address::BadAddress;
 use crate::bitcoin::BadPsbt;
@@ -9,7 +9,7 @@ use tally_domain::intent::BadIntent;
 use tally_domain::signatures::SIGNATURES_MAX;
 use tally_domain::{DerivationPath, HsmScheme, Network, Reason, Scheme};
 
-/// Why content cannot be signed, or a signature not be put into it.
+/// The reason that content cannot be signed, or that a signature cannot be inserted into it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ChainError {
@@ -46,13 +46,13 @@ pub enum ChainError {
          six, the chain id and two zeros of a legacy one; a signed one has three more"
     )]
     TxFields,
-    /// Readable, but encoding what was read gives other bytes.
+    /// The transaction parses, but re-encoding it produces different bytes.
     #[error("the transaction is not in its one canonical RLP encoding, or bytes follow it")]
     TxNotCanonical,
     /// The transaction or typed data is for another chain than the intent says, or for none.
     #[error("the content is for chain id {chain_id}, but the intent names chain `{intent}`")]
     ChainMismatch {
-        /// Chain id in the content; 0 and `none` are none.
+        /// The chain id in the content. `0` and `none` mean that it has none.
         chain_id: String,
         /// Chain in the intent.
         intent: String,
@@ -90,21 +90,21 @@ pub enum ChainError {
     /// Not 32 bytes, or all of them zero.
     #[error("a raw digest is 32 bytes, not all zero")]
     RawDigest,
-    /// Not a list of raw digests in its one encoding.
+    /// The content is not a canonically encoded list of raw digests.
     #[error("the content is no RawDigestList: {0}")]
     RawList(BadIntent),
-    /// A list under a bundle of the first edition, where nodes may run that do not read lists.
+    /// A digest list under an edition 1 bundle, where some nodes may not support lists.
     #[error("several digests in one request need a policy bundle with `edition = 2`; until then send one a request")]
     ListNeedsEdition,
     /// One entry of a list is refused.
     #[error("digest {number}: {why}")]
     Entry {
-        /// Which, from 1.
+        /// The entry's position, counted from 1.
         number: usize,
-        /// What is wrong with it.
+        /// The entry's error.
         why: Box<ChainError>,
     },
-    /// More signatures than one request makes.
+    /// The request exceeds the maximum number of signatures.
     #[error("the request asks for {count} signatures, and {SIGNATURES_MAX} fit into one; send several requests")]
     TooManySignatures {
         /// How many it asks for.
@@ -118,7 +118,7 @@ pub enum ChainError {
         /// The path of the intent.
         account: DerivationPath,
     },
-    /// A message whose intent names a chain: a message is for none.
+    /// The intent names a chain, but messages are not tied to one.
     #[error("the intent names a chain, but its content is a message; leave the chain empty")]
     MessageForChain,
     /// Ed25519 would sign a transaction that nobody has decoded.
@@ -127,22 +127,22 @@ pub enum ChainError {
          sign it as a transaction, with a key for transactions"
     )]
     SolanaTransaction,
-    /// A payment file whose intent names a chain: a payment is for none.
+    /// The intent names a chain, but payment files are not tied to one.
     #[error("the intent names a chain, but its content is a payment file; leave the chain empty")]
     PaymentForChain,
     /// Not a payment file that is understood in full.
     #[error("payment file: {0}")]
     Payment(#[from] BadPayment),
-    /// Not typed data that every wallet reads alike.
+    /// The typed data is invalid, or wallets would interpret it differently.
     #[error("typed data: {0}")]
     TypedData(#[from] BadTypedData),
-    /// A PSBT that is not signed.
+    /// A PSBT was rejected.
     #[error("PSBT: {0}")]
     Psbt(#[from] BadPsbt),
-    /// A transaction or message of Solana that is not signed.
+    /// A Solana transaction or message was rejected.
     #[error("Solana: {0}")]
     Solana(#[from] BadSolana),
-    /// Bitcoin or Solana under a bundle of the first edition, where nodes may run that read neither.
+    /// Bitcoin or Solana content under an edition 1 bundle, where some nodes may support neither.
     #[error("Bitcoin and Solana need a policy bundle with `edition = 2`")]
     WalletNeedsEdition,
     /// The intent names no network of the content's family.
@@ -162,18 +162,18 @@ pub enum ChainError {
     /// Content of Bitcoin or Solana was given to a decoder that does not know the key.
     #[error("the content can only be read together with its key")]
     NeedsWallet,
-    /// A signature is for no part of the content, or by another key than that part needs.
+    /// A signature matches no part of the content, or was made by the wrong key.
     #[error("a signature does not belong to the content")]
     StraySignature,
-    /// Text that is no EVM address.
+    /// The text is not a valid EVM address.
     #[error("`{given}` is not an EVM address: {why}")]
     Address {
-        /// What was given, cut to a sane length.
+        /// The input, truncated.
         given: String,
-        /// What is wrong with it.
+        /// The reason that it is invalid.
         why: BadAddress,
     },
-    /// Bytes that are no secp256k1 public key.
+    /// The bytes are not a valid secp256k1 public key.
     #[error("the public key is not a SEC1 point of secp256k1")]
     PublicKey,
     /// Numbers that no chain accepts as a signature.

@@ -17,11 +17,12 @@ use tally_domain::facts::{Amount, Facts, Most, OpaqueFacts, TransactionFacts, Un
 use tally_domain::{Digest, Edition};
 use unsigned::{Parts, Unsigned};
 
-/// Uniswap's Permit2, at one address on every chain that it was deployed to by its deployer. Elsewhere it is not known.
+/// Uniswap's Permit2. It has this address on every chain with an official deployment. Other addresses are not
+/// recognised.
 pub(crate) const PERMIT2: Address = address!("0x000000000022D473030F116dDEE9F6B43aC78BA3");
 
-/// The raw signed transaction, ready to be broadcast: of a legacy one the RLP list with EIP-155's `v`, of the others the
-/// type byte and the RLP list with `y_parity`, `r` and `s` at its end.
+/// Returns the raw signed transaction, ready for broadcast. A legacy transaction is an RLP list with EIP-155's `v`. A
+/// typed transaction is the type byte and an RLP list that ends with `y_parity`, `r` and `s`.
 ///
 /// # Errors
 /// [`ChainError`] when `content` is not an unsigned transaction, or no chain accepts the signature: r and s
@@ -49,13 +50,13 @@ pub(crate) fn decode(edition: Edition, chain: &str, content: &[u8]) -> Result<De
     })
 }
 
-/// What a call of a contract does, like that of a transaction. The contract itself pays no fee.
+/// Decodes a call made by a contract as if it were a transaction. The contract itself pays no fee.
 pub(crate) fn call_of_contract(edition: Edition, chain: &str, to: Address, value: U256, input: &[u8]) -> Facts {
     facts(edition, chain, &Parts { nonce: 0, gas_limit: 0, fee_per_gas: 0, to: Some(to), value, input })
 }
 
-/// A contract's call to code that then runs as the contract itself (`delegatecall`). What standards say of a function does
-/// not hold there: `transfer` moves nothing that the called token keeps.
+/// Returns opaque facts for a `delegatecall`, which runs the callee's code as the calling contract. Standard function
+/// semantics do not apply there: for example, `transfer` changes no balance in the called token contract.
 pub(crate) fn delegated_call(chain: &str, to: Address, input: &[u8]) -> Facts {
     let why = match input.first_chunk::<4>() {
         Some(selector) => format!("delegatecall with selector {}", hex::encode_prefixed(selector)),
@@ -65,12 +66,11 @@ pub(crate) fn delegated_call(chain: &str, to: Address, input: &[u8]) -> Facts {
     opaque(chain, &parts, None, why)
 }
 
-/// What the transaction does, from the same value that its digest is computed from.
+/// Derives the policy facts from the same parsed value that the digest is computed from.
 fn facts(edition: Edition, chain: &str, parts: &Parts<'_>) -> Facts {
     let attributed = if edition >= Edition::Two { split_attribution(parts.input) } else { None };
     let (effects, attribution) = match (call::effects(parts), &attributed) {
-        // Without a call before it, a contract would take the attribution for a call: its first letters are the
-        // selector.
+        // Without a preceding call, a contract would read the first bytes of the attribution as a function selector.
         (Err(_), Some(([], _))) => (Err("attribution (ERC-8021) that no call comes before".into()), String::new()),
         (Err(why), Some((input, to))) => match call::effects(&Parts { input, ..*parts }) {
             Ok(effects) => (Ok(effects), to.clone()),
@@ -112,11 +112,12 @@ pub(crate) fn amount(n: U256) -> Amount {
     Amount(n.to_be_bytes())
 }
 
-/// Types that contracts keep allowances in, by their bits: most tokens 256, those made after Compound's 96, Permit2 160.
+/// Bit widths in which contracts store allowances: 256 for most ERC-20 tokens, 96 for those modelled on Compound's, and
+/// 160 for Permit2.
 const ALLOWANCE_BITS: [usize; 4] = [96, 128, 160, 256];
 
-/// How much an approval lets the spender move. By convention the largest number of a type means "all", and nothing is
-/// ever taken off it. The contract's type is not known here, so the largest number of each type counts as "all".
+/// Returns the cap of an allowance. By convention the maximum value of a type means unlimited, and is never
+/// decremented. The contract's type is unknown here, so the maximum of each width counts as unlimited.
 pub(crate) fn most(n: U256) -> Most {
     let all = ALLOWANCE_BITS.iter().any(|bits| n == U256::MAX >> (U256::BITS - bits));
     if all { Most::Unlimited } else { Most::UpTo(amount(n)) }

@@ -1,6 +1,6 @@
-//! What keys in an HSM sign: the bytes of a message as they are (JWS and COSE have their own framing), a file of bank
-//! payments, a raw digest, or what is for an EVM chain exactly as a threshold key would. ECDSA and RSA sign SHA-256 of a
-//! message, which is hashed here and not by the token.
+//! Decodes content for HSM keys: an unframed message (JWS and COSE have their own framing), a bank payment file, a raw
+//! digest, or EVM content, which is treated exactly as for a threshold key. ECDSA and RSA sign the SHA-256 of a
+//! message, which is computed here and not in the HSM.
 
 use crate::{ChainError, Decoded, ToSign, evm, iso20022, raw, solana, typed_data};
 use tally_domain::facts::Facts;
@@ -15,7 +15,7 @@ pub fn decode_hsm(kind: PayloadKind, scheme: HsmScheme, chain: &str, content: &[
     decode_hsm_as(Edition::NEWEST, kind, scheme, chain, content)
 }
 
-/// As [`decode_hsm`], by the rules of the edition that decides: what nodes use.
+/// Like [`decode_hsm`], but under the rules of the given edition. Nodes use this function.
 ///
 /// # Errors
 /// As [`decode_hsm`].
@@ -76,7 +76,7 @@ fn message(edition: Edition, scheme: HsmScheme, content: &[u8]) -> Result<Decode
     })
 }
 
-/// What a key signs for these bytes: the bytes themselves, or their SHA-256.
+/// Returns the signing input for these bytes: the bytes themselves, or their SHA-256.
 fn bytes(scheme: HsmScheme, content: &[u8]) -> ToSign {
     match scheme {
         HsmScheme::Ed25519 => ToSign::Message(content.to_vec()),

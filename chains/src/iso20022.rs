@@ -1,33 +1,43 @@
 //! Files of bank payments: ISO 20022 pain.001 (customer credit transfer initiation), versions 03, 09 and 11.
 //!
-//! **What is signed** is the file as it is, byte for byte: ECDSA over its SHA-256, Ed25519 over the bytes. There is no
-//! XML canonicalisation (C14N): it would sign a second document that nobody sends, whose making is a parser of its own
-//! with a history of forgeries (comments that split a text, renamed namespaces, wrapped elements). The facts come from
-//! the same bytes, so whoever checks the signature of a file holds the file that policy and people decided about.
+//! **Signed bytes.** The file is signed byte for byte: ECDSA over its SHA-256, Ed25519 over the bytes. There is no XML
+//! canonicalisation (C14N). It would sign a second document that is never sent, and it needs another parser with a
+//! history of forgeries (comments that split a text, renamed namespaces, wrapped elements). The facts come from the
+//! signed bytes, so a valid signature identifies exactly the file that the policy and the approvers decided on.
 //!
-//! The key is one for transactions: one for messages signs any bytes, a payment file too, under the rules for messages,
-//! so no bank may be given such a key.
+//! The key must be a transaction key. A message key signs any bytes, including a payment file, under the rules for
+//! messages, so it must never be registered with a bank.
 //!
-//! **What is accepted** is a closed list of elements. The facts have everything that a bank acts on: from which account
-//! and when, to which account at which bank, how much in which currency, and how (service, instrument, charges,
-//! priority). Elements that say only why, or for whom in the end, are accepted and left out of the facts: addresses,
-//! ids and contact details of parties, ultimate debtor and creditor, remittance information, purpose, regulatory
-//! reporting, batch booking, the sender's own authorisations, and the ids that only the sender uses. All else is
-//! refused, never called opaque, so that only rules for payments permit payments: cheques, equivalent amounts, exchange
-//! rates, intermediary and forwarding banks, account proxies, branches, separate charges accounts, instructions in
-//! words to a bank, taxes, supplementary data. The amounts have one currency; that of the paying account is a fact of
-//! its own. The count of the group must be there, other counts and control sums may be; all that are there must be
-//! right.
+//! **Accepted elements** form a closed list. The facts contain everything that a bank acts on: the debtor account, the
+//! execution date, the creditor account and bank, the amount and currency, and the terms (service, instrument, charges,
+//! priority).
 //!
-//! **One account has one name**, whichever way a file names it: [`Account::by_one_name`](tally_domain::Account::by_one_name).
-//! Edition 1 has the names as written.
+//! Informational elements are accepted but left out of the facts: addresses, ids and contact details of parties,
+//! ultimate debtor and creditor, remittance information, purpose, regulatory reporting, batch booking, the sender's own
+//! authorisations, and the ids that only the sender uses.
 //!
-//! **What is refused of XML** is all of it that readers differ on. Document types, and so every entity but the five that XML
-//! predefines: some readers fetch and expand them, others do not. Processing instructions: some follow them. Comments and
-//! CDATA sections that part a value: some readers take its first piece for all of it. An encoding that the file does not
-//! mark, or marks wrongly: some go by the mark, others by the bytes. Prefixes, references to characters by their number,
-//! comments between elements, and a value that is one CDATA section read the same everywhere. Every element is of the
-//! document's own namespace, whatever its prefix.
+//! Everything else is rejected rather than treated as opaque, so that only payment rules can permit payments: cheques,
+//! equivalent amounts, exchange rates, intermediary and forwarding banks, account proxies, branches, separate charges
+//! accounts, free-text instructions to a bank, taxes, supplementary data.
+//!
+//! All amounts must be in one currency. The currency of the debtor account is a separate fact. The group's transfer
+//! count is required. Other counts and control sums are optional, but must be correct if present.
+//!
+//! **Account identifiers are normalised**, however the file writes them:
+//! [`Account::by_one_name`](tally_domain::Account::by_one_name). Edition 1 uses them as written.
+//!
+//! **Rejected XML features** are those on which parsers disagree:
+//!
+//! - Document types, and thus all entities except the five predefined ones. Only some parsers fetch and expand them.
+//!
+//! - Processing instructions, which some parsers follow.
+//!
+//! - Comments and CDATA sections that split a value. Some parsers read only the first part.
+//!
+//! - An undeclared or wrongly declared encoding. Some parsers follow the declaration, others the bytes.
+//!
+//! Prefixes, numeric character references, comments between elements, and a value that is a single CDATA section parse
+//! the same everywhere. Every element must be in the document's namespace, whatever its prefix.
 
 mod encoding;
 mod fault;
@@ -67,7 +77,8 @@ pub(crate) fn decode(edition: Edition, scheme: Scheme, content: &[u8]) -> Result
     let facts = Facts::Payment(payment_as(edition, content)?);
     let to_sign = match scheme {
         Scheme::EcdsaSecp256k1 | Scheme::Taproot => ToSign::Digest(Digest(Sha256::digest(content).into())),
-        // Ed25519 takes the file whole: a token in one call, and the result and its leaf repeat it.
+        // Ed25519 needs the whole file. An HSM must receive it in one call, and both the result and its audit log entry
+        // repeat it.
         Scheme::Ed25519 if content.len() > ENVELOPE_MAX_BYTES => return Err(ChainError::TooLargeForEd25519),
         Scheme::Ed25519 => ToSign::Message(content.to_vec()),
     };

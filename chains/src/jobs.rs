@@ -9,7 +9,7 @@ use tally_domain::{DerivationPath, Digest};
 pub struct Job {
     /// The child that signs. It is `m` where the payload names none, until [`Jobs::within`] puts in the intent's.
     pub path: DerivationPath,
-    /// What the child signs.
+    /// The data that the child key signs.
     pub to_sign: ToSign,
 }
 
@@ -68,7 +68,7 @@ impl Jobs {
     }
 }
 
-/// What goes into the signature scheme.
+/// The input to the signature scheme.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ToSign {
     /// ECDSA, Taproot keys and RSA sign this digest.
@@ -85,8 +85,8 @@ pub enum ToSign {
 }
 
 impl ToSign {
-    /// All of it as bytes: a digest, or the message. For an output that commits to scripts their Merkle root follows
-    /// the digest and says with which key it is signed.
+    /// Returns the digest or the message as bytes. For an output that commits to scripts, their Merkle root follows the
+    /// digest, because it determines the signing key.
     pub fn to_bytes(&self) -> Vec<u8> {
         match self {
             Self::Digest(digest) => digest.0.to_vec(),
@@ -95,7 +95,7 @@ impl ToSign {
         }
     }
 
-    /// One digest that stands for it all.
+    /// Returns a single digest that commits to the whole value.
     pub fn digest(&self) -> Digest {
         match self {
             Self::Digest(digest) => *digest,
@@ -104,7 +104,7 @@ impl ToSign {
         }
     }
 
-    /// What goes into the signing equation.
+    /// Returns the bytes that enter the signing equation.
     pub fn message(&self) -> &[u8] {
         match self {
             Self::Digest(digest) | Self::Output { digest, .. } => &digest.0,

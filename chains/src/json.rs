@@ -1,4 +1,4 @@
-//! JSON as people and their programs write it: where it breaks and why, and numbers as they stand there.
+//! Parses user-supplied JSON with helpful syntax errors and without rounding large numbers.
 
 mod kind;
 
@@ -13,26 +13,26 @@ use std::borrow::Cow;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}, column {column}: {what}")]
 pub struct NotJson {
-    /// From 1.
+    /// The line, counted from 1.
     pub line: usize,
-    /// In characters, from 1.
+    /// The column in characters, counted from 1.
     pub column: usize,
-    /// What is there, and what to write.
+    /// The problem and how to fix it.
     pub what: String,
 }
 
 /// Quotes that word processors and chat programs put in the place of the straight one.
 const CURLY: [char; 5] = ['\u{201c}', '\u{201d}', '\u{201e}', '\u{201f}', '\u{ab}'];
 
-/// The member of an object that stands for a `BigInt`, with its digits: one of those that functions for `JSON.stringify` write.
+/// The member that holds the digits in a `BigInt` wrapper object. Some `JSON.stringify` replacers write it.
 pub(crate) const BIGINT: &str = "$bigint";
 
 /// Up to here a double holds every whole number: 2^53.
 const EXACT_MAX: f64 = 9_007_199_254_740_992.0;
 
-/// Reads JSON, and keeps the digits of numbers that would be rounded: amounts in wei are often larger than 64 bits
-/// hold, and programs write them without quotes. These are whole numbers that 64 bits do not hold, and large ones with
-/// a point or an exponent that have more digits than a double; only those deeper than `below` lists and objects.
+/// Parses JSON and preserves the digits of numbers that would be rounded. Amounts in wei often exceed 64 bits, and
+/// programs write them without quotes. This applies to integers beyond 64 bits, and to large numbers with a point or an
+/// exponent that have more digits than a double. Only numbers nested deeper than `below` are affected.
 ///
 /// Such a number becomes text if a double holds it, and else `{"$bigint":"..."}`. Typed data does not take the latter,
 /// because readers in JavaScript would sign another number.
@@ -43,18 +43,18 @@ pub fn read_json<T: DeserializeOwned>(text: &str, below: usize) -> Result<T, Not
     let read = serde_json::from_str(text).map_err(|e| not_json(text, &e))?;
     match with_exact_numbers(text, below) {
         Cow::Borrowed(_) => Ok(read),
-        // Only numbers have changed, so that it is still JSON; but one that was as deep as the reader goes is now beyond that.
+        // Only numbers changed, so the text is still JSON. But wrapping a number can exceed the parser's depth limit.
         Cow::Owned(exact) => serde_json::from_str(&exact).map_err(|e| not_json(text, &e)),
     }
 }
 
-/// Says where text breaks off being JSON, and what to do about it.
+/// Locates a syntax error and suggests a fix.
 fn not_json(text: &str, error: &serde_json::Error) -> NotJson {
     let lines = text.split('\n').take(error.line().saturating_sub(1)).map(|line| line.len() + 1);
     // The reader counts bytes.
     let end = (lines.sum::<usize>() + error.column().saturating_sub(1)).min(text.len());
     let at = (0..=end).rev().find(|at| text.is_char_boundary(*at)).unwrap_or_default();
-    // A word in curly quotes breaks the text later than where it stands.
+    // The parser may only fail some way after a curly quote.
     let curly = text.char_indices().find(|(_, c)| CURLY.contains(c)).filter(|(curly, _)| *curly <= at);
     let (at, what) = match (curly, text.get(at..).and_then(|rest| rest.chars().next())) {
         (Some((at, quote)), _) => (at, format!("{quote} is a curly quote; write \" in its place")),
@@ -93,7 +93,7 @@ fn with_exact_numbers(text: &str, below: usize) -> Cow<'_, str> {
 
 /// A number where it stands in JSON.
 struct Written<'a> {
-    /// In how many lists and objects.
+    /// Nesting depth in arrays and objects.
     depth: usize,
     at: usize,
     text: &'a str,
@@ -127,7 +127,8 @@ fn numbers(text: &str) -> impl Iterator<Item = Written<'_>> {
     })
 }
 
-/// Whether these are all the digits of a whole number that is the same as a double. JavaScript reads every number as one.
+/// Whether the text is a fully written integer that a double represents exactly. JavaScript parses every number as a
+/// double.
 pub(crate) fn is_exact(number: &str) -> bool {
     number != "-0" && number.parse::<f64>().is_ok_and(|n| format!("{n:.0}") == number)
 }
@@ -140,8 +141,8 @@ fn is_rounded(number: &str) -> bool {
     is_large && decimal(number).is_none_or(|(digits, _)| digits.len() > f64::DIGITS as usize)
 }
 
-/// The digits of a number, from the first to the last that is not 0, and the power of ten that they are multiplied by; none of a
-/// negative number, or where it has more zeros than are worth counting.
+/// Splits a number into its significant digits and a power of ten. Returns `None` for a negative number or an exponent
+/// that overflows.
 pub(crate) fn decimal(number: &str) -> Option<(String, i32)> {
     let (digits, exponent) = number.split_once(['e', 'E']).unwrap_or((number, "0"));
     let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
@@ -153,7 +154,7 @@ pub(crate) fn decimal(number: &str) -> Option<(String, i32)> {
     is_number.then(|| (kept.trim_start_matches('0').to_owned(), exponent))
 }
 
-/// Where the text that begins at `at` is over.
+/// Returns the end of the string whose content starts at `at`.
 fn end_of_text(bytes: &[u8], mut at: usize) -> usize {
     while let Some(byte) = bytes.get(at) {
         at += if *byte == b'\\' { 2 } else { 1 };

@@ -13,10 +13,10 @@
 //! Transactions and messages of Bitcoin and Solana are read together with the key's addresses ([`Wallet`]), and
 //! [`assemble`] puts their signatures in.
 //!
-//! Does not: hold keys, sign, or ask a chain anything. It refuses what it cannot read. What it can read but does not
-//! understand it calls [`Facts::Opaque`], and only a rule that says so permits that. Transactions with blobs (EIP-4844)
-//! or delegations (EIP-7702), and those that are bound to no chain, are refused. A payment file is understood in full
-//! or refused.
+//! Does not: hold keys, sign, or query a chain. Content that cannot be parsed is rejected. Content that parses but is
+//! not understood becomes [`Facts::Opaque`], which only an explicit rule can permit. Transactions with blobs (EIP-4844)
+//! or delegations (EIP-7702), and those not bound to a chain, are rejected. A payment file is either fully understood
+//! or rejected.
 
 mod address;
 pub mod bitcoin;
@@ -51,19 +51,19 @@ pub use wallet::{Assembled, INDEX_MAX, Made, Wallet, assemble};
 use tally_domain::facts::Facts;
 use tally_domain::{Edition, PayloadKind, Scheme};
 
-/// What a payload says, and what a key signs for it.
+/// A decoded payload: its policy facts and the signatures to make.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Decoded {
-    /// What the payload says: for policy and for people.
+    /// The payload's meaning, for the policy and for approvers.
     pub facts: Facts,
-    /// What the key signs.
+    /// The signatures to make.
     pub jobs: Jobs,
     /// The nonce of an EVM transaction. Of all transactions that an account signs with one nonce, the chain takes one.
     pub account_nonce: Option<u64>,
 }
 
-/// Reads the content of an intent: what it says, and what is to be signed, from one parsed value. This is by the newest
-/// edition, for programs without a bundle. Nodes use [`decode_as`].
+/// Decodes an intent's content into facts and signing input, both from one parsed value. This uses the newest edition,
+/// for programs without a bundle. Nodes use [`decode_as`].
 ///
 /// `chain` is the intent's CAIP-2 chain: the chain id of the transaction or of the typed data's domain must be the same, and it
 /// is empty for anything else.
@@ -74,7 +74,7 @@ pub fn decode(kind: PayloadKind, scheme: Scheme, chain: &str, content: &[u8]) ->
     decode_as(Edition::NEWEST, kind, scheme, chain, content)
 }
 
-/// As [`decode`], by the rules of the edition that decides: what nodes use.
+/// Like [`decode`], but under the rules of the given edition. Nodes use this function.
 ///
 /// # Errors
 /// As [`decode`].

@@ -1,4 +1,4 @@
-//! What content means for the key that signs it: whether it is the account that the content speaks for.
+//! Facts that depend on the signing key, such as whether the content names the key's own account.
 
 use crate::address::address_of;
 use crate::evm::lower;
@@ -8,11 +8,11 @@ use tally_domain::facts::{
     Amount, AssetRef, CANCEL_NONCE, Facts, Movement, OnBehalf, TransactionFacts, TypedDataFacts,
 };
 
-/// What permits and authorizations call the account that has to sign them: ERC-2612, DAI, EIP-3009.
+/// Field names for the signing account in permits and authorizations: ERC-2612, DAI, EIP-3009.
 const SIGNERS: [&str; 4] = ["owner", "holder", "from", "authorizer"];
 
 impl Decoded {
-    /// The same, with what depends on the key that signs. `content` is what was decoded.
+    /// Adds the facts that depend on the signing key. `content` is the payload that was decoded.
     ///
     /// An empty transaction to the sender itself cancels a payment that is stuck, because a chain takes one transaction of
     /// each nonce. A permit, an authorization or a login may name another account than the key's own. It is not refused,

@@ -1,11 +1,11 @@
-//! Text from a caller, as an error repeats it.
+//! Sanitises caller-supplied text for error messages.
 
 use std::fmt::Write as _;
 
 /// Longest part of a wrong value that an error repeats: an address and a little more.
 const SHOWN_MAX_CHARS: usize = 64;
 
-/// The text cut to a sane length, with whatever a terminal would not show, or would obey, by its number.
+/// Truncates the text, and escapes characters that a terminal would hide or interpret.
 pub(crate) fn shown(text: &str) -> String {
     let mut out = String::new();
     for c in text.chars().take(SHOWN_MAX_CHARS) {

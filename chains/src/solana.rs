@@ -22,8 +22,8 @@ pub(crate) use transaction::assemble;
 
 use crate::{ChainError, Decoded, ToSign};
 
-/// Refuses to have a transaction of Solana signed as anything else. The same in every edition: no node should ever have
-/// done so.
+/// Rejects a Solana transaction that was submitted as another kind of content. This applies in every edition, because
+/// signing one is never safe.
 pub(crate) fn is_none(decoded: Decoded) -> Result<Decoded, ChainError> {
     let sends = |to_sign: &ToSign| matches!(to_sign, ToSign::Message(bytes) if message::is_transaction(bytes));
     if decoded.jobs.iter().any(|job| sends(&job.to_sign)) { Err(ChainError::SolanaTransaction) } else { Ok(decoded) }

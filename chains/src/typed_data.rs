@@ -1,10 +1,10 @@
-//! Typed data (EIP-712): the JSON that wallets are given for `eth_signTypedData_v4`. What is signed is
-//! `keccak256(0x19 0x01 || hashStruct(domain) || hashStruct(message))`.
+//! Typed data (EIP-712): the JSON that wallets receive for `eth_signTypedData_v4`. The signed digest is `keccak256(0x19
+//! 0x01 || hashStruct(domain) || hashStruct(message))`.
 //!
-//! A document is taken only if viem, ethers and MetaMask give the same digest for it: nothing twice, nothing left out,
-//! numbers within their types. If it does not define `EIP712Domain`, that type is made of the members that the domain
-//! has, as ethers and viem do. (MetaMask, asked without either, hashes an empty domain.) Facts and digest come from one
-//! walk over the parsed value.
+//! A document is accepted only if viem, ethers and MetaMask compute the same digest for it. It must have no duplicate
+//! or missing members, and numbers must fit their types. If it does not define `EIP712Domain`, that type is inferred
+//! from the domain's members, as in ethers and viem. (MetaMask, when called without either library, hashes an empty
+//! domain.) The facts and the digest come from one walk over the parsed value.
 
 mod authorizations;
 mod domain;
@@ -28,11 +28,11 @@ use tally_domain::{Digest, Edition, text};
 use types::Types;
 use values::Values;
 
-/// Most values of a message: people read them all.
+/// Maximum number of values in a message, because approvers must read them all.
 pub const VALUES_MAX: usize = 512;
 
-/// Most bytes of all values with their paths, as people are shown them and logs keep them: as much as a client may send,
-/// whatever names a path repeats.
+/// Maximum total size of all values and their paths, as displayed and logged. It equals what a client may send, so
+/// names repeated in paths cannot inflate the output.
 pub const SHOWN_MAX_BYTES: usize = 64 * 1024;
 
 pub(crate) fn decode(edition: Edition, chain: &str, content: &[u8]) -> Result<Decoded, ChainError> {
@@ -46,7 +46,8 @@ fn read(edition: Edition, chain: &str, content: &[u8]) -> Result<Decoded, ChainE
     let data = TypedData::parse(edition, content)?;
     let caip2 = |id: Option<U256>| id.map_or_else(String::new, |id| format!("eip155:{id}"));
     let (by_id, by_salt) = (caip2(data.domain.chain_id), caip2(data.domain.chain_in_salt()));
-    // An intent over a domain with its chain in the salt names no chain, or that one: programs of the first release name none.
+    // If the chain id is in the domain's salt, the intent may name that chain or none. Clients of the first release
+    // name none.
     let named = by_id == chain || (!by_salt.is_empty() && by_salt == chain);
     if !named || data.domain.chain_id.is_some_and(|id| id.is_zero()) {
         let chain_id = data.domain.chain_id.map_or_else(|| "none".to_owned(), |id| id.to_string());
@@ -135,7 +136,7 @@ impl TypedData {
 /// The beginning of x402's headers: `{"x402` in base64.
 const X402_HEADER: &[u8] = b"eyJ4NDAy";
 
-/// What other programs call the parts of a document: people, and `encode_typed_data` of eth_account.
+/// Alternative names for the parts of a document, used by hand or by eth_account's `encode_typed_data`.
 const OTHER_NAMES: [(&str, &str); 6] = [
     ("values", "message"),
     ("data", "message"),
@@ -145,7 +146,7 @@ const OTHER_NAMES: [(&str, &str); 6] = [
     ("primary_type", "primaryType"),
 ];
 
-/// The error for a member that no document has. The names of all members tell what was meant.
+/// Returns the error for an unknown top-level member. The other member names are used to guess what was meant.
 fn unknown(name: &str, all: &[String]) -> BadTypedData {
     let names: Vec<_> = all.iter().map(String::as_str).collect();
     let has = |part: &str| names.contains(&part) || part == "message" && names.contains(&"value");

@@ -1,13 +1,13 @@
-//! Content that is read together with the key: which coins and accounts are the key's own follows from its public root
-//! alone, so every node finds the same.
+//! Content that can only be decoded together with the key. Ownership of coins and accounts is derived from the public
+//! root alone, so every node reaches the same result.
 
 use crate::shown::shown;
 use crate::{ChainError, Decoded, bitcoin, solana};
 use std::fmt::Write as _;
 use tally_domain::{DerivationPath, Digest, Edition, HsmScheme, Network, PublicKey, Scheme, WalletKind};
 
-/// Highest index of an address that counts as the key's own. What goes far beyond those in use is lost unless somebody
-/// tells the path; a search of this many addresses takes minutes, and a busy wallet's change lasts for years.
+/// Highest address index that counts as the key's own. Funds sent far beyond the indices in use are lost unless the
+/// path is known. Scanning this many addresses takes minutes, and they last a busy wallet for years.
 pub const INDEX_MAX: u32 = 100_000;
 
 /// A key's public root, and the account below it that a request is about.
@@ -52,7 +52,7 @@ impl Wallet {
         matches!(path.steps().strip_prefix(self.account.steps()), Some([0 | 1, 0..=INDEX_MAX]))
     }
 
-    /// Reads content: what it says, and what is to be signed, from one parsed value. `chain` is the intent's.
+    /// Decodes content into facts and signing input, both from one parsed value. `chain` is the intent's chain.
     ///
     /// # Errors
     /// [`ChainError`].
@@ -91,12 +91,12 @@ impl Wallet {
     }
 }
 
-/// A signature as a result has it.
+/// One signature from a signing result.
 #[derive(Debug, Clone, Copy)]
 pub struct Made<'a> {
-    /// The key that it verifies under; of a key in an HSM its SubjectPublicKeyInfo.
+    /// The key that it verifies under. For an HSM key, this is its SubjectPublicKeyInfo.
     pub public_key: &'a [u8],
-    /// What was signed.
+    /// The signed bytes.
     pub signed_bytes: &'a [u8],
     /// 64 bytes.
     pub signature: &'a [u8],
@@ -129,11 +129,11 @@ pub struct Assembled {
     pub transaction_id: String,
 }
 
-/// Puts signatures into the content that they were made for. It needs no key: each signature finds its place by what it
-/// is over, which is computed here again. The caller has verified them.
+/// Inserts signatures into the content that they were made for. No key is needed: the signing inputs are recomputed and
+/// matched against each signature's signed bytes. The caller must have verified the signatures.
 ///
 /// # Errors
-/// [`ChainError::StraySignature`], or why the content does not read.
+/// [`ChainError::StraySignature`], or the content's parse error.
 pub fn assemble(kind: WalletKind, content: &[u8], made: &[Made<'_>]) -> Result<Assembled, ChainError> {
     match (kind, made) {
         (WalletKind::Psbt, _) => bitcoin::assemble(content, made),

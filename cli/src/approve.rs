@@ -1,5 +1,5 @@
-//! `tally approve`, `tally reject` and `tally approvals`. A person sees the summary that each node decodes by itself; if
-//! two differ, or too few answer, nothing is signed.
+//! `tally approve`, `tally reject` and `tally approvals`. The approver sees a summary that each node decodes
+//! independently. Nothing is signed if two nodes disagree or too few respond.
 
 mod agree;
 mod person;
@@ -55,14 +55,14 @@ struct Asked {
 }
 
 impl Approve {
-    /// Runs it.
+    /// Runs the command.
     pub async fn run(self, client: &Client) -> anyhow::Result<Shown> {
         self.asked.run(client, Verdict::Approve, "").await
     }
 }
 
 impl Reject {
-    /// Runs it.
+    /// Runs the command.
     pub async fn run(self, client: &Client) -> anyhow::Result<Shown> {
         self.asked.run(client, Verdict::Reject, &self.reason.unwrap_or_default()).await
     }
@@ -87,7 +87,7 @@ impl Asked {
     }
 }
 
-/// Approves or rejects what the nodes agree on, without asking once more; gives what that is.
+/// Approves or rejects a request without a confirmation prompt. Returns the view that the nodes agreed on.
 pub async fn decide(client: &Client, id: RequestId, key: &Path, verdict: Verdict) -> anyhow::Result<Agreed> {
     let key = signing_key(key).map_err(ClientError::from)?;
     let agreed = agreed(client, id).await?;
@@ -109,7 +109,7 @@ async fn sign(
     submit(client, &key.seal(APPROVAL_TYPE, body)).await
 }
 
-/// The same statement each time, so that the same command again changes nothing.
+/// Builds the approval deterministically, so that repeating the command changes nothing.
 fn statement(client: &Client, shown: &PendingInfo, person: PersonName, verdict: Verdict) -> Approval {
     Approval {
         cluster: client.profile().cluster.clone(),
@@ -142,14 +142,15 @@ fn confirm(agreed: &Agreed, verdict: Verdict) -> anyhow::Result<()> {
     if answer.trim() == word { Ok(()) } else { bail!("nothing is signed") }
 }
 
-/// What became of the statement at each endpoint.
+/// The result of submitting the decision to each endpoint.
 struct Taken {
     last: PendingInfo,
     by: Vec<String>,
     not_by: Vec<(String, ClientError)>,
 }
 
-/// Brings it to every endpoint: each tells the others, but one that is asked directly needs nobody.
+/// Submits the decision to every endpoint. Nodes also forward it to each other, but direct delivery does not depend on
+/// that.
 async fn submit(client: &Client, envelope: &Envelope) -> anyhow::Result<Taken> {
     let (mut last, mut by, mut not_by) = (None, Vec::new(), Vec::new());
     for (index, endpoint) in client.endpoints().enumerate() {
@@ -159,7 +160,7 @@ async fn submit(client: &Client, envelope: &Envelope) -> anyhow::Result<Taken> {
                 by.push(endpoint.to_owned());
                 last = Some(pending);
             }
-            // Enough have approved by now, and it is signed.
+            // The request already has enough approvals and has been signed.
             Err(e) if last.is_some() && e.refused().is_some_and(|r| r.reason == tally_domain::Reason::NotWaiting) => {
                 by.push(endpoint.to_owned());
             }
@@ -191,7 +192,7 @@ fn shown(agreed: &Agreed, person: &PersonName, verdict: Verdict, taken: &Taken) 
     Shown::done(lines.join("\n"), document)
 }
 
-/// What the person has said before, with this key: to say it again would change nothing.
+/// Reports that the approver has already made this decision with this key.
 fn heard(agreed: &Agreed, before: &SaidInfo) -> Shown {
     let SaidInfo { person, verdict, at, .. } = before;
     let mut lines = vec![format!("ALREADY {} by {person} at {at}; nothing changes", verdict.to_uppercase())];

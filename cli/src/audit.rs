@@ -1,4 +1,4 @@
-//! `tally audit`: takes the nodes' logs home and checks them there, without any server.
+//! `tally audit`: exports the nodes' audit logs and verifies them offline.
 
 mod chain;
 pub mod export;
@@ -65,7 +65,7 @@ pub enum Audit {
 }
 
 impl Audit {
-    /// Runs it.
+    /// Runs the command.
     pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<Shown> {
         match self {
             Self::Export { out } => {
@@ -93,7 +93,7 @@ fn verified(dir: &Path, bundle: &Path, extent: Extent, verbose: bool) -> anyhow:
     })
 }
 
-/// The finding, if the first leaves of a node's log have another root than a report says.
+/// Returns a finding if the first entries of a node's log do not have the root that a report states.
 fn other_root(dir: &Path, given: &str) -> anyhow::Result<Option<String>> {
     let parts = <[&str; 3]>::try_from(given.split(':').collect::<Vec<_>>()).ok();
     let read =
@@ -106,16 +106,16 @@ fn other_root(dir: &Path, given: &str) -> anyhow::Result<Option<String>> {
     Ok((!is_it).then(|| format!("log of {node}: its first {size} leaves do not have the report's root")))
 }
 
-/// Which logs must be there.
+/// The logs that verification requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Extent {
-    /// Those of all nodes of the roster.
+    /// The logs of all nodes in the roster.
     All,
-    /// Any.
+    /// Any subset of the logs.
     Partial,
 }
 
-/// Verifies all logs in a directory, and gives their reports or their faults.
+/// Verifies all logs in a directory, and returns their reports or their faults.
 pub fn verify(dir: &Path, first: &policy::Read, extent: Extent) -> anyhow::Result<Result<Vec<Report>, Vec<String>>> {
     let (mut logs, mut damaged, mut unread) = (Vec::new(), Vec::new(), Vec::new());
     let entries = std::fs::read_dir(dir).map_err(|e| Usage(format!("cannot read {}: {e}", dir.display())))?;
@@ -175,7 +175,7 @@ pub fn counts(report: &Report) -> String {
     )
 }
 
-/// Whether the request was not refused for good, but had to wait for persons. The log has both as one kind of decision.
+/// Whether the request was only held for approval. The log records this and a denial as the same kind of decision.
 fn waits(refusal: &RefusalLine) -> bool {
     refusal.reason == Reason::ApprovalsRequired.as_str()
 }

@@ -13,10 +13,11 @@ use std::path::PathBuf;
 use tally_client::{Client, ClientError, Exit, Order, SealedIntent, Signed};
 use tally_domain::{DerivationPath, KeyName, Reason, RequestId, text};
 
-/// Most transactions of one batch: half an hour of one key's work, and less than an intent lives for a fast one.
+/// Maximum number of transactions in a batch. That is half an hour of signing for one key, and less than an intent's
+/// lifetime for a fast key.
 const BATCH_MAX: usize = 10_000;
 
-/// Largest file: so many transactions of 4 KiB of JSON each. Most have a tenth of that.
+/// Maximum file size: 4 KiB of JSON per transaction. Most need a tenth of that.
 const FILE_MAX_BYTES: u64 = BATCH_MAX as u64 * 4 * 1024;
 
 /// `tally batch NAME FILE`
@@ -38,7 +39,7 @@ pub struct Batch {
 }
 
 impl Batch {
-    /// Runs it.
+    /// Runs the command.
     pub async fn run(self, profile: &ProfileArg, out: Out) -> anyhow::Result<Shown> {
         let file = input::read_most(&self.file, FILE_MAX_BYTES)?;
         let (lines, orders, senders) = self.orders(&file)?;
@@ -59,7 +60,7 @@ impl Batch {
         let mut told = Outcomes::of(lines.into_iter().zip(intents.iter().map(SealedIntent::request_id)), out);
         let work = async {
             let expired = sign(&client, &intents, again, &mut told).await;
-            // Of these there is no result, and no node takes them any more.
+            // These intents expired without a result, and no node accepts them any more.
             let anew: Vec<_> = expired.iter().filter_map(|at| orders.get(*at).cloned()).collect();
             let anew = anew.into_iter().map(|order| client.seal(order)).collect::<Result<Vec<_>, _>>()?;
             told.replace(&expired, &anew);
@@ -83,7 +84,7 @@ impl Batch {
         told.end(interrupted)
     }
 
-    /// The orders, the numbers of their lines, and each sender that the file names with the line where it does so first.
+    /// Parses the file into line numbers, request parameters, and the first line on which each sender appears.
     fn orders(&self, file: &[u8]) -> Result<(Vec<usize>, Vec<Order>, Senders), Usage> {
         let text = text::read(file).map_err(|e| Usage(format!("the transactions are neither JSON nor hex: {e}")))?;
         let text = text.replace("\r\n", "\n").replace('\r', "\n");
@@ -127,7 +128,7 @@ fn items(text: &str) -> Vec<(usize, &str)> {
     items
 }
 
-/// Signs all; gives the places of those whose time is over, if they were signed for before: these are asked for anew.
+/// Submits all intents. For a resumed batch, returns the indices of expired intents, which must be requested again.
 async fn sign(client: &Client, intents: &[SealedIntent], again: bool, told: &mut Outcomes) -> Vec<usize> {
     let mut expired = Vec::new();
     let is_over = |e: &ClientError| e.refused().is_some_and(|refused| refused.reason == Reason::Expired);
@@ -140,12 +141,12 @@ async fn sign(client: &Client, intents: &[SealedIntent], again: bool, told: &mut
     expired
 }
 
-/// Why one of a batch is not signed, which stops no other.
+/// The reason that one transaction was not signed. The others are unaffected.
 #[derive(Debug)]
 enum Unsigned {
-    /// The call did not give a signature.
+    /// The call failed.
     Call(ClientError),
-    /// What came is no signature of what was asked for.
+    /// The response is not a valid signature for the request.
     Wrong(String),
 }
 
@@ -181,7 +182,7 @@ impl Unsigned {
 
 type Outcome = Result<Signed, Unsigned>;
 
-/// Only what verifies with a library that no node signs with counts as signed.
+/// Verifies the result with a library that the nodes do not use for signing. Only then does it count as signed.
 fn verified(intent: &SealedIntent, outcome: Result<Signed, ClientError>) -> Outcome {
     let signed = outcome.map_err(Unsigned::Call)?;
     match foreign::verify(intent.intent(), &signed) {
@@ -190,7 +191,7 @@ fn verified(intent: &SealedIntent, outcome: Result<Signed, ClientError>) -> Outc
     }
 }
 
-/// Ready when the command is told to stop.
+/// Completes on SIGTERM or Ctrl-C.
 async fn stopped() {
     use tokio::signal::unix::{SignalKind, signal};
     let terminated = async {
@@ -205,7 +206,7 @@ async fn stopped() {
     }
 }
 
-/// What became of each line, printed as soon as it is known; in JSON in the order of the lines.
+/// The outcome of each line. Text output prints it immediately, and JSON output keeps the order of the lines.
 struct Outcomes {
     out: Out,
     lines: Vec<Line>,
@@ -229,7 +230,7 @@ impl Outcomes {
         }
     }
 
-    /// Other requests for the same lines.
+    /// Assigns new request IDs to these lines.
     fn replace(&mut self, places: &[usize], intents: &[SealedIntent]) {
         for (at, intent) in places.iter().zip(intents) {
             self.lines.get_mut(*at).into_iter().for_each(|line| line.request = intent.request_id());
@@ -249,7 +250,7 @@ impl Outcomes {
         self.print(false);
     }
 
-    /// Adds to the document what follows on what is there; all of it at the end.
+    /// Prints the next completed lines to the JSON document in order, or all remaining lines if `all` is set.
     fn print(&mut self, all: bool) {
         while let Some(line) = self.lines.get(self.printed).filter(|line| all || line.outcome.is_some()) {
             let head = if self.printed == 0 { "{ \"outcomes\": [\n" } else { "" };
@@ -275,7 +276,7 @@ impl Outcomes {
         Ok(Shown::with_exit(self.exit(), text, Value::Null))
     }
 
-    /// That of the first line that is not signed.
+    /// Returns the exit code of the first line that was not signed.
     fn exit(&self) -> Exit {
         let of = |line: &Line| match &line.outcome {
             Some(Ok(_)) => None,
@@ -305,12 +306,12 @@ impl Line {
     }
 }
 
-/// Numbers that rise, as people write them: `3, 5-9`.
+/// Formats ascending numbers as ranges: `3, 5-9`.
 fn ranges(numbers: impl Iterator<Item = usize>) -> String {
     let mut ranges: Vec<(usize, usize)> = Vec::new();
     for number in numbers {
         match ranges.last_mut() {
-            // Blank lines have no number here, so that it can be more than one further.
+            // Blank lines are not in the input, so they also end a range.
             Some((_, last)) if *last + 1 == number => *last = number,
             _ => ranges.push((number, number)),
         }

@@ -1,4 +1,5 @@
-//! `tally bench`: how fast, beside a floor from the same run: bare calls over the same connections by as many workers.
+//! `tally bench`: measures throughput and latency against a baseline from the same run. The baseline makes health check
+//! calls over the same connections with the same number of workers.
 
 mod load;
 mod payroll;
@@ -20,10 +21,10 @@ use tally_domain::facts::Amount;
 use tally_domain::signatures::RawDigest;
 use tally_domain::{DerivationPath, Digest, KeyName, Network, Purpose};
 
-/// How long the floor is measured, as a share of the whole.
+/// The fraction of the run that measures the baseline.
 const FLOOR_SHARE: f64 = 0.2;
 
-/// Most workers: the limit of concurrent streams of one connection to a node.
+/// Maximum number of workers, which is the limit on concurrent streams per connection to a node.
 const CONCURRENCY_MAX: u16 = 100;
 
 /// `tally bench ...`
@@ -76,7 +77,7 @@ pub struct Sign {
 }
 
 impl Bench {
-    /// Runs it.
+    /// Runs the command.
     pub async fn run(self, client: &Client) -> anyhow::Result<Shown> {
         match self {
             Self::Sign(sign) => sign.run(client).await,
@@ -120,7 +121,7 @@ impl Sign {
         Ok(sign.shown(&floor, &signing, &stages))
     }
 
-    /// A request that no other one is like.
+    /// Builds a unique request.
     fn order(&self, number: u64) -> Order {
         if let Some(count) = self.transfers {
             // With the time in it, no log has the file from an earlier run.
@@ -165,7 +166,7 @@ impl Sign {
     }
 }
 
-/// Bare calls for a share of the time, and then what is measured.
+/// Measures the baseline for part of the time, and then `call`.
 async fn measured<F, Answer>(client: &Client, load: Load, call: F) -> (Outcome, Outcome)
 where
     F: Fn(Client, u64) -> Answer + Send + Sync + 'static,
@@ -206,7 +207,7 @@ fn quantiles(outcome: &Outcome) -> String {
     format!("{a:.2} {b:.2} {c:.2} ms")
 }
 
-/// The word that an error is counted under.
+/// Returns the label under which an error is counted.
 fn word(error: &ClientError) -> String {
     match error.refused() {
         Some(refused) => refused.reason.as_str().into(),

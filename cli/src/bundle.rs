@@ -37,7 +37,8 @@ pub fn create(dir: &Path, files: &BTreeMap<String, Vec<u8>>) -> anyhow::Result<(
     Ok(())
 }
 
-/// Every file, by its path from the bundle's directory: a file that does not belong is the bundle's error, not ours to skip.
+/// Reads every file, keyed by its path in the bundle's directory. Stray files are included, so that loading the bundle
+/// reports them.
 fn read(dir: &Path, prefix: &str, files: &mut BTreeMap<String, Vec<u8>>) -> anyhow::Result<()> {
     let entries = std::fs::read_dir(dir).map_err(|e| Usage(format!("cannot read {}: {e}", dir.display())))?;
     for entry in entries {
@@ -61,8 +62,8 @@ fn read(dir: &Path, prefix: &str, files: &mut BTreeMap<String, Vec<u8>>) -> anyh
     Ok(())
 }
 
-/// The file of that name without what editors add: a byte-order mark, another encoding, line ends of old Macs. Of what
-/// Hardhat and Foundry write for a contract only the ABI is kept, as the rest is large and says nothing here.
+/// Normalises a text file's byte-order mark, encoding and classic Mac line endings. Reduces a Hardhat or Foundry
+/// artifact to its ABI, because the rest is large and unused.
 fn plain(name: &str, content: Vec<u8>) -> Result<Vec<u8>, NotText> {
     let is_text = |end: &&str| name.ends_with(*end);
     if ![".cedar", ".toml", ".txt", ".json"].iter().any(is_text) {
@@ -84,7 +85,7 @@ fn abi_of(artifact: &str) -> Option<String> {
     serde_json::to_string_pretty(artifact.get("abi")?).ok()
 }
 
-/// What a bundle says of persons, for the check of logs.
+/// Exposes a bundle's approvers and rules to audit log verification.
 pub struct OfBundle<'a>(pub &'a Bundle);
 
 impl Approvers for OfBundle<'_> {

@@ -1,5 +1,5 @@
-//! Cards: what a node's or client's owner gives the admins for the roster. A card is a `roster.toml` of one entry, and holds
-//! no secret. Nobody signs it: those who enrol it compare its keys with its owner.
+//! Enrolment files (`card.toml`), which the owner of a node or client sends to the admins for the roster. Each is a
+//! `roster.toml` with one entry and no secrets. It is unsigned, so the admins must confirm its keys with its owner.
 
 use crate::input;
 use crate::output::{Usage, field};
@@ -9,20 +9,20 @@ use tally_domain::ClusterId;
 use tally_domain::quorum::Seat;
 use tally_domain::roster::{RosterClient, RosterNode};
 
-/// One entry for the roster of a cluster.
+/// An enrolment file: one entry for the roster of a cluster.
 pub struct Card {
     pub cluster: ClusterId,
     pub entry: Entry,
 }
 
-/// Whose card it is.
+/// The node or client to enrol.
 pub enum Entry {
     Node(RosterNode),
     Client(RosterClient),
 }
 
 impl Card {
-    /// Reads a card's file.
+    /// Reads an enrolment file.
     pub fn read(path: &Path) -> anyhow::Result<Self> {
         let no_card = |why: &str| Usage(format!("{} is no card: {why}", path.display()));
         let text = input::text(path)?;
@@ -67,7 +67,7 @@ impl Entry {
         }
     }
 
-    /// What its owner and the admins compare.
+    /// Formats the values that the owner and the admins compare.
     pub fn lines(&self) -> Vec<String> {
         match self {
             Self::Node(node) => vec![
@@ -84,7 +84,7 @@ impl Entry {
         }
     }
 
-    /// The same for scripts.
+    /// Returns the entry as JSON.
     pub fn to_json(&self) -> Value {
         match self {
             Self::Node(node) => json!({
@@ -99,7 +99,7 @@ impl Entry {
     }
 }
 
-/// What the other operators give `tallyd --accept-node`.
+/// Returns the value that the other operators pass to `tallyd --accept-node`.
 fn seat(node: &RosterNode) -> String {
     let machine = Some((node.identity.clone(), node.tls_spki_sha256.clone(), node.role));
     Seat { node: node.name.clone(), machine }.to_string()

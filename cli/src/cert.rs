@@ -1,5 +1,5 @@
-//! `tally cert`: TLS certificates of nodes and clients, from a small authority of the cluster's own or from the company's.
-//! A private key stays where it was made: a request goes to the authority, and a certificate comes back.
+//! `tally cert`: TLS certificates for nodes and clients, from the cluster's own CA or a company CA. Private keys never
+//! move: only the signing request and the certificate are exchanged.
 
 pub mod authority;
 pub mod holder;
@@ -20,7 +20,7 @@ use tally_domain::{ClientId, ClusterId, NodeName};
 /// A year, and a month to renew in.
 const NODE_DAYS: u32 = 397;
 
-/// Shorter, because clients' keys lie on more machines, and on less guarded ones.
+/// Shorter than for nodes, because client keys are stored on more machines, which are less well protected.
 const CLIENT_DAYS: u32 = 90;
 
 /// `tally cert ...`
@@ -88,7 +88,7 @@ pub struct Sign {
 }
 
 impl Cert {
-    /// Runs it.
+    /// Runs the command.
     pub fn run(self) -> anyhow::Result<Shown> {
         match self {
             Self::Authority { dir, cluster, days } => {

@@ -1,4 +1,4 @@
-//! What clients read of what nodes answer: a node may be the one that lies.
+//! Fuzzes how clients parse responses, because a node may be malicious.
 
 use crate::sessions;
 use crate::target::Verdict;
@@ -12,10 +12,10 @@ use tally_proto::v1;
 pub const WORDS: &[&str] =
     &["node-1", "acme", "hot", "all", "key", "signer", "threshold", "hsm", "aes-256", "tok_a", "tally"];
 
-/// What is shown of an answer, at most, for each byte of it: names of fields come to it, and what takes more is a bomb.
+/// Maximum displayed bytes per response byte. Field names add some, and anything more is an amplification attack.
 const SHOWN_PER_BYTE: usize = 400;
 
-/// Longest pause that a client makes for a node: what it may ask for, and half of that.
+/// Maximum retry delay of a client: the longest that a node may request, plus half.
 const PAUSE_MAX_MS: u128 = 15_000;
 
 /// The first byte says which answer the rest is.
@@ -180,7 +180,7 @@ fn kek() -> v1::Kek {
     v1::Kek { name: "vault".into(), home: "node-1".into(), versions: vec![version], ..Default::default() }
 }
 
-/// One of each, behind the number of its reader.
+/// One example per response type, prefixed with its parser's index.
 pub fn answers() -> Vec<Vec<u8>> {
     let home = || "node-1".to_owned();
     let decided =

@@ -1,5 +1,5 @@
-//! What lies on a medium or on a custodian's paper. Anybody can make a checksum or encrypt to a recovery key, so the targets
-//! do both, and their inputs reach what is behind.
+//! Fuzzes backup files and recovery shares. Anyone can compute a checksum or encrypt to a recovery key, so the targets
+//! do both, which lets inputs reach the inner parsers.
 
 use crate::target::Verdict;
 use crate::{bodies, world};
@@ -55,14 +55,14 @@ fn manifest_file() -> Backup {
     with_header(machine().manifest_draft(&manifest(), &key, &cert))
 }
 
-/// The kept file under another header. Sealing would give other bytes in each run.
+/// Returns the stored example file with a different header. Encrypting anew would produce different bytes in each run.
 fn with_header(Draft { label, fields, wrapped, .. }: Draft) -> Backup {
     let mut backup = Backup::parse(SHARE).unwrap();
     (backup.label, backup.fields, backup.wrapped) = (label, fields, wrapped);
     backup
 }
 
-/// Reads a backup, as it is or with its checksum made anew, and all that is read of one without a key.
+/// Parses a backup, with a recomputed checksum if necessary, and then everything in it that needs no key.
 pub fn file(bytes: &[u8]) -> Verdict {
     let body = &bytes[..bytes.windows(9).rposition(|word| word == b"checksum:").unwrap_or(bytes.len())];
     let mended = [body, format!("checksum: {}\n", Digest::of(body)).as_bytes()].concat();
@@ -105,7 +105,7 @@ fn sealed(kind: Kind, secret: &[u8]) -> Result<Backup, RecoveryError> {
     Backup::seal(draft(kind, secret), &KEY, world::NOW, &mut StdRng::seed_from_u64(0))
 }
 
-/// Opens what [`sealed`] has made without RSA: it draws the same file key.
+/// Decrypts the output of [`sealed`] without RSA, by regenerating the same file key.
 struct SameDraw;
 
 impl Opener for SameDraw {
@@ -125,7 +125,7 @@ type Read = fn(&[u8]) -> Result<String, RecoveryError>;
 /// The readers, by an input's first byte.
 const READERS: [Read; 9] = [key, lock, part, part_value, receipt, grant, manifest_body, key_image, page_image];
 
-/// Reads a recovery key, a part, a receipt, or what a backup holds once it is open.
+/// Parses a recovery key, a recovery share, a receipt, or the decrypted contents of a backup.
 pub fn piece(bytes: &[u8]) -> Verdict {
     let Some((which, bytes)) = bytes.split_first() else { return Verdict::Refused("empty".into()) };
     let which = usize::from(*which) % READERS.len();
@@ -155,7 +155,7 @@ fn part(bytes: &[u8]) -> Result<String, RecoveryError> {
     Ok(String::new())
 }
 
-/// A part's bytes, without its checksum.
+/// Parses the bytes of a recovery share, after adding a valid checksum.
 fn part_value(bytes: &[u8]) -> Result<String, RecoveryError> {
     let text = bech32::encode::<bech32::Bech32m>(bech32::Hrp::parse_unchecked("tallypart"), bytes);
     part(text.unwrap_or_default().as_bytes())
@@ -174,7 +174,7 @@ fn grant(bytes: &[u8]) -> Result<String, RecoveryError> {
     Ok(grant.decrypt(b"granted").is_ok().to_string())
 }
 
-/// Whatever the machine itself may have signed.
+/// Parses arbitrary bytes as a manifest that the machine has validly signed.
 fn manifest_body(bytes: &[u8]) -> Result<String, RecoveryError> {
     let (mut file, (key, cert)) = (manifest_file(), world::boot_of(1));
     let signed = Statement::sign(MANIFEST_TYPE, bytes.to_vec(), &key, &cert);
@@ -201,7 +201,7 @@ fn page_image(bytes: &[u8]) -> Result<String, RecoveryError> {
     Ok(page.cards.len().min(2).to_string())
 }
 
-/// One for each reader, behind its number.
+/// One example per parser, prefixed with its index.
 pub fn pieces() -> Vec<Vec<u8>> {
     let lock = BASE64_STANDARD.decode(PEM.split("-----").nth(6).unwrap().replace('\n', "")).unwrap();
     let (_, value) = bech32::decode(&String::from_utf8_lossy(PART).replace([' ', '\n'], "")).unwrap();

@@ -1,4 +1,4 @@
-//! What nodes and persons sign, without the signatures: each has one encoding.
+//! Fuzzes the message bodies that nodes and approvers sign. Each must have exactly one encoding.
 
 use crate::target::Verdict;
 use crate::world::{self, NOW};
@@ -24,7 +24,7 @@ pub const WORDS: &[&str] = &["node-1", "node-2", "acme", "test", "*", "\u{0}\u{0
 
 type Reader = fn(&[u8]) -> Option<Vec<u8>>;
 
-/// A new one goes last: the examples of the last release name theirs by its place.
+/// Append new parsers at the end, because the last release's examples refer to them by index.
 const READERS: [(&str, Reader); 9] = [
     ("vote", |b| VoteBody::from_bytes(b).ok().map(|vote| vote.to_bytes())),
     ("claims", |b| Claims::from_bytes(b).ok().map(|claims| checked(&claims))),
@@ -46,7 +46,7 @@ const READERS: [(&str, Reader); 9] = [
     }),
 ];
 
-/// Whatever is read as claims has disjoint pieces within their lines, and sums that do not overflow.
+/// Checks that parsed reservations have disjoint ranges within their limit buckets, and sums that do not overflow.
 fn checked(claims: &Claims) -> Vec<u8> {
     for line in claims.lines() {
         assert!(line.amount() <= line.max(), "more than the line has");
@@ -57,7 +57,7 @@ fn checked(claims: &Claims) -> Vec<u8> {
     claims.to_bytes()
 }
 
-/// The first byte says as what the rest is read.
+/// The first byte selects the parser for the rest.
 pub fn body(bytes: &[u8]) -> Verdict {
     let Some((which, bytes)) = bytes.split_first() else { return Verdict::said("nothing") };
     let Some((name, read)) = READERS.get(usize::from(*which)) else { return Verdict::said("none of them") };
@@ -163,7 +163,7 @@ pub fn hsm_record() -> HsmKeyRecord {
     kek_record()
 }
 
-/// A vote with claims.
+/// A vote with limit reservations.
 pub fn limited_vote() -> VoteBody {
     VoteBody { claims: Some(claims()), ..vote(&[1, 2]) }
 }
@@ -222,7 +222,7 @@ fn acceptance() -> Acceptance {
     Acceptance { node: world::node(2), leaves: 7, starts: vec![start(1), start(2)], at: NOW }
 }
 
-/// One of each, behind the number of its reader.
+/// Examples of every body, each prefixed with its parser's index.
 pub fn examples() -> Vec<Vec<u8>> {
     let signing = HsmKeyRecord { purpose: Purpose::Message, material: Material::Signing(public_key()), ..kek_record() };
     let all = [

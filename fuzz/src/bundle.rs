@@ -54,7 +54,7 @@ fn example() -> Files {
     EXAMPLE.into_iter().map(|(path, text)| (path.to_owned(), text.as_bytes().to_vec())).collect()
 }
 
-/// Reads an archive. Whatever it holds, only the one whose digest is pinned opens, and only with signatures of its admins.
+/// Parses an archive. Only the one with the pinned digest may verify, and only with its admins' signatures.
 pub fn archive(bytes: &[u8]) -> Verdict {
     let read = SignedBundle::from_bytes(bytes);
     if let Ok(signed) = &read {
@@ -71,7 +71,7 @@ pub fn archive(bytes: &[u8]) -> Verdict {
     Verdict::of(read, |signed| format!("{} {}", signed.header().version.min(9), signed.files().is_ok()))
 }
 
-/// Without signatures, and with one of somebody.
+/// An unsigned archive, and one signed by an arbitrary key.
 pub fn archives() -> Vec<Vec<u8>> {
     let mut signed = ARCHIVE.clone();
     signed.sign(&SigningKey::ed25519(&[5; 32]));
@@ -84,7 +84,7 @@ const CONSOLE: &str = "console.toml";
 /// The file that takes longest to read.
 const RULES: &str = "policy.cedar";
 
-/// The example with one rule, for what is wrong with other files.
+/// The example bundle reduced to one rule, for fuzzing the other files.
 fn few_rules() -> Files {
     let mut files = example();
     let rule = b"@id(\"one\")\npermit (principal, action == Action::\"sign_message\", resource);\n";
@@ -93,8 +93,8 @@ fn few_rules() -> Files {
     files
 }
 
-/// Path and text of a file, which takes the place of the example's, or is one more. A bundle that loads is the same when it
-/// is packed and read back; one that does not says which file is at fault.
+/// Reads the input as a file's path and text, and adds or replaces that file in the example bundle. A bundle that loads
+/// must survive packing and unpacking. One that does not must report an error.
 pub fn file(bytes: &[u8]) -> Verdict {
     let split = bytes.iter().position(|b| *b == 0);
     let Some((path, text)) = split.map(|at| (&bytes[..at], &bytes[at + 1..])) else {
@@ -133,7 +133,7 @@ pub fn file(bytes: &[u8]) -> Verdict {
     }
 }
 
-/// Cases that read are decided, the same way each time.
+/// Checks that test cases that parse are evaluated deterministically.
 fn cases(bundle: &Bundle, files: &Files) -> Verdict {
     match Case::load_all(bundle, files) {
         Ok(cases) => {
@@ -145,7 +145,7 @@ fn cases(bundle: &Bundle, files: &Files) -> Verdict {
     }
 }
 
-/// Of the example with a contract, what that has to do with.
+/// The contract-related files of the vault example.
 const VAULT: [(&str, &str); 3] = [
     ("contracts.toml", include_str!("../../policy/examples/vault/contracts.toml")),
     ("abi/erc4626.json", include_str!("../../policy/examples/vault/abi/erc4626.json")),
@@ -185,14 +185,14 @@ static WITH_ABI: LazyLock<Bundle> = LazyLock::new(|| {
     Bundle::load(&files).unwrap()
 });
 
-/// Most readings that are remembered.
+/// Maximum number of summaries remembered for collision checks.
 const READINGS_MAX: usize = 100_000;
 
 thread_local! {
     static READINGS: RefCell<BTreeMap<String, Vec<u8>>> = const { RefCell::new(BTreeMap::new()) };
 }
 
-/// Call data for a contract whose ABI the bundle has. What is read of it is shown, and no other call data shows the same.
+/// Fuzzes call data for a contract whose ABI is in the bundle. No two decoded calls may have the same summary.
 pub fn contract_call(input: &[u8]) -> Verdict {
     let call = UnreadCall {
         value: Amount::from(0_u128),

@@ -48,7 +48,8 @@ fn spki(certificate: &[u8]) -> Option<String> {
     Some(hex::encode(Digest::of(&spki).0))
 }
 
-/// Reads a certificate. Who is known by it has the key that the roster says, in the eyes of another reader too.
+/// Parses a certificate. An identified caller must have the key in the roster, and a second parser must find the same
+/// key.
 pub fn certificate(bytes: &[u8]) -> Verdict {
     let Known { roster, .. } = &*KNOWN;
     let (node, client, key) = caller(bytes, roster);

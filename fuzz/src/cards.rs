@@ -1,4 +1,4 @@
-//! Card numbers and tokens as they are typed, and what keeps card numbers out of logs.
+//! Fuzzes the parsers for PANs and card tokens, and the scrubber that keeps PANs out of logs.
 
 use crate::target::Verdict;
 use tally_domain::token::Token;
@@ -25,7 +25,7 @@ pub const WORDS: &[&str] = &[
     "4111 1111 1111 1111",
 ];
 
-/// Reads a card number, or a token, and takes card numbers out of the bytes.
+/// Parses the input as a PAN or a card token, and scrubs PANs from it.
 pub fn card(bytes: &[u8]) -> Verdict {
     let (clean, _) = scrub(bytes);
     assert_eq!(scrub(&clean).0, clean, "a card number was left");

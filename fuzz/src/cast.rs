@@ -1,5 +1,5 @@
-//! Two nodes that hold a key together, and a witness, as sessions need them: the simulation's world, with its machines driven
-//! by hand.
+//! A fixture for fuzzing sessions: two nodes that share a key, and a witness. It uses the simulation's world, but
+//! drives the state machines directly.
 
 use crate::sessions::{Done, dialogue};
 use rand::SeedableRng as _;
@@ -41,7 +41,7 @@ pub enum Kind {
     Make(Scheme),
 }
 
-/// All that there are, by number.
+/// All session kinds, by index.
 pub const SESSIONS: [Kind; 5] = [
     Kind::Sign,
     Kind::LimitedFollowing,
@@ -50,15 +50,15 @@ pub const SESSIONS: [Kind; 5] = [
     Kind::Make(Scheme::Taproot),
 ];
 
-/// What does not change.
+/// The immutable fixture that all sessions share.
 pub struct Cast {
-    /// What all decide by.
+    /// The policy bundle of all nodes.
     pub bundle: Arc<Bundle>,
     world: Arc<World>,
     record: KeyRecord,
     shares: BTreeMap<NodeName, Arc<KeyShare>>,
     boots: BTreeMap<NodeName, Arc<BootIdentity>>,
-    /// What node 1 wrote of the making.
+    /// Node 1's audit log entries from key generation.
     made: Vec<Vec<u8>>,
 }
 
@@ -88,12 +88,12 @@ impl Cast {
         node_name(i)
     }
 
-    /// What the client asks for.
+    /// Returns the client's request.
     pub fn subject(&self) -> Subject {
         admit::subject(self.opened(), Some((&self.record, KeyState::Active))).unwrap()
     }
 
-    /// The log of node 1 after it has made the key and signed; and the checkpoint that it signs over such leaves.
+    /// Returns node 1's log after key generation and one signature.
     pub fn log(&self) -> Vec<Vec<u8>> {
         let (me, opened) = (Self::node(1), self.opened());
         let (boot, intent) = (&self.boots[&me], opened.intent().clone());
@@ -120,7 +120,7 @@ impl Cast {
         self.made.iter().cloned().chain(before).chain(signed).collect()
     }
 
-    /// The checkpoint that node 1 signs over leaves, whatever they are.
+    /// Returns node 1's signed checkpoint over arbitrary entries.
     pub fn checkpoint(leaves: &[Vec<u8>]) -> String {
         let (cluster, me) = (cluster(), Self::node(1));
         let (mut frontier, key) = (Frontier::new(), identity(&me));
@@ -166,7 +166,7 @@ impl Cast {
         }
     }
 
-    /// What a voter answers the leader.
+    /// Returns a voter's response to the leader.
     fn witness(&self, kind: Kind, voter: &NodeName, envelope: &Envelope, body: &[u8]) -> Statement {
         let permit = self.permit(admit::open(&self.bundle, envelope.clone()).unwrap(), kind);
         let concurring = concur(permit, VoteBody::from_bytes(body).unwrap(), voter, START_OF_TIME).unwrap();
@@ -193,7 +193,7 @@ fn threshold() -> Threshold {
     Threshold::new(2, 2).unwrap()
 }
 
-/// Another start than the one in which the key was made.
+/// A boot identity from a different start than the one that generated the key.
 fn boot(name: &NodeName) -> BootIdentity {
     let seed = [name.as_str().as_bytes()[5]; 32];
     let boot = Uncertified::new(cluster(), name.clone(), Incarnation(9), &seed);
@@ -202,42 +202,42 @@ fn boot(name: &NodeName) -> BootIdentity {
     boot.certified(identity.verifying_key().to_string(), signature)
 }
 
-/// The first units of each line.
+/// Reserves the first units of each limit bucket.
 fn claims(charges: &[Charge]) -> Option<Claims> {
     let line = |charge: &Charge| LineClaim::new(charge, vec![Interval::new(0, charge.amount).unwrap()]).unwrap();
     let lines: Vec<_> = charges.iter().map(line).collect();
     (!lines.is_empty()).then(|| Claims::new(START_OF_TIME, lines).unwrap())
 }
 
-/// What leaves a member.
+/// The output of a session member.
 #[derive(Default)]
 pub struct Out {
     /// Messages to the other one.
     pub sent: Vec<Vec<u8>>,
-    /// Leaves of its log.
+    /// Its audit log entries.
     pub leaves: Vec<Vec<u8>>,
 }
 
-/// What has been done for a session.
+/// An effect that the harness must feed back into a session.
 enum After {
-    /// A step is durable.
+    /// A write batch is durable.
     Persisted(PersistId),
-    /// These are to be asked for their votes on this.
+    /// These voters must be asked to vote on this intent and vote body.
     Canvass(Vec<NodeName>, Box<Envelope>, Vec<u8>),
-    /// The share is sealed, as it is.
+    /// The share, passed through unchanged in place of HSM encryption.
     Sealed(Vec<u8>),
 }
 
-/// One member's session, with its own fixed randomness. Whatever it writes is durable at once, and no token seals.
+/// One member's session, with its own seeded randomness. Writes are durable immediately, and no HSM encrypts the share.
 pub enum Session {
-    /// Of a signature.
+    /// A signing session.
     Sign(Kind, Box<SignSession>, StdRng),
-    /// Of a key.
+    /// A key generation session.
     Make(Box<KeygenSession>, StdRng),
 }
 
 impl Session {
-    /// Begins; gives what is sent.
+    /// Starts the session and returns its first messages.
     pub fn start(cast: &Cast, kind: Kind, me: &NodeName) -> (Self, Vec<Vec<u8>>) {
         let mut rng = StdRng::seed_from_u64(me.as_str().as_bytes()[5].into());
         match kind {
@@ -255,7 +255,7 @@ impl Session {
     /// Takes a message, and does what follows from it.
     ///
     /// # Errors
-    /// What ends the session.
+    /// The error that ends the session.
     pub fn message(
         &mut self,
         cast: &Cast,
@@ -293,7 +293,7 @@ impl Session {
         }
     }
 
-    /// What it waits for.
+    /// Returns the stage that the session is waiting in.
     pub fn stage(&self) -> &'static str {
         match self {
             Self::Sign(_, session, _) => session.waiting_for().0,
@@ -301,7 +301,7 @@ impl Session {
         }
     }
 
-    /// Ends it.
+    /// Ends the session with an error.
     pub fn fail(self, trouble: &SessionError) -> Failure {
         match self {
             Self::Sign(_, session, _) => session.fail(trouble, START_OF_TIME),
@@ -317,7 +317,7 @@ fn greetings<R>(actions: Vec<Action<R>>) -> Vec<Vec<u8>> {
     out.sent
 }
 
-/// Sends what is to be sent, and leaves all else to `act`, to the end.
+/// Runs actions until none remain. Collects outgoing messages, and passes the other effects to `act`.
 fn follow<R>(
     first: Vec<Action<R>>,
     out: &mut Out,

@@ -1,4 +1,4 @@
-//! A report as one file that prints: no script, and nothing that is loaded.
+//! Renders a report as one printable HTML file, without scripts or external resources.
 
 use super::{Report, Table};
 

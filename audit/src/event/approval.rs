@@ -1,8 +1,8 @@
-//! The event of a request that waits for approvals.
+//! The event for a request that is pending approval.
 
 use tally_domain::{Digest, NodeName, RequestId, Tenant, UnixMillis};
 
-/// This node holds a request until enough persons have approved it.
+/// This node holds a request until it has enough approvals.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Waiting {
     /// Tenant of the request.
@@ -11,7 +11,7 @@ pub struct Waiting {
     pub request_id: RequestId,
     /// Digest of the intent.
     pub intent_digest: Digest,
-    /// The policy bundle under which it waits.
+    /// The policy bundle that requires the approvals.
     pub bundle: Digest,
     /// Digest of the summary that this node shows; an approval must sign it.
     pub summary_digest: Digest,

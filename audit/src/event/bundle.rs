@@ -4,7 +4,7 @@ use tally_domain::activation::BundleCertificate;
 use tally_domain::boot::Statement;
 use tally_domain::{Digest, NodeName};
 
-/// A step in the life of a policy bundle.
+/// An event in the lifecycle of a policy bundle.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum BundleEvent {
     /// The node begins with this signed bundle, which its configuration pins.
@@ -12,40 +12,41 @@ pub enum BundleEvent {
         /// The encoded signed bundle.
         envelope: Vec<u8>,
     },
-    /// The node has seen a bundle that may become the active one; its wait begins.
+    /// The node has seen a proposed bundle, which starts its time lock.
     Seen {
         /// The encoded signed bundle.
         envelope: Vec<u8>,
-        /// Whether it only tightens the one before it, as this node finds: then there is no wait.
+        /// Whether this node classifies the change as restrictive. A restrictive change has no time lock.
         tightens: bool,
     },
-    /// This node has voted for what follows the active bundle.
+    /// This node has voted on the successor of the active bundle.
     Voted {
         /// Its vote.
         statement: Statement,
     },
     /// A node, this or another, has vetoed a bundle.
     Vetoed {
-        /// That node's word.
+        /// That node's signed veto.
         statement: Statement,
     },
-    /// A quorum has voted for a bundle: from here on it decides at this node.
+    /// A quorum has voted for a bundle. It is this node's active bundle from this entry on.
     Activated {
         /// Their votes.
         certificate: BundleCertificate,
-        /// The encoded signed bundle, where no earlier leaf has it.
+        /// The encoded signed bundle, unless an earlier entry contains it.
         envelope: Vec<u8>,
     },
-    /// The bundle of the next leaf takes a node's seat from its machine, whose log this node has seen up to here.
+    /// The bundle in the next entry removes a node's machine from the roster. This entry records how much of that
+    /// machine's log this node has seen.
     MachineLeft {
         /// The node.
         node: NodeName,
-        /// Leaves of the longest log that the machine has shown; 0 if it has shown none.
+        /// Number of entries in the longest log that the machine has presented, or 0 if it has presented none.
         size: u64,
-        /// The root over them.
+        /// Merkle root of those entries.
         root: Digest,
     },
-    /// Evidence against the admins: a bundle that they have signed beside another of the same number.
+    /// Evidence that the admins have signed two different bundles with the same version number.
     Forked {
         /// The encoded signed bundle.
         envelope: Vec<u8>,
@@ -53,7 +54,7 @@ pub enum BundleEvent {
 }
 
 impl BundleEvent {
-    /// As one word, for lists.
+    /// Returns the event's kind as one word, for lists.
     pub fn kind(&self) -> &'static str {
         match self {
             Self::Began { .. } => "bundle-began",

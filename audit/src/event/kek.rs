@@ -3,7 +3,7 @@
 use tally_domain::ports::hsm::{KekId, KeyCheckValue};
 use tally_domain::{Digest, KekEvent, KekNumber, KekVersion, KeyName, RequestId, Tenant, WrapKind};
 
-/// The request that asked for something; its intent and its permit stand before in the log.
+/// The request that caused an event. Its intent and its permit appear earlier in the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Asked {
     /// Tenant of the request.
@@ -14,35 +14,36 @@ pub struct Asked {
     pub intent_digest: Digest,
 }
 
-/// A new version of a KEK is on this node's token. Of the first one it is not told yet that the KEK has its name.
+/// A new KEK version exists in this node's HSM. For the first version, this does not yet mean that the KEK's name has
+/// been agreed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KekMade {
     /// The request.
     pub by: Asked,
     /// The KEK.
     pub kek: KeyName,
-    /// Which version.
+    /// The version number.
     pub number: KekNumber,
-    /// Its key on the token.
+    /// ID of the version's key in the HSM.
     pub id: KekId,
     /// Its check value.
     pub check_value: KeyCheckValue,
 }
 
-/// Something became of a version of a KEK.
+/// A KEK version changed state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KekChanged {
     /// The request; `None` for a destruction that has become due.
     pub by: Option<Asked>,
     /// The KEK.
     pub kek: KeyName,
-    /// Which version.
+    /// The version number.
     pub number: KekNumber,
     /// The change.
     pub event: KekEvent,
 }
 
-/// A KEK, token domain or signing key has come to this machine from the backup of a former one.
+/// A KEK, token domain or signing key was restored to this machine from a former machine's backup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HomeRestored {
     /// The key.
@@ -53,7 +54,7 @@ pub struct HomeRestored {
     pub versions: Vec<KekVersion>,
 }
 
-/// A KEK has wrapped or opened something, and the client is about to be told.
+/// A KEK has wrapped or unwrapped data, and the result is about to be returned to the client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Wrapped {
     /// The request.
@@ -62,9 +63,9 @@ pub struct Wrapped {
     pub kind: WrapKind,
     /// The KEK.
     pub kek: KeyName,
-    /// The version that has wrapped; to unwrap, the one that has opened.
+    /// The version that wrapped the data or, for an unwrap, the version that unwrapped it.
     pub number: KekNumber,
-    /// The version that has opened what was wrapped anew.
+    /// For a rewrap, the version that unwrapped the input.
     pub from: Option<KekNumber>,
     /// SHA-256 of the wrapped data: the output, or for an unwrap the input.
     pub blob: Digest,

@@ -2,15 +2,15 @@
 
 use tally_domain::{LimitId, LineId, UnixMillis};
 
-/// How a line of a limit stood when a node decided about a request that is charged on it, as far as that node knew. It
-/// explains the decision and proves nothing: votes and certificates prove the charges.
+/// The usage of a limit bucket, as known to a node when it decided on a request charged to that bucket. It only
+/// explains the decision. Votes and quorum certificates prove the charges.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LineStood {
     /// The limit.
     pub limit: LimitId,
-    /// Its line.
+    /// The limit bucket.
     pub line: LineId,
-    /// Length of the line.
+    /// The bucket's total budget.
     pub max: u128,
     /// The window.
     pub window_ms: u64,
@@ -18,6 +18,6 @@ pub struct LineStood {
     pub amount: u128,
     /// The charges of other requests.
     pub taken: u128,
-    /// Where there was no room: from when there was to be, if nothing else was taken.
+    /// If the budget was insufficient, the time when it would suffice, assuming no further charges.
     pub room_at: Option<UnixMillis>,
 }

@@ -1,4 +1,4 @@
-//! Which request a leaf is about.
+//! Maps an audit log entry to its request.
 
 use super::{Event, Waiting, What};
 use tally_domain::boot::Statement;
@@ -7,8 +7,8 @@ use tally_domain::key::KeyRecord;
 use tally_domain::{Approval, HsmKeyRecord, RequestId, Tenant};
 
 impl Event {
-    /// The request that stands otherwise since this leaf, and its tenant where the leaf names it. Of a leaf that an intent
-    /// came in there is none: what was decided about it follows.
+    /// Returns the request whose state this entry changes, and its tenant if the entry names it. Returns `None` for a
+    /// received intent, because the decision follows in a later entry.
     pub fn request(&self) -> Option<(Option<Tenant>, RequestId)> {
         let of = |tenant: &Tenant, id: &RequestId| Some((Some(tenant.clone()), *id));
         match &self.what {

@@ -5,7 +5,7 @@ use tally_domain::intent::Action;
 use tally_domain::token::Token;
 use tally_domain::{Digest, KeyName};
 
-/// Something became of a token domain.
+/// A token domain changed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DomainChanged {
     /// The request; `None` for background work that an earlier request has caused.
@@ -16,7 +16,7 @@ pub struct DomainChanged {
     pub what: String,
 }
 
-/// Something was done with cards and tokens, and the client is about to be told.
+/// An operation on cards or card tokens was performed, and the result is about to be returned to the client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TokensUsed {
     /// The request.
@@ -27,19 +27,19 @@ pub struct TokensUsed {
     pub domain: KeyName,
     /// The purpose that the client has stated.
     pub purpose: String,
-    /// How much of card numbers was shown; empty where nothing was.
+    /// The form in which card numbers were revealed. Empty if none were.
     pub form: String,
-    /// Which tokens. Of a stream that makes tokens only their number and digest.
+    /// The card tokens. A stream that creates card tokens logs only their count and digest.
     pub tokens: Vec<Token>,
-    /// How many rows this leaf is about.
+    /// Number of rows that this entry covers.
     pub rows: u32,
     /// How many of them were refused.
     pub refused: u32,
-    /// [`digest_of`] the tokens that a stream has made.
+    /// [`digest_of`] the card tokens that a stream has created.
     pub made: Option<Digest>,
 }
 
-/// Stands for tokens in their order, one a line.
+/// Hashes card tokens in order, one per line.
 pub fn digest_of<'a>(tokens: impl IntoIterator<Item = &'a Token>) -> Digest {
     let mut lines = String::new();
     for token in tokens {

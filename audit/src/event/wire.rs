@@ -1,5 +1,5 @@
-//! The protobuf form of a leaf, and the way there and back. Every field is carried over as it is or refused, so two
-//! different leaves never read as the same event.
+//! Converts audit log entries to and from protobuf. Every field is either copied unchanged or rejected, so two
+//! different entries never decode to the same event.
 
 mod approval;
 mod bundle;

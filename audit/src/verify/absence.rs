@@ -11,27 +11,27 @@ use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::vote::VoteBody;
 use tally_domain::{Attempt, NodeName, UnixMillis};
 
-/// A log that goes on for longer than this after something is known to be later than that: five times what honest
-/// clocks may differ ([`tally_domain::time::CLOCK_TOLERANCE_MS`]), and more than a leaf waits for its disk.
+/// A log that continues this long past an event is certain to cover it. The value is five times the allowed clock skew
+/// ([`tally_domain::time::CLOCK_TOLERANCE_MS`]), and longer than an entry waits for its disk write.
 pub const CLOCK_SLACK_MS: u64 = 5_000;
 
-/// Exports of running nodes end at moments that are no further apart than this: their checkpoints are taken before any
-/// log is read.
+/// Maximum time between the ends of the logs in one export of running nodes. All checkpoints are taken before any log
+/// is read.
 pub const EXPORT_SLACK_MS: u64 = 60_000;
 
-/// One try of one request.
+/// One attempt of one request.
 type Try = (Request, Attempt);
 
 /// A node's actions according to its own log.
 struct Own<'a> {
     walk: &'a Walk<'a>,
-    /// Time of its last leaf; nothing if it has none.
+    /// Time of its last entry, or `None` if the log is empty.
     ends: Option<UnixMillis>,
     votes: BTreeSet<Try>,
     releases: BTreeSet<Try>,
 }
 
-/// When and where something was first shown.
+/// The time and log position of the evidence for an event.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Shown<'a> {
     time: UnixMillis,
@@ -51,19 +51,19 @@ enum Absent {
     Release,
 }
 
-/// The tries of a request by their numbers, each with its signers.
+/// The attempts of a request by number, each with its signers.
 type Tries = BTreeMap<Attempt, Vec<Machine>>;
 
 /// All logs by their machines, and the outcome.
 struct Absence<'a> {
     own: BTreeMap<&'a Machine, Own<'a>>,
-    /// End of the log that goes on longest.
+    /// The latest end time of any log.
     latest: UnixMillis,
     findings: Vec<Finding>,
     warnings: Vec<Warning>,
 }
 
-/// Holds every log that is given against all others.
+/// Checks every given log against all the others.
 pub(super) fn check(walks: &[Walk<'_>], scope: Scope) -> (Vec<Finding>, Vec<Warning>) {
     let mut absence = Absence {
         own: walks.iter().map(|walk| (&walk.machine, own(walk))).collect(),
@@ -117,13 +117,13 @@ fn note<'a, K: Ord>(first: &mut BTreeMap<K, Shown<'a>>, what: K, shown: Shown<'a
 }
 
 impl<'a> Absence<'a> {
-    /// Every voter of every certificate has the vote in its own log: it was there before it left the node (S-3.3).
+    /// Checks that each vote in a certificate is in its voter's own log. A node logs a vote before sending it (S-3.3).
     fn votes(&mut self, walks: &'a [Walk<'_>]) {
         let mut first = BTreeMap::new();
         for (walk, shown, fact) in facts(walks) {
             let (body, voters) = match fact {
                 Fact::Release { body, .. } => (body, signers(walk, body)),
-                // Of a certificate in its home's log: all who have voted are known.
+                // A vote from a certificate in the home node's log, where all voters are known.
                 Fact::Vote { voter, body }
                     if body.home().is_some_and(|home| home == shown.node && *home != voter.node) =>
                 {
@@ -142,8 +142,8 @@ impl<'a> Absence<'a> {
         }
     }
 
-    /// A signature takes one attempt that all its signers released for. A certificate alone does not: a signer may have
-    /// died before it came to that, and the request went on with another attempt.
+    /// Checks that each signature has an attempt for which all signers logged a release. A certificate alone does not
+    /// imply releases: a signer may have crashed first, and the request continued with another attempt.
     fn releases(&mut self, walks: &'a [Walk<'_>]) {
         let (mut signed, mut tries) = (BTreeMap::new(), BTreeMap::<Request, Tries>::new());
         for (walk, shown, fact) in facts(walks) {
@@ -164,7 +164,7 @@ impl<'a> Absence<'a> {
                 let without: Vec<_> = signers.into_iter().filter(|s| self.own.get(s).is_none_or(lacks)).collect();
                 (without, what)
             });
-            // Where no attempt is whole, the one that lacks least is taken for the one that led to the signature.
+            // If no attempt is complete, assume that the one with the fewest missing releases produced the signature.
             let Some((without, what)) = lacking.min_by_key(|(without, _)| without.len()) else { continue };
             for signer in &without {
                 // A log that lacks the vote too has its finding already.
@@ -175,7 +175,7 @@ impl<'a> Absence<'a> {
         }
     }
 
-    /// Tells a log that was shortened from one whose export ended a moment earlier.
+    /// Distinguishes a shortened log from one whose export ended just before the event.
     fn judge(&mut self, machine: &Machine, ((_, request), attempt): Try, shown: &Shown<'_>, absent: Absent) {
         let (node, own) = (&machine.node, self.own.get(machine));
         if own.is_some_and(|own| own.walk.restores.has_forgotten(shown.time)) {
@@ -184,13 +184,13 @@ impl<'a> Absence<'a> {
             return;
         }
         let ends = own.and_then(|own| own.ends);
-        // A node writes its start before it votes, so that a log without any leaf was emptied.
+        // A node logs its start before it votes, so a log without entries must have been emptied.
         let goes_on = ends.is_none_or(|ends| ends > shown.time.plus(CLOCK_SLACK_MS));
         let shown_by = shown.witness();
         let problem = match absent {
             Absent::Vote if goes_on => Problem::VoteRemoved { voter: node.clone(), request, attempt, shown_by },
             Absent::Release if goes_on => Problem::ReleaseRemoved { signer: node.clone(), request, attempt, shown_by },
-            // A former machine's last export is all there is.
+            // No later export can exist for a former machine.
             _ if own.is_some_and(|own| own.walk.report.former) => return,
             _ if self.latest > shown.time.plus(EXPORT_SLACK_MS) => {
                 Problem::EndsEarly { node: node.clone(), request, attempt, shown_by }

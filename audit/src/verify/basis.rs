@@ -1,4 +1,4 @@
-//! The trusted inputs of the check: the roster, and the persons and rules of the log's bundles.
+//! The trusted inputs of verification: the roster, and the approvers and rules of the log's bundles.
 
 use super::bundles::{self, Bundles};
 use std::collections::BTreeSet;
@@ -6,22 +6,24 @@ use tally_domain::passkey::PersonKey;
 use tally_domain::roster::Roster;
 use tally_domain::{ClientId, Digest, Intent, PersonName, UnixMillis};
 
-/// A policy bundle's persons, sources and rules. The caller implements it, because this crate reads no bundles.
+/// A policy bundle's approvers, risk providers and rules. The caller implements it, because this crate does not parse
+/// bundles.
 pub trait Approvers {
-    /// Which bundle.
+    /// Returns the bundle's digest.
     fn bundle(&self) -> Digest;
 
-    /// The keys of a person; nothing for one that the bundle does not name.
+    /// Returns an approver's keys, or `None` if the bundle does not name the approver.
     fn keys(&self, person: &PersonName) -> Option<Vec<PersonKey>>;
 
-    /// Whether these persons are enough for what a client asks under a rule, and all rules where they are several with `,`
-    /// between. A rule that asks nobody is met by nobody; one that the bundle does not have is met by no one.
+    /// Whether these approvers satisfy `rule` for a request by `client`. If `rule` is a comma-separated list, all rules
+    /// must be satisfied. A rule that requires no approval is satisfied by the empty set. An unknown rule is never
+    /// satisfied.
     fn enough(&self, rule: &str, client: &ClientId, persons: &BTreeSet<PersonName>) -> bool;
 
-    /// The statements of sources that count for an intent at that time, each in words.
+    /// Describes the risk provider attestations that count for an intent at time `at`.
     ///
     /// # Errors
-    /// Why the rules cannot have permitted the intent with these statements.
+    /// The reason that the rules cannot have permitted the intent with these attestations.
     fn statements(&self, rule: &str, intent: &Intent, at: UnixMillis) -> Result<Vec<String>, String>;
 }
 
@@ -34,21 +36,21 @@ pub struct Basis<'a> {
 }
 
 impl<'a> Basis<'a> {
-    /// Adds the persons and rules of these bundles. Each decision is checked against its own bundle.
+    /// Adds the approvers and rules of these bundles. Each decision is checked against its own bundle.
     #[must_use]
     pub fn with_approvers(self, approvers: &'a [&'a dyn Approvers]) -> Self {
         Self { approvers, ..self }
     }
 
-    /// For logs of nodes whose policy is signed: each leaf is held against the bundle of its time. The roster is the first
-    /// one's.
+    /// Adds the signed bundles, for nodes whose policy is signed. Each entry is checked against the bundle that was
+    /// active at the time. The roster must be that of the first bundle.
     #[must_use]
     pub fn under(self, bundles: &'a Bundles) -> Self {
         Self { bundles, ..self }
     }
 }
 
-/// Without a bundle: signatures of persons are taken on the nodes' word, what is said with them is not.
+/// Without a bundle, the nodes are trusted to have verified approvers' signatures. The signed content is still checked.
 impl<'a> From<&'a Roster> for Basis<'a> {
     fn from(roster: &'a Roster) -> Self {
         Self { roster, approvers: &[], bundles: &bundles::NONE }

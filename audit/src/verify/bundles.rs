@@ -1,5 +1,5 @@
-//! The policy bundles of a log's time. This crate reads no policy: the caller opens the signed bundles that the leaves
-//! hold ([`envelopes`]), each after the one before it, and passes their contents here.
+//! The policy bundles that a log spans. This crate does not parse policy. The caller verifies each signed bundle in the
+//! log ([`envelopes`]) against its predecessor, and passes the contents here.
 
 use super::finding::{BundleProblem, Finding, Problem};
 use super::walk::Walk;
@@ -12,24 +12,24 @@ use tally_domain::{Digest, NodeName};
 /// The parts of a bundle that the check needs. The caller has verified the admins' signatures.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BundleFacts {
-    /// Which.
+    /// Identifies the bundle.
     pub name: BundleName,
     /// Its nodes and clients.
     pub roster: Roster,
-    /// How long what loosens this one waits.
+    /// The time lock for permissive changes to this bundle.
     pub loosening_delay_ms: u64,
-    /// Whether it only tightens the one before it.
+    /// Whether it is a restrictive change to its predecessor.
     pub tightens: bool,
 }
 
-/// The signed bundles of a cluster: the first, and what its admins and theirs have let follow.
+/// The signed bundles of a cluster: the first one and its successors, each signed by the admins of its predecessor.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Bundles {
     first: Option<Digest>,
     known: BTreeMap<Digest, BundleFacts>,
 }
 
-/// Nobody has said anything of bundles.
+/// The default when the caller supplies no bundles.
 pub(super) static NONE: Bundles = Bundles { first: None, known: BTreeMap::new() };
 
 impl Bundles {
@@ -53,13 +53,13 @@ impl Bundles {
         self.known.get(digest)
     }
 
-    /// Whether these were given at all: without them, what a bundle says cannot be checked.
+    /// Whether the caller supplied bundles. Without them, bundle contents cannot be checked.
     pub(super) fn are_given(&self) -> bool {
         self.first.is_some()
     }
 }
 
-/// The signed bundles that leaves hold, encoded. Skips unreadable leaves, which the check reports.
+/// Returns the encoded signed bundles in these entries. Skips unreadable entries, which verification reports.
 pub fn envelopes(entries: &[Vec<u8>]) -> impl Iterator<Item = Vec<u8>> {
     entries.iter().filter_map(|leaf| match Event::from_leaf(leaf).ok()?.what {
         What::Bundle(
@@ -72,7 +72,7 @@ pub fn envelopes(entries: &[Vec<u8>]) -> impl Iterator<Item = Vec<u8>> {
     })
 }
 
-/// Holds votes and activations of all logs against each other.
+/// Cross-checks the bundle votes and activations of all logs.
 pub(super) fn check(walks: &[Walk<'_>]) -> Vec<Finding> {
     let mut votes: BTreeMap<(&NodeName, Digest), Digest> = BTreeMap::new();
     let mut active: BTreeMap<Digest, (Digest, &NodeName)> = BTreeMap::new();

@@ -25,12 +25,12 @@ pub use witness::Witness;
 use std::fmt;
 use tally_domain::NodeName;
 
-/// Something wrong, and where it was seen.
+/// A fault and its location.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Finding {
-    /// Whose log.
+    /// The node that owns the log.
     pub node: NodeName,
-    /// Index of the leaf; nothing for the log as a whole.
+    /// Index of the audit log entry, or `None` for the log as a whole.
     pub leaf: Option<u64>,
     /// The fault.
     pub problem: Problem,

@@ -1,4 +1,4 @@
-//! Checks facts that must be unique, over all leaves of a log and over all logs that are checked together.
+//! Checks facts that must be unique, across all entries of all logs that are verified together.
 
 use super::FINDINGS_MAX;
 use super::finding::{Finding, KekProblem, Problem};
@@ -14,10 +14,10 @@ use tally_domain::ports::hsm::{KekId, KeyCheckValue};
 use tally_domain::vote::VoteBody;
 use tally_domain::{Attempt, Digest, Epoch, HsmKeyRecord, KeyName, Material, NodeName, RequestId, Scheme, Tenant};
 
-/// A request's name, which stands for one digest for ever.
+/// Identifies a request. It is permanently bound to one digest.
 pub(super) type Request = (Tenant, RequestId);
 
-/// How much can be told from what is missing.
+/// The set of logs available, which determines whether a missing event is a fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Scope {
     /// One log: a missing event may be in another.
@@ -28,11 +28,11 @@ pub(super) enum Scope {
     AllSigners,
 }
 
-/// Something that a leaf says and that was believed, for comparing with all others.
+/// A verified fact from one audit log entry, to be compared with all others.
 pub(super) enum Fact {
-    /// Someone's vote.
+    /// A node's vote.
     Vote { voter: Machine, body: Rc<VoteBody> },
-    /// All of S voted.
+    /// Every node of the signer set S voted.
     Certificate { body: Rc<VoteBody> },
     /// A partial signature went out.
     Release { by: Machine, body: Rc<VoteBody>, partial: Digest },
@@ -42,9 +42,9 @@ pub(super) enum Fact {
     Completion { request: Request, intent_digest: Digest, completion: Rc<Completion>, how: How },
     /// A key that all its participants certified.
     Key { record: Rc<KeyRecord> },
-    /// Someone gave a name to a key in an HSM.
+    /// A node assigned a name to an HSM key.
     Name { voter: Machine, record: Rc<HsmKeyRecord> },
-    /// A key in an HSM whose name a majority gave it.
+    /// An HSM key whose name a majority has certified.
     HsmKey { record: Rc<HsmKeyRecord> },
     /// A KEK was used; with its first version according to the log.
     KekUse { kek: KeyName, first: FirstVersion },
@@ -53,12 +53,12 @@ pub(super) enum Fact {
 /// A KEK's first version, if the log has it.
 pub(super) type FirstVersion = Option<(KekId, KeyCheckValue)>;
 
-/// Who signed.
+/// The way a signature was produced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum How {
-    /// S together.
+    /// By the signer set S together.
     Threshold {
-        /// As which the signature verifies.
+        /// The scheme under which the signature verifies.
         scheme: Scheme,
         /// Whether the node of the log had voted for the request.
         voted: bool,
@@ -80,7 +80,7 @@ pub(super) struct LeafPosition {
     leaf: u64,
 }
 
-/// One signature as some leaf has it.
+/// The signatures of a request as one entry records them.
 struct Signed {
     place: LeafPosition,
     request: Request,
@@ -89,24 +89,25 @@ struct Signed {
     how: How,
 }
 
-/// The first of everything that may be so only once.
+/// Records the first occurrence of every fact that must be unique.
 pub(super) struct Ledger {
     scope: Scope,
     votes: BTreeMap<(Machine, Request, Attempt), Rc<VoteBody>>,
     digests: BTreeMap<Request, (Rc<VoteBody>, LeafPosition)>,
     nonces: BTreeMap<Digest, Rc<VoteBody>>,
     partials: BTreeMap<(Machine, Digest), Digest>,
-    /// Releases and promises not to, by who, what, and which of the two.
+    /// Whether each machine released or abandoned each attempt.
     ends: BTreeMap<(Machine, Request, Attempt), End>,
     signatures: BTreeMap<Request, (Rc<Completion>, LeafPosition)>,
-    /// First half of a signature: r, or R of Ed25519. With it the digest of the whole signature and what it is over.
+    /// Keyed by the first half of a signature: r, or R for Ed25519. The value includes a digest of the whole signature
+    /// and the signed data.
     nonce_points: BTreeMap<(KeyName, Vec<u8>), (Request, Digest)>,
     keys: BTreeMap<KeyName, (Rc<KeyRecord>, LeafPosition)>,
     epochs: BTreeMap<(KeyName, Epoch), (Rc<KeyRecord>, LeafPosition)>,
     names: BTreeMap<(Machine, KeyName), Rc<HsmKeyRecord>>,
     hsm_keys: BTreeMap<KeyName, (Rc<HsmKeyRecord>, LeafPosition)>,
     signed: Vec<Signed>,
-    /// The certified claims on limits, and the claims that each node has voted for.
+    /// The certified limit reservations, and the reservations that each node has voted for.
     certified: Lines,
     voted: BTreeMap<Machine, Lines>,
     kek_uses: Vec<(LeafPosition, KeyName, FirstVersion)>,
@@ -188,7 +189,8 @@ impl Ledger {
         }
     }
 
-    /// Holds every signature against certificates and keys, which may stand anywhere; gives what was found.
+    /// Checks every signature against its certificate and key, which may appear in any log. Returns all findings and
+    /// warnings.
     pub(super) fn close(mut self) -> (Vec<Finding>, Vec<Warning>) {
         for signed in std::mem::take(&mut self.signed) {
             if let Err(problem) = self.signed_is_certified(&signed) {
@@ -207,7 +209,7 @@ impl Ledger {
         (self.findings, self.warnings)
     }
 
-    /// I4 over everything that was certified, and who broke the rule that it rests on.
+    /// Checks invariant I4 over all certified reservations, and identifies nodes that voted for overlapping ones.
     fn close_lines(&mut self) {
         for Overlap { place, line, request, other } in std::mem::take(&mut self.certified).overlaps() {
             self.find(&place, Problem::ClaimsOverlap { line: line.0, request: request.1, other: other.1 });
@@ -230,7 +232,8 @@ impl Ledger {
         self.warnings.push(Warning { node: place.node.clone(), leaf: place.leaf, what });
     }
 
-    /// One vote for one object, for ever. A voter outside S guards limits, not attempts.
+    /// Checks that a signer casts only one vote per attempt. Voters outside S are exempt, because they guard only
+    /// limits.
     fn vote(&mut self, voter: &Machine, body: &Rc<VoteBody>) -> Result<(), Problem> {
         if !body.signers.contains(&voter.node) {
             return Ok(());
@@ -243,7 +246,7 @@ impl Ledger {
         Err(Problem::TwoVotes { voter: voter.node.clone(), request: body.request_id, attempt: body.attempt })
     }
 
-    /// One digest for a request over all its attempts.
+    /// Checks that all attempts of a request certify the same digest.
     fn certified_digest(&mut self, body: &Rc<VoteBody>, place: &LeafPosition) -> Result<(), Problem> {
         let request = (body.tenant.clone(), body.request_id);
         let (first, at) = self.digests.entry(request).or_insert_with(|| (Rc::clone(body), place.clone()));
@@ -253,7 +256,7 @@ impl Ledger {
         Err(Problem::TwoDigests { request: body.request_id, other: at.node.clone() })
     }
 
-    /// One certificate for a nonce (S-3.4).
+    /// Checks that a nonce appears in only one certificate (S-3.4).
     fn nonce(&mut self, body: &Rc<VoteBody>) -> Result<(), Problem> {
         let first = self.nonces.entry(body.nonce_binding).or_insert_with(|| Rc::clone(body));
         if *first == *body {
@@ -262,7 +265,7 @@ impl Ledger {
         Err(Problem::NonceReused { request: body.request_id, other: first.request_id })
     }
 
-    /// No two partials from one nonce (S-3.3), and none after a promise.
+    /// Checks that a nonce yields only one partial signature (S-3.3), and an abandoned attempt none.
     fn release(&mut self, by: &Machine, body: &VoteBody, partial: Digest) -> Result<(), Problem> {
         if *self.partials.entry((by.clone(), body.nonce_binding)).or_insert(partial) != partial {
             return Err(Problem::TwoPartials { request: body.request_id });
@@ -277,8 +280,9 @@ impl Ledger {
         Err(Problem::ReleasedAndAbandoned { node: by.node.clone(), request: request.1, attempt })
     }
 
-    /// One signature for a nonce point: two equations in one nonce give the key away. A token may sign the same thing
-    /// twice with the same nonce (Ed25519 must, by RFC 8032), and then gives the same signature: one equation.
+    /// Checks that a nonce point appears in only one signature, because two equations with one nonce reveal the key. An
+    /// HSM may sign the same data twice with the same nonce (RFC 8032 requires this for Ed25519). That is safe, because
+    /// the identical signatures form a single equation.
     fn nonce_point(&mut self, request: &Request, c: &Rc<Completion>, how: How) -> Result<(), Problem> {
         for one in &c.signatures {
             let point = one.signature.iter().take(32).copied().collect();
@@ -292,7 +296,7 @@ impl Ledger {
         Ok(())
     }
 
-    /// One result for a request.
+    /// Checks that a request has only one result.
     fn completion(&mut self, request: &Request, c: &Rc<Completion>, place: &LeafPosition) -> Result<(), Problem> {
         let (first, at) = self.signatures.entry(request.clone()).or_insert_with(|| (Rc::clone(c), place.clone()));
         // A wrong path is a finding of its own.
@@ -305,7 +309,7 @@ impl Ledger {
         Err(Problem::TwoSignatures { request: request.1, other: at.node.clone() })
     }
 
-    /// One key for a name, and one record for each epoch of its shares.
+    /// Checks that a name has only one key, and each epoch only one record.
     fn key(&mut self, record: &Rc<KeyRecord>, place: &LeafPosition) -> Result<(), Problem> {
         let (first, at) = self.keys.entry(record.name.clone()).or_insert_with(|| (Rc::clone(record), place.clone()));
         if first.identity() != record.identity() {
@@ -322,7 +326,7 @@ impl Ledger {
         }
     }
 
-    /// One key for a name at one node, for ever.
+    /// Checks that a node never assigns one name to two keys.
     fn name(&mut self, voter: &Machine, record: &Rc<HsmKeyRecord>) -> Result<(), Problem> {
         let first = self.names.entry((voter.clone(), record.name.clone())).or_insert_with(|| Rc::clone(record));
         if *first == *record {
@@ -374,7 +378,7 @@ impl Ledger {
         Ok(())
     }
 
-    /// The home's own log has the record of its key, so it is missing nowhere.
+    /// The home node's own log must contain the key's record, so a missing record is a fault in every scope.
     fn signed_at_home(&self, signed: &Signed) -> Result<(), Problem> {
         let Signed { completion, request, place, .. } = signed;
         let (key, request) = (completion.key.clone(), request.1);
@@ -392,7 +396,7 @@ impl Ledger {
         }
     }
 
-    /// The home's own log has the record of its KEK, so it is missing nowhere.
+    /// The home node's own log must contain the KEK's record, so a missing record is a fault in every scope.
     fn used_at_home(&self, place: &LeafPosition, kek: KeyName, first: FirstVersion) -> Result<(), KekProblem> {
         match self.hsm_keys.get(&kek) {
             None => Err(KekProblem::NoKek { kek }),

@@ -1,4 +1,5 @@
-//! Units of limits' lines: within a horizon each is one claimant's, in what is certified and in what any one node votes for.
+//! Finds overlapping reservations in limit buckets. Within the time horizon of a limit, each unit may be reserved by
+//! only one claimant. This must hold across all certificates, and across the votes of any one node.
 
 use super::ledger::{LeafPosition, Request};
 use std::collections::BTreeMap;
@@ -7,11 +8,11 @@ use tally_domain::claim::horizon_ms;
 use tally_domain::vote::VoteBody;
 use tally_domain::{Digest, Interval, LineId, UnixMillis};
 
-/// Claims on the lines of limits, in no order.
+/// The reservations in each limit bucket, unordered.
 #[derive(Default)]
 pub(super) struct Lines(BTreeMap<LineId, Vec<Taken>>);
 
-/// Two requests that took one unit, for things that can both happen, and where the later one was seen.
+/// Two requests that reserved the same unit and could both take effect, with the log position of the later one.
 pub(super) struct Overlap {
     pub(super) place: LeafPosition,
     pub(super) line: LineId,
@@ -30,7 +31,7 @@ struct Taken {
 }
 
 impl Lines {
-    /// Adds what a vote or a certificate takes.
+    /// Adds the reservations of a vote or a certificate.
     pub(super) fn add(&mut self, body: &VoteBody, place: &LeafPosition) {
         let Some(claims) = &body.claims else { return };
         let request = Rc::new((body.tenant.clone(), body.request_id));
@@ -48,14 +49,14 @@ impl Lines {
         }
     }
 
-    /// Every unit that two claimants took within a horizon.
+    /// Returns all overlaps between different claimants within the time horizon.
     pub(super) fn overlaps(self) -> Vec<Overlap> {
         self.0.into_iter().flat_map(|(line, taken)| sweep(line, taken)).collect()
     }
 }
 
-/// Walks through time and keeps the last claim on each unit: if any earlier claim conflicts with a later one, the
-/// last one shows it, because it is the nearest.
+/// Processes reservations in time order and tracks the latest one for each unit. That is sufficient: if any earlier
+/// reservation conflicts with a new one, so does the latest, because it is closest in time.
 fn sweep(line: LineId, mut all: Vec<Taken>) -> Vec<Overlap> {
     all.sort_by(|a, b| (a.issued_at, &a.request, a.once).cmp(&(b.issued_at, &b.request, b.once)));
     let mut last: BTreeMap<u128, Taken> = BTreeMap::new();
@@ -63,7 +64,7 @@ fn sweep(line: LineId, mut all: Vec<Taken>) -> Vec<Overlap> {
     for taken in all {
         for before in carve(&mut last, taken.interval) {
             let apart = taken.issued_at.0.saturating_sub(before.issued_at.0);
-            // A voter goes by the window of what it votes for last, which may have come first.
+            // A voter applies the window of the request that it votes for last, which may be the one issued first.
             let horizon = horizon_ms(taken.window_ms.min(before.window_ms));
             if before.once != taken.once && apart < horizon {
                 let (request, other) = ((*taken.request).clone(), (*before.request).clone());
@@ -75,7 +76,7 @@ fn sweep(line: LineId, mut all: Vec<Taken>) -> Vec<Overlap> {
     found
 }
 
-/// Removes these units from the claims that hold them, and gives those claims.
+/// Removes the range `hole` from the reservations that overlap it, and returns those reservations.
 fn carve(last: &mut BTreeMap<u128, Taken>, hole: Interval) -> Vec<Taken> {
     let from = last.range(..hole.from()).next_back().filter(|(_, t)| t.interval.overlaps(hole)).map(|(from, _)| *from);
     let starts: Vec<u128> = last.range(from.unwrap_or(hole.from())..hole.to()).map(|(from, _)| *from).collect();

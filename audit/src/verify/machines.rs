@@ -1,5 +1,5 @@
-//! Which machines a cluster has had. A replaced node keeps its name, so logs and votes belong to a name and an identity
-//! key together: a new machine answers for nothing that the old one signed.
+//! Tracks the machines that a cluster has had. A replaced node keeps its name, so logs and votes are attributed to a
+//! name and an identity key together. A new machine is not accountable for anything that the old one signed.
 
 use super::Basis;
 use super::finding::{BundleProblem, Finding, Problem};
@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use tally_domain::roster::Roster;
 use tally_domain::{Digest, NodeName};
 
-/// A node's name, and which of its identities.
+/// A node's name together with one of its identity keys.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Machine {
     pub(super) node: NodeName,
@@ -29,7 +29,7 @@ impl Machine {
     }
 }
 
-/// How much of a machine's log a node had seen when the machine lost its seat.
+/// The prefix of a machine's log that a node had seen when the machine left the roster.
 pub(super) struct LastSeen {
     pub(super) leaf: u64,
     pub(super) machine: Machine,
@@ -47,8 +47,8 @@ fn activated<'w>(walks: &'w [Walk<'_>]) -> impl Iterator<Item = &'w Digest> {
     walks.iter().flat_map(|walk| &walk.bundles.activations).map(|(_, _, digest)| digest)
 }
 
-/// Whether every signature must have its certificate in these logs. It takes two signers at least, so one former signer's
-/// log may be missing or end early.
+/// Determines whether every signature must have its certificate in these logs. A signature needs at least two signers,
+/// so one former signer's log may be missing or end early.
 pub(super) fn scope(last: &Roster, walks: &[Walk<'_>]) -> Scope {
     let signers = |roster: &Roster| roster.signers().map(|n| Machine::of(roster, &n.name)).collect::<BTreeSet<_>>();
     let is_whole = |machine: &Machine| {

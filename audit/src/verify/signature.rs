@@ -46,8 +46,8 @@ pub(super) fn digest_in_votes(made: MadeWith, signatures: &[LoggedSignature]) ->
 }
 
 /// Verifies a signature as ECDSA over the 32-byte digest with low s, RSA-PSS over the digest, Ed25519 over the message,
-/// or BIP-340 over the digest, after which the Merkle root of the output's scripts may stand. The public key's length tells
-/// which, but for the last two; no signature is both.
+/// or BIP-340 over the digest. For BIP-340, the Merkle root of the output's scripts may follow the digest. The public
+/// key's length selects the scheme, except between Ed25519 and BIP-340. No signature is valid under both.
 fn verifies(public_key: &[u8], to_sign: &[u8], signature: &[u8]) -> Option<MadeWith> {
     match public_key.len() {
         33 => ecdsa_verifies(public_key, to_sign, signature).map(|()| MadeWith::Threshold(Scheme::EcdsaSecp256k1)),
@@ -105,8 +105,8 @@ fn digest_of_resident(public_key: &[u8], to_sign: &[u8]) -> Option<Digest> {
     }
 }
 
-/// Whether `public_key` is the certified key at `path`: by the public derivation of BIP-32 or what is like it for Ed25519,
-/// for Taproot the output key of that child and the scripts that `to_sign` names.
+/// Whether `public_key` is the child of the certified key at `path`. Uses BIP-32 public derivation, or its analogue for
+/// Ed25519. For Taproot, compares with the output key of that child and the scripts that `to_sign` names.
 pub(super) fn is_child(record: &KeyRecord, path: &DerivationPath, public_key: &[u8], to_sign: &[u8]) -> bool {
     let key = match record.scheme {
         Scheme::Ed25519 => ed25519_child(record, path).map(Vec::from),
@@ -171,7 +171,7 @@ mod tests {
     const HALF_OF_SECP256K1: &str = "7fffffffffffffffffffffffffffffff5d576e7357a4501ddfe92f46681b20a0";
     const HALF_OF_P256: &str = "7fffffff800000007fffffffffffffffde737d56d38bcf4279dce5617e3192a8";
 
-    /// Wycheproof takes either s for valid; one request has one signature, the one with the low s.
+    /// Wycheproof accepts both high and low s. Only low s is accepted here, so that a request has a single signature.
     fn ecdsa_verdicts(name: TestName, half: &str, public_key: impl Fn(&[u8]) -> Vec<u8>, wanted: MadeWith) {
         let mut seen = [0, 0];
         for group in ecdsa::TestSet::load(name).unwrap().test_groups {

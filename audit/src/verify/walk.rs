@@ -1,4 +1,4 @@
-//! One log from its first leaf to its last: each leaf by itself, and against what the same node wrote before it.
+//! Verifies one log from first entry to last. Each entry is checked by itself and against the entries before it.
 
 mod approvals;
 mod bundles;
@@ -36,8 +36,9 @@ use tally_domain::roster::Roster;
 use tally_domain::vote::{Abandonment, Certificate, VOTE_TYPE, VoteBody};
 use tally_domain::{Attempt, Digest, Incarnation, Intent, KeyName, NodeName, RequestId, UnixMillis};
 
-/// Leaves say when their step was made, and stand in the order in which steps became durable: of two that wait for the disk
-/// together either may be the first. A disk takes less than this, or the node says that it has none.
+/// Tolerance for out-of-order timestamps. An entry is timestamped when its write batch is built, but ordered by when
+/// the batch became durable, so concurrent batches may appear in either order. A disk write takes less than this, or
+/// the node reports its disk as unavailable.
 const DISORDER_MS: u64 = 1_000;
 
 /// The check of one log by itself.
@@ -46,7 +47,7 @@ pub(super) struct Walk<'a> {
     approvers: &'a [&'a dyn Approvers],
     approvals: approvals::Trace,
     known: &'a Bundles,
-    /// Whose log it is, and whether that machine came after the first bundle.
+    /// The machine that wrote the log, and whether it joined after the first bundle.
     pub(super) machine: Machine,
     joined: bool,
     pub(super) entries: &'a [Vec<u8>],
@@ -54,9 +55,9 @@ pub(super) struct Walk<'a> {
     pub(super) report: Report,
     /// The faults found so far.
     pub(super) findings: Vec<Finding>,
-    /// Facts to check across leaves and logs, with their positions.
+    /// Facts to check across entries and logs, with their positions.
     pub(super) facts: Vec<Seen>,
-    /// Time of the last leaf that was read.
+    /// Time of the last entry that was read.
     pub(super) time: UnixMillis,
     /// The log's freezes and bundles.
     pub(super) freezes: frozen::Trace,
@@ -82,7 +83,7 @@ pub(super) struct Walk<'a> {
     keks: keks::Keks,
 }
 
-/// A fact with the leaf that says it.
+/// A fact, with the position and time of its entry.
 pub(super) struct Seen {
     pub(super) leaf: u64,
     pub(super) time: UnixMillis,
@@ -90,7 +91,7 @@ pub(super) struct Seen {
 }
 
 impl<'a> Walk<'a> {
-    /// Walks over all leaves, then holds the checkpoint against them.
+    /// Verifies the checkpoint and every entry of one log.
     pub(super) fn over(basis: Basis<'a>, node: &NodeName, entries: &'a [Vec<u8>], note: &str) -> Self {
         let mut frontier = Frontier::new();
         entries.iter().for_each(|leaf| frontier.append(leaf_hash(leaf)));
@@ -242,7 +243,7 @@ impl<'a> Walk<'a> {
             What::KeyEndVoted { vote } => self.key_end_voted(&vote),
             What::KeyEndCertified { certificate } => self.key_end_certified(&certificate),
             What::KeyErased { key } => self.key_erased(key),
-            // Only the recovery key can show that the file opens: a drill does.
+            // Checking that the file decrypts needs the recovery key, so it is left to recovery drills.
             What::BackedUp { .. } => Ok(()),
             What::Waiting(waiting) => self.waiting(&waiting),
             What::Said { approval } => self.approval(&approval),
@@ -277,13 +278,13 @@ impl<'a> Walk<'a> {
         self.incarnation = Some(now);
     }
 
-    /// An intent that came in proves nothing yet, and may be anyone's; it is judged when it is permitted.
+    /// Anyone can send an intent, so an invalid one is reported only if the node permits it.
     fn intent(&mut self, envelope: &Envelope, digest: Digest) -> Result<(), Problem> {
         self.report.intents += 1;
         if content_digest(envelope) != digest {
             return Err(Problem::IntentDigest);
         }
-        // The digest is not over the signatures: of several envelopes with it, one good one is enough.
+        // The digest does not cover the signatures. If several envelopes share a digest, one valid envelope is enough.
         if self.intents.get(&digest).is_some_and(Result::is_ok) {
             return Ok(());
         }
@@ -389,7 +390,7 @@ impl<'a> Walk<'a> {
         Ok(())
     }
 
-    /// Under whichever bundle.
+    /// Whether the node has permitted this intent under any bundle.
     fn has_permitted(&self, request: &Request, intent: Digest) -> bool {
         let permit = |bundle| (request.clone(), intent, Digest([bundle; 32]));
         self.permits.range(permit(0)..=permit(0xff)).next().is_some()

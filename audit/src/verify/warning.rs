@@ -7,9 +7,9 @@ use tally_domain::{Attempt, KeyName, NodeName, RequestId};
 /// Something that is allowed but worth a look, and where.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Warning {
-    /// Whose log.
+    /// The node that owns the log.
     pub node: NodeName,
-    /// Index of the leaf.
+    /// Index of the audit log entry.
     pub leaf: u64,
     /// The event.
     pub what: Oddity,
@@ -32,12 +32,12 @@ pub enum Oddity {
     FormerLogShort {
         /// The former machine's name.
         node: NodeName,
-        /// Leaves that it had shown.
+        /// Number of log entries that it had presented.
         seen: u64,
-        /// Leaves of it that the check has.
+        /// Number of its entries supplied for verification.
         given: u64,
     },
-    /// The node took a certificate or a freeze of earlier voters after they had changed.
+    /// The node accepted a certificate or a freeze from an earlier roster after the roster had changed.
     #[error("signed by earlier voters, and written down after they had changed; other logs should have it from before")]
     OfEarlierVoters,
     /// A bundle became active without a node that it still lists.
@@ -51,7 +51,7 @@ pub enum Oddity {
     /// The node's clock went back.
     #[error("the node's clock went back by {}", span_words(*.ms))]
     ClockWentBack {
-        /// How far.
+        /// The size of the jump, in milliseconds.
         ms: u64,
     },
     /// The node signed with a key that other nodes had retired, and its log does not have the retirement before.
@@ -69,7 +69,7 @@ pub enum Oddity {
     Banned {
         /// The peer.
         peer: NodeName,
-        /// For which key.
+        /// The key that the ban applies to.
         key: KeyName,
     },
     /// The operator of the node has lifted a ban.
@@ -77,7 +77,7 @@ pub enum Oddity {
     BanLifted {
         /// The peer that was banned.
         peer: NodeName,
-        /// For which key.
+        /// The key that the ban applied to.
         key: KeyName,
     },
     /// The node voted for a request and holds its signature, but no certificate.
@@ -93,11 +93,11 @@ pub enum Oddity {
         "the node was restored from an older copy: its log goes on from leaf {to}; {by}, which had seen {seen} leaves, has the word of its operator that it is accepted"
     )]
     Restored {
-        /// First leaf after the restore.
+        /// Index of the first entry after the restore.
         to: u64,
-        /// Whose operator.
+        /// The node whose operator accepted the restore.
         by: NodeName,
-        /// Leaves that this operator's node had seen.
+        /// Number of entries that the accepting node had seen.
         seen: u64,
     },
     /// The node did something that its log no longer has.
@@ -110,10 +110,11 @@ pub enum Oddity {
         node: NodeName,
         /// The request.
         request: RequestId,
-        /// Which try.
+        /// The attempt number.
         attempt: Attempt,
     },
-    /// The node gave its word about freezes or a key's end, and its log no longer has it.
+    /// The node signed a message about a freeze or a key's retirement or destruction, and lost it from its log in a
+    /// restore.
     #[error(
         "{node} has forgotten its word about freezes or a key's end: it was restored from an older copy, which operators have accepted"
     )]
@@ -131,10 +132,11 @@ pub enum Oddity {
         node: NodeName,
         /// The request.
         request: RequestId,
-        /// Which try.
+        /// The attempt number.
         attempt: Attempt,
     },
-    /// A node gave its word about freezes or a key's end at the very end of these logs, and its own log ends before that.
+    /// A node signed a message about a freeze or a key's retirement or destruction at the very end of these logs, and
+    /// its own log ends before that.
     #[error(
         "{node}'s log ends just before its word about freezes or a key's end; no harm in exports of running nodes, export again"
     )]
@@ -142,10 +144,10 @@ pub enum Oddity {
         /// The node.
         node: NodeName,
     },
-    /// A node voted for a bundle that loosens before the active one's wait was over.
+    /// A node voted for a permissive change before its time lock had expired.
     #[error("the node voted for policy version {version} before its wait was over; in development that may be so")]
     VotedEarly {
-        /// Which.
+        /// The bundle's version.
         version: u64,
     },
     /// The key of a signature is certified in none of the logs that were given.

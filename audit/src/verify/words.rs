@@ -1,4 +1,5 @@
-//! Words about freezes that one log shows and another leaves out: a node writes its word down before it leaves.
+//! Finds signed messages, such as freezes, that appear in a peer's log but not in their signer's own. A node must log
+//! such a message before sending it.
 
 use super::FINDINGS_MAX;
 use super::absence::{CLOCK_SLACK_MS, EXPORT_SLACK_MS};
@@ -9,7 +10,7 @@ use super::warning::{Oddity, Warning};
 use std::collections::BTreeMap;
 use tally_domain::{Digest, NodeName, UnixMillis};
 
-/// Holds what logs show of other nodes' words against those nodes' own logs.
+/// Checks every peer message in a log against that peer's own log.
 pub(super) fn check(walks: &[Walk<'_>]) -> (Vec<Finding>, Vec<Warning>) {
     let logs: BTreeMap<&Machine, &Walk<'_>> = walks.iter().map(|walk| (&walk.machine, walk)).collect();
     let latest = walks.iter().map(|walk| walk.time).max().unwrap_or(UnixMillis(0));
@@ -32,12 +33,12 @@ pub(super) fn check(walks: &[Walk<'_>]) -> (Vec<Finding>, Vec<Warning>) {
             continue;
         }
         let shown_by = Witness { node: node.clone(), leaf: word.leaf };
-        // A node writes its start first, so that a log without any leaf was emptied.
+        // A node logs its start first, so a log without entries must have been emptied.
         let goes_on = own.report.entries == 0 || own.time > word.time.plus(CLOCK_SLACK_MS);
         let problem = if goes_on {
             FreezeProblem::WordRemoved { by: by.clone(), shown_by }
         } else if own.report.former {
-            // Its last export is all there is.
+            // No later export can exist for a former machine.
             continue;
         } else if latest > word.time.plus(EXPORT_SLACK_MS) {
             FreezeProblem::EndsEarly { by: by.clone(), shown_by }

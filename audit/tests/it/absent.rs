@@ -1,4 +1,4 @@
-//! A node that shortens its own log, and signs a checkpoint over what is left, is found by what others hold of it.
+//! If a node shortens its log and signs a new checkpoint, the other nodes' logs expose it.
 
 use crate::support::world::*;
 use tally_audit::event::What;
@@ -7,7 +7,7 @@ use tally_domain::boot::{BadStatement, BootCert};
 use tally_domain::restored::{Acceptance, Start};
 use tally_domain::*;
 
-/// What a node writes, and at which second.
+/// A node's events, each with its time in seconds.
 type Story = Vec<(u64, What)>;
 
 /// Requests 1 and 2, at seconds 100 and 200, by nodes 1 and 2; node 3 only learns the signatures.
@@ -23,7 +23,7 @@ fn story(w: &World, i: usize) -> Story {
     story
 }
 
-/// Something that the node does alone.
+/// An event that involves no other node.
 fn alone(at: u64) -> (u64, What) {
     (at, What::SessionFailed { request_id: None, what: "SIGNERS".into(), culprit: None, missing: Vec::new() })
 }
@@ -53,7 +53,7 @@ fn findings(w: &World, logs: &[ExportedLog]) -> Vec<Finding> {
     verify_together(&w.roster, logs).unwrap_err()
 }
 
-/// What node 1's log shows of node 2, whose log it is missing from.
+/// The finding for a vote by node 2 that is in node 1's log but missing from node 2's.
 fn vote_removed(n: u8) -> Finding {
     let shown_by = Witness { node: node_name(0), leaf: if n == 1 { 5 } else { 10 } };
     let problem = Problem::VoteRemoved { voter: node_name(1), request: request(n), attempt: Attempt(1), shown_by };
@@ -84,7 +84,7 @@ fn s_5_1_a_log_whose_tail_was_cut_before_it_went_on_is_found() {
     let mut cut = before(200, story(&w, 1));
     cut.push(alone(300));
     assert_eq!(findings(&w, &with(&w, 1, cut)), [vote_removed(2)]);
-    // Within what clocks may differ nothing is proven yet.
+    // Within the allowed clock skew, the omission is not proven yet.
     let mut soon = before(200, story(&w, 1));
     soon.push(alone(205));
     verify_together(&w.roster, &with(&w, 1, soon)).unwrap();
@@ -114,11 +114,12 @@ fn a_node_that_was_restored_and_accepted_has_forgotten_and_not_removed() {
     let told = Oddity::Restored { to: last as u64 - 2, by: node_name(0), seen: 11 };
     assert_eq!(reports[1].warnings, [Warning { node: node_name(1), leaf: last as u64, what: told }]);
 
-    // The word is for what was lost between the copy and the next start, not for what was cut out of the time before.
+    // The acceptance covers entries lost between the copy and the next start, but not earlier entries that were
+    // removed.
     let mut cut = restored.clone();
     cut.retain(|(at, what)| *at != 100 || !matches!(what, What::Voted { .. } | What::Released { .. }));
     assert_eq!(findings(&w, &with(&w, 1, cut)), [vote_removed(1)]);
-    // Nobody accepts itself, or by a word for another.
+    // A node cannot accept itself, or use an acceptance of another node.
     for (word, problem) in [
         (acceptance(&w, 2), RestoreProblem::OtherNode { said: node_name(2) }),
         (acceptance(&w, 0), RestoreProblem::Statement(BadStatement::Malformed)),
@@ -175,7 +176,7 @@ fn s_5_1_a_missing_log_is_found_unless_the_check_is_partial() {
         assert_eq!(findings(&w, &two), [missing]);
         verify_partial(&w.roster, &two).unwrap();
     }
-    // What is wrong besides is told too.
+    // Other faults are reported as well.
     let emptied = with(&w, 1, vec![(300, w.boot(1))]);
     let missing = Finding { node: node_name(2), leaf: None, problem: Problem::LogMissing };
     assert_eq!(findings(&w, &emptied[..2]), [missing, vote_removed(1), vote_removed(2)]);
@@ -194,7 +195,7 @@ fn a_signer_that_died_between_its_vote_and_its_release_has_removed_nothing() {
     let begin =
         |i: usize| vec![(0, w.boot(i)), (1, w.key_active(HOT)), (2, w.received(&intent)), (2, w.permitted(&intent))];
     let end = |i: usize| vec![(200, w.completed(&intent)), alone(300 + i as u64)];
-    // The second node votes in the first attempt and never hears of the certificate.
+    // The second node votes in the first attempt and never receives the certificate.
     let died = attempt(1, 1, [0, 1], 3).into_iter().take(1).collect();
     let logs = [
         [begin(0), attempt(0, 1, [0, 1], 3), attempt(0, 2, [0, 2], 100), end(0)].concat(),

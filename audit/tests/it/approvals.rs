@@ -1,4 +1,4 @@
-//! What the offline check finds about approvals: each by itself, and what is permitted under a rule that asks for them.
+//! Offline verification of approvals, and of requests permitted under a rule that requires them.
 
 use crate::support::approvals::*;
 use crate::support::world::*;
@@ -24,7 +24,7 @@ fn body(w: &World, intent: &Intent, persons: &[&str]) -> VoteBody {
     VoteBody { rule: LARGE.into(), approvals, ..w.vote_body(intent, 1, &[0, 1]) }
 }
 
-/// From the key to the signature of request 1, with `said` before the vote on `body`.
+/// Builds a log from key activation to the request's signature, with the decisions `said` before the vote on `body`.
 fn log(w: &World, intent: &Intent, said: Vec<What>, body: &VoteBody) -> Vec<What> {
     let mut log = vec![w.boot(0), w.key_active(NOTES), w.received(intent), waiting(intent)];
     log.extend(said);
@@ -59,7 +59,7 @@ fn two_who_approve_before_the_vote_are_enough_with_a_threshold_key_and_in_an_hsm
     resident.extend(approve(&w, &jwt, &both));
     resident.extend([permitted(&jwt), w.hsm_completed(&jwt, 7)]);
     assert_eq!(check(&w, resident.clone()), []);
-    // One is not, wherever the key is.
+    // One approval is not enough, for an HSM key or a threshold key.
     resident.remove(4);
     let not_enough = |request| ApprovalProblem::NotEnough { request, rule: LARGE.into() };
     assert_eq!(only(check(&w, resident)), not_enough(jwt.request_id));
@@ -142,7 +142,7 @@ fn nothing_goes_on_after_a_cancellation_which_is_the_clients_own() {
     let (request, both) = (intent.request_id, ["alice", "bob"]);
     let good = log(&w, &intent, approve(&w, &intent, &both), &body(&w, &intent, &both));
     let (vote, release, done) = (good.len() - 3, good.len() - 2, good.len());
-    // After the vote, and even before it. What others have signed may still be told.
+    // A vote or release after the cancellation is a fault. Logging the completed signature is still allowed.
     for (at, found) in [(vote, 2), (release, 1), (done - 1, 0), (done, 0)] {
         let mut log = good.clone();
         log.insert(at, w.cancelled(&intent, None));

@@ -1,4 +1,5 @@
-//! What an auditor finds about policy bundles: a chain by quorums, decisions under it, votes once.
+//! Offline verification of policy bundles: activations need a quorum, decisions use the active bundle, and nodes vote
+//! only once.
 
 use crate::support::world::*;
 use prost::Message as _;
@@ -11,7 +12,7 @@ use tally_domain::{Digest, UnixMillis};
 
 const DAY_MS: u64 = 86_400_000;
 
-/// A bundle is an envelope here: what is in it is for whoever opens it.
+/// A dummy bundle envelope. This crate does not parse its contents.
 fn envelope(n: u8) -> Vec<u8> {
     Envelope { payload: vec![n], payload_type: "bundle".into(), signatures: Vec::new() }.encode_to_vec()
 }
@@ -67,7 +68,7 @@ fn activated(w: &World, voters: &[usize], previous: u8, n: u8) -> What {
     What::Bundle(BundleEvent::Activated { certificate: certificate(w, voters, previous, n), envelope: Vec::new() })
 }
 
-/// What is wrong with a log that goes on like this after its beginning.
+/// Returns the faults of a log that has these events after its initial entries.
 fn problems(w: &World, i: usize, more: Vec<What>) -> Vec<BundleProblem> {
     problems_of(w, &[(i, more)])
 }
@@ -119,7 +120,7 @@ fn a_chain_of_bundles_by_all_votes_verifies_and_decisions_follow_it() {
 #[test]
 fn s_2_3_an_activation_needs_a_quorum_signatures_and_the_bundle_before_it() {
     let w = World::new();
-    // Plain two of three: all three.
+    // In a plain 2-of-3 cluster, the quorum is all three nodes.
     let few = problems(&w, 0, vec![activated(&w, &[0, 1], 1, 2)]);
     assert!(matches!(few[..], [BundleProblem::NoQuorum(_)]), "{few:?}");
     let unsigned = problems(&w, 0, vec![activated(&w, &[0, 1, 2], 1, 4)]);
@@ -159,7 +160,7 @@ fn votes_are_given_once_by_the_node_itself_and_not_for_what_is_vetoed() {
     let twice = vec![voted(&w, 0, 1, 2), voted(&w, 0, 1, 3)];
     let two = BundleProblem::TwoVotes { voter: node_name(0), previous: name(1).digest };
     assert_eq!(problems(&w, 0, twice), std::slice::from_ref(&two));
-    // In two logs, too: what a certificate shows, and what its voter has written down.
+    // A double vote is also found across logs, between a certificate and the voter's own entry.
     let split = [(0, vec![voted(&w, 0, 1, 3)]), (1, vec![activated(&w, &[0, 1, 2], 1, 2)])];
     assert_eq!(problems_of(&w, &split), [two]);
     let apart = [(0, vec![activated(&w, &[0, 1, 2], 1, 2)]), (1, vec![activated(&w, &[0, 1, 2], 1, 3)])];

@@ -1,4 +1,4 @@
-//! Leaves have one reading, and readings have one leaf.
+//! Audit log entries and events map one to one.
 
 use crate::support::world::*;
 use proptest::prelude::*;

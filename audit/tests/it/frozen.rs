@@ -1,4 +1,4 @@
-//! Freezes: nothing is done while one is in force, one node lifts nothing, and no word goes missing.
+//! Freezes: a frozen key is not used, a single node cannot lift a freeze, and no signed message is missing from a log.
 
 mod key_ends;
 
@@ -25,13 +25,13 @@ fn partial(w: &World, logs: &[ExportedLog]) -> (Vec<Problem>, Vec<Oddity>) {
     }
 }
 
-/// What node `i` writes when it freezes at request `n`.
+/// The events that node `i` logs when it freezes for request `n`.
 fn freezes(w: &World, i: usize, n: u8, scope: &Scope) -> Vec<What> {
     let intent = w.freeze_intent(n, scope);
     vec![w.received(&intent), w.permitted(&intent), w.frozen(i, n, scope)]
 }
 
-/// What node `i` writes when it wants freezes lifted.
+/// The events that node `i` logs when it votes to lift freezes.
 fn wants_lifted(w: &World, i: usize, intent: &Intent) -> Vec<What> {
     vec![w.received(intent), w.permitted(intent), w.unfreezing(i, intent)]
 }
@@ -55,11 +55,11 @@ fn a_vote_or_release_after_a_freeze_and_before_its_lift_is_found() {
     let freeze = freeze_name(0, 20);
     let frozen = [start(&w), signs(&w, 1, HOT), freezes(&w, 0, 20, &hot)].concat();
     assert_eq!(problems(&w, 0, frozen.clone()), []);
-    // Another key goes on.
+    // Other keys are unaffected.
     assert_eq!(problems(&w, 0, [frozen.clone(), signs(&w, 2, NOTES)].concat()), []);
     let both = [used(2, HOT, &freeze), used(2, HOT, &freeze)];
     assert_eq!(problems(&w, 0, [frozen.clone(), signs(&w, 2, HOT)].concat()), both);
-    // Voted before, released after: the release alone.
+    // With the vote before the freeze and the release after it, only the release is a fault.
     let mut astride = start(&w);
     let request = signs(&w, 2, HOT);
     astride.extend_from_slice(&request[..3]);
@@ -67,14 +67,14 @@ fn a_vote_or_release_after_a_freeze_and_before_its_lift_is_found() {
     astride.extend_from_slice(&request[3..]);
     assert_eq!(problems(&w, 0, astride), [used(2, HOT, &freeze)]);
 
-    // A result that others tell of is a fact, and no use of the key by this node.
+    // Logging a result that peers report does not count as using the key.
     let told = [frozen.clone(), vec![w.completed(&w.intent(3, HOT))]].concat();
     assert_eq!(problems(&w, 0, told), []);
 
     let lift = w.unfreeze_intent(21, &hot, std::slice::from_ref(&freeze));
     let lifted = [frozen, wants_lifted(&w, 0, &lift), vec![w.unfrozen(&lift, &[0, 1])]].concat();
     assert_eq!(problems(&w, 0, [lifted.clone(), signs(&w, 2, HOT)].concat()), []);
-    // The old word again freezes nothing; a new one does.
+    // Replaying a lifted freeze has no effect, but a new freeze does.
     let replayed = [lifted.clone(), vec![w.frozen(0, 20, &hot)], signs(&w, 2, HOT)].concat();
     assert_eq!(problems(&w, 0, replayed), []);
     let again = [lifted, freezes(&w, 0, 22, &hot), signs(&w, 2, HOT)].concat();
@@ -124,7 +124,8 @@ fn a_kek_that_is_used_changed_or_destroyed_while_it_is_frozen_is_found() {
             [used(103, VAULT, &freeze)]
         );
         assert_eq!(after(scheduled.clone()), [used(99, VAULT, &freeze)]);
-        // Asked for before, and its time came while it was frozen: in its first step or its second.
+        // A destruction scheduled earlier becomes due during the freeze, which starts before its first or its second
+        // stage.
         let end = [due(KekEvent::Destroying), due(KekEvent::Destroyed)];
         let log = [born.clone(), scheduled.clone(), freezes.clone(), end.to_vec()].concat();
         assert_eq!(problems(&w, 0, log), [destroyed(&freeze), destroyed(&freeze)]);
@@ -152,7 +153,7 @@ fn a_lift_needs_the_same_words_of_a_majority() {
     assert_eq!(problems(&w, 0, log(w.unfrozen(&lift, &[0]))), none);
     assert_eq!(problems(&w, 0, log(w.unfrozen(&lift, &[0, 0]))), none);
     assert_eq!(problems(&w, 0, log(w.unfrozen(&lift, &[]))), none);
-    // And what it would have lifted stays in force.
+    // After an invalid lift, the freeze stays in force.
     let found = problems(&w, 0, [log(w.unfrozen(&lift, &[0])), signs(&w, 2, HOT)].concat());
     assert_eq!(found.len(), 3, "{found:?}");
     assert_eq!(problems(&w, 0, log(w.unfrozen(&lift, &[0, 1]))), []);
@@ -167,7 +168,7 @@ fn own_words_need_an_intent_that_asks_for_just_that_and_its_permit() {
     assert_eq!(problems(&w, 0, only(w.frozen(0, 20, &hot))), unpermitted);
     let received = vec![w.boot(0), w.received(&w.freeze_intent(20, &hot)), w.frozen(0, 20, &hot)];
     assert_eq!(problems(&w, 0, received), unpermitted);
-    // Permitted for one key, and everything frozen.
+    // The node permitted a freeze of one key but froze the whole cluster.
     let intent = w.freeze_intent(20, &hot);
     let freeze = Freeze {
         cluster: w.roster.cluster.clone(),
@@ -178,7 +179,7 @@ fn own_words_need_an_intent_that_asks_for_just_that_and_its_permit() {
     };
     let more = What::Frozen { statement: freeze.sign(&w.boots[0].0, &w.boots[0].1) };
     assert_eq!(problems(&w, 0, vec![w.boot(0), w.received(&intent), w.permitted(&intent), more]), unpermitted);
-    // What other nodes freeze is theirs to answer for.
+    // Another node's freeze needs no permit in this log.
     assert_eq!(problems(&w, 0, only(w.frozen(1, 20, &hot))), []);
 
     let lift = w.unfreeze_intent(21, &hot, &[freeze_name(0, 20)]);
@@ -194,7 +195,7 @@ fn own_words_need_an_intent_that_asks_for_just_that_and_its_permit() {
     assert_eq!(problems(&w, 0, only(What::Unfreezing { statement: nonsense })), malformed);
 }
 
-/// Ends a log at a moment.
+/// Exports a log whose last entry has the time `last`.
 fn until(w: &World, i: usize, log: Vec<What>, last: u64) -> ExportedLog {
     let mut events = w.events(i, log);
     events.last_mut().unwrap().time = UnixMillis(last);
@@ -214,7 +215,7 @@ fn a_word_that_its_node_has_not_logged_is_found_once_its_log_goes_on() {
     // Its export may have ended a moment before.
     let not_yet = Oddity::WordNotYetInOwnLog { node: node_name(0) };
     assert_eq!(partial(&w, &logs(moment)), (vec![], vec![not_yet]));
-    // But not if the others go on for long.
+    // It is a fault if other logs continue much longer.
     let third = until(&w, 2, quiet(2), moment + EXPORT_SLACK_MS + 1);
     let [own, other] = logs(moment);
     let ends = Problem::from(FreezeProblem::EndsEarly { by: node_name(0), shown_by });

@@ -1,4 +1,4 @@
-//! What an auditor can tell of limited work that one node did alone.
+//! Offline verification of operations that a home node performs alone under a limit.
 
 use crate::support::keks::*;
 use crate::support::world::*;
@@ -37,7 +37,7 @@ fn message(w: &World, n: u8) -> Intent {
     Intent { path: DerivationPath::default(), ..w.intent(n, JWT) }
 }
 
-/// What is voted on before node 1 signs a message with its token, for one unit of a limit.
+/// The vote body for node 1 to sign a message with its HSM, reserving one unit of a limit.
 fn body(w: &World, n: u8, from: u128) -> VoteBody {
     let intent = message(w, n);
     task(&intent, Digest::of(&intent.content)).body(Attempt(1), claims(from))
@@ -48,7 +48,7 @@ fn known(w: &World, i: usize) -> Vec<What> {
     vec![w.boot(i), What::HsmKeyPending { record: record.to_bytes() }, w.hsm_active(&record, &[0, 2])]
 }
 
-/// What a node writes when it votes.
+/// The events that a node logs when it votes.
 fn voted(w: &World, i: usize, n: u8, body: &VoteBody) -> Vec<What> {
     let intent = message(w, n);
     vec![w.received(&intent), w.permitted(&intent), What::Voted { vote: w.vote(i, body) }]
@@ -58,7 +58,7 @@ fn certified(w: &World, body: &VoteBody, voters: &[usize]) -> What {
     What::Certified { certificate: w.certificate(body, voters) }
 }
 
-/// What the home writes of one limited signature.
+/// The events that the home node logs for one signature under a limit.
 fn signed(w: &World, n: u8, from: u128) -> Vec<What> {
     let body = body(w, n, from);
     [voted(w, 0, n, &body), vec![certified(w, &body, ALL), w.hsm_completed(&message(w, n), 7)]].concat()
@@ -96,7 +96,7 @@ fn i4_a_unit_that_one_node_alone_and_others_together_both_took_is_found() {
     let found = across(&w, &[home, together]);
     let line = Digest([9; 32]);
     assert!(found.contains(&Problem::ClaimsOverlap { line, request: request(2), other: request(1) }), "{found:?}");
-    // Two of one node's own.
+    // Two overlapping reservations by the same home node.
     let twice = problems(&w, 0, [signed(&w, 1, 5), signed(&w, 2, 5)].concat());
     assert_eq!(twice[0], Problem::ClaimsOverlap { line, request: request(2), other: request(1) });
 }

@@ -1,4 +1,4 @@
-//! KEKs: what the log of their home must show.
+//! Offline verification of KEKs in their home node's log.
 
 use crate::support::keks::*;
 use crate::support::world::*;
@@ -46,10 +46,10 @@ fn an_outcome_needs_a_permit_for_the_intent_that_asks_for_it_and_there_is_one() 
     assert_eq!(after_birth(&w, vec![wrapped(&wish, 1, None), w.received(&wish), w.permitted(&wish)]), not_permitted);
 
     let not_asked = [KekProblem::NotAsked { request: request(1), kek: kek.clone() }];
-    // To open other wrapped data than the client sent.
+    // The node unwraps different data than the client sent.
     let call = WrapCall::Unwrap { blob: Digest([9; 32]) };
     assert_eq!(after_birth(&w, w.kek_call(1, call, 1, None)), not_asked);
-    // To open what the client only wanted to have wrapped anew.
+    // The node unwraps data that the client only asked to rewrap.
     let anew = w.wrap_wish(1, rewrap());
     let opened = Intent { action: Action::Unwrap, ..anew.clone() };
     let What::Wrapped(mut leaf) = wrapped(&opened, 1, None) else { panic!("another leaf") };
@@ -159,7 +159,7 @@ fn a_kek_is_used_at_its_home_and_under_its_name() {
     nameless.pop();
     let log = [nameless, w.kek_call(1, draw(), 1, None)].concat();
     assert_eq!(problems(&w, 0, log), [KekProblem::NoKek { kek: kek.clone() }]);
-    // Another node won the name; this one's KEK does nothing, which is no fault.
+    // Another node won the name. This node's KEK stays unused, which is not a fault.
     let mut lost = w.kek_birth(1);
     lost.truncate(4);
     assert_eq!(problems(&w, 1, lost.clone()), []);

@@ -1,4 +1,4 @@
-//! What an auditor can tell of limits from logs alone.
+//! Offline verification of velocity limits.
 
 use crate::support::world::*;
 use tally_audit::event::What;
@@ -22,7 +22,7 @@ fn claims(pieces: &[(u128, u128)], at: UnixMillis) -> Claims {
     Claims::new(at, vec![LineClaim::new(&charge, intervals).unwrap()]).unwrap()
 }
 
-/// A request that nodes 1 and 2 sign and that takes these pieces.
+/// A request that nodes 1 and 2 sign and that reserves these ranges.
 struct Spent {
     n: u8,
     pieces: &'static [(u128, u128)],
@@ -34,7 +34,7 @@ fn body(w: &World, spent: &Spent) -> VoteBody {
     VoteBody { claims, ..w.vote_body(&w.intent(spent.n, HOT), 1, &[0, 1]) }
 }
 
-/// The log of a node of which some request is certified by these voters.
+/// Builds a node's log in which each request is certified by the given voters.
 fn log(w: &World, i: usize, requests: &[(&Spent, &[usize])]) -> ExportedLog {
     let mut log = vec![w.boot(i), w.key_active(HOT)];
     for (spent, voters) in requests {
@@ -84,7 +84,7 @@ fn i4_one_unit_for_two_requests_is_found_with_everyone_who_voted_twice() {
 fn a_claim_far_from_the_one_in_between_is_held_against_the_one_before() {
     let w = World::new();
     let first = Spent { n: 1, pieces: &[(0, 50)], at: ISSUED };
-    // Splits the first one's units in two and is itself a fault; both halves are still the first one's.
+    // This overlap splits the first reservation in two. Both remainders must still belong to the first request.
     let middle = Spent { n: 2, pieces: &[(20, 30)], at: ISSUED.plus(1) };
     let (left, right) = (
         Spent { n: 3, pieces: &[(19, 20)], at: ISSUED.plus(2) },

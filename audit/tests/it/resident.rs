@@ -1,4 +1,4 @@
-//! Keys in HSMs: what their home's log must show, and what no two logs may.
+//! Offline verification of HSM keys, within the home node's log and across logs.
 
 use crate::support::world::*;
 use tally_audit::event::What;
@@ -24,13 +24,13 @@ fn message(w: &World, n: u8) -> Intent {
     Intent { path: DerivationPath::default(), ..w.intent(n, JWT) }
 }
 
-/// What any node writes of the key of node 1.
+/// The events that every node logs about node 1's HSM key.
 fn known(w: &World, i: usize) -> Vec<What> {
     let record = w.hsm_record(JWT, 0, 7);
     vec![w.boot(i), What::HsmKeyPending { record: record.to_bytes() }, w.hsm_active(&record, &[0, 2])]
 }
 
-/// What the home writes of one signature.
+/// The events that the home node logs for one signature.
 fn signed(w: &World, n: u8) -> Vec<What> {
     let intent = message(w, n);
     vec![w.received(&intent), w.permitted(&intent), w.hsm_completed(&intent, 7)]
@@ -42,7 +42,7 @@ fn the_home_signs_what_it_permitted_without_a_certificate_of_votes() {
     let home = [known(&w, 0), signed(&w, 1), signed(&w, 2)].concat();
     assert_eq!(problems(&w, 0, home.clone()), []);
     assert_eq!(together(&w, vec![(0, home.clone()), (1, known(&w, 1)), (2, known(&w, 2))]), []);
-    // A request with the content of another has, by a token that draws no nonce, the very same signature.
+    // An HSM with deterministic nonces returns the same signature for two requests with the same content.
     let (first, mut again) = (message(&w, 1), message(&w, 3));
     again.content = first.content;
     let same = vec![w.received(&again), w.permitted(&again), w.hsm_completed(&again, 7)];
@@ -84,7 +84,7 @@ fn a_name_belongs_to_one_key() {
     let key = key_name(JWT);
     let pending = |record: &HsmKeyRecord| What::HsmKeyPending { record: record.to_bytes() };
 
-    // Both took the name at the same time: one of them stays without a majority, and that is no fault.
+    // Two nodes reserved the name concurrently. One gets no majority, which is not a fault.
     let race = vec![
         (0, vec![w.boot(0), pending(&first), w.hsm_active(&first, &[0, 2])]),
         (1, vec![w.boot(1), pending(&second)]),

@@ -1,4 +1,4 @@
-//! What shows only when several nodes' logs are checked against each other.
+//! Faults that appear only when several nodes' logs are checked against each other.
 
 use crate::support::world::*;
 use tally_audit::event::What;
@@ -41,7 +41,7 @@ fn two_digests_for_one_request_at_two_nodes_are_found() {
         log.extend(w.request_at(i, intent, signers));
         w.export(i, log)
     };
-    // Node 2 is the cheat: S of both attempts, and so it signed both votes.
+    // Node 2 is malicious. It is in the signer set of both attempts, so it signed both votes.
     let found = problems(&w, &[at(0, &one, &[0, 1]), at(2, &two, &[1, 2])]);
     assert_eq!(
         found,

@@ -1,4 +1,4 @@
-//! The offline check finds what a thief, a liar or a disk can do to one log.
+//! Offline verification of a single log detects tampering, a malicious node and disk corruption.
 
 use crate::support::world::*;
 use k256::elliptic_curve::ops::Reduce;
@@ -98,7 +98,7 @@ fn truncated_reordered_and_foreign_leaves_are_found() {
     let mut moved = honest.entries.clone();
     moved.swap(14, 17);
     assert!(matches!(find(moved, &honest.checkpoint), Problem::Root { .. }));
-    // The same, signed again by the node: the order is still wrong where leaves depend on each other.
+    // Even with a new checkpoint by the node, reordering entries that depend on each other is detected.
     let mut moved = honest.entries.clone();
     moved.swap(6, 7);
     let signed = w.seal(0, moved);
@@ -175,7 +175,7 @@ fn votes_and_releases_follow_permits_and_certificates() {
     assert_eq!(with(vec![vote(1)]), [Problem::OtherVoter { voter: node_name(1) }]);
     assert_eq!(with(vec![w.released(&body, &[0, 1], b"p")]), [Problem::ReleaseWithoutVote { request: request(1) }]);
 
-    // A vote of all of S but one, a vote of a stranger to S, a flipped signature.
+    // Invalid certificates: a missing vote, a vote from outside the signer set, and a corrupted signature.
     assert!(matches!(with(vec![vote(0), w.released(&body, &[0], b"p")])[..], [Problem::Certificate(_)]));
     assert!(matches!(with(vec![vote(0), w.released(&body, &[0, 2], b"p")])[..], [Problem::Certificate(_)]));
     let What::Released { tenant, request_id, attempt, mut certificate, partial_digest } =
@@ -305,7 +305,7 @@ fn s_3_13_two_signatures_of_one_request_with_one_nonce_are_found() {
     let LoggedSignature { signature, to_sign, .. } = signatures[0].clone();
     let other = Digest::of(b"other").0;
     let mut second = w.completed_over(&intent, other.to_vec());
-    // Whoever has the private key can solve for the nonce and use it again: k = (z + r d) / s.
+    // With the private key, the test can solve for the nonce and reuse it: k = (z + r d) / s.
     let first = k256::ecdsa::Signature::from_slice(&signature).unwrap();
     let scalar =
         |bytes: &[u8]| <k256::Scalar as Reduce<k256::FieldBytes>>::reduce(&k256::FieldBytes::try_from(bytes).unwrap());
@@ -347,7 +347,7 @@ fn s_3_24_keys_are_certified_by_all_and_are_one_for_a_name() {
     cluster.cluster = ClusterId::parse("other").unwrap();
     let log = vec![w.boot(0), What::KeyActive { certificate: w.key_certificate(&cluster) }];
     assert_eq!(problems(&w, log), [Problem::OtherCluster { key: key_name(HOT) }]);
-    // Without the key's certificate a signature is only worth what its leaf says: a warning.
+    // Without the key's certificate, the entry's public key cannot be confirmed, which produces a warning.
     let report = check(&w, &w.export(2, vec![w.boot(2), w.completed(&w.intent(1, HOT))])).unwrap();
     assert_eq!(report.warnings[0].what, Oddity::KeyElsewhere { key: key_name(HOT) });
 }
@@ -361,7 +361,7 @@ fn s_3_5_starts_only_count_up_and_leaves_belong_to_the_last_one() {
     let begin = [w.boot(0), second.clone(), w.received(&intent), w.permitted(&intent)];
     let log = |vote| begin.iter().cloned().chain([What::Voted { vote }]).collect::<Vec<_>>();
     check(&w, &w.export(0, log(body.sign(&key, &cert)))).unwrap();
-    // A vote under the boot key of the start before is a clone's.
+    // A vote under the previous start's boot key indicates a clone.
     assert_eq!(problems(&w, log(w.vote(0, &body))), [Problem::OtherVoter { voter: node_name(0) }]);
 
     assert_eq!(problems(&w, vec![second.clone()]), [Problem::OtherBoot]);
@@ -379,7 +379,7 @@ fn s_3_5_starts_only_count_up_and_leaves_belong_to_the_last_one() {
     events[5].time = UnixMillis(1);
     let report = check(&w, &w.seal(0, events.iter().map(Event::to_leaf).collect())).unwrap();
     assert_eq!(report.warnings[0].what, Oddity::ClockWentBack { ms: 1_003 });
-    // Two steps that waited for the disk together.
+    // Two concurrent write batches may be slightly out of order.
     let mut events = w.events(0, w.honest(0));
     events[5].time = UnixMillis(events[4].time.0 - 900);
     assert_eq!(check(&w, &w.seal(0, events.iter().map(Event::to_leaf).collect())).unwrap().warnings, []);

@@ -23,7 +23,7 @@ pub enum AddressType {
 }
 
 impl AddressType {
-    /// Those that a key of this scheme signs for.
+    /// Returns the address types that a key of this scheme can spend.
     pub fn of(scheme: Scheme) -> &'static [Self] {
         match scheme {
             Scheme::EcdsaSecp256k1 => &[Self::P2wpkh, Self::P2shP2wpkh, Self::P2pkh],
@@ -32,7 +32,7 @@ impl AddressType {
         }
     }
 
-    /// The one that is meant where none is named.
+    /// Returns the default address type of a scheme.
     pub fn usual(scheme: Scheme) -> Self {
         if scheme == Scheme::Taproot { Self::P2tr } else { Self::P2wpkh }
     }
@@ -90,8 +90,8 @@ pub fn output_address(output_key: &[u8], network: Network) -> Result<String, Cha
     Ok(Address::p2tr_tweaked(key.dangerous_assume_tweaked(), super::params(network)).to_string())
 }
 
-/// An account as wallets are told of it. The key itself is the account unless a path names one below it: `0/i`
-/// receives, and `1/i` is change.
+/// An account as exported to wallets. The key itself is the account unless a path selects a child. Below the account,
+/// `0/i` are receiving addresses and `1/i` are change.
 #[derive(Debug, Clone)]
 pub struct Account {
     root: Xpub,
@@ -122,7 +122,8 @@ impl Account {
         self.has_children.then(|| self.key.to_string())
     }
 
-    /// The same with the version bytes by which Electrum tells the type of address (SLIP-132); it has no Taproot.
+    /// Returns the extended key with the SLIP-132 version bytes from which Electrum infers the address type. There are
+    /// none for Taproot.
     pub fn slip132(&self, kind: AddressType) -> Option<String> {
         let [main, test]: [u32; 2] = match kind {
             AddressType::P2wpkh => [0x04b2_4746, 0x045f_1cf6],
@@ -135,7 +136,7 @@ impl Account {
         self.has_children.then(|| base58::encode_check(&bytes))
     }
 
-    /// The extended key behind its origin, as it stands in a descriptor, of a multisig wallet too.
+    /// Returns the extended key prefixed with its origin, as used in single-key and multisig descriptors.
     pub fn with_origin(&self) -> String {
         self.behind(self.path.to_string().trim_start_matches('m'))
     }
@@ -181,7 +182,7 @@ fn checksum(descriptor: &str) -> String {
     const OUTPUT: &str = "qpzry9x8gf2tvdw0s3jn54khce6mua7l";
     const GENERATOR: [u64; 5] = [0xf5_dee5_1989, 0xa9_fdca_3312, 0x1b_ab10_e32d, 0x37_06b1_677a, 0x64_4d62_6ffd];
     let places: Vec<u64> = descriptor.chars().filter_map(|c| INPUT.find(c)).map(|place| place as u64).collect();
-    // Each character gives its low five bits, and each three of them one more symbol of their high bits.
+    // Each character contributes its low five bits. Each group of three adds one symbol made of their high bits.
     let symbols = places.chunks(3).flat_map(|three| {
         three.iter().map(|place| place & 31).chain([three.iter().fold(0, |group, place| group * 3 + (place >> 5))])
     });

@@ -1,5 +1,5 @@
-//! Writes into a PSBT: our signatures, or that it replaces another. All else stays as it came, byte for byte, so that
-//! unknown fields survive and every node answers the same.
+//! Adds our signatures or a replacement marker to a PSBT. Everything else is preserved byte for byte, so that unknown
+//! fields survive and every node returns the same result.
 
 use super::account::AddressType;
 use super::coin::{self, ALL, Coin};
@@ -81,11 +81,11 @@ fn finalise(coin: &Coin<'_>, input: &mut TxIn, ours: &[Signed]) -> bool {
     signed.get(..needed).map(|signed| coin.lock.unlock(input, coin.redeem, signed)).is_some()
 }
 
-/// The PSBT, marked as the replacement of an earlier one, so that limits count both as one payment. Without the mark they
-/// do so only if the least outpoint of both is the same, as it is when the inputs are.
+/// Marks the PSBT as the replacement of an earlier one, so that limits count both as one payment. Without the marker,
+/// that happens only if both have the same smallest outpoint, for example because their inputs are identical.
 ///
 /// # Errors
-/// [`BadPsbt`] if one does not read, or the two do not share the coin under which the earlier was counted.
+/// [`BadPsbt`] if either PSBT fails to parse, or if they do not share the coin under which the earlier one was counted.
 pub fn replacing(psbt: &[u8], earlier: &[u8]) -> Result<Vec<u8>, BadPsbt> {
     let anchor = Psbt::read(earlier)?.anchor()?;
     let marked = Psbt::read(psbt)?.write(&[(global::REPLACED_COIN.into(), serialize(&anchor))], &[]);

@@ -1,5 +1,5 @@
-//! Which outputs stay with the key. The PSBT's word that one is change is worth nothing: an output is ours only if we
-//! derive exactly its script, and only where the wallet of the inputs will look for it.
+//! Identifies change outputs. The PSBT's own change markers are not trusted. An output is change only if we derive
+//! exactly its script, at a path that the wallet of the inputs scans.
 
 use super::account::AddressType;
 use super::coin::Coin;
@@ -18,7 +18,7 @@ pub(super) struct Owned<'c, 'a> {
     pub(super) path: DerivationPath,
 }
 
-/// Tells change from payments.
+/// Distinguishes change from payments.
 pub(super) struct Change<'c, 'a, 'w> {
     keys: Keys<'w>,
     inputs: &'c [Owned<'c, 'a>],
@@ -36,7 +36,7 @@ impl<'c, 'a, 'w> Change<'c, 'a, 'w> {
     /// The path of an output that stays with the key; `None` for a payment.
     pub(super) fn path_of(&mut self, script: &Script, map: &Map<'_>) -> Result<Option<DerivationPath>, PsbtFault> {
         let is_same = |input: &Owned<'_, '_>| *input.coin.output.script_pubkey == *script;
-        // Back to the one address that everything came from: nothing is worse off than before.
+        // All inputs come from this same address, so returning funds to it adds no risk.
         if self.inputs.iter().all(is_same) {
             return Ok(self.inputs.first().map(|input| input.path.clone()));
         }
@@ -90,15 +90,16 @@ impl<'c, 'a, 'w> Change<'c, 'a, 'w> {
                 Err(PsbtFault::LostChange { path: path.clone(), account: wallet.account.clone() })
             }
             Some(_) if has_type => Ok(Some(path.clone())),
-            // A receiving address of another type was chosen by somebody: it leaves this wallet, and rules decide.
+            // A receiving address of another type is a deliberate choice. The funds leave this wallet, so the policy
+            // decides.
             Some([0, _]) => Ok(None),
             Some(_) => Err(PsbtFault::ChangeOfOtherType),
         }
     }
 
-    /// Whether a multisig output is of the wallet that *all* inputs are of: with fewer, a cosigner could add a small coin
-    /// of a wallet of their own making. The inputs prove the extended keys, because nobody can find another one that has
-    /// the same grandchild.
+    /// Whether a multisig output belongs to the same wallet as *all* inputs. If one matching input were enough, a
+    /// cosigner could add a small coin from a wallet that they constructed. The inputs authenticate the extended keys,
+    /// because finding another key with the same grandchild is infeasible.
     fn is_of_the_inputs_wallet(&mut self, multisig: &Multisig<'_>, path: &DerivationPath) -> Result<bool, PsbtFault> {
         let Some(wallet) = self.wallet_of(multisig, path)? else { return Ok(false) };
         let (mut all_sorted, mut same_order) = (multisig.keys.is_sorted(), true);

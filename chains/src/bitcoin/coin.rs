@@ -1,4 +1,4 @@
-//! What each input of a PSBT provably is, and the digest that spends it. Nothing here depends on whose coin it is.
+//! Verifies each input of a PSBT and computes its signature hash. Nothing here depends on who owns the coin.
 
 use super::account::AddressType;
 use super::fault::{BadPsbt, Part, PsbtFault};
@@ -14,7 +14,7 @@ use bitcoin::sighash::{Prevouts, SighashCache};
 use bitcoin::{Amount, EcdsaSighashType, OutPoint, Script, TapSighashType, Transaction, TxOut};
 use tally_domain::Digest;
 
-/// `SIGHASH_ALL`, as it stands behind a signature.
+/// The `SIGHASH_ALL` byte that is appended to a signature.
 pub(super) const ALL: u8 = 1;
 
 /// A key, and its signature.
@@ -24,13 +24,14 @@ type Cosigned<'a> = (&'a [u8], &'a [u8]);
 pub(super) struct Coin<'a> {
     pub(super) output: TxOut,
     pub(super) lock: Lock<'a>,
-    /// Whether the amount is that of a previous transaction with the outpoint's id, and not only the PSBT's word.
+    /// Whether the amount comes from a previous transaction that matches the outpoint, rather than only from the PSBT's
+    /// claim.
     pub(super) is_proven: bool,
     /// The script that a P2SH output commits to; else empty.
     pub(super) redeem: &'a [u8],
     /// The scripts that a Taproot output commits to.
     pub(super) merkle_root: Option<Digest>,
-    /// Whether the signature has [`ALL`] behind it. Only Taproot does without, as `SIGHASH_DEFAULT`.
+    /// Whether [`ALL`] is appended to the signature. Only Taproot can omit it, as `SIGHASH_DEFAULT`.
     pub(super) names_all: bool,
     pub(super) digest: Digest,
     /// The valid signatures of a multisig script's keys that are there already.
@@ -85,11 +86,12 @@ fn previous(map: &Map<'_>, outpoint: OutPoint) -> Result<TxOut, PsbtFault> {
             output.clone()
         }
     };
-    // A coin of nothing is what BIP-322 spends: a signed message would pass for a transaction that moves nothing.
+    // BIP-322 spends a zero-value coin. If that were allowed, a signed message could pass as a transaction that moves
+    // nothing.
     if output.value == Amount::ZERO || output.value > Amount::MAX_MONEY { Err(PsbtFault::Amount) } else { Ok(output) }
 }
 
-/// What the digests of one transaction share.
+/// State shared by the signature hashes of one transaction.
 struct Hashes<'t> {
     cache: SighashCache<&'t Transaction>,
     spent: &'t [TxOut],

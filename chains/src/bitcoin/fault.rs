@@ -6,13 +6,13 @@ use std::fmt;
 use tally_domain::signatures::SIGNATURES_MAX;
 use tally_domain::{DerivationPath, Reason};
 
-/// What is wrong with a PSBT, and where.
+/// A fault in a PSBT, with its location.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{part}{fault}")]
 pub struct BadPsbt {
-    /// Where.
+    /// The location.
     pub part: Part,
-    /// What.
+    /// The fault.
     pub fault: PsbtFault,
 }
 
@@ -37,11 +37,11 @@ impl fmt::Display for Part {
     }
 }
 
-/// What is wrong with a part of a PSBT.
+/// A fault in one part of a PSBT.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum PsbtFault {
-    /// Other first bytes.
+    /// The magic bytes are wrong.
     #[error("the content does not begin with the bytes `psbt` and 0xff; decode Base64 or hex first")]
     Magic,
     /// Larger than [`PSBT_MAX_BYTES`].
@@ -56,7 +56,7 @@ pub enum PsbtFault {
     /// Something follows the last map.
     #[error("{count} bytes follow its end; export it again, and do not save a binary file with a text editor")]
     TrailingBytes {
-        /// How many.
+        /// Number of trailing bytes.
         count: usize,
     },
     /// One key twice in a map.
@@ -71,7 +71,7 @@ pub enum PsbtFault {
         /// The field's type.
         kind: u8,
     },
-    /// A field that must be there is not.
+    /// A required field is missing.
     #[error("the field of type 0x{kind:02x} is missing")]
     Missing {
         /// The field's type.
@@ -80,13 +80,13 @@ pub enum PsbtFault {
     /// Neither version 0 nor 2.
     #[error("it is of version {version}; versions 0 and 2 are read")]
     Version {
-        /// What it says.
+        /// The stated version.
         version: u32,
     },
     /// Silent payments, MuSig2, or a signed message.
     #[error("it has fields for {what}, which are not signed here")]
     Unsupported {
-        /// What the fields are for.
+        /// The unsupported feature.
         what: &'static str,
     },
     /// No input, or no output.
@@ -95,37 +95,37 @@ pub enum PsbtFault {
     /// More inputs than one request signs.
     #[error("it has {count} inputs, and {SIGNATURES_MAX} fit into one request; make several transactions")]
     TooManyInputs {
-        /// How many it has.
+        /// Number of inputs.
         count: usize,
     },
-    /// Heavier than nodes relay.
+    /// The transaction exceeds the weight that Bitcoin nodes relay.
     #[error("signed, it would weigh more than the {WEIGHT_MAX} units that nodes relay; make several transactions")]
     TooHeavy,
-    /// A version that nodes do not relay.
+    /// A transaction version that Bitcoin nodes do not relay.
     #[error("the transaction has version {version}; nodes relay 1 to 3")]
     TransactionVersion {
-        /// What it says.
+        /// The stated version.
         version: i32,
     },
     /// Inputs ask for lock times of both kinds.
     #[error("some inputs need a lock time by height, and others one by time (BIP-370)")]
     LockTimes,
-    /// One coin twice.
+    /// Two inputs spend the same coin.
     #[error("it spends a coin that an earlier input spends")]
     SameCoin,
-    /// An amount that cannot be.
+    /// An amount is out of range.
     #[error("an amount is above 21 million bitcoins, or a coin is worth nothing")]
     Amount,
-    /// Outputs above inputs.
+    /// The outputs are worth more than the inputs.
     #[error("the outputs are worth more than the inputs")]
     Overspent,
     /// An input is final.
     #[error("it is final already; send the PSBT as it was before a wallet finalised it")]
     Final,
-    /// Neither the previous transaction nor its output.
+    /// The input has neither the previous transaction nor its output.
     #[error("it does not say what the coin is worth; let the wallet add the previous transaction (non_witness_utxo)")]
     NoPrevious,
-    /// The output alone, where that proves nothing.
+    /// The input has only the previous output, but the whole transaction is needed to prove the amount.
     #[error(
         "the previous transaction (non_witness_utxo) is missing, without which a false amount could burn the coin as fee; \
          let the wallet add it (Bitcoin Core: `utxoupdatepsbt`)"
@@ -145,7 +145,7 @@ pub enum PsbtFault {
     /// `witness_utxo` and `non_witness_utxo` disagree.
     #[error("witness_utxo has another amount or script than the previous transaction")]
     TwoPrevious,
-    /// A redeem or witness script is missing, or is another one's.
+    /// A redeem or witness script is missing or does not match the output.
     #[error("its redeem script or witness script is missing, or is not the one that locks the coin")]
     OtherScript,
     /// A script that is not understood.
@@ -157,7 +157,7 @@ pub enum PsbtFault {
          SIGHASH_ALL and SIGHASH_DEFAULT are signed"
     )]
     Sighash {
-        /// What it asks for.
+        /// The requested hash type.
         kind: u32,
     },
     /// A cosigner's signature is not valid.
@@ -165,41 +165,41 @@ pub enum PsbtFault {
         "a cosigner's signature does not verify with SIGHASH_ALL; it may be for an earlier form of the transaction"
     )]
     CosignerSignature,
-    /// A coin of somebody else.
+    /// The coin does not belong to this key.
     #[error(
         "the coin is not this key's: no key path of the input leads to its script, below the request's path. Build the PSBT \
          in a wallet that has this key's descriptor, and of its coins alone"
     )]
     Foreign,
-    /// Marked as ours, and not ours.
+    /// An output is marked as this key's change but is not.
     #[error("it is marked as this key's change, but pays a script that the key does not have")]
     FalseChange,
-    /// Ours, at a path where no wallet looks.
+    /// An output pays this key at a path that no wallet scans.
     #[error(
         "it is this key's at {path}, where no wallet of account {account} would find it: change goes to {account}/1/i with \
          i up to {INDEX_MAX}. If the coins are of another account, name that as the request's path"
     )]
     LostChange {
-        /// Where it goes.
+        /// The output's path.
         path: DerivationPath,
         /// The request's path.
         account: DerivationPath,
     },
-    /// Ours, in a type of address that the inputs' wallet does not watch.
+    /// Change uses an address type that the wallet of the inputs does not watch.
     #[error("it is change in another type of address than the inputs have, where their wallet would not find it")]
     ChangeOfOtherType,
-    /// Less than nodes relay.
+    /// An output is below the dust threshold of Bitcoin nodes.
     #[error("{amount} satoshis are dust, which nodes do not relay; pay at least {least}")]
     Dust {
-        /// What it pays.
+        /// The amount, in satoshis.
         amount: u64,
-        /// The least for its script.
+        /// The dust threshold for its script.
         least: u64,
     },
     /// Value in an output that nobody can spend.
     #[error("it burns {amount} satoshis in an OP_RETURN output")]
     Burn {
-        /// How much.
+        /// The amount, in satoshis.
         amount: u64,
     },
     /// A replacement that does not conflict with what it replaces.

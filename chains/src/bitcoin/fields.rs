@@ -66,7 +66,8 @@ pub(super) fn check(part: Part, map: &Map<'_>, is_v2: bool) -> Result<(), PsbtFa
             Part::Input(_) => of_input(kind, key, value)?,
             Part::Output(_) => of_output(kind, key, value)?,
         };
-        // Before version 2 its types were unknown ones, and BIP-174's vectors use one with key data as such.
+        // In version 0, the field types of version 2 count as unknown. The BIP-174 test vectors use one of them, with
+        // key data, as an unknown field.
         let is_valid = if of_v2 && !is_v2 { !key.is_empty() } else { fits };
         if !is_valid {
             return Err(PsbtFault::Field { kind });
@@ -75,7 +76,7 @@ pub(super) fn check(part: Part, map: &Map<'_>, is_v2: bool) -> Result<(), PsbtFa
     Ok(())
 }
 
-/// Whether a field has its form, and whether it is one of version 2 alone.
+/// Whether a field is well-formed, and whether it exists only in version 2.
 type Form = Result<(bool, bool), PsbtFault>;
 
 fn of_global(kind: u8, key: &[u8], value: &[u8], is_v2: bool) -> Form {
@@ -149,7 +150,7 @@ fn is_origin(value: &[u8]) -> bool {
     !value.is_empty() && value.len().is_multiple_of(4)
 }
 
-/// Fingerprint and path of a Taproot key, which stand behind the hashes of the leaves that it is in.
+/// Returns the fingerprint and path of a Taproot key, which follow the hashes of the script leaves that contain it.
 pub(super) fn taproot_origin(value: &[u8]) -> Option<&[u8]> {
     let (leaves, rest) = counted(value)?;
     rest.get(leaves.checked_mul(32)?..).filter(|origin| is_origin(origin))

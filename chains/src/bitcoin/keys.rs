@@ -1,4 +1,5 @@
-//! Which keys of a PSBT are ours. Its key paths are hints: one counts only if our root gives that very key at that path.
+//! Identifies our keys in a PSBT. Its key paths are only hints. A hint counts only if our root derives exactly that key
+//! at that path.
 
 use super::fault::PsbtFault;
 use super::fields::taproot_origin;
@@ -13,10 +14,12 @@ use tally_domain::DerivationPath;
 /// First index of hardened steps.
 const HARDENED: u32 = 1 << 31;
 
-/// Most steps of derivation for one PSBT, of 30 µs each. 100 inputs of 16 cosigners and 3,000 outputs of ours take fewer.
+/// Maximum derivation steps per PSBT, at 30 µs each. This covers 100 inputs with 16 cosigners plus 3,000 of our own
+/// outputs.
 const STEPS_MAX: usize = 8_192;
 
-/// The root as BIP-32 has it; that of a key in an HSM has no chain code, and must not be derived from.
+/// Returns the root as a BIP-32 extended key. An HSM key has no chain code, so its root must not be used for
+/// derivation.
 pub(super) fn root(wallet: &Wallet) -> Option<Xpub> {
     Some(Xpub {
         network: NetworkKind::Main,
@@ -43,7 +46,7 @@ pub(super) struct Hint<'a> {
     /// 33 bytes, or for Taproot 32.
     key: &'a [u8],
     fingerprint: &'a [u8],
-    /// The steps behind the last hardened one. Wallets that insist on an origin such as `84h/0h/0h` write that in front.
+    /// The steps after the last hardened one. Some wallets insist on prefixing an origin such as `84h/0h/0h`.
     steps: Vec<u32>,
 }
 
@@ -99,8 +102,8 @@ impl<'w> Keys<'w> {
         Ok(self.account_xpub()?.map(|key| (self.wallet.account.clone(), key.public_key)))
     }
 
-    /// The path at which our root has the hint's key. The wallet may count its steps from the root or from the account,
-    /// or have an origin of its own making before branch and index.
+    /// Finds the path at which our root derives the hint's key. The wallet may count steps from the root or from the
+    /// account, or put a made-up origin before the branch and index.
     pub(super) fn find(&mut self, hint: &Hint<'_>) -> Result<Option<(DerivationPath, PublicKey)>, PsbtFault> {
         let (account, steps) = (self.wallet.account.steps(), hint.steps.as_slice());
         let last_two = steps.last_chunk::<2>().map_or(steps, |two| two);

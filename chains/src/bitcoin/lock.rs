@@ -6,7 +6,7 @@ use bitcoin::opcodes::all::OP_CHECKMULTISIG;
 use bitcoin::script::{Builder, Instruction, PushBytesBuf};
 use bitcoin::{Script, ScriptBuf, TxIn, Witness};
 
-/// Most keys of a multisig script that one opcode counts.
+/// Maximum number of keys in a multisig script: the largest count that a single opcode encodes.
 pub(super) const COSIGNERS_MAX: usize = 16;
 
 /// A script that is understood.
@@ -14,7 +14,7 @@ pub(super) const COSIGNERS_MAX: usize = 16;
 pub(super) enum Lock<'a> {
     /// One key spends it.
     Single(AddressType),
-    /// Some of several keys do.
+    /// A threshold of several keys spends it.
     Multisig(Multisig<'a>),
 }
 

@@ -1,5 +1,5 @@
-//! The key-value maps of a PSBT (BIP-174, "Specification"), borrowed from its bytes. Nothing is allocated by a number
-//! that the file states.
+//! The key-value maps of a PSBT (BIP-174, "Specification"), borrowed from its bytes. No allocation is sized by a number
+//! read from the file.
 
 use super::fault::PsbtFault;
 use bitcoin::VarInt;
@@ -7,7 +7,8 @@ use bitcoin::consensus::{deserialize_partial, serialize};
 
 pub(super) const MAGIC: &[u8] = b"psbt\xff";
 
-/// Most records of a file: 100 inputs of 20 cosigners and as many outputs as nodes relay take half of them.
+/// Maximum number of records in a file. 100 inputs with 20 cosigners, plus as many outputs as Bitcoin nodes relay, use
+/// half of it.
 const RECORDS_MAX: usize = 32_768;
 
 /// A key with its type in front, and its value.
@@ -37,7 +38,8 @@ impl<'a> Map<'a> {
         self.records().filter(move |(other, ..)| *other == kind).map(|(_, data, value)| (data, value))
     }
 
-    /// Writes the map as it came, with these records in the place of those with their keys, or else at its end.
+    /// Writes the map in its original order. Each record in `set` replaces the record with the same key, or is
+    /// appended.
     pub(super) fn write(&self, set: &[Record], out: &mut Vec<u8>) {
         let newer = |key: &[u8]| set.iter().find(|(other, _)| other == key).map(|(_, value)| value.as_slice());
         let kept = self.0.iter().map(|(key, value)| (*key, newer(key).unwrap_or(value)));

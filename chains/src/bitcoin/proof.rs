@@ -31,7 +31,7 @@ pub(crate) fn decode(wallet: &Wallet, network: Network, content: &[u8]) -> Resul
     Ok(Decoded { facts, jobs: ToSign::Digest(digest).into(), account_nonce: None })
 }
 
-/// The witness, as transactions write one.
+/// Builds the witness in its transaction encoding.
 pub(crate) fn assemble(content: &[u8], made: &Made<'_>) -> Result<Assembled, ChainError> {
     let key = made.bare_key();
     let (script, witness) = match PublicKey::from_slice(&key) {

@@ -11,17 +11,17 @@ use bitcoin::{Amount, OutPoint, ScriptBuf, Sequence, Transaction, TxIn, TxOut};
 use std::collections::BTreeSet;
 use tally_domain::signatures::SIGNATURES_MAX;
 
-/// Largest PSBT: 100 coins, each of a previous transaction of 30 KB. With the final transaction beside it, the answer
-/// still fits the 4 MiB that gRPC's libraries take by default.
+/// Maximum PSBT size: 100 inputs, each with a previous transaction of 30 KB. Together with the final transaction, the
+/// response still fits gRPC's default limit of 4 MiB.
 pub const PSBT_MAX_BYTES: usize = 3 * 1024 * 1024;
 
-/// Heaviest transaction that nodes relay (Bitcoin Core, `MAX_STANDARD_TX_WEIGHT`).
+/// Maximum transaction weight that Bitcoin nodes relay (Bitcoin Core, `MAX_STANDARD_TX_WEIGHT`).
 pub(super) const WEIGHT_MAX: u64 = 400_000;
 
-/// Most outputs that fit into that weight: the smallest has 9 bytes, of 4 units each.
+/// Maximum number of outputs within that weight. The smallest output has 9 bytes of 4 weight units each.
 const OUTPUTS_MAX: usize = WEIGHT_MAX as usize / 36;
 
-/// A PSBT whose fields have their forms. It has as many maps as inputs and outputs.
+/// A PSBT with well-formed fields and one map per input and output.
 pub(super) struct Psbt<'a> {
     pub(super) global: Map<'a>,
     pub(super) inputs: Vec<Map<'a>>,
@@ -65,7 +65,8 @@ impl<'a> Psbt<'a> {
         Ok(Self { global, inputs, outputs, tx })
     }
 
-    /// The coin under which limits count the transaction: the one that it names as a replacement, else its least.
+    /// Returns the outpoint under which limits count the transaction: the one in its replacement marker, or else the
+    /// smallest.
     pub(super) fn anchor(&self) -> Result<OutPoint, PsbtFault> {
         let mut spent = self.tx.input.iter().map(|input| input.previous_output);
         let Some(named) = self.global.find(global::REPLACED_COIN) else { return spent.min().ok_or(PsbtFault::Empty) };
@@ -73,7 +74,7 @@ impl<'a> Psbt<'a> {
         spent.find(|coin| *coin == named).ok_or_else(|| PsbtFault::NoReplacement { coin: named.to_string() })
     }
 
-    /// The file as it came, with these records in its global map and in the map of each input.
+    /// Serialises the original file with these records set in its global map and its input maps.
     pub(super) fn write(&self, global: &[Record], inputs: &[Vec<Record>]) -> Vec<u8> {
         let mut out = MAGIC.to_vec();
         self.global.write(global, &mut out);
@@ -128,7 +129,8 @@ fn from_pieces(global: &Map<'_>, inputs: &[Map<'_>], outputs: &[Map<'_>]) -> Res
     })
 }
 
-/// BIP-370, "Determining Lock Time": the latest of the kind that every input with a wish can take, a height if both do.
+/// BIP-370, "Determining Lock Time". Returns the latest lock time of the kind that every input with a requirement
+/// accepts. Height is preferred if both kinds are possible.
 fn lock_time(global: &Map<'_>, inputs: &[Map<'_>]) -> Result<u32, PsbtFault> {
     let wishes = |map: &Map<'_>| {
         [input::REQUIRED_HEIGHT_LOCKTIME, input::REQUIRED_TIME_LOCKTIME].map(|kind| map.get(kind).and_then(number))
@@ -153,7 +155,7 @@ fn check(tx: &Transaction) -> Result<(), BadPsbt> {
     if let Some(index) = tx.input.iter().position(|input| !coins.insert(input.previous_output)) {
         return Err(PsbtFault::SameCoin.at(Part::Input(index)));
     }
-    // So no sum of them overflows.
+    // This bound keeps sums of outputs from overflowing.
     match tx.output.iter().position(|output| output.value > Amount::MAX_MONEY) {
         Some(index) => Err(PsbtFault::Amount.at(Part::Output(index))),
         None => Ok(()),

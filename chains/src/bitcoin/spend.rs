@@ -1,5 +1,5 @@
-//! The facts of a PSBT and the signatures that it asks of a key: every input is the key's, and what leaves is the outputs
-//! that are not, and the fee.
+//! Derives the policy facts and the required signatures from a PSBT. Every input must belong to the key. The amount
+//! spent is the fee plus all outputs that are not change.
 
 use super::account::AddressType;
 use super::change::{Change, Owned};
@@ -30,9 +30,9 @@ pub(crate) fn decode(wallet: &Wallet, network: Network, content: &[u8]) -> Resul
         let at = |fault: PsbtFault| fault.at(Part::Input(index));
         let paths = signers(&mut keys, coin, map).map_err(at)?;
         inputs.push(Owned { coin, path: paths.first().ok_or(PsbtFault::Foreign).map_err(at)?.clone() });
-        // A signature of SegWit version 0 commits to the amount of its own input alone. With two requests that each lie
-        // about the other input, a client gets two good signatures, and the difference is fee (CVE-2020-14199). One of
-        // Taproot commits to all amounts, and an older one to none.
+        // A SegWit version 0 signature commits only to the amount of its own input. With two requests that each
+        // misstate the other input, a client gets two valid signatures and the difference goes to fees
+        // (CVE-2020-14199). A Taproot signature commits to all amounts, and a legacy signature to none.
         let is_committed = wallet.scheme == Scheme::Taproot || coin.lock.is_segwit() && coins.len() == 1;
         if !coin.is_proven && !is_committed {
             return Err(at(PsbtFault::UnprovenAmount).into());
@@ -121,7 +121,7 @@ fn add(
     Ok(true)
 }
 
-/// What follows `OP_RETURN`: the bytes of its one push, or else all of it.
+/// Returns the data after `OP_RETURN`: the bytes of a single push, or else the rest of the script.
 fn data(script: &Script) -> String {
     let rest = script.as_bytes().get(1..).unwrap_or_default();
     match Script::from_bytes(rest).instructions().take(2).collect::<Vec<_>>().as_slice() {

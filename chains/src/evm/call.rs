@@ -1,5 +1,5 @@
-//! What a transaction does: value sent, and the calls of token contracts that are understood. A call is understood only in
-//! its one exact encoding, because a contract may read anything else in its own way.
+//! Decodes the effects of a transaction: the value sent and known token contract calls. A call is recognised only in
+//! its canonical encoding, because a contract may interpret any other encoding differently.
 
 use super::unsigned::Parts;
 use super::{PERMIT2, amount, lower, most};
@@ -7,20 +7,20 @@ use alloy_primitives::{Address, U256, hex};
 use alloy_sol_types::SolCall;
 use tally_domain::facts::{Allowance, Amount, AssetRef, Most, Movement, STANDARD_SELECTORS};
 
-/// Most calls within one `multicall`: each is shown to people and decided on its own.
+/// Maximum number of calls in one `multicall`. Each is displayed and evaluated separately.
 const INNER_CALLS_MAX: usize = 32;
 
-/// Where the offset of the list is in a `multicall`: behind the selector. The number of calls follows, if the offset is its own
-/// length, as in the one encoding.
+/// Position of the list offset in a `multicall`, directly after the selector. In the canonical encoding the offset is
+/// 32, so the number of calls follows it.
 const OFFSET_AT: usize = 4;
 const COUNT_AT: usize = OFFSET_AT + 32;
 
-/// Most movements of one transaction.
+/// Maximum number of value movements in one transaction.
 const MOVEMENTS_MAX: usize = 256;
 
 alloy_sol_types::sol! {
     function transfer(address to, uint256 amount);
-    // ERC-721 has this function too; the number is then that of a piece.
+    // ERC-721 has this function too. There the number is an NFT's ID.
     function transferFrom(address from, address to, uint256 amount);
     function approve(address spender, uint256 amount);
     // ERC-2612.
@@ -46,7 +46,7 @@ alloy_sol_types::sol! {
     }
 }
 
-/// What a transaction does.
+/// The effects of a transaction.
 pub(super) struct Effects {
     /// The name of the function; `transfer` where there is none.
     pub(super) method: &'static str,
@@ -73,8 +73,8 @@ pub(super) fn effects(tx: &Parts<'_>) -> Result<Effects, String> {
     Ok(effects)
 }
 
-/// Whether no standard has this selector. A call with a standard's selector that is not in its one encoding stays
-/// opaque, whatever a contract's ABI says: the contract may be a token.
+/// Whether the selector belongs to no known standard. A non-canonical call with a standard selector stays opaque
+/// regardless of the contract's ABI, because it may be a token contract.
 pub(super) fn of_no_standard(tx: &Parts<'_>) -> bool {
     let selector = tx.input.first_chunk::<4>();
     let free = selector.is_some_and(|selector| !STANDARD_SELECTORS.contains(selector));
@@ -84,7 +84,7 @@ pub(super) fn of_no_standard(tx: &Parts<'_>) -> bool {
 /// Reads the calls of a `multicall`, each as if it were made by itself: the contract makes them to itself, for the same
 /// sender.
 fn inner_calls(contract: Address, input: &[u8]) -> Result<Effects, String> {
-    // Before anything is decoded: many calls may share their bytes, so that little data could become much.
+    // Check the count before decoding. Calls can share their bytes, so a small input could expand enormously.
     let word = |at: usize| input.get(at..at + 32).map(U256::from_be_slice).unwrap_or_default();
     let count = word(COUNT_AT);
     if count.is_zero() || count > U256::from(INNER_CALLS_MAX) {
@@ -157,7 +157,7 @@ fn call(contract: Address, input: &[u8]) -> Result<Effects, String> {
     }
 }
 
-/// The call, if the data is exactly what encoding it gives.
+/// Decodes the call, if re-encoding it reproduces the input exactly.
 fn exact<C: SolCall>(input: &[u8]) -> Option<C> {
     C::abi_decode(input).ok().filter(|call| call.abi_encode() == input)
 }
@@ -198,7 +198,7 @@ fn batch(contract: Address, input: &[u8]) -> Result<Effects, String> {
     Ok(Effects { method: name::<Batch>(), movements, allowances: Vec::new() })
 }
 
-/// The error for a call with data for the recipient, who may do anything upon it.
+/// The error for a call that passes data to the recipient, where it could trigger arbitrary behaviour.
 fn with_data<C: SolCall>() -> String {
     format!("{} with data for the recipient", C::SIGNATURE)
 }
@@ -220,7 +220,7 @@ fn moved(asset: AssetRef, amount: Amount, from: Option<Address>, to: Address) ->
     Movement { asset, amount, from: from.map(lower).unwrap_or_default(), to: lower(to) }
 }
 
-/// An allowance of zero, given by the key itself and without an end. Callers replace what differs.
+/// A default allowance: zero, granted by the key itself, with no expiry. Callers override the fields that differ.
 fn leave(keeper: Address, asset: AssetRef, spender: Address) -> Allowance {
     let (most, keeper, spender) = (Most::UpTo(Amount::from(0)), lower(keeper), lower(spender));
     Allowance { asset, most, owner: String::new(), keeper, spender, use_by: None, ends: None }

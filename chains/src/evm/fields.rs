@@ -6,16 +6,16 @@ use alloy_primitives::{Address, B256, TxKind, U256};
 use alloy_sol_types::SolCall;
 use tally_domain::facts::Amount;
 
-/// The fields of an unsigned transaction of any type that is signed.
+/// The fields of an unsigned transaction of any supported type.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EvmFields {
     /// EIP-155 chain id, not 0.
     pub chain_id: u64,
     /// The sender's transaction counter.
     pub nonce: u64,
-    /// What is paid for gas; this makes the type.
+    /// The gas pricing, which determines the transaction type.
     pub fees: EvmFees,
-    /// Most gas used.
+    /// Maximum gas that the transaction may use.
     pub gas_limit: u64,
     /// Destination; none creates a contract.
     pub to: Option<[u8; 20]>,
@@ -25,28 +25,28 @@ pub struct EvmFields {
     pub input: Vec<u8>,
 }
 
-/// What is paid for gas, in wei for each unit, and what comes with that type of transaction.
+/// Gas prices in wei per unit, and the other fields specific to each transaction type.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum EvmFees {
     /// A legacy transaction with EIP-155.
     Legacy {
-        /// What is paid.
+        /// The price per unit of gas.
         gas_price: u128,
     },
     /// EIP-2930.
     AccessList {
-        /// What is paid.
+        /// The price per unit of gas.
         gas_price: u128,
-        /// What the transaction says it touches.
+        /// The accounts and storage slots that the transaction declares.
         access_list: Vec<AccessListItem>,
     },
     /// EIP-1559.
     FeeMarket {
-        /// Most paid to the block's proposer.
+        /// Maximum tip for the block's proposer.
         max_priority_fee_per_gas: u128,
-        /// Most paid in all.
+        /// Maximum total price, including the tip.
         max_fee_per_gas: u128,
-        /// What the transaction says it touches.
+        /// The accounts and storage slots that the transaction declares.
         access_list: Vec<AccessListItem>,
     },
 }
@@ -67,11 +67,11 @@ pub struct Eip1559 {
     pub chain_id: u64,
     /// The sender's transaction counter.
     pub nonce: u64,
-    /// Most paid to the block's proposer, in wei for each unit of gas.
+    /// Maximum tip for the block's proposer, in wei per unit of gas.
     pub max_priority_fee_per_gas: u128,
-    /// Most paid in all, in wei for each unit of gas.
+    /// Maximum total price, in wei per unit of gas.
     pub max_fee_per_gas: u128,
-    /// Most gas used.
+    /// Maximum gas that the transaction may use.
     pub gas_limit: u64,
     /// Destination; none creates a contract.
     pub to: Option<[u8; 20]>,

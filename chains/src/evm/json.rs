@@ -27,16 +27,16 @@ const UNSIGNED_TYPES: [&str; 8] = [
     "authorizationList",
 ];
 
-/// Fields that libraries keep beside a transaction for themselves: viem, ethers, and web3.js
-/// (`defaultTransactionBuilder`). No transaction has them.
+/// Internal fields that viem, ethers and web3.js (`defaultTransactionBuilder`) add to the object. They are not part of
+/// the transaction.
 const OF_LIBRARIES: [&str; 5] = ["nonceManager", "ccipReadEnabled", "enableCcipRead", "networkId", "hardfork"];
 
 /// A transaction that a client wants signed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TransactionRequest {
-    /// Who is to send it, if it says so; that is no field of the transaction.
+    /// The sender, if the JSON names one. It is not a field of the transaction.
     pub from: Option<[u8; 20]>,
-    /// What is to be signed.
+    /// The fields to sign.
     pub fields: EvmFields,
 }
 
@@ -46,7 +46,7 @@ impl TransactionRequest {
     /// Reads a JSON object. `chain_id` is the chain that counts if the object names none.
     ///
     /// # Errors
-    /// [`BadTransactionRequest`], with all that is wrong.
+    /// [`BadTransactionRequest`], listing every error.
     pub fn from_json(text: &str, chain_id: Option<u64>) -> Result<Self, BadTransactionRequest> {
         if !text.trim_start().starts_with('{') {
             return Err(read_json::<Value>(text, 0).map_or_else(Bad::Json, |_| Bad::Object));
@@ -57,7 +57,7 @@ impl TransactionRequest {
     /// As [`TransactionRequest::from_json`], for a value that has been read already.
     ///
     /// # Errors
-    /// [`BadTransactionRequest`], with all that is wrong.
+    /// [`BadTransactionRequest`], listing every error.
     pub fn from_value(value: Value, chain_id: Option<u64>) -> Result<Self, BadTransactionRequest> {
         let Value::Object(members) = value else { return Err(Bad::Object) };
         Self::read(Object(members.into_iter().collect()), chain_id)
@@ -73,7 +73,7 @@ impl TransactionRequest {
                 return Err(Bad::OfType { field: field.into() });
             }
         }
-        // web3.js writes `mainnet` whatever the id is, unless it is told otherwise: it takes the hard forks of that chain.
+        // By default web3.js writes `mainnet` for any chain id, because it uses that chain's hard forks.
         let is_of_web3 = tx.has("hardfork");
         let says_nothing = |name: &str, given: &Value| is_of_web3 && name == "chain" && given == "mainnet";
         tx.leave_out(|name, given| OF_LIBRARIES.contains(&name) || says_nothing(name, given));
@@ -91,7 +91,7 @@ impl TransactionRequest {
         let from = tx.take(&["from", "account"], |field, given| value::address(field, given, chain_id)).value();
         let hash = unsigned(&mut tx);
         let (Some(chain_id), Some(nonce), Some(gas_limit), Some(fees)) = (chain_id, nonce, gas_limit, fees) else {
-            // Each of these is missing or wrong, and noted.
+            // At least one of these is missing or invalid, and the error is already recorded.
             return Err(tx.finish().err().unwrap_or(Bad::Object));
         };
         let fields = EvmFields { chain_id, nonce, fees, gas_limit, to, value: Amount(value.to_be_bytes()), input };
@@ -115,8 +115,8 @@ fn gas_limit(tx: &mut Members) -> Option<u64> {
     tx.require(gas, "gasLimit")
 }
 
-/// Reads the destination. Without one the transaction creates a contract, and must have code: else the coins would be
-/// gone, and nodes of chains refuse it too.
+/// Reads the destination. Without one, the transaction creates a contract and must have code. Otherwise the coins would
+/// be lost, and Ethereum clients reject such a transaction too.
 fn destination(tx: &mut Members, chain_id: Option<u64>, has_code: bool) -> Option<[u8; 20]> {
     let none = |given: &Value| given.as_str().is_some_and(|text| text.is_empty() || text == "0x");
     let read = |field: &str, given: &Value| {

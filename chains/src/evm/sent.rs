@@ -4,7 +4,7 @@ use super::{AccessListItem, EvmFees, EvmFields};
 use alloy_primitives::{B256, hex, keccak256};
 use serde_json::{Map, Value, json};
 
-/// What EIP-155 adds to `v`, beside twice the chain id.
+/// The offset that EIP-155 adds to `v`, in addition to twice the chain id.
 const EIP155_V: u128 = 35;
 
 /// A signed transaction and its parts.
@@ -12,9 +12,9 @@ const EIP155_V: u128 = 35;
 pub struct SentTransaction<'a> {
     /// The address of its key.
     pub from: &'a str,
-    /// What was signed.
+    /// The signed fields.
     pub fields: &'a EvmFields,
-    /// All of it, as it is sent.
+    /// The raw signed transaction.
     pub raw: &'a [u8],
     /// r and s.
     pub signature: &'a [u8],

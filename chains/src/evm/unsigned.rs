@@ -20,7 +20,7 @@ const SET_CODE_TYPE: u8 = 0x04;
 /// First byte of an RLP list: a legacy transaction has no type byte (EIP-2718).
 const RLP_LIST: u8 = 0xc0;
 
-/// An unsigned transaction in its one encoding.
+/// A canonically encoded unsigned transaction.
 pub(super) enum Unsigned {
     Legacy(TxLegacy),
     AccessList(TxEip2930),
@@ -41,7 +41,7 @@ pub(super) struct Parts<'a> {
 }
 
 impl Unsigned {
-    /// Reads a transaction and refuses it unless encoding what was read gives the same bytes (S-2.2 step 9).
+    /// Parses a transaction, and rejects it unless re-encoding produces the same bytes (S-2.2 step 9).
     pub(super) fn parse(content: &[u8]) -> Result<Self, ChainError> {
         let (&first_byte, rest) = content.split_first().ok_or(ChainError::Empty)?;
         let tx = match first_byte {
@@ -51,7 +51,8 @@ impl Unsigned {
             SET_CODE_TYPE => return Err(ChainError::SetCode),
             RLP_LIST.. => {
                 let mut rest = content;
-                // Alloy takes any nine fields for these, signed ones too: the comparison below refuses all but one.
+                // Alloy accepts any nine fields here, including a signed transaction. The comparison below admits only
+                // the canonical unsigned form.
                 Self::Legacy(alloy_rlp::Decodable::decode(&mut rest).map_err(|_| ChainError::TxFields)?)
             }
             _ => return Err(ChainError::TxType { first_byte }),

@@ -5,10 +5,10 @@ use super::fault::{BadPayment, Fault, shown};
 use std::borrow::Cow;
 use tally_domain::text::{self, NotText};
 
-/// Longest XML declaration: that with all it may say has about 60 characters.
+/// Maximum length of an XML declaration. One with every optional part has about 60 characters.
 const DECLARATION_MAX_BYTES: usize = 200;
 
-/// What windows-1252 has from 0x80 on; `\0` where it has nothing.
+/// The windows-1252 characters from 0x80 to 0x9F, with `\0` for unassigned bytes.
 const WINDOWS_1252: [char; 32] = [
     '€', '\0', '‚', 'ƒ', '„', '…', '†', '‡', 'ˆ', '‰', 'Š', '‹', 'Œ', '\0', 'Ž', '\0', '\0', '‘', '’', '“', '”', '•',
     '–', '—', '˜', '™', 'š', '›', 'œ', '\0', 'ž', 'Ÿ',

@@ -1,4 +1,4 @@
-//! Why a payment file is refused. All of it is the caller's to mend.
+//! Reasons for rejecting a payment file. The caller can fix all of them.
 
 use super::pain001::FIRST_EDITION_TRANSFERS_MAX;
 use super::terms::SERVICES_MAX;
@@ -14,11 +14,11 @@ pub(super) const SHOWN_MAX_CHARS: usize = 64;
 pub struct BadPayment {
     /// Line of the file, from 1.
     pub line: usize,
-    /// What is wrong there.
+    /// The fault on that line.
     pub fault: Fault,
 }
 
-/// What is wrong with a payment file, and what to do about it.
+/// A fault in a payment file. The message explains how to fix it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Fault {
@@ -31,16 +31,16 @@ pub enum Fault {
         /// The first byte that does not fit.
         byte: u8,
     },
-    /// UTF-16 that does not say so.
+    /// UTF-16 without a byte-order mark.
     #[error("the file is UTF-16 without a byte-order mark; save it as UTF-8")]
     Unmarked,
-    /// A character is cut off or stands for none.
+    /// A character is truncated or invalid.
     #[error("there is a character that is no {encoding}; save the file as UTF-8")]
     Broken {
-        /// What the file's byte-order mark says that it is.
+        /// The encoding that the byte-order mark indicates.
         encoding: &'static str,
     },
-    /// A declared encoding that is not read.
+    /// The declared encoding is not supported.
     #[error("the file declares the encoding `{declared}`, which is not read; save it as UTF-8")]
     Encoding {
         /// Its name.
@@ -52,7 +52,7 @@ pub enum Fault {
         /// Its name.
         declared: String,
     },
-    /// A byte that is not read in the declared encoding.
+    /// A byte is invalid or unsupported in the declared encoding.
     #[error("the byte 0x{byte:02X} is not read as `{declared}`, which the file declares; save it as UTF-8")]
     NotOfEncoding {
         /// Its name.
@@ -75,13 +75,13 @@ pub enum Fault {
     /// Not well-formed XML.
     #[error("this is not well-formed XML: {message}")]
     NotXml {
-        /// What the XML reader says.
+        /// The XML parser's message.
         message: String,
     },
     /// A document type, which could define entities.
     #[error("the file has a document type (DTD), which is not read; remove it")]
     Doctype,
-    /// An entity that XML does not predefine, or the number of no character.
+    /// An entity that XML does not predefine, or an invalid numeric character reference.
     #[error("`&{name};` is not read; write the character itself")]
     Entity {
         /// Its name.
@@ -90,15 +90,15 @@ pub enum Fault {
     /// A processing instruction, which programs may or may not follow.
     #[error("the file has a processing instruction (`<?`), which is not read; remove it")]
     Instruction,
-    /// A value in pieces, of which some readers see the first only.
+    /// A value is split, and some parsers would see only its first part.
     #[error("a {what} parts the text of `{within}`, and not all readers would read it alike; remove it")]
     Parted {
-        /// What parts it.
+        /// The construct that splits it.
         what: &'static str,
         /// The element.
         within: String,
     },
-    /// A prefix that stands for nothing.
+    /// A prefix is not bound to a namespace.
     #[error("the prefix `{prefix}` is bound to no namespace; declare it with `xmlns:{prefix}`")]
     Unbound {
         /// The prefix.
@@ -113,7 +113,7 @@ pub enum Fault {
     /// More namespaces than programs ever bind.
     #[error("the file binds too many namespaces; leave that of pain.001")]
     TooManyNamespaces,
-    /// Elements within elements without end.
+    /// Elements are nested too deeply.
     #[error("elements are nested more than {} deep", DEPTH_MAX)]
     TooDeep,
     /// More than [`ELEMENTS_MAX`].
@@ -131,7 +131,7 @@ pub enum Fault {
     /// More service levels than are read.
     #[error("`PmtTpInf` has more than {SERVICES_MAX} service levels")]
     TooManyServices,
-    /// Not a payment file of a version that is read.
+    /// The file is not a supported version of pain.001.
     #[error("the file is of `{found}`, but only pain.001.001.03, .09 and .11 are read")]
     Namespace {
         /// The namespace, or what is there instead.
@@ -192,31 +192,31 @@ pub enum Fault {
         /// Its parent.
         within: String,
     },
-    /// Said for the block and for a transfer of it, so which one holds is open.
+    /// An element appears on both a block and one of its transfers, which is ambiguous.
     #[error("`{element}` is there for the whole block already; say it for the block or for each transfer")]
     Twice {
         /// The element.
         element: &'static str,
     },
-    /// A value that is not of its form.
+    /// A value is malformed.
     #[error("`{given}` is not a valid `{element}`: {want}")]
     Value {
         /// The element.
         element: String,
-        /// What it has, cut to a sane length.
+        /// The supplied value, truncated.
         given: String,
-        /// How a valid one looks.
+        /// A description of the valid values.
         want: &'static str,
     },
-    /// No IBAN of any country.
+    /// The value is not a valid IBAN of any country.
     #[error("`{given}` is not a valid IBAN: {why}")]
     Iban {
-        /// What was given.
+        /// The supplied value.
         given: String,
-        /// What is wrong with it.
+        /// The reason that it is invalid.
         why: BadIban,
     },
-    /// A character that nobody sees, where only letters, digits and signs are.
+    /// An invisible character in a field that allows only letters, digits and punctuation.
     #[error("there is {character} in `{element}`; remove it")]
     Hidden {
         /// The element.
@@ -224,7 +224,7 @@ pub enum Fault {
         /// The character.
         character: Hidden,
     },
-    /// An account number that is no IBAN, without the bank that gives it a meaning.
+    /// A non-IBAN account number lacks the bank that is needed to interpret it.
     #[error("the account is no IBAN, so its bank must be given by BIC or by clearing system and member number")]
     AccountWithoutBank,
     /// A currency of which the decimals are not known.
@@ -236,12 +236,12 @@ pub enum Fault {
     /// A second currency.
     #[error("`{other}` beside `{first}`; a file has one currency, send one file for each")]
     TwoCurrencies {
-        /// The file's first.
+        /// The first currency in the file.
         first: &'static str,
-        /// The other.
+        /// The conflicting currency.
         other: &'static str,
     },
-    /// A transfer of nothing, or of less.
+    /// The amount is zero or negative.
     #[error("the amount `{given}` is not more than zero")]
     NotPositive {
         /// The amount.
@@ -262,9 +262,9 @@ pub enum Fault {
     Count {
         /// Group header or block.
         within: String,
-        /// What it says.
+        /// The stated count.
         stated: u64,
-        /// How many there are.
+        /// The actual count.
         counted: u64,
     },
     /// `CtrlSum` is wrong.
@@ -272,9 +272,9 @@ pub enum Fault {
     Sum {
         /// Group header or block.
         within: String,
-        /// What it says.
+        /// The stated sum.
         stated: String,
-        /// What the amounts add up to.
+        /// The actual sum.
         added: String,
     },
 }
@@ -286,7 +286,7 @@ impl Fault {
     }
 }
 
-/// As much of a wrong value as an error repeats, without what could not be seen there.
+/// Truncates a value for an error message, and removes control and invisible characters.
 pub(super) fn shown(given: &str) -> String {
     let seen = |c: &char| !c.is_control() && !Hidden(*c).is_invisible();
     given.chars().filter(seen).take(SHOWN_MAX_CHARS).collect()

@@ -73,7 +73,7 @@ impl Fields {
         if found.is_empty() { Err(self.missing(name)) } else { Ok(found) }
     }
 
-    /// Accepts children that decide nothing, whatever they say.
+    /// Accepts informational children, whose content does not affect the facts.
     pub(super) fn inert(&mut self, names: &[&str]) -> Result<(), BadPayment> {
         names.iter().flat_map(|name| self.take(name)).try_for_each(|element| check_inert(&element))
     }
@@ -102,8 +102,8 @@ pub(super) fn unread(element: &Element, attribute: &str) -> BadPayment {
     element.fault(Fault::Attribute { attribute, element: element.name.clone() })
 }
 
-/// Checks an element that decides nothing. It may have text, elements of the standard's own namespace, and amounts with
-/// their currency. No deeper than [`super::DEPTH_MAX`].
+/// Checks an informational element. It may contain text, elements of the standard's namespace, and amounts with their
+/// currency. Recursion is bounded by [`super::DEPTH_MAX`].
 fn check_inert(element: &Element) -> Result<(), BadPayment> {
     match element.attributes.iter().find(|(name, _)| name != "Ccy") {
         Some((attribute, _)) => Err(unread(element, attribute)),

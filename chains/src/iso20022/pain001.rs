@@ -9,17 +9,17 @@ use super::xml::Element;
 use tally_domain::facts::{Amount, CreditTransfer, PaymentBlock, PaymentFacts};
 use tally_domain::{Currency, Edition};
 
-/// Most transfers of a file. Approvers get a line for each, and that text should fit into the 4 MiB that gRPC's clients
-/// take by default.
+/// Maximum number of transfers in a file. The approval text has one line per transfer, and should fit the default gRPC
+/// client limit of 4 MiB.
 pub const TRANSFERS_MAX: usize = 25_000;
 
-/// The same in the first edition.
+/// Maximum number of transfers in edition 1.
 pub(super) const FIRST_EDITION_TRANSFERS_MAX: u64 = 256;
 
-/// What the standard's own namespaces begin with.
+/// The common prefix of the standard's namespaces.
 const NAMESPACE: &str = "urn:iso:std:iso:20022:tech:xsd:pain.001.";
 
-/// The namespace of Swiss banks for their selection of version 03.
+/// The namespace of the Swiss banks' subset of version 03.
 const SWISS: &str = "http://www.six-interbank-clearing.com/de/pain.001.001.03.ch.02.xsd";
 
 /// Other attributes that the root may have: they say where a schema is.
@@ -79,7 +79,7 @@ fn version(document: &Element) -> Result<Version, BadPayment> {
     for (name, value) in &document.attributes {
         if name == "xmlns" {
             version = match value.strip_prefix(NAMESPACE) {
-                // 002.03 and 003.03 are the selections of German banks.
+                // 002.03 and 003.03 are the German banks' subsets.
                 Some("001.03" | "002.03" | "003.03") => Some(Version::Old),
                 Some("001.09" | "001.11") => Some(Version::New),
                 _ if value == SWISS => Some(Version::Old),
@@ -141,7 +141,7 @@ impl Totals {
     }
 }
 
-/// What has been added up so far.
+/// Running totals of the transfers read so far.
 #[derive(Default)]
 struct Money {
     currency: Option<Currency>,

@@ -13,7 +13,7 @@ const SYSTEM_MAX_CHARS: usize = 5;
 /// The scheme of Bankgirot's numbers at Swedish banks. Its own clearing number is 9900.
 const BANKGIRO: &str = "BGNR";
 
-/// Other elements of a party: its address, ids, residence and contacts decide nothing.
+/// The informational elements of a party: address, ids, residence and contacts.
 pub(super) const PARTY_INERT: [&str; 4] = ["PstlAdr", "Id", "CtryOfRes", "CtctDtls"];
 
 /// `Nm` of a party, if it has one.
@@ -24,7 +24,7 @@ pub(super) fn party(element: Element) -> Result<Option<String>, BadPayment> {
     })
 }
 
-/// An account, and its currency where the file says it: the bank changes money where it is not that of the amounts.
+/// Reads an account and its currency, if stated. The bank converts the amounts if their currency differs.
 pub(super) fn account(
     edition: Edition,
     element: Element,
@@ -91,8 +91,8 @@ fn without_spaces(number: &str) -> String {
     number.replace(' ', "")
 }
 
-/// An account that is no IBAN: a number of the bank's own, with or without the scheme that says just that, or one of
-/// Sweden's Bankgirot, which leads to an account at any bank.
+/// Reads a non-IBAN account. It is either a bank's own account number, optionally marked as BBAN, or a Swedish
+/// Bankgirot number, which can point to an account at any bank.
 fn other_account(edition: Edition, element: Element, bank: Option<&Agent>) -> Result<Account, BadPayment> {
     Fields::read(element, |other| {
         let scheme = other.optional("SchmeNm")?.map(|scheme| {

@@ -13,14 +13,15 @@ const CHARGES: [&str; 4] = ["CRED", "DEBT", "SHAR", "SLEV"];
 /// Longest code of a service level (`ExternalServiceLevel1Code`).
 const SERVICE_MAX_CHARS: usize = 4;
 
-/// Most service levels: banks use two, policy decides no more than these, and each transfer of a block gets a copy.
+/// Maximum number of service levels. Banks use two. The policy evaluates no more than this, and each transfer of a
+/// block gets a copy.
 pub(super) const SERVICES_MAX: usize = 16;
 
 /// Longest code of a local instrument (`ExternalLocalInstrument1Code`).
 const INSTRUMENT_MAX_CHARS: usize = 35;
 
-/// How to pay, as a block or a transfer says it. Each part may be said for one of them only (ISO 20022: rules
-/// `PaymentTypeInformation` and `ChargeBearer` of the message).
+/// The payment terms of a block or a transfer. Each part may be set on only one of the two (ISO 20022 message rules
+/// `PaymentTypeInformation` and `ChargeBearer`).
 pub(super) struct Terms {
     kind: Option<(Kind, usize)>,
     charges: Option<(String, usize)>,

@@ -1,4 +1,4 @@
-//! The texts of elements: names, codes, dates, numbers and amounts, each in its one form.
+//! Strict parsers for element text: names, codes, dates, numbers and amounts.
 
 use super::fault::{BadPayment, Fault, shown};
 use super::fields::{no_attributes, unread};
@@ -6,10 +6,10 @@ use super::xml::{Element, SPACE};
 use tally_domain::account::{BadIban, Hidden};
 use tally_domain::{Account, Currency, Edition};
 
-/// Most digits of an amount or control sum (ISO 20022 `DecimalNumber` and amounts).
+/// Maximum digits in an amount or control sum (ISO 20022 `DecimalNumber` and amounts).
 const DIGITS_MAX: usize = 18;
 
-/// Most digits of a count (ISO 20022 `Max15NumericText`).
+/// Maximum digits in a count (ISO 20022 `Max15NumericText`).
 const COUNT_DIGITS_MAX: usize = 15;
 
 /// A decimal number as written.
@@ -31,7 +31,7 @@ impl Decimal {
         let (whole, part) = unsigned.split_once('.').map_or((unsigned, None), |(whole, part)| (whole, Some(part)));
         let digits = || whole.bytes().chain(part.unwrap_or_default().bytes());
         let shaped = digits().all(|b| b.is_ascii_digit()) && (1..=DIGITS_MAX).contains(&digits().count());
-        // 18 digits fit, and each is one: nothing here can overflow.
+        // This runs only on at most 18 ASCII digits, so it cannot overflow.
         let value = || digits().fold(0u128, |n, b| n * 10 + u128::from(b - b'0'));
         shaped.then(|| Self { digits: value(), places: part.map_or(0, str::len), written: text.to_owned() })
     }
@@ -60,7 +60,7 @@ fn childless(element: &Element) -> Result<&str, BadPayment> {
     }
 }
 
-/// The fault of a value that is not of its form.
+/// Returns the fault for a malformed value.
 pub(super) fn wrong(element: &Element, want: &'static str) -> BadPayment {
     let name = element.name.clone();
     element.fault(match Hidden::first(&element.text) {
@@ -109,8 +109,8 @@ pub(super) fn iban(element: &Element, edition: Edition) -> Result<Account, BadPa
     released.map_or_else(|| Account::registered_iban(given).map_err(wrong), Ok)
 }
 
-/// The account of an IBAN that stands where numbers do. One with wrong check digits is refused: it has the length and structure
-/// of its country's, so it is mistyped.
+/// Recognises an IBAN in a field for other account numbers. A value with its country's length and structure but wrong
+/// check digits is rejected as a typo.
 pub(super) fn iban_as_number(element: &Element) -> Result<Option<Account>, BadPayment> {
     let given = leaf(element)?;
     let plain: String = given.chars().filter(|c| !matches!(c, ' ' | '-' | '.' | '/')).collect();
@@ -131,7 +131,7 @@ pub(super) fn currency_of(element: &Element) -> Result<Currency, BadPayment> {
     currency(element, leaf(element)?)
 }
 
-/// An amount with its currency, in minor units and more than none.
+/// Reads a positive amount in minor units, with its currency.
 pub(super) fn amount(element: &Element) -> Result<(Currency, u128), BadPayment> {
     if let Some((other, _)) = element.attributes.iter().find(|(name, _)| name != "Ccy") {
         return Err(unread(element, other));
@@ -189,8 +189,8 @@ pub(super) fn date_time(element: &Element) -> Result<String, BadPayment> {
     })
 }
 
-/// Text that is shown as it is: no control characters, which could forge a line of a log, and none of those that turn
-/// the direction of writing, which could show one name and mean another.
+/// Reads text that is displayed verbatim. Rejects control characters, which could forge a log line, and bidirectional
+/// controls, which could make one name look like another.
 fn for_people(element: &Element, max_chars: usize, want: &'static str) -> Result<String, BadPayment> {
     let text = leaf(element)?;
     let name = || element.name.clone();

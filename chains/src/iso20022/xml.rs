@@ -7,19 +7,20 @@ use quick_xml::errors::SyntaxError;
 use quick_xml::events::{BytesDecl, BytesRef, BytesStart, Event};
 use tally_domain::account::Hidden;
 
-/// Largest file: what may travel beside an intent.
+/// Maximum file size, which is the limit for detached content.
 pub const FILE_MAX_BYTES: usize = tally_domain::detached::CONTENT_MAX_BYTES;
 
 /// Deepest nesting. The deepest element of pain.001, in the lines of a structured remittance, is at 14.
 pub const DEPTH_MAX: usize = 24;
 
-/// Most elements and attributes, which bounds the memory of the tree. Those of real files take over 20 bytes on average.
+/// Maximum number of elements and attributes, which bounds the tree's memory. In real files each takes over 20 bytes on
+/// average.
 pub const ELEMENTS_MAX: usize = FILE_MAX_BYTES / 16;
 
 /// Longest namespace of the root, which every element is compared with. Those of the standard have under 100 bytes.
 const NAMESPACE_MAX_BYTES: usize = 256;
 
-/// Most namespaces that are bound at one place: programs bind one or two, and every element is looked up among them.
+/// Maximum number of namespace bindings in scope. Real files have one or two, and they are searched for every element.
 const NAMESPACES_MAX: usize = 16;
 
 /// The namespace of attributes about schemas (XML Schema, part 1, 2.6).
@@ -28,7 +29,7 @@ const SCHEMA_INSTANCE: &str = "http://www.w3.org/2001/XMLSchema-instance";
 /// White space of XML.
 pub(super) const SPACE: [char; 4] = [' ', '\t', '\r', '\n'];
 
-/// An element with what it has.
+/// An element with its attributes, text and children.
 pub(super) struct Element {
     /// Without its prefix: every element is of the document's namespace.
     pub(super) name: String,
@@ -38,9 +39,9 @@ pub(super) struct Element {
     /// All text directly in it.
     pub(super) text: String,
     pub(super) children: Vec<Element>,
-    /// Something that parts its text for some readers.
+    /// A construct that makes some parsers split the text.
     parted_by: Option<&'static str>,
-    /// Where its one CDATA section ends within the text, and begins.
+    /// The start and end offsets of its CDATA section within the text.
     cdata: Option<(usize, usize)>,
 }
 
@@ -214,7 +215,7 @@ impl Tree {
         Ok(others)
     }
 
-    /// What a prefix is bound to here (Namespaces in XML 1.0, 6).
+    /// Resolves a prefix in the current scope (Namespaces in XML 1.0, 6).
     fn namespace(&self, prefix: &str) -> Result<Option<&str>, Fault> {
         match self.bound.iter().rev().find(|(bound, _)| bound == prefix) {
             Some((_, namespace)) => Ok(Some(namespace)),
@@ -262,8 +263,8 @@ impl Tree {
     }
 }
 
-/// What a reference stands for: one of XML's five entities (XML 1.0, 4.6), or a character by its number (4.1). Every reader
-/// knows them, with or without a DTD.
+/// Resolves a predefined entity (XML 1.0, 4.6) or a numeric character reference (4.1). Every parser supports these,
+/// with or without a DTD.
 fn character(reference: &BytesRef<'_>) -> Result<String, Fault> {
     let name = reference.borrow().into_inner();
     let entity = || Fault::Entity { name: shown(&name) };

@@ -1,4 +1,5 @@
-//! Recognizes a JSON document by the names in it, so that an error can say what was given by mistake, and who signs it.
+//! Recognises a JSON document by its member names, so that an error can say what was supplied by mistake and how to
+//! sign it.
 
 /// A document that is not what was asked for, and what to do with it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -9,13 +10,13 @@ pub enum OtherDocument {
     /// EIP-712.
     #[error("this is typed data (EIP-712); sign it with `tally sign --typed-data`, or `eth_signTypedData_v4`")]
     TypedData,
-    /// A transaction of a Safe as its app and its services have it, without the types with which its owners sign it.
+    /// A Safe transaction as exported by the Safe app and services, without the EIP-712 types that its owners sign.
     #[error(
         "this is a transaction of a Safe, which its owners sign as typed data: give `tally sign --typed-data` the document that \
          has it as `message`, with `types`, `domain` and the `primaryType` `SafeTx`"
     )]
     SafeTransaction,
-    /// A message of x402: what a server asks to be paid, or a client's answer.
+    /// An x402 message: a server's payment requirements or a client's response.
     #[error(
         "this is a message of x402, which is not signed itself; build the authorization that pays it (`TransferWithAuthorization` \
          of EIP-3009), and give that to `tally sign --typed-data`"
@@ -26,16 +27,17 @@ pub enum OtherDocument {
     Transaction,
 }
 
-/// What only a Safe's transaction has (`SafeTx` in `Safe.sol`).
+/// Members unique to a Safe transaction (`SafeTx` in `Safe.sol`).
 const OF_SAFES: [&str; 4] = ["safeTxGas", "baseGas", "gasToken", "refundReceiver"];
 
 /// Messages of x402, and the requirements within them (its specification, versions 1 and 2).
 const OF_X402: [&str; 3] = ["x402Version", "accepts", "payTo"];
 
-/// A message may have `to`, `value`, `data` and `nonce`, too.
+/// Members that identify a transaction. `to`, `value`, `data` and `nonce` are left out because a message may have them
+/// too.
 const OF_TRANSACTIONS: [&str; 6] = ["chainId", "gas", "gasLimit", "gasPrice", "maxFeePerGas", "maxPriorityFeePerGas"];
 
-/// Two of these are enough to know typed data by.
+/// Any two of these members identify typed data.
 const OF_TYPED_DATA: [&str; 4] = ["types", "primaryType", "domain", "message"];
 
 impl OtherDocument {

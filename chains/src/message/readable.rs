@@ -1,16 +1,16 @@
-//! Tells which messages count as text for rules: those that people can read, and that cannot be anything else.
+//! Decides which messages count as text for policy rules. They must be human-readable and have no other interpretation.
 
 use serde::Deserializer as _;
 use serde::de::{IgnoredAny, MapAccess, Visitor};
 use std::fmt;
 use tally_domain::{Edition, text};
 
-/// Contracts take a message of this length for a digest that was signed by `eth_sign` (Safe's and other wallets'), and
-/// some chains take the digest of a transaction itself. By trying often enough, one can find a digest that reads like
-/// text.
+/// Contracts such as Safe treat a message of this length as a digest signed with `eth_sign`, and some chains treat it
+/// as a transaction digest. A brute-force search can find a digest that looks like text.
 const DIGEST_BYTES: usize = 32;
 
-/// Why a message is no text. Persons sign these words with what they are shown: an edition that is released keeps them.
+/// The reason that a message does not count as text. These strings are part of the text that approvers sign, so a
+/// released edition must not change them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum NotReadable {
@@ -20,7 +20,7 @@ pub enum NotReadable {
     /// An older code page, or no text at all.
     #[error("not UTF-8 (byte {at} is 0x{byte:02X})")]
     NotUtf8 {
-        /// Which byte, from 1.
+        /// Byte position, counted from 1.
         at: usize,
         /// The first byte that does not fit.
         byte: u8,
@@ -28,24 +28,24 @@ pub enum NotReadable {
     /// UTF-16 or UTF-32.
     #[error("not UTF-8, but UTF-16 or UTF-32")]
     Wide,
-    /// Something that is not shown, or moves what is.
+    /// A control character, which is invisible or moves the displayed text.
     #[error("it has control characters (U+{code:04X} at byte {at})")]
     Control {
-        /// Which byte, from 1.
+        /// Byte position, counted from 1.
         at: usize,
-        /// The first of them.
+        /// The code point of the first control character.
         code: u32,
     },
-    /// Chains take the signature for that of a transaction.
+    /// Some chains would accept the signature as a transaction signature.
     #[error("a {chains} chain takes it for a transaction, and its signature for leave to send it")]
     Transaction {
-        /// Which chains.
+        /// The family of chains.
         chains: &'static str,
     },
 }
 
 impl NotReadable {
-    /// What its author can do.
+    /// Returns advice on how to fix the message.
     pub fn way_out(self) -> &'static str {
         match self {
             Self::Digest => "add a word or take one out",
@@ -56,7 +56,7 @@ impl NotReadable {
     }
 }
 
-/// Why a message is no text; `None` if it is.
+/// Returns the reason that a message does not count as text, or `None` if it does.
 pub fn not_readable(edition: Edition, content: &[u8]) -> Option<NotReadable> {
     if content.len() == DIGEST_BYTES {
         return Some(NotReadable::Digest);
@@ -98,7 +98,7 @@ fn transaction_of(message: &str) -> Option<&'static str> {
     TRANSACTIONS.into_iter().find(|(_, members)| members.iter().all(has)).map(|(chains, _)| chains)
 }
 
-/// The names of an object's members. Values are passed over without recursion, so that none is nested too deeply to be seen.
+/// Collects an object's member names. Values are skipped without recursion, so deep nesting cannot hide a member.
 struct Names;
 
 impl<'de> Visitor<'de> for Names {

@@ -45,8 +45,8 @@ pub(super) fn is_on_curve(key: &Key) -> bool {
     CompressedEdwardsY(*key).decompress().is_some()
 }
 
-/// The associated token account of a wallet for a mint of the Token program: the first hash that is no point of the
-/// curve (`find_program_address`). Half of all hashes are none.
+/// Derives a wallet's associated token account for a mint of the Token program. It is the first hash that is not a
+/// curve point (`find_program_address`). About half of all hashes qualify.
 pub fn token_account(owner: &[u8; 32], mint: &[u8; 32]) -> Option<[u8; 32]> {
     let seeds = Sha256::new().chain_update(owner).chain_update(TOKEN).chain_update(mint);
     let with =
@@ -54,8 +54,8 @@ pub fn token_account(owner: &[u8; 32], mint: &[u8; 32]) -> Option<[u8; 32]> {
     (1..=u8::MAX).rev().map(|bump| with(bump).finalize().into()).find(|key| !is_on_curve(key))
 }
 
-/// The child at a path (docs/concepts/keys.md, "Children"). Signers derive it by their own code, and a signature goes into a
-/// transaction only under the key that this gives.
+/// Derives the child key at a path (docs/concepts/keys.md, "Children"). Signers derive it with separate code, and a
+/// signature is inserted into a transaction only under the key that this function returns.
 pub(crate) fn child(wallet: &Wallet, path: &DerivationPath) -> Option<Key> {
     let (mut key, mut chain_code) =
         (Key::try_from(wallet.public_key.as_slice()).ok()?, wallet.chain_code.map(|code| code.0));

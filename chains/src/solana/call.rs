@@ -3,16 +3,16 @@
 use super::address::{ASSOCIATED_TOKEN, COMPUTE_BUDGET, MEMO, MEMO_V1, SYSTEM, TOKEN, TOKEN_2022, address};
 use super::message::{Instruction, Key, Message};
 
-/// What an instruction does.
+/// The effect of an instruction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Call<'a> {
-    /// SOL goes from an account that `by` commands: a plain one, or a nonce account.
+    /// Transfers SOL from a plain or nonce account that `by` controls.
     Transfer {
         by: Key,
         to: Key,
         lamports: u64,
     },
-    /// SOL opens an account of the System program.
+    /// Creates and funds an account of the System program.
     CreateAccount {
         by: Key,
         account: Key,
@@ -47,7 +47,7 @@ pub(super) enum Call<'a> {
     Budget,
 }
 
-/// Reads an instruction of a message without tables; else says what it is, for people.
+/// Decodes an instruction of a message without lookup tables. If it is not understood, the error describes it.
 pub(super) fn read<'a>(message: &Message<'_>, instruction: &Instruction<'a>) -> Result<Call<'a>, String> {
     let named = instruction.accounts.iter().filter_map(|index| message.accounts.get(usize::from(*index)).copied());
     let (accounts, data) = (named.collect::<Vec<_>>(), instruction.data);
@@ -78,17 +78,17 @@ fn amount(bytes: &[u8]) -> Option<u64> {
 /// `SystemInstruction`. Further accounts are not looked at by the program; Solana Pay adds its references there.
 fn system<'a>(accounts: &[Key], data: &[u8]) -> Option<Call<'a>> {
     let (kind, data) = data.split_first_chunk()?;
-    // Lamports, space and owner. An account that another program owns is that program's to empty.
+    // Lamports, space and owner. The owner must be the System program, because any other owner could drain the account.
     let funded = |data: &[u8]| amount(data.strip_suffix(&SYSTEM).filter(|rest| rest.len() == 16)?.get(..8)?);
     Some(match (u32::from_le_bytes(*kind), accounts) {
         (0, &[by, account, ..]) => Call::CreateAccount { by, account, lamports: funded(data)? },
         (2, &[by, to, ..]) => Call::Transfer { by, to, lamports: amount(data)? },
         (3, &[by, account, ..]) => {
-            // Before those come the base's key, and the seed behind its length.
+            // These are preceded by the base key and the length-prefixed seed.
             let (length, rest) = data.get(32..)?.split_at_checked(8)?;
             Call::CreateAccount { by, account, lamports: funded(rest.get(usize::try_from(amount(length)?).ok()?..)?)? }
         }
-        // The program takes the authority from any signer of the instruction, so that there may be no other.
+        // The program accepts any signer of the instruction as the authority, so no further accounts are allowed.
         (4, &[account, _blockhashes, authority]) if data.is_empty() => Call::AdvanceNonce { account, authority },
         (5, &[_nonce, to, _blockhashes, _rent, by]) => Call::Transfer { by, to, lamports: amount(data)? },
         (6, &[account, ..]) => Call::InitializeNonce { account, authority: data.try_into().ok()? },

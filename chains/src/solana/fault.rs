@@ -4,7 +4,7 @@ use super::message::TRANSACTION_MAX_BYTES;
 use tally_domain::intent::BadIntent;
 use tally_domain::{DerivationPath, Reason};
 
-/// What is wrong with a transaction or message of Solana.
+/// The reason that a Solana transaction or message is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BadSolana {
@@ -23,19 +23,19 @@ pub enum BadSolana {
     /// One account twice, which validators refuse.
     #[error("the message lists the account {account} twice")]
     SameAccount {
-        /// Which.
+        /// The duplicated account.
         account: String,
     },
     /// A signature that is there does not verify.
     #[error("the signature of {signer} does not verify; it may be for an earlier form of the transaction")]
     OtherSignature {
-        /// Whose.
+        /// The signer's address.
         signer: String,
     },
-    /// Text that is no address.
+    /// The text is not a valid address.
     #[error("`{given}` is no address of Solana: 32 bytes in Base58, in which capitals count")]
     Address {
-        /// What was given, cut to a sane length.
+        /// The input, truncated.
         given: String,
     },
     /// A child of ours that the message does not ask to sign.

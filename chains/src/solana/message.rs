@@ -4,7 +4,8 @@
 /// The first byte of a message with a version has this bit; without it, it is the number of signers.
 const VERSIONED: u8 = 0x80;
 
-/// Most bytes of a transaction, signatures included: a packet (`PACKET_DATA_SIZE`), and for version 1 SIMD-0385.
+/// Maximum transaction size including signatures: one packet (`PACKET_DATA_SIZE`), or the SIMD-0385 limit for version
+/// 1.
 pub(super) const TRANSACTION_MAX_BYTES: usize = 1232;
 const V1_MAX_BYTES: usize = 4096;
 
@@ -16,9 +17,9 @@ pub(super) type Key = [u8; KEY_BYTES];
 
 /// A legacy message, or one of version 0.
 pub(super) struct Message<'a> {
-    /// All of it: what is signed.
+    /// The whole message, which is the signing input.
     pub(super) bytes: &'a [u8],
-    /// The first of `accounts`; the very first pays the fee.
+    /// A prefix of `accounts`. The first signer pays the fee.
     pub(super) signers: &'a [Key],
     pub(super) accounts: &'a [Key],
     pub(super) instructions: Vec<Instruction<'a>>,
@@ -39,7 +40,7 @@ pub(super) fn is_transaction(content: &[u8]) -> bool {
     Message::read(content).is_some() || is_v1(content)
 }
 
-/// Whether they would take them for one of version 1.
+/// Whether validators would accept these bytes as a version 1 message.
 pub(super) fn is_v1(content: &[u8]) -> bool {
     content.strip_prefix(&[VERSIONED + 1]).and_then(|rest| v1(Rest(rest))).is_some()
 }
@@ -60,7 +61,7 @@ impl<'a> Message<'a> {
         let _blockhash = rest.take(KEY_BYTES)?;
         let mut instructions = Vec::new();
         for _ in 0..rest.compact()? {
-            // The first account pays the fee, and is no program.
+            // The first account pays the fee and cannot be a program.
             let program = rest.byte().filter(|index| *index != 0).and_then(|index| accounts.get(usize::from(index)))?;
             instructions.push(Instruction { program, accounts: rest.counted()?, data: rest.counted()? });
         }
@@ -76,7 +77,8 @@ impl<'a> Message<'a> {
     }
 }
 
-/// SIMD-0385. Which accounts the instructions name is not looked at: such bytes are for nothing else, valid or not.
+/// Recognises a version 1 message (SIMD-0385). Account indices are not checked, because bytes of this shape have no
+/// other use, valid or not.
 fn v1(mut rest: Rest<'_>) -> Option<()> {
     let message_bytes = 1 + rest.0.len();
     let header = rest.header()?;
@@ -109,7 +111,7 @@ impl Header {
     }
 }
 
-/// What has not been read yet.
+/// The unread bytes.
 struct Rest<'a>(&'a [u8]);
 
 impl<'a> Rest<'a> {
@@ -142,7 +144,7 @@ impl<'a> Rest<'a> {
         None
     }
 
-    /// Bytes after their number.
+    /// Reads length-prefixed bytes.
     fn counted(&mut self) -> Option<&'a [u8]> {
         let count = self.compact()?;
         self.take(count)

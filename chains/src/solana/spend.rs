@@ -19,11 +19,11 @@ use tally_domain::{DerivationPath, Network};
 /// The fee for each signature.
 const SIGNATURE_LAMPORTS: u128 = 5_000;
 
-/// What exempts the 165 bytes of a token account from rent. Its creator pays it, and its owner gets it back.
+/// The rent-exempt balance of a 165-byte token account. Its creator pays it, and its owner can reclaim it.
 const TOKEN_ACCOUNT_LAMPORTS: u64 = 2_039_280;
 
-/// Compute units where the transaction sets no limit: for an instruction of a built-in program (SIMD-0170) and for any
-/// other; and the most of a transaction.
+/// Default compute units per instruction when the transaction sets no limit, for built-in programs (SIMD-0170) and for
+/// others. The last constant is the maximum per transaction.
 const BUILT_IN_UNITS: u32 = 3_000;
 const INSTRUCTION_UNITS: u32 = 200_000;
 const UNITS_MAX: u32 = 1_400_000;
@@ -71,7 +71,8 @@ fn signers(
 
 /// Why a transaction has no facts.
 enum Stop {
-    /// `program` is the only one that is not understood, if there is just one: a rule that names it permits no other.
+    /// `program` is set only if the transaction calls just one program, apart from Compute Budget. A rule that names it
+    /// thus permits no other.
     Opaque {
         program: Option<Key>,
         why: String,
@@ -91,7 +92,7 @@ fn calls<'a>(message: &Message<'a>) -> Result<Vec<Call<'a>>, Stop> {
     }
     let read = message.instructions.iter().map(|instruction| call::read(message, instruction));
     read.collect::<Result<_, _>>().map_err(|why| {
-        // Beside that program it may only set its budget.
+        // Apart from that program, only Compute Budget instructions are allowed.
         let mut programs =
             message.instructions.iter().map(|one| *one.program).filter(|program| *program != COMPUTE_BUDGET);
         let program = programs.next().filter(|first| programs.all(|program| program == *first));
@@ -242,7 +243,8 @@ impl Reader<'_> {
             Call::CreateTokenAccount { by, account, owner, .. } if self.ours.contains_key(&by) => {
                 let is_paid = |call: &Call<'_>| matches!(call, Call::TransferTokens { destination, .. } if *destination == account);
                 match &mut facts.terms {
-                    // It is the price of the payment. Without one it would be a gift, which the owner can take out.
+                    // The rent is a cost of the payment. Without a payment it would be a gift that the owner can
+                    // withdraw.
                     SpendTerms::Solana { rent, .. }
                         if self.calls.iter().any(is_paid) || self.own_path(&owner).is_some() =>
                     {
@@ -259,17 +261,18 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// The path of one of our signers, if it is where its operators look.
+    /// Returns the path of one of our signers, if operators would find funds at that path.
     fn own_path(&self, key: &Key) -> Option<&DerivationPath> {
         self.ours.get(key).filter(|path| path.is_root() || self.wallet.is_watched(path) || self.is_only_signer(path))
     }
 
-    /// What goes from the only signer to itself stays where it is.
+    /// Whether `path` is our only signer. A transfer from that signer to itself moves nothing.
     fn is_only_signer(&self, path: &DerivationPath) -> bool {
         self.ours.values().all(|other| other == path)
     }
 
-    /// Adds a payment, which is none if it goes to one of our signers: a sweep of deposits to the address that pays the fee.
+    /// Records a payout. A transfer to one of our own signers counts as kept instead, as when deposits are swept to the
+    /// fee payer.
     fn pay(&self, facts: &mut SpendFacts, to: &Key, payout: Payout) {
         match self.own_path(to) {
             Some(path) => facts.kept.push(Kept { asset: payout.asset, amount: payout.amount, path: path.clone() }),

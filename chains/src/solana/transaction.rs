@@ -1,4 +1,4 @@
-//! A message with the places of its signatures.
+//! A message with its signature slots.
 
 use super::address::address;
 use super::call::{self, Call};
@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::solana::SolanaTransaction;
 
-/// What stands where a signer has yet to sign.
+/// The placeholder for a missing signature.
 const UNSIGNED: [u8; SIGNATURE_BYTES] = [0; SIGNATURE_BYTES];
 
 /// A transaction whose signatures are valid, or missing.

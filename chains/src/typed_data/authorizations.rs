@@ -1,4 +1,4 @@
-//! Typed data with which a token moves value by itself (EIP-3009). x402's scheme `exact` pays so.
+//! Transfer authorizations for ERC-20 tokens (EIP-3009). x402's `exact` scheme pays this way.
 
 use super::domain::Domain;
 use super::values::Values;
@@ -10,7 +10,7 @@ const TRANSFER: &str = "TransferWithAuthorization(address from,address to,uint25
 const RECEIVE: &str = "ReceiveWithAuthorization(address from,address to,uint256 value,uint256 validAfter,uint256 validBefore,bytes32 nonce)";
 const CANCEL: &str = "CancelAuthorization(address authorizer,bytes32 nonce)";
 
-/// What the message has the token do; `None` unless its type is one of the standard's, to the last member.
+/// Returns the authorized operation, or `None` unless the type exactly matches one in the standard.
 pub(super) fn authorization(domain: &Domain, encode_type: &str, values: Values<'_>) -> Option<Authorization> {
     match encode_type {
         TRANSFER | RECEIVE => {

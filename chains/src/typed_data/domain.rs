@@ -1,5 +1,4 @@
-//! The domain, which says for which program, chain and contract the message is. A member that it does not name may be
-//! any.
+//! The EIP-712 domain, which binds a message to an application, chain and contract. An omitted member is unrestricted.
 
 use super::fault::BadTypedData;
 use super::hash::{Leaf, leaf};
@@ -19,7 +18,7 @@ const MEMBERS: [(&str, Atom, &str); 5] = [
     ("bytes32", Atom::FixedBytes(32), "salt"),
 ];
 
-/// Most bits of a chain id: wallets take none that is larger (EIP-2294).
+/// Maximum bit length of a chain id. Wallets accept none larger (EIP-2294).
 const CHAIN_ID_BITS: usize = 63;
 
 /// The domain of a document.

@@ -2,17 +2,17 @@
 
 use crate::OtherDocument;
 
-/// What is wrong.
+/// The reason that typed data is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BadTypedData {
-    /// No JSON, or a key twice in one object.
+    /// Invalid JSON, or a duplicate key in an object.
     #[error("the JSON cannot be read: {message}")]
     Json {
-        /// What the parser says.
+        /// The parser's message.
         message: String,
     },
-    /// JSON that somebody else signs, or that has the document somewhere in it.
+    /// A different kind of document, which is signed another way or only contains the typed data.
     #[error(transparent)]
     Other(OtherDocument),
     /// JSON of something else, perhaps the message alone.
@@ -20,46 +20,46 @@ pub enum BadTypedData {
         "typed data is an object with `types`, `primaryType`, `domain` and `message`, and there is neither `types` nor `domain`"
     )]
     NoDocument,
-    /// A part of the document under a name that it does not have.
+    /// A part of the document has the wrong name.
     #[error("`{name}` is called `{part}` in typed data; give it that name")]
     Misnamed {
         /// The name.
         name: String,
-        /// The right one.
+        /// The correct name.
         part: &'static str,
     },
-    /// Another kind of value than its type.
+    /// A value does not match its type.
     #[error("`{path}` is {given}; it must be {want}")]
     Value {
-        /// Where.
+        /// The value's path.
         path: String,
-        /// What is there.
+        /// The supplied value.
         given: String,
-        /// How a valid one looks.
+        /// A description of the valid values.
         want: String,
     },
-    /// Something of its type is not there.
+    /// A required member is missing.
     #[error("`{path}` is missing")]
     Missing {
-        /// Where.
+        /// The member's path.
         path: String,
     },
-    /// Something is there that would not be signed, so that people could be shown what is not so.
+    /// A member would not be covered by the signature, so displaying it could mislead approvers.
     #[error("`{path}` is in no type, so that it would not be signed; leave it out")]
     Unsigned {
-        /// Where.
+        /// The member's path.
         path: String,
     },
     /// A member of the domain that its type does not have: some wallets would sign it, others not.
     #[error("`{path}` is there, and types.EIP712Domain does not have it; add it there, or leave it out")]
     Undeclared {
-        /// Where.
+        /// The member's path.
         path: String,
     },
-    /// A member of the domain that its type gives another type than EIP-712 does.
+    /// A domain member is declared with a different type than EIP-712 specifies.
     #[error("`{path}` is declared as {given}; it must be {want}")]
     Declared {
-        /// Where.
+        /// The member's path.
         path: String,
         /// Its type in the document.
         given: String,
@@ -77,37 +77,36 @@ pub enum BadTypedData {
     Type {
         /// Its name.
         name: String,
-        /// Why not.
+        /// The reason that it is invalid.
         why: &'static str,
     },
     /// The message is the domain.
     #[error("primaryType must be a type of the message, not EIP712Domain")]
     PrimaryType,
-    /// The document does not say what its message is, and its types do not, either.
+    /// `primaryType` is missing and cannot be inferred.
     #[error("`primaryType` is missing, and the message may be any of {candidates}; name its type")]
     AnyPrimaryType {
-        /// Types that no other has.
+        /// The types that no other type refers to.
         candidates: String,
     },
     /// The message is there under both of its names.
     #[error("`message` and `value` are both there; leave out the one that is not to be signed")]
     TwoMessages,
-    /// More than people can be shown.
+    /// The document is too large to display.
     #[error("more than {limit} {what}")]
     TooLarge {
-        /// What.
+        /// The quantity that exceeds the limit.
         what: &'static str,
         /// The limit.
         limit: usize,
     },
 }
 
-/// Longest text of the caller's that is repeated: an error has to fit into the metadata of an answer. A place in a document
-/// is mostly shorter.
+/// Maximum length of caller-supplied text in an error, which must fit in the response metadata. Most paths are shorter.
 const TEXT_MAX_CHARS: usize = 160;
 
 impl BadTypedData {
-    /// The same, with what is repeated of the content cut to a sane length and without control characters.
+    /// Truncates the content quoted in the error and replaces its control characters.
     pub(super) fn shortened(mut self) -> Self {
         match &mut self {
             Self::Value { path, given, .. } | Self::Declared { path, given, .. } => {
@@ -132,7 +131,7 @@ impl BadTypedData {
     }
 }
 
-/// Keeps the beginning and the end, which says the place.
+/// Shortens a text in the middle, because its end identifies the location.
 fn shorten(text: &mut String) {
     let shown = |c: char| if c.is_control() { '\u{fffd}' } else { c };
     let chars: Vec<char> = text.chars().map(shown).collect();

@@ -9,7 +9,7 @@ use crate::address::parse_evm_address;
 use alloy_primitives::{Address, B256, I256, U256, hex, keccak256};
 use std::collections::BTreeMap;
 
-/// A value without parts.
+/// A scalar value: neither a struct nor an array.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Leaf {
     Bool(bool),
@@ -22,7 +22,7 @@ pub(super) enum Leaf {
     Int(I256),
 }
 
-/// As people and rules see it.
+/// Formats the value as approvers and rules see it.
 impl std::fmt::Display for Leaf {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {

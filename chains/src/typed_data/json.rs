@@ -1,4 +1,5 @@
-//! JSON that can be read in one way only: a key is in an object once, and a number that is read is a whole one that a double holds.
+//! Unambiguous JSON. Object keys must be unique, and any number that is used must be an integer that a double
+//! represents exactly.
 
 use super::fault::BadTypedData;
 use crate::json::{BIGINT, is_exact, number_texts};
@@ -32,8 +33,8 @@ pub(super) fn parse(edition: Edition, content: &[u8]) -> Result<Json, BadTypedDa
 }
 
 impl Json {
-    /// The same with the numbers of its text, which come in the same order. viem and MetaMask read them as doubles: 1797923475663000001
-    /// would be another number there.
+    /// Replaces each number with its source text, taken from `numbers` in document order. viem and MetaMask parse
+    /// numbers as doubles, so 1797923475663000001 would be a different number there.
     fn with_written<'a>(self, numbers: &mut impl Iterator<Item = &'a str>) -> Self {
         match self {
             Self::Number(_) | Self::Rounded => match numbers.next() {
@@ -70,13 +71,13 @@ impl Json {
     }
 }
 
-/// The error for a value that should have been another.
+/// Returns the error for a value of the wrong form.
 pub(super) fn wrong(path: &str, given: &Json, want: impl Into<String>) -> BadTypedData {
     let path = if path.is_empty() { "the document" } else { path }.into();
     BadTypedData::Value { path, given: given.to_string(), want: want.into() }
 }
 
-/// In short, for people.
+/// A short description for error messages.
 impl std::fmt::Display for Json {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {

@@ -1,10 +1,9 @@
-//! Typed data that gives an allowance: ERC-2612, DAI's older permit, the permits of tokens that are counted by pieces,
-//! and all that Permit2 takes. A type counts as one of these only if all of it is the same, to the last member. The
-//! exception is the witness of Permit2, which may be anything: the spender wants it signed with the allowance, and it
-//! takes nothing off that.
+//! Typed data that grants an allowance: ERC-2612, DAI's older permit, NFT permits, and all Permit2 messages. A type is
+//! recognised only if every member matches. The exception is Permit2's witness, which may have any type. It is extra
+//! data that the spender wants signed, and does not reduce the allowance.
 //!
-//! Any other message that is called a permit and names a spender counts as an unlimited allowance. That nobody can read
-//! it does not make it less.
+//! Any other message that is named like a permit and has a spender counts as an unlimited allowance, because its real
+//! extent is unknown.
 
 use super::domain::Domain;
 use super::hash::Leaf;
@@ -27,14 +26,15 @@ const TRANSFER_FROM: &str = "PermitTransferFrom(TokenPermissions permitted,addre
     TokenPermissions(address token,uint256 amount)";
 const BATCH_TRANSFER_FROM: &str = "PermitBatchTransferFrom(TokenPermissions[] permitted,address spender,uint256 nonce,uint256 deadline)\
     TokenPermissions(address token,uint256 amount)";
-/// As types begin that have a witness as their one further member (`PermitHash.sol`).
+/// Prefixes of the types whose only additional member is a witness (`PermitHash.sol`).
 const WITNESS: &str =
     "PermitWitnessTransferFrom(TokenPermissions permitted,address spender,uint256 nonce,uint256 deadline,";
 const BATCH_WITNESS: &str =
     "PermitBatchWitnessTransferFrom(TokenPermissions[] permitted,address spender,uint256 nonce,uint256 deadline,";
 const TOKEN_PERMISSIONS: &str = "TokenPermissions(address token,uint256 amount";
 
-/// What is in the names of permits: `Permit`, `TokenPermit`, `ApproveWithAuthorization`, `IncreaseAllowanceWithAuthorization`.
+/// Substrings of permit type names such as `Permit`, `TokenPermit`, `ApproveWithAuthorization` and
+/// `IncreaseAllowanceWithAuthorization`.
 const NAMES: [&str; 3] = ["permit", "approv", "allowance"];
 
 /// The names that permits have for the spender.
@@ -52,7 +52,7 @@ pub(super) fn allowances(
     match edition {
         Edition::One => domain.chain_id.and_then(|_| known(domain)).unwrap_or_default(),
         Edition::Two => {
-            // Without a chain it holds on every chain, whatever amount it names.
+            // A permit without a chain is valid on every chain, so its stated amount is not a bound.
             let bounded = domain.chain_id.or_else(|| domain.chain_in_salt());
             let read = bounded.and_then(|_| known(domain).or_else(|| of_pieces(domain.contract?, encode_type, values)));
             read.unwrap_or_else(|| by_name(domain, primary_type, values).into_iter().collect())
@@ -80,7 +80,7 @@ fn by_name(domain: &Domain, primary_type: &str, values: Values<'_>) -> Option<Al
     })
 }
 
-/// An allowance for one piece of a contract, or for all.
+/// Reads an allowance for one NFT or for a whole collection.
 fn of_pieces(contract: Address, encode_type: &str, values: Values<'_>) -> Option<Vec<Allowance>> {
     let (asset, most, spender) = match encode_type {
         PIECE => {
@@ -123,7 +123,7 @@ fn known(contract: Address, encode_type: &str, values: Values<'_>) -> Option<Vec
     }
 }
 
-/// Whether the type begins so and has exactly one member more, whatever it is. Permit2 computes the hash of no other.
+/// Whether the type starts with `begins` and has exactly one more member, of any type. Permit2 hashes no other shape.
 fn has_witness(encode_type: &str, begins: &str) -> bool {
     let rest = encode_type.strip_prefix(begins).and_then(|rest| rest.split_once(')'));
     rest.is_some_and(|(witness, types)| {
@@ -134,7 +134,7 @@ fn has_witness(encode_type: &str, begins: &str) -> bool {
 struct Permit<'a>(Values<'a>);
 
 impl Permit<'_> {
-    /// A permit of the token itself. Once it is submitted, the allowance lasts until it is taken back.
+    /// A permit handled by the token contract itself. Once it is submitted, the allowance lasts until it is revoked.
     fn by(&self, owner: &str, token: Address, most: Most, use_by: Option<u64>) -> Option<Allowance> {
         let (asset, owner) = (AssetRef::Contract(lower(token)), lower(self.0.address(owner)?));
         let (keeper, spender) = (lower(token), lower(self.0.address("spender")?));

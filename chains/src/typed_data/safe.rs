@@ -26,7 +26,7 @@ const MULTI_SEND: [Address; 11] = [
     address!("0xA83c336B20401Af773B6219BA5027174338D1836"),
 ];
 
-/// Most calls of one batch: people are shown each.
+/// Maximum number of calls in a batch, because each is shown to approvers.
 const CALLS_MAX: usize = 256;
 
 alloy_sol_types::sol! {
@@ -41,7 +41,7 @@ struct Call<'a> {
     input: &'a [u8],
 }
 
-/// What the Safe does; `None` if the message is no transaction of one.
+/// Decodes the Safe's calls. Returns `None` if the message is not a Safe transaction.
 pub(super) fn transaction(
     edition: Edition,
     chain: &str,
@@ -76,7 +76,7 @@ fn packed(mut rest: &[u8]) -> Option<Vec<Call<'_>>> {
         let length = u64::try_from(U256::from_be_bytes(*length)).ok()?;
         let (input, after) = after.split_at_checked(usize::try_from(length).ok()?)?;
         let to = Address::from(*to);
-        // From version 1.5 on the zero address stands for the Safe itself, before it for no one.
+        // The zero address is ambiguous: it means the Safe itself only from version 1.5 on.
         if to == Address::ZERO || calls.len() == CALLS_MAX {
             return None;
         }
@@ -95,7 +95,7 @@ impl Call<'_> {
         if let Facts::Transaction(tx) = &mut effect {
             let payers = tx.movements.iter_mut().map(|movement| &mut movement.from);
             let owners = tx.allowances.iter_mut().map(|allowance| &mut allowance.owner);
-            // Not the signing key's account, which no name stands for.
+            // An empty account would mean the signing key's own, but here the Safe is the sender.
             payers.chain(owners).filter(|account| account.is_empty()).for_each(|account| *account = lower(safe));
         }
         SafeCall { to: lower(self.to), delegated: self.delegated, effect }

@@ -5,13 +5,14 @@ use super::fault::BadTypedData;
 use super::json::Json;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Most types of a document: what a message needs at most, with room. Their closures are computed for each.
+/// Maximum number of types in a document, well above what a message needs. A dependency closure is computed for each
+/// type.
 const TYPES_MAX: usize = 64;
 
-/// Most `[]` of one member.
+/// Maximum number of array dimensions of one member.
 const BRACKETS_MAX: usize = 8;
 
-/// Longest name of a type or member: longer than any compiler's user writes, and a path repeats it for each value.
+/// Maximum length of a type or member name, above anything in real contracts. Paths repeat a name for each value.
 const NAME_MAX_BYTES: usize = 128;
 
 /// Definitions by name.
@@ -28,22 +29,22 @@ pub(super) struct Member {
 /// A type.
 pub(super) enum Kind {
     Atom(Atom),
-    /// By its name.
+    /// A struct, by name.
     Struct(String),
-    /// Of so many, or of any number.
+    /// An array of fixed or dynamic length.
     List(Box<Kind>, Option<usize>),
 }
 
-/// A type without parts.
+/// A scalar type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Atom {
     Bool,
     Address,
     Text,
     Bytes,
-    /// 1 to 32 of them.
+    /// A fixed length of 1 to 32 bytes.
     FixedBytes(usize),
-    /// Of so many bits.
+    /// An integer with this bit width.
     Uint(usize),
     Int(usize),
 }
@@ -74,7 +75,7 @@ impl Types {
         self.0.get(domain::TYPE_NAME).map(Vec::as_slice)
     }
 
-    /// The type of a message that does not name it: the one that no other type has, as ethers finds it.
+    /// Infers a missing primary type as ethers does: it is the only type that no other type refers to.
     pub(super) fn only_root(&self) -> Result<String, BadTypedData> {
         let has = |(of, members): (&String, &Vec<Member>), name: &str| {
             of != name && members.iter().any(|m| m.kind.structure() == Some(name))
@@ -106,8 +107,8 @@ impl Types {
         all.map(|name| self.encode_one(name)).collect()
     }
 
-    /// Refuses names with a colon of which wallets make different hashes: viem and MetaMask look for a struct's types by what is before
-    /// the first colon, ethers by the whole name.
+    /// Rejects names with a colon where wallets would compute different hashes. viem and MetaMask look up a struct by
+    /// the part before the first colon, and ethers by the whole name.
     fn agreed(&self, name: &str, others: &BTreeSet<&str>) -> Result<(), BadTypedData> {
         let split = |name: &str| name.split_once(':').map(|(before, _)| before.to_owned());
         let alone = others.is_empty() && split(name).is_none_or(|before| !self.0.contains_key(&before));
@@ -164,7 +165,7 @@ fn members(of: &str, json: Json) -> Result<Vec<Member>, BadTypedData> {
     Ok(members)
 }
 
-/// Why it is no type.
+/// Explains why `name` is not a valid type.
 fn not_a_type(name: &str) -> &'static str {
     match name.split_once('[').map_or(name, |(base, _)| base) {
         "uint" | "int" => "wallets differ in what they make of it; write its bits, as in uint256",
@@ -172,8 +173,8 @@ fn not_a_type(name: &str) -> &'static str {
     }
 }
 
-/// Whether this can be the name of a struct. Solidity's names have no colon, but wallets take it, and `encodeType`
-/// marks its places with other characters.
+/// Whether this is a valid struct name. Solidity allows no colon, but wallets accept it, and `encodeType` does not use
+/// it as a delimiter.
 fn struct_name(name: &str) -> bool {
     name.len() <= NAME_MAX_BYTES && name.split(':').all(identifier)
 }
@@ -221,13 +222,14 @@ fn atom(text: &str) -> Option<Atom> {
     }
 }
 
-/// What looks like an atom and is none: `uint`, `int7`, `bytes33`. A struct of that name would pass for one.
+/// Whether the name only resembles a built-in type: `uint`, `int7`, `bytes33`. A struct with such a name could be
+/// mistaken for one.
 fn reserved(name: &str) -> bool {
     let digits = |rest: &str| rest.bytes().all(|b| b.is_ascii_digit());
     ["uint", "int", "bytes"].iter().any(|atom| name.strip_prefix(atom).is_some_and(digits))
 }
 
-/// A number from 1 as one writes it.
+/// Parses a positive decimal number without leading zeros.
 fn number(digits: &str) -> Option<usize> {
     let plain = digits.bytes().all(|b| b.is_ascii_digit()) && !digits.starts_with('0');
     plain.then(|| digits.parse().ok()).flatten()

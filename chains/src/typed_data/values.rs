@@ -33,7 +33,7 @@ impl Values<'_> {
         if let Leaf::FixedBytes(bytes) = self.leaf(path)? { bytes.as_slice().try_into().ok() } else { None }
     }
 
-    /// A moment in seconds; what is beyond 64 bits is no end.
+    /// Reads a timestamp in seconds. A value beyond 64 bits returns `None`, which means no expiry.
     pub(super) fn moment(&self, path: &str) -> Option<u64> {
         u64::try_from(self.uint(path)?).ok()
     }

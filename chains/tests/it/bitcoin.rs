@@ -1,4 +1,4 @@
-//! What Taproot keys sign, and their addresses.
+//! Signing inputs and addresses of Taproot keys.
 
 use sha2::{Digest as _, Sha256};
 use tally_chains::{BitcoinNetwork, ChainError, ToSign, decode, taproot_address};
@@ -47,7 +47,7 @@ fn messages_are_hashed_under_a_tag_of_ours() {
     let hash: [u8; 32] = Sha256::digest([&tag[..], &tag[..], b"hello"].concat()).into();
     assert_eq!(d.jobs.first().to_sign, ToSign::Digest(Digest(hash)));
     assert_eq!(d.facts, Facts::Message(MessageFacts { bytes: 5, text: true, on_behalf: None }));
-    // Nobody passes off a digest as a message.
+    // A digest submitted as a message is hashed again.
     let d = decode(PayloadKind::Message, SCHEME, "", &hash).unwrap();
     assert_ne!(d.jobs.first().to_sign, ToSign::Digest(Digest(hash)));
 }
@@ -65,7 +65,7 @@ fn raw_digests_are_signed_as_they_are_for_outputs_with_and_without_scripts() {
     let d = raw(&with_scripts).unwrap();
     let output = ToSign::Output { digest: Digest([7; 32]), merkle_root: Digest([0; 32]) };
     assert_eq!((d.facts, &d.jobs.first().to_sign), (Facts::Raw(RawFacts { bytes: 64 }), &output));
-    // Votes are for both.
+    // Votes cover both the digest and the Merkle root.
     assert_eq!(
         (d.jobs.first().to_sign.message(), d.jobs.first().to_sign.digest()),
         (&[7; 32][..], Digest::of(&with_scripts))

@@ -26,7 +26,7 @@ fn digest(decoded: &Decoded) -> [u8; 32] {
     }
 }
 
-/// The items of an RLP list without lists in it, or of what comes behind the last one. Shares nothing with our codec.
+/// Returns the last `N` items of an RLP list, with nested lists as empty items. Shares no code with our codec.
 fn last_items<const N: usize>(list: &[u8]) -> [Vec<u8>; N] {
     let (mut rest, mut items) = (payload(list), Vec::new());
     while let Some((&first, after)) = rest.split_first() {
@@ -88,7 +88,8 @@ fn legacy_transactions_with_eip_155_and_none_without() {
         let decoded = match evm("eip155:5", &content) {
             Ok(decoded) => decoded,
             Err(e) => {
-                // Drawn at random, with more gas or a higher nonce than 64 bits, or a price of more than 128: none is on any chain.
+                // Some random cases have gas or a nonce above 64 bits, or a price above 128 bits. No chain has such
+                // transactions.
                 let [nonce, price, gas, ..] = last_items::<9>(&content);
                 assert!(nonce.len() > 8 || price.len() > 16 || gas.len() > 8, "{}: {e}", case["name"]);
                 assert_eq!(e, ChainError::TxFields);

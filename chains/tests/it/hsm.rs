@@ -1,4 +1,4 @@
-//! What keys in an HSM sign, kind by kind and scheme by scheme.
+//! Signing inputs of HSM keys, for each content kind and scheme.
 
 use tally_chains::{ChainError, ToSign, decode, decode_hsm};
 use tally_domain::facts::{Facts, MessageFacts, RawFacts};

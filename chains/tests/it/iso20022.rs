@@ -1,5 +1,5 @@
-//! Payment files: what is in them is in the facts, and what is signed is the file. The samples were written for these
-//! tests, after the standard; the IBANs in them are the examples of the IBAN registry.
+//! Payment files: the facts reflect the content, and the file itself is signed. The samples were written for these
+//! tests from the standard. Their IBANs are the examples of the IBAN registry.
 
 mod accounts;
 mod forms;
@@ -14,7 +14,7 @@ const V3: &str = include_str!("../samples/pain.001.001.03.xml");
 const V9: &str = include_str!("../samples/pain.001.001.09.xml");
 const V11: &str = include_str!("../samples/pain.001.001.11.xml");
 
-/// Elements that decide nothing; those of parties that are called `Id` too.
+/// Informational elements that do not affect the facts. A party's `Id` is one too.
 const INERT: [&str; 21] = [
     "BtchBookg",
     "CtctDtls",
@@ -171,7 +171,7 @@ fn what_changes_the_payment_changes_the_facts() {
     }
 }
 
-/// The list of what is read is closed: an element more is refused wherever it could be acted on.
+/// The list of accepted elements is closed. An extra element is rejected wherever a bank could act on it.
 #[test]
 fn an_unknown_element_is_refused_wherever_it_is() {
     for file in [V3, V9, V11] {
@@ -243,7 +243,7 @@ fn single_elements_are_there_once() {
                 true => assert!(matches!(found, Fault::Count { .. }), "{found:?}"),
                 false => assert!(matches!(&found, Fault::Duplicate { element, .. } if element == name), "{found:?}"),
             }
-            // An IBAN says which bank it is of.
+            // An IBAN already identifies its bank.
             if name == "DbtrAgt" && file != V11 {
                 assert_eq!(facts(&without), facts(file));
                 continue;

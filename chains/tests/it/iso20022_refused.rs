@@ -141,7 +141,7 @@ fn bytes_that_are_no_utf8_and_files_that_end_early_are_refused() {
     assert!(matches!(fault(with(V11, "<Document ", "<Document xmlns=\"\" ")), Fault::NotXml { .. }));
 }
 
-/// However large or deep.
+/// Size, nesting depth and element counts are all bounded.
 #[test]
 fn every_dimension_of_a_file_has_a_bound() {
     assert_eq!(fault("<a>".repeat(1_000_000)), Fault::TooDeep);

@@ -22,8 +22,8 @@ fn ed25519_messages_are_signed_as_they_are() {
     assert_eq!(d.facts, Facts::Message(MessageFacts { bytes: 2, text: false, on_behalf: None }));
 }
 
-/// Contracts take 32 bytes that were signed as a message for a digest (Safe's `eth_sign`, ERC-1271): nobody can read it, and
-/// with enough tries one looks as if.
+/// Contracts treat a signed 32-byte message as a digest (Safe's `eth_sign`, ERC-1271). A brute-force search can find a
+/// digest that looks like text.
 #[test]
 fn what_people_cannot_read_and_what_may_be_a_digest_is_no_text() {
     let text = |content: &[u8]| match decode(PayloadKind::Message, Scheme::EcdsaSecp256k1, "", content).unwrap().facts {
@@ -62,7 +62,7 @@ fn why_a_message_is_no_text_is_said_with_the_place() {
     assert_eq!(why(b"\xff\xfeh\0i\0"), "not UTF-8, but UTF-16 or UTF-32: save it as UTF-8");
     assert_eq!(why(b"h\0i\0"), "not UTF-8, but UTF-16 or UTF-32: save it as UTF-8");
     assert_eq!(why(b"so\x1b[2K"), "it has control characters (U+001B at byte 3): leave them out");
-    // What editors add is signed as it is, and is text.
+    // A byte-order mark or CRLF added by an editor is signed unchanged and still counts as text.
     assert_eq!((why(b"\xef\xbb\xbfhello"), why(b"hello\r\n")), (String::new(), String::new()));
 }
 
@@ -78,7 +78,7 @@ fn a_text_that_a_chain_takes_for_a_transaction_is_none() {
     let cosmos = Some(NotReadable::Transaction { chains: "Cosmos" });
     for text in [send, spaced, without_fee, &deep] {
         assert_eq!(not_readable(Edition::Two, text.as_bytes()), cosmos, "{text}");
-        // What the release took for text stays text where its nodes may decide.
+        // Edition 1 still treats it as text, so that older nodes reach the same decision.
         assert_eq!(not_readable(Edition::One, text.as_bytes()), None, "{text}");
     }
     let esdt = r#"{"nonce":7,"value":"10000000000000000000","receiver":"erd1r","sender":"erd1s","gasPrice":1000000000,"gasLimit":70000,"chainID":"1","version":1}"#;
@@ -115,19 +115,20 @@ fn no_ed25519_key_signs_a_transaction_of_solana_as_a_message() {
             let by_hsm = decode_hsm_as(edition, PayloadKind::Message, HsmScheme::Ed25519, "", &message);
             assert_eq!(by_hsm, Err(ChainError::SolanaTransaction), "{nth}");
         }
-        // What Solana has for messages begins with a byte that no transaction has.
+        // Solana's off-chain message format starts with a byte that no transaction starts with.
         let off_chain = [&b"\xffsolana offchain\x00"[..], &message].concat();
         assert!(decode(PayloadKind::Message, Scheme::Ed25519, "", &off_chain).is_ok());
-        // Hashed or under a prefix it is none.
+        // Once hashed or prefixed, the bytes are no longer a transaction.
         assert!(decode(PayloadKind::Message, Scheme::EcdsaSecp256k1, "", &message).is_ok());
         assert!(decode_hsm(PayloadKind::Message, HsmScheme::EcdsaP256, "", &message).is_ok());
-        // A byte too many or too few, and nobody takes it.
+        // With one byte more or less, validators would not accept it as a transaction.
         assert!(decode(PayloadKind::Message, Scheme::Ed25519, "", &message[1..]).is_ok(), "{nth}");
         assert!(decode(PayloadKind::Message, Scheme::Ed25519, "", &[&message[..], b"\n"].concat()).is_ok(), "{nth}");
     }
 }
 
-/// Text can begin as one does, with nine signers (a tab) or ten, but then names more accounts than fit into a packet.
+/// Text can start like a transaction with nine signers (a tab) or ten, but then it names more accounts than fit in a
+/// packet.
 #[test]
 fn no_text_is_long_enough_for_its_accounts() {
     for start in ["\t", "\n\t\t ", "\n\t\t!", "\r\n\t ", "    ", "{\"a\""] {

@@ -1,4 +1,5 @@
-//! PSBTs as the `bitcoin` crate writes them: what they say, and that Bitcoin Core's interpreter takes what is signed.
+//! Decodes PSBTs built with the `bitcoin` crate, and checks that Bitcoin Core's interpreter accepts the signed
+//! transactions.
 
 mod change;
 mod refused;

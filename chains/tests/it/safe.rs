@@ -51,10 +51,10 @@ fn the_call_of_a_safe_is_read_as_its_own_transaction() {
     let pays = read_safe(&safe_tx(USDC, 0, &transfer(5)));
     assert_eq!((pays.batch.as_str(), pays.calls.len()), ("", 1));
     assert_pays(&pays.calls[0], 5);
-    // The code of a token that runs as the Safe moves nothing that the token keeps.
+    // A `delegatecall` to a token contract changes no balance in that contract.
     let delegates = read_safe(&safe_tx(USDC, 1, &transfer(5)));
     assert!(delegates.calls[0].delegated && matches!(delegates.calls[0].effect, Facts::Opaque(_)), "{delegates:?}");
-    // Nodes of the first release know nothing of this.
+    // Edition 1 does not decode Safe transactions.
     let (document, kind) = (safe_tx(USDC, 0, &transfer(5)).to_string(), PayloadKind::TypedData);
     let first = decode_as(Edition::One, kind, Scheme::EcdsaSecp256k1, "eip155:1", document.as_bytes()).unwrap();
     let Facts::TypedData(first) = first.facts else { panic!("typed data") };

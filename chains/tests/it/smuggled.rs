@@ -1,5 +1,5 @@
-//! What a thief would try: content whose facts are not what a chain carries out. Every bit of every call that is understood,
-//! every spelling of a transaction that some reader takes, and the types that are never signed.
+//! Attempts to make the decoded facts differ from what a chain would execute. Covers every bit of every recognised
+//! call, non-canonical transaction encodings, and the unsupported transaction types.
 
 use alloy_consensus::{SignableTransaction, TxEip4844, TxEip7702};
 use alloy_eips::eip7702::Authorization;
@@ -31,7 +31,7 @@ fn facts_of(to: Address, input: &[u8]) -> Facts {
     evm(&content).unwrap().facts
 }
 
-/// What is understood of a call; nothing where it is opaque.
+/// Returns the facts of a call, or `None` if it is opaque.
 fn understood(to: Address, input: &[u8]) -> Option<TransactionFacts> {
     match facts_of(to, input) {
         Facts::Transaction(tx) => Some(tx),
@@ -48,9 +48,9 @@ fn n(n: u64) -> U256 {
     U256::from(n)
 }
 
-/// Each call that is understood, and what its words are:
-/// `a` an address, `u` a number that is a fact, `b` a flag, `8` and `-` what is no fact (a byte, a word), `t` and `e` numbers
-/// of 160 and 48 bits, `o` offsets and lengths, of which there is one.
+/// Every recognised call, with one letter per ABI word: `a` an address, `u` a number in the facts, `b` a flag, `8` and
+/// `-` a byte and a word that are not in the facts, `t` and `e` numbers of 160 and 48 bits, and `o` an offset or
+/// length, which has only one valid value.
 fn calls() -> Vec<(Address, Vec<u8>, &'static str)> {
     let (zero, none, two) = (B256::ZERO, Bytes::new(), |a, b| vec![n(a), n(b)]);
     let all: [(Address, &str, Vec<u8>, &str); 12] = [
@@ -90,7 +90,7 @@ fn calls() -> Vec<(Address, Vec<u8>, &'static str)> {
             "aaoooouuouuo",
         ),
         (PERMIT2, "approve(address,address,uint160,uint48)", (TOKEN, BOB, n(5), n(9)).abi_encode_params(), "aate"),
-        // One call of two words, padded to 96 bytes: its words do not lie at words of the outer call.
+        // One inner call of two words, padded to 96 bytes. Its words are not aligned with those of the outer call.
         (
             TOKEN,
             "multicall(bytes[])",
@@ -102,7 +102,7 @@ fn calls() -> Vec<(Address, Vec<u8>, &'static str)> {
     all.map(|(to, signature, arguments, words)| (to, call(signature, &arguments), words)).to_vec()
 }
 
-/// What becomes of a call when a bit of a word of this kind is another one, by the byte that the bit is in.
+/// The effect of flipping one bit on a call's facts.
 #[derive(Debug, PartialEq, Eq)]
 enum Becomes {
     Opaque,
@@ -168,7 +168,7 @@ fn every_byte_of_a_multicall_counts() {
         dirty[at] = 1;
         assert_eq!(understood(TOKEN, &dirty), None, "padding at {at}");
     }
-    // What Permit2 has not it cannot mean, and a multicall within one is nobody's.
+    // Permit2 has no `multicall`, and nested multicalls are not decoded.
     assert_eq!(understood(PERMIT2, &good), None);
     let nested = call("multicall(bytes[])", &(vec![Bytes::from(good)],).abi_encode_params());
     assert_eq!(understood(TOKEN, &nested), None);
@@ -178,7 +178,7 @@ fn every_byte_of_a_multicall_counts() {
     }
 }
 
-/// The same values at another place, which Solidity's decoder finds as well.
+/// The same values at non-canonical offsets, which Solidity's decoder would accept.
 #[test]
 fn arguments_at_another_place_than_their_own_are_opaque() {
     let one = call("transfer(address,uint256)", &(BOB, n(5)).abi_encode_params());
@@ -202,7 +202,7 @@ fn arguments_at_another_place_than_their_own_are_opaque() {
     assert!(understood(TOKEN, &safe(&[word(128), word(0)])).is_some(), "the control");
     for rest in [
         &[word(160), word(0), word(0)][..],
-        // The length is the word with the number of the piece, or of an address.
+        // The offset points at the NFT's ID or at an address, which is then read as the length.
         &[word(64)],
         &[word(0)],
         &[word(128), word(0), word(0)],
@@ -217,7 +217,7 @@ fn arguments_at_another_place_than_their_own_are_opaque() {
 enum Rlp {
     Bytes(Vec<u8>),
     List(Vec<Rlp>),
-    /// As it stands, right or wrong.
+    /// Bytes that are emitted verbatim, valid or not.
     Raw(Vec<u8>),
 }
 
@@ -265,8 +265,8 @@ fn payload(kind: Option<u8>, fields: &[Rlp]) -> Vec<u8> {
     [kind.into_iter().collect(), encoded(&List(fields.to_vec()))].concat()
 }
 
-/// Other spellings of the same numbers, numbers that no chain has, and fields of another form: all are refused, for a chain would
-/// take another transaction for it, or none, under a digest of ours.
+/// Non-canonical numbers, out-of-range numbers and malformed fields are all rejected. A chain would read them as a
+/// different transaction than we signed, or as none.
 #[test]
 fn a_transaction_has_one_spelling() {
     for (kind, fields, [chain_id, nonce, gas, to, value, data]) in transactions() {
@@ -312,7 +312,7 @@ fn a_transaction_has_one_spelling() {
             let e = evm(&payload(kind, &fields)).unwrap_err();
             assert!(matches!(e.reason(), Reason::TxUnparseable), "{} fields: {e}", fields.len());
         }
-        // The list within a text, with a long header, or with more behind it.
+        // The list wrapped in a string, with a long header, or with trailing bytes.
         let items = fields.iter().flat_map(encoded).collect::<Vec<_>>();
         let list = encoded(&List(fields));
         let prefix: Vec<u8> = kind.into_iter().collect();
@@ -325,7 +325,7 @@ fn a_transaction_has_one_spelling() {
     }
 }
 
-/// A legacy transaction with what is in place of a signature: only the chain id and two zeros are none.
+/// In an unsigned legacy transaction, the signature fields must be exactly the chain id and two zeros.
 #[test]
 fn a_legacy_transaction_is_bound_to_its_chain_and_carries_no_signature() {
     let [(kind, fields, _), ..] = transactions();
@@ -342,7 +342,7 @@ fn a_legacy_transaction_is_bound_to_its_chain_and_carries_no_signature() {
     assert!(unbound.to_string().contains("add the chain id, or build one of EIP-1559"), "{unbound}");
 }
 
-/// As alloy writes them: well-formed, with a blob's hash and a delegation in them, to be signed and signed already.
+/// Well-formed blob and delegation transactions as alloy encodes them, both unsigned and signed.
 #[test]
 fn blobs_and_delegations_are_refused_with_what_to_do_instead() {
     let to = ALICE;

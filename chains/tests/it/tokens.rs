@@ -71,7 +71,7 @@ fn opaque(to: Address, input: &[u8]) -> String {
     }
 }
 
-/// The call that is handed on to the bundle, which may have the contract's ABI.
+/// Whether the call is passed on to the bundle, which may have the contract's ABI.
 fn handed_on(to: Address, input: &[u8]) -> bool {
     match facts_of(to, input, 9) {
         Facts::Opaque(opaque) => opaque.call.is_some_and(|call| {
@@ -129,7 +129,7 @@ fn transfers_say_from_whom_where_the_call_does() {
     for (ids, amounts) in [(&[7, 8][..], &[9][..]), (&[], &[]), (&[1; 257], &[1; 257])] {
         assert!(opaque(TOKEN, &batch(ids, amounts, b"")).starts_with("batch of"));
     }
-    // What the recipient makes of data nobody knows.
+    // The effect of data passed to the recipient is unknown.
     for input in [
         call!(SAFE_DATA, ALICE, BOB, n(7), Bytes::from_static(b"x")),
         call!(SAFE_KINDS, ALICE, BOB, n(7), n(9), Bytes::from_static(b"x")),
@@ -145,7 +145,7 @@ fn approvals_say_who_may_move_how_much() {
     assert_eq!(allowed(call!(APPROVE, BOB, n(5))), [leave(token(), up_to(5))]);
     assert_eq!(allowed(call!(APPROVE, BOB, n(0))), [leave(token(), up_to(0))]);
     assert_eq!(allowed(call!(APPROVE, BOB, U256::MAX)), [leave(token(), Most::Unlimited)]);
-    // Tokens that keep allowances in fewer bits take nothing off the largest number of these.
+    // Contracts that store allowances in fewer bits treat the maximum of that width as unlimited.
     for bits in [96, 128, 160] {
         let all = U256::MAX >> (256 - bits);
         assert_eq!(allowed(call!(APPROVE, BOB, all)), [leave(token(), Most::Unlimited)], "{bits}");
@@ -191,14 +191,14 @@ fn permit2_is_known_at_its_own_address_only() {
     let kept = |most, ends| Allowance { keeper: lower(PERMIT2), ends: Some(ends), ..leave(token(), most) };
     assert_eq!(understood(PERMIT2, approve(n(5), 99)).allowances, [kept(up_to(5), 99)]);
     assert_eq!(understood(PERMIT2, approve(U256::MAX >> 96, 99)).allowances, [kept(Most::Unlimited, 99)]);
-    // Its `expiration` has 48 bits, of which none is no end; of 0 it is the block of the transaction.
+    // `expiration` has 48 bits, and no value means "never". 0 means the transaction's own block.
     assert_eq!(understood(PERMIT2, approve(n(5), (1 << 48) - 1)).allowances, [kept(up_to(5), (1 << 48) - 1)]);
     assert_eq!(understood(PERMIT2, approve(n(5), 0)).allowances, [kept(up_to(5), 0)]);
     for (amount, expiration) in [(U256::MAX >> 95, 99), (n(5), 1 << 48)] {
         assert!(opaque(PERMIT2, &approve(amount, expiration)).starts_with("call whose data"));
     }
     assert!(opaque(TOKEN, &approve(n(5), 99)).contains("0x87517c45"));
-    // It moves the assets of others, not its own: a call that looks like a token's is none.
+    // Permit2 moves other contracts' assets, so ERC-20 selectors do not have their usual meaning there.
     let inner = vec![Bytes::from(approve(n(5), 99))];
     for input in [
         call!(PERMIT2_TRANSFER, ALICE, BOB, n(5), TOKEN),
@@ -231,7 +231,7 @@ fn a_multicall_is_understood_if_each_call_in_it_is() {
     assert!(opaque(TOKEN, &both[..4]).starts_with("multicall of 0 calls"));
 }
 
-/// Calls that share their bytes would make much out of little data, and their encoding is not the one that is understood.
+/// Inner calls that share their bytes could expand a small input enormously, and are not canonical.
 #[test]
 fn calls_that_share_their_bytes_are_opaque() {
     let transfer: Bytes = call!(TRANSFER, ALICE, n(1)).into();
@@ -264,7 +264,7 @@ fn a_call_in_another_encoding_than_its_one_is_opaque() {
     assert!(opaque(TOKEN, &two).starts_with("call whose data"));
 }
 
-/// A bundle's ABI never gives another meaning to what a standard has, in whatever encoding.
+/// A bundle's ABI never redefines a standard selector, whatever the encoding.
 #[test]
 fn only_calls_of_no_standard_are_handed_on() {
     let standard = [
@@ -314,7 +314,7 @@ fn what_attributes_a_call_is_no_part_of_it() {
     assert_eq!(understood(TOKEN, attributed.clone()), expected);
     let list = call!(MULTICALL, vec![Bytes::from(call.clone())]);
     assert_eq!(understood(TOKEN, [list, suffix.clone()].concat()).movements, expected.movements);
-    // The digest is that of all of it, and the release knew no attribution.
+    // The digest covers the whole input. Edition 1 does not recognise attributions.
     let old = decoded(Edition::One, TOKEN, &attributed, 0);
     assert!(matches!(&old.facts, Facts::Opaque(opaque) if opaque.why.contains("not the one encoding of transfer")));
     assert_eq!(old.jobs.first().to_sign, decoded(Edition::Two, TOKEN, &attributed, 0).jobs.first().to_sign);
@@ -328,9 +328,9 @@ fn what_attributes_a_call_is_no_part_of_it() {
     ] {
         assert!(opaque(TOKEN, &near).contains("not the one encoding of transfer"));
     }
-    // Nothing but an attribution would be a call to a contract, of a function that its letters choose.
+    // A contract would read a bare attribution as a call, with its first bytes as the selector.
     assert!(opaque(BOB, &suffix).contains("no call comes before"));
-    // An amount that ends like one is an amount.
+    // An amount whose last bytes resemble an attribution is still an amount.
     let amount = U256::from_be_slice(&suffix[suffix.len() - 32..]);
     assert_eq!(understood(TOKEN, call!(TRANSFER, BOB, amount)).attribution, "");
 }

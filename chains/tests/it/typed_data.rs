@@ -194,7 +194,7 @@ fn transfers_by_permit2_have_its_digests_and_are_allowances_for_once() {
     assert_eq!(facts(&batch).allowances, [once(up_to(7)), once(Most::Unlimited)]);
 }
 
-/// A transfer by Permit2 with a witness, whose type is of the spender's making.
+/// A Permit2 transfer with a witness, whose type the spender defines.
 fn witnessed(batch: bool, types: Value, of: (&str, &str), witness: Value) -> Value {
     let (primary, list) = match batch {
         false => ("PermitWitnessTransferFrom", "TokenPermissions"),
@@ -210,8 +210,8 @@ fn witnessed(batch: bool, types: Value, of: (&str, &str), witness: Value) -> Val
     document
 }
 
-/// The type that the tests of Permit2's authors take for a witness, and what UniswapX's orders are like: whatever it is, the
-/// spender may move what is permitted.
+/// Uses the witness type from Permit2's own tests, and one like UniswapX's orders. With any witness, the spender may
+/// move the full permitted amount.
 #[test]
 fn a_witness_takes_nothing_off_what_permit2_is_given_leave_to() {
     let mock = || json!({ "MockWitness": members(&[("uint256", "mock")]) });
@@ -264,12 +264,12 @@ fn the_domains_salt_is_a_fact() {
     assert_ne!(digest(&salted), digest(&mail()));
 }
 
-/// Leave for all that there is, to whoever is called the spender.
+/// An unlimited allowance for the spender.
 fn endless(contract: &str) -> Allowance {
     allowed(contract, contract, Most::Unlimited, None, None)
 }
 
-/// All of a type must be the same: one that differs anywhere may mean anything, and is leave all the same.
+/// A type that differs anywhere from a known permit could mean anything, so it counts as an unlimited allowance.
 #[test]
 fn what_is_called_a_permit_and_cannot_be_read_is_leave_without_end() {
     let mut renamed = usdc_permit("5", "9");
@@ -293,7 +293,7 @@ fn what_is_called_a_permit_and_cannot_be_read_is_leave_without_end() {
         facts(&transfer_from("PermitBatchTransferFrom", "TokenPermissions[]", json!([]))).allowances,
         [endless(PERMIT2)]
     );
-    // On every chain at once: no amount bounds it.
+    // A permit that is valid on every chain is not bounded by its amount.
     for mut anywhere in [usdc_permit("5", "9"), single("7", 90)] {
         anywhere["domain"].as_object_mut().unwrap().remove("chainId");
         let contract = anywhere["domain"]["verifyingContract"].as_str().unwrap().to_owned();
@@ -304,7 +304,7 @@ fn what_is_called_a_permit_and_cannot_be_read_is_leave_without_end() {
             other => panic!("{other:?}"),
         }
     }
-    // A permit of somebody's making, and a statement that has a spender and is none.
+    // Custom permit types, and a message that has a spender but is not a permit.
     let named = |name: &str| {
         let types = json!({ name: members(&[("bytes32", "order"), ("address", "operator")]) });
         let domain = json!({ "chainId": 1, "verifyingContract": USDC });
@@ -317,7 +317,7 @@ fn what_is_called_a_permit_and_cannot_be_read_is_leave_without_end() {
     assert_eq!(named("Order"), []);
 }
 
-/// The release took each of these for a statement of which nobody knows what it moves. A bundle of its edition still does.
+/// Edition 1 treats each of these as typed data with unknown effects.
 #[test]
 fn the_first_edition_knows_no_permit_by_its_name() {
     let mut salted = usdc_permit("5", "9");
@@ -374,7 +374,7 @@ fn a_salt_that_is_a_chain_id_is_the_chain() {
     }
 }
 
-/// Of tokens that are counted by pieces: ERC-4494, and what Uniswap's positions take. Type hashes: the constants of its contracts.
+/// NFT permits: ERC-4494 and Uniswap positions. The type hashes are the constants in Uniswap's contracts.
 #[test]
 fn permits_for_pieces_are_leave_for_one_or_for_all() {
     let separator = b256!("06c37168a7db5138defc7866392bb87a741f9b3d104deb5094588ce041cae335");
@@ -459,7 +459,7 @@ fn an_authorization_has_the_tokens_digest_and_moves_what_it_says() {
     assert_eq!(facts(&cancelled).authorization, Some(Box::new(Authorization::Cancelled)));
 }
 
-/// Whatever wallets and libraries agree on: the same digest in each form.
+/// All forms that wallets and libraries agree on have the same digest.
 #[test]
 fn forms_of_one_document_give_one_digest() {
     let same = |change: &dyn Fn(&mut Value)| {
@@ -479,7 +479,7 @@ fn forms_of_one_document_give_one_digest() {
     for id in [json!("1"), json!("0x1"), json!(1)] {
         same(&|d| d["domain"]["chainId"] = id.clone());
     }
-    // What ethers and viem pass over.
+    // Members that ethers and viem ignore.
     same(&|d| d["domain"]["salt"] = Value::Null);
     same(&|d| d["message"]["hyperliquidChain"] = "Mainnet".into());
     same(&|d| d["message"]["to"]["note"] = "x".into());
@@ -513,7 +513,8 @@ fn a_domain_is_hashed_as_the_document_declares_it() {
     assert_eq!(digest(&document), by_constants(separator, type_hash, &words));
 }
 
-/// The words of Hyperliquid's exchange. Its SDK leaves `type` and `signatureChainId` in the message, which are not signed.
+/// A message for the Hyperliquid exchange. Its SDK leaves `type` and `signatureChainId` in the message, but they are
+/// not signed.
 #[test]
 fn a_struct_may_have_a_colon_in_its_name() {
     let of = [("string", "hyperliquidChain"), ("string", "amount"), ("uint64", "time")];

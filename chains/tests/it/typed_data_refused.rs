@@ -77,7 +77,7 @@ fn ticket(kind: &str, value: &str) -> String {
     format!(r#"{{"types":{types},"primaryType":"Ticket","domain":{{"chainId":1}},"message":{{"price":{value}}}}}"#)
 }
 
-/// viem and MetaMask read a number as a double, and sign what that is.
+/// viem and MetaMask parse a number as a double and sign the rounded value.
 #[test]
 fn a_number_is_read_where_a_double_holds_it() {
     let digest = |edition, kind: &str, value: &str| {
@@ -106,7 +106,7 @@ fn a_number_is_read_where_a_double_holds_it() {
     // As a body of JSON-RPC is read.
     let document: Value = read_json(&ticket("uint256", "100000000000000000001"), 0).unwrap();
     assert!(refused(&document).to_string().starts_with("`message.price` is a number that programs round"));
-    // The first edition goes on signing what it signed.
+    // Edition 1 still accepts any number that fits in 64 bits.
     let (number, quoted) = ("1797923475663000000", "\"1797923475663000000\"");
     assert_eq!(digest(Edition::One, "uint256", number).unwrap(), read("uint256", quoted).unwrap());
     assert!(digest(Edition::One, "uint256", "100000000000000000000").is_err());
@@ -180,7 +180,8 @@ fn errors_say_what_a_value_is_and_what_it_must_be() {
     assert!(long.len() < 400 && long.ends_with("x\"; it must be bool: true or false, without quotes"), "{long}");
 }
 
-/// The domain that is hashed is the one that the document declares. What it does not declare some wallets would sign.
+/// The domain is hashed as the document declares it. Undeclared members are rejected, because some wallets would sign
+/// them.
 #[test]
 fn a_domain_is_refused_where_its_type_is_another_than_the_standards() {
     let said = |members_of_domain: Value, domain: Value| {
@@ -231,7 +232,7 @@ fn a_name_with_a_colon_is_refused_beside_other_types() {
     }
 }
 
-/// ethers takes the one type that no other has. Where there are several it refuses, too.
+/// ethers uses the only type that no other type refers to, and also fails if there are several.
 #[test]
 fn a_message_without_a_type_is_refused_where_it_could_be_several() {
     let mut document = mail();
@@ -312,7 +313,7 @@ fn values_are_those_of_their_types() {
     assert!(!with("uint8[]", vec![1; VALUES_MAX + 1].into()));
 }
 
-/// Small documents that would take a careless reader for ever, or off its stack.
+/// Small documents that would make a naive parser run forever or overflow its stack.
 #[test]
 fn documents_that_grow_or_nest_without_end_are_read_or_refused_at_once() {
     // Each type has the next one twice: 2^60 values, if the message had them.

@@ -1,4 +1,4 @@
-//! What all nodes that answer show of one request, or why it must not be signed for.
+//! Compares the nodes' views of a request before an approver signs it.
 
 use super::show::summary_lines;
 use crate::output::field;
@@ -12,20 +12,20 @@ use tally_policy::summary_digest;
 /// Lines of a small terminal.
 const SCREEN_LINES: usize = 24;
 
-/// What they agree on.
+/// The view of a request that all responding nodes share.
 pub struct Agreed {
-    /// As the first one tells it.
+    /// The request as the first node reports it.
     pub shown: PendingInfo,
-    /// Which endpoint that is.
+    /// That node's endpoint.
     pub endpoint: String,
-    /// What persons have said, as any of them tells it: a node may not have heard of all yet.
+    /// The approvers' decisions, merged from all nodes, because one node may not have received them all yet.
     pub said: Vec<SaidInfo>,
     nodes: Vec<String>,
     away: Vec<String>,
 }
 
 impl Agreed {
-    /// The text that a person is shown.
+    /// Returns the summary that the approver sees.
     pub fn text(&self) -> &str {
         &self.shown.summary
     }
@@ -35,12 +35,12 @@ impl Agreed {
         self.nodes.len()
     }
 
-    /// What a person is shown.
+    /// Returns the lines to display to the approver.
     pub fn lines(&self) -> Vec<String> {
         let mut lines = vec![field("request", self.shown.request_id)];
         lines.extend(summary_lines(&self.shown.summary));
         if lines.len() > SCREEN_LINES {
-            // Who asks, and the total of a payroll, have left the screen by the time of the question.
+            // Repeat the requester and the total, which have scrolled off the screen by the time of the prompt.
             lines.extend(self.shown.summary.lines().take(2).map(|head| field("in short", head)));
         }
         lines.push(field("agreed by", self.nodes.join(", ")));
@@ -49,7 +49,7 @@ impl Agreed {
     }
 }
 
-/// What an endpoint answered.
+/// An endpoint and its response.
 type Answer = (String, Result<PendingInfo, ClientError>);
 
 /// Asks every endpoint.
@@ -60,7 +60,8 @@ pub async fn agreed(client: &Client, id: RequestId) -> anyhow::Result<Agreed> {
     agree(endpoints.into_iter().zip(answers).collect())
 }
 
-/// At least as many nodes as sign with the key must answer, all alike; of a key in an HSM its home must, which alone decides.
+/// Requires identical responses from at least as many nodes as the key's signing threshold. For an HSM key, the home
+/// node must respond, because it alone decides.
 fn agree(answers: Vec<Answer>) -> anyhow::Result<Agreed> {
     let (mut shown, mut away) = (Vec::<PendingInfo>::new(), Vec::new());
     let mut first_endpoint = None;
@@ -99,7 +100,7 @@ fn agree(answers: Vec<Answer>) -> anyhow::Result<Agreed> {
     let home = needed > 1 || nodes.contains(first.owner.as_str());
     let nodes: Vec<_> = nodes.into_iter().collect();
     if !enough || !home {
-        // Where the others have not heard yet that it is done, what they show says nothing.
+        // The request has ended, and the nodes that still show it are out of date.
         if let Some(refused) = over {
             return Err(ClientError::Refused(refused).into());
         }
@@ -115,7 +116,7 @@ fn agree(answers: Vec<Answer>) -> anyhow::Result<Agreed> {
     Ok(Agreed { shown: first, endpoint: first_endpoint.unwrap_or_default(), said, nodes, away })
 }
 
-/// A node's refusal, if it says that the request no longer waits.
+/// Returns a node's error if it says that the request is no longer pending approval.
 fn is_over(error: &ClientError) -> Option<Box<Refused>> {
     let over = |r: &&Refused| matches!(r.reason, Reason::NotWaiting | Reason::Rejected | Reason::Expired);
     error.refused().filter(over).cloned().map(Box::new)
@@ -131,7 +132,7 @@ fn differs(a: &PendingInfo, b: &PendingInfo) -> anyhow::Result<()> {
     } else {
         return Ok(());
     };
-    // Of a long text, a screen from just before the first difference.
+    // For a long text, show one screen starting just before the first difference.
     let same = a.summary.lines().zip(b.summary.lines()).take_while(|(of_a, of_b)| of_a == of_b).count();
     let texts = [a, b].map(|p| {
         let lines: Vec<_> = p.summary.lines().skip(same.saturating_sub(SCREEN_LINES / 2)).take(SCREEN_LINES).collect();
@@ -172,7 +173,7 @@ pub mod tests {
         (format!("https://{node}"), Ok(shown))
     }
 
-    /// What one node alone shows of a key that it alone signs with.
+    /// Builds an agreed view from one node, for a key that only this node signs with.
     pub fn agreed_on(answer: Answer, change: impl FnOnce(&mut PendingInfo)) -> Agreed {
         let alone = |p: &mut PendingInfo| p.signers = 1;
         agree(vec![changed(changed(answer, change), alone)]).unwrap()
@@ -204,7 +205,7 @@ pub mod tests {
         assert!(why(vec![told("node-1", "pay bob"), intent]).contains("different intents"));
         let bundle = changed(told("node-2", "pay bob"), |p| p.bundle = Digest([9; 32]));
         assert!(why(vec![told("node-1", "pay bob"), bundle]).contains("different policy bundles"));
-        // A text, and the digest of what the others show.
+        // The node shows a different text but reports the other nodes' digest.
         let lie = changed(told("node-2", "pay eve"), |p| p.summary_digest = summary_digest("pay bob"));
         assert!(
             why(vec![told("node-1", "pay bob"), lie]).contains("node-2 shows a text and says the digest of another")
@@ -220,7 +221,8 @@ pub mod tests {
         assert!(why(vec![away("node-1"), away("node-2")]).contains("https://node-2"));
         let alone = why(vec![told("node-1", "pay bob")]);
         assert!(alone.ends_with("the profile names no other endpoint: give it those of more nodes"), "{alone}");
-        // One has signed it with another, and the third has not heard: that it is done is all there is to say.
+        // Two nodes have signed the request and the third does not know yet. The error must say that the request is
+        // done.
         let done = |node: &str| {
             let endpoint = format!("https://{node}");
             let (reason, code, metadata) = (Reason::NotWaiting, Code::FailedPrecondition, Default::default());

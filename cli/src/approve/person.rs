@@ -1,4 +1,4 @@
-//! Whose key a command was given, and what that person has said before.
+//! Identifies the approver who owns a key, and finds their earlier decision.
 
 use super::agree::Agreed;
 use std::collections::BTreeMap;
@@ -7,19 +7,21 @@ use tally_domain::approval::Verdict;
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::{PersonName, Reason};
 
-/// A person who may decide, and what they have said.
+/// An eligible approver, and whether they have already made this decision.
 #[derive(Debug)]
 pub enum Person {
-    /// Nothing yet, or not this.
+    /// The approver has not made this decision yet.
     Asked(PersonName),
-    /// This very thing, with this very key.
+    /// The approver has already made this decision.
     Heard(Box<SaidInfo>),
 }
 
-/// Whose key it is, as the nodes say: a wrong name would only make a signature that counts for nothing.
+/// Looks up the key's owner in the nodes' response. Trusting it is safe, because a wrong name only produces an invalid
+/// approval.
 ///
 /// # Errors
-/// `APPROVAL_INITIATOR`, `NOT_AN_APPROVER`; `ALREADY_APPROVED` when the person has approved with another of their keys.
+/// `APPROVAL_INITIATOR`, `NOT_AN_APPROVER`, or `ALREADY_APPROVED` if the approver has approved with another of their
+/// keys.
 pub fn of(agreed: &Agreed, key: &VerifyingKey, verdict: Verdict) -> Result<Person, ClientError> {
     let shown = &agreed.shown;
     let owner = |all: &[(PersonName, Vec<VerifyingKey>)]| {
@@ -29,7 +31,7 @@ pub fn of(agreed: &Agreed, key: &VerifyingKey, verdict: Verdict) -> Result<Perso
         let facts = [("person", person.to_string()), ("operates", shown.client.to_string())];
         return Err(refused(agreed, Reason::ApprovalInitiator, Code::PermissionDenied, facts));
     }
-    // Nobody is asked then, which is not this person's fault.
+    // A denied request lists no approvers, so report the denial instead of `NOT_AN_APPROVER`.
     if let Some(reason) = shown.reason.as_deref().filter(|_| shown.state == "denied").and_then(Reason::parse) {
         let why =
             format!("policy has denied it since it began to wait; see: tally policy explain {}", shown.request_id);
@@ -52,7 +54,7 @@ pub fn of(agreed: &Agreed, key: &VerifyingKey, verdict: Verdict) -> Result<Perso
     }
 }
 
-/// What a person has said, as nodes call it.
+/// Returns the string that nodes use for a verdict.
 pub fn word(verdict: Verdict) -> &'static str {
     match verdict {
         Verdict::Approve => "approved",
@@ -60,7 +62,7 @@ pub fn word(verdict: Verdict) -> &'static str {
     }
 }
 
-/// What a node would answer, without asking it.
+/// Builds locally the error that a node would return.
 fn refused<const N: usize>(agreed: &Agreed, reason: Reason, code: Code, facts: [(&str, String); N]) -> ClientError {
     let metadata: BTreeMap<_, _> = facts.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
     let endpoint = agreed.endpoint.clone();
@@ -112,7 +114,7 @@ mod tests {
         let other_key = why(11);
         assert_eq!((other_key.reason, &*other_key.metadata["person"]), (Reason::AlreadyApproved, "alice"));
         assert_eq!(other_key.metadata["at"], "2026-11-21T22:01:00.000Z");
-        // A person who has approved may still reject, with any key.
+        // An approver who has approved may still reject, with any key.
         assert!(matches!(of(&request(), &key(11), Verdict::Reject), Ok(Person::Asked(_))));
         assert!(matches!(of(&request(), &key(2), Verdict::Approve), Ok(Person::Asked(_))));
     }

@@ -1,4 +1,4 @@
-//! Requests that wait for persons, as they are printed.
+//! Formats requests that are pending approval.
 
 use crate::output::{Out, Shown, field};
 use crate::policy::now;
@@ -18,7 +18,7 @@ pub struct Approvals {
 }
 
 impl Approvals {
-    /// Runs it: those that any endpoint knows. Scripts are given the text of each too, and who is asked.
+    /// Lists the requests known to any endpoint. JSON output also includes each request's summary and approvers.
     pub async fn run(self, client: &Client, out: Out) -> anyhow::Result<Shown> {
         let now = crate::policy::now();
         let (mut listed, over): (Vec<_>, Vec<_>) =
@@ -29,7 +29,7 @@ impl Approvals {
         }
         if out.is_json() {
             for one in &mut listed {
-                // One that ends just now is listed without.
+                // A request that has just ended is listed without these details.
                 if let Ok(whole) = client.summary(one.request_id).await {
                     (one.summary, one.approvers) = (whole.summary, whole.approvers);
                 }
@@ -39,7 +39,7 @@ impl Approvals {
     }
 }
 
-/// Whether persons can still decide, or the nodes have yet to sign what they decided.
+/// Whether the request is still pending approval, or is approved but not yet signed.
 fn waits(p: &PendingInfo, now: UnixMillis) -> bool {
     ["waiting", "approved"].contains(&p.state.as_str()) && now < p.expires_at
 }
@@ -96,7 +96,7 @@ fn missing(path: &PathInfo) -> String {
     quorums.join(", ")
 }
 
-/// Why it is denied, or not signed yet though enough have approved.
+/// Explains why the request is denied, or not yet signed despite enough approvals.
 fn why_not(p: &PendingInfo) -> Option<String> {
     let mut why = p.reason.clone()?;
     if p.state == "approved" {
@@ -111,11 +111,11 @@ fn why_not(p: &PendingInfo) -> Option<String> {
     Some(why)
 }
 
-/// Most columns for a client's own text, so that no terminal wraps it: the wrapped part at the beginning of a
-/// row could pass for a line of ours.
+/// Maximum width of client-supplied text. If the terminal wrapped it, the continuation could be mistaken for our own
+/// output.
 const QUOTED_COLUMNS: usize = 72;
 
-/// What a person is shown, line by line. Quoted lines that are long go on after a `+`.
+/// Formats the summary for the approver. Long quoted lines continue after a `+`.
 pub fn summary_lines(summary: &str) -> Vec<String> {
     let mut lines = Vec::new();
     for line in summary.lines() {
@@ -139,7 +139,7 @@ pub fn summary_lines(summary: &str) -> Vec<String> {
     lines
 }
 
-/// What a request still waits for, and until when.
+/// Formats a pending request with its deadline and missing approvals.
 pub fn pending_lines(p: &PendingInfo) -> Vec<String> {
     let mut lines = summary_lines(&p.summary);
     lines.push(field("until", utc(p.expires_at)));
@@ -148,7 +148,7 @@ pub fn pending_lines(p: &PendingInfo) -> Vec<String> {
     lines
 }
 
-/// What is missing, by each rule that would do.
+/// Formats the missing approvals for each rule that could permit the request.
 pub fn missing_lines(p: &PendingInfo) -> Vec<String> {
     let mut lines = Vec::new();
     for paths in &p.needs {
@@ -158,18 +158,18 @@ pub fn missing_lines(p: &PendingInfo) -> Vec<String> {
     lines
 }
 
-/// What persons have said.
+/// Formats the approvers' decisions.
 pub fn said_lines(said: &[SaidInfo]) -> Vec<String> {
     said.iter().map(|s| field(&s.verdict, format!("by {} at {}", s.person, utc(s.at)))).collect()
 }
 
-/// The same for scripts.
+/// Returns the approvers' decisions as JSON.
 pub fn said_json(said: &[SaidInfo]) -> Value {
     let one = |s: &SaidInfo| json!({ "person": s.person.as_str(), "verdict": s.verdict, "at": utc(s.at) });
     said.iter().map(one).collect()
 }
 
-/// A request that waits, for scripts.
+/// Returns a pending request as JSON.
 pub fn to_json(p: &PendingInfo) -> Value {
     let quorums = |all: &[(String, u32)]| -> Value {
         all.iter().map(|(group, persons)| json!({ "group": group, "persons": persons })).collect()
@@ -213,7 +213,7 @@ mod tests {
             assert_eq!(waits(&request(state, expires_at), now), expected, "{state} {expires_at}");
         }
         assert!(line(&request("waiting", 10), now).ends_with("expired"));
-        // A node that is asked for what has ended says so by itself.
+        // When asked for ended requests, a node reports the `expired` state itself.
         assert!(!waits(&request("expired", 11), now) && line(&request("expired", 11), now).ends_with("expired"));
         for state in ["rejected", "cancelled"] {
             assert!(line(&request(state, 10), now).ends_with(state));

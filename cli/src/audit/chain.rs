@@ -1,4 +1,4 @@
-//! The signed bundles that exported logs hold, each opened after the one before it.
+//! Verifies the chain of signed bundles in exported logs, each against its predecessor.
 
 use crate::policy::Read;
 use std::collections::BTreeMap;
@@ -7,7 +7,8 @@ use tally_domain::activation::BundleName;
 use tally_domain::{Digest, UnixMillis};
 use tally_policy::{Bundle, SignedBundle, Trust, changes, tightened_for_0_1, tightens_only};
 
-/// What follows a signed first bundle, and what the check needs of it; nothing where the first is a directory.
+/// Returns the facts that log verification needs and the successors of the first bundle. Both are empty if the first
+/// bundle is an unsigned directory.
 pub fn of(first: &Read, logs: &[ExportedLog]) -> (Bundles, Vec<Bundle>) {
     if first.signed.is_none() {
         return (Bundles::default(), Vec::new());
@@ -17,7 +18,8 @@ pub fn of(first: &Read, logs: &[ExportedLog]) -> (Bundles, Vec<Bundle>) {
         found.filter_map(|bytes| SignedBundle::from_bytes(&bytes).ok().map(|signed| (bytes, signed))).collect();
     let mut facts = vec![facts(&first.bundle, true)];
     let mut opened: BTreeMap<Digest, Bundle> = BTreeMap::new();
-    // Each round opens what follows what is open; a bundle whose signatures are not good stays closed.
+    // Each round verifies one bundle whose predecessor is already verified. Bundles with invalid signatures are
+    // dropped.
     loop {
         let find = |digest: &Digest| match *digest == first.bundle.digest() {
             true => Some(&first.bundle),
@@ -38,7 +40,7 @@ pub fn of(first: &Read, logs: &[ExportedLog]) -> (Bundles, Vec<Bundle>) {
     (Bundles::after(first.bundle.digest(), facts), opened.into_values().collect())
 }
 
-/// By the list of today's nodes, or by that of the nodes that wrote older logs.
+/// Whether the change is restrictive under the current rules, or under those of the release that wrote older logs.
 fn tightened(before: &Bundle, after: &Bundle) -> bool {
     let changes = changes(before, after);
     tightens_only(&changes) || tightened_for_0_1(&changes)

@@ -12,12 +12,12 @@ use tally_audit::export::{CHECKPOINT_FILE, ENTRIES_FILE, append_entry};
 use tally_client::{Client, ClientError, Exit, LogCheckpoint, NodeInfo};
 use tally_domain::NodeName;
 
-/// What became of the export of one node's log.
+/// The result of exporting one node's log.
 pub struct Exported {
     endpoint: String,
-    /// As it calls itself, or as the others call the node at this address; nothing if neither is known.
+    /// The name that the node reports, or that its peers have for this address. `None` if neither is known.
     node: Option<NodeName>,
-    /// Number of its leaves.
+    /// Number of audit log entries exported.
     outcome: anyhow::Result<u64>,
 }
 
@@ -28,7 +28,7 @@ struct Answered {
     checkpoint: LogCheckpoint,
 }
 
-/// Exports the log of every endpoint that answers; tells of those that do not, and of nodes without an endpoint.
+/// Exports the log of every reachable endpoint. Also reports unreachable endpoints and nodes without an endpoint.
 pub async fn export(client: &Client, out: &Path) -> anyhow::Result<Vec<Exported>> {
     private_dir(out, true)?;
     if std::fs::read_dir(out).with_context(|| format!("cannot read {}", out.display()))?.next().is_some() {
@@ -78,7 +78,7 @@ fn at(nodes: &[(NodeName, String)], endpoint: &str) -> Option<NodeName> {
 
 async fn write(answered: &Answered, out: &Path) -> anyhow::Result<u64> {
     let Answered { client, info, checkpoint } = answered;
-    // A node names itself; `.` and `..` are names, but no directories of ours.
+    // The name comes from the node. `.` and `..` are valid node names but unsafe as directory names.
     if info.node.as_str().bytes().all(|b| b == b'.') {
         return Err(Usage(format!("the node calls itself `{}`, which is no directory", info.node)).into());
     }
@@ -99,7 +99,7 @@ async fn write(answered: &Answered, out: &Path) -> anyhow::Result<u64> {
     Ok(checkpoint.size)
 }
 
-/// A log says who was paid how much, and holds every token that was signed: it is for the user who exports it alone.
+/// Creates a directory that only this user can read. A log reveals payees and amounts, and contains every signed token.
 fn private_dir(dir: &Path, recursive: bool) -> anyhow::Result<()> {
     let made = std::fs::DirBuilder::new().recursive(recursive).mode(0o700).create(dir);
     made.with_context(|| format!("cannot make {}", dir.display()))
@@ -109,7 +109,7 @@ fn private_file(path: &Path, content: &[u8]) -> std::io::Result<()> {
     std::fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?.write_all(content)
 }
 
-/// One line for each node; the exit tells whether all logs are there.
+/// Formats one line per node. The exit code shows whether all logs were exported.
 pub fn shown(logs: &[Exported]) -> Shown {
     let (mut lines, mut documents) = (Vec::new(), Vec::new());
     let mut exit = Exit::Done;

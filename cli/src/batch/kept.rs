@@ -1,5 +1,5 @@
-//! The signed intents of a batch, kept until all have an answer: the same command given again after an interruption sends the
-//! very same requests, so that nothing is signed or counted twice.
+//! Stores the signed intents of a batch until all have a result. Rerunning an interrupted command sends the same
+//! requests, so that nothing is signed or counted twice.
 
 use std::io::Write as _;
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
@@ -13,41 +13,42 @@ const DIR: &str = "intents";
 
 const PREFIX: &str = "batch-";
 
-/// Most that is read: ten thousand ordinary transactions have a quarter of it.
+/// Maximum file size. Ten thousand typical transactions use a quarter of it.
 const FILE_MAX_BYTES: u64 = 64 * 1024 * 1024;
 
 /// How long an interrupted batch is kept: long enough to resume it the next morning.
 const KEPT: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// Where the intents of one batch are kept.
+/// The file that stores the intents of one batch.
 pub struct Kept(PathBuf);
 
 impl Kept {
-    /// Those of a batch that is named by all that its command gives.
+    /// Returns the file for a batch, named by a digest of all the command's inputs.
     pub fn of(profile: &Path, command: &[&[u8]]) -> Self {
         let digests: Vec<u8> = command.iter().flat_map(|part| Digest::of(part).0).collect();
         Self(profile.with_file_name(DIR).join(format!("{PREFIX}{}", Digest::of(&digests))))
     }
 
-    /// The intents of an interrupted run if there was one that asked for the same; else new ones. Tells which.
+    /// Returns the intents of an interrupted run with the same requests, or else signs new ones. The flag is true if
+    /// the run is resumed.
     pub fn seal(&self, profile: &Profile, orders: &[Order]) -> Result<(Vec<SealedIntent>, bool), ClientError> {
         if let Some(intents) = self.read(profile).filter(|kept| ask_for(kept, orders)) {
             return Ok((intents, true));
         }
         let intents = orders.iter().map(|order| order.clone().seal(profile)).collect::<Result<Vec<_>, _>>()?;
         self.prune();
-        // Without it the batch cannot be gone on with, but it can be signed.
+        // If the write fails, the batch can still be signed but not resumed.
         let _ = self.write(&intents);
         Ok((intents, false))
     }
 
-    /// All have an answer.
+    /// Deletes the file once every intent has a result.
     pub fn forget(&self) {
-        // Left behind, it gives the same signatures once more.
+        // A leftover file only makes a rerun return the same signatures.
         let _ = std::fs::remove_file(&self.0);
     }
 
-    /// An intent a line, in hex.
+    /// Reads one hex-encoded intent per line.
     fn read(&self, profile: &Profile) -> Option<Vec<SealedIntent>> {
         let text = String::from_utf8(crate::input::file(&self.0, FILE_MAX_BYTES).ok()?).ok()?;
         text.lines().map(|line| SealedIntent::from_bytes(&hex::decode(line).ok()?, profile).ok()).collect()
@@ -99,7 +100,7 @@ mod tests {
         let ids = |intents: &[SealedIntent]| intents.iter().map(SealedIntent::request_id).collect::<Vec<_>>();
         let (second, again) = Kept::of(&path, &[b"fast", b"one two"]).seal(&profile, &orders).unwrap();
         assert_eq!((ids(&second), again), (ids(&first), true));
-        // A kept file never replaces the orders of this run.
+        // A stored file never overrides the requests of this run.
         assert!(!kept.seal(&profile, &[order("one"), order("three")]).unwrap().1);
         std::fs::write(&kept.0, "torn").unwrap();
         assert!(!kept.seal(&profile, &orders).unwrap().1);

@@ -1,4 +1,4 @@
-//! Workers that each make one call after the other for some time, and what came of it.
+//! A closed-loop load generator: each worker makes one call after another for a fixed time.
 
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -8,12 +8,12 @@ use std::time::{Duration, Instant};
 use tally_client::{Client, ClientError};
 use tokio::task::JoinSet;
 
-/// How much for how long.
+/// The concurrency and duration of a run.
 #[derive(Debug, Clone, Copy)]
 pub struct Load {
     pub workers: usize,
     pub time: Duration,
-    /// Most calls of all workers together.
+    /// Maximum number of calls across all workers.
     pub calls: Option<u64>,
 }
 
@@ -24,16 +24,17 @@ impl Load {
     }
 }
 
-/// Latencies of what was done, and what was not.
+/// The latencies of successful calls and the counts of failed ones.
 #[derive(Debug, Default)]
 pub struct Outcome {
     latencies: Vec<Duration>,
     time: Duration,
-    /// By the reason's word.
+    /// Error counts by label.
     pub errors: BTreeMap<String, u64>,
 }
 
-/// Calls until the time or the calls are over. Each worker starts with another node; each call gets a number of its own.
+/// Makes calls until the time or call limit is reached. Workers start at different nodes, and each call gets a unique
+/// number.
 pub async fn run<F, Answer>(client: &Client, load: Load, call: F) -> Outcome
 where
     F: Fn(Client, u64) -> Answer + Send + Sync + 'static,
@@ -73,17 +74,17 @@ where
 }
 
 impl Outcome {
-    /// How many calls did what was asked.
+    /// Number of successful calls.
     pub fn done(&self) -> usize {
         self.latencies.len()
     }
 
-    /// Calls done a second.
+    /// Successful calls per second.
     pub fn rate(&self) -> f64 {
         self.done() as f64 / self.time.as_secs_f64().max(f64::MIN_POSITIVE)
     }
 
-    /// The latency that a share `q` of the calls done was within, by the nearest rank; 0 without any.
+    /// Returns the nearest-rank `q` quantile of the latency of successful calls, or 0 if there are none.
     pub fn quantile_ms(&self, q: f64) -> f64 {
         let rank = (q * self.done() as f64).ceil() as usize;
         self.latencies.get(rank.saturating_sub(1)).map_or(0.0, |latency| latency.as_secs_f64() * 1_000.0)

@@ -1,4 +1,4 @@
-//! Which stage of a signature takes how long, as the nodes themselves count it.
+//! The time spent in each stage of signing, as measured by the nodes.
 
 use crate::output::field;
 use serde_json::{Value, json};
@@ -17,7 +17,7 @@ const SIGN: &str = "sign";
 pub struct Stages(BTreeMap<(usize, String), (u64, Duration)>);
 
 impl Stages {
-    /// What the nodes have counted by now. One that is away, or does not tell, is left out.
+    /// Reads the nodes' current counters. Skips nodes that are unreachable or do not report them.
     pub async fn of(client: &Client) -> Self {
         let mut all = Self::default();
         let count = client.endpoints().count();
@@ -36,7 +36,7 @@ impl Stages {
         *total = (total.0.saturating_add(count), total.1.saturating_add(time));
     }
 
-    /// What has come since then.
+    /// Returns the increase since `before`.
     #[must_use]
     pub fn since(mut self, before: &Self) -> Self {
         for (stage, (count, time)) in &mut self.0 {
@@ -53,7 +53,7 @@ impl Stages {
         self.0.iter().map(move |((_, stage), (count, time))| (stage.as_str(), *count, mean(*count, *time)))
     }
 
-    /// A line for each.
+    /// Formats one line per stage.
     pub fn lines(&self) -> Vec<String> {
         let line = |(stage, count, mean): (&str, u64, f64)| {
             field(&format!("stage {stage}"), format!("{mean:.2} ms on average, {count} times at all nodes"))
@@ -61,7 +61,7 @@ impl Stages {
         self.means().map(line).collect()
     }
 
-    /// The same for scripts.
+    /// Returns the stages as JSON.
     pub fn to_json(&self) -> Value {
         self.means().map(|(stage, count, mean)| json!({ "stage": stage, "count": count, "mean_ms": mean })).collect()
     }

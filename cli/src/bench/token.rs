@@ -12,7 +12,7 @@ use tally_tokenization::Call;
 use tally_tokenization::luhn;
 use tally_tokenization::pan::Form;
 
-/// Messages on their way.
+/// Maximum number of stream messages in flight.
 const AHEAD: usize = 4;
 
 /// Measure tokenization throughput and latency.
@@ -40,7 +40,7 @@ pub struct Token {
 }
 
 impl Token {
-    /// Runs it.
+    /// Runs the command.
     pub async fn run(self, client: &Client) -> anyhow::Result<Shown> {
         if self.batch { self.streams(client).await } else { self.alone(client).await }
     }
@@ -71,7 +71,7 @@ impl Token {
         let tokens = std::mem::take(&mut *kept.lock().unwrap_or_else(PoisonError::into_inner));
         if let Some(purpose) = self.purpose.filter(|_| !tokens.is_empty()) {
             let (_, showing) = measured(client, Load::of(self.seconds, self.concurrency), move |c: Client, number| {
-                // There is at least one.
+                // `tokens` is not empty.
                 let at = usize::try_from(number).unwrap_or(0) % tokens.len();
                 let call = tokens.get(at).map(|token| Call::Reveal { token: token.clone(), form: Form::Full });
                 let order = call.map(|call| Order::tokens((*domain).clone(), &purpose, call));
@@ -164,12 +164,12 @@ async fn revealed(client: &Client, domain: &KeyName, purpose: &str, tokens: Vec<
     Ok(shown as f64 / began.elapsed().as_secs_f64())
 }
 
-/// Where to begin, so that another run has other cards.
+/// Returns a time-based starting point, so that each run uses different cards.
 fn drawn() -> anyhow::Result<u64> {
     Ok(std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH)?.as_secs().wrapping_mul(1_000_003))
 }
 
-/// The n-th of many card numbers, over many issuers: the enumeration guard is not what is measured.
+/// Returns the n-th synthetic PAN. The numbers span many issuers, so that they do not trigger the enumeration guard.
 fn made_up(n: u64) -> SecretBytes {
     let mixed = n.wrapping_mul(0x9e37_79b9_7f4a_7c15);
     let body = format!("4{:014}", mixed % 100_000_000_000_000);

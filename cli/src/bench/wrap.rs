@@ -26,7 +26,7 @@ pub struct Wrap {
 }
 
 impl Wrap {
-    /// Runs it.
+    /// Runs the command.
     pub async fn run(self, client: &Client) -> anyhow::Result<Shown> {
         let kek = client.kek(&self.kek).await?.name;
         let context = EncryptionContext::from_pairs([("app".to_owned(), "demo".to_owned())])?;

@@ -1,4 +1,5 @@
-//! The small authority of one cluster. It signs nodes and clients, which differ in their SPIFFE id, and no other authority.
+//! A minimal certificate authority (CA) for one cluster. It issues node and client certificates, which differ in their
+//! SPIFFE ID, but no intermediate CAs.
 
 use super::pem;
 use crate::disk::{self, Mode};
@@ -20,7 +21,7 @@ pub const KEY: &str = "ca.key";
 /// Ten years: changing the authority means touching every node and client. No certificate lasts longer.
 pub const DAYS_MAX: u32 = 3_653;
 
-/// Certificates begin so much earlier, for machines whose clocks are behind that of an offline one.
+/// Certificates are backdated by this much, for machines whose clocks are behind that of an offline CA.
 const BACKDATED_MS: u64 = 3_600_000;
 
 const DAY_MS: u64 = 24 * 3_600_000;
@@ -66,7 +67,7 @@ impl Subject {
 }
 
 impl Authority {
-    /// Makes a new one in a directory.
+    /// Creates a new CA in a directory.
     pub fn create(dir: &Path, cluster: &ClusterId, days: u32) -> anyhow::Result<Self> {
         [KEY, CERT].iter().try_for_each(|name| disk::must_be_new(&dir.join(name)))?;
         disk::make_dir(dir)?;
@@ -76,7 +77,7 @@ impl Authority {
         Self::open(dir)
     }
 
-    /// Reads one that [`Authority::create`] has made.
+    /// Loads a CA that [`Authority::create`] has made.
     pub fn open(dir: &Path) -> anyhow::Result<Self> {
         let (own, key) = (pem::Chain::read(&dir.join(CERT))?.first, pem::read_key(&dir.join(KEY))?);
         if own.spki_sha256 != pem::spki_sha256(&key) {
@@ -92,7 +93,7 @@ impl Authority {
         Ok(Self { issuer: Issuer::new(own_params(&cluster, &key), key), cluster, not_after: own.not_after })
     }
 
-    /// A certificate as PEM. It ends with the authority at the latest.
+    /// Issues a certificate as PEM. It expires no later than the CA.
     pub fn certify(&self, subject: &Subject, key: &impl PublicKeyData, days: u32) -> anyhow::Result<String> {
         anyhow::ensure!(now() < self.not_after, "the authority has ended at {}; make a new one", self.not_after);
         let mut params = dated(subject.params(&self.cluster)?, after(days).min(self.not_after))?;
@@ -101,7 +102,7 @@ impl Authority {
     }
 }
 
-/// With a part of its key's hash, so that a cluster's old and new authority have different names.
+/// The CA's common name includes part of its key hash, so that a cluster's old and new CA have different names.
 fn common_name(key: &KeyPair) -> String {
     format!("tally authority {:.8}", pem::spki_sha256(key))
 }
@@ -122,7 +123,7 @@ fn after(days: u32) -> UnixMillis {
 fn dated(mut params: CertificateParams, not_after: UnixMillis) -> anyhow::Result<CertificateParams> {
     let date = |time: UnixMillis| rcgen::date_time_ymd(1970, 1, 1) + Duration::from_millis(time.0);
     (params.not_before, params.not_after) = (date(now().minus(BACKDATED_MS)), date(not_after));
-    // `rcgen` would take it from the key, but a renewal needs a number of its own (RFC 5280, 4.1.2.2).
+    // `rcgen` would derive the serial number from the key, but a renewal needs a unique one (RFC 5280, 4.1.2.2).
     let mut serial = vec![0; 16];
     getrandom::fill(&mut serial).context("the operating system gives no randomness")?;
     params.serial_number = Some(serial.into());

@@ -19,7 +19,7 @@ fn logs_that_do_not_verify_end_with_1_and_a_finding() {
     }
 }
 
-/// The log of a node that has never started: no leaves, under a checkpoint of its identity key.
+/// Writes the log of a node that has never started: no entries, and a checkpoint signed by its identity key.
 fn empty_log(world: &World, i: u8) {
     let (cluster, node) = (ClusterId::parse("dev").unwrap(), NodeName::parse(&format!("node-{i}")).unwrap());
     let (key, origin) = (SigningKey::ed25519(&[i; 32]), checkpoint::origin(&cluster, &node));
@@ -45,7 +45,7 @@ fn a_node_without_a_log_is_named_unless_the_check_is_partial() {
     assert_eq!(verify(&["--partial"]).code, 0);
     empty_log(&world, 3);
     assert_eq!(verify(&[]).code, 0);
-    // One that is there but cannot be read is not missing, and is told once.
+    // An unreadable log is reported once, and not also as missing.
     std::fs::write(world.path("logs/node-3/entries.bin"), [0, 0, 0, 9]).unwrap();
     let damaged = verify(&["--json"]);
     let findings = damaged.json()["findings"].as_array().unwrap().clone();

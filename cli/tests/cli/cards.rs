@@ -1,4 +1,4 @@
-//! Card numbers in the wrong place: no error repeats one, and nothing with one in it is signed or kept.
+//! PANs in the wrong place: no error echoes one, and nothing that contains one is signed or stored.
 
 use crate::world::{Ran, Stub, World, ran};
 use std::fs::File;
@@ -50,7 +50,7 @@ fn no_error_repeats_what_may_be_a_card_number() {
     }
     let told = world.tally(&["token", "create", CARD]).stderr;
     assert!(told.contains("it comes on standard input"), "{told}");
-    // A long number that is none is shown where it is not long enough for one.
+    // A number that is too short to be a PAN is not redacted.
     assert!(world.tally(&["token", "show", "12345678901", "extra"]).stderr.contains("extra"));
 }
 
@@ -79,7 +79,7 @@ fn no_text_with_a_card_number_is_signed() {
         says_none(&ran, &args);
         assert!(!world.path("d/client/intents").exists(), "{args:?}");
     }
-    // Tokens of digits alone, and long numbers that no brand has, are nobody's card.
+    // Numeric card tokens, and long numbers that belong to no card brand, are not treated as PANs.
     for args in [
         ["token", "show", "9000000000000000001", "--domain", "cards"],
         ["token", "show", "tok_4111111111111112", "--domain", "cards"],

@@ -123,7 +123,7 @@ fn nodes_that_end_at_once_are_reported_with_their_log() {
     assert!(up.stderr.contains("node-1 stopped by itself") && up.stderr.contains("this is no node"), "{}", up.stderr);
 }
 
-/// Starts `dev up` and waits until all its nodes run; gives their process ids.
+/// Starts `dev up`, waits until all its nodes run, and returns their process ids.
 fn up(world: &World) -> (Child, Vec<String>) {
     let mut command = world.command(&["dev", "up", "--dir", "d", "--tallyd", "tallyd"]);
     let mut child = command.stderr(Stdio::null()).spawn().unwrap();

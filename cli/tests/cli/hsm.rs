@@ -11,7 +11,7 @@ const REPORT: &str = r#"{
   "usable": USABLE
 }"#;
 
-/// A stand-in for `hsmd` that notes its order and answers with a report.
+/// A stub `hsmd` that records its request parameters and returns a report.
 fn world(usable: &str) -> World {
     let world = World::new(Stub::Ends);
     std::fs::write(world.path("report"), REPORT.replace("USABLE", usable)).unwrap();

@@ -31,7 +31,7 @@ fn an_intent_whose_outcome_is_open_is_kept_and_sent_again_byte_for_byte() {
     assert_eq!(world.client(&["sign", "hot", "--evm-tx", "tx.json", "--request-id", id]).code, 2);
 }
 
-/// Keeps a copy of a kept intent that expired so long ago.
+/// Stores a copy of an intent, changed so that it expired `ago` in the past.
 fn expired(world: &World, kept: &[u8], name: &str, ago: Duration) -> PathBuf {
     let envelope = tally_domain::dsse::Envelope::decode(kept).unwrap();
     let mut body = Intent::read_unverified(&envelope).unwrap();

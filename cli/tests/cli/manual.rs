@@ -1,4 +1,4 @@
-//! What shells and `man` are told is what the program takes.
+//! Shell completions and man pages match the program's commands and options.
 
 use crate::world::{Stub, World};
 use std::process::Command;

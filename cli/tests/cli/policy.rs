@@ -103,7 +103,7 @@ fn a_bundle_without_cases_has_not_passed_and_is_shown_how_to_write_one() {
     let untried = world.tally(&["policy", "test", "p"]);
     assert_eq!(untried.code, 1, "{}", untried.stdout);
     assert!(untried.stdout.starts_with("there are no cases"), "{}", untried.stdout);
-    // What is shown is a case of the example.
+    // The suggested test case passes against the example policy.
     let (_, shown) = untried.stdout.split_once("such as\n").unwrap();
     std::fs::create_dir(world.path("p/tests")).unwrap();
     std::fs::write(world.path("p/tests/shown.case.toml"), shown).unwrap();
@@ -134,7 +134,7 @@ fn admins_sign_one_after_the_other_and_the_next_bundle_follows() {
     let second = sign(&["--key", "frank", "--out", "1.bundle", "--json"]).json();
     assert_eq!((second["missing"].as_u64(), &second["bundle"]["digest"]), (Some(0), &digest));
 
-    // The next one, which loosens.
+    // The next bundle is a permissive change.
     replace(&world, "p/bundle.toml", "version = 1", "version = 2");
     replace(&world, "p/limits.toml", "count = 20", "count = 30");
     let other = sign(&["--key", "frank", "--out", "1.bundle"]);
@@ -205,13 +205,13 @@ fn whoever_signs_next_reads_who_gains_and_who_loses_what() {
         (&"risk".into(), &"operator".into())
     );
 
-    // The rule that is proposed loads, and is active at once.
+    // The suggested rule loads and takes effect immediately.
     let rule = json["split"]["stop"][0]["rule"].as_str().unwrap().to_owned();
     add_rule(&world, &rule);
     assert_eq!(world.tally(&["policy", "init", "r"]).code, 0);
     assert_eq!(world.tally(&["policy", "diff", "r", "p", "--json"]).json()["at_once"], true);
 
-    // It goes with the client, and not before.
+    // The rule is removed together with the client, not in an earlier bundle.
     let roster = std::fs::read_to_string(world.path("r/roster.toml")).unwrap();
     let operator = roster.split("[[").find(|table| table.contains("id = \"operator\"")).unwrap();
     replace(&world, "r/roster.toml", &format!("[[{operator}"), "");
@@ -252,7 +252,7 @@ fn rules_that_fail_or_never_decide_are_found_by_proof() {
     example(&world);
     let proven = proof(&world, &[], 0);
     assert_eq!(proven, ["proven: none of the 14 rules can fail", "proven: every rule decides some request"]);
-    // Within payouts-small, which asks nobody either.
+    // This rule is subsumed by payouts-small, which requires no approval either.
     let small = std::fs::read_to_string(world.path("p/policy.cedar")).unwrap();
     let small = small.split("@description").nth(1).unwrap().split_once("permit").unwrap().1.split_once(';').unwrap().0;
     add_rule(&world, &format!("@id(\"tiny\") permit {};", small.replace("1000", "10")));
@@ -275,7 +275,7 @@ fn what_a_draft_permits_beyond_the_old_rules_is_shown_by_an_example() {
     assert!(copied.unwrap().success());
     let nothing = "proven: nothing is permitted that the old rules do not permit as easily";
     assert!(proof(&world, &["--against", "old"], 0).iter().any(|l| l == nothing));
-    // More without asking: payouts-large permits it too, but asks.
+    // A higher amount without approval. payouts-large permits it too, but requires approval.
     replace(&world, "p/policy.cedar", "decimal(\"1000\")", "decimal(\"1000.0001\")");
     let found = proof(&world, &["--against", "old"], 0);
     assert!(found.iter().any(|l| l.starts_with("permits more") && l.ends_with("payouts-small")), "{found:?}");
@@ -284,7 +284,7 @@ fn what_a_draft_permits_beyond_the_old_rules_is_shown_by_an_example() {
         "{found:?}"
     );
     assert!(found.iter().any(|l| l.ends_with("is in List::\"vendors\"")), "{found:?}");
-    // Asking more is no loosening, asking less is.
+    // Requiring fewer approvals is a permissive change, and requiring more is not.
     replace(&world, "p/policy.cedar", "decimal(\"1000.0001\")", "decimal(\"1000\")");
     replace(&world, "p/policy.cedar", "2 of treasury, 1 of risk", "3 of treasury, 1 of risk");
     assert!(proof(&world, &["--against", "old"], 0).iter().any(|l| l == nothing));

@@ -1,5 +1,5 @@
-//! Keys, certificates and cards: modes, what is never overwritten, and what is refused. `node/tests/e2e/install.rs` runs real
-//! nodes on them.
+//! Keys, certificates and enrolment files: file modes, overwrite protection and rejected input.
+//! `node/tests/e2e/install.rs` runs real nodes on them.
 
 use crate::world::{Ran, Stub, World};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, SanType};

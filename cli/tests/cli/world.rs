@@ -6,9 +6,9 @@ use std::path::PathBuf;
 use std::process::{Command, Output};
 use tally_domain::dsse::SigningKey;
 
-/// What the stand-in does when it is to run as a node.
+/// The stub's behaviour when it is started as a node.
 pub enum Stub {
-    /// Ends at once.
+    /// Exits immediately.
     Ends,
     /// Runs until it is told to stop, and serves nothing.
     Runs,

@@ -58,7 +58,7 @@ async fn a_key_in_an_hsm_is_asked_for_at_its_home_and_the_home_is_remembered() {
     assert_eq!(first.seen.lock().unwrap()[0], home.seen.lock().unwrap()[0], "the same envelope");
     client.clone().sign(&intent).await.unwrap();
     assert_eq!((seen(&first), seen(&second), seen(&home)), (1, 0, 2));
-    // A client that sends each call once is told, and goes nowhere.
+    // A client without retries gets the error and does not follow the redirect.
     let one = client.only(0).unwrap().once();
     let error = one.sign(&intent).await.unwrap_err();
     assert_eq!((error.refused().unwrap().reason, error.exit()), (Reason::HomeNode, Exit::Other));
@@ -102,7 +102,7 @@ async fn a_denial_is_never_retried() {
     }
 }
 
-/// More often than any call is sent otherwise.
+/// Load shedding with a retry hint is retried beyond the usual attempt limit.
 #[tokio::test]
 async fn who_is_shed_with_a_hint_comes_again_with_the_same_envelope() {
     let files = Files::new(&[]);
@@ -113,13 +113,13 @@ async fn who_is_shed_with_a_hint_comes_again_with_the_same_envelope() {
     let seen = shedding.seen.lock().unwrap().clone();
     assert_eq!(seen.len(), 2 * ATTEMPTS_MAX as usize + 1);
     assert!(seen.iter().all(|envelope| *envelope == seen[0]));
-    // Who asks once is told once.
+    // A client without retries gets the hint in the error.
     shedding.refusals.lock().unwrap().push_back((Code::ResourceExhausted, Reason::Overloaded));
     let error = client.once().sign(&intent(&client)).await.unwrap_err();
     assert_eq!(error.refused().unwrap().retry_after, Some(Duration::from_millis(5)));
 }
 
-/// What a stream says of the intent of this number.
+/// A stream response for the intent at `index`.
 fn told(index: u64, outcome: Outcome) -> Result<v1::BatchSignResponse, Status> {
     Ok(v1::BatchSignResponse { index, outcome: Some(outcome) })
 }
@@ -141,7 +141,7 @@ async fn a_batch_takes_what_the_stream_has_answered_and_asks_for_the_rest_one_by
     let shed = || told(3, failure(Code::ResourceExhausted, Reason::Overloaded, 5));
     for broken in [
         vec![told(1, Outcome::Signed(signed(7))), denied(), shed(), Err(Status::unavailable("gone"))],
-        // A number that nobody has asked for ends it, too.
+        // A response with an unknown index also ends the stream.
         vec![denied(), told(1, Outcome::Signed(signed(7))), shed(), told(4, Outcome::Signed(signed(9)))],
         // The node has stopped: it ends the stream in good order.
         vec![shed(), denied(), told(1, Outcome::Signed(signed(7)))],
@@ -158,12 +158,12 @@ async fn a_batch_takes_what_the_stream_has_answered_and_asks_for_the_rest_one_by
         let seen: Vec<_> = script.seen.lock().unwrap().iter().map(|envelope| envelope.payload.clone()).collect();
         assert_eq!(seen, [2, 3].map(|at: usize| intents[at].envelope().payload.clone()), "the very same intents");
     }
-    // An answer that is none is told as such, as that of a call would be.
+    // A response without an outcome is reported as malformed, as for a unary call.
     let none = v1::BatchSignResponse { index: 2, outcome: None };
     *script.batch.lock().unwrap() = Some(vec![Ok(none), denied(), shed(), told(1, Outcome::Signed(signed(7)))]);
     let outcomes = client.batch_sign(&intents).await;
     assert!(matches!(outcomes[2], Err(ClientError::Answer { field: "outcome", .. })), "{outcomes:?}");
-    // Without any stream all are asked for; once nobody can be had for one, the rest is not.
+    // Without a stream, each intent is sent separately. Once one runs out of attempts, the rest are not sent.
     let all = client.batch_sign(&intents).await;
     assert!(all.iter().all(Result::is_ok));
     script.refusals.lock().unwrap().extend(vec![(Code::Unavailable, Reason::Signers); ATTEMPTS_MAX as usize]);
@@ -274,7 +274,7 @@ async fn a_request_that_the_first_nodes_do_not_know_is_looked_for_at_the_others(
     let endpoints = [nobody().await, start(&files, &unknown()).await, start(&files, &knows).await];
     let client = client(&files, &endpoints);
     assert_eq!(client.find_request(id).await.unwrap().request_id, id);
-    // A node that has only voted has heard of it, and does not know why it was refused.
+    // A node that only voted knows the request, but not why it was denied.
     let voted = Script::default();
     let refused = knows.known.lock().unwrap().clone().unwrap();
     *voted.known.lock().unwrap() =
@@ -284,12 +284,12 @@ async fn a_request_that_the_first_nodes_do_not_know_is_looked_for_at_the_others(
     let told = asks_both.find_request(id).await.unwrap().state;
     assert_eq!(told, tally_client::RequestState::Refused("POLICY_DENIED".into()));
     let not_found = |e: ClientError| e.refused().is_some_and(|r| r.reason == Reason::RequestNotFound);
-    // Asked as before, the first node that answers has the last word.
+    // With `request`, the first node's answer is final.
     assert!(not_found(client.request(id).await.unwrap_err()));
     assert!(not_found(client.only(1).unwrap().find_request(id).await.unwrap_err()));
     let away = client.only(0).unwrap().find_request(id).await.unwrap_err();
     assert!(matches!(away, ClientError::Unreachable { .. }), "{away:?}");
-    // Any other refusal is final: no node is asked around it.
+    // Any other error is final, and no other node is tried.
     let denying = refusing([(Code::PermissionDenied, Reason::Acl)]);
     files.profile(&[start(&files, &denying).await, endpoints[2].clone()]);
     let client = Client::new(Profile::load(&files.path()).unwrap()).unwrap();

@@ -59,7 +59,7 @@ fn orders() -> Vec<Order> {
     ]
 }
 
-/// So many names of freezes.
+/// Returns `count` freeze names.
 fn names(count: u8) -> BTreeSet<FreezeName> {
     let by = NodeName::parse("node-1").unwrap();
     (0..count).map(|i| FreezeName { by: by.clone(), id: FreezeId([i; 16]) }).collect()
@@ -128,7 +128,7 @@ fn request_ids_are_drawn_unless_given_and_times_fit_what_nodes_allow() {
     assert_eq!(sealed.request_id(), id);
     let (from, to) = (sealed.intent().not_before.0, sealed.intent().expires_at.0);
     assert!(to - from > VALIDITY_MS && to - from < INTENT_VALIDITY_MAX_MS);
-    // It begins earlier, for clocks that are apart, only as far as nodes take it for as long as was asked.
+    // The start is backdated for clock skew, but only as far as the nodes' maximum validity period allows.
     let minute = 60_000;
     let order = || Order::sign_message(key("fast"), b"hello".to_vec());
     for (asked, most) in [(1, 10), (8, 10), (9, 10), (60, 24 * 60), (24 * 60, 24 * 60)] {

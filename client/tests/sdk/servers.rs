@@ -23,28 +23,28 @@ pub enum Home {
     Here,
 }
 
-/// Of a stream of intents.
+/// The responses to a stream of intents.
 type Answers = Vec<Result<v1::BatchSignResponse, Status>>;
 
 #[derive(Clone, Default)]
 pub struct Script {
-    /// What the next calls are refused with; after the last the server signs.
+    /// Errors for the next calls. Once they are used up, the server signs.
     pub refusals: Arc<Mutex<VecDeque<(Code, Reason)>>>,
     /// More metadata for each refusal.
     pub metadata: Arc<Mutex<HashMap<String, String>>>,
     /// The only key.
     pub key: Arc<Mutex<Option<v1::Key>>>,
-    /// When who is refused may come again.
+    /// The retry hint sent with each error.
     pub retry_after: Arc<Mutex<Option<Duration>>>,
-    /// Where keys live: with an address, every call is sent there; with a name, this is that node.
+    /// The home node of all keys. `At` redirects every call to an address, and `Here` answers as the home node.
     pub home: Arc<Mutex<Home>>,
     pub seen: Arc<Mutex<Vec<v1::Envelope>>>,
-    /// How long the callers said that they wait.
+    /// The `grpc-timeout` values that callers sent.
     pub waits: Arc<Mutex<Vec<String>>>,
-    /// What is known of any request.
+    /// The response to any request lookup.
     pub known: Arc<Mutex<Option<v1::Request>>>,
     pub log: Arc<Mutex<Vec<v1::ReadEntriesResponse>>>,
-    /// What a stream of intents is answered; nothing where there is no such stream.
+    /// The responses to a batch stream, or `None` if streaming is unimplemented.
     pub batch: Arc<Mutex<Option<Answers>>>,
 }
 
@@ -61,7 +61,7 @@ impl Script {
     }
 }
 
-/// Starts a server and gives its endpoint.
+/// Starts a server and returns its endpoint.
 pub async fn start(files: &Files, script: &Script) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = format!("https://{}", listener.local_addr().unwrap());
@@ -85,13 +85,13 @@ pub async fn nobody() -> String {
     format!("https://{}", listener.local_addr().unwrap())
 }
 
-/// An endpoint that takes connections and says nothing on them, as a process that is stopped; for as long as the listener lives.
+/// An endpoint that accepts connections but never responds, like a stopped process. It lasts as long as the listener.
 pub async fn hanging() -> (String, TcpListener) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     (format!("https://{}", listener.local_addr().unwrap()), listener)
 }
 
-/// An answer whose signature is of this byte.
+/// A response whose signature repeats this byte.
 pub fn signed(byte: u8) -> v1::SignResponse {
     v1::SignResponse {
         signature: Some(v1::Signature { bytes: vec![byte; 64], recovery_id: 1 }),

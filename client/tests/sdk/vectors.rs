@@ -1,4 +1,4 @@
-//! What the clients in other languages are held to (`clients/`), held against this one.
+//! Runs the conformance vectors of the other languages' clients (`clients/`) against this client.
 
 use crate::files::Files;
 use crate::servers::{Script, nobody, start};

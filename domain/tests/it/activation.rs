@@ -1,4 +1,4 @@
-//! Votes, vetoes and certificates of policy bundles, as words and as statements.
+//! Encoding and verification of votes, vetoes and quorum certificates for policy bundles.
 
 use prost::Message as _;
 use tally_domain::activation::{
@@ -74,12 +74,12 @@ fn a_vote_and_a_veto_are_their_nodes_own_and_have_one_reading() {
     };
     let said = veto.sign(key, cert);
     assert_eq!(BundleVeto::open(&said, &roster), Ok((name(2), veto.clone())));
-    // One is never the other.
+    // A vote never verifies as a veto, or a veto as a vote.
     assert!(BundleVeto::open(&statement, &roster).is_err());
     assert!(BundleVote::open(&said, &roster).is_err());
     let other = Roster { cluster: ClusterId::parse("other").unwrap(), ..roster.clone() };
     assert!(BundleVote::open(&statement, &other).is_err());
-    // Each byte that is changed breaks the signature; what is signed with unknown fields is no statement.
+    // Changing a signed byte breaks the signature. A signed message with unknown fields is malformed.
     let longer = [vote(2).to_bytes(), vec![0xf8, 1, 1]].concat();
     let unknown = Statement::sign(BUNDLE_VOTE_TYPE, longer, key, cert);
     assert_eq!(BundleVote::open(&unknown, &roster), Err(BadStatement::Malformed));
@@ -104,7 +104,7 @@ fn s_2_3_a_certificate_is_the_same_vote_of_a_quorum_of_nodes() {
         let refused = |votes| certificate(votes).open(&roster).unwrap_err();
         assert_eq!(refused(votes(&boots, few, &vote(2))), BadStatement::Malformed);
         assert_eq!(refused(Vec::new()), BadStatement::Malformed);
-        // One of them twice, and one for something else.
+        // A duplicate vote, and a vote for a different bundle.
         let twice = [votes(&boots, few, &vote(2)), votes(&boots, &[0], &vote(2))].concat();
         assert_eq!(refused(twice), BadStatement::Malformed);
         let mixed = [votes(&boots, few, &vote(2)), votes(&boots, &enough[few.len()..], &vote(3))].concat();

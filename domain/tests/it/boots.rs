@@ -1,4 +1,4 @@
-//! Boot certificates: what has been believed once is believed of the same bytes under the same identity key only.
+//! Boot certificates: a cached verification applies only to the same bytes under the same identity key.
 
 use tally_domain::boot::{self, BadStatement, Believed, BootCert};
 use tally_domain::dsse::{Envelope, SigningKey};

@@ -1,4 +1,4 @@
-//! Freezes and the majority that lifts them, as words and as statements.
+//! Encoding and verification of freezes, and of the majority votes that lift them.
 
 use prost::Message as _;
 use std::collections::BTreeSet;
@@ -75,7 +75,7 @@ fn everything_covers_every_key_and_a_key_only_itself() {
     let (one, other) = (KeyName::parse("hot").unwrap(), KeyName::parse("all").unwrap());
     assert!(Scope::All.covers(&one) && Scope::All.covers(&other));
     assert!(hot().covers(&one) && !hot().covers(&other));
-    // A key may be called what intents call everything; the scope is another.
+    // A key may be named `all`, which intents also use for the whole cluster. The two scopes stay distinct.
     let named_all = Scope::Key(other.clone());
     assert!(named_all.covers(&other) && !named_all.covers(&one));
     assert_eq!(named_all.intent_key(), Scope::All.intent_key());
@@ -98,7 +98,7 @@ fn s_2_0_every_flipped_byte_of_a_freeze_is_refused() {
                 let mut bad = bytes.clone();
                 bad[i] ^= 1 << bit;
                 let Ok(statement) = Statement::decode(bad.as_slice()) else { continue };
-                // Key ids are hints outside the signatures; what is said and by whom is the same.
+                // Key ids are unsigned hints. Changing one leaves the content and the signer the same.
                 if let Ok(read) = Freeze::open(&statement, &roster) {
                     assert_eq!(read, (name(2), freeze.clone()), "byte {i} bit {bit}");
                 }
@@ -166,7 +166,7 @@ fn names_are_one_set_of_a_bounded_size_in_one_order() {
     assert_eq!(open(&said), Ok((name(1), said.clone())));
     assert_eq!(open(&unfreeze(&[])), Err(BadStatement::Malformed));
 
-    // The same two names the other way round are not an encoding.
+    // The same two names in reverse order are not a valid encoding.
     let (one, two) = (unfreeze(&[1]).to_bytes(), unfreeze(&[1, 2]).to_bytes());
     let (head, names) = two.split_at(two.len() - 2 * (two.len() - one.len()));
     let (first, second) = names.split_at(names.len() / 2);
@@ -189,7 +189,7 @@ fn specifications_read_back_and_refuse_what_does_not_fit() {
         assert_eq!(UnfreezeSpec::from_bytes(&spec.to_bytes()), Err(BadIntent::Field { field: "lifts" }));
     }
     let scope = BadIntent::Field { field: "scope" };
-    // Nothing at all, everything with a key, a key without one, a scope that does not exist.
+    // Empty input, the cluster scope with a key, the key scope without one, and an unknown scope.
     for bytes in [&[][..], &[8, 1, 18, 1, b'k'], &[8, 2], &[8, 3], &[18, 1, b'k']] {
         assert_eq!(FreezeSpec::from_bytes(bytes), Err(scope.clone()), "{bytes:?}");
     }

@@ -104,7 +104,7 @@ fn a_kek_has_a_name_as_a_signing_key_has_and_is_never_taken_for_one() {
     assert_eq!(HsmKeyRecord::from_bytes(&both), Err(BadStatement::Malformed));
     let (roster, boots) = cluster(3);
     assert_eq!(certificate(&kek, &boots).open(&roster), Ok(kek));
-    // Nor does a client ask for one as for a signing key.
+    // A client cannot request a KEK through a signing key's specification either.
     let spec = HsmKeySpec { scheme: HsmScheme::Ed25519, purpose: Purpose::Wrap, home: name(1) };
     assert_eq!(HsmKeySpec::from_bytes(&spec.to_bytes()), Err(BadIntent::Field { field: "purpose" }));
 }

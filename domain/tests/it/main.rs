@@ -1,4 +1,5 @@
-//! The words and signed formats, through the public interface. One program, because each further one is compiled and linked by itself.
+//! The domain types and signed formats, through the public interface. The tests form one binary, because each
+//! additional binary is compiled and linked separately.
 #![allow(
     clippy::expect_used,
     clippy::indexing_slicing,

@@ -1,4 +1,4 @@
-//! The operators' manual says of every reason what happened and what to do.
+//! Checks that the error reference explains the cause and remedy of every error code.
 
 use std::collections::BTreeSet;
 use tally_domain::{ExactReason, Reason};

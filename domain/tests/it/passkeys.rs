@@ -1,4 +1,4 @@
-//! Passkeys: the specification's vectors, and each rule of a node broken by itself.
+//! Passkeys: the specification's vectors, and a separate violation of each rule that nodes check.
 
 use aws_lc_rs::signature as lc;
 use prost::Message as _;

@@ -68,7 +68,7 @@ fn keys_and_signatures_of_other_libraries_are_read_and_verified() {
         assert!(key.verify(&to_sign[1..], &signature).is_err());
         assert!(key.verify(&to_sign, &signature[1..]).is_err());
         assert!(key.verify(&to_sign, &[&[0], &signature[..]].concat()).is_err());
-        // A flipped byte is no key, or another one; never the same.
+        // A flipped bit yields an invalid key or a different one, never the same key.
         for i in 0..spki.len() {
             let mut bad = spki.clone();
             bad[i] ^= 1;

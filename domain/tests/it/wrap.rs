@@ -1,5 +1,4 @@
-//! What is asked of KEKs, wrapped data, and the ways of their versions: each has one encoding and nothing is taken for
-//! something else.
+//! KEK requests, wrapped data and the lifecycle of KEK versions. Every format has a single, unambiguous encoding.
 
 use tally_domain::intent::BadIntent;
 use tally_domain::ports::hsm::KekId;
@@ -153,7 +152,7 @@ fn whatever_the_data_is_bound_to_changes_what_the_token_binds() {
 fn a_commitment_hides_and_binds() {
     let salt = [1; 32];
     assert_ne!(commitment(&salt, b"1234"), commitment(&salt, b"1235"));
-    // Few values do not help who has not seen the salt.
+    // Even a low-entropy value cannot be guessed without the salt.
     assert_ne!(commitment(&salt, b"1234"), commitment(&[2; 32], b"1234"));
 }
 

@@ -1,4 +1,4 @@
-//! Wycheproof's verdicts, by the checks that nodes and clients make of what a token has signed and of envelopes.
+//! Runs the Wycheproof vectors against the code with which nodes and clients verify HSM signatures and envelopes.
 
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::spki::low_s;
@@ -31,7 +31,7 @@ impl Verdicts {
     }
 }
 
-/// Wycheproof takes either s for valid. Here one form of a signature is, and what was given can be put into it.
+/// Wycheproof accepts both high and low s. Only low s verifies here, and every valid signature can be normalised to it.
 fn ecdsa_verdicts(scheme: HsmScheme, name: TestName) {
     let mut verdicts = Verdicts::default();
     for group in ecdsa::TestSet::load(name).unwrap().test_groups {

@@ -1,5 +1,6 @@
-//! The target that `TALLY_FUZZ_TARGET` names, led by coverage: libFuzzer, in the stable compiler's own instrumentation.
-//! `cargo xtask long fuzz` builds and runs it. The examples are first written to the directory that `TALLY_FUZZ_CORPUS` names.
+//! Coverage-guided fuzzing of the target named by `TALLY_FUZZ_TARGET`, using libFuzzer with the stable compiler's
+//! instrumentation. `cargo xtask long fuzz` builds and runs it. The examples are first written to the directory named
+//! by `TALLY_FUZZ_CORPUS`.
 
 #![no_main]
 #![expect(clippy::panic, reason = "what is wrong here is told whoever started it")]

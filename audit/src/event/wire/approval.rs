@@ -1,4 +1,4 @@
-//! The protobuf form of a request that waits for persons.
+//! The protobuf form of a request that is pending approval.
 
 use super::{digest, node, request_id, tenant};
 use crate::event::{BadLeaf, Waiting};

@@ -1,5 +1,5 @@
-//! The leaf of a completed request. The first signature has fields of its own, so a request with one signature has the
-//! same leaf in every release.
+//! The audit log entry of a completed request. The first signature has its own fields, so a request with one signature
+//! is encoded identically in every release.
 
 use super::fields::{digest, key, request_id, tenant};
 use crate::event::{BadLeaf, LoggedSignature, What};
@@ -51,7 +51,7 @@ impl CompletedBody {
         let mut bodies = signatures.iter().cloned().map(|LoggedSignature { path, signature, public_key, to_sign }| {
             SignatureBody { path: path.steps().to_vec(), signature, public_key, to_sign }
         });
-        // Without any signature the leaf has an empty one, which the audit reports.
+        // An event without signatures is encoded with one empty signature, which the audit reports.
         let SignatureBody { path, signature, public_key, to_sign } = bodies.next().unwrap_or_default();
         Self {
             tenant: tenant.as_str().into(),

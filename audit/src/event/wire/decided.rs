@@ -24,7 +24,7 @@ pub(super) struct DecidedBody {
     pub(super) limits: Vec<LineStoodBody>,
 }
 
-/// Units are 16 bytes, the highest first.
+/// The usage of a limit bucket. Amounts are 16 bytes, big-endian.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct LineStoodBody {
     #[prost(string, tag = "1")]
@@ -39,7 +39,7 @@ pub(super) struct LineStoodBody {
     amount: Vec<u8>,
     #[prost(bytes = "vec", tag = "6")]
     taken: Vec<u8>,
-    /// Only where there was no room.
+    /// Set only if the remaining budget was insufficient.
     #[prost(uint64, optional, tag = "7")]
     room_at_ms: Option<u64>,
 }

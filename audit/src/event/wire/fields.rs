@@ -1,4 +1,4 @@
-//! Fields of leaves that are read strictly.
+//! Strict parsers for the fields of audit log entries.
 
 use crate::event::BadLeaf;
 use tally_domain::{Digest, KeyName, NodeName, RequestId, Tenant};

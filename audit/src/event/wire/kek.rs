@@ -1,4 +1,4 @@
-//! The protobuf form of leaves about KEKs.
+//! The protobuf form of audit log entries about KEKs.
 
 use super::{BadLeaf, digest, key, request_id, tenant};
 use crate::event::{Asked, HomeRestored, KekChanged, KekMade, Wrapped};

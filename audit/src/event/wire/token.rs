@@ -1,4 +1,4 @@
-//! The protobuf form of leaves about token domains.
+//! The protobuf form of audit log entries about token domains.
 
 use super::kek::AskedBody;
 use super::{BadLeaf, digest, key};

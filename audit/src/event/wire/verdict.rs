@@ -1,4 +1,4 @@
-//! The protobuf form of what was decided.
+//! The protobuf form of a verdict.
 
 use crate::event::Verdict;
 

@@ -3,23 +3,23 @@
 use tally_domain::approval::BadApproval;
 use tally_domain::{PersonName, RequestId};
 
-/// An invalid approval or rejection, or an action that ignores the persons' decision.
+/// An invalid approval or rejection, or an action that ignores the approvers' decision.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ApprovalProblem {
-    /// Not an approval, or not signed by the person.
+    /// The approval is malformed or not signed by the approver.
     #[error("what a person is said to have signed is not believed: {0}")]
     Statement(#[from] BadApproval),
-    /// Of a person whom the bundle does not name.
+    /// The bundle does not name the approver.
     #[error("{person} is not in groups.toml of the bundle under which the approval was given")]
     UnknownPerson {
-        /// The person.
+        /// The approver.
         person: PersonName,
     },
-    /// About an intent that the log does not have.
+    /// The approval refers to an intent that is not in the log.
     #[error("{person} decided about request {request}, but the log has no such intent before")]
     WithoutIntent {
-        /// The person.
+        /// The approver.
         person: PersonName,
         /// The request.
         request: RequestId,
@@ -35,20 +35,20 @@ pub enum ApprovalProblem {
     DoesNotCount {
         /// The request.
         request: RequestId,
-        /// The person.
+        /// The approver.
         person: PersonName,
         /// The field that does not match.
         field: &'static str,
     },
-    /// Signed for although a person had rejected it.
+    /// The node proceeded with a request that an approver had rejected.
     #[error("the node went on with request {request} after {person} had rejected it")]
     AfterRejection {
         /// The request.
         request: RequestId,
-        /// The person.
+        /// The approver.
         person: PersonName,
     },
-    /// Signed for with too few approvals, or those of the wrong persons.
+    /// The node proceeded with too few approvals, or with the wrong approvers.
     #[error("rule {rule} permitted request {request}, and its approvals are not those that the rule asks for")]
     NotEnough {
         /// The request.

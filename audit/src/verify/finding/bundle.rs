@@ -9,10 +9,10 @@ use tally_domain::{Digest, NodeName, RequestId};
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BundleProblem {
-    /// A statement is not believed.
+    /// A signed message fails verification.
     #[error("the statement about a policy bundle is not believed: {0}")]
     Statement(BadStatement),
-    /// Activated by too few votes, or by different ones.
+    /// A bundle was activated with too few votes, or with votes that disagree.
     #[error("a policy bundle became active without the same votes of a quorum of nodes: {0}")]
     NoQuorum(BadStatement),
     /// The activated bundle is not the successor of the active one.
@@ -36,7 +36,7 @@ pub enum BundleProblem {
     OtherFormerLog {
         /// The former machine's name.
         node: NodeName,
-        /// Leaves that it had shown.
+        /// Number of log entries that it had presented.
         size: u64,
     },
     /// The version went back.
@@ -50,15 +50,15 @@ pub enum BundleProblem {
     /// The bundle is in no log, or its admins have not signed it.
     #[error("policy bundle {digest} is in no log with the signatures of the admins of the one before it")]
     NotSigned {
-        /// Which.
+        /// The bundle's digest.
         digest: Digest,
     },
     /// The node started under another bundle than it had stopped under.
     #[error("the node started under policy bundle {now}, but {before} was active when it stopped")]
     OtherAtStart {
-        /// Which was.
+        /// The bundle that was active when the node stopped.
         before: Digest,
-        /// Which is.
+        /// The bundle that it started with.
         now: Digest,
     },
     /// The log begins with another bundle than the one that is pinned.
@@ -66,41 +66,41 @@ pub enum BundleProblem {
     NotPinned {
         /// The bundle that the auditor has pinned.
         pinned: Digest,
-        /// With what it begins.
+        /// The bundle that the log begins with.
         found: Digest,
     },
-    /// A decision under a bundle that did not decide then.
+    /// A decision used a bundle that was not active at the time.
     #[error("request {request} was decided under policy bundle {bundle}, while {active} was active here")]
     DecidedUnderOther {
         /// The request.
         request: RequestId,
         /// The bundle that decided.
         bundle: Digest,
-        /// The one that should have.
+        /// The bundle that was active.
         active: Digest,
     },
-    /// The node treated a loosening bundle as one that only tightens.
+    /// The node treated a permissive change as restrictive.
     #[error("policy bundle {bundle} loosens, but the node took it for one that only tightens, which does not wait")]
     FalselyTight {
-        /// Which.
+        /// The bundle.
         bundle: BundleName,
     },
-    /// The vote of another node where only its own belongs.
+    /// The node logged another node's vote as its own.
     #[error("the vote for a policy bundle is {by}'s, not this node's")]
     NotItsOwn {
-        /// Whose.
+        /// The node that signed the vote.
         by: NodeName,
     },
-    /// The node voted for what it knew to be vetoed.
+    /// The node voted for a bundle that it knew was vetoed.
     #[error("the node voted for policy bundle {bundle} after it had written down a veto of it")]
     VotedVetoed {
-        /// Which.
+        /// The bundle.
         bundle: BundleName,
     },
-    /// The log's own node vetoed without having permitted that.
+    /// The node issued a veto without first permitting a matching intent.
     #[error("the node vetoed a policy bundle without having permitted an intent that asks for just that")]
     VetoNotPermitted,
-    /// Two votes for what follows one bundle.
+    /// A node voted for two different successors of one bundle.
     #[error("{voter} voted for two policy bundles to follow {previous}")]
     TwoVotes {
         /// The voter.
@@ -108,7 +108,7 @@ pub enum BundleProblem {
         /// The bundle before them.
         previous: Digest,
     },
-    /// Two bundles became active after one.
+    /// Two different successors of one bundle became active.
     #[error("two policy bundles became active after {previous}; see also the log of {other}")]
     TwoActive {
         /// The bundle before them.

@@ -8,13 +8,13 @@ use tally_domain::{FreezeName, KekNumber, KeyName, NodeName, RequestId};
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum FreezeProblem {
-    /// A statement is not believed.
+    /// A signed message fails verification.
     #[error("the statement about freezes is not believed: {0}")]
     Statement(BadStatement),
-    /// Lifted by fewer than a majority, or by different words.
+    /// Freezes were lifted by fewer than a majority, or by votes that disagree.
     #[error("freezes were lifted without the same words of a majority of nodes: {0}")]
     NoMajority(BadStatement),
-    /// The node used a key after it had written down that it is frozen.
+    /// The node used a key after logging its freeze.
     #[error("request {request} was served with key {key} while freeze {freeze} was in force here")]
     UsedWhileFrozen {
         /// The request.
@@ -24,7 +24,7 @@ pub enum FreezeProblem {
         /// The freeze.
         freeze: FreezeName,
     },
-    /// The node went on with the end of a KEK's version after it had written down that the KEK is frozen.
+    /// The node proceeded to destroy a KEK version after logging the KEK's freeze.
     #[error("version {number} of KEK {kek} was destroyed, or about to be, while freeze {freeze} was in force here")]
     DestroyedWhileFrozen {
         /// The KEK.
@@ -34,33 +34,34 @@ pub enum FreezeProblem {
         /// The freeze.
         freeze: FreezeName,
     },
-    /// This node's own word, for which it had permitted no intent.
+    /// The node signed a freeze or an unfreeze vote without first permitting a matching intent.
     #[error("this node froze, or wanted freezes lifted, without having permitted an intent that asks for just that")]
     NotPermitted,
-    /// Another node's word where only its own belongs.
+    /// The node logged another node's unfreeze vote as its own.
     #[error("the word that freezes shall be lifted is {by}'s, not this node's")]
     NotItsOwn {
-        /// Whose.
+        /// The node that signed the vote.
         by: NodeName,
     },
-    /// The node gave its word about freezes or a key's end, but its own log, which goes on after that, does not hold it.
+    /// The node signed a message about a freeze or a key's retirement or destruction. Its own log continues past that
+    /// time but lacks the message.
     #[error(
         "{by} gave its word about freezes or a key's end, as {shown_by} shows, but its own log does not hold it; leaves were removed"
     )]
     WordRemoved {
         /// The node that signed it.
         by: NodeName,
-        /// Where its word is.
+        /// The log entry that contains the message.
         shown_by: Witness,
     },
-    /// The log ends before a word that the node gave, while others go on for long after it.
+    /// The log ends before a message that its node signed, while other logs continue long after it.
     #[error(
         "the log ends before {by}'s word about freezes or a key's end, as {shown_by} shows it; its end was cut, or it is an older export"
     )]
     EndsEarly {
         /// The node that signed it.
         by: NodeName,
-        /// Where its word is.
+        /// The log entry that contains the message.
         shown_by: Witness,
     },
 }

@@ -1,4 +1,4 @@
-//! Findings about work under limits that one node does alone.
+//! Findings about operations that are subject to limits and that a home node performs alone.
 
 use tally_domain::{NodeName, RequestId};
 
@@ -11,10 +11,10 @@ pub enum HomeProblem {
     NotItsOwn {
         /// The request.
         request: RequestId,
-        /// Whose work it is.
+        /// The home node that the certificate names.
         home: NodeName,
     },
-    /// A certificate without an own vote before.
+    /// The node logged a certificate without first logging its own vote.
     #[error(
         "the log holds a certificate for request {request} and no vote of the node's own for the same thing before"
     )]
@@ -22,13 +22,13 @@ pub enum HomeProblem {
         /// The request.
         request: RequestId,
     },
-    /// Done without a certificate.
+    /// The operation ran without a quorum certificate.
     #[error("request {request} takes of limits, and the node did it without a quorum's certificate before")]
     Uncertified {
         /// The request.
         request: RequestId,
     },
-    /// Something else was certified than was done.
+    /// The operation differs from the certified one.
     #[error("what the node did for request {request} is not what its certificate says")]
     OtherWork {
         /// The request.

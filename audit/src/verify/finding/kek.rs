@@ -2,11 +2,11 @@
 
 use tally_domain::{KekNumber, KeyName, NodeName, RequestId};
 
-/// A fault in the life or use of a KEK.
+/// A fault in the lifecycle or use of a KEK.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum KekProblem {
-    /// The node did what it had not permitted.
+    /// The node acted on a request that it had not permitted.
     #[error("the node acted on request {request} about KEK {kek} without having permitted that intent before")]
     NotPermitted {
         /// The request.
@@ -14,7 +14,7 @@ pub enum KekProblem {
         /// The KEK.
         kek: KeyName,
     },
-    /// The node did something else than the client had signed.
+    /// The operation differs from the intent that the client signed.
     #[error("what the node did for request {request} with KEK {kek} is not what its intent asks for")]
     NotAsked {
         /// The request.
@@ -56,7 +56,7 @@ pub enum KekProblem {
         /// The version's state.
         state: &'static str,
     },
-    /// A change that cannot be.
+    /// An invalid state transition.
     #[error("version {number} of KEK {kek} was {state} and cannot then have been {event}")]
     Impossible {
         /// The KEK.
@@ -68,7 +68,7 @@ pub enum KekProblem {
         /// The logged change.
         event: &'static str,
     },
-    /// A version was destroyed before its time.
+    /// A version was destroyed before its scheduled time.
     #[error("version {number} of KEK {kek} was destroyed before its time")]
     TooEarly {
         /// The KEK.
@@ -76,7 +76,7 @@ pub enum KekProblem {
         /// The version.
         number: KekNumber,
     },
-    /// Nobody asked for it.
+    /// A version changed without a request.
     #[error("version {number} of KEK {kek} was changed, and no request asked for it")]
     Unasked {
         /// The KEK.
@@ -90,12 +90,12 @@ pub enum KekProblem {
         /// The KEK.
         kek: KeyName,
     },
-    /// The KEK lives elsewhere.
+    /// The KEK was used on a node other than its home node.
     #[error("KEK {kek} was used here, but its home is {home}")]
     NotHome {
         /// The KEK.
         kek: KeyName,
-        /// Where it lives.
+        /// Its home node.
         home: NodeName,
     },
     /// The first version is not the one that the majority has named.

@@ -1,16 +1,16 @@
-//! What can be wrong about the end of a key.
+//! Findings about the retirement and destruction of keys.
 
 use tally_domain::boot::BadStatement;
 use tally_domain::{KeyName, RequestId};
 
-/// What is wrong about a key's retirement or destruction, or in spite of it.
+/// An invalid retirement or destruction, or an action that ignores one.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum KeyEndProblem {
-    /// The certificate has too few votes, or different ones.
+    /// The certificate has too few votes, or votes that disagree.
     #[error("a key was retired or destroyed without the same votes of a majority of nodes: {0}")]
     NoMajority(BadStatement),
-    /// The node used a key after it had written down its retirement.
+    /// The node used a key after logging its retirement.
     #[error("request {request} was served with key {key} after the key was retired here")]
     UsedAfterRetirement {
         /// The request.
@@ -24,7 +24,7 @@ pub enum KeyEndProblem {
         /// The key.
         key: KeyName,
     },
-    /// The node erased a secret by itself.
+    /// The node erased a key without a quorum certificate for its destruction.
     #[error("the node erased key {key} without a certificate for its destruction")]
     ErasedUncertified {
         /// The key.

@@ -1,4 +1,4 @@
-//! Everything that can be wrong with a log. Subjects with many problems have lists of their own, which are part of it.
+//! All faults that verification can find. Topics with many faults have their own nested enums.
 
 use super::{
     ApprovalProblem, BundleProblem, FreezeProblem, HomeProblem, KekProblem, RestoreProblem, TokenProblem, Witness,
@@ -24,10 +24,10 @@ pub enum Problem {
     /// The roster names the node, but its log was not given.
     #[error("the log is missing; export it, or say that the check is to be partial")]
     LogMissing,
-    /// The checkpoint is not believed.
+    /// The checkpoint fails verification.
     #[error("{0}")]
     Checkpoint(#[from] BadNote),
-    /// The checkpoint is for another number of leaves.
+    /// The checkpoint's size differs from the number of entries.
     #[error("the checkpoint is over {checkpoint} leaves, the log has {entries}; leaves are missing or were added")]
     Size {
         /// The size in the checkpoint.
@@ -35,7 +35,7 @@ pub enum Problem {
         /// The number of entries.
         entries: u64,
     },
-    /// The leaves are not those of the checkpoint.
+    /// The entries do not match the checkpoint's root.
     #[error("the leaves have root {found}, the checkpoint says {checkpoint}; a leaf was changed or moved")]
     Root {
         /// The root in the checkpoint.
@@ -43,16 +43,16 @@ pub enum Problem {
         /// The root of the entries.
         found: Digest,
     },
-    /// Not a leaf.
+    /// The entry is malformed.
     #[error("{0}")]
     Leaf(#[from] BadLeaf),
-    /// The leaf of another node's log.
+    /// The entry belongs to another node's log.
     #[error("the leaf is from the log of {said}")]
     OtherNode {
         /// The node that it names.
         said: NodeName,
     },
-    /// The boot certificate is not believed.
+    /// The boot certificate fails verification.
     #[error("the boot certificate is not believed: {0}")]
     BootCert(BadStatement),
     /// The boot certificate is for another node or start.
@@ -66,7 +66,7 @@ pub enum Problem {
         /// This one.
         now: Incarnation,
     },
-    /// A leaf of a start that the log does not record.
+    /// The entry's incarnation is not that of the last logged start.
     #[error("the leaf is of start {}, which is not the last one recorded before it", .said.0)]
     NotBooted {
         /// The start that it names.
@@ -81,13 +81,13 @@ pub enum Problem {
         /// The request.
         request: RequestId,
     },
-    /// Permitted without an intent.
+    /// A request was permitted, but its intent is not in the log.
     #[error("request {request} was permitted, but the log has no intent of that digest before")]
     PermitWithoutIntent {
         /// The request.
         request: RequestId,
     },
-    /// Permitted although the client had not signed it.
+    /// A permitted intent fails verification.
     #[error("a permitted intent is not believed: {0}")]
     Intent(#[from] BadIntent),
     /// Permitted although the client is not known.
@@ -107,22 +107,22 @@ pub enum Problem {
     IntentMismatch {
         /// The request.
         request: RequestId,
-        /// In which field.
+        /// The field that differs.
         field: &'static str,
     },
-    /// The cancellation is not believed.
+    /// The cancellation fails verification.
     #[error("the cancellation is not believed: {0}")]
     Cancellation(BadCancellation),
-    /// The outcome is not believed.
+    /// The reported outcome fails verification.
     #[error("the outcome is not signed by a client of the request's tenant")]
     Outcome,
-    /// Signed for although the client had taken it back.
+    /// The node proceeded with a request that its client had cancelled.
     #[error("the node went on with request {request} after its client had cancelled it")]
     AfterCancellation {
         /// The request.
         request: RequestId,
     },
-    /// The statements of sources in an intent rule its permit out.
+    /// The risk provider attestations in an intent contradict its permit.
     #[error("request {request} was permitted against the statements of sources that it has: {why}")]
     AgainstStatements {
         /// The request.
@@ -130,7 +130,7 @@ pub enum Problem {
         /// The rule, and what it needs.
         why: String,
     },
-    /// The vote is not believed.
+    /// The vote fails verification.
     #[error("the vote is not believed: {0}")]
     Vote(BadStatement),
     /// The vote of another node or start, recorded as its own.
@@ -139,33 +139,33 @@ pub enum Problem {
         /// The voter.
         voter: NodeName,
     },
-    /// A vote for what the node had not permitted.
+    /// The node voted for a request that it had not permitted.
     #[error("the node voted for request {request} without having permitted that intent under that bundle")]
     VoteNotPermitted {
         /// The request.
         request: RequestId,
     },
-    /// Two different votes for one object.
+    /// A node signed two different votes for one attempt.
     #[error("{voter} signed two different votes for request {request}, attempt {}: keep both logs as evidence", .attempt.0)]
     TwoVotes {
         /// The voter.
         voter: NodeName,
         /// The request.
         request: RequestId,
-        /// Which try.
+        /// The attempt number.
         attempt: Attempt,
     },
-    /// One unit of a limit for two requests.
+    /// Two requests were certified with overlapping reservations in a limit bucket.
     #[error("requests {request} and {other} were both certified one unit of limit line {line}: the limit was exceeded")]
     ClaimsOverlap {
-        /// The line.
+        /// The limit bucket.
         line: Digest,
         /// The request.
         request: RequestId,
         /// The other request.
         other: RequestId,
     },
-    /// One voter, one unit of a limit, two requests.
+    /// One node voted for overlapping reservations of two requests.
     #[error(
         "{voter} voted for one unit of a limit for both requests {request} and {other}: it lies or was restored from an older copy; keep its votes as evidence"
     )]
@@ -177,35 +177,35 @@ pub enum Problem {
         /// The other request.
         other: RequestId,
     },
-    /// The certificate is not believed.
+    /// The quorum certificate fails verification.
     #[error("the certificate is not believed: {0}")]
     Certificate(#[from] BadCertificate),
     /// The certificate is for something else.
     #[error("the certificate is not for request {request}, attempt {}", .attempt.0)]
     OtherCertificate {
-        /// The request of the leaf.
+        /// The request that the entry names.
         request: RequestId,
-        /// The try of the leaf.
+        /// The attempt that the entry names.
         attempt: Attempt,
     },
-    /// A release by a node outside S.
+    /// A node outside the signer set S released a partial signature.
     #[error("the node released for a certificate whose signers do not include it")]
     NotASigner,
-    /// A release without an own vote before.
+    /// The node released a partial signature without first logging its own vote.
     #[error("the node released for request {request} without a recorded vote of its own for the same thing")]
     ReleaseWithoutVote {
         /// The request.
         request: RequestId,
     },
-    /// One request, two digests.
+    /// One request was certified for two different digests.
     #[error("request {request} was certified for two different digests, also at {other}")]
     TwoDigests {
         /// The request.
         request: RequestId,
-        /// Where the other one is.
+        /// The node whose log has the other certificate.
         other: NodeName,
     },
-    /// One nonce, two certificates.
+    /// Two different certificates use the same nonce.
     #[error(
         "the nonce of request {request} also serves request {other}: freeze the key and move its funds to a new one; two ECDSA signatures with one nonce give the key away"
     )]
@@ -223,17 +223,17 @@ pub enum Problem {
         /// The request.
         request: RequestId,
     },
-    /// The promise is not believed.
+    /// The promise to abandon an attempt fails verification.
     #[error("the promise to abandon is not believed: {0}")]
     Abandonment(BadStatement),
-    /// Released although promised not to.
+    /// A node released a partial signature for an attempt that it had promised to abandon.
     #[error("{node} released for request {request}, attempt {}, which it had promised to abandon", .attempt.0)]
     ReleasedAndAbandoned {
         /// The node.
         node: NodeName,
         /// The request.
         request: RequestId,
-        /// Which try.
+        /// The attempt number.
         attempt: Attempt,
     },
     /// The signature does not verify.
@@ -242,12 +242,12 @@ pub enum Problem {
         /// The request.
         request: RequestId,
     },
-    /// One request, two signatures.
+    /// One request has two different signatures.
     #[error("request {request} has two different signatures, also at {other}")]
     TwoSignatures {
         /// The request.
         request: RequestId,
-        /// Where the other one is.
+        /// The node whose log has the other signature.
         other: NodeName,
     },
     /// The signature is not over what was certified.
@@ -262,17 +262,17 @@ pub enum Problem {
         /// The request.
         request: RequestId,
     },
-    /// A key in an HSM signed at a node that is not its home.
+    /// An HSM key signed on a node other than its home node.
     #[error("request {request} is signed with key {key}, whose home is {home}")]
     NotHome {
         /// The request.
         request: RequestId,
         /// The key.
         key: KeyName,
-        /// Where the key lives.
+        /// The key's home node.
         home: NodeName,
     },
-    /// One node, one name, two keys.
+    /// One node assigned the same name to two different keys.
     #[error("{voter} gave the name {key} to two different keys: keep both logs as evidence")]
     NameGivenTwice {
         /// The voter.
@@ -296,10 +296,10 @@ pub enum Problem {
         /// The other request.
         other: RequestId,
     },
-    /// About restores from older copies.
+    /// A fault concerning a restore from an older copy.
     #[error("{0}")]
     Restore(#[from] RestoreProblem),
-    /// The key record is not believed.
+    /// The key record fails verification.
     #[error("the key record is not believed: {0}")]
     Key(BadStatement),
     /// The key record is another cluster's.
@@ -314,12 +314,12 @@ pub enum Problem {
         /// The key.
         key: KeyName,
     },
-    /// One name, two keys.
+    /// Two different certified key records have the same name.
     #[error("key {key} has two different certified records, also at {other}")]
     TwoKeys {
         /// The key.
         key: KeyName,
-        /// Where the other one is.
+        /// The node whose log has the other record.
         other: NodeName,
     },
     /// The signature's public key is not the certified key's child.
@@ -330,7 +330,7 @@ pub enum Problem {
         /// The key.
         key: KeyName,
     },
-    /// The node voted, but its own log, which goes on after that, does not hold the vote.
+    /// The node voted, and its own log continues past that time but lacks the vote.
     #[error(
         "{voter} voted for request {request}, attempt {}, as {shown_by} shows, but its own log does not hold the vote; leaves were removed",
         .attempt.0
@@ -340,12 +340,12 @@ pub enum Problem {
         voter: NodeName,
         /// The request.
         request: RequestId,
-        /// Which try.
+        /// The attempt number.
         attempt: Attempt,
         /// Where its vote is.
         shown_by: Witness,
     },
-    /// The node released, but its own log, which goes on after that, does not say so.
+    /// The node released a partial signature, and its own log continues past that time but lacks the release.
     #[error(
         "request {request} has a signature, as {shown_by} shows, but of its attempt {} the log does not hold {signer}'s release; leaves were removed",
         .attempt.0
@@ -355,12 +355,12 @@ pub enum Problem {
         signer: NodeName,
         /// The request.
         request: RequestId,
-        /// Which try.
+        /// The attempt number.
         attempt: Attempt,
         /// Where the signature is.
         shown_by: Witness,
     },
-    /// The log ends before something that the node did, while others go on for long after it.
+    /// The log ends before an action of its node, while other logs continue long after it.
     #[error(
         "the log ends before {node}'s part in request {request}, attempt {}, as {shown_by} shows it; its end was cut, or it is an older export",
         .attempt.0
@@ -370,30 +370,30 @@ pub enum Problem {
         node: NodeName,
         /// The request.
         request: RequestId,
-        /// Which try.
+        /// The attempt number.
         attempt: Attempt,
         /// The evidence.
         shown_by: Witness,
     },
-    /// Something about a KEK.
+    /// A fault concerning a KEK.
     #[error("{0}")]
     Kek(#[from] KekProblem),
-    /// Something about a token domain.
+    /// A fault concerning a token domain.
     #[error("{0}")]
     Token(#[from] TokenProblem),
-    /// About freezes.
+    /// A fault concerning freezes.
     #[error("{0}")]
     Freeze(#[from] FreezeProblem),
-    /// About a key's end.
+    /// A fault concerning a key's retirement or destruction.
     #[error(transparent)]
     KeyEnd(#[from] super::KeyEndProblem),
-    /// About approvals.
+    /// A fault concerning approvals.
     #[error("{0}")]
     Approval(#[from] ApprovalProblem),
-    /// About policy bundles.
+    /// A fault concerning policy bundles.
     #[error("{0}")]
     Bundle(#[from] BundleProblem),
-    /// About limited work of one node.
+    /// A fault in an operation that a home node performs alone under a limit.
     #[error("{0}")]
     Home(#[from] HomeProblem),
     /// No log has the key's certificate.

@@ -7,13 +7,13 @@ use tally_domain::boot::BadStatement;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RestoreProblem {
-    /// It is not believed.
+    /// The acceptance fails verification.
     #[error("the word that this node was accepted after a restore is not believed: {0}")]
     Statement(BadStatement),
     /// It is about another node.
     #[error("the word of an operator accepts {said} after a restore, not this node")]
     OtherNode {
-        /// Which.
+        /// The node that it names.
         said: NodeName,
     },
 }

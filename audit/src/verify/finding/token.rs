@@ -6,7 +6,7 @@ use tally_domain::{KeyName, RequestId};
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TokenProblem {
-    /// The node did what it had not permitted.
+    /// The node acted on a request that it had not permitted.
     #[error(
         "the node acted on request {request} about token domain {domain} without having permitted that intent before"
     )]
@@ -16,7 +16,7 @@ pub enum TokenProblem {
         /// The domain.
         domain: KeyName,
     },
-    /// The node did something else than the client had signed.
+    /// The operation differs from the intent that the client signed.
     #[error("what the node did for request {request} in token domain {domain} is not what its intent asks for")]
     NotAsked {
         /// The request.

@@ -1,14 +1,14 @@
-//! Where something is shown that another log leaves out.
+//! The location of evidence for an event that a log omits.
 
 use std::fmt;
 use tally_domain::NodeName;
 
-/// A leaf of another node's log.
+/// An entry in another node's log that serves as evidence. Unrelated to witness nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Witness {
-    /// Whose log.
+    /// The node that owns the log.
     pub node: NodeName,
-    /// Index of the leaf.
+    /// Index of the entry.
     pub leaf: u64,
 }
 

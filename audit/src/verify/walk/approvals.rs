@@ -1,5 +1,5 @@
-//! Checks one log's approvals: nothing is voted for or signed under a rule that asks persons without those
-//! persons' own signatures before it in the same log, and nothing after a rejection, or after the client has taken it back.
+//! Checks one log's approvals. If a rule requires approval, the approvers' signatures must precede any vote or
+//! signature in the same log. No vote or signature may follow a rejection or a cancellation.
 
 use super::{Request, Walk};
 use crate::event::Waiting;
@@ -15,8 +15,8 @@ use tally_domain::time::CLOCK_TOLERANCE_MS;
 use tally_domain::vote::VoteBody;
 use tally_domain::{Action, Approval, Digest, Intent, PersonName, RequestId};
 
-/// How long before its leaf a permit may have been decided: it is logged again when a limit has found room, at the end of
-/// the longest call.
+/// Maximum time between a permit decision and its entry. A permit is logged again when limit budget becomes available,
+/// which can be at the end of the longest call.
 const DECIDED_BEFORE_MS: u64 = 2 * 60 * 1_000;
 
 /// The approvals of a log.
@@ -37,7 +37,7 @@ impl Trace {
 }
 
 impl Walk<'_> {
-    /// A request waits only for what its client has signed.
+    /// Checks that a request pending approval matches an intent that its client signed.
     pub(super) fn waiting(&self, waiting: &Waiting) -> Result<(), Problem> {
         let request = waiting.request_id;
         let intent = self.intents.get(&waiting.intent_digest).and_then(|intent| intent.as_ref().ok());
@@ -88,12 +88,12 @@ impl Walk<'_> {
         Ok(())
     }
 
-    /// What became of a signature is the word of a client of its tenant.
+    /// Checks that a reported outcome is signed by a client of the request's tenant.
     pub(super) fn reported(&self, envelope: &Envelope) -> Result<(), Problem> {
         Outcome::open(envelope, self.roster).map(drop).ok_or(Problem::Outcome)
     }
 
-    /// The statements of sources under which an intent was permitted just now.
+    /// Returns the risk provider attestations under which the current entry permits an intent.
     pub(super) fn statements(&self, intent: &Intent, rule: &str, bundle: Digest) -> Result<Vec<String>, Problem> {
         let Some(known) = self.approvers_of(bundle).filter(|_| intent.action == Action::Sign) else {
             return Ok(Vec::new());
@@ -106,7 +106,7 @@ impl Walk<'_> {
         self.approvers.iter().copied().find(|a| a.bundle() == bundle)
     }
 
-    /// Nothing is done for a request after this node has written down that its client cancelled it.
+    /// Fails if this node has already logged the request's cancellation.
     pub(super) fn is_not_cancelled(&self, request: &Request) -> Result<(), Problem> {
         match self.approvals.cancelled.contains(request) {
             true => Err(Problem::AfterCancellation { request: request.1 }),
@@ -114,7 +114,7 @@ impl Walk<'_> {
         }
     }
 
-    /// Nor after a person rejected it.
+    /// Fails if the request was rejected by an approver or cancelled.
     fn is_not_rejected(&self, request: &Request) -> Result<(), Problem> {
         match self.approvals.rejected.get(request).cloned() {
             Some(person) => Err(ApprovalProblem::AfterRejection { request: request.1, person }.into()),
@@ -122,7 +122,7 @@ impl Walk<'_> {
         }
     }
 
-    /// A vote names approvals that are in the log, count for just this, and are enough.
+    /// Checks that the approvals named by a vote are in the log, apply to this request, and satisfy the rule.
     pub(super) fn vote_is_approved(&self, body: &VoteBody) -> Result<(), Problem> {
         let request = body.request_id;
         self.is_not_rejected(&(body.tenant.clone(), request))?;

@@ -20,18 +20,19 @@ pub(in crate::verify) struct Trace {
     version: u64,
     seen: BTreeMap<Digest, (UnixMillis, bool)>,
     vetoed: BTreeMap<Digest, BTreeSet<NodeName>>,
-    /// Leaf, voter, the bundle before, and the one that was voted for.
+    /// Entry index, voter, previous bundle, and the bundle voted for.
     pub(in crate::verify) votes: Vec<(u64, NodeName, Digest, Digest)>,
-    /// Leaf, the bundle before, and the one that became active.
+    /// Entry index, previous bundle, and the bundle that became active.
     pub(in crate::verify) activations: Vec<(u64, Digest, Digest)>,
-    /// The bundle with which a machine began that came after the first bundle.
+    /// The initial bundle of a machine that joined after the cluster's first bundle.
     pub(in crate::verify) joined_under: Option<Digest>,
-    /// Machines that have lost their seats.
+    /// Machines that have left the roster.
     pub(in crate::verify) left: Vec<LastSeen>,
 }
 
 impl Walk<'_> {
-    /// A node goes on with the bundle that it stopped under; only a directory may be another one at each start.
+    /// Checks that a node restarts with the bundle that it stopped under. Only an unsigned policy directory may change
+    /// between starts.
     pub(super) fn booted_under(&mut self, bundle: Digest) -> Result<(), Problem> {
         let before = self.bundles.active.replace(bundle);
         if before.is_none() && self.joined {
@@ -75,7 +76,7 @@ impl Walk<'_> {
                 self.bundles.left.push(LastSeen { leaf: self.leaf, machine, size: *size, root: *root });
                 Ok(())
             }
-            // Of the admins, not of the node.
+            // A fork is a fault of the admins, not of the node.
             BundleEvent::Forked { .. } => Ok(()),
         }
     }
@@ -120,7 +121,7 @@ impl Walk<'_> {
         let seen = self.bundles.seen.get(&vote.bundle.digest);
         // A change of nodes waits for the operators instead.
         let waits = change.is_empty();
-        // Development may shorten the wait, so that this is for a person to judge.
+        // A development setup may shorten the time lock, so this is only a warning.
         if waits && seen.is_some_and(|(at, tightens)| !tightens && self.time < at.plus(wait)) {
             self.warn(Oddity::VotedEarly { version: vote.bundle.version });
         }

@@ -1,4 +1,4 @@
-//! Content that travelled beside intents. It is put together from the log's leaves only while it is checked.
+//! Detached content, which is sent alongside an intent. It is reassembled from log entries only while it is checked.
 
 use crate::event::{Event, What};
 use crate::verify::finding::Problem;
@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use tally_domain::Intent;
 use tally_domain::detached::ContentId;
 
-/// The leaves of each content so far.
+/// The entries seen so far for each content ID.
 #[derive(Default)]
 pub(super) struct Contents<'a>(BTreeMap<ContentId, Vec<&'a [u8]>>);
 
@@ -21,7 +21,7 @@ impl<'a> Contents<'a> {
         let mut content = Vec::with_capacity(named.size());
         for event in self.0.get(&id).into_iter().flatten().flat_map(|leaf| Event::from_leaf(leaf)) {
             match event.what {
-                // A node that lost the answer of its disk may have written the content a second time.
+                // A node that missed a write acknowledgement may have logged the content twice.
                 What::Content { piece, .. } if content.len() < named.size() => content.extend(piece),
                 _ => break,
             }

@@ -1,5 +1,5 @@
-//! What a log says of new shares: a vote has its permit and approvals, an epoch has its certificate, and the active share
-//! is not erased.
+//! Checks one log's share epochs. A vote needs a permit and approvals, an epoch needs a certificate, and the active
+//! share must not be erased.
 
 use super::Walk;
 use crate::verify::finding::{KeyEndProblem, Problem};

@@ -14,13 +14,14 @@ use tally_domain::{Action, Digest, Freeze, FreezeName, Intent, KekNumber, KeyNam
 pub(in crate::verify) struct Trace {
     in_force: BTreeMap<FreezeName, Scope>,
     lifted: BTreeSet<FreezeName>,
-    /// Words of the log's own node, as digests: signatures carry hints that others may change.
+    /// Content digests of the messages signed by this log's node. Signatures are left out because they carry hints that
+    /// others can change.
     pub(in crate::verify) own: BTreeSet<Digest>,
-    /// Words of other nodes.
+    /// Messages signed by other nodes.
     pub(in crate::verify) others: Vec<Word>,
 }
 
-/// Another node's statement, and its position in the log.
+/// Another node's signed message, and its position in the log.
 pub(in crate::verify) struct Word {
     pub(in crate::verify) by: Machine,
     pub(in crate::verify) digest: Digest,
@@ -79,7 +80,7 @@ impl Walk<'_> {
         missing
     }
 
-    /// Nothing is done for a request whose key this node has written down as frozen or retired.
+    /// Fails if this node has logged the request's key as frozen or retired.
     pub(super) fn is_not_frozen(&self, key: &KeyName, request: RequestId) -> Result<(), Problem> {
         self.is_not_retired(key, request)?;
         match self.freeze_of(key).cloned() {
@@ -88,7 +89,7 @@ impl Walk<'_> {
         }
     }
 
-    /// Nor does a version of such a KEK come to its end.
+    /// Fails if the KEK is frozen, because its versions must not be destroyed then.
     pub(super) fn is_not_destroyed_frozen(&self, kek: &KeyName, number: KekNumber) -> Result<(), Problem> {
         match self.freeze_of(kek).cloned() {
             Some(freeze) => Err(FreezeProblem::DestroyedWhileFrozen { kek: kek.clone(), number, freeze }.into()),
@@ -100,7 +101,7 @@ impl Walk<'_> {
         self.freezes.in_force.iter().find(|(_, scope)| scope.covers(key)).map(|(freeze, _)| freeze)
     }
 
-    /// The same for an intent that is known.
+    /// Fails if the intent is known and its key is frozen or retired.
     pub(super) fn intent_is_not_frozen(&self, intent: Digest) -> Result<(), Problem> {
         match self.intents.get(&intent) {
             Some(Ok(intent)) => self.is_not_frozen(&intent.key, intent.request_id),
@@ -116,12 +117,12 @@ impl Walk<'_> {
         }
     }
 
-    /// Notes a statement that its signer's own log must hold.
+    /// Records a signed message that must also appear in its signer's own log.
     pub(super) fn shown_word(&mut self, by: Machine, statement: &Statement) {
         self.freezes.others.push(Word { by, digest: digest(statement), time: self.time, leaf: self.leaf });
     }
 
-    /// An own word needs an intent that asks for just that, and a permit of it.
+    /// Checks that a message signed by this node has a matching intent that the node permitted.
     pub(super) fn was_asked(&self, digest: Digest, asked: impl Fn(&Intent) -> bool) -> Result<(), Problem> {
         let intent = self.intents.get(&digest).and_then(|intent| intent.as_ref().ok());
         let permitted = intent.is_some_and(|intent| {

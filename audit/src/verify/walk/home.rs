@@ -1,5 +1,5 @@
-//! Checks work under limits that a log's node does alone: first its own vote, then the certificate of a quorum, and only
-//! then the work.
+//! Checks operations that a home node performs alone under a limit. The log must show the node's own vote, then the
+//! quorum certificate, and only then the operation.
 
 use super::Walk;
 use crate::verify::finding::{HomeProblem, Problem};

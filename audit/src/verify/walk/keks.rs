@@ -11,12 +11,12 @@ use tally_domain::{
     WrapSpec,
 };
 
-/// The versions as the log has told of them so far.
+/// The KEK versions that the log has recorded so far.
 #[derive(Default)]
 pub(super) struct Keks {
     versions: BTreeMap<(KeyName, KekNumber), Version>,
     outcomes: BTreeSet<Request>,
-    /// KEKs that have been used, so that each is held against its record once.
+    /// KEKs already used, so that each is checked against its record only once.
     used: BTreeSet<KeyName>,
 }
 
@@ -48,7 +48,8 @@ impl Walk<'_> {
         self.is_not_frozen(&kek, by.request_id)
     }
 
-    /// A restore gives a log its first versions of a KEK. It never changes one that the log has.
+    /// A restore introduces the first versions of a KEK to a log. It must not change a version that the log already
+    /// has.
     pub(super) fn home_restored(&mut self, restored: HomeRestored) -> Result<(), Problem> {
         let HomeRestored { key: kek, versions, .. } = restored;
         for (place, version) in (1..).zip(versions) {
@@ -125,7 +126,7 @@ impl Walk<'_> {
         self.is_not_frozen(&kek, by.request_id)
     }
 
-    /// The node had permitted an intent that asks for just this.
+    /// Checks that the node has permitted an intent for exactly this operation.
     fn asked_for(&self, by: &Asked, kek: &KeyName, fits: impl FnOnce(&Intent) -> bool) -> Result<(), Problem> {
         let request = (by.tenant.clone(), by.request_id);
         let not_permitted = KekProblem::NotPermitted { request: by.request_id, kek: kek.clone() };

@@ -1,5 +1,5 @@
-//! What logs say of the end of keys: a vote has its permit and approvals, a step has its certificate, and nothing is signed
-//! after a retirement.
+//! Checks key retirement and destruction. A vote needs a permit and approvals, each stage needs a quorum certificate,
+//! and nothing may be signed after retirement.
 
 use super::Walk;
 use crate::verify::finding::{KeyEndProblem, Problem};
@@ -51,7 +51,7 @@ impl Walk<'_> {
         self.report.key_ends.push(KeyEndLine { leaf: self.leaf, time: self.time, key, state, request_id });
     }
 
-    /// Nothing is done for a request whose key this node has written down as retired.
+    /// Fails if this node has logged the request's key as retired.
     pub(super) fn is_not_retired(&self, key: &KeyName, request: RequestId) -> Result<(), Problem> {
         if self.key_ends.contains_key(key) {
             return Err(KeyEndProblem::UsedAfterRetirement { request, key: key.clone() }.into());
@@ -71,7 +71,8 @@ impl Walk<'_> {
     }
 }
 
-/// Signatures that a node made after another had the key's retirement. An honest node that is cut off does that too.
+/// Warns about signatures that a node made after another node had logged the key's retirement. An honest node can do
+/// this during a network partition.
 pub(in crate::verify) fn signed_unaware(walks: &[Walk<'_>]) -> Vec<Warning> {
     let mut retired = BTreeMap::new();
     for line in walks.iter().flat_map(|walk| &walk.report.key_ends) {

@@ -10,11 +10,11 @@ use tally_domain::boot::{BootCert, Statement};
 use tally_domain::restored::{Acceptance, Start};
 use tally_domain::{NodeName, UnixMillis};
 
-/// A start, as the log tells it.
+/// A logged start of the node.
 struct Boot {
     leaf: u64,
     start: Start,
-    /// Time of the leaf before it, and its own.
+    /// The times of the previous entry and of the start entry.
     between: (UnixMillis, UnixMillis),
 }
 
@@ -27,8 +27,8 @@ pub(in crate::verify) struct Trace {
 }
 
 impl Trace {
-    /// Whether the node may have forgotten what it did then: one that other operators have accepted, so many that with the node
-    /// they are a majority: the same rule lets the node take part again.
+    /// Whether `time` falls in a period that the node lost in an accepted restore. The accepting peers and the node
+    /// itself must form a majority, which is the same rule that lets the node rejoin.
     pub(in crate::verify) fn has_forgotten(&self, time: UnixMillis) -> bool {
         let of_then = self
             .forgotten
@@ -41,8 +41,8 @@ impl Trace {
         !by.is_empty() && 2 * (by.len() + 1) > nodes
     }
 
-    /// The first start after the restore: the one after the last that the operator's node had seen. Where it knew none by its
-    /// key, the last one within the leaves that it had seen.
+    /// Returns the first start after the restore, which follows the last start that the accepting peer had seen. If
+    /// that peer knew no start by its key, returns the last start within the entries that the peer had seen.
     fn restart(&self, accepted: &Acceptance) -> Option<&Boot> {
         if accepted.starts.is_empty() {
             return self.boots.iter().rfind(|boot| boot.leaf < accepted.leaves);
@@ -53,7 +53,7 @@ impl Trace {
 }
 
 impl Walk<'_> {
-    /// Notes a start; the time of the walk is still that of the leaf before.
+    /// Records a start. `self.time` is still the time of the previous entry.
     pub(super) fn started(&mut self, cert: &BootCert, event: &Event) {
         let between = (self.time, event.time);
         self.restores.boots.push(Boot { leaf: self.leaf, start: Start::of(cert), between });

@@ -1,4 +1,4 @@
-//! Chooses the roster that a statement is checked with, where the nodes of the cluster have changed.
+//! Selects the roster for verifying a signed message when the cluster's membership has changed.
 
 use super::Walk;
 use crate::event::{Event, What};
@@ -34,8 +34,9 @@ impl<'a> Walk<'a> {
         first.map_or(self.roster, |vote| self.roster_of(&vote.bundle))
     }
 
-    /// Opens something that earlier voters may have signed; also gives their roster. A new machine learns such things. One
-    /// that was among those voters should have known before.
+    /// Verifies a message that the voters of an earlier roster may have signed, and also returns that roster. A new
+    /// machine receives such messages normally. A machine that was in that roster should have known earlier, so it gets
+    /// a warning.
     pub(super) fn open_past<T, E>(&mut self, open: impl Fn(&Roster) -> Result<T, E>) -> Result<(T, &'a Roster), E> {
         let (opened, then) = self.roster.open_past(|then| open(then).map(|opened| (opened, then)))?;
         if !std::ptr::eq(then, self.roster) && self.machine.is_in(then) {

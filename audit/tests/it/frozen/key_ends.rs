@@ -1,4 +1,5 @@
-//! The end of a key: nothing is signed after it, one node ends nothing, and no vote goes missing.
+//! Key retirement and destruction: nothing is signed afterwards, a single node cannot do either, and no vote is missing
+//! from a log.
 
 use super::*;
 use tally_audit::verify::KeyEndProblem;

@@ -1,4 +1,5 @@
-//! Persons who approve in the cluster of [`World`]: two of alice, bob and carol, who operates the client.
+//! The approvers in the cluster of [`World`]: alice, bob and carol. Two must approve. Carol operates the client, so she
+//! does not count.
 
 use super::world::*;
 use std::collections::BTreeSet;
@@ -10,10 +11,10 @@ use tally_domain::dsse::{Envelope, SigningKey, content_digest};
 use tally_domain::passkey::PersonKey;
 use tally_domain::*;
 
-/// The rule that asks two of them.
+/// The rule that requires two approvals.
 pub const LARGE: &str = "payouts-large";
 
-/// The note of an intent whose statements rule a permit out.
+/// The note that marks an intent whose risk provider attestations rule out a permit.
 pub const AGAINST_STATEMENTS: &str = "risky";
 
 pub fn key_of(person: &str) -> SigningKey {
@@ -21,7 +22,7 @@ pub fn key_of(person: &str) -> SigningKey {
     SigningKey::ed25519(&[50 + u8::try_from(number).unwrap(); 32])
 }
 
-/// What the bundle says.
+/// A stub for the bundle's approvers and rules.
 pub struct Persons;
 
 impl Approvers for Persons {
@@ -83,7 +84,7 @@ impl World {
         What::Said { approval: signed(&statement(intent, person, verdict)) }
     }
 
-    /// The client takes a request back, or somebody else does in its name.
+    /// A cancellation signed by the client, or forged with the key `by`.
     pub fn cancelled(&self, intent: &Intent, by: Option<&SigningKey>) -> What {
         let cancellation = Cancellation {
             cluster: intent.cluster.clone(),

@@ -39,7 +39,7 @@ impl World {
         }
     }
 
-    /// The word of node `i` that it freezes, under id `n`, for request `n`.
+    /// Node `i`'s signed freeze with ID `n`, for request `n`.
     pub fn freeze_word(&self, i: usize, n: u8, scope: &Scope) -> Statement {
         let freeze = Freeze {
             cluster: self.roster.cluster.clone(),
@@ -55,7 +55,7 @@ impl World {
         What::Frozen { statement: self.freeze_word(i, n, scope) }
     }
 
-    /// The word of node `i` for what an intent asks.
+    /// Node `i`'s unfreeze vote for an intent.
     pub fn unfreeze_word(&self, i: usize, intent: &Intent) -> Statement {
         let lifts = UnfreezeSpec::from_bytes(&intent.content).unwrap().lifts;
         let unfreeze = Unfreeze { cluster: self.roster.cluster.clone(), intent: intent.digest(), lifts };

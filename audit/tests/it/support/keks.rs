@@ -46,7 +46,7 @@ impl World {
         self.kek_intent(n, spec.call.kind().action(), ContentKind::WrapSpec, spec.to_bytes())
     }
 
-    /// What a node writes when it makes `vault`.
+    /// The events that a node logs when it creates `vault`.
     pub fn kek_birth(&self, i: usize) -> Vec<What> {
         let wish = self.kek_wish(100, &KekSpec::Create { home: node_name(i) });
         let record = self.kek_record(i);
@@ -55,7 +55,7 @@ impl World {
         vec![self.received(&wish), self.permitted(&wish), named, made, self.hsm_active(&record, &[0, 1])]
     }
 
-    /// What a node writes when it changes `vault`.
+    /// The events that a node logs when it changes `vault`.
     pub fn kek_change(&self, n: u8, change: KekChange, event: KekEvent) -> Vec<What> {
         let wish = self.kek_wish(n, &KekSpec::Change(change));
         let number = change.version().unwrap();
@@ -69,13 +69,13 @@ impl World {
         vec![self.received(&wish), self.permitted(&wish), made]
     }
 
-    /// What a node writes when it wraps or opens with a version.
+    /// The events that a node logs when it wraps or unwraps with a version.
     pub fn kek_call(&self, n: u8, call: WrapCall, number: u32, from: Option<u32>) -> Vec<What> {
         let wish = self.wrap_wish(n, call);
         vec![self.received(&wish), self.permitted(&wish), wrapped(&wish, number, from)]
     }
 
-    /// Everything that can be said of a KEK: made, used, rotated, used, and its first version destroyed.
+    /// A full KEK lifecycle: creation, use, rotation, further use, and destruction of the first version.
     pub fn kek_life(&self, i: usize) -> Vec<What> {
         let first = KekNumber(1);
         let at = UnixMillis(1);
@@ -96,7 +96,7 @@ impl World {
     }
 }
 
-/// What becomes of version 1 without anyone's asking.
+/// A change to version 1 that happens without a request.
 pub fn due(event: KekEvent) -> What {
     What::KekChanged(KekChanged { by: None, kek: key_name(VAULT), number: KekNumber(1), event })
 }

@@ -232,7 +232,7 @@ impl World {
         What::KeyActive { certificate: self.key_certificate(&self.record(name)) }
     }
 
-    /// What a signer writes for one request, from the intent to its release.
+    /// The events that a signer logs for one request, from the intent to its release.
     pub fn request_at(&self, i: usize, intent: &Intent, signers: &[usize]) -> Vec<What> {
         let body = self.vote_body(intent, 1, signers);
         vec![
@@ -243,7 +243,7 @@ impl World {
         ]
     }
 
-    /// A log with all kinds of leaves: two requests by nodes 1 and 2, which the third only learns of.
+    /// A valid log with many kinds of entries. Nodes 1 and 2 sign two requests, and node 3 only receives the results.
     pub fn honest(&self, i: usize) -> Vec<What> {
         let record = self.record(HOT);
         let mut log = vec![

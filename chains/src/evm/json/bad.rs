@@ -1,17 +1,17 @@
-//! Why JSON is no transaction that can be signed, by the names that the JSON has.
+//! Errors in a JSON transaction request. They use the field names as written in the JSON.
 
 use crate::{ChainError, NotJson, OtherDocument};
 
-/// Why JSON is no transaction that can be signed.
+/// The reason that JSON is not a signable transaction.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BadTransactionRequest {
     /// Not JSON.
     #[error("the file is not JSON: {0}")]
     Json(#[from] NotJson),
-    /// JSON of something else.
+    /// The JSON is not an object.
     #[error("a transaction is a JSON object, such as {{\"to\": \"0x...\", \"value\": \"1\", ...}}")]
     Object,
-    /// JSON that somebody else signs, or that has a transaction somewhere in it.
+    /// A different kind of document, which is signed another way or only contains a transaction.
     #[error(transparent)]
     Other(OtherDocument),
     /// The transaction is within another object.
@@ -26,7 +26,7 @@ pub enum BadTransactionRequest {
         /// Their names.
         fields: Vec<String>,
     },
-    /// Fields that must be there. No chain is asked for them.
+    /// Required fields are missing. They are never fetched from the chain.
     #[error("{} missing, and no chain is asked for {}", are(fields), it(fields))]
     Missing {
         /// Their names, and where there is a choice, what to choose from.
@@ -35,9 +35,9 @@ pub enum BadTransactionRequest {
     /// Two names of one field, with different values.
     #[error("`{first}` and `{second}` are two names of one field, and differ")]
     Differ {
-        /// A name.
+        /// The first name.
         first: String,
-        /// Another.
+        /// The second name.
         second: String,
     },
     /// One field twice, with different values.
@@ -46,15 +46,15 @@ pub enum BadTransactionRequest {
         /// The field.
         field: String,
     },
-    /// A chain by its name.
+    /// The chain is identified by an unknown name instead of its id.
     #[error("`{field}` is {given}; name the chain by its id, as `chainId`, and leave its name out")]
     ChainName {
         /// The field.
         field: String,
-        /// What was given.
+        /// The supplied value.
         given: String,
     },
-    /// No number.
+    /// The value is not a valid number.
     #[error(
         "`{field}` is {given}; it must be a whole number{}, or a string such as \"1000\" or \"0x3e8\"",
         unit(field)
@@ -62,10 +62,10 @@ pub enum BadTransactionRequest {
     Number {
         /// The field.
         field: String,
-        /// What was given.
+        /// The supplied value.
         given: String,
     },
-    /// A number with fewer digits than it had.
+    /// The number may have lost digits to floating-point rounding.
     #[error(
         "`{field}` is {given}, a number that programs round; it must be a whole number{} with all of its digits, in quotes",
         unit(field)
@@ -73,29 +73,29 @@ pub enum BadTransactionRequest {
     Rounded {
         /// The field.
         field: String,
-        /// What was given.
+        /// The supplied value.
         given: String,
     },
-    /// A number that the field does not take.
+    /// The number is too large for the field.
     #[error("`{field}` is too large")]
     TooLarge {
         /// The field.
         field: String,
     },
-    /// No bytes.
+    /// The value is not valid hex.
     #[error("`{field}` is not hex: {what}")]
     Hex {
         /// The field.
         field: String,
-        /// What is wrong with it.
+        /// A description of the error.
         what: String,
     },
-    /// No address.
+    /// The value is not a valid address.
     #[error("`{field}`: {source}")]
     Address {
         /// The field.
         field: String,
-        /// Why not.
+        /// The parse error.
         source: ChainError,
     },
     /// Not a list of accounts and storage keys.
@@ -106,13 +106,13 @@ pub enum BadTransactionRequest {
         /// The field.
         field: String,
     },
-    /// A transaction that uses no gas.
+    /// The gas limit is zero.
     #[error("`{field}` is 0, and no transaction runs without gas; ask the chain for an estimate")]
     Gas {
         /// The field.
         field: String,
     },
-    /// The tip is a part of the fee.
+    /// The tip exceeds the total fee that it is part of.
     #[error("`maxPriorityFeePerGas` is more than `maxFeePerGas`; the tip is a part of the fee, no chain takes more")]
     Tip,
     /// A type that is never signed.
@@ -127,7 +127,7 @@ pub enum BadTransactionRequest {
         /// The field.
         field: String,
     },
-    /// A field of another type.
+    /// The field belongs to a different transaction type.
     #[error(
         "`{field}` does not fit the other fees or `type`: a transaction of type 2 has `maxFeePerGas` and \
          `maxPriorityFeePerGas`, one of types 0 and 1 `gasPrice`, and one of type 0 no `accessList`"
@@ -136,24 +136,24 @@ pub enum BadTransactionRequest {
         /// The field.
         field: String,
     },
-    /// Signed by somebody.
+    /// The transaction is already signed.
     #[error("the transaction is signed already (`{field}`); to have it signed by this key, leave the signature out")]
     Signed {
         /// The field that shows it.
         field: String,
     },
-    /// The hash of something else.
+    /// The supplied hash does not match the transaction.
     #[error("`{field}` is not the hash of this transaction; leave it out")]
     Hash {
         /// The field.
         field: String,
     },
-    /// All that is wrong.
+    /// Several errors together.
     #[error("{}", sentences(.0))]
     Several(Vec<Self>),
 }
 
-/// Whether they are one thing; the fees are several.
+/// Whether the list takes a singular verb. The entry for the fees is plural.
 fn is_one(fields: &[String]) -> bool {
     matches!(fields, [only] if only.starts_with('`'))
 }

@@ -1,4 +1,4 @@
-//! The members of a transaction's JSON, each under any of its names, and all that is wrong with them.
+//! Reads the members of a JSON transaction under any of their aliases, and collects all errors.
 
 use super::bad::BadTransactionRequest as Bad;
 use crate::json::{OtherDocument, same_name};
@@ -7,8 +7,8 @@ use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::Value;
 use std::fmt;
 
-/// Members in the order of the text, the same name twice if it is there twice: a reader that keeps the last one would
-/// sign what nobody has looked at.
+/// The members in source order, including duplicates. A parser that kept only the last duplicate could sign a value
+/// that nobody has reviewed.
 pub(super) struct Object(pub(super) Vec<(String, Value)>);
 
 impl<'de> Deserialize<'de> for Object {
@@ -36,9 +36,9 @@ impl<'de> Deserialize<'de> for Object {
 /// The result of reading a field.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Field<T> {
-    /// It is not there.
+    /// The field is absent.
     Absent,
-    /// It is there and wrong, and that is noted.
+    /// The field is invalid, and the error has been recorded.
     Wrong,
     /// Its value, and the name that it has.
     Is(String, T),
@@ -52,7 +52,7 @@ impl<T> Field<T> {
         }
     }
 
-    /// The name, where it is there.
+    /// Returns the name as written, if the field is present and valid.
     pub(super) fn name(&self) -> Option<&str> {
         match self {
             Self::Is(name, _) => Some(name),
@@ -65,7 +65,7 @@ impl<T> Field<T> {
     }
 }
 
-/// Reads fields, and notes what is wrong.
+/// Reads fields and records errors.
 pub(super) struct Members {
     left: Vec<(String, Value)>,
     wrong: Vec<Bad>,
@@ -79,8 +79,7 @@ impl Members {
         Self { left, wrong: Vec::new(), missing: Vec::new() }
     }
 
-    /// The kind of document, if it is another than a transaction. The Safe SDK has the fields of its transactions
-    /// within `data`.
+    /// Returns the kind of document if it is not a transaction. The Safe SDK nests its transaction fields in `data`.
     pub(super) fn other(&self) -> Option<OtherDocument> {
         let inner = self.left.iter().filter(|(name, _)| name == "data").filter_map(|(_, value)| value.as_object());
         let inner = inner.flat_map(|fields| fields.keys());
@@ -98,7 +97,7 @@ impl Members {
         self.left.retain(|(name, value)| !is_such(name, value));
     }
 
-    /// The field that has any of these names. Two that are there must say the same.
+    /// Takes the field with any of these names. If it occurs more than once, the values must be equal.
     pub(super) fn take<T: PartialEq>(
         &mut self,
         names: &[&str],
@@ -143,7 +142,7 @@ impl Members {
         self.wrong.push(wrong);
     }
 
-    /// All that is wrong, together, if anything is.
+    /// Returns all recorded errors together, if there are any.
     pub(super) fn finish(mut self) -> Result<(), Bad> {
         let is_transaction = |value: &Value| value.get("to").is_some() || value.get("nonce").is_some();
         if let Some((field, _)) = self.left.iter().find(|(_, value)| is_transaction(value)) {

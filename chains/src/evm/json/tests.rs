@@ -34,7 +34,7 @@ fn missing(fields: &[&str]) -> Bad {
     Bad::Missing { fields: fields.iter().map(|field| format!("`{field}`")).collect() }
 }
 
-/// What it is as a node reads it.
+/// Returns the unsigned payload that a node would receive, in hex.
 fn payload(text: &str) -> String {
     let request = TransactionRequest::from_json(text, None).unwrap_or_else(|e| panic!("{e}: {text}"));
     hex::encode(evm_unsigned(&request.fields))
@@ -124,7 +124,7 @@ fn a_whole_number_may_have_a_point_as_far_as_it_is_exact() {
     ] {
         assert_eq!(payload(&value_text("value", given)), payload(&value_text("value", digits)), "{given}");
     }
-    // Of a number that was rounded nobody knows the last digits.
+    // The last digits of a rounded number are unknown.
     for given in ["1.2345678901234567e+19", "1e+23", "10000000000000000001.0", "\"1e3\""] {
         let wrong = TransactionRequest::from_json(&value_text("value", given), None).unwrap_err();
         let said = wrong.to_string();
@@ -181,7 +181,7 @@ fn a_chain_s_name_is_read_where_it_is_known_and_never_passed_over() {
     }
     let said = named("polygon", 1.into()).unwrap_err().to_string();
     assert_eq!(said, "`chain` is \"polygon\"; name the chain by its id, as `chainId`, and leave its name out");
-    // What web3.js sends to Polygon.
+    // The fields that web3.js sends for Polygon.
     let mut tx = value();
     (tx["chain"], tx["hardfork"], tx["chainId"], tx["networkId"]) =
         ("mainnet".into(), "merge".into(), "0x89".into(), "0x89".into());

@@ -9,14 +9,14 @@ use alloy_primitives::{U256, hex};
 use serde_json::{Map, Value};
 use std::borrow::Cow;
 
-/// The end that ox gives a `BigInt` in JSON, and the one that JavaScript itself shows it with.
+/// `BigInt` suffixes: the one that ox writes in JSON, and JavaScript's own.
 const BIGINT_ENDS: [&str; 2] = ["#__bigint", "n"];
 
-/// Where objects have the number that they stand for: ethers 5 writes `{"type":"BigNumber","hex":"0x1"}`, ethers 4
-/// `{"_hex":"0x1"}`, and functions for `JSON.stringify` such as wagmi's `{"__type":"bigint","value":"1"}`.
+/// Members that hold the number in big-integer wrapper objects. ethers 5 writes `{"type":"BigNumber","hex":"0x1"}`,
+/// ethers 4 `{"_hex":"0x1"}`, and `JSON.stringify` replacers such as wagmi's `{"__type":"bigint","value":"1"}`.
 const BIGINT_MEMBERS: [&str; 6] = ["hex", "_hex", "value", "__value", BIGINT, "bigint"];
 
-/// What else is in such an object.
+/// Type markers that such an object may also contain.
 const BIGINT_MARKS: [&str; 4] = ["type", "__type", "_type", "_isBigNumber"];
 
 pub(super) fn number(field: &str, value: &Value) -> Result<U256, Bad> {
@@ -41,7 +41,7 @@ pub(super) fn number(field: &str, value: &Value) -> Result<U256, Bad> {
         return sized(digits, radix.into());
     }
     match whole(digits).filter(|_| radix == 10) {
-        // Only a number in JSON may be written so, and not a text.
+        // A point or exponent is allowed only in a JSON number, not in a string.
         Some(whole) if !value.is_string() && is_exact(&whole) => sized(&whole, 10),
         Some(_) => Err(rounded()),
         None => Err(bad()),
@@ -107,7 +107,7 @@ pub(super) fn chain_id(field: &str, value: &Value) -> Result<u64, Bad> {
     }
 }
 
-/// What `JSON.stringify` makes of a `Buffer` of Node.js: `{"type":"Buffer","data":[1,2]}`.
+/// Reads the `JSON.stringify` form of a Node.js `Buffer`: `{"type":"Buffer","data":[1,2]}`.
 fn buffer(value: &Value) -> Option<Vec<u8>> {
     let object = value.as_object().filter(|object| object.len() == 2)?;
     let bytes = object.get("data").filter(|_| object.get("type").is_some_and(|class| class == "Buffer"))?;
@@ -167,7 +167,7 @@ pub(super) fn access_list(field: &str, value: &Value, chain_id: Option<u64>) -> 
     }
 }
 
-/// Whether an unsigned transaction has this value in the place of a part of a signature.
+/// Whether the value is a placeholder for a signature component in an unsigned transaction.
 pub(super) fn is_nothing(value: &Value) -> bool {
     match value {
         Value::Null => true,

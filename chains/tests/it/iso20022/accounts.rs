@@ -1,4 +1,4 @@
-//! Accounts in payment files: one account has one name, whatever the file calls it.
+//! Account identifiers in payment files are normalised, however the file writes them.
 
 use super::{V3, V11, facts, fault, with};
 use tally_chains::decode_as;
@@ -44,7 +44,7 @@ fn one_account_has_one_name_however_the_file_names_it() {
         (clearing("USABA", "021000021"), "12345678"),
         (clearing("USABA", "21000021"), "0012345678"),
         (bic("CHASUS33") + &clearing("USABA", "021000021"), "1234-5678"),
-        // Of which system the number is, the bank's country and the number's length say.
+        // The clearing system is inferred from the bank's country and the number's length.
         (bic("CHASUS33") + "<ClrSysMmbId><MmbId>021000021</MmbId></ClrSysMmbId>", "1234.5678"),
     ] {
         assert_eq!(creditor(&bank, &number(id)), american, "{bank} {id}");
@@ -84,7 +84,7 @@ fn ibans_are_those_of_the_registry_and_the_fault_is_named() {
     );
 }
 
-/// Nodes of the release go by the names as written, and know no lengths.
+/// Edition 1 uses account identifiers as written and does not check IBAN lengths.
 #[test]
 fn edition_1_reads_accounts_as_the_release_did() {
     let read = |edition, file: &str| {

@@ -75,7 +75,7 @@ fn the_encoding_is_that_which_the_file_marks_and_its_own_bytes_are_signed() {
     let at = euro.windows(4).position(|w| w == b"Inkt").unwrap();
     euro.splice(at..at + 4, [0x80]);
     assert_eq!(read(&euro).blocks[0].transfers[0].creditor_name, "€ B.V.");
-    // Some readers see the sign there, others a control character.
+    // In ISO-8859-1, some parsers read this byte as the euro sign and others as a control character.
     let text = String::from_utf8_lossy(&euro).into_owned();
     assert!(text.contains("windows-1252"));
     let at = euro.windows(12).position(|w| w == b"windows-1252").unwrap();
@@ -109,7 +109,7 @@ fn ordinary_elements_of_the_standard_are_read() {
     ] {
         assert_eq!(facts(&with(V3, from, to)), before, "{to}");
     }
-    // Dollars out of an account in euros: the bank changes money, and the file is none the worse for it.
+    // The debtor account's currency may differ from that of the amounts, because the bank converts.
     let debtor = "<Ccy>EUR</Ccy>";
     assert_eq!(before.blocks[0].debtor_currency, Currency::parse("EUR"));
     let dollars = facts(&with(V3, debtor, "<Ccy>USD</Ccy>"));
@@ -124,7 +124,7 @@ fn ordinary_elements_of_the_standard_are_read() {
     assert_eq!(services("<SvcLvl><Cd>SDVA</Cd></SvcLvl>"), ("SDVA".into(), vec!["URGP".into()]));
 }
 
-/// What banks of one country have made of pain.001.
+/// National variants of pain.001.
 #[test]
 fn national_forms_are_read() {
     let space = "urn:iso:std:iso:20022:tech:xsd:pain.001.001.03";

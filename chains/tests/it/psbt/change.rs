@@ -1,4 +1,4 @@
-//! What counts as change, what as a payment, and what is refused.
+//! Classification of outputs as change, payment or invalid.
 
 use super::wallet::*;
 use bitcoin::ScriptBuf;
@@ -8,7 +8,7 @@ use tally_chains::bitcoin::{AddressType, PsbtFault};
 use tally_domain::Reason;
 use tally_domain::facts::Facts;
 
-/// What becomes of the second output of a PSBT.
+/// Returns the classification of a PSBT's second output.
 fn verdict(owner: &Owner, psbt: &bitcoin::Psbt) -> String {
     match owner.decode(&psbt.serialize()).map(|decoded| decoded.facts) {
         Ok(Facts::Spend(facts)) => facts.kept.first().map_or("paid".into(), |kept| kept.path.to_string()),
@@ -47,7 +47,7 @@ fn an_output_is_change_only_if_we_derive_its_script_where_the_wallet_looks() {
             let psbt = spending(vec![coin(own(&[0, 0])), coin(own(&[0, 1]))], change);
             assert_eq!(verdict(&owner, &psbt), expected, "{kind:?}");
         }
-        // A small coin that somebody has sent to a far address does not make that one a place for change.
+        // Spending a small coin that was sent to an unscanned address does not make that address valid for change.
         let far = own(&[77, 1_900_000_000]);
         assert_eq!(verdict(&owner, &spending(vec![coin(own(&[0, 0])), coin(far.clone())], far)), "lost");
     }

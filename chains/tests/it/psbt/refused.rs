@@ -1,4 +1,4 @@
-//! PSBTs that lie, are cut off, or could lose money: each with its fault and its reason.
+//! PSBTs that are forged, truncated or could lose money, each with its expected fault and error code.
 
 use super::wallet::*;
 use bitcoin::psbt::{Output, PsbtSighashType};
@@ -39,7 +39,8 @@ fn what_a_coin_is_worth_is_proven() {
     refused(|p| p.inputs[1].redeem_script = None, F::OtherScript, TxUnproven);
     refused(|p| p.inputs[0].witness_script = Some(vendor()), F::OtherScript, TxUnproven);
 
-    // The signature of a single SegWit input commits to all that is spent; an older one to nothing.
+    // The signature of a single SegWit input commits to the whole amount spent. A legacy signature commits to no
+    // amount.
     let owner = Owner::of(AddressType::P2wpkh);
     let [segwit, legacy] = [AddressType::P2wpkh, AddressType::P2pkh].map(|kind| {
         let mut psbt = owner.payment(&[kind]);
@@ -105,7 +106,7 @@ fn a_file_is_read_to_its_last_byte_and_no_further() {
     assert_eq!(with(1, &[0xf0], &vec![0; PSBT_MAX_BYTES]), F::TooLarge);
     assert_eq!(owner.fault(b"cHNidP8BAH"), F::Magic);
 
-    // Nothing is allocated by a number that the file states.
+    // No allocation is sized by a number read from the file.
     let mut maps = maps(&version_two(&psbt, 0));
     maps[0].iter_mut().find(|(key, _)| *key == [4]).unwrap().1 = vec![0xff, 0, 0, 0, 0, 16, 0, 0, 0];
     assert_eq!(owner.fault(&written(&maps)), F::TooManyInputs { count: 1 << 36 });

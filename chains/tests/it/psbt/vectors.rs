@@ -36,7 +36,7 @@ fn files_of_bip_174_and_bip_371_are_read_or_refused_as_they_say() {
     for (bip, counts) in [("bip174", [5, 5]), ("bip371", [10, 6])] {
         let [invalid, valid] = ["invalid", "valid"].map(|which| vectors[bip][which].as_array().unwrap());
         assert_eq!([invalid.len(), valid.len()], counts);
-        // Marking a PSBT reads all of it, and asks for no key.
+        // `replacing` parses the whole PSBT and needs no key.
         for psbt in invalid.iter().map(of_base64) {
             assert!(replacing(&psbt, &psbt).is_err(), "{}", hex::encode(psbt));
         }
@@ -72,7 +72,7 @@ fn lock_times_are_those_of_bip_370() {
     let mut psbt = owner.payment(&[AddressType::P2wpkh; 2]);
     psbt.unsigned_tx.input[0].sequence = bitcoin::Sequence::ZERO;
     for case in vectors()["bip370"].as_array().unwrap() {
-        // The vectors have no coins: their wishes go into a PSBT that has.
+        // The vectors have no coins, so their lock time requirements are copied into a PSBT that does.
         let (theirs, mut ours) = (maps(&of_base64(&case["psbt"])), maps(&version_two(&psbt, 0)));
         let inputs = theirs.iter().skip(1).take_while(|map| map.iter().any(|(key, _)| *key == [0x0e]));
         for (map, ours) in inputs.zip(&mut ours[1..]) {

@@ -27,7 +27,7 @@ pub struct Owner {
     pub scheme: Scheme,
     pub has_children: bool,
     pub account: Vec<u32>,
-    /// What the wallet writes before branch and index, if that is not the account.
+    /// The path that the wallet writes before the branch and index, if it differs from the account.
     pub origin: Option<Vec<u32>>,
 }
 
