@@ -45,23 +45,23 @@ pub fn envelopes_in(envelopes: Vec<v1::Envelope>) -> Vec<Envelope> {
     envelopes.into_iter().filter_map(|e| envelope_in(Some(e)).ok()).collect()
 }
 
-/// A statement from the wire; the caller checks its signatures.
+/// Converts a node's signed message from the wire. The caller verifies its signatures.
 pub fn statement_in(s: v1::Statement) -> Statement {
     let part = |e| envelope_in(e).ok();
     Statement { signed: part(s.signed), boot_cert: part(s.boot_cert) }
 }
 
-/// A statement on the wire.
+/// Converts a node's signed message to its wire form.
 pub fn statement_out(s: &Statement) -> v1::Statement {
     v1::Statement { signed: s.signed.as_ref().map(envelope_out), boot_cert: s.boot_cert.as_ref().map(envelope_out) }
 }
 
-/// A certificate from the wire; the caller checks it.
+/// Converts a quorum certificate from the wire. The caller verifies it.
 pub fn certificate_in(c: v1::Certificate) -> Certificate {
     Certificate { votes: c.votes.into_iter().map(statement_in).collect() }
 }
 
-/// A certificate on the wire.
+/// Converts a quorum certificate to its wire form.
 pub fn certificate_out(c: &Certificate) -> v1::Certificate {
     v1::Certificate { votes: c.votes.iter().map(statement_out).collect() }
 }
@@ -90,7 +90,7 @@ pub fn request_name(tenant: &str, request: &[u8]) -> Result<(Tenant, RequestId),
     Ok((tenant, request))
 }
 
-/// A PKCS#11 token's state as clients see it.
+/// The HSM's status as clients see it.
 pub fn hsm_out(s: HsmStatus) -> v1::HsmStatus {
     let latency = |l: Latency| v1::HsmLatency {
         operation: l.operation.into(),
@@ -126,7 +126,7 @@ pub fn hsm_out(s: HsmStatus) -> v1::HsmStatus {
 /// A signature's result as clients see it: the bytes that all nodes store, and its Ethereum form if it has one.
 ///
 /// # Errors
-/// [`prost::DecodeError`] when the bytes are no result.
+/// [`prost::DecodeError`] when the bytes are not a valid result.
 pub fn result_out(result: &[u8]) -> Result<v1::SignResponse, prost::DecodeError> {
     let mut signed: v1::SignResponse = prost::Message::decode(result)?;
     if let Some(signature) =

@@ -1,7 +1,8 @@
-//! Which bank accounts a bundle names, and which of them a payment may mean by another name.
+//! Indexes the bank accounts in a bundle, to find those that a payment may refer to by another identifier.
 //!
-//! From edition 2 on, facts, lists and limits write each account in one way ([`Account::by_one_name`]), and rules must
-//! too. That leaves names that cannot be compared, such as a number at a BIC and the same number at a clearing number.
+//! From edition 2 on, facts, lists and limits use one canonical form for each account ([`Account::by_one_name`]), and
+//! rules must too. Some identifiers still cannot be compared, such as an account number with a BIC and the same number
+//! with a clearing number.
 
 use crate::bundle::{Files, LIMITS, Limit, Listed, Lists, POLICY};
 use crate::decide::EXACT_FIELDS;
@@ -66,8 +67,8 @@ impl Accounts {
         Ok(named)
     }
 
-    /// Adds an account. Refuses an IBAN that no country has: no request has it, so the account that it should name
-    /// would be missed.
+    /// Adds an account. Rejects an IBAN that fits no country's format: no request can contain it, so the intended
+    /// account would never match.
     fn add(&mut self, files: &Files, file: &str, account: &Account) -> Result<(), BundleError> {
         let one = account.by_one_name();
         if let Some(want) = account.bad_clearing() {
@@ -87,8 +88,8 @@ impl Accounts {
         Ok(())
     }
 
-    /// The names under which rules are asked about an account: its own, and all in the bundle that may mean it. If the
-    /// bundle does not have its own name but one that certainly means it, that one takes its place.
+    /// Returns the identifiers for which the rules are evaluated: the account's own, and every possible alias in the
+    /// bundle. If the bundle lacks the account's own identifier but has a definite alias, the alias replaces it.
     pub(crate) fn names<'a>(&'a self, account: &'a Account) -> Vec<&'a Account> {
         let others = self.other_names(account).collect::<Vec<_>>();
         let is_named = self.by_ending.get(&account.ending()).is_some_and(|named| named.contains(account));
@@ -103,14 +104,14 @@ impl Accounts {
         account.banks(given).into_iter().chain(by_letters).collect()
     }
 
-    /// Other names in the bundle that may be of the same account.
+    /// Returns the other identifiers in the bundle that may refer to the same account.
     pub(crate) fn other_names<'a>(&'a self, account: &'a Account) -> impl Iterator<Item = &'a Account> {
         let alike = self.by_ending.get(&account.ending()).into_iter().flatten();
         alike.filter(move |other| *other != account && other.may_be(account))
     }
 }
 
-/// The error at the place where a file has `found`.
+/// Builds an error that points to the first occurrence of `found` in a file.
 fn error(files: &Files, file: &str, found: &str, problem: Problem) -> BundleError {
     let text = files.get(file).and_then(|bytes| std::str::from_utf8(bytes).ok()).unwrap_or_default();
     match text.find(found) {
@@ -119,7 +120,7 @@ fn error(files: &Files, file: &str, found: &str, problem: Problem) -> BundleErro
     }
 }
 
-/// Whether a rule asks about this field of a record.
+/// Whether a rule refers to this field of a record.
 fn asks(rule: &Value, record: &str, field: &str) -> bool {
     let attr = |of: &Value| of.get("attr").and_then(Value::as_str).map(str::to_owned);
     let is_it = attr(rule).as_deref() == Some(field)

@@ -30,7 +30,7 @@ pub(crate) fn ten_thousandths(amount: &Amount, decimals: u8) -> Option<i64> {
     i64::try_from(steps).ok()
 }
 
-/// The ten-thousandths of every text that Cedar reads as a `decimal`.
+/// Parses any text that Cedar accepts as a `decimal` into ten-thousandths.
 pub(crate) fn parse_decimal(text: &str) -> Option<i64> {
     let (whole, part) = text.split_once('.').filter(|(_, part)| part.len() <= PLACES.into())?;
     format!("{whole}{part:0<4}").parse().ok()
@@ -40,7 +40,7 @@ pub(crate) fn parse_decimal(text: &str) -> Option<i64> {
 /// other.
 pub(crate) const MORE_THAN_ANY: &str = "922337203685477.5807";
 
-/// Divides a big-endian number in place and gives the remainder.
+/// Divides a big-endian number by ten in place and returns the remainder.
 fn divide_by_ten(number: &mut [u8; 32]) -> u16 {
     number.iter_mut().fold(0, |carry, digit| {
         let n = carry * 256 + u16::from(*digit);

@@ -1,4 +1,4 @@
-//! Approvals of persons: which count for a request, and whether a rule has enough of them (S-2.2 step 13).
+//! Determines which approvals are valid for a request, and whether they satisfy a rule (S-2.2 step 13).
 
 use crate::bundle::{APPROVALS_MAX, Bundle, DAY_MS, Person, Quorum, missing};
 use crate::decide::Need;
@@ -9,25 +9,25 @@ use tally_domain::passkey::PersonKey;
 use tally_domain::time::CLOCK_TOLERANCE_MS;
 use tally_domain::{ClientId, Digest, Edition, PersonName, RequestId, Tenant, UnixMillis};
 
-/// Longest that an approval counts (S-2.2 step 4): a request that nobody has signed for in a day is asked for again.
+/// The maximum validity of an approval (S-2.2 step 4). A request that is still unsigned after a day needs new approval.
 pub const APPROVAL_VALIDITY_MAX_MS: u64 = DAY_MS;
 
-/// What is to be approved.
+/// The request to be approved.
 #[derive(Debug, Clone, Copy)]
 pub struct ApprovalSubject<'a> {
     /// Tenant of the request.
     pub tenant: &'a Tenant,
     /// The request.
     pub request_id: RequestId,
-    /// The client that asks. Persons who operate it do not approve.
+    /// The requesting client. Approvers who operate it cannot approve.
     pub client: &'a ClientId,
     /// Digest of the client's intent.
     pub intent_digest: Digest,
-    /// Digest of what this node shows of it, from [`crate::shown`].
+    /// Digest of the summary that this node displays to approvers, from [`crate::shown`].
     pub summary_digest: Digest,
 }
 
-/// The persons who have approved a request, and those who have rejected it. Only checked statements get in.
+/// The approvers who have approved a request, and those who have rejected it. Only verified decisions are included.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Approvals {
     approved: BTreeSet<PersonName>,
@@ -37,34 +37,34 @@ pub struct Approvals {
 /// Why an approval does not count.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum VoidApproval {
-    /// Not an approval, or not signed by the person.
+    /// The message is not a valid approval, or the approver did not sign it.
     #[error(transparent)]
     Bad(#[from] BadApproval),
-    /// The person is not in `groups.toml`.
+    /// The approver is not in `groups.toml`.
     #[error("the person is not in groups.toml of the active bundle")]
     UnknownPerson,
-    /// The person operates the client that asks.
+    /// The approver operates the requesting client.
     #[error("the person operates the client that asks; somebody else must approve")]
     Initiator,
     /// For another cluster, tenant or request.
     #[error("the approval is for another request")]
     OtherRequest,
-    /// The request id is right, but the intent is another.
+    /// The request ID matches, but the intent differs.
     #[error("the approval is for another intent under this request id")]
     OtherIntent,
     /// The bundle has changed.
     #[error("the approval was given under another bundle; look at the request again and approve it again")]
     OtherBundle,
-    /// The person was shown something else.
+    /// The approver was shown a different summary.
     #[error("the person was shown something else than this node decodes; look at the request again")]
     OtherSummary,
-    /// Its time is over.
+    /// The approval has expired.
     #[error("the approval has expired; while the request waits it can be approved again")]
     Expired,
-    /// It would count for too long.
+    /// The validity period is too long.
     #[error("the approval is valid for longer than a day; sign one for less")]
     TooLong,
-    /// A rejection says why under a bundle of edition 1.
+    /// A rejection includes a reason, which edition 1 does not allow.
     #[error("a rejection can say why from edition 2 on; reject without a reason")]
     Reason,
 }
@@ -75,7 +75,8 @@ impl Approvals {
         Self::default()
     }
 
-    /// Those of `envelopes` that count. Void ones change nothing; with more than [`APPROVALS_MAX`] none counts.
+    /// Collects the valid decisions in `envelopes` and ignores the rest. With more than [`APPROVALS_MAX`] envelopes,
+    /// all are ignored.
     pub fn collect(bundle: &Bundle, subject: &ApprovalSubject<'_>, envelopes: &[Envelope], now: UnixMillis) -> Self {
         let mut approvals = Self::none();
         let looked_at = if envelopes.len() > APPROVALS_MAX { &[] } else { envelopes };
@@ -88,18 +89,18 @@ impl Approvals {
         approvals
     }
 
-    /// As if these persons had signed: for trying out what a bundle decides, never for deciding.
+    /// Assumes that these approvers have signed. Use it only to test a bundle, never for a real decision.
     pub fn supposed(approved: BTreeSet<PersonName>, rejected: BTreeSet<PersonName>) -> Self {
         Self { approved, rejected }
     }
 
-    /// What is missing until all of `quorums` are met.
+    /// Returns the approvals that are still needed to satisfy all of `quorums`.
     pub(crate) fn missing(&self, bundle: &Bundle, client: &ClientId, quorums: &[Quorum]) -> Vec<Quorum> {
         let approved = self.approved.iter().filter(|person| !operates(bundle, person, client)).collect();
         missing(quorums, &bundle.groups, &approved)
     }
 
-    /// The persons who have rejected the request, of those whom `quorums` ask.
+    /// Returns the members of the groups in `quorums` who have rejected the request.
     pub(crate) fn rejected_by<'a>(&'a self, bundle: &Bundle, quorums: &[Quorum]) -> BTreeSet<&'a PersonName> {
         let asked = |person: &PersonName| {
             quorums.iter().any(|q| bundle.groups.group(&q.group).is_some_and(|persons| persons.contains(person)))
@@ -108,8 +109,8 @@ impl Approvals {
     }
 }
 
-/// Checks one approval: by whom, for what, under which bundle, until when. A rejection is final: a new bundle, another
-/// display or time do not lift it.
+/// Verifies an approval's signer, request, bundle and expiry. A rejection is final: it survives a new bundle, a changed
+/// summary and its own expiry.
 ///
 /// # Errors
 /// [`VoidApproval`].
@@ -164,14 +165,13 @@ fn still_counts(
 }
 
 impl Bundle {
-    /// Whether any path of these needs asks a person.
+    /// Whether any approval path in `needs` includes this approver.
     pub fn asks(&self, needs: &[Need], person: &PersonName) -> bool {
         let quorums = needs.iter().flat_map(|need| &need.paths).flat_map(|path| &path.needed);
         quorums.into_iter().any(|q| self.groups.group(&q.group).is_some_and(|persons| persons.contains(person)))
     }
 
-    /// Whether the approvals of these persons are enough for the rule that permitted a client's request. Several rules
-    /// are joined by `,`.
+    /// Whether these approvers satisfy the rule that permitted a client's request. Several rule IDs are joined by `,`.
     pub fn enough(&self, rule: &str, client: &ClientId, persons: &BTreeSet<PersonName>) -> bool {
         let approvals = Approvals { approved: persons.clone(), rejected: BTreeSet::new() };
         rule.split(',').all(|id| {
@@ -180,18 +180,18 @@ impl Bundle {
         })
     }
 
-    /// A person's keys and passkeys.
+    /// An approver's keys and passkeys.
     pub fn keys_of(&self, person: &PersonName) -> Option<Vec<PersonKey>> {
         self.groups.person(person).map(Person::all_keys)
     }
 
-    /// The persons whom these needs ask, with their keys in files, but without those who operate the client.
+    /// Returns the eligible approvers for `needs` with their file-based keys. Excludes those who operate the client.
     pub fn approvers(&self, needs: &[Need], client: &ClientId) -> Vec<(PersonName, Vec<VerifyingKey>)> {
         let asked = self.groups.persons().filter(|(name, p)| self.asks(needs, name) && !p.clients.contains(client));
         asked.map(|(name, person)| (name.clone(), person.keys.clone())).collect()
     }
 
-    /// The persons who operate a client, with their keys: they do not decide about its requests.
+    /// Returns the approvers who operate a client, with their keys. They cannot approve or reject its requests.
     pub fn operators(&self, client: &ClientId) -> Vec<(PersonName, Vec<VerifyingKey>)> {
         let operators = self.groups.persons().filter(|(_, person)| person.clients.contains(client));
         operators.map(|(name, person)| (name.clone(), person.keys.clone())).collect()

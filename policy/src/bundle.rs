@@ -60,16 +60,18 @@ use tally_domain::facts::{Allowance, Amount, AssetRef};
 use tally_domain::roster::Roster;
 use tally_domain::{Digest, Edition, KeyName, LimitId};
 
-/// The zero address, of which nobody has the key, as facts write it.
+/// The zero address in the form that facts use. Nobody has its key.
 const ZERO_ADDRESS: &str = "0x0000000000000000000000000000000000000000";
 
 /// Files by their paths in the bundle, with `/`.
 pub type Files = BTreeMap<String, Vec<u8>>;
 
-/// Largest bundle, all files together: a person reads the rules, and a list of 90,000 addresses still fits.
+/// The maximum total size of a bundle's files. A human has to read the rules, and a list of 90,000 addresses still
+/// fits.
 pub const BUNDLE_MAX_BYTES: usize = 4 * 1024 * 1024;
 
-/// Most files of a bundle: ten, and a list or a file of cases each for more purposes than anyone can review.
+/// The maximum number of files in a bundle: the ten standard files, plus more lists and test case files than anyone can
+/// review.
 pub const FILES_MAX: usize = 256;
 
 pub(crate) const POLICY: &str = "policy.cedar";
@@ -107,12 +109,12 @@ pub struct Bundle {
     doubts: Vec<BundleError>,
 }
 
-/// What is in a bundle, for people.
+/// A human-readable overview of a bundle.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Summary {
     /// Version of `bundle.toml`.
     pub version: u64,
-    /// Digest over all that it says.
+    /// Digest of the whole bundle.
     pub digest: Digest,
     /// Ids of permits, in the order of the file.
     pub permits: Vec<String>,
@@ -122,13 +124,13 @@ pub struct Summary {
     pub lists: BTreeMap<String, usize>,
     /// `symbol on chain` of each asset.
     pub assets: Vec<String>,
-    /// Name of each contract whose ABI it has, and how many of its functions rules can speak about.
+    /// The name of each contract that has an ABI, and the number of its functions that rules can refer to.
     pub contracts: BTreeMap<String, usize>,
     /// Ids of limits, in the order of the file.
     pub limits: Vec<String>,
-    /// Name of each group of persons who approve, and how many they are.
+    /// The name and size of each approver group.
     pub groups: BTreeMap<String, usize>,
-    /// Names of the sources whose statements rules may read.
+    /// Names of the risk providers whose attestations rules may read.
     pub sources: Vec<String>,
     /// How many nodes take part.
     pub nodes: usize,
@@ -139,8 +141,8 @@ pub struct Summary {
 }
 
 impl Bundle {
-    /// Loads the files of a bundle, given as relative path (with `/`) and content, without any signature: for
-    /// development, and for the author's desk. Only what is understood and enforced in full is loaded.
+    /// Loads an unsigned bundle, for development and policy authoring. Each file is given as a relative path (with `/`)
+    /// and its content. Loading fails unless everything in the bundle is understood and fully enforced.
     ///
     /// # Errors
     /// [`BundleError`] with file, line, column and what to do.
@@ -148,8 +150,8 @@ impl Bundle {
         content::load(files, None)
     }
 
-    /// The same bundle at any time, for asking what its rules say and not for deciding: a draft is not valid yet, and
-    /// may be asked about requests of the past.
+    /// Removes the validity period, for testing the rules and not for real decisions. A draft is not valid yet, and may
+    /// be evaluated against past requests.
     #[must_use]
     pub fn timeless(mut self) -> Self {
         self.header.validity = None;
@@ -161,22 +163,23 @@ impl Bundle {
         self.digest
     }
 
-    /// Its number; nodes never go back to a lower one.
+    /// The version number. Nodes never go back to a lower one.
     pub fn version(&self) -> u64 {
         self.header.version
     }
 
-    /// The edition, which says how content is read, charged and shown while this bundle decides.
+    /// The edition, which fixes how content is decoded, charged to limits and displayed while this bundle is active.
     pub fn edition(&self) -> Edition {
         self.edition
     }
 
-    /// What the bundle says and its author can hardly mean. From edition 2 on, certain mistakes are errors instead.
+    /// Warnings about content that the author is unlikely to intend. From edition 2 on, definite mistakes are errors
+    /// instead.
     pub fn doubts(&self) -> &[BundleError] {
         &self.doubts
     }
 
-    /// The header: what the bundle says of itself.
+    /// The header, which holds the bundle's metadata.
     pub fn header(&self) -> &Header {
         &self.header
     }
@@ -196,7 +199,8 @@ impl Bundle {
         self.networks.of(key.as_str()).map(|own| own.chain.as_str())
     }
 
-    /// Whether the bundle has limits. If so, a certificate can need more votes than those of the signers.
+    /// Whether the bundle has velocity limits. If so, a quorum certificate can need more votes than those of the
+    /// signers.
     pub fn has_limits(&self) -> bool {
         !self.limits.is_empty()
     }
@@ -212,8 +216,8 @@ impl Bundle {
         Some(if self.revokes(chain, allowance) { Counted { amount: Amount::from(0), ..counted } } else { counted })
     }
 
-    /// Whether an allowance for one piece is taken back (ERC-721, `approve`: "The zero address indicates there is no
-    /// approved address"). Edition 1 counted this as an allowance for the zero address.
+    /// Whether this revokes the allowance for one NFT (ERC-721, `approve`: "The zero address indicates there is no
+    /// approved address"). Edition 1 counts it as an allowance for the zero address.
     pub(crate) fn revokes(&self, chain: &str, allowance: &Allowance) -> bool {
         self.edition() >= Edition::Two
             && allowance.spender == ZERO_ADDRESS
@@ -236,12 +240,12 @@ impl Bundle {
         self.rules.list()
     }
 
-    /// What its rules can speak about, as a Cedar schema: [`SCHEMA`](crate::SCHEMA), and the functions of its contracts.
+    /// The Cedar schema for this bundle's rules: [`SCHEMA`](crate::SCHEMA) plus the functions of its contracts.
     pub fn schema(&self) -> &str {
         &self.vocabulary.text
     }
 
-    /// What is in it, for people.
+    /// Returns a human-readable overview.
     pub fn summary(&self) -> Summary {
         let ids = |wanted| self.rules().filter(|(_, e)| *e == wanted).map(|(id, _)| id.to_owned()).collect();
         Summary {

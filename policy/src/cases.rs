@@ -1,4 +1,5 @@
-//! `tests/*.case.toml`: what a bundle's author expects it to decide. Nodes carry them and do not read them.
+//! `tests/*.case.toml`: test cases with the decisions that a bundle's author expects. Nodes store these files but do
+//! not read them.
 
 mod mutate;
 mod read;
@@ -19,7 +20,7 @@ use tally_domain::key::end::{KeyEnd, KeyFacts, KeyShape};
 use tally_domain::source::SourceStatement;
 use tally_domain::{ClientId, KeyName, Reason, UnixMillis};
 
-/// A request that is made up, and the decision that its author expects.
+/// A hypothetical request, and the decision that its author expects.
 pub struct Case {
     file: String,
     name: String,
@@ -39,7 +40,7 @@ enum Asked {
     ChangeShares(ChangeFacts),
 }
 
-/// The expected decision. What is not given may be anything.
+/// The expected decision. Fields that are not set match anything.
 struct Expected {
     verdict: &'static str,
     rule: Option<String>,
@@ -57,11 +58,11 @@ const NEEDS_APPROVAL: &str = "needs approval";
 pub struct CaseReport {
     /// The file.
     pub file: String,
-    /// The case.
+    /// The name of the case.
     pub name: String,
-    /// What was decided, in words.
+    /// The actual decision, as text.
     pub found: String,
-    /// What was expected, in words; none if that is what was found.
+    /// The expected decision, as text. `None` if the case passed.
     pub wrong: Option<String>,
 }
 

@@ -1,4 +1,4 @@
-//! What a request takes of each limit that matches it, exactly.
+//! Computes the exact amount that a request is charged on each matching velocity limit.
 
 use crate::bundle::{Bundle, By, CALLS, Counted, Limit, Listed, Most, Scope};
 use crate::decide::{DecisionRequest, PolicyAction};
@@ -11,10 +11,10 @@ use tally_domain::facts::{
 use tally_domain::ports::store::NamedLine;
 use tally_domain::{Account, Action, Charge, Digest, Edition, LimitId, LineId};
 
-/// Why a limit never allows a request, however much of the limit is left.
+/// Why a limit can never allow a request, regardless of its remaining budget.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum OverLimit {
-    /// More than the limit.
+    /// The amount exceeds the limit's whole budget.
     #[error("the request takes more than limit `{limit}` ever allows")]
     Amount {
         /// The limit.
@@ -28,10 +28,10 @@ pub enum OverLimit {
         /// The limit.
         limit: LimitId,
     },
-    /// The request counts against too many lines at once.
+    /// The request counts against too many limit buckets.
     #[error("the request takes of more than {} lines of limits at once; split it (at limit `{limit}`)", LINES_MAX)]
     Lines {
-        /// The limit at which it was too much.
+        /// The limit at which the maximum number of buckets was exceeded.
         limit: LimitId,
     },
 }
@@ -45,12 +45,15 @@ impl OverLimit {
     }
 }
 
-/// What a request takes of every limit that matches it, whichever rule permits it; in the order of the lines.
+/// Returns a request's charge on every matching limit, regardless of the rule that permits it. The charges are sorted
+/// by limit bucket.
 ///
-/// An allowance takes the amount that it permits. One without a limit takes more than any amount, and one of zero takes
-/// nothing. A limit with `count` counts movements, transfers, raw digests and requests that move nothing; a stream of
-/// cards counts as many cards as it may have. On Bitcoin and Solana the fee counts too, in limits of amounts that are not
-/// by payee. On EVM chains it does not: rules bound it.
+/// An allowance is charged the amount that it permits. An unlimited allowance exceeds any amount, and a zero allowance
+/// is charged nothing. A limit with `count` counts movements, transfers, raw digests and requests that move nothing. A
+/// stream of cards counts as the maximum number of cards that it may contain.
+///
+/// On Bitcoin and Solana the fee is also charged, on amount limits that are not per payee. On EVM chains the fee is not
+/// charged, and rules bound it instead.
 ///
 /// Content that may move value without showing it (opaque transactions, calls of contracts, raw digests, typed data
 /// that is not understood, assets that `assets.toml` does not name) matches every asset, destination and list, and has
@@ -121,12 +124,12 @@ fn moves<'a>(bundle: &'a Bundle, action: PolicyAction<'a>) -> Vec<Moves<'a>> {
         }
         PolicyAction::Wrap(facts) => one(facts.kind.as_str(), What::Nothing),
         PolicyAction::Token(facts) => match facts.action {
-            // These tell no card number, and no limit may keep a token from being stopped or destroyed.
+            // These disclose no card number, and no limit may prevent a card token from being suspended or deleted.
             Action::ShowToken | Action::SuspendToken | Action::ResumeToken | Action::DeleteToken => Vec::new(),
             _ => one(facts.rule_action(), What::Cards(facts.rows)),
         },
-        // Limits bound the use of keys. Rules alone say who may make, end or freeze a key, and a freeze must not wait until
-        // a window has passed.
+        // Limits bound the use of keys. Only rules govern creating, retiring, destroying or freezing a key, and a
+        // freeze must not have to wait for a window to pass.
         PolicyAction::CreateKey(_)
         | PolicyAction::CreateHsmKey(_)
         | PolicyAction::EndKey(..)
@@ -140,8 +143,8 @@ fn moves<'a>(bundle: &'a Bundle, action: PolicyAction<'a>) -> Vec<Moves<'a>> {
     }
 }
 
-/// The movements of an opaque transaction. What a call moves is not known, even if its arguments are read; what is sent
-/// along with it is known.
+/// Returns the movements of an opaque transaction. The value that a contract call moves is unknown even if its
+/// arguments are decoded. The native coin sent with the call is known.
 fn unread<'a>(bundle: &'a Bundle, opaque: &'a OpaqueFacts) -> Vec<Moves<'a>> {
     let (to, anything) = (&opaque.to, What::Anything { to: &opaque.to });
     let Some(Ok(call)) = bundle.contracts.read(opaque) else {
@@ -154,7 +157,7 @@ fn unread<'a>(bundle: &'a Bundle, opaque: &'a OpaqueFacts) -> Vec<Moves<'a>> {
     moves
 }
 
-/// What leaves by a transaction of Bitcoin or Solana. One that pays nobody counts as one request.
+/// Returns the outflows of a Bitcoin or Solana transaction. A transaction that pays nobody counts as one request.
 fn spent<'a>(bundle: &'a Bundle, spend: &'a SpendFacts) -> Vec<Moves<'a>> {
     let counted = |asset, units: u64| bundle.assets.counted(spend.network.chain(), asset, u128::from(units).into());
     let paid = spend
@@ -170,9 +173,12 @@ fn spent<'a>(bundle: &'a Bundle, spend: &'a SpendFacts) -> Vec<Moves<'a>> {
     paid.chain(spend.payouts.is_empty().then_some(Moves { action: "sign", what: What::Nothing })).chain([fee]).collect()
 }
 
-/// The digest of what can happen only once, if the content itself ensures that: the spending of a coin of Bitcoin, a
-/// payment that a token makes upon an authorization (EIP-3009), or a permit that it takes. `None` for a contract that the
-/// bundle does not know, because it may ignore the nonce; and for Solana (docs/adr/0024).
+/// Returns a digest that identifies the content's effect, if the content itself guarantees that the effect happens at
+/// most once. This holds for spending a Bitcoin output, for an EIP-3009 payment authorization, and for an ERC-20
+/// permit.
+///
+/// Returns `None` for a contract that the bundle does not list, because it may ignore the nonce. Also returns `None`
+/// for Solana (docs/adr/0024).
 pub fn happens_once(bundle: &Bundle, facts: &Facts) -> Option<Digest> {
     if let Facts::Spend(SpendFacts { network, terms: SpendTerms::Bitcoin { anchor, .. }, .. }) = facts {
         return Some(spent_coin(network.chain(), anchor));
@@ -199,7 +205,7 @@ fn typed_data<'a>(bundle: &'a Bundle, typed: &'a TypedDataFacts) -> Vec<Moves<'a
     let is_token = || bundle.assets.find(&typed.chain, &AssetRef::Contract(contract.into())).is_some();
     match typed.authorization.as_deref() {
         Some(Authorization::Transfer { movement, .. }) => vec![moved(bundle, &typed.chain, movement)],
-        // Only a known token certainly takes these words for a cancellation.
+        // Only a known ERC-20 token is certain to treat this message as a cancellation.
         Some(Authorization::Cancelled) if is_token() => vec![Moves { action, what: What::Nothing }],
         _ if typed.allowances.is_empty() => vec![Moves { action, what: What::Anything { to: contract } }],
         _ => typed.allowances.iter().map(|allowance| allowed(bundle, &typed.chain, allowance)).collect(),
@@ -216,7 +222,7 @@ fn transaction<'a>(bundle: &'a Bundle, tx: &'a TransactionFacts) -> Vec<Moves<'a
     moved.chain(tx.allowances.iter().map(|allowance| allowed(bundle, &tx.chain, allowance))).collect()
 }
 
-/// What an allowance moves. It counts as a payment to the spender.
+/// Returns the movement for an allowance, which counts as a payment to the spender.
 fn allowed<'a>(bundle: &'a Bundle, chain: &str, allowance: &'a Allowance) -> Moves<'a> {
     let spender = &allowance.spender;
     let contract = allowance.asset.contract().unwrap_or(spender);
@@ -278,7 +284,7 @@ fn is_listed(bundle: &Bundle, list: &str, to: &str) -> bool {
     bundle.lists.get(list).is_none_or(|entries| entry.is_some_and(|entry| entries.contains(&entry)))
 }
 
-/// How much one movement takes of a limit that matches it.
+/// Returns one movement's charge on a matching limit.
 fn taken(limit: &Limit, moves: &Moves<'_>) -> Result<u128, OverLimit> {
     match (limit.most, &moves.what) {
         (Most::Count(_), What::Cards(cards)) => Ok((*cards).into()),
@@ -292,7 +298,7 @@ fn taken(limit: &Limit, moves: &Moves<'_>) -> Result<u128, OverLimit> {
     }
 }
 
-/// The amount in the units of a limit, which has at least as many decimals; none when it is more than can be counted.
+/// Converts an amount to a limit's units, which have at least as many decimals. Returns `None` on overflow.
 fn in_units(amount: Amount, decimals: u8, counted: u8) -> Option<u128> {
     let (high, low) = amount.0.split_last_chunk::<16>()?;
     let units = high.iter().all(|b| *b == 0).then(|| u128::from_be_bytes(*low))?;
@@ -302,7 +308,7 @@ fn in_units(amount: Amount, decimals: u8, counted: u8) -> Option<u128> {
     10u128.checked_pow(u32::from(counted.checked_sub(decimals)?))?.checked_mul(units)
 }
 
-/// The names of the lines against which a request counts.
+/// Returns the names of the limit buckets that a request counts against.
 pub fn lines(bundle: &Bundle, request: &DecisionRequest<'_>) -> Vec<NamedLine> {
     let moves = moves(bundle, request.action);
     let mut lines = BTreeMap::new();

@@ -1,4 +1,4 @@
-//! The decision. Default deny, `forbid` wins, and whatever cannot be evaluated denies.
+//! The policy decision. The default is to deny, a `forbid` overrides any permit, and an evaluation error denies.
 
 mod allowance;
 mod call;
@@ -33,33 +33,35 @@ use tally_domain::{
     Reason, Scope, UnixMillis, WrapFacts,
 };
 
-/// Most near misses that a denial names: they go into an error's metadata, of which gRPC takes 8 KiB.
+/// The maximum number of near misses in a denial. They go into the error's metadata, which gRPC limits to 8 KiB.
 pub const NEAR_MISSES_MAX: usize = 16;
 
-/// Whether it may be done. Never an error: what cannot be decided is denied.
+/// The outcome of a policy decision. There is no error case: a request that cannot be decided is denied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[expect(clippy::large_enum_variant, reason = "a request has one, and nobody keeps many")]
 pub enum Decision {
-    /// It may.
+    /// The request is permitted.
     Permit {
-        /// The rule that permits it; with several movements or transfers, each one's rule where they differ, joined by `,`.
+        /// The rule that permits it. If several movements or transfers are permitted by different rules, their IDs are
+        /// joined by `,`.
         rule: String,
     },
-    /// It may not.
+    /// The request is denied.
     Deny(Denied),
-    /// It may once persons have approved it: for each of these needs, one of its paths must be complete. With several
-    /// movements or transfers there can be several needs.
+    /// The request is pending approval. For each need, one of its paths must be complete. A request with several
+    /// movements or transfers can have several needs.
     NeedsApproval(Vec<Need>),
 }
 
 /// Why a request is denied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Denied {
-    /// [`Reason::TxOpaque`] when the transaction was not understood and no rule permits that, [`Reason::VelocityLimit`]
-    /// when a limit never allows it, [`Reason::Rejected`] when a person said no, [`Reason::BundleExpired`] when the
-    /// bundle's time is over, the reason of a check that holds whatever the rules say, else [`Reason::PolicyDenied`].
+    /// The error code. It is [`Reason::TxOpaque`] when the transaction cannot be decoded and no rule permits that,
+    /// [`Reason::VelocityLimit`] when a limit can never allow it, [`Reason::Rejected`] when an approver rejected it,
+    /// and [`Reason::BundleExpired`] when the bundle has expired. A built-in check that rules cannot override has its
+    /// own code. Otherwise it is [`Reason::PolicyDenied`].
     pub reason: Reason,
-    /// The action that rules were asked about and did not permit, such as `sign_allowance`.
+    /// The action that the rules did not permit, such as `sign_allowance`.
     pub action: Option<String>,
     /// Rules that forbid it.
     pub forbidden_by: Vec<String>,
@@ -67,18 +69,18 @@ pub struct Denied {
     pub near_misses: Vec<NearMiss>,
     /// Rules that could not be evaluated, or facts that rules cannot express.
     pub errors: Vec<String>,
-    /// What was not understood, where the transaction was opaque.
+    /// Why the transaction could not be decoded, if it is opaque.
     pub why_opaque: Option<String>,
-    /// Why a message is no text, if a rule may have denied it for that. The caller fills this in, because it has the
-    /// message.
+    /// Why a message does not count as text, if a rule may have denied it for that. The caller fills this in, because
+    /// it has the message.
     pub no_text: Option<String>,
-    /// Which payment of a transaction of Bitcoin or Solana rules did not permit: its number from 1 and its payee.
+    /// The payment in a Bitcoin or Solana transaction that the rules did not permit: its number (from 1) and its payee.
     pub payment: Option<String>,
     /// The limit that never allows it.
     pub limit: Option<LimitId>,
-    /// The statement without which it is denied, with [`Reason::StatementMissing`].
+    /// The missing attestation that caused the denial, with [`Reason::StatementMissing`].
     pub statement: Option<Box<MissingStatement>>,
-    /// Persons who have rejected it.
+    /// The approvers who rejected the request.
     pub rejected_by: Vec<PersonName>,
 }
 
@@ -91,52 +93,52 @@ pub struct NearMiss {
     pub condition: String,
 }
 
-/// Who wants to do what with which key.
+/// The input to a decision: the client, the key and the action.
 #[derive(Debug, Clone, Copy)]
 pub struct DecisionRequest<'a> {
     /// The client that signed the intent.
     pub client: &'a ClientId,
     /// The key.
     pub key: &'a KeyName,
-    /// What is to be done.
+    /// The requested action.
     pub action: PolicyAction<'a>,
-    /// What sources say about it.
+    /// The risk providers' attestations about the request.
     pub statements: Statements<'a>,
 }
 
-/// What is to be done.
+/// The action that a request asks for.
 #[derive(Debug, Clone, Copy)]
 pub enum PolicyAction<'a> {
-    /// Sign content of which these are the facts.
+    /// Sign the content that these facts describe.
     Sign(&'a Facts),
-    /// Create a key like this.
+    /// Create a threshold key with this specification.
     CreateKey(&'a KeySpec),
-    /// Create a key like this in an HSM.
+    /// Create an HSM key with this specification.
     CreateHsmKey(&'a HsmKeySpec),
     /// Retire or destroy this key.
     EndKey(KeyEnd, &'a KeyFacts),
     /// Make new shares of this key.
     ChangeShares(&'a ChangeFacts),
-    /// Have a KEK draw, wrap, unwrap or rewrap a key.
+    /// Use a KEK to generate, wrap, unwrap or rewrap a data key.
     Wrap(WrapFacts<'a>),
     /// Create a KEK.
     CreateKek,
     /// Change this version of a KEK. If the change makes a version, this is the new one.
     ChangeKek(KekChange, KekNumber),
-    /// Do this with cards and tokens; the key is the domain.
+    /// Operate on cards and card tokens. The request's key names the token domain.
     Token(TokenFacts<'a>),
-    /// Do this with a token domain; the key is the domain.
+    /// Manage a token domain. The request's key names the domain.
     ManageDomain(DomainFacts<'a>),
-    /// Freeze this.
+    /// Freeze this scope.
     Freeze(&'a Scope),
-    /// Lift freezes of this.
+    /// Lift the freezes on this scope.
     Unfreeze(&'a Scope),
-    /// Veto the bundle of this number.
+    /// Veto the bundle with this version.
     VetoPolicy(u64),
 }
 
-/// What rules and limits see as the key when everything is frozen or unfrozen, or a bundle vetoed. No key has this name, so that a rule for one
-/// key never permits that.
+/// The key name that rules and limits see for a cluster-wide freeze or unfreeze, and for a veto. No real key has this
+/// name, so a rule for a single key never permits these actions.
 const EVERY_KEY: &str = "*";
 
 impl<'a> DecisionRequest<'a> {
@@ -156,15 +158,16 @@ impl<'a> DecisionRequest<'a> {
     }
 }
 
-/// Decides a request that nobody has approved. The same arguments always give the same decision (S-2.2).
+/// Decides a request that has no approvals. The decision is deterministic (S-2.2).
 pub fn decide(bundle: &Bundle, request: &DecisionRequest<'_>, now: UnixMillis) -> Decision {
     decide_approved(bundle, request, &Approvals::none(), now)
 }
 
-/// Decides: the bundle's time, then rules and approvals, then whether a limit could ever allow it. How much of the
-/// limits is left is not known here; [`charges`] says what must be claimed. Freezes and vetoes are decided even after
-/// the bundle's time: else a bundle that is proposed just before the active one ends would be activated with nobody
-/// able to veto it.
+/// Decides a request. Checks the bundle's validity period, then rules and approvals, then whether the limits could ever
+/// allow it. The remaining budget is not known here; [`charges`] returns the amounts to reserve.
+///
+/// Freezes and vetoes are decided even after the bundle has expired. Otherwise nobody could veto a bundle that is
+/// proposed just before the active one expires.
 pub fn decide_approved(
     bundle: &Bundle,
     request: &DecisionRequest<'_>,
@@ -344,7 +347,7 @@ impl Case<'_> {
         if answer.permitted && answer.errors.is_empty() && forbids.is_empty() {
             return self.approved(&answer.decided_by);
         }
-        // A missing statement is no reason beside a forbid that matches, or a rule that fails.
+        // Do not blame a missing attestation if a forbid matches or a rule fails to evaluate.
         let could_help = answer.errors.is_empty() && (answer.permitted || answer.decided_by.is_empty());
         let missing = of(Effect::Forbid).chain(of(Effect::Permit)).next().filter(|_| could_help);
         let statement = missing.and_then(|(rule, source)| self.statements.missing(rule, source)).map(Box::new);
@@ -410,7 +413,7 @@ fn inexpressible(error: String) -> Decision {
     Decision::Deny(Denied { errors: vec![error], ..Denied::because(Reason::PolicyDenied) })
 }
 
-/// Something that assets.toml does not name, or names as another sort: how much it is worth is not known.
+/// Returns opaque facts for an asset that assets.toml omits or lists as another kind, so that its value is unknown.
 fn unknown_asset(chain: &str, asset: &AssetRef, to: &str) -> OpaqueFacts {
     let name = Network::of_chain(chain).map_or(chain, |network| network.name());
     let (to, what) = match asset.contract() {

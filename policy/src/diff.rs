@@ -1,9 +1,11 @@
-//! What changes from one bundle to the next, and whether it only tightens. Nodes run no solver, so tighter is a closed
-//! list that they can check (S-2.3): add a forbid, delete a permit, lower a limit, raise an approval count, take from
-//! an allow-list, add to a deny-list; and take away who may do something: a client, one of its TLS keys or groups, a
-//! person, an admin, a key of theirs; a source's key or model; a page or a view of the console.
-//! Anything else is looser. So is a change that may take one
-//! of the two protecting powers from a client ([`Taken`]).
+//! Lists the changes between two bundles, and classifies each as restrictive or permissive.
+//!
+//! Nodes run no solver, so the restrictive changes are a fixed list that they can check (S-2.3). They are adding a
+//! forbid, deleting a permit, lowering a limit, raising an approval count, removing from an allow-list and adding to a
+//! deny-list. Removing access is also restrictive: a client or one of its TLS keys or groups, an approver or admin or
+//! one of their keys, a risk provider's key or model, and a console URL or view.
+//!
+//! Every other change is permissive. So is a change that may remove a client's right to freeze or veto ([`Taken`]).
 
 mod clients;
 mod console;
@@ -24,44 +26,45 @@ use powers::Powers;
 use std::collections::BTreeSet;
 use tally_domain::{ClientId, SourceName};
 
-/// Most entries of a list that a change names, and clients that it takes something from; of the others it gives the number.
+/// The maximum number of list entries or affected clients that a change's description names. The rest are elided.
 const ENTRIES_NAMED: usize = 3;
 
-/// Whether a change can only take away.
+/// Whether a change is restrictive or permissive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Direction {
-    /// On the closed list of tightenings: it activates at once.
+    /// A restrictive change, from the fixed list. It takes effect immediately.
     Tighter,
-    /// It waits, and can be vetoed.
+    /// A permissive change. It is time-locked and can be vetoed.
     Looser,
 }
 
 /// One change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Change {
-    /// Which way.
+    /// Whether the change is restrictive or permissive.
     pub direction: Direction,
     /// The file that it is in.
     pub file: String,
-    /// The rule, limit, list, client, person, group or admin, by its name; empty where it is about the file.
+    /// The name of the rule, limit, list, client, approver, group or admin. Empty if the change concerns the whole
+    /// file.
     pub item: String,
-    /// What changed, in words.
+    /// A description of the change.
     pub words: String,
-    /// What the rule, limit or key was, where there was one.
+    /// The previous rule, limit or key, if there was one.
     pub before: Option<String>,
-    /// What it is now.
+    /// The new rule, limit or key, if there is one.
     pub after: Option<String>,
-    /// The clients that may lose a protecting power by it. If there are any, the change is looser in any case.
+    /// The clients that may lose the right to freeze or veto. If there are any, the change is always permissive.
     pub takes: BTreeSet<Taken>,
-    /// The only client that the rule or limit was for. The change is tighter only because the same bundle takes this
-    /// client away.
+    /// The only client that the rule or limit applied to. The change is restrictive only because the same bundle
+    /// removes this client.
     pub gone_with: Option<ClientId>,
-    /// The direction that it would have if it took no protecting power.
+    /// The direction that the change would have if it removed no right to freeze or veto.
     otherwise: Direction,
 }
 
-/// All changes from `old` to `new`, file by file. What has no effect on a decision is no change: comments, descriptions,
-/// order, cases, version and validity.
+/// Returns all changes from `old` to `new`, file by file. Differences that affect no decision are ignored: comments,
+/// descriptions, order, test cases, version and validity.
 pub fn changes(old: &Bundle, new: &Bundle) -> Vec<Change> {
     let powers = Powers::of(old, new);
     let mut all = rules::changes(old, new, &powers);
@@ -93,7 +96,8 @@ pub fn changes(old: &Bundle, new: &Bundle) -> Vec<Change> {
     all
 }
 
-/// Even a first entry loosens: it can move a key to a network that its rules were not written for.
+/// Even a key's first entry is permissive, because it can move the key to a network that its rules were not written
+/// for.
 fn networks(old: &Bundle, new: &Bundle) -> Vec<Change> {
     let keys: BTreeSet<_> = old.networks.keys().chain(new.networks.keys()).collect();
     let change = |key| {
@@ -106,7 +110,8 @@ fn networks(old: &Bundle, new: &Bundle) -> Vec<Change> {
     keys.into_iter().filter_map(change).collect()
 }
 
-/// A source that comes or goes changes no decision: only rules that read it do, and those come or go with it.
+/// Adding or removing a risk provider changes no decision. Only the rules that read it do, and those are added or
+/// removed with it.
 fn sources(old: &Bundle, new: &Bundle) -> Vec<Change> {
     let names: BTreeSet<_> = old.sources.keys().chain(new.sources.keys()).collect();
     let change = |name| {
@@ -124,27 +129,28 @@ fn sources(old: &Bundle, new: &Bundle) -> Vec<Change> {
     names.into_iter().filter_map(change).collect()
 }
 
-/// Whether the changes may take effect at once. No change at all may: that renews a bundle.
+/// Whether the changes may take effect immediately. This is true of an empty list, which just renews a bundle.
 pub fn tightens_only(changes: &[Change]) -> bool {
     changes.iter().all(|change| change.direction == Direction::Tighter)
 }
 
-/// Whether nodes of version 0.1 counted these changes as tighter. They did not ask who loses a protecting power, and
-/// counted no change of who takes part or approves as tighter. Their logs say so, and must still verify.
+/// Whether version 0.1 classified these changes as restrictive. It ignored the loss of freeze and veto rights, and
+/// treated no roster or approver change as restrictive. Its audit logs record that classification and must still
+/// verify.
 pub fn tightened_for_0_1(changes: &[Change]) -> bool {
     let known = |change: &Change| change.file != ROSTER && change.file != GROUPS;
     changes.iter().all(|change| known(change) && change.otherwise == Direction::Tighter)
 }
 
-/// Whether the only changes that wait are those that take protecting powers from this one client. It may not veto them:
-/// else a thief of its keys could keep the powers for ever.
+/// Whether the only time-locked changes are those that remove this client's freeze or veto rights. The client may not
+/// veto them. Otherwise a thief of its keys could keep those rights forever.
 pub fn takes_only_from(changes: &[Change], client: &ClientId) -> bool {
     let its_own = |change: &Change| change.only_disarms() && change.takes.iter().all(|taken| taken.client == *client);
     !tightens_only(changes) && changes.iter().all(|change| change.direction == Direction::Tighter || its_own(change))
 }
 
 impl Change {
-    /// Whether it would be tighter if it took no protecting power.
+    /// Whether the change is permissive only because it removes a right to freeze or veto.
     pub fn only_disarms(&self) -> bool {
         self.direction == Direction::Looser && self.otherwise == Direction::Tighter
     }
@@ -171,7 +177,7 @@ impl Change {
         Self { before, after, ..self }
     }
 
-    /// The change, which is looser if it may take protecting powers from these clients.
+    /// Records the freeze and veto rights that the change may remove. If there are any, the change becomes permissive.
     fn taking(mut self, takes: BTreeSet<Taken>) -> Self {
         if takes.is_empty() {
             return self;
@@ -182,7 +188,7 @@ impl Change {
     }
 }
 
-/// The first of them, and dots for the others.
+/// Joins the first few items, with an ellipsis for the rest.
 fn first_of(all: impl ExactSizeIterator<Item = String>) -> String {
     let more = all.len() > ENTRIES_NAMED;
     let mut names: Vec<_> = all.take(ENTRIES_NAMED).collect();

@@ -1,5 +1,5 @@
-//! Everyday changes of a bundle's files. Only the bytes that change are replaced, so comments and order stay. Nothing is
-//! checked here that loading the result checks.
+//! Routine edits to a bundle's files. Only the changed bytes are replaced, so comments and order are preserved.
+//! Validation is left to loading the result.
 
 use crate::bundle::{BUNDLE, CONSOLE, Files, GROUPS, LIMITS, file_text, plain_name};
 use crate::error::{BundleError, Problem};
@@ -13,17 +13,17 @@ use toml::{Spanned, Value};
 pub enum Edit {
     /// Puts an address or account on a list; the name may be empty.
     AddPayee { list: String, address: String, name: String },
-    /// Takes one off a list.
+    /// Removes an address or account from a list.
     RemovePayee { list: String, address: String },
-    /// Gives a limit another `max` or `count`.
+    /// Sets a limit's `max` or `count`.
     SetLimit { id: String, max: String },
-    /// Adds an entry `[[passkey]]`, and its person, if new; the person joins these groups.
+    /// Adds a `[[passkey]]` entry, creates its user if necessary, and adds the user to these groups.
     Enrol { entry: String, groups: BTreeSet<String> },
-    /// Takes a passkey away, by its `id`.
+    /// Removes the passkey with this `id`.
     RemovePasskey { id: String },
-    /// Takes a person away, out of all groups and with all passkeys.
+    /// Removes a user, with all group memberships and passkeys.
     RemovePerson { name: String },
-    /// Gives the bundle a number.
+    /// Sets the bundle's version.
     Version { version: u64 },
 }
 
@@ -31,7 +31,7 @@ impl Edit {
     /// The files with this change.
     ///
     /// # Errors
-    /// [`BundleError`] when the thing is not there, or not written in the usual way.
+    /// [`BundleError`] when the item to edit is missing, or is not written in the usual form.
     pub fn apply(&self, mut files: Files) -> Result<Files, BundleError> {
         match self {
             Self::AddPayee { list, address, name } => change(&mut files, &list_path(list)?, |text| {
@@ -149,7 +149,7 @@ fn remove_person(files: &mut Files, name: &str) -> Result<(), BundleError> {
     }
 }
 
-/// The text with the `persons` of its groups as `edit` leaves them.
+/// Applies `edit` to the `persons` array of each group in the text.
 fn members(text: &str, edit: impl Fn(&Fields, &mut Vec<Value>)) -> String {
     each(text, "group", |block, fields| {
         let old = fields.get("persons")?;
@@ -169,7 +169,7 @@ fn without(text: &str, kind: &str, field: (&str, &str)) -> String {
     })
 }
 
-/// The text with each table `[[kind]]` replaced by what `edit` gives for it, if anything.
+/// Replaces each `[[kind]]` table for which `edit` returns a new text.
 fn each(text: &str, kind: &str, mut edit: impl FnMut(&str, &Fields) -> Option<String>) -> String {
     let mut blocks = vec![String::new()];
     for line in text.split_inclusive('\n') {

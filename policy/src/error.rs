@@ -1,4 +1,4 @@
-//! Why a bundle is refused: where, what, and what to do.
+//! Bundle errors, each with a location, a cause and a remedy.
 
 mod open;
 mod problem;
@@ -8,14 +8,14 @@ pub use problem::Problem;
 
 use std::fmt;
 
-/// A bundle is refused. All of it is the author's to mend, except [`Problem::Internal`].
+/// An error in a bundle. The author can fix every kind except [`Problem::Internal`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BundleError {
     /// The file, by its path in the bundle.
     pub file: String,
     /// Where in the file; none when it is about the file as a whole.
     pub place: Option<SourceLocation>,
-    /// What is wrong.
+    /// The cause.
     pub problem: Problem,
 }
 
@@ -40,12 +40,12 @@ impl fmt::Display for BundleError {
 impl std::error::Error for BundleError {}
 
 impl BundleError {
-    /// About the file as a whole.
+    /// An error about the file as a whole.
     pub(crate) fn whole(file: &str, problem: Problem) -> Self {
         Self { file: file.into(), place: None, problem }
     }
 
-    /// About what is at a byte of the file's text.
+    /// An error at a byte offset in the file's text.
     pub(crate) fn at(file: &str, text: &str, byte: usize, problem: Problem) -> Self {
         Self { file: file.into(), place: Some(SourceLocation::of_byte(text, byte)), problem }
     }
@@ -53,7 +53,7 @@ impl BundleError {
 
 impl SourceLocation {
     pub(crate) fn of_byte(text: &str, byte: usize) -> Self {
-        // A position inside a character is that of the character.
+        // An offset inside a multi-byte character refers to that character.
         let end = (0..=byte.min(text.len())).rev().find(|b| text.is_char_boundary(*b)).unwrap_or(0);
         let before = text.get(..end).unwrap_or_default();
         let line_start = before.rfind('\n').map_or(0, |newline| newline + 1);

@@ -1,6 +1,6 @@
 //! An example that passes every check, to start from.
 
-/// The files of the example, by their paths in the bundle. Everyone knows the private keys of its people.
+/// The example's files, by their paths in the bundle. The private keys of its users are publicly known.
 pub const EXAMPLE: [(&str, &str); 10] = [
     ("policy.cedar", include_str!("../examples/treasury/policy.cedar")),
     ("limits.toml", include_str!("../examples/treasury/limits.toml")),

@@ -1,4 +1,4 @@
-//! A bundle's rules, lists and persons as people see them.
+//! A bundle's rules, lists and approvers, prepared for display.
 
 use crate::bundle::{Bundle, Listed};
 use crate::summary::plain;
@@ -17,19 +17,19 @@ pub struct Payee {
     pub name: Option<String>,
 }
 
-/// A person of `groups.toml`.
+/// An approver or console user from `groups.toml`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PersonShown {
     /// The name.
     pub name: PersonName,
-    /// The person's groups.
+    /// The user's groups.
     pub groups: BTreeSet<String>,
-    /// The clients that the person operates.
+    /// The clients that the user operates.
     pub clients: BTreeSet<ClientId>,
 }
 
-/// What two addresses have in common that look alike at a glance: both ends, without the prefix of their kind.
-/// "Address poisoning" makes such a twin, and waits for somebody to copy it.
+/// Returns the first and last characters of an address, without its format prefix. Addresses that share them look alike
+/// at a glance. An address poisoning attack creates such a lookalike and waits for somebody to copy it.
 pub fn likeness(address: &str) -> Option<String> {
     let lower = address.to_ascii_lowercase();
     let prefixes = ["0x", "bc1q", "bc1p", "tb1q", "tb1p", "bcrt1q", "bcrt1p"];
@@ -56,7 +56,7 @@ impl Bundle {
         Payee { address: entry.as_str().into(), name: self.names.get(entry).map(|name| plain(name)) }
     }
 
-    /// All persons, by name.
+    /// All approvers and console users, sorted by name.
     pub fn persons_shown(&self) -> Vec<PersonShown> {
         let each = self.groups.persons();
         each.map(|(name, person)| PersonShown {

@@ -1,24 +1,25 @@
-//! (client, key, facts, approvals, bundle, now) to a [`Decision`], as a pure function (S-2.2).
+//! The policy engine: a pure function from (client, key, facts, approvals, bundle, now) to a [`Decision`] (S-2.2).
 //!
-//! Does: loads a policy bundle (`policy.cedar`, `assets.toml`, `roster.toml`, `bundle.toml`, and if they are there
-//! `limits.toml`, `groups.toml`, `contracts.toml`, `networks.toml`, `sources.toml`, `console.toml`,
-//! `lists/*.txt`, `abi/*.json`), refuses
-//! one that says anything this version does not enforce, and decides with
-//! [Cedar](https://www.cedarpolicy.com) in its strict, schema-checked mode
-//! ([`decide_approved`]). Checks who signed a bundle and what it follows ([`SignedBundle`]), which approvals count
-//! ([`check_approval`]), how much a request takes of each limit ([`charges`]), what people are shown of it ([`shown`]),
-//! and which changes of a bundle tighten ([`changes`]).
+//! Does: loads a policy bundle and decides requests with [Cedar](https://www.cedarpolicy.com) in its strict,
+//! schema-checked mode ([`decide_approved`]). A bundle that contains anything this version does not enforce is
+//! rejected. The required files are `policy.cedar`, `assets.toml`, `roster.toml` and `bundle.toml`. The optional ones
+//! are `limits.toml`, `groups.toml`, `contracts.toml`, `networks.toml`, `sources.toml`, `console.toml`, `lists/*.txt`
+//! and `abi/*.json`.
 //!
-//! Does not: read files or the clock, count what is left of a limit, or ask people.
+//! The crate also verifies a bundle's signatures and predecessor ([`SignedBundle`]), and verifies approvals
+//! ([`check_approval`]). It computes a request's charge on each limit ([`charges`]) and its summary for approvers
+//! ([`shown`]). It classifies policy changes as restrictive or permissive ([`changes`]).
 //!
-//! Where this differs from plain Cedar, always to the safe side:
-//! - a rule that errors denies the request; Cedar alone would skip the rule, a `forbid` too. Only a `permit` that reads
-//!   a missing statement of a source is skipped;
+//! Does not: read files or the clock, track a limit's remaining budget, or contact approvers.
+//!
+//! The differences from plain Cedar all err on the safe side:
+//! - a rule that fails to evaluate denies the request, whereas Cedar would skip the rule, even a `forbid`. Only a
+//!   `permit` that reads a missing attestation is skipped;
 //! - an annotation, list, group, client or asset that does not exist fails the load; Cedar ignores what it does not know;
 //! - a warning of Cedar's validator (such as a rule that can never match) fails the load;
 //! - a `permit` names its actions, so that none permits opaque transactions without saying `sign_opaque`, or
 //!   payments without saying `sign_payment`;
-//! - a `permit` with `@approvals` permits only once persons have approved;
+//! - a `permit` with `@approvals` permits only after the required approvals;
 //! - `decimal("1000")` is read as `decimal("1000.0")`, which Cedar demands.
 
 mod accounts;

@@ -1,4 +1,4 @@
-//! Limits as people see them.
+//! Velocity limits, prepared for display.
 
 use crate::bundle::{Bundle, By, Limit, Most};
 use tally_domain::LimitId;
@@ -8,13 +8,13 @@ use tally_domain::LimitId;
 pub struct LimitShown {
     /// Its id.
     pub id: LimitId,
-    /// The most that each of its lines allows within the window, in accounting units.
+    /// The budget of each limit bucket within the window, in accounting units.
     pub max: u128,
     /// Decimals of a whole unit; none when movements and requests are counted.
     pub decimals: Option<u8>,
     /// The window, in milliseconds.
     pub window_ms: u64,
-    /// What it is for: fields of `limits.toml` and their values.
+    /// The limit's scope, as fields of `limits.toml` and their values.
     pub scope: Vec<(&'static str, String)>,
     /// The fields by which it counts separately.
     pub by: Vec<&'static str>,

@@ -1,4 +1,5 @@
-//! What a request pays and to whom, in one form for all chains and for banks: for ledgers and notices, not for rules.
+//! Lists a request's payments in one format for all chains and for banks. Ledgers and notifications use this; rules do
+//! not.
 
 use crate::bundle::Bundle;
 use crate::summary::{exact, plain};
@@ -9,13 +10,13 @@ use tally_domain::facts::{Amount, AssetRef, Authorization, Facts};
 pub struct Payout {
     /// The symbol that `assets.toml` gives the asset, or a currency's code.
     pub asset: Option<String>,
-    /// In whole units of it, exactly.
+    /// The exact amount in whole units.
     pub amount: Option<String>,
     /// The token's contract or mint; `None` for a native coin or a currency.
     pub contract: Option<String>,
-    /// The number of the piece, of an asset that is counted by pieces.
+    /// The token ID, if the asset is an NFT.
     pub item: Option<String>,
-    /// In smallest units.
+    /// The amount in the asset's smallest units.
     pub units: Amount,
     /// The address or account.
     pub to: String,
@@ -23,7 +24,7 @@ pub struct Payout {
     pub payee: Option<String>,
 }
 
-/// All that leaves by a request. Change, fees and allowances are not among it.
+/// Returns all outgoing payments of a request, excluding change, fees and allowances.
 pub fn payouts(bundle: &Bundle, facts: &Facts) -> Vec<Payout> {
     let payee = |to: &str| bundle.name_of(to).map(plain);
     let on_chain = |asset: &AssetRef, amount: Amount, to: &str| {

@@ -1,5 +1,5 @@
-//! `policy.cedar`: rules that Cedar accepts against the schema, that say nothing we would ignore, and that name only
-//! what exists.
+//! Loads `policy.cedar`. Each rule must validate against the schema, contain nothing that would be ignored, and refer
+//! only to names that exist.
 
 mod comparisons;
 mod conditions;
@@ -31,24 +31,26 @@ use std::collections::BTreeSet;
 use std::str::FromStr;
 use tally_domain::Edition;
 
-/// Most rules of a bundle. A decision looks at each: 1,000 take about two milliseconds, less than an ECDSA signature.
+/// The maximum number of rules in a bundle. A decision considers each one, and 1,000 take about two milliseconds, less
+/// than an ECDSA signature.
 pub const RULES_MAX: usize = 1_000;
 
-/// Longest rule that a person still reads.
+/// The maximum size of a rule, so that a human can still review it.
 pub const RULE_MAX_BYTES: usize = 8 * 1024;
 
-/// Deepest expression of a rule (S-2.2 step 12), counted in brackets, operators that join, and links of an attribute.
-/// Cedar recurses over it, in a debug build with up to 50 KiB of stack a level: where the stack runs short its parser
-/// aborts, its validator *passes* the rule, and its evaluator gives an error. At this depth all three fit into the 2 MiB
-/// of a worker thread with room to spare. Many destinations belong into a list.
+/// The maximum expression depth of a rule (S-2.2 step 12), counting brackets, joining operators and attribute accesses.
+///
+/// Cedar recurses over expressions, using up to 50 KiB of stack per level in a debug build. When the stack runs short,
+/// its parser aborts, its validator *passes* the rule, and its evaluator returns an error. At this depth all three fit
+/// comfortably in a worker thread's 2 MiB. A rule with many destinations should use a list.
 pub const DEPTH_MAX: usize = 24;
 
-/// What a rule does when it matches.
+/// The effect of a rule that matches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Effect {
-    /// Permits, unless something forbids.
+    /// Permits the request, unless a forbid matches.
     Permit,
-    /// Forbids, whatever permits.
+    /// Forbids the request, overriding any permit.
     Forbid,
 }
 
@@ -65,15 +67,15 @@ pub(crate) struct Rules {
 pub struct Rule {
     /// Its name.
     pub id: String,
-    /// What it does.
+    /// Whether it permits or forbids.
     pub effect: Effect,
-    /// Who must approve; empty for a rule that asks nobody.
+    /// The required approvals. Empty if the rule needs none.
     pub approvals: Vec<Quorum>,
     /// Its `@description`, or empty.
     pub description: String,
     /// Its text in the file, from its first annotation on.
     pub text: String,
-    /// What it says, in Cedar's JSON, without annotations.
+    /// The rule as Cedar JSON, without annotations.
     pub meaning: serde_json::Value,
     /// Its scope's number in [`Scopes`].
     scope: usize,
@@ -89,7 +91,7 @@ pub(crate) struct Answer<'a> {
     pub(crate) decided_by: Vec<&'a Rule>,
     /// Rules that could not be evaluated.
     pub(crate) errors: Vec<String>,
-    /// Rules that read a statement that is missing, in the order of the file, each with the source's name.
+    /// The rules that read a missing attestation, in file order, each with the risk provider's name.
     pub(crate) unread: Vec<(&'a Rule, String)>,
     /// Numbers of the scopes that match.
     scopes: BTreeSet<usize>,
@@ -112,8 +114,7 @@ impl File<'_> {
         self.error(base + byte, Problem::Cedar { message: e.message.clone(), help: e.help.clone() })
     }
 
-    /// Cedar's error about text that it cannot read. Mostly the reason is a character that people do not see, and the
-    /// error says so.
+    /// Converts a Cedar syntax error. The usual cause is an invisible character, in which case the error says so.
     fn syntax(&self, readable: &Readable, e: &DetailedError) -> BundleError {
         let byte = e.source_locations.first().map_or(0, |label| readable.original(label.loc.start));
         match odd_before(self.text, byte, "//") {
@@ -175,20 +176,20 @@ impl Rules {
         rule.conditions.iter().map(|number| self.conditions.shown(*number)).collect()
     }
 
-    /// The keys that rules name, each as often as they do.
+    /// The keys that rules name, once per mention.
     pub(crate) fn keys(&self) -> impl Iterator<Item = &str> {
         self.list.iter().flat_map(|rule| references::named("Key", &rule.meaning))
     }
 
-    /// Whether a permit may let somebody use the key, by the scopes alone. Without any permit the bundle is no more than a
-    /// beginning, and says nothing of keys.
+    /// Whether any permit's scope lets somebody use the key. Also true for a bundle without permits, which is only a
+    /// starting point.
     pub(crate) fn may_use(&self, key: &str) -> bool {
         let mut permits = self.list.iter().filter(|rule| rule.effect == Effect::Permit).peekable();
         permits.peek().is_none() || permits.any(|rule| rule.may_use(key))
     }
 
-    /// Default deny, and a forbid wins: what [`cedar_policy::Authorizer`] says of all rules at once.
-    /// `is_missing` tells the records of sources whose statement is missing.
+    /// Evaluates the rules, with the same result as [`cedar_policy::Authorizer`] on the whole set: deny by default, and
+    /// a forbid wins. `is_missing` identifies the records of risk providers whose attestation is missing.
     pub(crate) fn ask(&self, request: &Request, entities: &Entities, is_missing: impl Fn(&str) -> bool) -> Answer<'_> {
         let matched = self.scopes.ask(request, entities);
         let (lacking, others): (Vec<_>, Vec<_>) =
@@ -218,8 +219,8 @@ impl Rules {
         refuted.filter(|_| !rule.tests_presence()).map(|number| self.conditions.shown(*number))
     }
 
-    /// For every permit whose scope matches, the first condition that does not hold: (rule, condition). The permit that
-    /// came nearest, by how much of it holds before that, comes first.
+    /// Returns (rule, first failed condition) for every permit whose scope matches. Permits that met more conditions
+    /// before the failed one come first.
     pub(crate) fn near_misses(&self, answer: &Answer<'_>, request: &Request, entities: &Entities) -> Vec<(&str, &str)> {
         let mut asked = self.conditions.ask(request, entities);
         let near = self.list.iter().filter(|r| r.effect == Effect::Permit && answer.scopes.contains(&r.scope));
@@ -257,7 +258,8 @@ impl Rules {
 }
 
 impl Rule {
-    /// The names in a part of its scope: `principal`, `action` or `resource`. None where it is for all.
+    /// The names in one part of the rule's scope: `principal`, `action` or `resource`. Empty if that part is
+    /// unconstrained.
     pub fn names_in(&self, part: &str) -> Vec<&str> {
         let kinds = ["Client", "Group", "Action", "Key", "Domain"];
         self.meaning
@@ -273,7 +275,7 @@ impl Rule {
         self.meaning.get("action").map(|scope| references::named("Action", scope)).unwrap_or_default()
     }
 
-    /// Whether it asks anywhere if a fact is there.
+    /// Whether the rule tests for the presence of an attribute.
     pub(crate) fn tests_presence(&self) -> bool {
         sources::tests_presence(&self.meaning)
     }
@@ -293,7 +295,7 @@ impl Rule {
     }
 }
 
-/// Bounds what Cedar's recursive parser is given.
+/// Bounds the input to Cedar's recursive parser.
 fn check_sizes(file: &File<'_>, pieces: &[&[Token<'_>]]) -> Result<(), BundleError> {
     let start = |tokens: &[Token<'_>]| tokens.first().map_or(0, |t| t.start);
     if let Some(first_too_many) = pieces.get(RULES_MAX) {
@@ -316,7 +318,7 @@ fn check_sizes(file: &File<'_>, pieces: &[&[Token<'_>]]) -> Result<(), BundleErr
 
 /// Lets Cedar read the file as a whole, so that a syntax error is placed where the author made it.
 fn check_syntax(file: &File<'_>, tokens: &[Token<'_>], pieces: usize) -> Result<(), BundleError> {
-    // Cedar refuses such a number too, but does not know what to write in its place.
+    // Cedar also rejects such a number, but cannot suggest an alternative.
     let too_fine = |window: &&[Token<'_>]| {
         let [name, _, number] = window else { return false };
         let places = number.text.trim_matches('"').split_once('.').map_or("", |(_, places)| places);
@@ -376,9 +378,9 @@ fn approvals(policy: &Policy, approvers: &Groups) -> Result<Vec<Quorum>, Problem
     }
 }
 
-/// An action of a permit that cannot wait for approvals, if there is one. A request to sign, to reveal or to end a key
-/// says all that will be done, so it can be carried out later. Any other is carried out
-/// while the client is there, or not at all.
+/// Returns an action of the permit that cannot wait for approval, if there is one. A request to sign, to reveal, or to
+/// retire or destroy a key fully describes the operation, so it can run later. Other requests run while the client is
+/// connected, or not at all.
 fn unsigned_action(policy: &Policy) -> Option<String> {
     let actions = match policy.action_constraint() {
         ActionConstraint::Any => Vec::new(),
@@ -404,7 +406,7 @@ fn validate(file: &File<'_>, schema: &Schema, set: &PolicySet, drafts: &[Draft<'
         let breadth = e.source_locations.first().map_or(usize::MAX, |l| l.loc.end.saturating_sub(l.loc.start));
         Some(((position, breadth), file.cedar(draft.start, &draft.readable, &e)))
     });
-    // The first in the file, and of one rule the one that Cedar places best: one bundle always gives one error.
+    // Report the first invalid rule, and its most precisely located error, so that the result is deterministic.
     let first = found.min_by_key(|(order, e)| (*order, e.place.map(|p| (p.line, p.column))));
     match first {
         Some((_, e)) => Err(e),

@@ -1,7 +1,7 @@
-//! Which statements of sources count for a request, and what rules read of them.
+//! Verifies the risk providers' attestations for a request, and exposes them to rules.
 //!
-//! A statement that does not count is left out of the context, so that Cedar fails exactly where a rule reads it. Such a
-//! permit does not match, and such a forbid denies: leaving a statement out never helps whoever brings the request.
+//! An invalid attestation is omitted from the context, so Cedar fails exactly where a rule reads it. Such a permit does
+//! not match, and such a forbid denies. Omitting an attestation therefore never helps the requester.
 
 use crate::bundle::{Bundle, StatementSource};
 use crate::rules::{Effect, Rule};
@@ -11,30 +11,30 @@ use std::fmt;
 use tally_domain::source::{SourceStatement, is_signed_by};
 use tally_domain::{Intent, ModelName, SourceName, UnixMillis};
 
-/// The statements that come with a request.
+/// The attestations that accompany a request.
 #[derive(Debug, Clone, Copy)]
 pub enum Statements<'a> {
-    /// None.
+    /// No attestations.
     None,
-    /// Those in this intent. The decision checks them.
+    /// The attestations in this intent. The decision verifies them.
     Of(&'a Intent),
-    /// As if their sources had signed these about the request, for a bundle's cases.
+    /// Attestations that are assumed to be signed for this request, for a bundle's test cases.
     Supposed(&'a [SourceStatement]),
 }
 
-/// Why rules cannot read a source's statement.
+/// Why rules cannot read a risk provider's attestation.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum VoidStatement {
-    /// There is none.
+    /// The request has no attestation from this provider.
     #[error("the request has none")]
     Absent,
-    /// There is none, but one of a source that the bundle does not have.
+    /// The request has no attestation from this provider, but has one from a provider that the bundle does not list.
     #[error("the request has none, but one of `{0}`, which sources.toml does not name")]
     OfUnknown(SourceName),
-    /// It may be forged.
+    /// The signature does not verify, so it may be forged.
     #[error("none of the source's keys in sources.toml has signed it")]
     Signature,
-    /// It may be taken from another request.
+    /// The subject does not match, so it may be replayed from another request.
     #[error("it is about another request")]
     OtherRequest,
     /// The bundle does not name its model.
@@ -43,19 +43,19 @@ pub enum VoidStatement {
     /// It lacks the score or verdict that the bundle expects, or has one that the bundle does not know.
     #[error("its score or verdict is none that sources.toml allows")]
     Values,
-    /// Its time is over.
+    /// The attestation has expired.
     #[error("it expired at {0}")]
     Expired(UnixMillis),
 }
 
-/// A statement that a rule reads, and that does not count.
+/// An attestation that a rule reads, but that is missing or invalid.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MissingStatement {
     /// The rule.
     pub rule: String,
-    /// The source.
+    /// The risk provider.
     pub source: SourceName,
-    /// What is wrong with its statement.
+    /// Why its attestation cannot be used.
     pub why: VoidStatement,
 }
 
@@ -65,7 +65,7 @@ impl fmt::Display for MissingStatement {
     }
 }
 
-/// For each source of a bundle its statement, or why there is none that counts.
+/// For each of a bundle's risk providers, its valid attestation or the reason that there is none.
 pub(crate) struct Checked<'a>(BTreeMap<&'a SourceName, (&'a StatementSource, Result<SourceStatement, VoidStatement>)>);
 
 impl<'a> Checked<'a> {
@@ -90,7 +90,7 @@ impl<'a> Checked<'a> {
         Self(bundle.sources.iter().map(check).collect())
     }
 
-    /// The records that a context has of the statements that count.
+    /// Returns the context records for the valid attestations.
     pub(crate) fn records(&self) -> impl Iterator<Item = (String, RestrictedExpression)> {
         self.0.iter().filter_map(|(name, (source, said))| {
             let said = said.as_ref().ok()?;
@@ -106,18 +106,18 @@ impl<'a> Checked<'a> {
         })
     }
 
-    /// Whether the record of this name is that of a source whose statement does not count.
+    /// Whether the named record belongs to a risk provider that has no valid attestation.
     pub(crate) fn is_missing(&self, record: &str) -> bool {
         self.0.iter().any(|(name, (_, said))| name.as_str() == record && said.is_err())
     }
 
-    /// The missing statement, if a rule has failed on the record of this name and that is a source's.
+    /// Describes the missing attestation, if the record on which a rule failed belongs to a risk provider.
     pub(crate) fn missing(&self, rule: &Rule, record: &str) -> Option<MissingStatement> {
         let (name, (_, said)) = self.0.iter().find(|(name, _)| name.as_str() == record)?;
         Some(MissingStatement { rule: rule.id.clone(), source: (*name).clone(), why: said.clone().err()? })
     }
 
-    /// A line for each statement that counts.
+    /// Returns one line of text for each valid attestation.
     pub(crate) fn lines(&self) -> Vec<String> {
         let line = |(source, said): &(&StatementSource, Result<SourceStatement, _>)| {
             let said = said.as_ref().ok()?;
@@ -130,7 +130,7 @@ impl<'a> Checked<'a> {
     }
 }
 
-/// The source's statement, if the bundle admits it for this request at some time.
+/// Returns the provider's attestation if the bundle accepts it for this request. Expiry is not checked here.
 fn admitted(
     name: &SourceName,
     source: &StatementSource,
@@ -160,7 +160,7 @@ fn admitted(
     if has_score && has_verdict { Ok(said) } else { Err(VoidStatement::Values) }
 }
 
-/// A permit in a log that the request's statements rule out.
+/// A permit in an audit log that contradicts the request's attestations.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Unfounded {
     /// A condition of the permit cannot have held.
@@ -180,8 +180,9 @@ pub enum Unfounded {
 }
 
 impl Bundle {
-    /// Checks a logged permit by `rules`, joined by `,`, against the intent's statements, and gives a line for each that
-    /// counts. The content is not decoded, so this finds what client, key and statements alone rule out.
+    /// Checks a logged permit against the intent's attestations, and returns a line of text for each valid one. `rules`
+    /// holds the permitting rules, joined by `,`. The content is not decoded, so this finds only contradictions that
+    /// follow from the client, key and attestations.
     ///
     /// # Errors
     /// [`Unfounded`].
@@ -206,8 +207,8 @@ impl Bundle {
         Ok(checked.lines())
     }
 
-    /// What rules a permit out, by a context that has nothing but statements. A rule that reads another fact fails, and
-    /// proves nothing; one that asks whether there is another fact is left out.
+    /// Looks for a contradiction of the permit, using a context that holds only attestations. A rule that reads another
+    /// fact fails to evaluate and proves nothing. A rule that tests for another fact is skipped.
     fn against(&self, permit: &Rule, request: &Request, checked: &Checked<'_>) -> Option<Unfounded> {
         let is_missing = |record: &str| checked.is_missing(record);
         if let Some(condition) = self.rules.refuted(permit, request, &self.entities, is_missing) {

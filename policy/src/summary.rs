@@ -1,5 +1,5 @@
-//! What people are shown of a request: a pure function of what was decoded, the same at every node and on every desk
-//! (S-2.2 step 14). An approval is over its digest.
+//! The request summary that approvers see. It is a pure function of the decoded request, so it is identical on every
+//! node and every approver's machine (S-2.2 step 14). An approval signs its digest.
 
 mod allowance;
 mod call;
@@ -20,7 +20,7 @@ use tally_domain::facts::{
 };
 use tally_domain::{Digest, Edition, Network, UnixMillis};
 
-/// What an approver sees, and the digest that the approval is over.
+/// The summary that an approver sees, and the digest that the approval signs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Shown {
     /// The text, line by line.
@@ -29,12 +29,12 @@ pub struct Shown {
     pub digest: Digest,
 }
 
-/// What an approver is shown of a request, without the client's own words.
+/// Returns a request's summary without the client-supplied text.
 pub fn shown(bundle: &Bundle, request: &DecisionRequest<'_>) -> Shown {
     shown_with(bundle, request, &Words::default())
 }
 
-/// What an approver is shown, with what the client says in its own words from the second edition on.
+/// Returns a request's summary, including the client-supplied text from edition 2 on.
 pub fn shown_with(bundle: &Bundle, request: &DecisionRequest<'_>, words: &Words<'_>) -> Shown {
     let (client, key) = (request.client, request.key);
     let mut text = match request.action {
@@ -89,7 +89,7 @@ pub fn shown_with(bundle: &Bundle, request: &DecisionRequest<'_>, words: &Words<
         PolicyAction::VetoPolicy(version) => format!("client {client} asks to veto version {version} of the policy"),
     };
     if bundle.edition() >= Edition::Two {
-        // At the beginning of time, so that the text and its digest stay the same when a statement expires.
+        // Check at time zero, so that the text and its digest do not change when an attestation expires.
         let said = Checked::at(bundle, request.statements, UnixMillis(0)).lines();
         said.iter().for_each(|line| text.extend(["\n", line]));
         text.push_str(&words.lines());
@@ -98,12 +98,12 @@ pub fn shown_with(bundle: &Bundle, request: &DecisionRequest<'_>, words: &Words<
     Shown { text, digest }
 }
 
-/// The digest of a text that is shown. Programs that show the text to a person compute it again.
+/// The digest of a summary. Programs that display the text to an approver recompute it.
 pub fn summary_digest(text: &str) -> Digest {
     TaggedHash::new("tally/v1/summary").field(text.as_bytes()).finish()
 }
 
-/// Facts in words, on one line. Amounts are exact, in whole units where the bundle knows the asset.
+/// Describes the facts on one line. Amounts are exact, and in whole units if the bundle lists the asset.
 pub fn summary(bundle: &Bundle, facts: &Facts) -> String {
     match facts {
         Facts::Transaction(tx) => transaction(bundle, tx),
@@ -236,8 +236,8 @@ pub(crate) fn exact(amount: &Amount, decimals: u8) -> String {
     }
 }
 
-/// Text from outside, without what could break a line, hide a part of it or change its direction, or pass for another
-/// line of the summary.
+/// Sanitizes untrusted text. Replaces characters that could break a line, hide part of it, change its direction or fake
+/// another line of the summary.
 pub(crate) fn plain(text: &str) -> String {
     let shows = |c: char| {
         !c.is_control()

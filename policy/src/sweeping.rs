@@ -1,16 +1,16 @@
-//! Finds permits that let a client freeze, unfreeze or veto what belongs to other tenants too, and that do not say so.
+//! Finds permits that implicitly let a client freeze, unfreeze or veto on behalf of other tenants.
 
 use crate::bundle::Bundle;
 use crate::rules::{Effect, Rule};
 use cedar_policy::{ActionConstraint, Policy, ResourceConstraint};
 use std::collections::BTreeSet;
 
-/// Actions that can be about everything.
+/// The actions that can affect the whole cluster.
 const ABOUT_ALL: [&str; 3] = ["freeze", "unfreeze", "veto_policy"];
 
 impl Bundle {
-    /// Each such permit with the action, if clients are of more than one tenant. Such a permit names neither a
-    /// resource, be it `Key::"*"`, nor `context.freeze.scope`.
+    /// Returns each such permit with its action, if the roster has more than one tenant. Such a permit names no
+    /// resource, not even `Key::"*"`, and does not read `context.freeze.scope`.
     pub fn sweeping(&self) -> Vec<(&str, &'static str)> {
         let tenants: BTreeSet<_> = self.roster().clients.iter().map(|client| &client.tenant).collect();
         let permits = self.rules_in_full().iter().filter(|rule| tenants.len() > 1 && rule.effect == Effect::Permit);

@@ -1,5 +1,5 @@
-//! Finds permits whose approvals nobody can give for some client: its operators do not approve, and the others are too
-//! few.
+//! Finds permits whose approval quorum some client can never reach, because its operators cannot approve and too few
+//! other approvers remain.
 
 use crate::approvals::Approvals;
 use crate::bundle::{Bundle, Quorum};
@@ -13,19 +13,19 @@ use tally_domain::{ClientId, PersonName};
 pub struct Unmet {
     /// The permit.
     pub rule: String,
-    /// The client that asks.
+    /// The requesting client.
     pub client: ClientId,
-    /// What the permit asks of a group.
+    /// The approvals that the permit requires from one group.
     pub asked: Quorum,
-    /// How many of these are missing when everyone has approved who may.
+    /// The number still missing after every eligible approver has approved.
     pub missing: usize,
-    /// The persons whom the permit would ask if they did not operate the client.
+    /// The approvers who are ineligible only because they operate the client.
     pub operators: Vec<PersonName>,
 }
 
 impl Bundle {
-    /// Every permit, client and group of which too few persons are left. Only a rule's scope is looked at: one whose
-    /// conditions leave the client out is named all the same.
+    /// Returns every combination of permit, client and group with too few eligible approvers. Only a rule's scope is
+    /// considered, so a rule is reported even if its conditions exclude the client.
     pub fn unmet(&self) -> Vec<Unmet> {
         let asking = self.rules_in_full().iter().filter(|rule| !rule.approvals.is_empty());
         asking.flat_map(|rule| self.clients_of(rule).flat_map(|client| self.unmet_for(rule, client))).collect()
@@ -48,7 +48,8 @@ impl Bundle {
         missing.into_iter().filter_map(unmet).collect()
     }
 
-    /// The clients that a rule's scope takes in; all where it cannot be read, because this only warns.
+    /// Returns the clients in a rule's scope. If the scope cannot be read, returns all of them, because the result is
+    /// only used for warnings.
     fn clients_of(&self, rule: &Rule) -> impl Iterator<Item = &ClientId> {
         let policy = Policy::from_json(None, rule.meaning.clone());
         let scope = policy.map_or(PrincipalConstraint::Any, |policy| policy.principal_constraint());

@@ -1,4 +1,4 @@
-//! The words of rules in Cedar's terms: the schema that we ship, and the entities of a bundle.
+//! The Cedar vocabulary of rules: the built-in schema, and a bundle's entities.
 
 mod fields;
 
@@ -14,10 +14,11 @@ use tally_domain::Edition;
 use tally_domain::facts::{CANCEL_NONCE, CONSOLIDATE, CREATE_ACCOUNT, CREATE_NONCE_ACCOUNT};
 use tally_domain::roster::Roster;
 
-/// What rules can speak about, as a Cedar schema, beside the functions of a bundle's own contracts.
+/// The built-in Cedar schema for rules. A bundle extends it with the functions of its contracts.
 pub const SCHEMA: &str = include_str!("schema.cedarschema");
 
-/// Where the actions begin that sign nothing. They get no statements: above all, no source can keep anybody from a freeze.
+/// Marks the start of the non-signing actions in the schema. They get no attestations, above all so that no risk
+/// provider can block a freeze.
 const NOT_SIGNING: &str = "action \"create_key\"";
 
 /// The field that every context has.
@@ -51,7 +52,7 @@ pub(crate) const SPENDING: &[&str] = &[CONSOLIDATE, CREATE_ACCOUNT, CREATE_NONCE
 /// The schema, read once, and its entity types.
 pub(crate) struct Vocabulary {
     pub(crate) schema: Arc<Schema>,
-    /// The same with statements that may be missing, for requests; `None` without sources.
+    /// The same schema with optional attestations, for validating requests. `None` if there are no risk providers.
     lenient: Option<Arc<Schema>>,
     /// The schema's text.
     pub(crate) text: String,
@@ -143,7 +144,8 @@ impl Vocabulary {
         entities.is_ancestor_of(&uid(&self.list, list), &self.account(account))
     }
 
-    /// Clients in their groups, addresses and accounts in their lists. What is not here is in nothing.
+    /// Builds the entities: clients in their groups, and addresses and accounts in their lists. Any other entity
+    /// belongs to no group or list.
     pub(crate) fn entities(
         &self,
         edition: Edition,

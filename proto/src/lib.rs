@@ -1,8 +1,9 @@
 //! The `tally.v1` contract as Rust: messages, clients, servers and a descriptor set.
 //!
-//! Does: holds what `cargo xtask codegen` generates from `tally/v1/*.proto` and commits to `src/generated`.
-//! Does not: validate, convert or interpret anything. Wire types stay at the edge; whoever receives one turns it into a
-//! domain type before use.
+//! Does: holds the code that `cargo xtask codegen` generates from `tally/v1/*.proto`, committed in `src/generated`.
+//!
+//! Does not: validate, convert or interpret anything. Wire types stay at the edge, and the receiver converts them to
+//! domain types before use.
 
 /// Package `tally.v1`.
 #[rustfmt::skip]

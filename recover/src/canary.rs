@@ -1,5 +1,6 @@
-//! The whole way back, with a throw-away key of 2 of 3: made, backed up to the real recovery key, lost, restored from two
-//! files, reshared, and used by a restored party with the one whose backup stayed closed.
+//! Rehearses a full recovery with a throwaway 2-of-3 key. The key is generated, backed up to the real recovery key and
+//! discarded. It is then restored from two files and reshared. Finally, a restored party signs together with the party
+//! whose backup was never decrypted.
 
 use crate::{check, now};
 use anyhow::{Context as _, ensure};
@@ -17,7 +18,7 @@ use tally_recovery::{Backup, Kind, Opener, RecoveryKey, share};
 
 const NAME: &str = "canary";
 
-/// Rehearses it in `sandbox`; says what has signed.
+/// Runs the rehearsal in `sandbox`, and returns a description of the key that signed.
 pub fn rehearse(scheme: Scheme, sandbox: &Medium, key: &RecoveryKey, opener: &dyn Opener) -> anyhow::Result<String> {
     let record = make(scheme, sandbox, key)?;
     let mut restored = BTreeMap::new();
@@ -37,7 +38,7 @@ pub fn rehearse(scheme: Scheme, sandbox: &Medium, key: &RecoveryKey, opener: &dy
     Ok(format!("2 of 3 shares restored and reshared; they sign under {}", hex::encode(&record.public_key)))
 }
 
-/// Makes the key and backs it up; only the files are left of its shares.
+/// Generates the key and backs it up. Afterwards its shares exist only in the files.
 fn make(scheme: Scheme, sandbox: &Medium, key: &RecoveryKey) -> anyhow::Result<KeyRecord> {
     let threshold = Threshold::new(2, 3)?;
     let mut record = KeyRecord {
@@ -92,7 +93,7 @@ fn sign(record: &KeyRecord, shares: &BTreeMap<PartyIndex, KeygenOutput>) -> anyh
     Ok(())
 }
 
-/// Runs one protocol among parties in this thread; gives each one's output.
+/// Runs one protocol among parties in this thread, and returns each party's output.
 fn run<M, O>(
     parties: impl Iterator<Item = PartyIndex>,
     start: impl Fn(PartyIndex) -> anyhow::Result<(M, Vec<Outgoing>)>,

@@ -1,4 +1,5 @@
-//! Gets the private halves of recovery keys: from custodians' parts in files or at the terminal, or from tokens.
+//! Obtains the private halves of recovery keys, either from HSMs or from custodians' recovery shares. Shares are read
+//! from files or typed at the terminal.
 
 use anyhow::{Context as _, bail, ensure};
 use std::fs::OpenOptions;
@@ -11,10 +12,10 @@ use tally_medium::Medium;
 use tally_recovery::{Opener, PART_FILE_MAX_BYTES, Part, RecoveryError, RecoveryKey};
 use zeroize::Zeroizing;
 
-/// Erases the screen and its scrollback, so that the next custodian does not see a part.
+/// Erases the screen and its scrollback, so that the next custodian does not see a recovery share.
 const CLEAR: &str = "\x1b[H\x1b[2J\x1b[3J";
 
-/// Where the private halves are.
+/// The options that locate the private halves of recovery keys.
 #[derive(Debug, clap::Args)]
 pub struct Custody {
     /// A file with a custodian's recovery share. Repeat it for each custodian.
@@ -29,7 +30,7 @@ pub struct Custody {
     pub recovery_key: Vec<PathBuf>,
 }
 
-/// Tokens that hold recovery keys.
+/// The HSMs that hold recovery keys.
 #[derive(Debug, clap::Args)]
 pub struct Tokens {
     /// The path of the HSM's PKCS#11 library. The library inherits this command's environment.
@@ -44,7 +45,7 @@ pub struct Tokens {
 }
 
 impl Tokens {
-    /// Logs in to each.
+    /// Logs in to each HSM.
     pub fn connect(&self) -> anyhow::Result<Vec<Rc<OfflineToken>>> {
         let even = self.module.len() == self.token.len() && self.token.len() == self.pin_file.len();
         ensure!(even, "give --module, --token and --pin-file once for each token");
@@ -54,7 +55,7 @@ impl Tokens {
     }
 }
 
-/// A recovery key in its token.
+/// A recovery key in its HSM.
 pub struct InToken(pub Rc<OfflineToken>, pub RecoveryKey);
 
 impl Opener for InToken {
@@ -82,12 +83,13 @@ impl Custody {
         self.open_all(&[(node.clone(), key.clone())])?.pop().context("no key was opened")
     }
 
-    /// The private halves of several nodes' keys, in their order. Each part says which key it is of.
+    /// Returns the private halves of several nodes' keys, in order. Each recovery share identifies the key that it
+    /// belongs to.
     pub fn open_all(&self, keys: &[(NodeName, RecoveryKey)]) -> anyhow::Result<Vec<Box<dyn Opener>>> {
         let mut sorted: Vec<Vec<Part>> = keys.iter().map(|_| Vec::new()).collect();
         for file in &self.part {
             let part = read_part(file)?;
-            // The first key says what is wrong with a part of none.
+            // A recovery share that matches no key is checked against the first key, which produces the error.
             let at = keys.iter().position(|(_, key)| part.is_of(key.id())).unwrap_or(0);
             let ((_, key), parts) = keys.get(at).zip(sorted.get_mut(at)).context("there is no key to open")?;
             key.check_part(&part, parts).with_context(|| file.display().to_string())?;
@@ -123,7 +125,7 @@ fn unlock(
     Ok(Box::new(tally_recovery::unlock(key, &parts)?))
 }
 
-/// Reads a part's file.
+/// Reads a recovery share from a file.
 pub fn read_part(file: &Path) -> anyhow::Result<Part> {
     let is_part = Part::parse(file.as_os_str().as_encoded_bytes()).err() != Some(RecoveryError::NotAPart);
     ensure!(!is_part || file.exists(), "give a file, never the part itself; remove it from the shell's history");
@@ -131,9 +133,9 @@ pub fn read_part(file: &Path) -> anyhow::Result<Part> {
     Part::parse(&bytes).with_context(|| file.display().to_string())
 }
 
-/// Asks at the terminal until a part is right; `None` after an empty line.
+/// Prompts at the terminal until a valid recovery share is entered. Returns `None` after an empty line.
 pub fn ask(whom: &str, key: &RecoveryKey, earlier: &[Part]) -> anyhow::Result<Option<Part>> {
-    // Not standard input, whose buffer would keep the part.
+    // Avoid standard input, whose buffer would retain the recovery share.
     let terminal = OpenOptions::new().read(true).write(true).open("/dev/tty");
     let mut terminal = terminal.context("there is no terminal to type at: give the part in a file")?;
     loop {

@@ -1,5 +1,5 @@
-//! `drill`: rehearses a recovery with one node's real files. It takes one medium, so that no machine has two shares of a
-//! real key.
+//! `drill`: rehearses a recovery with one node's real files. It takes only one backup directory, so that no machine
+//! holds two shares of a real key.
 
 use crate::custody::Custody;
 use crate::homes::Homes;
@@ -31,13 +31,13 @@ pub struct Drill {
     abandoned: Vec<KeyName>,
 }
 
-/// What a drill has found.
+/// A drill's findings.
 #[derive(Default)]
 struct Report {
     lines: Vec<String>,
     checks: Vec<Value>,
     faults: usize,
-    /// Those of the faults that say only that a key of the token has copies under a former recovery key.
+    /// The number of faults that only report an HSM key with copies under a former recovery key.
     former_key: usize,
     proven: BTreeSet<String>,
 }
@@ -65,8 +65,8 @@ impl Report {
 }
 
 impl Drill {
-    /// Runs it. The receipt says `unfinished` from the start, so that no way of stopping leaves an earlier success as the
-    /// last word.
+    /// Runs the drill. The receipt is marked `unfinished` first, so that an interrupted drill never leaves an earlier
+    /// success as the latest result.
     pub fn run(&self) -> anyhow::Result<Answer> {
         self.report.iter().try_for_each(|file| check_new(file))?;
         let (medium, mut report) = (Medium::at(&self.medium), Report::default());
@@ -83,9 +83,9 @@ impl Drill {
         let earlier = earlier.unwrap_or_default();
         let mut receipt =
             Receipt { outcome: Outcome::Unfinished, started_ms: now().0, only_former_key: false, ..earlier };
-        // A medium that is mounted read-only is drilled all the same; the end says what to do.
+        // A read-only backup directory is still drilled. The final output explains how to deliver the receipt.
         let _ = medium.put_receipt(&serde_json::to_vec_pretty(&receipt)?);
-        // `--recovery-key` may have named a file that lies where the copy is not.
+        // `--recovery-key` may point elsewhere, so check that the backup directory has its own copy of the file.
         if key.parts_needed().is_some() && !medium.recovery_key(key.id()).is_ok_and(|beside| beside == key) {
             let file = RecoveryKey::file_name(key.id());
             report.add("recovery key", None, Err(RecoveryError::KeyNotBeside { file }.into()));
@@ -128,7 +128,7 @@ impl Drill {
     }
 }
 
-/// Checks each file, and that each living key has a share of its latest epoch among them.
+/// Checks each file, and that each live key has a share of its latest epoch among them.
 fn files(
     medium: &Medium,
     owner: &Label,
@@ -172,7 +172,8 @@ fn files(
     Ok(())
 }
 
-/// Checks each key with one home. What never had a backup is no fault of the medium, and `tally recovery status` shows it.
+/// Checks each HSM key backup. A key that never had a backup is not a fault of the backup directory; `tally recovery
+/// status` reports it.
 fn homes(medium: &Medium, owner: &Label, opener: &dyn Opener, report: &mut Report) {
     match Homes::read(medium, &owner.node, opener) {
         Ok(homes) => {

@@ -27,11 +27,11 @@ pub struct Sign {
 }
 
 impl Sign {
-    /// Runs it, by RFC 8032, 5.1.6.
+    /// Signs according to RFC 8032, 5.1.6.
     pub fn run(&self) -> anyhow::Result<Answer> {
         let scalar = self.scalar().with_context(|| format!("{} is no exported Ed25519 key", self.key.display()))?;
         let (public_key, message) = (public(&scalar), tally_medium::read(&self.message, FILE_MAX_BYTES)?);
-        // In place of the prefix, which the RFC takes from the seed.
+        // The tag and the scalar replace the prefix, which the RFC derives from the seed.
         let nonce = hash(&[b"tally/v1/exported-ed25519-nonce", scalar.as_bytes(), &message]);
         let commitment = public(&nonce);
         let response = *nonce + *hash(&[&commitment, &public_key, &message]) * *scalar;
@@ -45,7 +45,7 @@ impl Sign {
     fn scalar(&self) -> anyhow::Result<Zeroizing<Scalar>> {
         let bytes = Zeroizing::new(tally_medium::read(&self.key, FILE_MAX_BYTES)?);
         let text = Zeroizing::new(tally_domain::text::read(&bytes)?.into_owned());
-        // The root comes first.
+        // The root key comes first in the file.
         let first = |name: &str| {
             let mut value = Zeroizing::new([0; 32]);
             let digits = text.split(['\n', '\r']).find_map(|line| line.trim().strip_prefix(name)?.strip_prefix(':'));
@@ -59,7 +59,7 @@ impl Sign {
     }
 }
 
-/// The scalar at `path` below the root's.
+/// Derives the child scalar at `path` from the root scalar.
 pub fn child(root: &[u8], chain_code: &Digest, path: &DerivationPath) -> anyhow::Result<Zeroizing<Scalar>> {
     let root = Zeroizing::new(Scalar::from_bytes_mod_order(root.try_into()?));
     let derived = tally_mpc::derive(Scheme::Ed25519, &public(&root), chain_code, path)?;

@@ -1,4 +1,4 @@
-//! `export`: joins t shares into the private key. Nothing else in this project ever does.
+//! `export`: combines t shares into the private key. No other code in this project does that.
 
 use crate::custody::Custody;
 use crate::output::{Answer, check_new, folder_of};
@@ -36,14 +36,14 @@ pub struct Export {
     custody: Custody,
 }
 
-/// Backups of one record: each node's newest, with the folder in which it lies.
+/// The backups of one key record: each node's newest, with its backup directory.
 struct Found {
     record: KeyRecord,
     shares: BTreeMap<NodeName, (Backup, Medium)>,
 }
 
 impl Export {
-    /// Runs it.
+    /// Exports the key.
     pub fn run(&self) -> anyhow::Result<Answer> {
         self.out.iter().try_for_each(|file| check_new(file))?;
         let found = self.choose()?;
@@ -105,7 +105,8 @@ impl Export {
         Ok(found.into_values().collect())
     }
 
-    /// The latest epoch with t backups. Every epoch gives the same key, but shares of two do not join.
+    /// Chooses the latest epoch that has t backups. Every epoch yields the same key, but shares of different epochs
+    /// cannot be combined.
     fn choose(&self) -> anyhow::Result<Found> {
         let (mut enough, few): (Vec<_>, Vec<_>) =
             self.find()?.into_iter().partition(|found| found.shares.len() >= found.record.threshold.t().into());

@@ -1,4 +1,4 @@
-//! `grant`: lets one new machine open the files of one medium.
+//! `grant`: lets one new machine decrypt the files of one backup directory.
 
 use crate::custody::Custody;
 use crate::output::{Answer, check_new, progress, sentence};
@@ -31,7 +31,7 @@ pub struct Grant {
 }
 
 impl Grant {
-    /// Runs it. A damaged file does not hold the others back, but the exit code tells of it.
+    /// Creates the grant. A damaged file does not block the others, but causes a non-zero exit code.
     pub fn run(&self) -> anyhow::Result<Answer> {
         check_new(&self.out)?;
         let (machine, medium) = (tally_medium::read_key(&self.request)?, Medium::at(&self.medium));

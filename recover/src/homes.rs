@@ -1,4 +1,4 @@
-//! Checks the backups of KEKs, token domains and resident keys as a restore would read them: from the manifests down.
+//! Checks the backups of KEKs, token domains and HSM keys as a restore would read them, starting from the manifests.
 
 mod keys;
 
@@ -9,7 +9,7 @@ use tally_medium::Medium;
 use tally_recovery::home::{self, Machine, Manifest, Reader};
 use tally_recovery::{Backup, Kind, Opener, RecoveryError};
 
-/// One node's files of these kinds, under one recovery key.
+/// One node's HSM key backups under one recovery key.
 pub struct Homes<'a> {
     medium: &'a Medium,
     opener: &'a dyn Opener,
@@ -20,17 +20,17 @@ pub struct Homes<'a> {
     pub names: BTreeSet<KeyName>,
 }
 
-/// What the check of one key has shown.
+/// The result of checking one key.
 pub struct Shown {
-    /// In a sentence.
+    /// A one-sentence description.
     pub text: String,
-    /// Whether the backup has every key of the token that it needs.
+    /// Whether the backup contains all the key material that it needs from the HSM.
     pub whole: bool,
     files: Vec<Digest>,
 }
 
 impl<'a> Homes<'a> {
-    /// Reads the manifests. Files that do not read count as missing.
+    /// Reads the manifests. Unreadable files count as missing.
     pub fn read(medium: &'a Medium, node: &NodeName, opener: &'a dyn Opener) -> anyhow::Result<Self> {
         let (mut files, mut labels, mut manifests) = (BTreeMap::new(), Vec::new(), Vec::new());
         let is_ours =
@@ -61,7 +61,7 @@ impl<'a> Homes<'a> {
         Ok(Self { medium, opener, files, keys, names })
     }
 
-    /// Opens a key with all of its cards.
+    /// Decrypts and checks a key and all of its cards.
     pub fn check(&self, name: &KeyName) -> anyhow::Result<Shown> {
         let (file, machine, made) = self.keys.get(name).ok_or(RecoveryError::NoManifest { key: name.clone() })?;
         let find = |digest| self.medium.read(self.files.get(&digest)?).ok();
@@ -81,7 +81,7 @@ impl<'a> Homes<'a> {
 pub fn verify(backup: &Backup, medium: &Medium, opener: &dyn Opener) -> anyhow::Result<String> {
     let (mut homes, all) = (Homes::read(medium, &backup.label.node, opener)?, backup.label.kind == Kind::Home);
     let names = if all {
-        // This manifest's own files, also if a later machine's lie beside them.
+        // Check this manifest's own files, even if a later machine's files are also present.
         let (machine, Manifest { made, keys, .. }) = Manifest::open(backup)?;
         homes.keys = keys.into_iter().map(|(name, file)| (name, (file, machine.clone(), made))).collect();
         homes.keys.keys().cloned().collect()

@@ -37,7 +37,7 @@ pub struct Keygen {
 }
 
 impl Keygen {
-    /// Runs it. The key's file is written last, so that no node can use a key whose ceremony was cut off.
+    /// Runs the ceremony. The key's file is written last, so that no node can use a key whose ceremony was interrupted.
     pub fn run(&self) -> anyhow::Result<Answer> {
         let files: BTreeSet<_> = self.part.iter().chain([&self.out]).collect();
         ensure!(files.len() == self.part.len() + 1, "one file is named twice: give each part its own");
@@ -100,7 +100,7 @@ pub struct CheckPart {
 }
 
 impl CheckPart {
-    /// Runs it.
+    /// Checks the recovery share.
     pub fn run(&self) -> anyhow::Result<Answer> {
         let key = read_key(&self.recovery_key)?;
         let part = match &self.part {

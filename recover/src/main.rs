@@ -1,7 +1,8 @@
-//! `tally-recover`: the program for a machine without a network.
+//! `tally-recover`: the recovery tool for an offline machine.
 //!
-//! Does: makes a node's recovery key, opens and checks backups, rehearses a recovery, lets a new machine open a medium,
-//! and, as the last resort, joins t shares into a key for another wallet.
+//! Does: generates a node's recovery key, decrypts and checks backups, rehearses a recovery, and lets a new machine
+//! decrypt a backup directory. As a last resort, it combines t shares into a key for another wallet.
+//!
 //! Does not: open a socket, or need a node. It takes no secret as an argument and prints none.
 
 mod canary;

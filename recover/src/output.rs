@@ -1,4 +1,4 @@
-//! What a command prints, for people or for scripts.
+//! Command output, as text or JSON.
 
 use anyhow::ensure;
 use serde_json::{Value, json};
@@ -13,13 +13,13 @@ use tally_recovery::RecoveryError;
 pub struct Answer {
     /// Whether the exit code is 0.
     pub good: bool,
-    /// For people.
+    /// The human-readable output.
     pub text: String,
-    /// For scripts.
+    /// The output for scripts.
     pub json: Value,
 }
 
-/// Prints the outcome, and gives the exit code.
+/// Prints the outcome and returns the exit code.
 pub fn finish(outcome: anyhow::Result<Answer>, as_json: bool) -> ExitCode {
     let printed = match (&outcome, as_json) {
         (Ok(answer), false) => writeln!(std::io::stdout(), "{}", answer.text),
@@ -30,12 +30,12 @@ pub fn finish(outcome: anyhow::Result<Answer>, as_json: bool) -> ExitCode {
     if printed.is_ok() && outcome.is_ok_and(|answer| answer.good) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// An error for people.
+/// Formats an error as text.
 pub fn sentence(error: &anyhow::Error) -> String {
     format!("{error:#}{}", word(error).map(|word| format!(" ({word})")).unwrap_or_default())
 }
 
-/// An error for scripts.
+/// Formats an error as JSON.
 pub fn failure(error: &anyhow::Error) -> Value {
     json!({ "ok": false, "reason": word(error).unwrap_or("FAILED"), "message": format!("{error:#}") })
 }
@@ -49,10 +49,10 @@ fn word(error: &anyhow::Error) -> Option<&'static str> {
     }
 }
 
-/// Tells a person at a terminal what is being done.
+/// Prints a progress message if standard error is a terminal.
 pub fn progress(line: &str) {
     if std::io::stderr().is_terminal() {
-        // Nothing depends on it.
+        // A failure to print progress is harmless.
         let _ = writeln!(std::io::stderr(), "{line}");
     }
 }
@@ -64,7 +64,7 @@ pub fn check_new(path: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The folder in which a file lies.
+/// The directory that contains a file.
 pub fn folder_of(file: &Path) -> &Path {
     file.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }

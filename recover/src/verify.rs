@@ -1,4 +1,4 @@
-//! `verify`: opens one backup, and says yes or no.
+//! `verify`: decrypts and checks one backup, and answers yes or no.
 
 use crate::custody::Custody;
 use crate::output::{Answer, failure, folder_of, sentence};
@@ -21,7 +21,7 @@ pub struct Verify {
 }
 
 impl Verify {
-    /// Runs it.
+    /// Verifies the backup.
     pub fn run(&self) -> Answer {
         let no = |error| Answer { good: false, text: format!("no: {}", sentence(&error)), json: failure(&error) };
         self.check().unwrap_or_else(no)
@@ -57,7 +57,7 @@ impl Verify {
     }
 }
 
-/// Whether the medium has the record's certificate; an error if it has that of a later epoch.
+/// Whether the backup directory has the record's quorum certificate. Fails if it has one for a later epoch.
 fn is_certified(record: &KeyRecord, medium: &Medium) -> anyhow::Result<bool> {
     match check::latest(medium, Kind::Certificate)?.remove(&record.public_key) {
         Some(latest) if latest.epoch > record.epoch => {

@@ -8,7 +8,8 @@ use tally_domain::key::KeyRecord;
 use tally_domain::{DerivationPath, Scheme, SecretBytes};
 use zeroize::Zeroizing;
 
-/// Room for the lines of one path, so that the text never grows and leaves no copy.
+/// The capacity reserved for each path's lines, so that the buffer never reallocates and leaves a copy of the key
+/// behind.
 const SECTION_BYTES: usize = 2048;
 
 /// The characters of a descriptor, in the order of BIP-380.
@@ -106,7 +107,7 @@ fn secp256k1(
     let root = XPrv::try_from(root).map_err(failed)?;
     let xprv = root.to_string(prefix);
     let child = path.steps().iter().try_fold(root, |key, step| key.derive_child(ChildNumber(*step))).map_err(failed)?;
-    // Two implementations: the library derives private keys, the nodes public ones.
+    // Cross-check two implementations: the library derives private keys, and the nodes derive public ones.
     let expected = tally_mpc::derive(Scheme::EcdsaSecp256k1, &record.public_key, &record.chain_code, path)?;
     ensure!(child.public_key().to_bytes()[..] == expected.public_key, "the child at {path} is not the nodes' own");
     let private = Zeroizing::new(child.to_bytes());

@@ -1,5 +1,6 @@
-//! The file of a backup: lines of `name: value`. A fresh AES key encrypts the secret and authenticates every line before
-//! it; the recovery key encrypts that AES key. The last line is a checksum, so that a node finds decay without any key.
+//! The backup file format: lines of `name: value`. A fresh AES key encrypts the secret and authenticates every line
+//! before it. The recovery key encrypts that AES key. The last line is a checksum, so that a node can detect corruption
+//! without any key.
 
 use crate::error::{RecoveryError, text};
 use crate::{Kind, Label, Opener, RecoveryKey, cipher};
@@ -10,7 +11,7 @@ use std::iter::Peekable;
 use tally_domain::{Digest, SecretBytes, UnixMillis};
 use zeroize::Zeroizing;
 
-/// Largest secret of one file, which is opened in memory. More goes into several files.
+/// The maximum size of one file's secret, which is decrypted in memory. Larger data is split across files.
 pub const SECRET_MAX_BYTES: usize = 16 * 1024 * 1024;
 
 /// Largest file: the largest secret in Base64, and room for the other lines.
@@ -18,29 +19,30 @@ pub const FILE_MAX_BYTES: usize = 2 * SECRET_MAX_BYTES;
 
 const VERSION: u64 = 1;
 
-/// What the names of a kind's own fields begin with.
+/// The name prefix of fields that are specific to one kind of backup.
 const FIELD: &str = "about-";
 
-/// What is to be backed up.
+/// The contents of a backup before encryption.
 pub struct Draft {
-    /// What it is of.
+    /// Identifies the item that is backed up.
     pub label: Label,
     /// Public facts: one line of printable ASCII each, under names without a colon.
     pub fields: BTreeMap<String, String>,
-    /// Keys that a token has wrapped to the recovery key.
+    /// Keys that an HSM has wrapped to the recovery key.
     pub wrapped: Vec<Vec<u8>>,
     /// The secret; may be empty.
     pub secret: SecretBytes,
 }
 
-/// A backup. Anybody can encrypt to a recovery key, so whoever opens one checks its secret against a certified record.
+/// An encrypted backup. Anybody can encrypt to a recovery key, so the reader must check the secret against a certified
+/// record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Backup {
-    /// What it is of.
+    /// Identifies the item that is backed up.
     pub label: Label,
     /// When it was made.
     pub made: UnixMillis,
-    /// The id of the recovery key that opens it.
+    /// The ID of the recovery key that decrypts it.
     pub recovery_key: Digest,
     /// As in [`Draft`].
     pub fields: BTreeMap<String, String>,
@@ -76,7 +78,7 @@ impl Backup {
         Ok(Self { data: cipher::encrypt(&*file_key, header.as_bytes(), secret.expose())?, ..backup })
     }
 
-    /// The secret.
+    /// Decrypts the secret.
     ///
     /// # Errors
     /// [`RecoveryError::OtherKey`], `DoesNotOpen`, and those of the opener.
@@ -93,12 +95,12 @@ impl Backup {
         self.label.file_name(self.recovery_key)
     }
 
-    /// What `sha256sum` says of the file as the node wrote it.
+    /// The `sha256sum` of the file as the node wrote it.
     pub fn digest(&self) -> Digest {
         Digest::of(self.to_text().as_bytes())
     }
 
-    /// The file.
+    /// The file's text.
     pub fn to_text(&self) -> String {
         let body = self.body();
         format!("{body}checksum: {}\n", Digest::of(body.as_bytes()))
@@ -130,7 +132,7 @@ impl Backup {
         text + &format!("file-key: {}\n", BASE64_STANDARD.encode(&self.file_key))
     }
 
-    /// Reads a file, whatever has become of its encoding, line ends, blank lines and the spaces around its lines.
+    /// Parses a file. Tolerates changes to its encoding, line endings, blank lines and the spaces around its lines.
     ///
     /// # Errors
     /// [`RecoveryError::NotABackup`], `Version`, `Damaged`, `TooLarge`, `NotText`.
@@ -187,7 +189,7 @@ fn is_field(name: &str, value: &str) -> bool {
     is_plain(name) && !name.contains(':') && is_plain(value)
 }
 
-/// Reads back as it was written, and cannot steer a terminal.
+/// Whether the text reads back unchanged and contains no terminal control characters.
 fn is_plain(text: &str) -> bool {
     text.bytes().all(|b| matches!(b, b' '..=b'~')) && text.trim() == text
 }

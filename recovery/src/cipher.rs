@@ -7,7 +7,7 @@ use zeroize::Zeroizing;
 
 /// The ciphertext with its tag.
 pub(crate) fn encrypt(key: &[u8], aad: &[u8], plaintext: &[u8]) -> Result<Vec<u8>, RecoveryError> {
-    // Room for the tag: a vector that grows leaves a copy behind.
+    // Reserve space for the tag, because a reallocation would leave a copy of the plaintext behind.
     let mut bytes = Zeroizing::new(Vec::with_capacity(plaintext.len() + AES_256_GCM.tag_len()));
     bytes.extend_from_slice(plaintext);
     let key = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, key)?);

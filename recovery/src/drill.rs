@@ -1,30 +1,30 @@
-//! The receipt that a drill leaves on a medium, from which the node knows of it.
+//! The receipt that a recovery drill writes to the backup directory, to report its result to the node.
 
 use crate::error::{RecoveryError, text};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// The receipt's name on the medium.
+/// The receipt's file name in the backup directory.
 pub const RECEIPT_FILE: &str = "drill.json";
 
-/// Largest receipt: a line for each file of a full medium.
+/// The maximum size of a receipt: one line for each file of a full backup directory.
 pub const RECEIPT_MAX_BYTES: usize = 80 * crate::FILES_MAX;
 
-/// How a drill has ended.
+/// The outcome of a drill.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Outcome {
-    /// It still runs, or was stopped. A drill writes this first.
+    /// The drill is still running or was interrupted. A drill writes this first.
     #[default]
     Unfinished,
-    /// Every file has opened, and the canaries have signed.
+    /// Every file decrypted, and the canary keys signed.
     Passed,
-    /// It has found a fault.
+    /// The drill found a fault.
     Failed,
 }
 
 impl Outcome {
-    /// The word in answers.
+    /// The name used in responses.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Unfinished => "unfinished",
@@ -34,26 +34,28 @@ impl Outcome {
     }
 }
 
-/// The last drill of one medium. It is not signed: whoever can write it can also delete the backups.
+/// The record of a backup directory's last drill. It is not signed, because anyone who can write it can also delete the
+/// backups.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Receipt {
-    /// How it has ended.
+    /// The drill's outcome.
     pub outcome: Outcome,
     /// When it began.
     pub started_ms: u64,
-    /// When the last drill that passed began; 0 if none has.
+    /// The start time of the last successful drill, or 0 if there is none.
     pub passed_ms: u64,
-    /// The id of the recovery key that the last drill that passed has used.
+    /// The ID of the recovery key used by the last successful drill.
     pub recovery_key: String,
-    /// The digests of the files that the last drill without doubt about the shares has opened and checked.
+    /// The digests of the files that were decrypted and checked by the last drill that confirmed the shares.
     pub proven: BTreeSet<String>,
-    /// Whether it has failed only for keys of the token whose copies are under a former recovery key.
+    /// Whether the drill failed only because HSM keys have copies under a former recovery key.
     #[serde(default)]
     pub only_former_key: bool,
 }
 
 impl Receipt {
-    /// Whether the drill has left no doubt about the shares. A recovery key that is lost must not keep their old epochs alive.
+    /// Whether the drill confirmed the backups of the shares. A lost recovery key must not prevent their old epochs
+    /// from being pruned.
     pub fn vouches_for_shares(&self) -> bool {
         self.outcome == Outcome::Passed || (self.outcome == Outcome::Failed && self.only_former_key)
     }

@@ -1,9 +1,9 @@
-//! Why a key, a part or a backup is refused. No error holds anything of a secret.
+//! Errors about recovery keys, recovery shares and backups. No error contains secret data.
 
 use tally_domain::text::NotText;
 use tally_domain::{Digest, KeyName, NodeName};
 
-/// Why a key, a part or a backup is refused.
+/// Why a recovery key, a recovery share or a backup is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[allow(missing_docs, reason = "each message says what its variant and its fields are")]
 pub enum RecoveryError {
@@ -80,7 +80,7 @@ pub enum RecoveryError {
 }
 
 impl RecoveryError {
-    /// A stable word for scripts.
+    /// A stable error code for scripts.
     pub fn word(&self) -> &'static str {
         match self {
             Self::NotText(_) => "NOT_TEXT",
@@ -115,7 +115,7 @@ impl From<aws_lc_rs::error::Unspecified> for RecoveryError {
     }
 }
 
-/// The text of a file of at most `most` bytes, however an editor has saved it.
+/// Decodes a text file of at most `most` bytes, in whichever encoding an editor saved it.
 pub(crate) fn text(bytes: &[u8], most: usize) -> Result<std::borrow::Cow<'_, str>, RecoveryError> {
     if bytes.len() > most {
         return Err(RecoveryError::TooLarge { most });

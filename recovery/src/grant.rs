@@ -1,11 +1,11 @@
-//! A grant lets one machine open certain files, while the recovery key stays offline. It is a backup,
-//! encrypted to a key that the machine has made, whose secret holds the plaintext of those files' RSA ciphertexts.
+//! A grant lets one machine decrypt specific files while the recovery key stays offline. The grant is itself a backup,
+//! encrypted to a key that the machine generated. Its secret holds the plaintexts of those files' RSA ciphertexts.
 
 use crate::{Backup, Draft, Kind, Label, Opener, RecoveryError};
 use std::collections::BTreeMap;
 use tally_domain::{ClusterId, Digest, NodeName, SecretBytes};
 
-/// Opens the files that were added to it, and no others.
+/// Decrypts the files that were added to it, and no others.
 pub struct Grant {
     recovery_key: Digest,
     /// Plaintexts by the digest of their ciphertext.
@@ -13,7 +13,7 @@ pub struct Grant {
 }
 
 impl Grant {
-    /// A grant for no file yet.
+    /// Creates an empty grant.
     pub fn new(recovery_key: Digest) -> Self {
         Self { recovery_key, keys: BTreeMap::new() }
     }
@@ -29,7 +29,7 @@ impl Grant {
         Ok(())
     }
 
-    /// The grant, to be sealed to the new machine's key.
+    /// Returns the grant as a draft, to be encrypted to the new machine's key.
     pub fn to_draft(&self, cluster: ClusterId, node: NodeName) -> Draft {
         let mut bytes = Vec::with_capacity(self.keys.values().map(|key| 32 + 2 + key.len()).sum());
         for (digest, key) in &self.keys {
@@ -42,7 +42,7 @@ impl Grant {
         Draft { label, fields: BTreeMap::new(), wrapped: Vec::new(), secret: SecretBytes::new(bytes) }
     }
 
-    /// Opens a grant with the new machine's key.
+    /// Decrypts a grant with the new machine's key.
     ///
     /// # Errors
     /// As [`Backup::open`]; [`RecoveryError::Damaged`].

@@ -1,5 +1,7 @@
-//! Backups of what has one home. A machine signs one manifest; the manifest has the digest of each key's file, and a
-//! token domain's file has those of its pages. So a file that is missing, changed, outdated or forged is noticed.
+//! HSM key backups, for the keys and token domains that exist only on their home node.
+//!
+//! Each machine signs one manifest, which holds the digest of each key's file. A token domain's file holds the digests
+//! of its pages. A missing, changed, outdated or forged file is therefore detected.
 
 use crate::{Backup, Draft, Kind, Label, Opener, RecoveryError};
 use prost::Message;
@@ -22,13 +24,14 @@ const MACHINE_BYTES: usize = 16;
 /// The field of a domain's file with the start of each page's digest, so that a folder can be checked without any key.
 const PAGES: &str = "pages";
 
-/// Bytes of a digest in that field: enough against chance, and the most pages that a secret lists fit a header.
+/// The length of each digest prefix in that field. It is long enough to rule out accidental matches, and short enough
+/// that the largest page list fits in a header.
 const PAGE_MARK_BYTES: usize = 8;
 
 /// The field of a key's file that names a former recovery key, if a copy is still under one.
 const FORMER_KEY: &str = "former-key";
 
-/// One of the machines that have had a node's name.
+/// One of the machines that have run under a node's name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Machine {
     cluster: ClusterId,
@@ -37,10 +40,10 @@ pub struct Machine {
     id: Digest,
 }
 
-/// All that a machine has backed up.
+/// The list of everything that a machine has backed up.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Manifest {
-    /// Counts the machine's manifests.
+    /// The sequence number among the machine's manifests.
     pub generation: u64,
     /// When it was signed.
     pub made: UnixMillis,
@@ -78,7 +81,7 @@ impl Machine {
         &self.identity
     }
 
-    /// Whether a file says that it is this machine's.
+    /// Whether a file's label claims that it is from this machine.
     pub fn claims(&self, label: &Label) -> bool {
         is_of_home(label.kind) && label.id.0.first_chunk::<MACHINE_BYTES>() == self.id.0.first_chunk()
     }
@@ -89,7 +92,8 @@ impl Machine {
         Label { kind: Kind::Home, cluster, name: node.to_string(), node, version: 1, id: self.id }
     }
 
-    /// A label that no file has: the last manifest still needs the file that this one follows.
+    /// Returns a new, unique label. The previous file must not be overwritten, because the last manifest still refers
+    /// to it.
     fn fresh_label(&self, kind: Kind, name: &KeyName, version: u64, rng: &mut impl CryptoRng) -> Label {
         let mut label = Label { kind, name: name.to_string(), version, ..self.manifest_label() };
         rng.fill_bytes(label.id.0.split_at_mut(MACHINE_BYTES).1);
@@ -137,7 +141,8 @@ impl Machine {
 }
 
 impl Manifest {
-    /// Checks that the machine which a file names has signed it. The caller checks that this is a machine of the roster.
+    /// Verifies that the manifest is signed by the machine that it names. The caller checks that the machine is in the
+    /// roster.
     ///
     /// # Errors
     /// [`RecoveryError::ForgedManifest`].
@@ -174,7 +179,7 @@ pub fn kind_of(record: &HsmKeyRecord) -> Kind {
     }
 }
 
-/// Names the keys of the token that an image needs and has no copy of.
+/// Names the keys in the HSM that an image needs but has no copy of.
 pub fn without_copy(image: &KeyImage) -> Vec<String> {
     let lacking = image.live_keys().into_iter().flatten().filter(|(key, _)| image.copy_of(*key).is_none());
     let name = |(key, version)| match key {
@@ -185,7 +190,7 @@ pub fn without_copy(image: &KeyImage) -> Vec<String> {
     lacking.map(name).collect()
 }
 
-/// Refuses an image with copies that only another recovery key opens.
+/// Rejects an image with copies that only another recovery key can decrypt.
 ///
 /// # Errors
 /// [`RecoveryError::FormerKey`].
@@ -194,7 +199,7 @@ pub fn check_all_under(image: &KeyImage, recovery_key: Digest) -> Result<(), Rec
     keys.find(|key| *key != recovery_key).map_or(Ok(()), |needed| Err(RecoveryError::FormerKey { needed }))
 }
 
-/// Whether a key's file needs nothing but its own recovery key and pages that are among `files`. Opens nothing.
+/// Whether a key's file needs only its own recovery key and pages that are among `files`. Decrypts nothing.
 pub fn is_complete(key: &Backup, files: &BTreeSet<Digest>) -> bool {
     let is_there = |mark: &[u8]| {
         let mut least = Digest([0; 32]);
@@ -205,21 +210,21 @@ pub fn is_complete(key: &Backup, files: &BTreeSet<Digest>) -> bool {
     !key.fields.contains_key(FORMER_KEY) && (key.label.kind != Kind::Domain || has_pages())
 }
 
-/// The opened file of a key.
+/// A key's decrypted file.
 pub struct KeyFile {
     /// The key's record.
     pub record: HsmKeyRecord,
-    /// What the store had of it.
+    /// The key's data from the store.
     pub image: KeyImage,
-    /// Its keys on the token that are not destroyed.
+    /// Its keys in the HSM that are not destroyed.
     pub live: Vec<HomeKey>,
 }
 
-/// Opens files by the digests that a manifest vouches for.
+/// Finds and decrypts files by the digests in a signed manifest.
 pub struct Reader<'a> {
-    /// Gives the file with a digest, if the medium has it.
+    /// Returns the file with a given digest, if the backup directory has it.
     pub find: &'a dyn Fn(Digest) -> Option<Backup>,
-    /// Opens files.
+    /// Decrypts files.
     pub opener: &'a dyn Opener,
 }
 
@@ -239,7 +244,7 @@ impl Reader<'_> {
         }
     }
 
-    /// A domain's pages, one at a time from the highest down: of two copies of a row the first one counts.
+    /// Yields a domain's pages from the highest number down. If a row appears twice, the first copy wins.
     pub fn pages(&self, key: &KeyFile) -> impl Iterator<Item = Result<PageImage, RecoveryError>> {
         key.image.pages.iter().rev().map(|page| self.open(&key.record.name, Some(page.number), &page.digest))
     }

@@ -23,13 +23,13 @@ const LOCKED: &str = "TALLY LOCKED KEY";
 /// The size of a new key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KeyBits {
-    /// What a node in production demands.
+    /// The size that production nodes require.
     Production = 4096,
-    /// Made in a tenth of the time; only nodes in development take it.
+    /// Ten times faster to generate. Only development nodes accept it.
     Development = 2048,
 }
 
-/// Decrypts what was encrypted to one recovery key.
+/// Decrypts data that was encrypted to one recovery key.
 pub trait Opener {
     /// The id of that key.
     fn id(&self) -> Digest;
@@ -37,11 +37,12 @@ pub trait Opener {
     /// Decrypts one RSA ciphertext.
     ///
     /// # Errors
-    /// [`RecoveryError::DoesNotOpen`], or what keeps this opener from trying.
+    /// [`RecoveryError::DoesNotOpen`], or an error that prevented the attempt.
     fn decrypt(&self, ciphertext: &[u8]) -> Result<SecretBytes, RecoveryError>;
 }
 
-/// The public half, and, if custodians hold the key, the private half as their parts lock it.
+/// A recovery key's public half. If custodians hold the key, this also contains the private half, encrypted so that
+/// their recovery shares unlock it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecoveryKey {
     spki: Vec<u8>,
@@ -68,7 +69,7 @@ impl RecoveryKey {
         Ok(key)
     }
 
-    /// The key with this modulus and public exponent, big-endian, as a token gives them.
+    /// Builds the key from a big-endian modulus and public exponent, as an HSM returns them.
     ///
     /// # Errors
     /// [`RecoveryError::NotAKey`].
@@ -84,13 +85,13 @@ impl RecoveryKey {
         Ok(Self { spki: spki.to_vec(), modulus: key.n().to_bytes_be(), exponent: key.e().to_bytes_be(), lock: None })
     }
 
-    /// The file that [`Self::parse`] reads. It opens nothing without parts or token.
+    /// Returns the file that [`Self::parse`] reads. It can decrypt nothing without the recovery shares or the HSM.
     pub fn to_pem(&self) -> String {
         let lock = self.lock.as_ref().map(|lock| pem(LOCKED, &lock.to_bytes(self.id())));
         pem(PUBLIC, &self.spki) + &lock.unwrap_or_default()
     }
 
-    /// The name of the key's copy on a medium.
+    /// The file name of the key's copy in a backup directory.
     pub fn file_name(id: Digest) -> String {
         format!("recovery-key.{:08x}.pem", short(id))
     }
@@ -120,7 +121,7 @@ impl RecoveryKey {
         self.modulus.len() * 8
     }
 
-    /// How many parts unlock the private half; `None` if it is not split.
+    /// The number of recovery shares that unlock the private half; `None` if it is not split.
     pub fn parts_needed(&self) -> Option<u8> {
         self.lock.as_ref().map(|lock| lock.needed)
     }

@@ -1,12 +1,12 @@
-//! What a backup is of, and the name of its file.
+//! The label that identifies a backup's content and determines its file name.
 
 use tally_domain::digest::TaggedHash;
 use tally_domain::{ClusterId, Digest, NodeName};
 
-/// The end of every backup's file name.
+/// The suffix of every backup's file name.
 pub const FILE_ENDING: &str = ".backup";
 
-/// Most backups on one medium: ten for each of 100,000 keys, which is more than any cluster has.
+/// The maximum number of files in a backup directory: ten for each of 100,000 keys, which is more than any cluster has.
 pub const FILES_MAX: usize = 1_000_000;
 
 /// The kinds of backups.
@@ -14,11 +14,12 @@ pub const FILES_MAX: usize = 1_000_000;
 pub enum Kind {
     /// A share of a threshold key, with the key's record.
     Share,
-    /// The certificate of that record. It has no secret.
+    /// The quorum certificate of a key's record. It has no secret.
     Certificate,
-    /// The certificate of a key's retirement or destruction, so that a restore does not revive the key. It has no secret.
+    /// The quorum certificate of a key's retirement or destruction, so that a restore does not revive the key. It has
+    /// no secret.
     End,
-    /// What one new machine needs to open a medium's files.
+    /// The keys that one new machine needs to decrypt the files of a backup directory.
     Grant,
     /// A KEK.
     Kek,
@@ -26,9 +27,9 @@ pub enum Kind {
     Domain,
     /// Rows of a token domain.
     Cards,
-    /// A signing key of the node's token.
+    /// A signing key in the node's HSM.
     Resident,
-    /// A machine's signed list of the files of those four kinds. It has no secret.
+    /// A manifest: a machine's signed list of its files of the previous four kinds. It has no secret.
     Home,
 }
 
@@ -45,7 +46,7 @@ impl Kind {
         Self::Home,
     ];
 
-    /// The word in files and answers.
+    /// The name used in files and responses.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Share => "share",
@@ -65,7 +66,7 @@ impl Kind {
     }
 }
 
-/// What a backup is of.
+/// Identifies the item that a backup contains.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Label {
     /// Its kind.
@@ -78,12 +79,12 @@ pub struct Label {
     pub name: String,
     /// A share's epoch, or another key's version.
     pub version: u64,
-    /// Tells two of one version apart. Of a share: SHA-256 of the record.
+    /// Distinguishes backups of the same version. For a share, it is the SHA-256 of the record.
     pub id: Digest,
 }
 
 impl Label {
-    /// One name for each label and recovery key, also on a file system that ignores case.
+    /// Returns a file name that is unique per label and recovery key, even on a case-insensitive file system.
     pub fn file_name(&self, recovery_key: Digest) -> String {
         let Self { kind, cluster, node, name, version, id } = self;
         let fields = [cluster.as_str().as_bytes(), node.as_str().as_bytes(), name.as_bytes(), &id.0, &recovery_key.0];

@@ -1,10 +1,12 @@
-//! Backups as bytes. `docs/reference/backup-format.md` describes them for a reader who does not have this code.
+//! The backup formats. `docs/reference/backup-format.md` describes them for a reader who does not have this code.
 //!
-//! Does: a node's recovery key, the custodians' parts that unlock its private half, the encrypted file, the grant with
-//! which a new machine opens files, and the receipt of a drill.
+//! Does: implements a node's recovery key, the custodians' recovery shares that unlock its private half, the encrypted
+//! backup file, the grant that lets a new machine decrypt files, and the drill receipt.
+//!
 //! Does not: read or write files, or check a share against its record (`tally-mpc` does).
 //!
-//! One exception to purity: AWS-LC draws RSA keys and OAEP's seeds from its own generator, and takes no other.
+//! The crate is pure with one exception: AWS-LC generates RSA keys and OAEP seeds with its own random generator, and
+//! accepts no other.
 
 mod backup;
 mod cipher;

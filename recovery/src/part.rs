@@ -1,4 +1,5 @@
-//! A custodian's part as it is written on paper: Bech32m (BIP-350), whose checksum finds any four wrong characters.
+//! The paper format of a custodian's recovery share: Bech32m (BIP-350), whose checksum detects any four wrong
+//! characters.
 
 use crate::error::{RecoveryError, text};
 use bech32::primitives::decode::CheckedHrpstring;
@@ -6,7 +7,7 @@ use bech32::{Bech32m, Hrp};
 use tally_domain::{Digest, SecretBytes};
 use zeroize::Zeroizing;
 
-/// Largest file with a part: one line, and a page of comments.
+/// The maximum size of a recovery share file: one line, plus a page of comments.
 pub const PART_FILE_MAX_BYTES: usize = 16 * 1024;
 
 const HRP: &str = "tallypart";
@@ -15,10 +16,10 @@ const ALPHABET: &[u8; 32] = b"qpzry9x8gf2tvdw0s3jn54khce6mua7l";
 /// Characters after `tallypart1`: 60 for the key's id, the number and the value, and 6 for the checksum.
 const LENGTH: usize = 66;
 
-/// Characters that are written together.
+/// The number of characters in each printed group.
 const GROUP: usize = 6;
 
-/// One custodian's part.
+/// One custodian's recovery share.
 pub struct Part {
     pub(crate) key: u32,
     pub(crate) number: u8,
@@ -26,11 +27,11 @@ pub struct Part {
 }
 
 impl Part {
-    /// Reads a part in any case, with any spaces, hyphens and line breaks. `#` begins a comment. The alphabet has no
-    /// `o`, `i`, `1` and `b`, so they are read as the `0`, `l` and `6` that they look like.
+    /// Parses a recovery share, ignoring case, spaces, hyphens and line breaks. `#` starts a comment. The alphabet has
+    /// no `o`, `i`, `1` or `b`, so they are read as the `0`, `l` and `6` that they resemble.
     ///
     /// # Errors
-    /// [`RecoveryError::PartMistyped`], with the group if one slip explains it; `PartLength`, `NotAPart`.
+    /// [`RecoveryError::PartMistyped`], with the group if a single typo explains it; `PartLength`, `NotAPart`.
     pub fn parse(file: &[u8]) -> Result<Self, RecoveryError> {
         let text = Zeroizing::new(text(file, PART_FILE_MAX_BYTES)?.into_owned());
         let lines = text.split(['\n', '\r']).filter_map(|line| line.split('#').next());
@@ -72,17 +73,17 @@ impl Part {
         Ok(SecretBytes::new(groups.join(&b' ')))
     }
 
-    /// Which of the key's parts it is, from 1.
+    /// The recovery share's number, from 1.
     pub fn number(&self) -> u8 {
         self.number
     }
 
-    /// Whether the part says that it is of this recovery key.
+    /// Whether the recovery share claims to belong to this recovery key.
     pub fn is_of(&self, key: Digest) -> bool {
         self.key == crate::key::short(key)
     }
 
-    /// What the key's file holds of this part, so that a wrong one can be named.
+    /// The digest of this recovery share. The key's file stores it, so that a wrong share can be identified.
     pub(crate) fn digest(&self) -> Digest {
         Digest::of(&self.bytes())
     }
@@ -92,7 +93,7 @@ impl Part {
     }
 }
 
-/// The place of one wrong character, or of two swapped ones. BIP-173 advises to point at it and not to correct it.
+/// Locates one wrong character, or two swapped ones. BIP-173 advises pointing out the error and not correcting it.
 fn slip(data: &[u8]) -> Option<usize> {
     let fits = |change: &dyn Fn(&mut [u8])| {
         let mut tried = Zeroizing::new(data.to_vec());

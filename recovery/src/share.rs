@@ -1,4 +1,5 @@
-//! The backups of a threshold key: a share with its record, the record's certificate, and the key's end.
+//! The backups of a threshold key: a share with its record, the record's quorum certificate, and the key's retirement
+//! or destruction.
 
 use crate::{Backup, Draft, Kind, Label, RecoveryError};
 use prost::Message;
@@ -23,14 +24,14 @@ pub fn draft(record: &KeyRecord, node: &NodeName, scalar: SecretBytes) -> Draft 
     Draft { label: label(Kind::Share, record, node), fields: fields(record, node), wrapped: Vec::new(), secret: scalar }
 }
 
-/// The backup of an encoded certificate: of the record, or of the key's end.
+/// The backup of an encoded quorum certificate, either for the record or for the key's retirement or destruction.
 pub fn certificate_draft(kind: Kind, record: &KeyRecord, node: &NodeName, certificate: &[u8]) -> Draft {
     let mut fields = fields(record, node);
     fields.insert("certificate".into(), hex::encode(certificate));
     Draft { label: label(kind, record, node), fields, wrapped: Vec::new(), secret: SecretBytes::new(Vec::new()) }
 }
 
-/// The record, and spelt out beside it all that a reader without a Protobuf decoder needs.
+/// Returns the encoded record, plus plain copies of the fields that a reader without a Protobuf decoder needs.
 fn fields(record: &KeyRecord, node: &NodeName) -> BTreeMap<String, String> {
     let fields = [
         ("record", hex::encode(record.to_bytes())),
@@ -57,7 +58,7 @@ pub fn record(backup: &Backup) -> Result<KeyRecord, RecoveryError> {
     record.filter(agrees).ok_or(RecoveryError::Damaged { field: "record" })
 }
 
-/// The certificate in a backup. Its signatures are not checked: that takes a roster.
+/// Returns the quorum certificate in a backup. Its signatures are not verified, because that needs a roster.
 ///
 /// # Errors
 /// [`RecoveryError::Damaged`].

@@ -1,5 +1,5 @@
-//! Splits a recovery key among custodians. An RSA key is too long for paper, so it is locked under 32 random bytes, and
-//! those are split by Shamir's scheme, modulo the order of secp256k1 as key shares are.
+//! Splits a recovery key among custodians. An RSA key is too long to write on paper, so it is encrypted ("locked")
+//! under 32 random bytes. Those are split with Shamir's scheme, modulo the order of secp256k1 like key shares.
 
 use crate::key::short;
 use crate::{Part, PrivateKey, RecoveryError, RecoveryKey, cipher};
@@ -9,16 +9,17 @@ use rand_core::CryptoRng;
 use tally_domain::Digest;
 use zeroize::Zeroizing;
 
-/// Most custodians of one key: more than a ceremony gets into one room.
+/// The maximum number of custodians per key, which is more than fit in one room for a ceremony.
 pub const PARTS_MAX: u8 = 16;
 
 /// First byte of a lock.
 const VERSION: u8 = 1;
 
-/// Largest locked private half. That of RSA-8192 has under 5 KB, and a key that is read must fit its file when it is written.
+/// The maximum size of the encrypted private half. RSA-8192 needs under 5 KB. The bound ensures that a parsed key fits
+/// the file size limit when it is written back.
 const LOCKED_MAX_BYTES: usize = 16 * 1024;
 
-/// The encrypted private half, and the digest of each part.
+/// The encrypted private half, and the digest of each recovery share.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Lock {
     pub(crate) needed: u8,
@@ -52,7 +53,7 @@ fn is_split(needed: u8, parts: u8) -> bool {
     2 <= needed && needed <= parts && parts <= PARTS_MAX
 }
 
-/// Gives the key's file and `parts` parts, any `needed` of which unlock it.
+/// Returns the key's file and `parts` recovery shares, any `needed` of which unlock it.
 ///
 /// # Errors
 /// [`RecoveryError::BadSplit`].
@@ -75,7 +76,7 @@ pub fn split<R: CryptoRng>(
 }
 
 impl RecoveryKey {
-    /// Checks that `part` is one of this key's, and none of `earlier`.
+    /// Checks that `part` is one of this key's recovery shares, and is not already in `earlier`.
     ///
     /// # Errors
     /// [`RecoveryError::PartOfOtherKey`], `PartForged`, `PartTwice`, `NotSplit`.
@@ -93,7 +94,7 @@ impl RecoveryKey {
     }
 }
 
-/// The private half of `key`.
+/// Recovers the private half of `key` from recovery shares.
 ///
 /// # Errors
 /// As [`RecoveryKey::check_part`]; [`RecoveryError::TooFewParts`], `LockDamaged`.

@@ -1,25 +1,25 @@
-//! Seals what goes to the database. Its administrators and its backups see no requests, and cannot make a replica run
-//! statements of theirs or forget a vote.
+//! Encrypts and authenticates the data that goes to the database. Its administrators and backups see no requests, and
+//! cannot make a replica run their SQL or forget a vote.
 
 use crate::ReplicaError;
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use aws_lc_rs::hmac;
 use tally_domain::SecretBytes;
 
-/// Each message has a key of its own, drawn by so many random bytes: with one key and random nonces, a busy journal would
-/// reach GCM's limit of 2^32 messages in weeks (NIST SP 800-38D, 8.3).
+/// The size of the random salt from which each message's own key is derived. With a single key and random nonces, a
+/// busy journal would reach GCM's limit of 2^32 messages in weeks (NIST SP 800-38D, 8.3).
 const SALT_BYTES: usize = 32;
 
 const KEY_BYTES: usize = 32;
 
-/// The key that a node's replicas share. The database holds it sealed by the node's token.
+/// The key that a node's replicas share. The database stores it encrypted by the node's HSM.
 pub struct JournalKey {
     key: hmac::Key,
     pub(crate) sealed: Vec<u8>,
 }
 
 impl JournalKey {
-    /// The bytes of a new key, for the token to seal.
+    /// Generates the bytes of a new key, for the HSM to encrypt.
     ///
     /// # Errors
     /// When there is no randomness.
@@ -28,12 +28,12 @@ impl JournalKey {
         fill(&mut bytes).map(|()| SecretBytes::new(bytes))
     }
 
-    /// The key with these bytes, which the token has sealed as `sealed`.
+    /// Builds the key from its bytes. `sealed` is the same key encrypted by the HSM.
     pub fn new(bytes: &SecretBytes, sealed: Vec<u8>) -> Self {
         Self { key: hmac::Key::new(hmac::HMAC_SHA256, bytes.expose()), sealed }
     }
 
-    /// Encrypts, and binds to `context`: what it is and where it belongs.
+    /// Encrypts a message and binds it to `context`, which identifies its kind and position.
     ///
     /// # Errors
     /// When there is no randomness.
@@ -48,7 +48,7 @@ impl JournalKey {
         Ok(plain)
     }
 
-    /// What [`Self::seal`] was given with the same context; none if any byte differs.
+    /// Decrypts the output of [`Self::seal`] with the same context. Returns `None` if any byte differs.
     pub fn open(&self, context: &[u8], mut sealed: Vec<u8>) -> Option<Vec<u8>> {
         let salt = sealed.split_off(sealed.len().checked_sub(SALT_BYTES)?);
         let length = self.cipher(&salt)?.open_in_place(nonce(), Aad::from(context), &mut sealed).ok()?.len();
@@ -61,7 +61,7 @@ impl JournalKey {
     }
 }
 
-/// Each key is used once.
+/// A zero nonce is safe because each key is used only once.
 fn nonce() -> Nonce {
     Nonce::assume_unique_for_key([0; NONCE_LEN])
 }
@@ -70,7 +70,7 @@ fn fill(bytes: &mut [u8]) -> Result<(), ReplicaError> {
     aws_lc_rs::rand::fill(bytes).map_err(|_| ReplicaError::System { what: "randomness" })
 }
 
-/// A name that nothing else has.
+/// Returns a unique random ID.
 pub(crate) fn fresh_id() -> Result<[u8; 16], ReplicaError> {
     let mut id = [0; 16];
     fill(&mut id).map(|()| id)

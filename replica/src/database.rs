@@ -19,13 +19,14 @@ use tokio_postgres::types::ToSql;
 use tokio_postgres::{AsyncMessage, Client, Config, NoTls, Row, Socket, Statement};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
-/// Longest wait for a connection, or for a small statement. Both fit into a lease, so one server that hangs does not end it.
+/// The timeout for a connection or a small statement. Both fit within a lease, so one hung server does not cost the
+/// lease.
 const ANSWER_MAX: Duration = Duration::from_secs(4);
 
 /// Longest wait for one of several hosts to accept.
 const ACCEPT_MAX: Duration = Duration::from_secs(2);
 
-/// A large statement gets a second more for so many bytes.
+/// A large statement's timeout grows by one second for each this many bytes.
 const SLOWEST_BYTES_A_SECOND: usize = 1 << 20;
 
 /// `lock_timeout` is below [`ANSWER_MAX`]: behind a commit that waits for a standby, each try would otherwise leave a
@@ -33,10 +34,10 @@ const SLOWEST_BYTES_A_SECOND: usize = 1 << 20;
 const SESSION: &str = "SET lock_timeout = '2s'; SET default_transaction_isolation = 'read committed';
     SET client_min_messages = warning; SET tcp_keepalives_idle = 5; SET tcp_keepalives_interval = 1; SET tcp_keepalives_count = 3";
 
-/// The values of a statement.
+/// The parameters of a statement.
 pub(crate) type Values<'a> = &'a [&'a (dyn ToSql + Sync)];
 
-/// How to reach a node's database, and what is demanded of it. It holds the password.
+/// The connection settings and durability requirements of a node's database. Contains the password.
 pub struct Database {
     config: Config,
     tls: Option<MakeRustlsConnect>,
@@ -44,7 +45,7 @@ pub struct Database {
 }
 
 impl Database {
-    /// Reads a URL or a connection string, as libpq has them. `tls` says whom to trust.
+    /// Parses a URL or connection string in libpq's format. `tls` holds the trusted authorities.
     ///
     /// # Errors
     /// [`ReplicaError::Url`]; [`ReplicaError::NeedsTls`] without `tls` for a server on another machine.
@@ -62,7 +63,7 @@ impl Database {
             .ssl_mode(if tls.is_some() { SslMode::Require } else { SslMode::Disable })
             .application_name("tallyd")
             .target_session_attrs(TargetSessionAttrs::ReadWrite)
-            // In their order, a first host that accepts and then hangs would take the time of every try.
+            // With a fixed order, a first host that accepts and then hangs would use up the timeout of every attempt.
             .load_balance_hosts(LoadBalanceHosts::Random)
             .connect_timeout(ACCEPT_MAX);
         Ok(Self { config, tls: tls.map(MakeRustlsConnect::new), durability })
@@ -71,7 +72,7 @@ impl Database {
     /// Connects once.
     ///
     /// # Errors
-    /// When the server does not answer, refuses the login, or is weaker than demanded.
+    /// When the server does not answer, refuses the login, or is less durable than required.
     pub fn check(&self) -> Result<(), ReplicaError> {
         self.session().rows("SELECT 1", &[]).map(drop)
     }
@@ -90,7 +91,7 @@ fn is_local(host: &Host) -> bool {
     }
 }
 
-/// One connection at a time. Its thread must not be one of an asynchronous runtime.
+/// Holds at most one connection. Must not be used on a thread of an asynchronous runtime.
 pub(crate) struct Session {
     database: Database,
     pins_commit: bool,
@@ -123,7 +124,7 @@ impl Driver {
 }
 
 impl Drop for Driver {
-    /// Does not wait for a name that is still being resolved, and may happen on any thread.
+    /// Does not wait for a pending DNS lookup, and is safe on any thread.
     fn drop(&mut self) {
         self.0.take().into_iter().for_each(Runtime::shutdown_background);
     }
@@ -148,7 +149,7 @@ impl From<tokio_postgres::Error> for ReplicaError {
         let Some(said) = error.as_db_error() else {
             let causes = std::iter::successors(Some(&error as &dyn std::error::Error), |cause| cause.source());
             let cause = causes.map(ToString::to_string).collect::<Vec<_>>().join(": ");
-            // The crate tells its kinds of errors by their words only.
+            // The client crate distinguishes these errors only by their message.
             let lasts = ["error performing TLS handshake", "invalid configuration", "authentication error"];
             return if lasts.iter().any(|kind| cause.starts_with(kind)) {
                 Self::Refused { cause }
@@ -169,12 +170,13 @@ impl From<tokio_postgres::Error> for ReplicaError {
 }
 
 impl Session {
-    /// A session that sees the server's `synchronous_commit` change. Others keep the one that they were checked with.
+    /// Makes the session observe changes to the server's `synchronous_commit`. Other sessions pin the value that they
+    /// were checked with.
     pub fn observing(self) -> Self {
         Self { pins_commit: false, ..self }
     }
 
-    /// The rows of a statement, when it is committed.
+    /// Runs a statement, and returns its rows once it is committed.
     pub fn rows(&mut self, sql: &'static str, values: Values<'_>) -> Result<Vec<Row>, ReplicaError> {
         self.carry(0, sql, values)
     }
@@ -184,7 +186,7 @@ impl Session {
         self.rows(sql, values).map(|rows| !rows.is_empty())
     }
 
-    /// As [`Self::rows`], for a statement that sends or fetches about so many bytes.
+    /// Like [`Self::rows`], for a statement that sends or fetches about `bytes` bytes.
     pub fn carry(&mut self, bytes: usize, sql: &'static str, values: Values<'_>) -> Result<Vec<Row>, ReplicaError> {
         let most = ANSWER_MAX + Duration::from_secs((bytes / SLOWEST_BYTES_A_SECOND) as u64);
         self.with_link(|Link { client, prepared, runtime, .. }| {
@@ -199,7 +201,7 @@ impl Session {
         })
     }
 
-    /// Runs statements without values, as one transaction.
+    /// Runs statements without parameters, as one transaction.
     pub fn script(&mut self, sql: &str) -> Result<(), ReplicaError> {
         self.with_link(|link| link.runtime.wait(ANSWER_MAX, link.client.batch_execute(sql)))
     }
@@ -245,7 +247,7 @@ impl Session {
         let pinned = self.pins_commit.then(|| format!("; SET synchronous_commit = '{}'", server.commit.as_str()));
         link.runtime
             .wait(ANSWER_MAX, link.client.batch_execute(&(SESSION.to_owned() + &pinned.unwrap_or_default())))?;
-        // Of the login, such as a collation's version.
+        // Ignore warnings from the login, such as one about a collation's version.
         link.warned.store(false, Ordering::Relaxed);
         Ok(link)
     }
@@ -263,7 +265,7 @@ where
     T::Stream: Send + 'static,
 {
     let (client, mut connection) = config.connect(tls).await?;
-    // On the caller's thread, and in the order of the messages: a warning is noted before its statement ends.
+    // This runs on the caller's thread and in message order, so a warning is recorded before its statement completes.
     tokio::spawn(async move {
         while let Some(Ok(message)) = poll_fn(|cx| connection.poll_message(cx)).await {
             if matches!(message, AsyncMessage::Notice(said) if said.parsed_severity() == Some(Severity::Warning)) {

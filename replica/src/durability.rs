@@ -1,4 +1,4 @@
-//! What a server must be set to, so that a commit which it confirms is not lost ("Write Ahead Log" and "Synchronous
+//! The server settings that are required so that a confirmed commit is never lost ("Write Ahead Log" and "Synchronous
 //! Replication" in PostgreSQL's manual).
 
 use std::fmt;
@@ -21,7 +21,7 @@ pub enum SynchronousCommit {
 impl SynchronousCommit {
     const ALL: [Self; 5] = [Self::Off, Self::Local, Self::RemoteWrite, Self::On, Self::RemoteApply];
 
-    /// As PostgreSQL writes it.
+    /// The value as PostgreSQL spells it.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Off => "off",
@@ -32,18 +32,18 @@ impl SynchronousCommit {
         }
     }
 
-    /// Reads PostgreSQL's word.
+    /// Parses PostgreSQL's spelling of the value.
     pub fn parse(word: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|value| value.as_str() == word)
     }
 }
 
-/// What the configuration demands of the server, beyond `fsync` and `full_page_writes`.
+/// The configured durability requirements, in addition to `fsync` and `full_page_writes`.
 #[derive(Debug, Clone, Copy)]
 pub struct Durability {
-    /// The weakest `synchronous_commit`.
+    /// The weakest acceptable `synchronous_commit`.
     pub commit: SynchronousCommit,
-    /// Whether `synchronous_standby_names` must name any.
+    /// Whether `synchronous_standby_names` must name a standby.
     pub standby: bool,
 }
 
@@ -54,9 +54,9 @@ pub enum Weakness {
     Off(&'static str),
     /// `synchronous_commit` is weaker than configured.
     Commit {
-        /// The server's.
+        /// The server's value.
         is: SynchronousCommit,
-        /// The configuration's.
+        /// The required value.
         wanted: SynchronousCommit,
     },
     /// No standby is synchronous.
@@ -78,7 +78,7 @@ impl fmt::Display for Weakness {
     }
 }
 
-/// Asks for what [`Server`] has.
+/// Queries the fields of [`Server`].
 pub(crate) const ASK: &str = "SELECT current_setting('fsync') = 'on', current_setting('full_page_writes') = 'on',
     current_setting('synchronous_commit'), current_setting('synchronous_standby_names'), current_setting('server_version')";
 

@@ -1,10 +1,10 @@
-//! Why a replica cannot go on, in words for its operator.
+//! Errors that stop a replica, with messages for its operator.
 
 use crate::{Loss, Weakness};
 use std::path::PathBuf;
 use tally_domain::ports::store::StoreError;
 
-/// Why a replica cannot go on.
+/// Why a replica cannot continue.
 #[derive(Debug, thiserror::Error)]
 #[allow(missing_docs, reason = "the messages say it")]
 pub enum ReplicaError {
@@ -78,7 +78,7 @@ pub enum ReplicaError {
 }
 
 impl ReplicaError {
-    /// Whether the cause is at the database, where it may be mended while this replica waits.
+    /// Whether the cause is in the database, where it may be fixed while this replica waits.
     pub fn is_of_database(&self) -> bool {
         matches!(
             self,

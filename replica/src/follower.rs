@@ -1,4 +1,4 @@
-//! A replica that is not the owner: it keeps its copy up to date, and takes the lease when that is over.
+//! A replica that is not the owner. It keeps its copy up to date, and takes the lease when it expires.
 
 use crate::cipher::fresh_id;
 use crate::database::Session;
@@ -12,13 +12,13 @@ use tally_domain::ports::store::tokens::Vault as _;
 use tally_store::SqliteStore;
 use tally_store::replica::{Position, SCHEMA, Standing, Term};
 
-/// How often a command that waits for the lease asks for it.
+/// The polling interval of a command that waits for the lease.
 const ASK_EVERY: Duration = Duration::from_millis(100);
 
 /// How long a card that was shredded may stay in the write-ahead log of a follower's file.
 const EMPTY_LOG_EVERY: Duration = Duration::from_secs(10);
 
-/// A replica that follows.
+/// A follower replica.
 pub struct Follower {
     replica: Arc<Replica>,
     session: Session,
@@ -31,20 +31,21 @@ pub struct Follower {
 pub enum Turn {
     /// Another replica is the owner, or none is.
     Follows(Following),
-    /// This one is, and its store takes steps.
+    /// This replica is the owner, and its store accepts write batches.
     Owns(Ownership),
 }
 
-/// Where a follower stands.
+/// A follower's state after a round.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Following {
-    /// Its copy lacks entries; the next round should follow at once.
+    /// Its copy lacks entries, so the next round should start immediately.
     Behind(Option<Holder>),
     /// Its copy has all that was written before this round.
     Level(Holder),
     /// Nobody is the owner just now.
     Vacant,
-    /// Nobody is the owner, and this replica must not be: that one has entries that the database has lost.
+    /// There is no owner, and this replica must not take over. The named replica has entries that the database has
+    /// lost.
     Shorter(String),
     /// Nobody is the owner, and this program is older than the store's schema.
     TooOld,
@@ -68,12 +69,12 @@ pub struct Holder {
     pub term: Term,
     /// Its address, as the database says.
     pub address: String,
-    /// What it gave to [`Follower::new`], proven by the journal's key.
+    /// The listeners that it passed to [`Follower::new`], authenticated by the journal key.
     pub listeners: Vec<u8>,
 }
 
 impl Follower {
-    /// Begins to follow. If this replica becomes the owner, the others are told `listeners`.
+    /// Starts following. If this replica becomes the owner, `listeners` is announced to the others.
     pub fn new(replica: Arc<Replica>, listeners: Vec<u8>) -> Self {
         Self {
             session: replica.settings.database.session(),
@@ -99,7 +100,8 @@ impl Follower {
             self.reported = Some(Instant::now());
         }
         if self.emptied.elapsed() >= EMPTY_LOG_EVERY {
-            // A reader that is in the way is gone the next time; a disk that fails ends the next round.
+            // The error can be ignored. A blocking reader will be gone next time, and a failing disk will fail the next
+            // round.
             let _in_use = replica.store.forget();
             self.emptied = Instant::now();
         }
@@ -135,7 +137,7 @@ impl Follower {
         Ok(Turn::Owns(ownership))
     }
 
-    /// Becomes the owner for a command, while no replica runs. Waits for the lease of one that has died.
+    /// Becomes the owner for a command, while no replica is running. Waits for a dead owner's lease to expire.
     ///
     /// # Errors
     /// [`ReplicaError::Held`] while a replica is the owner; as [`Self::round`].
@@ -163,7 +165,7 @@ fn holder(replica: &Replica, lease: &Lease) -> Option<Holder> {
     Some(Holder { term, address: lease.holder.clone(), listeners })
 }
 
-/// Brings `store` a part of the way to `head`; whether it is there, or beyond.
+/// Advances `store` towards `head`. Returns whether it has reached or passed it.
 pub fn catch_up(
     session: &mut Session,
     replica: &Replica,
@@ -186,7 +188,8 @@ pub fn catch_up(
     Ok(store.has(head)?)
 }
 
-/// Replaces a copy that is at `own` by the newest snapshot, if that has all that the copy has.
+/// Replaces a copy at position `own` with the newest snapshot, provided that the snapshot contains everything in the
+/// copy.
 fn take_snapshot(
     session: &mut Session,
     replica: &Replica,

@@ -1,11 +1,11 @@
-//! The table `tally_journal`: sealed entries by number.
+//! The table `tally_journal`: encrypted entries by sequence number.
 
 use crate::database::Session;
 use crate::lease::{self, lease_end};
 use crate::{JournalKey, ReplicaError};
 use tally_store::replica::{Entry, Position, Term};
 
-/// Most entries, and about the most bytes, that a follower applies in one transaction.
+/// The maximum number of entries, and the approximate maximum size, that a follower applies in one transaction.
 const READ_ENTRIES_MAX: u64 = 1_000;
 const READ_BYTES_MAX: usize = 4 << 20;
 
@@ -16,14 +16,16 @@ fn context(Position { seq, term }: Position) -> Vec<u8> {
     [b"tally/v1/entry", &seq.to_be_bytes()[..], &term.0].concat()
 }
 
-/// An entry as the database holds it. The term before it is inside, so that a follower can tell another history from damage.
+/// Encrypts an entry for the database. The previous entry's term is included, so that a follower can distinguish a
+/// diverged history from corruption.
 pub fn seal(key: &JournalKey, entry: &Entry) -> Result<Vec<u8>, ReplicaError> {
     key.seal(&context(entry.position()), [&entry.changes[..], &entry.after.term.0].concat())
 }
 
-/// One statement is fence, order, durability and renewal. It adds nothing if the term is over or the journal ends
-/// elsewhere, so sending it twice does no harm. Writers wait for each other at the one row, and READ COMMITTED then looks
-/// at its new version ("Transaction Isolation" in PostgreSQL's manual).
+/// Appends an entry. A single statement provides fencing, ordering, durability and lease renewal.
+///
+/// It adds nothing if the term is over or the journal's head has moved, so it is safe to retry. Writers serialize on
+/// the owner row, and READ COMMITTED then rechecks its new version ("Transaction Isolation" in PostgreSQL's manual).
 pub fn append(session: &mut Session, at: Position, sealed: &[u8]) -> Result<bool, ReplicaError> {
     let sql = concat!(
         "WITH owner AS (UPDATE tally_owner SET head = $2, head_term = $1, written = written + octet_length($3::bytea), until = ",
@@ -35,7 +37,7 @@ pub fn append(session: &mut Session, at: Position, sealed: &[u8]) -> Result<bool
     Ok(!added.is_empty())
 }
 
-/// The next entries after `after`, up to `head` at most, and up to a gap.
+/// Reads the next entries after `after`, stopping at `head` or at the first gap.
 pub fn read(session: &mut Session, key: &JournalKey, after: u64, head: u64) -> Result<Vec<Entry>, ReplicaError> {
     let sql = "SELECT seq, term, sealed FROM (
                    SELECT *, sum(octet_length(sealed)) OVER (ORDER BY seq) - octet_length(sealed) AS before
@@ -61,7 +63,7 @@ pub fn read(session: &mut Session, key: &JournalKey, after: u64, head: u64) -> R
     Ok(entries)
 }
 
-/// Deletes some of the entries up to `last`, unless the term is over; whether there were any.
+/// Deletes a batch of the entries up to `last`, unless the term is over. Returns whether any were deleted.
 pub fn delete(session: &mut Session, term: Term, last: u64) -> Result<bool, ReplicaError> {
     let sql = "DELETE FROM tally_journal WHERE seq <= least($2, (SELECT min(seq) FROM tally_journal) + $3)
                AND EXISTS (SELECT FROM tally_owner WHERE term = $1) RETURNING seq";

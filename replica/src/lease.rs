@@ -6,7 +6,7 @@ use std::time::Duration;
 use tally_store::replica::{Position, Standing, Term};
 use tokio_postgres::Row;
 
-/// How long an owner stays one after its last write. With a node's start, a takeover fits into 15 s.
+/// How long the lease lasts after the owner's last write. Including node startup, a takeover fits within 15 s.
 pub const LEASE: Duration = Duration::from_secs(10);
 
 /// The version of `tables.sql`.
@@ -20,7 +20,8 @@ macro_rules! lease_end {
 }
 pub(crate) use lease_end;
 
-/// Differs after a restart, a failover or a restore. The first eight digits of a log file's name are the timeline.
+/// Identifies a server instance. The value changes after a restart, a failover or a restore. The first eight digits of
+/// a WAL file's name are the timeline.
 macro_rules! server {
     () => {
         "(extract(epoch FROM pg_postmaster_start_time()) || ' ' || left(pg_walfile_name(pg_current_wal_lsn()), 8))"
@@ -31,14 +32,14 @@ pub(crate) use server;
 /// Whether the store is in this database.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum State {
-    /// It is on its way in.
+    /// The store is being moved into the database.
     Moving,
     Ready,
-    /// It has left.
+    /// The store has been moved out.
     Moved,
 }
 
-/// The row.
+/// The contents of the `tally_owner` row.
 pub struct Lease {
     pub node: String,
     pub sealed_key: Vec<u8>,
@@ -47,7 +48,7 @@ pub struct Lease {
     pub holder: String,
     pub listeners: Vec<u8>,
     pub is_over: bool,
-    /// The server is another, or has started again, since [`note_server`].
+    /// The server has changed or restarted since [`note_server`].
     pub is_new_server: bool,
     pub head: Position,
 }
@@ -104,13 +105,13 @@ pub fn term(bytes: &[u8]) -> Result<Term, ReplicaError> {
     bytes.try_into().map(Term).map_err(|_| ReplicaError::Damaged { what: "a term".into() })
 }
 
-/// A column that counts.
+/// Reads a non-negative integer column.
 pub fn number(row: &Row, at: usize) -> Result<u64, ReplicaError> {
     u64::try_from(row.try_get::<_, i64>(at)?).map_err(|_| ReplicaError::Damaged { what: "a number".into() })
 }
 
-/// A server that has started may have lost commits. Nobody takes the lease for as long as one lasts, so that every replica
-/// that lives can say how far its copy is.
+/// Records a new server instance, which may have lost commits. Blocks takeover for one lease period, so that every live
+/// replica can report the position of its copy.
 pub fn note_server(session: &mut Session) -> Result<(), ReplicaError> {
     let sql = concat!(
         "UPDATE tally_owner SET server = ",
@@ -123,7 +124,7 @@ pub fn note_server(session: &mut Session) -> Result<(), ReplicaError> {
     session.rows(sql, &[]).map(drop)
 }
 
-/// Takes a lease that is over, if the journal still ends at `head`, and no replica has more than `own`.
+/// Takes an expired lease, provided that the journal still ends at `head` and no replica is ahead of `own`.
 pub fn take(
     session: &mut Session,
     (term, holder, listeners): (Term, &str, &[u8]),
@@ -141,8 +142,8 @@ pub fn take(
     session.changes(sql, &[&&term.0[..], &holder, &listeners, &head_seq, &&head.term.0[..], &own])
 }
 
-/// Renews the lease, if the journal ends at `head`, or wherever it does. A commit is confirmed only when all before it
-/// are, so this also proves that the standby has `head`.
+/// Renews the lease. If `head` is given, the journal must end there. A commit is confirmed only after all earlier ones,
+/// so this also proves that the standby has `head`.
 pub fn renew(session: &mut Session, term: Term, head: Option<u64>) -> Result<bool, ReplicaError> {
     let sql = concat!(
         "UPDATE tally_owner SET until = ",
@@ -152,14 +153,14 @@ pub fn renew(session: &mut Session, term: Term, head: Option<u64>) -> Result<boo
     session.changes(sql, &[&&term.0[..], &head.map(u64::cast_signed)])
 }
 
-/// Lets another replica take over at once.
+/// Releases the lease, so that another replica can take over immediately.
 pub fn release(session: &mut Session, term: Term) -> Result<(), ReplicaError> {
     session
         .rows("UPDATE tally_owner SET term = NULL, until = clock_timestamp() WHERE term = $1", &[&&term.0[..]])
         .map(drop)
 }
 
-/// What the sealed listeners of a term are bound to.
+/// The encryption context that binds the listeners to a term.
 pub fn listeners_context(term: Term) -> Vec<u8> {
     [b"tally/v1/listeners", &term.0[..]].concat()
 }

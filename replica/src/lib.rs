@@ -1,11 +1,12 @@
 //! Replicas of one node. Each has the whole store in a SQLite file of its own; PostgreSQL holds the journal of the owner's
 //! changes, a snapshot, and the lease (`docs/adr/0027-replicas-share-a-journal.md`).
 //!
-//! Does: makes one replica the [`Ownership`]'s holder at a time, and refuses the appends of any other; keeps a
-//! [`Follower`]'s copy up to date; finds a database that has lost commits, and gives them back; moves a store
-//! [in](move_in) and [out](move_out).
-//! Does not: trust the database with anything but order and durability (it sees ciphertext only), know what a step is,
-//! or run on an asynchronous runtime: every function here blocks.
+//! Does: grants [`Ownership`] to one replica at a time, and rejects appends from any other. Keeps a [`Follower`]'s copy
+//! up to date. Detects a database that has lost commits, and restores them. Moves a store [in](move_in) and
+//! [out](move_out).
+//!
+//! Does not: trust the database with anything but order and durability (it sees only ciphertext), interpret write
+//! batches, or run on an asynchronous runtime. Every function here blocks.
 
 mod cipher;
 mod database;
@@ -36,22 +37,22 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use tally_store::SqliteStore;
 
-/// What one replica is configured with.
+/// One replica's configuration.
 pub struct Settings {
     /// The node's database.
     pub database: Database,
-    /// Cluster and name of the node; a database serves one.
+    /// The node's cluster and name. A database serves only one node.
     pub node: String,
     /// Where the other replicas reach this one. It is its name, too.
     pub address: String,
     /// Its data directory, which needs room for a second copy of the store.
     pub dir: PathBuf,
-    /// Fewest bytes of journal between two snapshots; usually [`SNAPSHOT_AFTER_BYTES`].
+    /// The minimum journal size in bytes between two snapshots; usually [`SNAPSHOT_AFTER_BYTES`].
     pub snapshot_after: u64,
 }
 
 impl Settings {
-    /// The journal's key as the node's token has sealed it.
+    /// Returns the journal key, encrypted by the node's HSM.
     ///
     /// # Errors
     /// When the database cannot be used, or does not hold this node's journal.
@@ -65,8 +66,8 @@ impl Settings {
 pub struct Replica {
     /// Its settings.
     pub settings: Settings,
-    /// Its copy, opened as a replica's.
+    /// Its copy of the store, opened in replica mode.
     pub store: Arc<SqliteStore>,
-    /// The key.
+    /// The journal key.
     pub key: Arc<JournalKey>,
 }

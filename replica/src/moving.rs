@@ -1,5 +1,5 @@
-//! Moves a stopped node's store into the database, and out of it. Either way the store is built a second time from what
-//! the database holds, and the move is made only if both have the same rows. Either can be run again after a crash.
+//! Moves a stopped node's store into or out of the database. In both directions the store is rebuilt from the database,
+//! and the move happens only if both copies have the same rows. Either move can be rerun after a crash.
 
 use crate::cipher::fresh_id;
 use crate::database::Session;
@@ -11,18 +11,19 @@ use std::sync::Arc;
 use tally_store::SqliteStore;
 use tally_store::replica::{Position, Standing, TableDigest, Term};
 
-/// What is the same in the replica's file and in the database.
+/// Evidence that the replica's file and the database hold the same data.
 pub struct Proof<T> {
     /// Rows and digest of each table.
     pub tables: Vec<TableDigest>,
-    /// What the caller's check has found in the copy that came from the database.
+    /// The result of the caller's check on the copy rebuilt from the database.
     pub checked: T,
 }
 
-/// Checks that the database can take a store: it has none, or one that has left it or never arrived.
+/// Checks that the database can accept a store. It must have none, or only one that was moved out or never fully moved
+/// in.
 ///
 /// # Errors
-/// [`ReplicaError::MovedIn`], `OtherNode`, and what keeps the database from being used.
+/// [`ReplicaError::MovedIn`], `OtherNode`, and any error that makes the database unusable.
 pub fn check_move_in(settings: &Settings) -> Result<(), ReplicaError> {
     match lease::read(&mut settings.database.session()) {
         Err(ReplicaError::NoJournal) => Ok(()),
@@ -34,8 +35,8 @@ pub fn check_move_in(settings: &Settings) -> Result<(), ReplicaError> {
     }
 }
 
-/// Makes the replica's file the beginning of a journal. The file may be a store of its own, or a copy whose database is
-/// lost. `check` sees the store as the database gives it back.
+/// Starts a journal from the replica's file. The file may be a standalone store, or a copy whose database was lost.
+/// `check` receives the store as rebuilt from the database.
 ///
 /// # Errors
 /// As [`check_move_in`]; [`ReplicaError::Differs`]; those of `check`.
@@ -49,7 +50,7 @@ pub fn move_in<T, E: From<ReplicaError>>(
     let (mut session, term) = (settings.database.session(), Term(fresh_id()?));
     session.script(include_str!("tables.sql"))?;
     let was_alone = !matches!(store.standing().map_err(ReplicaError::from)?, Standing::Replica(_));
-    // First, so that the file never starts by itself while a replica may start from the database.
+    // Do this first, so that the file can never run standalone while a replica may start from the database.
     let head = store.join(term).map_err(ReplicaError::from)?;
     let proof =
         upload(&mut session, replica, head).map_err(E::from).and_then(|()| prove(&mut session, replica, head, check));
@@ -64,7 +65,8 @@ pub fn move_in<T, E: From<ReplicaError>>(
     }
 }
 
-/// After a move out, the store has gone on in one file. The copies that followers were left with must not come back.
+/// Rejects a follower's outdated copy. After a move out, the store has continued in a single file, and the other copies
+/// must not come back.
 fn check_not_outdated(replica: &Replica) -> Result<(), ReplicaError> {
     let lease = match lease::read(&mut replica.settings.database.session()) {
         Err(ReplicaError::NoJournal) => return Ok(()),
@@ -72,7 +74,7 @@ fn check_not_outdated(replica: &Replica) -> Result<(), ReplicaError> {
     };
     match replica.store.standing()? {
         Standing::Alone => Ok(()),
-        // A move in that was cut off.
+        // An interrupted move into the database.
         Standing::Replica(own) if own.seq > lease.head.seq => Ok(()),
         _ if lease.state == State::Moved && lease.holder != replica.settings.address => {
             Err(ReplicaError::MovedOut { to: lease.holder })
@@ -102,9 +104,10 @@ fn upload(session: &mut Session, replica: &Replica, head: Position) -> Result<()
 
 const EMPTY: &str = "TRUNCATE tally_journal, tally_snapshot, tally_piece";
 
-/// Makes the replica's file, brought up to date, a store of its own, and empties the database. No other replica starts
-/// from it afterwards. `check` sees the store as the database gives it. Gives no proof if it only ends a move that was
-/// cut off; with `dry_run` it gives the proof and moves nothing.
+/// Brings the replica's file up to date, makes it a standalone store, and empties the database. No other replica can
+/// start from the database afterwards. `check` receives the store as rebuilt from the database.
+///
+/// Returns no proof if it only completes an interrupted move. With `dry_run`, it returns the proof and moves nothing.
 ///
 /// # Errors
 /// As [`Follower::take_over`]; [`ReplicaError::Differs`]; those of `check`.
@@ -132,7 +135,7 @@ pub fn move_out<T, E: From<ReplicaError>>(
     }
     if !dry_run {
         replica.store.leave().map_err(ReplicaError::from)?;
-        // Only now: until the file is a store of its own, on its disk, the database is what is durable.
+        // Do this last. Until the file is a standalone store on disk, the database is the durable copy.
         session.script(EMPTY)?;
     }
     Ok(proof)

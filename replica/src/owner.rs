@@ -1,4 +1,4 @@
-//! The replica that holds the lease: its appends, and a thread that looks after the database meanwhile.
+//! The replica that holds the lease: its appends, and a keeper thread that maintains the database in the background.
 
 use crate::database::Session;
 use crate::lease::{self, LEASE};
@@ -12,10 +12,10 @@ use std::time::{Duration, Instant};
 use tally_domain::ports::store::StoreError;
 use tally_store::replica::{Entry, Journal, Position, Term};
 
-/// Pause before an append is tried a third time, and each time after that. The second try follows at once.
+/// The pause before the third and later attempts at an append. The second attempt follows immediately.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// An append that takes longer is logged: the disk is slow, or the standby is away.
+/// An append that takes longer is logged, because the disk is slow or the standby is unreachable.
 const SLOW: Duration = Duration::from_secs(1);
 
 /// Pause after a snapshot that has failed: each try copies the whole store.
@@ -24,7 +24,7 @@ const SNAPSHOT_RETRY: Duration = Duration::from_secs(60);
 /// Why a replica is no longer the owner.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Loss {
-    /// Another has the lease.
+    /// Another replica holds the lease.
     #[error("another replica has taken over")]
     Replaced,
     /// The database has failed over to a copy that lacks commits.
@@ -33,24 +33,25 @@ pub enum Loss {
     /// The lease has run out. Another replica may have it, and callers must find that one.
     #[error("it has written nothing to the database for as long as a lease lasts")]
     Expired,
-    /// It has let go.
+    /// This replica released the lease.
     #[error("it stops")]
     Released,
 }
 
-/// Milliseconds since the machine started. Unlike [`Instant`] it goes on while the machine is suspended.
+/// Milliseconds since boot. Unlike [`Instant`], this clock keeps running while the machine is suspended.
 pub(crate) fn now() -> u64 {
     let time = clock_gettime(ClockId::Boottime);
     (time.tv_sec * 1_000 + time.tv_nsec / 1_000_000).cast_unsigned()
 }
 
-/// What the writer, the keeper and the node share.
+/// The state shared by the writer, the keeper thread and the node.
 struct Held {
     term: Term,
     /// When the last statement that renewed the lease was sent.
     renewed: AtomicU64,
     lost: OnceLock<Loss>,
-    /// The keeper renews the lease. Afterwards only steps do, so that a node whose work hangs loses it.
+    /// True during startup, while the keeper thread renews the lease. Afterwards only write batches renew it, so that a
+    /// hung node loses it.
     starting: AtomicBool,
     appends: AtomicU64,
     status: Mutex<Status>,
@@ -69,7 +70,8 @@ impl Held {
     }
 }
 
-/// The lease, while this replica holds it. Dropping it lets another take over at once; the store then writes no more.
+/// The lease, while this replica holds it. Dropping it stops the store's writes and lets another replica take over
+/// immediately.
 pub struct Ownership {
     held: Arc<Held>,
     replica: Arc<Replica>,
@@ -99,7 +101,8 @@ impl Ownership {
         &self.replica
     }
 
-    /// From now on only steps renew the lease: the node commits one, if only an empty one, several times in a [`LEASE`].
+    /// Ends startup. From now on only write batches renew the lease, so the node commits one, even if empty, several
+    /// times per [`LEASE`].
     pub fn serves(&self) {
         self.held.starting.store(false, Ordering::Relaxed);
     }
@@ -118,15 +121,15 @@ impl Ownership {
         self.held.appends.load(Ordering::Relaxed)
     }
 
-    /// Replicas and database, as of the last second.
+    /// The status of the replicas and the database, refreshed every second.
     pub fn status(&self) -> Status {
         self.held.status.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Ends the ownership now, for all that share it. Blocks until the database knows, or has not answered.
+    /// Ends the ownership for everything that shares it. Blocks until the database confirms or times out.
     pub fn release(&self) {
         if self.held.lost.set(Loss::Released).is_ok() {
-            // On a thread of its own, because the caller's may be a runtime's.
+            // Use a separate thread, because the caller's may belong to an asynchronous runtime.
             let release = || lease::release(&mut self.replica.settings.database.session(), self.held.term);
             if let Ok(Err(error)) = std::thread::scope(|scope| scope.spawn(release).join()) {
                 tracing::warn!(%error, "the lease is not given back; another replica takes over when it has run out");
@@ -186,7 +189,7 @@ fn make_snapshots(held: &Held, replica: &Replica) {
     let mut session = replica.settings.database.session();
     while held.check().is_ok() {
         let mut pause = REPORT_EVERY;
-        // A database that does not answer is the keeper's to tell.
+        // The keeper thread reports an unreachable database, so that error is ignored here.
         if snapshot::is_due(&mut session, replica).unwrap_or(false)
             && let Err(error) = snapshot::make(&mut session, replica, held.term, &|| held.check())
             && held.check().is_ok()
@@ -198,7 +201,7 @@ fn make_snapshots(held: &Held, replica: &Replica) {
     }
 }
 
-/// The journal as the store's writing thread has it.
+/// The journal handle of the store's writer thread.
 struct Appender {
     held: Arc<Held>,
     key: Arc<JournalKey>,
@@ -206,8 +209,9 @@ struct Appender {
 }
 
 impl Appender {
-    /// Goes on until the journal is known to end at `head`, or the ownership is over. A caller's deadline has no say in
-    /// this: giving up would leave it open whether the entry is there. `sealed` is that entry, if it is new.
+    /// Retries until the journal is known to end at `head`, or the ownership is lost. The caller's deadline is ignored,
+    /// because giving up would leave it unknown whether the entry was written. `sealed` is the encrypted entry, if it
+    /// is new.
     fn settle(&mut self, head: Position, sealed: Option<&[u8]>) -> Result<(), ReplicaError> {
         let (began, mut tries) = (Instant::now(), 0_u32);
         loop {

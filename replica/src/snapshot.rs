@@ -1,5 +1,5 @@
-//! Whole copies of the store in the database: what a replica with an empty disk begins with, what lets old entries go,
-//! and how a database gets back what it has lost.
+//! Snapshots: full copies of the store in the database. They initialize a replica with an empty disk, allow old journal
+//! entries to be deleted, and restore data that the database has lost.
 
 use crate::cipher::fresh_id;
 use crate::database::Session;
@@ -11,14 +11,14 @@ use std::path::{Path, PathBuf};
 use tally_store::replica::{Position, Standing, Term};
 use tally_store::{Options, SqliteStore};
 
-/// Fewest bytes of journal between two snapshots. A larger store waits for as many bytes as it has itself, so that
-/// snapshots cost the same for each call, however large it is.
+/// The minimum journal size in bytes between two snapshots. A larger store waits until the journal reaches the store's
+/// own size, so that the amortized cost per call stays constant.
 pub const SNAPSHOT_AFTER_BYTES: u64 = 256 << 20;
 
-/// Bytes in one row: a statement that carries them delays no append for long.
+/// The size of one snapshot chunk, stored as one row. It is small enough not to delay appends for long.
 const PIECE_BYTES: u64 = 1 << 20;
 
-/// Says whether long work may go on.
+/// A callback that checks whether long-running work may continue.
 pub type GoOn<'a> = &'a dyn Fn() -> Result<(), ReplicaError>;
 
 /// A row of `tally_snapshot`.
@@ -39,7 +39,8 @@ impl Snapshot {
     }
 }
 
-/// A private folder for one copy of the store. It is deleted when it is dropped, and what a crash has left, before.
+/// A private directory for one copy of the store. It is deleted on drop. Leftovers from a crash are deleted on
+/// creation.
 pub struct Scratch(PathBuf);
 
 impl Scratch {
@@ -71,7 +72,7 @@ fn at(path: &Path) -> impl Fn(std::io::Error) -> ReplicaError {
     |source| ReplicaError::File { path: path.to_owned(), source }
 }
 
-/// Where a replica's copy is.
+/// The journal position of a replica's copy.
 pub fn position(store: &SqliteStore) -> Result<Position, ReplicaError> {
     match store.standing()? {
         Standing::Replica(position) => Ok(position),
@@ -86,16 +87,16 @@ pub fn newest(session: &mut Session) -> Result<Option<Snapshot>, ReplicaError> {
         .transpose()
 }
 
-/// Whether the journal has grown enough, or a day has passed: what was shredded leaves the database with the second
-/// snapshot after that.
+/// Whether the journal has grown enough, or a day has passed. The daily snapshot matters because shredded data leaves
+/// the database only with the second snapshot after the shredding.
 pub fn is_due(session: &mut Session, replica: &Replica) -> Result<bool, ReplicaError> {
     let sql = "SELECT FROM tally_snapshot s, tally_owner o
                WHERE o.written - s.written < greatest(s.bytes, $1) AND s.made > clock_timestamp() - interval '1 day'";
     Ok(session.rows(sql, &[&replica.settings.snapshot_after.cast_signed()])?.is_empty())
 }
 
-/// Stores the replica's copy as the newest snapshot, and deletes what that makes needless. If the copy is beyond the
-/// journal's end, the journal ends there from now on.
+/// Stores the replica's copy as the newest snapshot, and deletes the data that this makes obsolete. If the copy is
+/// ahead of the journal, the journal's head advances to it.
 pub fn make(session: &mut Session, replica: &Replica, term: Term, go_on: GoOn<'_>) -> Result<(), ReplicaError> {
     let scratch = Scratch::new(replica, "snapshot-out")?;
     let path = scratch.file();
@@ -113,11 +114,11 @@ pub fn make(session: &mut Session, replica: &Replica, term: Term, go_on: GoOn<'_
         let sql = "INSERT INTO tally_piece (snapshot, number, sealed) VALUES ($1, $2, $3)";
         session.carry(sealed.len(), sql, &[&new.id, &number.cast_signed(), &sealed])?;
     }
-    // Nothing is deleted for a snapshot that has not been read back.
+    // Read the snapshot back before deleting anything that it replaces.
     (0..new.pieces()).try_for_each(|number| go_on().and_then(|()| piece(session, replica, &new, number).map(drop)))?;
     publish(session, &new, position, term)?;
     tracing::info!(entry = new.seq, bytes, "a snapshot of the store is in the database");
-    // Entries since the snapshot before stay, for followers that are a little behind.
+    // Keep the entries since the previous snapshot, for followers that are slightly behind.
     while journal::delete(session, term, before.as_ref().map_or(0, |before| before.seq))? {
         go_on()?;
     }
@@ -139,7 +140,7 @@ fn publish(session: &mut Session, new: &Snapshot, at: Position, term: Term) -> R
     }
 }
 
-/// Deletes the pieces of snapshots that were replaced or never finished, some at a time, unless the term is over.
+/// Deletes the chunks of replaced or unfinished snapshots in batches, unless the term is over.
 fn delete_unlisted(session: &mut Session, term: Term) -> Result<(), ReplicaError> {
     let sql = "DELETE FROM tally_piece WHERE (snapshot, number) IN (
                    SELECT snapshot, number FROM tally_piece WHERE snapshot NOT IN (SELECT id FROM tally_snapshot) LIMIT 16

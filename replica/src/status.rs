@@ -1,4 +1,4 @@
-//! The table `tally_replica`: how far each replica is, for operators and for the choice of an owner.
+//! The table `tally_replica`: each replica's journal position, for operators and for choosing an owner.
 
 use crate::database::Session;
 use crate::lease::number;
@@ -6,7 +6,7 @@ use crate::{Replica, ReplicaError, Weakness};
 use std::time::Duration;
 use tally_store::replica::{Position, SCHEMA};
 
-/// How often a replica says how far it is.
+/// How often a replica reports its position.
 pub const REPORT_EVERY: Duration = Duration::from_secs(1);
 
 /// The replicas and their database, as the owner last saw them.
@@ -14,7 +14,7 @@ pub const REPORT_EVERY: Duration = Duration::from_secs(1);
 pub struct Status {
     /// The journal's last entry.
     pub head: u64,
-    /// Every replica that was heard of within an hour, the owner too.
+    /// Every replica that has reported within the last hour, including the owner.
     pub replicas: Vec<ReplicaStatus>,
     /// The server's version.
     pub server_version: String,
@@ -33,7 +33,7 @@ pub struct ReplicaStatus {
     pub address: String,
     /// Entries that its copy lacks.
     pub behind: u64,
-    /// Time since it last said so.
+    /// The time since its last report.
     pub silent: Duration,
     /// Its program's version.
     pub version: String,
@@ -50,13 +50,14 @@ pub fn report(session: &mut Session, replica: &Replica, own: Position) -> Result
     session.rows(sql, &[&replica.settings.address, &own.seq.cast_signed(), &version, &schema]).map(drop)
 }
 
-/// A replica that has said that it has more than `own`.
+/// Returns a replica that has reported a position ahead of `own`.
 pub fn longer(session: &mut Session, own: Position) -> Result<Option<String>, ReplicaError> {
     let sql = "SELECT address FROM tally_replica WHERE seq > greatest($1, (SELECT head FROM tally_owner)) ORDER BY seq DESC LIMIT 1";
     Ok(session.rows(sql, &[&own.seq.cast_signed()])?.pop().map(|row| row.try_get(0)).transpose()?)
 }
 
-/// Also forgets replicas that have been silent for an hour, unless they have what the database has lost.
+/// Reads the status. Also removes replicas that have not reported for an hour, unless they hold entries that the
+/// database has lost.
 pub fn read(session: &mut Session, replica: &Replica) -> Result<Status, ReplicaError> {
     let sql = "WITH gone AS (
                    DELETE FROM tally_replica WHERE seen < now() - interval '1 hour' AND seq <= (SELECT head FROM tally_owner)

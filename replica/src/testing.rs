@@ -57,7 +57,7 @@ fn give(path: &Path) {
 }
 
 impl Postgres {
-    /// A new server that runs.
+    /// Creates and starts a server.
     pub fn start(port: u16) -> Self {
         let mut server = Self::folder(port);
         run(program("initdb").arg(server.data()).args([
@@ -69,7 +69,7 @@ impl Postgres {
             "UTF8",
             "--locale=C",
         ]));
-        // A server that is killed leaves its shared memory behind; this kind goes with the folder.
+        // A killed server leaks its shared memory. The mmap kind is deleted with the directory.
         server.configure(
             "listen_addresses = '127.0.0.1'\nunix_socket_directories = ''\ndynamic_shared_memory_type = mmap",
         );
@@ -78,7 +78,7 @@ impl Postgres {
         server
     }
 
-    /// A standby of this server, which runs.
+    /// Creates and starts a standby of this server.
     pub fn standby(&self, port: u16) -> Self {
         let mut standby = Self::folder(port);
         run(self
@@ -111,7 +111,7 @@ impl Postgres {
             .unwrap();
     }
 
-    /// Puts a file into its data directory, for the server alone.
+    /// Writes a file to the data directory, readable only by the server.
     pub fn put(&self, name: &str, content: &str) {
         let path = self.data().join(name);
         std::fs::write(&path, content).unwrap();
@@ -140,7 +140,7 @@ impl Postgres {
     pub fn signal(&self, signal: Signal) {
         let Some(server) = self.process.as_ref().map(Child::id) else { return };
         let send = |pid: u32, signal| Pid::from_raw(pid.cast_signed()).map(|pid| kill_process(pid, signal));
-        // So that it starts no more of them.
+        // Stop the server first, so that it starts no more processes.
         send(server, Signal::STOP);
         let is_child = |pid: &u32| {
             let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
@@ -164,12 +164,12 @@ impl Postgres {
         assert_eq!(self.sql("postgres", "SELECT pg_promote()"), "t");
     }
 
-    /// Runs a statement; gives its rows.
+    /// Runs a statement and returns its rows.
     pub fn sql(&self, database: &str, sql: &str) -> String {
         run(self.client("psql").args(["-XqAt", "-v", "ON_ERROR_STOP=1", "-d", database, "-c", sql]))
     }
 
-    /// Waits until a query gives true.
+    /// Waits until a query returns true.
     pub fn until(&self, database: &str, sql: &str) {
         let end = Instant::now() + WAIT_MAX;
         while self.sql(database, sql) != "t" {
@@ -187,7 +187,7 @@ impl Postgres {
 }
 
 impl Drop for Postgres {
-    /// An immediate shutdown: it gives its shared memory back, which a kill does not.
+    /// Uses an immediate shutdown, which frees the shared memory. A kill does not.
     fn drop(&mut self) {
         self.signal(Signal::CONT);
         if let Some(mut process) = self.process.take() {

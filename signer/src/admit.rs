@@ -1,4 +1,5 @@
-//! Admission, at every node by itself: signature, times, key, own decode, own digest, policy. Cheapest check first.
+//! Request admission, which every node performs independently. It checks the signature, validity period and key,
+//! decodes the content, computes the digest and evaluates the policy. The cheapest checks come first.
 //!
 //! Nothing that the leader or another node says is an input here, except the client's signed bytes.
 
@@ -26,8 +27,8 @@ use tally_mpc::derive;
 use tally_policy::{Bundle, Decision, NEAR_MISSES_MAX, Need};
 use tally_tokenization::plain::card_field;
 
-/// An intent whose client is known and whose signature has been checked over the received bytes. Says nothing yet
-/// about whether it may be done.
+/// An intent from a known client, whose signature has been verified over the received bytes. The policy has not been
+/// evaluated yet.
 #[derive(Debug, Clone)]
 #[must_use]
 pub struct Opened {
@@ -56,7 +57,8 @@ impl Opened {
         self.digest
     }
 
-    /// Puts in the content that travelled beside the intent. Without it the payload is empty, and nothing signs that.
+    /// Attaches content that was sent separately from the intent. Without it the payload is empty, and an empty payload
+    /// is never signed.
     ///
     /// # Errors
     /// `MALFORMED` unless it has the hash that the client signed.
@@ -64,17 +66,17 @@ impl Opened {
         Ok(Self { intent: Arc::new(Arc::unwrap_or_clone(self.intent).attach(content)?), ..self })
     }
 
-    /// Adds the persons' approvals that came with the request. They are not checked here; the decision checks them.
+    /// Adds the approvals that came with the request. They are verified later, by the decision.
     pub fn with_approvals(self, approvals: Vec<Envelope>) -> Self {
         Self { approvals, ..self }
     }
 
-    /// The persons' approvals that came with the request, unchecked.
+    /// The approvals that came with the request, unverified.
     pub fn approvals(&self) -> &[Envelope] {
         &self.approvals
     }
 
-    /// The bundle that was active when the request was opened; its roster names the client.
+    /// The bundle that was active when the intent was verified. Its roster lists the client.
     pub fn bundle(&self) -> Digest {
         self.bundle
     }
@@ -84,7 +86,7 @@ impl Opened {
         self.edition
     }
 
-    /// Takes the edition of the deciding bundle: another one may have become active since the request was opened.
+    /// Adopts the edition of the deciding bundle, which may have changed since the intent was verified.
     pub(crate) fn under(self, bundle: &Bundle) -> Self {
         Self { edition: bundle.edition(), ..self }
     }
@@ -123,8 +125,8 @@ pub fn open(bundle: &Bundle, envelope: Envelope) -> Result<Opened, Refusal> {
     })
 }
 
-/// A request to sign as this node reads it: the key, the facts and what is to be signed. Says nothing yet about
-/// whether it is permitted.
+/// A signing request as this node decodes it: the key, the facts and the data to sign. The policy has not been
+/// evaluated yet.
 #[derive(Debug, Clone)]
 #[must_use]
 pub struct Subject {
@@ -230,7 +232,7 @@ impl Permit {
         &self.rule
     }
 
-    /// The approvals that the rule asked for, in the order of their persons; empty if it asks for none.
+    /// The approvals that the rule required, sorted by approver. Empty if it requires none.
     pub fn approvals(&self) -> &[Envelope] {
         &self.approvals
     }
@@ -240,7 +242,7 @@ impl Permit {
         self.bundle
     }
 
-    /// The charge on each limit that applies. If there is one, votes and certificates must claim it.
+    /// The charge on each matching limit. If there are any, votes and quorum certificates must reserve them.
     pub fn charges(&self) -> &[Charge] {
         &self.charges
     }
@@ -250,7 +252,7 @@ impl Permit {
         self.subject.once
     }
 
-    /// The owner of this request's claims on limits.
+    /// The owner of this request's limit reservations.
     pub fn claimant(&self) -> Claimant {
         let Opened { intent, digest, .. } = &self.subject.opened;
         let request = Claimant::of_intent(&intent.tenant, intent.request_id, digest);
@@ -285,7 +287,7 @@ pub fn admit_sign(
     Ok(Permit { subject, rule, approvals, bundle: bundle.digest(), charges })
 }
 
-/// A decision as the log records it.
+/// A decision as the audit log records it.
 pub fn verdict(outcome: Result<&str, &Refusal>) -> Verdict {
     match outcome {
         Ok(rule) => Verdict::Permitted { rule: rule.into() },

@@ -1,6 +1,6 @@
-//! Requests that persons must approve: the summary that they are shown, the approvals that count, and those that are
-//! still missing. It serves threshold keys, keys in an HSM and the cards of token domains alike. Every node computes
-//! all of it from the bytes that the client and the persons signed (S-2.2 steps 13 and 14).
+//! Requests that need approval: the summary that approvers see, the valid approvals, and those still missing. This
+//! applies to threshold keys, HSM keys and the cards of token domains alike. Every node computes all of it from the
+//! bytes that the client and the approvers signed (S-2.2 steps 13 and 14).
 
 use crate::admit::{Opened, check_short, decided};
 use crate::boot::BootIdentity;
@@ -19,7 +19,7 @@ use tally_policy::{
 };
 use tally_tokenization::plain::holds_card;
 
-/// A request that persons may have to approve, as this node reads it: to sign with any key, or to use a token domain.
+/// A request that may need approval, as this node decodes it: to sign with any key, or to use a token domain.
 #[derive(Debug, Clone, Copy)]
 pub struct Question<'a> {
     opened: &'a Opened,
@@ -31,18 +31,18 @@ pub struct Question<'a> {
 pub struct PermittedBy {
     /// The rule.
     pub rule: String,
-    /// The approvals, in the order of their persons; empty if the rule needs none.
+    /// The approvals, sorted by approver. Empty if the rule needs none.
     pub approvals: Vec<Envelope>,
 }
 
-/// How far the approval of a request has come.
+/// A request's approval status.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ApprovalState {
-    /// Persons have yet to approve.
+    /// The request is pending approval.
     Waiting(Vec<Need>),
-    /// Enough persons have approved, or none need to.
+    /// The request has enough approvals, or needs none.
     Approved,
-    /// These persons have rejected it.
+    /// These approvers have rejected it.
     Rejected(Vec<PersonName>),
     /// Policy denies it, whatever approvals it gets.
     Denied(Refusal),
@@ -79,13 +79,13 @@ impl<'a> Question<'a> {
         }
     }
 
-    /// The summary that persons are shown.
+    /// The summary that approvers see.
     pub fn summary(&self, bundle: &Bundle) -> Shown {
         shown_with(bundle, &self.request(), &words(bundle.edition(), self.opened.intent()))
     }
 
-    /// Decides with the approvals that came with the request. Each of them must count: every member votes for exactly
-    /// the approvals that the leader proposes.
+    /// Decides with the approvals that came with the request. All of them must be valid, because every member votes for
+    /// exactly the approvals that the leader proposes.
     ///
     /// # Errors
     /// A [`Refusal`]; `APPROVALS_REQUIRED` with the missing approvals.
@@ -121,15 +121,15 @@ impl<'a> Question<'a> {
         Ok(PermittedBy { rule, approvals: statements.to_vec() })
     }
 
-    /// The approvals that count now, one for each person; void ones are left out.
+    /// Returns the currently valid approvals, one per approver.
     pub fn valid_approvals(&self, bundle: &Bundle, statements: &[ApprovalRow], now: UnixMillis) -> Vec<Envelope> {
-        // Only if there is a statement to check: the summary of a payroll has megabytes.
+        // Computed only if there is an approval to check, because a payroll's summary can be megabytes long.
         let subject = LazyCell::new(|| self.subject(bundle));
         let envelopes = statements.iter().filter(|row| row.verdict == Verdict::Approve).filter_map(envelope_of);
         envelopes.filter(|e| check_approval(bundle, &subject, e, now).is_ok()).take(APPROVALS_MAX).collect()
     }
 
-    /// How far the approval of the request has come with these statements.
+    /// Returns the request's approval status, given these approvals and rejections.
     pub fn approval_state(&self, bundle: &Bundle, statements: &[ApprovalRow], now: UnixMillis) -> ApprovalState {
         let rejected: Vec<_> = statements.iter().filter(|row| row.verdict == Verdict::Reject).collect();
         if !rejected.is_empty() {
@@ -147,10 +147,10 @@ impl<'a> Question<'a> {
         }
     }
 
-    /// Checks a person's statement about this request; `known` holds the statements that this node has already.
+    /// Verifies an approval or rejection of this request. `known` holds those that this node already has.
     ///
     /// # Errors
-    /// A [`Refusal`]: the statement is wrong, or the request needs no approval, or not this person's.
+    /// A [`Refusal`] if the message is invalid, or if the request needs no approval, or none from this approver.
     pub fn check(
         &self,
         bundle: &Bundle,
@@ -185,7 +185,7 @@ impl<'a> Question<'a> {
         Ok(approval)
     }
 
-    /// The approvals that the request needs while it has none; they tell which persons to show it to.
+    /// The approvals that the request needs from the start. They determine which approvers it is shown to.
     pub fn needs(&self, bundle: &Bundle, now: UnixMillis) -> Vec<Need> {
         match decide(bundle, &self.request(), now) {
             Decision::NeedsApproval(needs) => needs,
@@ -193,7 +193,7 @@ impl<'a> Question<'a> {
         }
     }
 
-    /// The step that records that a request waits for approvals at this node.
+    /// Returns the write batch that records the request as pending approval at this node.
     pub fn wait(&self, bundle: &Bundle, owner: &NodeName, boot: &BootIdentity, now: UnixMillis) -> Step {
         use prost::Message as _;
         let (intent, summary) = (self.opened.intent(), self.summary(bundle).digest);
@@ -223,7 +223,7 @@ impl<'a> Question<'a> {
     }
 }
 
-/// The step that records a person's statement, after [`Question::check`].
+/// Returns the write batch that records an approval or rejection, after [`Question::check`].
 pub fn statement_step(approval: &Approval, envelope: &Envelope, boot: &BootIdentity, now: UnixMillis) -> Step {
     use prost::Message as _;
     let row = ApprovalRow {
@@ -240,8 +240,8 @@ pub fn statement_step(approval: &Approval, envelope: &Envelope, boot: &BootIdent
     }
 }
 
-/// Guards a step: the store refuses it if a person has rejected the request by then. Votes and releases need no such
-/// guard, because the store checks them by itself.
+/// Adds a guard to a write batch, so that the store refuses it if an approver has rejected the request by then. Votes
+/// and releases need no guard, because the store checks them itself.
 #[must_use]
 pub fn unless_rejected(mut step: Step, intent: &Intent) -> Step {
     let (tenant, request) = (intent.tenant.clone(), intent.request_id);
@@ -249,18 +249,18 @@ pub fn unless_rejected(mut step: Step, intent: &Intent) -> Step {
     step
 }
 
-/// A person's signed statement, from this node's own store.
+/// Decodes a signed approval or rejection from this node's own store.
 pub fn envelope_of(row: &ApprovalRow) -> Option<Envelope> {
     use prost::Message as _;
     Envelope::decode(row.envelope.as_slice()).ok()
 }
 
-/// The digests of approvals as votes carry them, in the order of their persons.
+/// The digests of approvals as votes carry them, sorted by approver.
 pub fn digests(approvals: &[Envelope]) -> Vec<Digest> {
     approvals.iter().map(content_digest).collect()
 }
 
-/// Checks that none of a request's stored statements is a rejection.
+/// Checks that no rejection is stored for a request.
 ///
 /// # Errors
 /// `REJECTED`.
@@ -268,7 +268,7 @@ pub fn check_not_rejected(rows: &[ApprovalRow]) -> Result<(), Refusal> {
     rows.iter().find(|row| row.verdict == Verdict::Reject).map_or(Ok(()), |row| Err(Refusal::rejected_by(&row.person)))
 }
 
-/// The step that records those of a permit's approvals that are not among the stored `rows`; it may be empty.
+/// Returns the write batch that records a permit's approvals that are not yet in `rows`. It may be empty.
 ///
 /// # Errors
 /// `REJECTED`.

@@ -1,4 +1,5 @@
-//! This start of this node: the boot key that lives in memory only, and the certificate of it by the HSM identity.
+//! The node's identity for the current run: a boot key that exists only in memory, certified by the identity key in the
+//! HSM.
 
 use tally_audit::event::{Event, What};
 use tally_domain::boot::BootCert;
@@ -6,13 +7,13 @@ use tally_domain::dsse::{Envelope, Signature, SigningKey, pae};
 use tally_domain::restored::Start;
 use tally_domain::{ClusterId, Incarnation, NodeName, UnixMillis};
 
-/// Who this node is until it stops. The boot key has no `Clone` and is never written down.
+/// This node's identity until it stops. The boot key has no `Clone` and is never stored.
 pub struct BootIdentity {
     /// The cluster.
     pub cluster: ClusterId,
     /// This node.
     pub node: NodeName,
-    /// Which start.
+    /// The number of this start of the node.
     pub incarnation: Incarnation,
     key: SigningKey,
     cert: Envelope,
@@ -31,7 +32,7 @@ impl Uncertified {
         Self { cert: BootCert { cluster, node, incarnation, boot_key: key.verifying_key() }, key }
     }
 
-    /// What the HSM identity signs.
+    /// The bytes that the identity key signs.
     pub fn to_sign(&self) -> Vec<u8> {
         pae(tally_domain::boot::PAYLOAD_TYPE, &self.cert.to_bytes())
     }
@@ -49,22 +50,22 @@ impl Uncertified {
 }
 
 impl BootIdentity {
-    /// The boot key, for signing statements.
+    /// The boot key, which signs this node's messages.
     pub fn key(&self) -> &SigningKey {
         &self.key
     }
 
-    /// Which start this is, as peers remember it.
+    /// Identifies this start, in the form that peers store.
     pub fn start(&self) -> Start {
         Start::of_key(self.incarnation, &self.key.verifying_key())
     }
 
-    /// Its certificate.
+    /// The boot key's certificate.
     pub fn cert(&self) -> &Envelope {
         &self.cert
     }
 
-    /// A log leaf of this node at `time`.
+    /// Builds an audit log entry for this node at `time`.
     pub fn leaf(&self, time: UnixMillis, what: What) -> Vec<u8> {
         Event { node: self.node.clone(), incarnation: self.incarnation, time, what }.to_leaf()
     }

@@ -14,7 +14,7 @@ use tally_domain::{KeyName, NodeName, Reason, Refusal, Scheme};
 /// Refuses further checks of `peer`'s messages at `node` if they have been interrupted too many `times`.
 ///
 /// # Errors
-/// `SIGNERS`, so that a leader goes on to other signers and a client to another node.
+/// `SIGNERS`, so that a leader tries other signers and a client tries another node.
 pub fn below_bound(times: u32, key: &KeyName, node: &NodeName, peer: &NodeName) -> Result<(), Refusal> {
     if times < INTERRUPTIONS_MAX {
         return Ok(());

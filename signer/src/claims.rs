@@ -1,13 +1,16 @@
-//! Claims: things that only one request may have, and the votes that make this certain without trusting any node.
+//! Reservations ("claims" in the code): resources that only one request may have, and the votes that guarantee this
+//! without trusting any single node.
 //!
-//! A voter gives one vote for one object and writes it down before the vote leaves. The objects are an attempt at a
-//! request with its exact signers, digest and one-time material ([`ballot`]), and the pieces of limits' lines that the
-//! same vote claims ([`voter`], [`placement`], [`room`]); a limit's *line* is its units from 0 to the maximum. All
-//! signers (S) must vote, and where a limit applies a quorum of all voters: any two such sets share a voter that
-//! neither lies nor has forgotten, so two certificates never contradict each other (`docs/adr/0009`). A node
-//! that votes twice leaves the proof of it ([`tally_domain::evidence`]).
+//! A voter casts one vote per object, and stores the vote before sending it. One kind of object is an attempt at a
+//! request, with its exact signers, digest and one-time material ([`ballot`]). The other is a range of a limit bucket,
+//! which the same vote reserves ([`voter`], [`placement`], [`room`]). A limit bucket (a *line* in the code) spans the
+//! units from 0 to the limit's maximum.
 //!
-//! [`tally_domain::claim`] decides which claims exclude each other; the store uses it too.
+//! All signers of the attempt (the set S) must vote. If a limit applies, a quorum of all voters must vote too. Any two
+//! such sets share a voter that is honest and has lost no state, so two quorum certificates never contradict each other
+//! (`docs/adr/0009`). A node that votes twice leaves proof of it ([`tally_domain::evidence`]).
+//!
+//! [`tally_domain::claim`] decides which reservations conflict. The store uses it too.
 
 pub mod ballot;
 pub mod holds;

@@ -31,20 +31,21 @@ pub struct Faults {
     pub storage: f64,
     /// A write takes so long that other events come first.
     pub slow_write: f64,
-    /// A call's time is over, and its leader is dropped wherever it waits.
+    /// A call's deadline expires, and its leader task is dropped wherever it is waiting.
     pub deadline: f64,
-    /// The network is cut in two at an event.
+    /// The network is partitioned at an event.
     pub cut: f64,
-    /// It is mended at an event.
+    /// The partition heals at an event.
     pub mend: f64,
-    /// A node stops waiting although packets are under way.
+    /// A node times out although packets are still in flight.
     pub hasty: f64,
-    /// A mistake that must be found: sessions that are open with a peer go on when it is banned in another.
+    /// An injected bug that the checks must find: open sessions with a peer continue after it is banned in another
+    /// session.
     pub lax_bans: bool,
 }
 
 impl Faults {
-    /// Only the order of packets is drawn.
+    /// No faults. Only the order of packets is random.
     pub const NONE: Self = Self {
         drop: 0.0,
         drop_partial: 0.0,

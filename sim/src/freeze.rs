@@ -1,5 +1,5 @@
-//! Freezes, as in `node/src/freeze.rs` and `freeze/gossip.rs`: a node freezes alone and tells the others, whose packets
-//! may be lost; a majority lifts.
+//! Simulates freezes, as in `node/src/freeze.rs` and `freeze/gossip.rs`. One node imposes a freeze and gossips it to
+//! the others, in packets that may be lost. Lifting it takes a majority.
 
 use crate::cluster::{Cluster, Stop};
 use crate::decisions::request_key;
@@ -23,7 +23,7 @@ impl Cluster {
         self.frosts.push((at.clone(), envelope.clone()));
     }
 
-    /// Draws whether a freeze happens now.
+    /// Decides at random whether a freeze happens now.
     pub(crate) fn maybe_freeze(&mut self, calm: bool) -> bool {
         let soon = if calm { 0.3 } else { 0.05 };
         if self.frosts.is_empty() || !self.rng.random_bool(soon) {
@@ -57,13 +57,13 @@ impl Cluster {
         }
     }
 
-    /// The claim of a request and the leaves of its permit.
+    /// Returns the write batch that reserves a request's ID and logs its permit.
     fn decided(&mut self, at: &NodeName, opened: &Opened, rule: &str) -> Step {
         let origin = Origin::Client(opened.intent().client.clone());
         self.decision_step(at, opened, &origin, Ok(rule))
     }
 
-    /// A node hears of a freeze, from any other node.
+    /// A node receives a freeze from any other node.
     pub(crate) fn hear_freeze(&mut self, at: &NodeName, statement: &Statement) {
         let Ok((by, freeze)) = Freeze::open(statement, self.world.bundle.roster()) else { return };
         let frozen = Frozen { by, freeze, statement: statement.clone() };
@@ -74,14 +74,14 @@ impl Cluster {
         }
     }
 
-    /// A node hears that freezes are lifted.
+    /// A node receives an unfreeze certificate.
     pub(crate) fn hear_lift(&mut self, at: &NodeName, certificate: &UnfreezeCertificate) {
         let Ok(unfreeze) = certificate.open(self.world.bundle.roster()) else { return };
         let (boot, now) = (self.live(at).boot.clone(), self.now);
         let _ = self.commit(at, lift_step(&unfreeze, certificate, &boot, now));
     }
 
-    /// Stops all faults, and lets every node hear of every freeze; returns the freezes.
+    /// Stops all faults and delivers every freeze to every node. Returns the freezes.
     pub fn spread_freezes(&mut self) -> Vec<(FreezeName, Scope)> {
         self.set_faults(Faults::NONE);
         self.mend(None);
@@ -98,7 +98,7 @@ impl Cluster {
         known.into_iter().collect()
     }
 
-    /// Lifts the freezes of a scope by the statements of `by`; returns the certificate, whether it is enough or not.
+    /// Lifts the freezes of a scope with the votes of `by`. Returns the certificate, even if it has too few votes.
     pub fn lift(&mut self, by: &[NodeName], envelope: &Envelope) -> UnfreezeCertificate {
         let opened = admit::open(&self.world.bundle, envelope.clone()).expect("clients are honest");
         let tenant: Tenant = request_key(&opened).0;

@@ -29,23 +29,24 @@ pub struct Genesis {
     pub created: Created,
 }
 
-/// A node that says nothing from somewhere in a key generation on.
+/// A node that stops sending at some point during key generation.
 #[derive(Debug, Clone)]
 pub struct Silence {
-    /// Which.
+    /// The silent node.
     pub node: NodeName,
-    /// From which round of the threshold protocol on, 0 for the greeting; none: it does not sign the record.
+    /// The first round of the threshold protocol in which it is silent, or 0 for the handshake. With `None`, it only
+    /// withholds its signature on the record.
     pub round: Option<u8>,
 }
 
-/// The failure that the other nodes report when they have waited long enough.
+/// The failure that the other nodes report after their timeout.
 #[derive(Debug)]
 pub struct ReportedFailure {
-    /// For the caller.
+    /// The error for the caller.
     pub refusal: Refusal,
-    /// Who is to blame.
+    /// The nodes that are blamed.
     pub culprits: Vec<NodeName>,
-    /// Who was not heard.
+    /// The nodes that did not respond.
     pub missing: Vec<NodeName>,
 }
 
@@ -73,7 +74,7 @@ impl Genesis {
         Self::of(World::new(n, 0, None), scheme, t, seed)
     }
 
-    /// The signers of a world make a key that t of them sign with; its witnesses are told of the key.
+    /// The world's signers generate a key with threshold t, and its witnesses receive the key's record.
     pub fn of(world: World, scheme: Scheme, t: u32, seed: u64) -> Self {
         let mut making = Making::new(world, seed);
         making.all_begin(scheme, t);
@@ -81,8 +82,8 @@ impl Genesis {
         making.ended()
     }
 
-    /// As [`Genesis::new`], but a node falls silent. Returns the failure that each of the others reports once it has
-    /// waited long enough, and the key, which the same request makes when the node is back.
+    /// Like [`Genesis::new`], but one node goes silent. Returns the failure that each other node reports after its
+    /// timeout, and the key that the same request creates once the node is back.
     pub fn after(
         silence: Silence,
         scheme: Scheme,
@@ -99,8 +100,8 @@ impl Genesis {
         told.remove(&silent);
         making.silence = None;
         match making.created.remove(&silent) {
-            // The silent node has the signatures of all the others, and they have the key's record: they take the
-            // certificate from it.
+            // The silent node has everyone else's signature, and they have the key's record. They adopt its quorum
+            // certificate.
             Some(created) => making.adopt(created),
             None => {
                 assert!(making.created.is_empty(), "a key without the silent node's word");
@@ -149,7 +150,7 @@ impl Making {
         }
     }
 
-    /// Ends the sessions of all nodes that are not done.
+    /// Times out the sessions of all nodes that have not finished.
     fn lose_patience(&mut self) -> BTreeMap<NodeName, ReportedFailure> {
         let mut told = BTreeMap::new();
         for (name, session) in std::mem::take(&mut self.sessions) {
@@ -165,7 +166,7 @@ impl Making {
         told
     }
 
-    /// All nodes take over the certified key of one.
+    /// All nodes adopt the key that one of them has certified.
     fn adopt(&mut self, created: Created) {
         for name in self.signers() {
             let step = activate_step(&created, &self.boots[&name], START_OF_TIME);
@@ -252,7 +253,7 @@ impl Making {
                     let event = Event::Persisted(id);
                     actions.extend(session.handle(event, START_OF_TIME, &mut self.rng).expect("no trouble"));
                 }
-                // There is no token here: shares stay unsealed.
+                // There is no HSM here, so shares stay unencrypted.
                 Action::Seal(request) => {
                     actions.extend(session.sealed(request.share.expose().to_vec(), START_OF_TIME));
                 }

@@ -1,5 +1,5 @@
-//! Greetings: nodes keep records of each other's starts and logs, and fence a restored node, as in `node/src/peers.rs`.
-//! Only in runs that ask for it.
+//! Simulates heartbeats, in runs that enable them. Nodes record each other's starts and audit logs, and fence a
+//! restored node, as in `node/src/peers.rs`.
 
 use crate::cluster::Cluster;
 use crate::journal::Journal;
@@ -54,10 +54,10 @@ impl Cluster {
         self.start(name);
     }
 
-    /// From now on nodes keep records of each other. All nodes that are up greet each other now.
+    /// Makes nodes keep records of each other from now on. All running nodes exchange heartbeats immediately.
     pub fn greet(&mut self) {
         self.greets = true;
-        // Twice, because a node reports its findings with its next greeting.
+        // Twice, because a node reports its findings in its next heartbeat.
         for _ in 0..2 {
             for from in self.world.names.clone() {
                 for to in self.world.names.clone().iter().filter(|to| **to != from) {
@@ -83,7 +83,8 @@ impl Cluster {
         self.journal(at).peers.get(peer).and_then(|seen| seen.head).is_some_and(|head| head.fenced)
     }
 
-    /// The sender's last leaf goes with votes, partials and results. Here the receiver has it at once.
+    /// Votes, partial signatures and results carry the sender's last audit log entry. Here it reaches the receiver
+    /// immediately.
     pub(crate) fn tell_leaf(&mut self, from: &NodeName, to: &NodeName, body: &Body) {
         let tells = match body {
             Body::Propose { request, .. } => request.proposal.ahead.as_ref().is_some_and(|ahead| ahead.offer.is_some()),
@@ -105,7 +106,7 @@ impl Cluster {
         self.nodes.get_mut(at).expect("a node").journal.peers.entry(of.clone()).or_default()
     }
 
-    /// One greeting, and the signatures that the greeted node gives back.
+    /// Simulates one heartbeat, including the signatures that the receiver sends back.
     fn greets(&mut self, from: &NodeName, to: &NodeName) {
         let world = self.world.clone();
         let roster = world.bundle.roster();

@@ -14,29 +14,30 @@ const FLUSHED: f64 = 0.2;
 /// A guard of every node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Guard {
-    /// Without it, a node votes for claims that conflict with those of other requests.
+    /// Without it, a node votes for reservations that conflict with those of other requests.
     ClaimCheck,
-    /// Without it, a crash loses the last steps that the disk has acknowledged.
+    /// Without it, a crash loses the last write batches that the disk acknowledged.
     Fsync,
-    /// Without it, a node writes a ban down and goes on with the peer.
+    /// Without it, a node stores a ban but continues to work with the peer.
     Ban,
     /// Without it, a node overlooks its votes, and a second vote for an attempt replaces the first.
     SingleVote,
     /// Without it, a node draws the same one-time material in every session. Only for FROST: `dkls23-core` draws its own.
     SingleUse,
-    /// Without it, every order puts the same presignatures into the pools, as if they were never taken out. Only for FROST.
+    /// Without it, every refill puts the same presignatures into the pools, as if they were never taken out. Only for
+    /// FROST.
     TakenFromPool,
-    /// Without it, that happens too, and the disk does not note which presignatures are spent.
+    /// Without it, presignatures repeat in the same way, and the store does not record which are spent.
     SingleUseOfPresignature,
     /// Without it, any roster may follow any other.
     MayFollow,
-    /// Without it, a new machine votes at once.
+    /// Without it, a new machine votes without state sync.
     Learning,
-    /// Without it, a new machine does not wait for a teller that is down.
+    /// Without it, a new machine does not wait for a sync source that is down.
     EveryTeller,
-    /// Without it, a node tells a new machine before it has changed to the bundle that lists it.
+    /// Without it, a node serves state sync to a new machine before activating the bundle that lists that machine.
     TellAfterChange,
-    /// Without it, a new machine takes the open attempts of its seat for votes of its own, and overlooks results.
+    /// Without it, a new machine treats its predecessor's open attempts as its own votes, and ignores results.
     ToldAttempts,
 }
 
@@ -51,7 +52,7 @@ impl Cluster {
         self.off = None;
     }
 
-    /// Whether a new machine goes on as if this teller had nothing to tell.
+    /// Whether a new machine continues as if this sync source had no data.
     pub(crate) fn passes_over(&self, teller: &NodeName) -> bool {
         self.off == Some(Guard::Learning) || self.off == Some(Guard::EveryTeller) && !self.is_up(teller)
     }
@@ -75,7 +76,7 @@ impl Cluster {
         }
     }
 
-    /// Writes a step to a node's journal.
+    /// Commits a write batch to a node's journal.
     pub(crate) fn write(&mut self, at: &NodeName, mut step: Step) -> Result<(), Conflict> {
         if self.off == Some(Guard::ToldAttempts) {
             self.mistake_told_attempts(&mut step);
@@ -120,7 +121,7 @@ impl Cluster {
         if repeats { StdRng::seed_from_u64(0) } else { self.session_rng() }
     }
 
-    /// Whether a node compares claims with those that it has voted for or holds.
+    /// Whether a node checks reservations against those that it has voted for or holds.
     pub(crate) fn checks_claims(&self, at: &NodeName) -> bool {
         self.off != Some(Guard::ClaimCheck) && !self.votes_for_all(at)
     }

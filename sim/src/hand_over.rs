@@ -1,4 +1,4 @@
-//! The simulator's side of `tally_signer::hand_over`, with tellers that lie.
+//! The simulator's side of state sync (`tally_signer::hand_over`), including malicious sync sources.
 
 use crate::cluster::Cluster;
 use crate::guards::Guard;
@@ -16,19 +16,20 @@ use tally_signer::hand_over::page::Page;
 use tally_signer::hand_over::{self, CertifiedKey, LearnerHost, Stop};
 use tally_signer::host::Host;
 
-/// Rows of a page: so few that the requests of a run take several.
+/// The rows per page, few enough that a run's requests need several pages.
 const PAGE_ROWS: u32 = 2;
 
-/// Changes each page that a node tells.
+/// Tampers with each page that a sync source sends.
 pub(crate) type Tale = Box<dyn Fn(&mut Page)>;
 
 impl Cluster {
-    /// From now on a node changes each page before it tells it.
+    /// Makes a node tamper with each page that it sends from now on.
     pub fn falsify_pages(&mut self, teller: &NodeName, tale: impl Fn(&mut Page) + 'static) {
         self.tales.insert(teller.clone(), Box::new(tale));
     }
 
-    /// A new machine asks each teller until it is done or fails. Plays to the end; gives whether the machine votes.
+    /// Runs state sync to completion. The new machine queries each sync source until it finishes or fails. Returns
+    /// whether the machine may now vote.
     pub fn learn(&mut self, at: &NodeName) -> bool {
         self.begin_learning(at);
         self.run_tasks();
@@ -51,7 +52,7 @@ impl Cluster {
         });
     }
 
-    /// A teller's answer.
+    /// Returns a sync source's response.
     pub(crate) fn tell(&mut self, at: &NodeName, asker: &NodeName, cursor: &[u8]) -> Result<Vec<u8>, Refusal> {
         let bundle = self.bundle_at(if self.off == Some(Guard::TellAfterChange) { asker } else { at });
         let identity = machine_identity(asker, self.journal(asker).machine).verifying_key().to_string();
@@ -110,7 +111,7 @@ impl LearnerHost for SimHost {
                 let opened = bundle.roster().open_past(|then| certificate.open(then));
                 opened.ok().map(|unfreeze| lift_step(&unfreeze, &certificate, &self.boot, now))
             }
-            // No key ends in a run.
+            // No key is retired or destroyed in a run.
             Stop::KeyEnd(_) => None,
         };
         Host::commit(self, step.ok_or(Reason::ProtocolViolation)?).await

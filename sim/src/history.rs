@@ -1,5 +1,5 @@
-//! The history of everything that has left the nodes. What leaves an honest node is compared with its disk at that
-//! moment.
+//! The history of everything that the nodes have sent. Each message from an honest node is checked against its disk at
+//! that moment.
 
 use crate::byzantine::{Message, read};
 use crate::decisions::request_key;
@@ -23,18 +23,18 @@ use tally_signer::recovery::{AttemptEnd, AttemptReport};
 use tally_signer::session::Failure;
 use tally_signer::sign_session::Start;
 
-/// A session that ended badly at one node.
+/// A session that failed at one node.
 #[derive(Debug, Clone)]
 pub struct Failed {
-    /// Where.
+    /// The node.
     pub node: NodeName,
-    /// The trouble that ended the session, as the session describes it.
+    /// The error that ended the session, as the session describes it.
     pub trouble: String,
     /// The refusal for the caller.
     pub refusal: Refusal,
-    /// Who is to blame.
+    /// The nodes that are blamed.
     pub culprits: Vec<NodeName>,
-    /// Who did not answer.
+    /// The nodes that did not respond.
     pub missing: Vec<NodeName>,
 }
 
@@ -51,9 +51,9 @@ fn part_of(node: &NodeName, presignature: Digest) -> Digest {
 /// The history of a run.
 pub struct History {
     pub(crate) world: Arc<World>,
-    /// Broken rules, in words.
+    /// Descriptions of the violated invariants.
     pub violations: Vec<String>,
-    /// Sessions that ended badly.
+    /// The failed sessions.
     pub failures: Vec<Failed>,
     /// How often each kind of event has happened.
     pub counts: BTreeMap<&'static str, u64>,
@@ -63,7 +63,7 @@ pub struct History {
     parts: BTreeMap<(NodeName, SessionKey), Part>,
     /// The digest of each node's last protocol message in each session, which shows its one-time material.
     materials: BTreeMap<(NodeName, SessionKey), Digest>,
-    /// The partial signature that each material has given.
+    /// The partial signature made from each piece of one-time material.
     used: BTreeMap<Digest, Vec<u8>>,
     /// The key of each session.
     keys: BTreeMap<SessionKey, KeyName>,
@@ -71,7 +71,7 @@ pub struct History {
     releases: Vec<Spent>,
 }
 
-/// A release of a request that the limit charges: when, whose claim, and how many units.
+/// The release of a partial signature for a charged request: its time, the reservation's owner and the units.
 pub(crate) struct Spent {
     pub(crate) at: UnixMillis,
     pub(crate) by: Claimant,
@@ -99,8 +99,8 @@ impl History {
         self.violations.push(what);
     }
 
-    /// Notes a write that the store refused. A race with another request, a person, a freeze or a change of the
-    /// roster explains some conflicts; the node's own rules should never run into the others.
+    /// Records a write that the store refused. A race with another request, an approver, a freeze or a roster change
+    /// explains some conflicts. The node's own checks should prevent all others.
     pub(crate) fn conflict(&mut self, at: &NodeName, conflict: &Conflict) {
         use Conflict::{Claim, Frozen, Learning, OtherBundle, Rejected, RequestDigest};
         if !matches!(conflict, RequestDigest | Claim { .. } | Rejected(_) | Frozen(..) | OtherBundle | Learning) {
@@ -199,7 +199,8 @@ impl History {
         self.keys.insert(session, key.clone());
     }
 
-    /// S-3.15: a peer whose check has failed hears nothing more in any session with that key, not even that it ends.
+    /// S-3.15: a peer that has failed a check receives no further message in any session with that key, not even an
+    /// abort.
     pub(crate) fn not_to_banned(&mut self, from: &NodeName, to: &NodeName, node: &Node, body: &Body) {
         let Body::Session { key, .. } = body else { return };
         if self.keys.get(key).is_some_and(|key| node.has_banned(key, to)) {
@@ -207,22 +208,23 @@ impl History {
         }
     }
 
-    /// Another machine has a seat. The promises of the one before count for nothing; its partials are still out there.
+    /// Records that a node's machine was replaced. The old machine's promises are void, but its released partial
+    /// signatures still exist.
     pub(crate) fn changes_machine(&mut self, seat: &NodeName) {
         self.promises.retain(|(by, ..)| by != seat);
     }
 
-    /// A node has frozen.
+    /// Records that a node imposed a freeze.
     pub(crate) fn froze(&mut self) {
         self.count("freeze");
     }
 
-    /// A node has taken a person's statement.
+    /// Records that a node accepted an approval or rejection.
     pub(crate) fn note_statement(&mut self) {
         self.count("statement of a person");
     }
 
-    /// A node passes on only those statements of persons that are on its own disk.
+    /// Checks that a node forwards only approvals and rejections that are on its own disk.
     fn check_told_statements(&mut self, from: &NodeName, node: &Node, request: &Envelope, statements: &[Envelope]) {
         self.count("news of persons");
         let intent = Intent::read_unverified(request).expect("an honest intent");
@@ -233,9 +235,9 @@ impl History {
         }
     }
 
-    /// S-2.2 step 13: for a request that persons must approve, a node votes and releases nothing before enough approvals
-    /// are on its own disk, nor after a rejection is. A release counts when it is written: after a crash the node cannot
-    /// know whether the partial has left, and gives it out again.
+    /// S-2.2 step 13: for a request that needs approval, a node neither votes nor releases until enough approvals are
+    /// on its own disk, and never after a rejection is. A release counts from when it is written, because after a crash
+    /// the node cannot know whether the partial signature was sent, and sends it again.
     pub(crate) fn approved(&mut self, from: &NodeName, node: &Node, request: &RequestKey) {
         let (claimed, _) = node.journal.request(request).expect("a request that was taken");
         if claimed.client.as_str() != DESK {
@@ -260,7 +262,7 @@ impl History {
         }
     }
 
-    /// The releases in a step that the limit charges.
+    /// The releases in a write batch that are charged to the limit.
     pub(crate) fn releases_in(&self, step: &Step, at: UnixMillis) -> Vec<Spent> {
         let spent = |write: &Write| {
             let Write::Release { certificate, .. } = write else { return None };
@@ -296,7 +298,7 @@ impl History {
         }
     }
 
-    /// I8: no vote leaves that is not on the disk.
+    /// I8: a vote is on disk before it is sent.
     fn vote(&mut self, from: &NodeName, node: &Node, bytes: &[u8]) -> VoteBody {
         self.count("vote");
         let statement = Statement::decode(bytes).expect("an honest vote");
@@ -311,7 +313,7 @@ impl History {
         vote
     }
 
-    /// I8 for a voter outside S: its vote does not leave before all its claims are on the disk.
+    /// I8 for a voter outside the signer set: all reservations of its vote are on disk before the vote is sent.
     fn concurrence(&mut self, from: &NodeName, node: &Node, statement: &Statement) {
         self.count("vote of a voter outside S");
         let (_, body) = statement.open_past(VOTE_TYPE, self.world.bundle.roster()).expect("an honest vote");
@@ -326,7 +328,8 @@ impl History {
         }
     }
 
-    /// I2, I7: no partial leaves that is not on the disk, always the same bytes, and never after a promise.
+    /// I2, I7: a partial signature is on disk before it is sent, always has the same bytes, and never follows a promise
+    /// to abandon the attempt.
     fn partial(&mut self, part: Part, node: &Node, bytes: &[u8]) {
         self.count("partial");
         let (from, request, attempt) = &part;
@@ -343,8 +346,8 @@ impl History {
         }
     }
 
-    /// I3: one-time material gives one partial signature. Certificates cannot show a second use, because a vote binds the
-    /// material together with its session.
+    /// I3: one-time material yields only one partial signature. Quorum certificates cannot reveal a second use, because
+    /// a vote binds the material together with its session.
     fn used_once(&mut self, from: &NodeName, material: Digest, partial: Vec<u8>) {
         if *self.used.entry(material).or_insert_with(|| partial.clone()) != partial {
             self.broken(format!("I3: {from} released two partials from the same one-time material"));

@@ -49,7 +49,8 @@ impl Host for SimHost {
         self.with(|cluster, _| StdRng::from_rng(&mut cluster.rng))
     }
 
-    /// A call whose time is over is dropped instead ([`Faults::deadline`](crate::Faults::deadline)).
+    /// Always succeeds. A call whose deadline expires is dropped instead
+    /// ([`Faults::deadline`](crate::Faults::deadline)).
     fn check_deadline(&self) -> Result<(), Refusal> {
         Ok(())
     }

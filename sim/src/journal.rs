@@ -1,5 +1,5 @@
-//! One node's disk: rows in memory, under the rules that SQLite asks too. A step that was not committed before a crash is
-//! gone with the rest of the process; one that was is still here at the next start.
+//! One node's simulated disk: rows in memory, under the same rules as the SQLite store. A crash loses an uncommitted
+//! write batch, while a committed one survives to the next start.
 
 mod apply;
 mod hand_over;
@@ -26,7 +26,7 @@ use tally_signer::freeze::{Freezes, Frozen};
 /// A request's name.
 pub type RequestKey = (Tenant, RequestId);
 
-/// A key as it is stored. Nothing is sealed here: there is no token to steal it from.
+/// A stored key. Its share is not encrypted, because the simulator has no HSM.
 #[derive(Clone)]
 pub struct StoredKey {
     /// Encoded record.
@@ -44,12 +44,12 @@ pub struct Journal {
     /// The rows of freezes, decoded, as a node keeps them in memory.
     freezes: Freezes,
     pub(crate) peers: BTreeMap<NodeName, Seen>,
-    /// Tells the machines of one seat apart; 0 for a founder.
+    /// Distinguishes the successive machines of one node; 0 for the original machine.
     pub(crate) machine: u64,
 }
 
 impl Journal {
-    /// Applies a step as a whole or not at all.
+    /// Applies a write batch atomically.
     ///
     /// # Errors
     /// The rule that a write breaks.
@@ -97,7 +97,7 @@ impl Journal {
         JournalStore(self.rows.clone().into())
     }
 
-    /// The active bundle; a founder has none on its disk before the first change.
+    /// The active bundle. An original machine has none on disk before the first change.
     pub(crate) fn active_bundle(&self) -> Option<Digest> {
         self.rows.active_bundle.map(|active| active.name.digest)
     }
@@ -107,7 +107,7 @@ impl Journal {
         self.rows.hand_over.is_some_and(|row| !row.finished)
     }
 
-    /// What this machine was told of a request.
+    /// The data about a request that this machine received through state sync.
     pub fn bound(&self, key: &RequestKey) -> Option<&BoundRequest> {
         self.rows.bound.get(key)
     }
@@ -175,17 +175,17 @@ impl Journal {
         &self.freezes
     }
 
-    /// A request that waits for persons.
+    /// A request that is pending approval.
     pub fn waiting(&self, key: &RequestKey) -> Option<&WaitingRow> {
         self.rows.still_waiting(key)
     }
 
-    /// Persons' statements about a request.
+    /// The approvals and rejections of a request.
     pub fn statements(&self, key: &RequestKey) -> Vec<ApprovalRow> {
         self.rows.verdicts_on(key).cloned().collect()
     }
 
-    /// Who has rejected a request, if somebody has.
+    /// The approver who rejected a request, if any.
     pub fn rejected_by(&self, key: &RequestKey) -> Option<PersonName> {
         self.rows.rejected_by(key)
     }
@@ -200,7 +200,7 @@ impl Journal {
         self.rows.checks.len()
     }
 
-    /// The remembered claims on a limit's line.
+    /// The stored reservations of a limit bucket.
     pub fn line(&self, line: &LineId) -> LineMemory {
         self.rows.lines.get(line).cloned().unwrap_or_default()
     }
@@ -210,7 +210,7 @@ impl Journal {
         self.rows.incarnations.get(&None).copied().unwrap_or(Incarnation(0))
     }
 
-    /// The log.
+    /// The audit log.
     pub fn leaves(&self) -> &[Vec<u8>] {
         &self.rows.leaves
     }

@@ -1,26 +1,31 @@
-//! The whole cluster in one thread, driven from a seed: the shipped leader, member and sessions of `tally-signer` and the
-//! shipped rules of the store, with a network that loses, repeats, reorders and cuts, slow disks, nodes that crash before
-//! and after a write, calls that are dropped, leaders that race, members that cheat, and leaders that lie.
+//! A deterministic simulation of the whole cluster in one thread, driven by a seed. It runs the shipped leader, member
+//! and sessions of `tally-signer`, and the shipped rules of the store.
 //!
-//! Does: plays a schedule, keeps a history of everything that left the nodes, and reports what breaks a rule: one
-//! digest for a request (I1), one partial for a nonce (I2, I3), certified claims disjoint and no limit exceeded (I4,
-//! I5), nothing released or voted that is not durable (I7, I8), no ban of an honest node (I13), no use of a key that
-//! the node knows to be frozen, no vote or release for a request that a person has rejected or that too few persons
-//! have approved, one result for ever (I14), logs that verify together (I15), and that every request completes after
-//! the faults have stopped. The same seed gives the same schedule.
-//! Does not: sockets, files, clocks, threads, or any code of `node/`. `dkls23-core` draws its own randomness: with ECDSA
-//! keys the schedule is the same for a seed, the bytes are not.
+//! The network loses, duplicates and reorders packets, and partitions. Disks are slow, nodes crash before and after
+//! writes, calls are dropped, and leaders race. Both members and leaders can be malicious.
+//!
+//! Does: runs a schedule, records everything that the nodes send, and reports violated invariants. The same seed
+//! produces the same schedule.
+//!
+//! The invariants are as follows. A request has one digest (I1), and a nonce has one partial signature (I2, I3).
+//! Certified reservations are disjoint, and no limit is exceeded (I4, I5). Every release and vote is durable first (I7,
+//! I8). No honest node is banned (I13). No node uses a key that it knows to be frozen. No node votes or releases for a
+//! request that was rejected or has too few approvals. A request's result never changes (I14). The audit logs verify
+//! together (I15). Every request completes once the faults stop.
+//!
+//! Does not: use sockets, files, clocks, threads, or any code of `node/`. `dkls23-core` draws its own randomness, so
+//! with ECDSA keys a seed fixes the schedule but not the bytes.
 //!
 //! These parts are the simulator's own, so a run proves nothing about their counterparts in `node/`:
-//! - the ports (`host`), the handlers that open an intent (`serve`), and the loop that carries out a session's actions
-//!   and stops at a ban (`drive`);
+//! - the ports (`host`), the handlers that verify an intent (`serve`), and the loop that carries out a session's
+//!   actions and stops at a ban (`drive`);
 //! - when presignatures are ordered, and from whom (`presign`);
 //! - the log entries of decisions (`decisions`), and the charges of its one limit (`world`);
-//! - how approvals are stored and spread (`approve`), how freezes spread (`freeze`), greetings (`greet`), and the leader
-//!   of key generation (`genesis`). Their checks are those of `tally-signer`.
+//! - how approvals are stored and gossiped (`approve`), how freezes are gossiped (`freeze`), heartbeats (`greet`), and
+//!   the leader of key generation (`genesis`). Their checks are those of `tally-signer`.
 //!
-//! Machines are replaced, join and leave (`roster`), and new ones learn by the shipped code (`hand_over`).
-//! It has no votes for bundles, no cancellation, and no key in an HSM.
+//! Machines are replaced, join and leave (`roster`), and new ones run the shipped state sync (`hand_over`). The
+//! simulator has no bundle votes, no cancellation and no HSM keys.
 
 #![expect(
     clippy::expect_used,

@@ -1,4 +1,4 @@
-//! One node: its disk, and while it is up, everything that dies with it.
+//! One simulated node: its disk and, while it is up, its volatile state.
 
 use crate::drive::Inbox;
 use crate::journal::{Journal, RequestKey};
@@ -25,12 +25,12 @@ pub(crate) type Call = u64;
 /// One node.
 pub(crate) struct Node {
     pub(crate) journal: Journal,
-    /// What a crash leaves of the journal, if that is not all of it.
+    /// The journal state that survives a crash, if some writes are not flushed.
     pub(crate) flushed: Option<Journal>,
     pub(crate) live: Option<Live>,
 }
 
-/// The state that a crash takes away.
+/// The state that is lost in a crash.
 pub(crate) struct Live {
     pub(crate) boot: Arc<BootIdentity>,
     keys: BTreeMap<KeyName, Held>,
@@ -44,11 +44,11 @@ pub(crate) struct Live {
     pub(crate) seats: BTreeMap<SessionKey, Weak<Inbox>>,
     /// Messages that arrived before their session began.
     pub(crate) strays: BTreeMap<SessionKey, Vec<(NodeName, Vec<u8>)>>,
-    /// Peers' first answers to this node's questions.
+    /// The first response from each peer to each of this node's requests.
     pub(crate) replies: BTreeMap<(u64, NodeName), Body>,
-    /// Peers that have not been heard since they left a question unanswered.
+    /// The peers that failed to respond to a request and have sent nothing since.
     pub(crate) unreachable: BTreeSet<NodeName>,
-    /// Whether a task asks the tellers.
+    /// Whether a state sync task is running.
     pub(crate) learns: bool,
 }
 
@@ -130,7 +130,7 @@ impl Live {
     }
 }
 
-/// The next start of a node, written down.
+/// Starts a node's next incarnation and stores it.
 pub(crate) fn incarnate(
     journal: &mut Journal,
     world: &World,

@@ -14,12 +14,12 @@ use tally_signer::presign::Order;
 pub(crate) struct ProposeRequest {
     pub(crate) envelope: Envelope,
     pub(crate) bundle: Digest,
-    /// Persons' approvals, in the order of the persons.
+    /// The approvals, sorted by approver.
     pub(crate) statements: Vec<Envelope>,
     pub(crate) proposal: Proposal,
 }
 
-/// A message. `rpc` ties an answer to its question.
+/// A message. `rpc` ties a response to its request.
 #[derive(Clone)]
 pub(crate) enum Body {
     Session { key: SessionKey, bytes: Vec<u8> },
@@ -41,7 +41,7 @@ pub(crate) enum Body {
     Lift { certificate: Arc<UnfreezeCertificate> },
 }
 
-/// A packet under way.
+/// A packet in flight.
 #[derive(Clone)]
 pub(crate) struct Packet {
     pub(crate) from: NodeName,

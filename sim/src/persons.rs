@@ -1,5 +1,5 @@
-//! The persons who approve the desk's requests, and their signatures. Carol operates the desk, so her approval does not
-//! count; no rule asks dora.
+//! The approvers of the client `desk`, and their signatures. Carol operates that client, so her approval does not
+//! count. No rule requires Dora's approval.
 
 use crate::world::World;
 use std::collections::BTreeSet;
@@ -14,7 +14,7 @@ use tally_policy::Bundle;
 use tally_signer::admit;
 use tally_signer::approval::Question;
 
-/// The client whose requests persons approve.
+/// The client whose requests need approval.
 pub const DESK: &str = "desk";
 
 /// Approvals of the treasury that the desk's rule needs.
@@ -23,7 +23,7 @@ pub const NEEDED: usize = 2;
 /// The treasury without carol, who operates the desk.
 const COUNTING: [&str; 2] = ["alice", "bob"];
 
-/// A person's keys by their names; alice has two.
+/// The names of each approver's keys. Alice has two.
 const KEYS: [(&str, &[&str]); 4] =
     [("alice", &["alice", "alice-2"]), ("bob", &["bob"]), ("carol", &["carol"]), ("dora", &["dora"])];
 
@@ -33,7 +33,7 @@ pub fn key_of(name: &str) -> SigningKey {
     SigningKey::ed25519(&seed.0)
 }
 
-/// The bundle's file of persons and groups.
+/// The bundle's `groups.toml`.
 pub(crate) fn groups() -> String {
     let mut text = String::new();
     for (name, keys) in KEYS {
@@ -44,7 +44,7 @@ pub(crate) fn groups() -> String {
     text + "[[group]]\nname = \"treasury\"\npersons = [\"alice\", \"bob\", \"carol\"]\n"
 }
 
-/// Whether enough persons have signed these statements, checked without the code that nodes decide by.
+/// Whether these approvals are sufficient, checked independently of the nodes' decision code.
 pub(crate) fn enough<'a>(intent: Digest, statements: impl Iterator<Item = &'a Envelope>) -> bool {
     let mut persons = BTreeSet::new();
     for statement in statements {
@@ -62,7 +62,7 @@ pub(crate) fn enough<'a>(intent: Digest, statements: impl Iterator<Item = &'a En
 }
 
 impl World {
-    /// A person's signed statement about a request, made with the key of the name `with`.
+    /// Returns an approval or rejection of a request, signed with the key named `with`.
     pub fn says(&self, record: &KeyRecord, request: &Envelope, said: (&str, Verdict), with: &str) -> Envelope {
         let opened = admit::open(&self.bundle, request.clone()).expect("clients are honest");
         let subject = admit::subject(opened, Some((record, KeyState::Active))).expect("an honest intent");
@@ -83,7 +83,7 @@ impl World {
     }
 }
 
-/// The bundle's persons, for the check of logs.
+/// The bundle's approvers, for verifying audit logs.
 pub(crate) struct OfBundle<'a>(pub(crate) &'a Bundle);
 
 impl Approvers for OfBundle<'_> {

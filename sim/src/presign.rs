@@ -49,7 +49,7 @@ impl Cluster {
 }
 
 impl SimHost {
-    /// One order for each key that lacks presignatures.
+    /// Requests one batch for each key that lacks presignatures.
     pub(crate) async fn refill(&self) {
         presign::sweep(self);
         for (key, count) in self.pool().lacking(self.now()) {

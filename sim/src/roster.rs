@@ -1,5 +1,5 @@
-//! Changes of the roster: machines are replaced, join and leave, and each node changes to the next bundle in its own
-//! time. Nobody votes for a bundle here: any that may follow does, which leaves the adversary more freedom.
+//! Roster changes: machines are replaced, join and leave, and each node activates the next bundle at its own pace.
+//! There are no bundle votes here. Every valid successor is accepted, which leaves the adversary more freedom.
 
 use crate::cluster::Cluster;
 use crate::genesis::Genesis;
@@ -17,7 +17,7 @@ use tally_domain::roster::{NodeRole, RosterNode};
 use tally_domain::{Digest, NodeName};
 use tally_policy::Bundle;
 
-/// How often, at an event, a node that is behind hears of the next bundle, and a new machine asks its tellers again.
+/// The probability, per event, that a lagging node receives the next bundle, or that a new machine retries state sync.
 const CATCH_UP: f64 = 0.03;
 
 fn name_of(bundle: &Bundle) -> BundleName {
@@ -29,10 +29,11 @@ fn step(write: Write) -> Step {
 }
 
 impl Cluster {
-    /// The next bundle gives a seat to a new machine, which starts with an empty disk. A new name joins as a witness.
+    /// Publishes a bundle that assigns a node name to a new machine, which starts with an empty disk. A new name joins
+    /// as a witness.
     ///
     /// # Errors
-    /// The roster may not follow; nothing has changed.
+    /// The roster is not a valid successor. Nothing has changed.
     pub fn seat(&mut self, name: &NodeName) -> Result<(), BadChange> {
         let machine = self.world.bundle.version();
         let roster = self.world.bundle.roster();
@@ -56,7 +57,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// The next bundle takes a node off the roster. Its machine runs on.
+    /// Publishes a bundle that removes a node from the roster. Its machine keeps running.
     ///
     /// # Errors
     /// As [`Self::seat`].
@@ -74,7 +75,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// The machine that had a seat before takes the place of the one that has it in the network, as one that was not lost.
+    /// Reconnects a node's previous machine in place of its current one, as if the previous one had never been lost.
     pub fn swap_machines(&mut self, name: &NodeName) {
         let at = self.unplugged.iter().rposition(|(of, _)| of == name).expect("a seat that has had two machines");
         let (_, journal) = self.unplugged.remove(at);
@@ -89,7 +90,7 @@ impl Cluster {
         self.start(name);
     }
 
-    /// Gives a new machine the share of its seat, in place of a repair, and starts it again.
+    /// Installs the node's share on its new machine, in place of a repair, and restarts it.
     pub fn give_share(&mut self, name: &NodeName, genesis: &Genesis) {
         let (key, stored) = genesis.journals[name].keys().next().expect("the one key");
         let write = Write::PutKey {
@@ -110,7 +111,7 @@ impl Cluster {
         self.world.active_on(self.journal(at)).clone()
     }
 
-    /// A node changes to the next bundle, if there is one that lists its machine; gives whether it has.
+    /// Activates the next bundle at a node, if there is one that lists its machine. Returns whether it did.
     pub fn activate_next(&mut self, at: &NodeName) -> bool {
         let (world, active) = (self.world.clone(), self.bundle_at(at));
         let Some(next) = world.bundles().find(|next| next.version() > active.version()) else { return false };
@@ -125,7 +126,7 @@ impl Cluster {
         true
     }
 
-    /// From now on nodes change to the next bundle, and new machines learn, at moments that are drawn.
+    /// From now on, nodes activate the next bundle and new machines run state sync at random moments.
     pub fn catch_up_by_chance(&mut self) {
         self.catches_up = true;
     }

@@ -1,4 +1,5 @@
-//! A node's handlers: each opens the intent, calls `tally_signer::lead` or `tally_signer::member`, and sends the answer.
+//! A node's handlers. Each verifies the intent, calls `tally_signer::lead` or `tally_signer::member`, and sends the
+//! response.
 
 use crate::cluster::Arrival;
 use crate::drive::{drive, drive_presigning};
@@ -103,7 +104,7 @@ impl SimHost {
         }
         let opened = self.open(envelope)?.with_approvals(statements.to_vec());
         let asked = member::begin_vote(self, &opened, body)?;
-        // A node's question names its bundle beside the vote.
+        // A real node's vote request names the sender's bundle separately from the vote.
         let theirs = self.with(|cluster, _| cluster.bundle_at(leader).digest());
         member::check_same_bundle(self.name(), opened.bundle(), leader, &theirs.0)?;
         member::vote(self, leader.clone(), &opened, self.key(&opened.intent().key), asked).await

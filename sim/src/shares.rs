@@ -1,6 +1,8 @@
-//! Refresh, repair and reshare from a seed. Admission, plan, session, votes, switch and the store's rules are the shipped
-//! ones. The order of steps is the seed's, so it includes what no honest leader does: votes for any record that was ever
-//! prepared, and certificates that are held back and shown to some nodes, much later.
+//! Simulates refresh, repair and reshare from a seed. Admission, planning, the session, votes, the epoch switch and the
+//! store's rules are the shipped code.
+//!
+//! The seed determines the order of events, so it includes behaviour that no honest leader has. There are votes for any
+//! record that was ever prepared, and quorum certificates that are withheld and shown to some nodes much later.
 
 use crate::Genesis;
 use crate::genesis::claim;
@@ -30,13 +32,15 @@ use tally_signer::shares::switch::Certified;
 use tally_signer::shares::{ChangeShares, admit_change};
 use tally_signer::sign_session::Event;
 
-/// The chance that a node misses a call, and that a message or a write of a session is lost or spoilt.
+/// The probability that a node misses a call (`AWAY`), and that a session's message or write is lost or corrupted
+/// (`MISHAP`).
 const AWAY: f64 = 0.06;
 const MISHAP: f64 = 0.01;
 
 type Letter = (NodeName, NodeName, Vec<u8>);
 
-/// One run. The first node is restored from older disks; the last one spoils messages, hides its votes and votes twice.
+/// One run. The first node is restored from older disks. The last one corrupts messages, hides its votes and votes
+/// twice.
 pub struct Changes {
     world: Arc<World>,
     disks: BTreeMap<NodeName, Journal>,
@@ -47,9 +51,9 @@ pub struct Changes {
     prepared: Vec<(Envelope, KeyRecord)>,
     is_healed: bool,
     rng: StdRng,
-    /// Switches the guard off: no node writes its vote down.
+    /// Disables the guard, so that no node stores its vote.
     pub forgets_votes: bool,
-    /// Every certificate that was made, whether or not a node has seen it.
+    /// Every quorum certificate that was made, whether or not a node has seen it.
     pub certified: Vec<Certified>,
 }
 
@@ -77,7 +81,7 @@ impl Changes {
         }
     }
 
-    /// Plays so many events, then heals the cluster and has it change the shares once more.
+    /// Runs `events` events, then heals the cluster and changes the shares once more.
     ///
     /// # Errors
     /// The invariant that was broken.
@@ -89,7 +93,7 @@ impl Changes {
         self.is_healed = true;
         let (names, before) = (self.world.names.clone(), self.certified.len());
         names.iter().for_each(|name| self.catch_up(name));
-        // The cluster must go on whether or not the hidden certificates turn up.
+        // The cluster must make progress whether or not the withheld certificates appear.
         if self.rng.random() {
             self.certified.clone().iter().for_each(|hidden| self.switch(&names[1], hidden));
             names.iter().for_each(|name| self.catch_up(name));
@@ -125,7 +129,8 @@ impl Changes {
         }
     }
 
-    /// An epoch has one record, and the shares of the latest one give the key without the restored node's.
+    /// Checks that each epoch has one record, and that the latest epoch's shares reconstruct the key without the
+    /// restored node's share.
     fn check(&self) -> Result<(), String> {
         let records = || self.certified.iter().map(Certified::record).chain([&self.first]);
         if records().any(|one| records().any(|other| one.epoch == other.epoch && one != other)) {
@@ -177,7 +182,7 @@ impl Changes {
 
     fn catch_up(&mut self, node: &NodeName) {
         let (mut reports, own) = (self.reports(), self.active(node));
-        // Saves the checks of what cannot be news.
+        // Skip verifying reports that contain nothing new.
         reports.retain(|_, report| {
             report.certificate.as_ref().and_then(|shown| shown.holders.claimed()).is_some_and(|record| record != own)
         });
@@ -201,7 +206,8 @@ impl Changes {
         permit.start_uncharged().ok().map(Arc::new)
     }
 
-    /// What an operator would order: a repair if one is needed, else a refresh, or a reshare that leaves a share to spare.
+    /// Builds the request that an operator would make: a repair if one is needed, otherwise a refresh or a reshare that
+    /// leaves a share to spare.
     fn order(&mut self, active: &KeyRecord) -> Envelope {
         let lost: BTreeSet<_> =
             active.participants.iter().filter(|holder| self.share(holder, active).is_none()).cloned().collect();

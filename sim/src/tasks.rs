@@ -1,5 +1,5 @@
-//! Runs the nodes' futures without a runtime. After each event every task is polled, in a fixed order, until none gets
-//! further. A task waits only for what the scheduler draws: a packet, a time-out, the end of a pause.
+//! Runs the nodes' futures without a runtime. After each event all tasks are polled in a fixed order until none makes
+//! progress. A task waits only for events that the scheduler picks: a packet, a timeout or the end of a pause.
 
 use crate::cluster::{Cluster, Stop};
 use rand::RngExt as _;
@@ -25,7 +25,7 @@ impl Loan {
     }
 }
 
-/// Timers that have not run out. A timer goes away with the future that set it.
+/// The pending timers. A timer is dropped with the future that set it.
 #[derive(Default)]
 pub(crate) struct Timers(Vec<Weak<()>>);
 
@@ -38,13 +38,13 @@ impl Timers {
         Timer(timer)
     }
 
-    /// How many there are.
+    /// The number of pending timers.
     pub(crate) fn count(&mut self) -> usize {
         self.0.retain(|timer| timer.strong_count() > 0);
         self.0.len()
     }
 
-    /// Lets one of those that were counted run out.
+    /// Fires one of the timers that were counted.
     pub(crate) fn fire(&mut self, which: usize) {
         self.0.remove(which);
     }
@@ -69,7 +69,7 @@ impl SimHost {
         self.loan.with(|cluster| work(cluster, &self.boot.node))
     }
 
-    /// Waits until `ready` gives something.
+    /// Waits until `ready` returns a value.
     pub(crate) async fn until<T>(&self, mut ready: impl FnMut(&mut Cluster, &NodeName) -> Option<T>) -> T {
         let found = poll_fn(|_| self.with(&mut ready).map_or(Poll::Pending, Poll::Ready)).await;
         self.with(|cluster, _| cluster.progress = true);

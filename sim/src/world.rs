@@ -79,7 +79,7 @@ pub struct Limit {
     pub window_ms: u64,
 }
 
-/// Everything that only a change of the roster changes.
+/// The parts of a run that change only with the roster.
 pub struct World {
     /// The newest bundle.
     pub bundle: Arc<Bundle>,
@@ -99,7 +99,7 @@ pub struct World {
 }
 
 impl World {
-    /// A cluster of so many signers and witnesses.
+    /// Creates a cluster with these numbers of signers and witnesses.
     pub fn new(signers: u8, witnesses: u8, limit: Option<Limit>) -> Self {
         Self::of(signers, witnesses, limit, false)
     }
@@ -228,7 +228,7 @@ impl World {
         self.seal(&Intent { path, content: text.as_bytes().to_vec(), ..blank(id, NOTES) })
     }
 
-    /// A request of the desk to sign a message, which persons must approve.
+    /// A request from the client `desk` to sign a message, which needs approval.
     pub fn asked(&self, id: u8, text: &str) -> Envelope {
         let client = ClientId::parse(DESK).expect("a name");
         let intent = Intent { client, content: text.as_bytes().to_vec(), ..blank(id, NOTES) };
@@ -333,12 +333,12 @@ pub fn node_name(i: u8) -> NodeName {
     NodeName::parse(&format!("node-{i}")).expect("a name")
 }
 
-/// A founder's identity key, which stands for its token.
+/// The identity key of a node's original machine. It stands in for the HSM.
 pub fn identity(name: &NodeName) -> SigningKey {
     machine_identity(name, 0)
 }
 
-/// The identity key of the machine that came after the bundle of this number.
+/// The identity key of the machine that was added after the bundle with version `machine`.
 pub(crate) fn machine_identity(name: &NodeName, machine: u64) -> SigningKey {
     let seed = tally_domain::digest::TaggedHash::new("sim/identity").field(name.as_str().as_bytes());
     SigningKey::ed25519(&if machine == 0 { seed } else { seed.number(machine) }.finish().0)

@@ -1,4 +1,4 @@
-//! Converts what nodes show each other to detect a restored log: signatures, proofs and starts.
+//! Converts the data that nodes exchange to detect a restored audit log: signatures, proofs and startup records.
 
 use super::{envelope_in, envelope_out, statement_in, statement_out};
 use tally_domain::restored::{STARTS_MAX, Start};
@@ -6,7 +6,7 @@ use tally_domain::{Digest, Incarnation};
 use tally_proto::v1;
 use tally_signer::fence::{Proof, Signed};
 
-/// Signatures of a node that a peer kept and gives back; the caller checks them.
+/// Converts a node's own signatures, which a peer stored and has sent back. The caller verifies them.
 pub fn signed_in(signed: v1::SignedByNode) -> Signed {
     Signed {
         checkpoint: signed.checkpoint,
@@ -15,7 +15,8 @@ pub fn signed_in(signed: v1::SignedByNode) -> Signed {
     }
 }
 
-/// Signatures of a node to give back to it; `size` is how many leaves of its log this node has seen.
+/// Converts a peer's signatures for sending back to it. `size` is the number of its audit log entries that this node
+/// has seen.
 pub fn signed_out(signed: &Signed, size: u64) -> v1::SignedByNode {
     v1::SignedByNode {
         checkpoint: signed.checkpoint.clone(),

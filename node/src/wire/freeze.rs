@@ -22,12 +22,12 @@ pub fn freeze_name_out(name: &FreezeName) -> v1::FreezeName {
     v1::FreezeName { node: name.by.to_string(), id: name.id.0.to_vec() }
 }
 
-/// The statements that lift freezes, from the wire; the caller checks them.
+/// Converts unfreeze votes from the wire. The caller verifies them.
 pub fn unfreeze_in(statements: Vec<v1::Statement>) -> UnfreezeCertificate {
     UnfreezeCertificate { statements: statements.into_iter().map(statement_in).collect() }
 }
 
-/// The statements that lift freezes, on the wire.
+/// Converts unfreeze votes to their wire form.
 pub fn unfreeze_out(certificate: &UnfreezeCertificate) -> Vec<v1::Statement> {
     certificate.statements.iter().map(statement_out).collect()
 }

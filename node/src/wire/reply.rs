@@ -9,7 +9,7 @@ use tally_domain::{Reason, Refusal};
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
 
-/// When a caller that was shed may try again: the calls that wait now are done by then.
+/// The retry delay after load shedding. The calls that are currently queued will have finished by then.
 pub const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// The status of a refusal.
@@ -33,7 +33,7 @@ pub fn retry_after_ms(status: &Status) -> Option<u64> {
     u64::try_from(after.as_millis()).ok()
 }
 
-/// The refusal that a peer's status carries. A transport failure counts as the peer being away.
+/// Extracts the error from a peer's status. A transport failure means that the peer is unreachable.
 pub fn refusal_of(status: &Status) -> Refusal {
     let info = status.get_details_error_info();
     let known = info.as_ref().and_then(|i| Reason::parse(&i.reason));
@@ -61,7 +61,7 @@ fn code(class: Class) -> Code {
     }
 }
 
-/// What a caller is told of an error of the PKCS#11 token.
+/// Maps an HSM error to the error that the caller receives.
 pub fn of_hsm(error: &HsmError) -> Refusal {
     tracing::error!(%error, "the token refuses");
     match error {

@@ -1,5 +1,7 @@
-//! The steps that a follower may prepare, on their way to the owner: those of one signature of an HSM, one use of a KEK,
-//! and one card kept or revealed. No other write has a form here, so a follower cannot make one.
+//! The wire format of the write batches that a follower prepares and sends to the owner.
+//!
+//! A batch covers one HSM signature, one use of a KEK, or one card stored or revealed. No other write has an encoding
+//! here, so a follower cannot submit one.
 
 use prost::Message;
 use tally_domain::ports::store::tokens::{CardFacts, NewToken, Sealed, VaultWrite};
@@ -8,20 +10,20 @@ use tally_domain::token::{Bin, Brand, DataKeyNumber, Fingerprint, IndexKeyNumber
 use tally_domain::{Action, Digest, DomainName, KekNumber, KeyName, RequestId, Subject, Tenant, UnixMillis};
 use tally_domain::{ClientId, token::Token};
 
-/// What one call of `CommitSteps` carries.
+/// The payload of one `CommitSteps` call.
 #[derive(Clone, PartialEq, Message)]
 pub struct Batch {
-    /// The follower's clock, by which it has decided.
+    /// The time on the follower's clock, on which it based its decisions.
     #[prost(uint64, tag = "1")]
     pub time_ms: u64,
-    /// The follower's program.
+    /// The follower's software version.
     #[prost(string, tag = "2")]
     pub version: String,
     #[prost(message, repeated, tag = "3")]
     pub steps: Vec<PreparedStep>,
 }
 
-/// One step of one request.
+/// One write batch of one request.
 #[derive(Clone, PartialEq, Message)]
 pub struct PreparedStep {
     /// The revision of the store whose keys, freezes and bundle the follower had.
@@ -41,7 +43,7 @@ pub struct PreparedStep {
 struct OneWrite {
     #[prost(uint64, tag = "1")]
     at: u64,
-    /// Of the key, KEK or domain.
+    /// The name of the key, KEK or token domain.
     #[prost(string, tag = "2")]
     name: String,
     #[prost(oneof = "Kind", tags = "3, 4, 5, 6, 7, 8, 9, 10")]
@@ -124,7 +126,7 @@ struct Numbered {
 }
 
 impl PreparedStep {
-    /// None if the step is not one that a follower may prepare.
+    /// Encodes a write batch. Returns `None` if a follower may not prepare it.
     pub fn of(step: &Step, revision: u64) -> Option<Self> {
         let (tenant, request) = step.writes.iter().find_map(|write| match write {
             Write::ReserveId(ReserveId { tenant, request, .. }) | Write::Complete { tenant, request, .. } => {
@@ -135,16 +137,17 @@ impl PreparedStep {
         let writes = step.writes.iter().map(write_out).collect::<Option<_>>()?;
         let (tenant, request) = (tenant.to_string(), request.0.to_vec());
         let prepared = Self { revision, tenant, request, writes, leaves: step.leaves.clone() };
-        // Tenant and request are sent once. This also shows that no field is left behind.
+        // The tenant and request ID are sent once, so all writes must agree on them. The round trip also proves that no
+        // field is lost.
         (prepared.writes()? == step.writes).then_some(prepared)
     }
 
-    /// The request that it is of.
+    /// The request that the write batch belongs to.
     pub fn request(&self) -> Option<(Tenant, RequestId)> {
         Some((Tenant::parse(&self.tenant).ok()?, RequestId::from_slice(&self.request)?))
     }
 
-    /// The step; none if it does not read.
+    /// Decodes the write batch. Returns `None` if it is malformed.
     pub fn into_step(self) -> Option<Step> {
         Some(Step { writes: self.writes()?, leaves: self.leaves })
     }

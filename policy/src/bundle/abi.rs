@@ -1,7 +1,9 @@
-//! `abi/*.json`: what the functions of a contract are called and what they take, as Solidity's compiler writes it, in the
-//! `abi` of an artifact, as Hardhat and Foundry do, or as a list of signatures, which ethers calls human-readable.
+//! `abi/*.json`: the names and parameters of a contract's functions.
 //!
-//! Functions that change nothing are left out, and so are those that standards explain: their meaning is fixed.
+//! Three formats are accepted: the Solidity compiler's output, the `abi` member of a Hardhat or Foundry artifact, and a
+//! list of signatures (the human-readable ABI of ethers).
+//!
+//! Read-only functions are skipped. So are standard functions, because their meaning is fixed.
 
 mod kind;
 mod signatures;
@@ -16,32 +18,32 @@ use kind::Unread;
 use std::collections::BTreeMap;
 use tally_domain::facts::STANDARD_SELECTORS;
 
-/// Largest file: those of the largest contracts have about 100 KiB.
+/// The maximum file size. The ABIs of the largest contracts are about 100 KiB.
 const ABI_MAX_BYTES: usize = 256 * 1024;
 
-/// Most call data that is looked into: people are shown all of it.
+/// The maximum size of call data that is decoded, because approvers are shown all of it.
 const CALL_MAX_BYTES: usize = 16 * 1024;
 
 /// ABIs by name.
 pub(super) type Abis = BTreeMap<String, Abi>;
 
-/// The functions of a contract by their selectors. For a function that is not read, the reason.
+/// The functions of a contract by selector. A function that cannot be decoded maps to the reason.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Abi(pub(super) BTreeMap<[u8; 4], Result<Function, String>>);
 
-/// A function whose arguments are read.
+/// A function whose arguments can be decoded.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Function {
     /// Its name.
     pub(crate) name: String,
-    /// Its name among those of the contract: with its types where the contract has several of the name.
+    /// The name that is unique within the contract. It includes the parameter types if the function is overloaded.
     pub(crate) word: String,
     pub(crate) args: Vec<(String, Kind)>,
-    /// As alloy encodes it.
+    /// The function definition that alloy uses for encoding and decoding.
     codec: alloy_json_abi::Function,
 }
 
-/// What Hardhat and Foundry write for a contract, as far as it is of use here.
+/// The relevant part of a Hardhat or Foundry artifact.
 #[derive(serde::Deserialize)]
 struct Artifact {
     abi: JsonAbi,
@@ -89,14 +91,14 @@ impl Abi {
         Ok(Self(functions))
     }
 
-    /// The functions that are read.
+    /// The functions that can be decoded.
     pub(super) fn functions(&self) -> impl Iterator<Item = &Function> {
         self.0.values().flatten()
     }
 }
 
 impl Function {
-    /// The arguments, if the call data is exactly what encoding them gives.
+    /// Decodes the arguments. Fails unless re-encoding them reproduces the call data exactly.
     pub(super) fn read(&self, input: &[u8]) -> Result<Vec<(&str, Value)>, String> {
         if input.len() > CALL_MAX_BYTES {
             return Err(format!("call data of {} bytes; up to {CALL_MAX_BYTES} are looked into", input.len()));

@@ -1,5 +1,5 @@
-//! Addresses as people type them. Facts have those of EVM chains and Bitcoin's Bech32 in lower case; in Base58 capitals
-//! count.
+//! Parses addresses as users type them. Facts use lower case for EVM and Bitcoin Bech32 addresses. Base58 is
+//! case-sensitive.
 
 use super::doubts::Doubts;
 use super::reading::{Source, odd_character};
@@ -9,20 +9,20 @@ use bitcoin::address::NetworkUnchecked;
 use tally_domain::Edition;
 use toml::Spanned;
 
-/// How an address looks.
+/// The expected address format, for error messages.
 pub(crate) const ADDRESS_FORM: &str = "0x and 40 hex digits";
 
-/// How one looks from edition 2 on.
+/// The expected address format from edition 2 on.
 const ANY_ADDRESS_FORM: &str =
     "0x and 40 hex digits, an address of Bitcoin with a right checksum, or one of Solana: 32 bytes in Base58";
 
-/// Characters of addresses of Bitcoin and Solana: from the shortest Base58 to the longest Bech32 (BIP-173).
+/// The length of Bitcoin and Solana addresses, from the shortest Base58 to the longest Bech32 (BIP-173).
 const OTHER_CHARS: std::ops::RangeInclusive<usize> = 14..=90;
 
 /// Chains whose wallets put the chain's number into the checksum (EIP-1191).
 const WITH_CHAIN: [u64; 2] = [30, 31];
 
-/// An address of any chain, as facts have it.
+/// Normalizes an address of any chain to the form that facts use.
 pub(crate) fn any_address(text: &str) -> Option<String> {
     evm_address(text).or_else(|| bitcoin_address(text)).or_else(|| solana_address(text))
 }
@@ -32,7 +32,7 @@ pub(crate) fn address_in(edition: Edition, text: &str) -> Option<String> {
     if edition >= Edition::Two { any_address(text) } else { evm_address(text) }
 }
 
-/// Why a text is no address in a bundle of this edition.
+/// Explains why a text is not a valid address in a bundle of this edition.
 pub(crate) fn no_address(edition: Edition, what: &'static str, text: &str) -> Problem {
     let is_evm = text.starts_with("0x");
     match edition {
@@ -50,7 +50,7 @@ fn bitcoin_address(text: &str) -> Option<String> {
     Some(address.assume_checked().to_string())
 }
 
-/// It has no checksum.
+/// Parses a Solana address, which has no checksum.
 pub(crate) fn solana_address(text: &str) -> Option<String> {
     let read = OTHER_CHARS.contains(&text.len()).then(|| bs58::decode(text).onto(&mut [0; 32]));
     (read? == Ok(32)).then(|| text.into())
@@ -62,8 +62,7 @@ pub(crate) fn evm_address(text: &str) -> Option<String> {
     (digits.len() == 40 && digits.bytes().all(|b| b.is_ascii_hexdigit())).then(|| text.to_ascii_lowercase())
 }
 
-/// Whether the letters of an address are of both cases, which makes them a checksum (EIP-55), and it does not fit: then a
-/// digit was mistyped.
+/// Whether a mixed-case address fails its EIP-55 checksum, which indicates a mistyped digit.
 pub(crate) fn is_mistyped(text: &str) -> bool {
     let digits = text.strip_prefix("0x").unwrap_or(text);
     let one_case = !digits.bytes().any(|b| b.is_ascii_uppercase()) || !digits.bytes().any(|b| b.is_ascii_lowercase());

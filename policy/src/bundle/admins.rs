@@ -7,15 +7,15 @@ use tally_domain::dsse::VerifyingKey;
 use tally_domain::passkey::{Passkey, PersonKey};
 use toml::Spanned;
 
-/// Most admins: each signature is checked at every node.
+/// The maximum number of admins. It is bounded because every node verifies every signature.
 const ADMINS_MAX: usize = 16;
 
-/// Who signs the next bundle, and how many of them must.
+/// The admins who can sign the next bundle, and the number of signatures required.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Admins {
     /// Name and key, by the key's text. One person may have several keys and counts once.
     keys: BTreeMap<String, (String, PersonKey)>,
-    /// The admins without a key so far, each with the error that this is unless `console.toml` has a passkey.
+    /// The admins who have no key so far, each with the error to report unless `console.toml` supplies a passkey.
     keyless: BTreeMap<String, BundleError>,
     needed: Option<usize>,
 }
@@ -47,12 +47,12 @@ impl Admins {
         self.keyless.values().next().cloned().map_or(Ok(()), Err)
     }
 
-    /// Their names.
+    /// The admins' names.
     pub fn names(&self) -> BTreeSet<&str> {
         self.keys.values().map(|(name, _)| name.as_str()).collect()
     }
 
-    /// The keys of each, as text, without passkeys.
+    /// Each admin's keys as text, excluding passkeys.
     pub(crate) fn keys_by_name(&self) -> BTreeMap<&str, BTreeSet<&str>> {
         let mut all: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
         for (text, (name, key)) in &self.keys {
@@ -61,7 +61,7 @@ impl Admins {
         all
     }
 
-    /// How many must sign; none in a bundle that nothing can follow.
+    /// The number of admins who must sign. `None` for a bundle that can have no successor.
     pub fn needed(&self) -> Option<usize> {
         self.needed
     }

@@ -16,7 +16,7 @@ use toml::Spanned;
 pub(crate) struct Asset {
     pub(crate) symbol: String,
     pub(crate) decimals: u8,
-    /// Whether it is counted by the piece (ERC-721, ERC-1155).
+    /// Whether the asset is an NFT collection (ERC-721, ERC-1155), counted in whole items.
     pub(crate) items: bool,
 }
 
@@ -25,11 +25,11 @@ pub(crate) struct Asset {
 pub(crate) struct Counted<'a> {
     pub(crate) asset: &'a Asset,
     pub(crate) amount: Amount,
-    /// Number of the piece or kind in decimal digits; empty where pieces have none, or all of them are meant.
+    /// The NFT's token ID in decimal. Empty if the asset has no IDs, or if the whole collection is meant.
     pub(crate) item: String,
 }
 
-/// Assets by chain and by what the chain calls them.
+/// Assets by chain and on-chain identifier.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Assets(BTreeMap<(String, AssetRef), Asset>);
 
@@ -69,7 +69,7 @@ impl Assets {
                 return Err(source.error(&row.chain, Problem::Spelling { what: "chain", given, written }));
             }
             let chain = source.value(&row.chain, "chain", "a CAIP-2 chain such as `eip155:1`", caip2)?;
-            // Transactions have the number in decimal digits, without zeros before it.
+            // Transactions carry the chain ID in decimal, without leading zeros.
             if let Some(written) = spelling::chain(&chain).filter(|written| *written != chain) {
                 let problem = Problem::Spelling { what: "chain", given: chain.clone(), written };
                 doubts.refuse(source.error(&row.chain, problem))?;
@@ -99,7 +99,7 @@ impl Assets {
                 let value = at.get_ref().clone();
                 return Err(source.error(at, Problem::Duplicate { what: "contract or native coin of", value }));
             }
-            // The chain has two assets here, and people have one: whole units of both add up.
+            // These are two assets on chain but one to users, so their amounts add up in whole units.
             if let Some((also, twin)) = other_door(&source, row, doubts)? {
                 let contract = AssetRef::Contract(address::read(&source, also, "contract", doubts)?);
                 if assets.insert((row.chain.get_ref().clone(), contract), twin).is_some() {
@@ -144,7 +144,7 @@ impl Assets {
     pub(crate) fn allowed(&self, chain: &str, allowance: &Allowance) -> Option<Counted<'_>> {
         match allowance.most {
             Most::UpTo(amount) => self.counted(chain, &allowance.asset, amount),
-            // No function of ERC-20 is about all pieces, so with a contract of pieces such an allowance is not
+            // No ERC-20 function covers a whole collection, so an unlimited ERC-20 allowance on an NFT contract is not
             // understood.
             Most::Unlimited => self
                 .counted(chain, &allowance.asset, Amount::MAX)
@@ -187,7 +187,8 @@ impl Assets {
     }
 }
 
-/// The network of Bitcoin or Solana that a row is for. The first edition knows neither, and takes their chains for names.
+/// Returns the Bitcoin or Solana network of a row. Edition 1 supports neither, and treats their chain IDs as plain
+/// names.
 fn network(source: &Source<'_>, row: &AssetToml, doubts: &Doubts) -> Result<Option<Network>, BundleError> {
     let chain = row.chain.get_ref();
     if doubts.edition() < Edition::Two || !["bip122:", "solana:"].iter().any(|family| chain.starts_with(family)) {
@@ -218,8 +219,9 @@ fn number_of_decimals(source: &Source<'_>, given: &Spanned<u8>) -> Result<u8, Bu
     Ok(decimals)
 }
 
-/// The contract that moves the native coin, too, as an asset. Arc's USDC has 18 decimals as a coin and 6 as an ERC-20
-/// (docs.arc.network, "Stablecoin native model"), so that both numbers are asked for.
+/// Returns, as an asset, the contract that moves the same balance as the native coin. Both numbers of decimals are
+/// required because they can differ. Arc's USDC has 18 as a coin and 6 as an ERC-20 token (docs.arc.network,
+/// "Stablecoin native model").
 fn other_door<'a>(
     source: &Source<'_>,
     row: &'a AssetToml,

@@ -1,4 +1,4 @@
-//! `console.toml`: the nodes' pages, the persons' passkeys, and who sees what there (docs/operate/console.md).
+//! `console.toml`: each node's console URL, the users' passkeys, and who can see what (docs/operate/console.md).
 
 mod views;
 
@@ -18,7 +18,8 @@ use tally_domain::roster::Roster;
 use tally_domain::{Edition, NodeName, PersonName};
 use toml::Spanned;
 
-/// Most passkeys of a person: a phone, a laptop, a key in the safe, and their successors.
+/// The maximum number of passkeys per user: enough for a phone, a laptop, a spare key in a safe, and their
+/// replacements.
 const PASSKEYS_MAX: usize = 8;
 
 /// Longest id of a credential (WebAuthn level 3, section 7.1), and longest label.
@@ -29,27 +30,28 @@ const PAGE_FORM: &str = "https://, a name in lower case at or below `rp_id`, a p
                          end; http:// is for localhost only";
 const ENROLLED_FORM: &str = "as the console's page for new passkeys has written it";
 
-/// What `console.toml` says.
+/// The contents of `console.toml`.
 #[derive(Debug, Clone)]
 pub struct Console {
-    /// The cluster as browsers know it, with the pages of the nodes that the roster has.
+    /// The cluster's WebAuthn relying party, with the console URLs of the nodes in the roster.
     pub party: Arc<RelyingParty>,
-    /// In the order of the file.
+    /// The enrolled passkeys, in file order.
     pub passkeys: Vec<Enrolled>,
-    /// In the order of the file.
+    /// The view rules, in file order.
     pub views: Vec<View>,
-    /// All pages of the file. A change of nodes changes nothing else, so a page may outlast its node.
+    /// All console URLs in the file. A membership change alters nothing else in the bundle, so a URL may outlast its
+    /// node.
     pub(crate) stated_pages: BTreeMap<NodeName, String>,
 }
 
 /// A passkey and its holder.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Enrolled {
-    /// A person of `groups.toml`.
+    /// The holder, who is listed in `groups.toml`.
     pub person: PersonName,
     /// Whether it also signs bundles, as the admin of that name.
     pub admin: bool,
-    /// Which device it is, for people.
+    /// A human-readable name for the device.
     pub label: String,
     /// The passkey.
     pub passkey: Passkey,
@@ -79,7 +81,7 @@ struct PasskeyToml {
     key: Spanned<String>,
 }
 
-/// Those whom passkeys speak for.
+/// The parts of the bundle that passkeys are attached to.
 pub(super) struct Holders<'a> {
     pub(super) roster: &'a mut Roster,
     pub(super) groups: &'a mut Groups,
@@ -89,7 +91,7 @@ pub(super) struct Holders<'a> {
 }
 
 impl Console {
-    /// Reads the file, and gives persons, admins and the clients that they operate their passkeys.
+    /// Reads the file, and attaches the passkeys to users, admins and the clients that they operate.
     pub(super) fn load(text: &str, mut holders: Holders<'_>, doubts: &Doubts) -> Result<Self, BundleError> {
         if doubts.edition() < Edition::Two {
             return Err(BundleError::whole(CONSOLE, Problem::LaterEdition { what: "this file" }));
@@ -215,7 +217,7 @@ fn label(text: &str) -> Option<String> {
 }
 
 impl Enrolled {
-    /// Six words of its key. Its holder reads them at the enrolment, and tells them to the admins.
+    /// The key's six-word fingerprint. The holder sees it at enrolment and reports it to the admins.
     pub fn words(&self) -> String {
         words(&self.passkey.key.fingerprint())
     }
@@ -235,7 +237,7 @@ impl Enrolled {
 }
 
 impl Bundle {
-    /// What `console.toml` says, if the bundle has one.
+    /// The contents of `console.toml`, if the bundle has one.
     pub fn console(&self) -> Option<&Console> {
         self.console.as_ref()
     }

@@ -104,7 +104,8 @@ pub(super) fn load(files: &Files, signed: Option<Header>) -> Result<Bundle, Bund
     })
 }
 
-/// The header that admins signed, if it says the same as the files; without one, the header that the files give.
+/// Returns the signed header after checking that it agrees with the files. For an unsigned bundle, derives the header
+/// from the files.
 fn header(stated: Stated, cluster: &tally_domain::ClusterId, signed: Option<Header>) -> Result<Header, BundleError> {
     let own = Header {
         cluster: cluster.clone(),
@@ -148,7 +149,8 @@ fn check_files(files: &Files) -> Result<(), BundleError> {
     }
 }
 
-/// What editors, text processors and file managers leave beside files: copies, locks, and how a folder is shown.
+/// Whether this is a stray file from an editor, word processor or file manager: a backup copy, a lock or folder
+/// settings.
 fn is_leftover(path: &str) -> bool {
     let name = path.rsplit('/').next().unwrap_or(path);
     let begins = ["._", ".#", ".~", "~$", "#"].iter().any(|begin| name.starts_with(begin));

@@ -11,13 +11,14 @@ use std::fmt::Write as _;
 use tally_domain::facts::{Amount, AssetRef, OpaqueFacts, PERMIT2};
 use toml::Spanned;
 
-/// Most contracts.
+/// The maximum number of contracts.
 const CONTRACTS_MAX: usize = 64;
 
-/// Most functions of all contracts: each is an action, and a rule for any action is checked against each.
+/// The maximum number of functions across all contracts. Each is an action, and a rule that covers any action is
+/// validated against all of them.
 const FUNCTIONS_MAX: usize = 256;
 
-/// The action that all calls of contracts are in.
+/// The parent action of all contract calls.
 pub(crate) const CALLS: &str = "sign_call";
 
 /// Contracts by chain and address.
@@ -30,7 +31,7 @@ struct Contract {
     abi: Abi,
 }
 
-/// A call that was understood.
+/// A decoded contract call.
 pub(crate) struct Call<'a> {
     pub(crate) chain: &'a str,
     /// The contract's address.
@@ -41,7 +42,7 @@ pub(crate) struct Call<'a> {
     pub(crate) value: Amount,
     pub(crate) fee_max: Amount,
     pub(crate) nonce: u64,
-    /// Whom the call is attributed to, if it says so (ERC-8021).
+    /// The call's attribution (ERC-8021), if it has one.
     pub(crate) attribution: &'a str,
 }
 
@@ -70,7 +71,7 @@ impl Call<'_> {
     }
 }
 
-/// Whether an action is a call of a contract: all others are one word.
+/// Whether an action is a contract call. No other action has a dot in its name.
 pub(crate) fn is_call(action: &str) -> bool {
     action.contains('.')
 }
@@ -160,7 +161,7 @@ impl Contracts {
         functions.filter_map(|function| within(&function.args, path)).collect()
     }
 
-    /// Each contract, and how many of its functions are read.
+    /// Each contract, and the number of its functions that can be decoded.
     pub(crate) fn sizes(&self) -> BTreeMap<String, usize> {
         self.0.values().map(|c| (c.name.clone(), c.abi.functions().count())).collect()
     }
@@ -226,7 +227,7 @@ fn within<'a>(fields: &'a [(String, Kind)], path: &[&str]) -> Option<&'a Kind> {
     }
 }
 
-/// The unsigned number of that name, within tuples too.
+/// Finds the unsigned integer argument at this path, which may lead into tuples.
 fn argument<'a>(abi: &'a mut Abi, path: &str) -> Option<&'a mut Kind> {
     let (word, path) = path.split_once('.')?;
     let function = abi.0.values_mut().flatten().find(|function| function.word == word)?;

@@ -1,10 +1,10 @@
-//! Mistakes in a bundle that nodes of the first release accepted without a word.
+//! Warnings about mistakes in a bundle that nodes of the first release accept silently.
 
 use crate::error::BundleError;
 use std::cell::RefCell;
 use tally_domain::Edition;
 
-/// Most doubts that are kept: a person mends a few and looks again.
+/// The maximum number of warnings collected. An author fixes a few and then checks again.
 const DOUBTS_MAX: usize = 20;
 
 /// Collects mistakes while a bundle is read. They are errors only from edition 2 on, because nodes have bundles of
@@ -23,7 +23,7 @@ impl Doubts {
         self.edition
     }
 
-    /// Reports a certain mistake: an error from edition 2 on, and a doubt before.
+    /// Reports a definite mistake: an error from edition 2 on, and a warning in edition 1.
     pub(crate) fn refuse(&self, wrong: BundleError) -> Result<(), BundleError> {
         if self.edition >= Edition::Two {
             return Err(wrong);
@@ -32,7 +32,7 @@ impl Doubts {
         Ok(())
     }
 
-    /// Reports something that is only unlikely, which is a doubt in every edition.
+    /// Reports a probable mistake, which is a warning in every edition.
     pub(crate) fn warn(&self, unlikely: BundleError) {
         let mut found = self.found.borrow_mut();
         if found.len() < DOUBTS_MAX {

@@ -1,4 +1,4 @@
-//! `groups.toml`: persons who approve, and the groups that rules ask.
+//! `groups.toml`: the approvers, and the groups whose approval rules can require.
 
 use super::reading::{self, NAME_FORM, Source, plain_name};
 use crate::error::{BundleError, Problem};
@@ -11,27 +11,27 @@ use toml::Spanned;
 
 const KEY_FORM: &str = "`ed25519:` and 64 hex digits";
 
-/// Most persons and groups together: a person reads the file.
+/// The maximum total of approvers and groups, because a human has to read the file.
 const ROWS_MAX: usize = 1_000;
 
-/// The persons who approve, and their groups.
+/// The approvers and their groups.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Groups {
     persons: BTreeMap<PersonName, Person>,
     groups: BTreeMap<String, BTreeSet<PersonName>>,
-    /// The groups whose persons may have no synced passkey.
+    /// The groups whose members must not have a synced passkey.
     device_bound: BTreeSet<String>,
-    /// The persons without a key so far, each with the error that this is unless `console.toml` has a passkey.
+    /// The approvers who have no key so far, each with the error to report unless `console.toml` supplies a passkey.
     keyless: BTreeMap<PersonName, BundleError>,
 }
 
-/// A person who approves.
+/// An approver or console user.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Person {
-    /// Any of these keys and passkeys speaks for the person, who counts once.
+    /// The approver can sign with any of these keys and passkeys, and counts only once.
     pub(crate) keys: Vec<VerifyingKey>,
     pub(crate) passkeys: Vec<Passkey>,
-    /// Clients that the person operates: what these ask for, the person does not approve.
+    /// The clients that the approver operates. The approver cannot approve their requests.
     pub(crate) clients: BTreeSet<ClientId>,
 }
 
@@ -70,7 +70,7 @@ impl Person {
 }
 
 impl Groups {
-    /// Reads the file; `taken` are the public keys of the roster, which no person may have too.
+    /// Reads the file. `taken` holds the roster's public keys, which no approver may reuse.
     pub(super) fn load(
         file: &str,
         text: &str,
@@ -116,7 +116,7 @@ impl Groups {
         Ok(loaded)
     }
 
-    /// Gives a person a passkey; returns how many the person has now.
+    /// Adds a passkey to an approver, and returns the approver's new number of passkeys.
     pub(super) fn enrol(&mut self, name: &PersonName, passkey: &Passkey) -> usize {
         self.keyless.remove(name);
         self.persons.get_mut(name).map_or(0, |person| {
@@ -125,33 +125,33 @@ impl Groups {
         })
     }
 
-    /// Refuses a person with neither key nor passkey.
+    /// Rejects an approver with neither a key nor a passkey.
     pub(super) fn check_keys(&self) -> Result<(), BundleError> {
         self.keyless.values().next().cloned().map_or(Ok(()), Err)
     }
 
-    /// The groups of a person.
+    /// The groups that an approver belongs to.
     pub(crate) fn of(&self, person: &PersonName) -> BTreeSet<String> {
         self.groups.iter().filter(|(_, persons)| persons.contains(person)).map(|(name, _)| name.clone()).collect()
     }
 
-    /// A group of the person that admits no synced passkey.
+    /// Returns one of the approver's groups that forbids synced passkeys.
     pub(super) fn device_bound_group_of(&self, person: &PersonName) -> Option<&str> {
         let has = |group: &&String| self.group(group).is_some_and(|persons| persons.contains(person));
         self.device_bound.iter().find(has).map(String::as_str)
     }
 
-    /// The person of that name.
+    /// Looks up an approver by name.
     pub(crate) fn person(&self, name: &PersonName) -> Option<&Person> {
         self.persons.get(name)
     }
 
-    /// All persons.
+    /// All approvers.
     pub(crate) fn persons(&self) -> impl Iterator<Item = (&PersonName, &Person)> {
         self.persons.iter()
     }
 
-    /// The persons of a group.
+    /// The members of a group.
     pub(crate) fn group(&self, name: &str) -> Option<&BTreeSet<PersonName>> {
         self.groups.get(name)
     }

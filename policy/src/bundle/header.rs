@@ -1,4 +1,4 @@
-//! The header of a bundle, the one encoding of a whole bundle, and the digest that names it.
+//! The bundle header, the canonical encoding of a whole bundle, and the digest that identifies it.
 
 use super::reading::{self, Source};
 use super::spans::{self, DAY_MS, HOUR_MS};
@@ -11,47 +11,48 @@ use tally_domain::{ClusterId, Digest, Edition, UnixMillis};
 /// DSSE payload type of a bundle.
 pub const BUNDLE_TYPE: &str = "application/vnd.tally.bundle.v1+protobuf";
 
-/// Longest validity (S-2.4): admins who have lost control of a bundle wait no longer than this for it to end.
+/// The maximum validity period (S-2.4). Admins who have lost control of a bundle wait at most this long for it to
+/// expire.
 pub const VALIDITY_MAX_MS: u64 = 30 * DAY_MS;
 
-/// How long a loosening waits where the bundle does not say (S-2.3).
+/// The default time lock on a permissive change (S-2.3).
 pub const LOOSENING_DELAY_DEFAULT_MS: u64 = 24 * HOUR_MS;
 
-/// Shortest wait of a loosening: less, and no operator would see it in time to veto.
+/// The minimum time lock. With less, no operator would see a permissive change in time to veto it.
 pub const LOOSENING_DELAY_MIN_MS: u64 = HOUR_MS;
 
-/// How far a bundle's number may be above that of the one before it: each veto, and each proposal that another overtakes,
-/// uses up one, and a slip of the pen must not use up all.
+/// The maximum version increase from one bundle to the next. Each vetoed or superseded proposal uses up a number, but a
+/// typo must not exhaust them all.
 pub const VERSION_STEP_MAX: u64 = 16;
 
 /// The only layout of a body that this version reads.
 pub(super) const FORMAT: u32 = 1;
 
-/// The header of a bundle: what it says of itself.
+/// A bundle's metadata.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Header {
     /// The cluster it is for.
     pub cluster: ClusterId,
-    /// Its number, higher than that of the bundle before it: numbers of bundles that were vetoed are left out.
+    /// The version, which is higher than the previous bundle's. The versions of vetoed bundles are skipped.
     pub version: u64,
     /// Digest of the bundle before it; none for the first.
     pub previous: Option<Digest>,
     /// When it may be used; none for a bundle that was loaded from a directory, which only development does.
     pub validity: Option<Validity>,
-    /// How long a bundle that loosens this one waits.
+    /// The time lock on a permissive change to this bundle.
     pub loosening_delay_ms: u64,
 }
 
-/// From when to when a bundle may be used.
+/// A bundle's validity period.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Validity {
-    /// Not before.
+    /// The start, inclusive.
     pub not_before: UnixMillis,
-    /// Not from this moment on.
+    /// The end, exclusive.
     pub not_after: UnixMillis,
 }
 
-/// A bundle as protobuf. No map and no float, and files sorted by path: it has one encoding.
+/// A bundle as protobuf. The encoding is canonical because it has no maps or floats, and files are sorted by path.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Body {
     #[prost(uint32, tag = "1")]
@@ -80,7 +81,7 @@ pub(super) struct FileBody {
     pub(super) content: Vec<u8>,
 }
 
-/// What `bundle.toml` says.
+/// The contents of `bundle.toml`.
 pub(super) struct Stated {
     pub(super) version: u64,
     pub(super) edition: Edition,
@@ -114,7 +115,7 @@ impl Stated {
     }
 }
 
-/// Reads the edition. Nodes that know no editions refuse a bundle that names one, so a bundle of edition 1 names none.
+/// Reads the edition. Nodes that predate editions reject a bundle that names one, so an edition 1 bundle omits the key.
 fn edition(source: &Source<'_>, number: &toml::Spanned<u32>) -> Result<Edition, BundleError> {
     let given = *number.get_ref();
     match Edition::of(given) {

@@ -1,17 +1,18 @@
-//! Names of keys in rules and limits. Keys need not exist yet, so a mistyped name shows only beside the others.
+//! Finds mistyped key names in rules and limits. Keys need not exist yet, so a typo can only be found by comparing the
+//! names with each other.
 
 use crate::error::Problem;
 use std::collections::BTreeMap;
 
-/// Shortest name that can be a slip: of two letters any other two are nearly one.
+/// The shortest name that is checked for typos. Two-letter names are all too similar.
 const SLIP_MIN_BYTES: usize = 3;
 
-/// The names, and how often each is there.
+/// The key names, and how often each occurs.
 #[derive(Default)]
 pub(crate) struct KeyNames(BTreeMap<String, usize>);
 
 impl KeyNames {
-    /// These names and more.
+    /// Returns a copy with more names added.
     pub(crate) fn with<'a>(&self, more: impl IntoIterator<Item = &'a str>) -> Self {
         let mut names = self.0.clone();
         for name in more {
@@ -20,12 +21,12 @@ impl KeyNames {
         Self(names)
     }
 
-    /// Another name that differs in capitals alone.
+    /// Returns another name that differs only in case.
     pub(crate) fn in_other_case(&self, name: &str) -> Option<&str> {
         self.0.keys().map(String::as_str).find(|other| *other != name && other.eq_ignore_ascii_case(name))
     }
 
-    /// Doubts a name that is there once and is one typing slip away from another.
+    /// Warns about a name that occurs once and is one typo away from another.
     pub(crate) fn slip(&self, name: &str) -> Option<Problem> {
         if self.0.get(name) != Some(&1) {
             return None;
@@ -36,7 +37,8 @@ impl KeyNames {
     }
 }
 
-/// Whether one letter is missing, added or changed, or two are swapped. Siblings such as `hot-1` and `hot-2` are meant.
+/// Whether one letter is missing, added or changed, or two are swapped. Siblings such as `hot-1` and `hot-2` are taken
+/// as intentional.
 fn is_slip(name: &str, other: &str) -> bool {
     let (short, long) = if name.len() <= other.len() { (name, other) } else { (other, name) };
     if long.len() < SLIP_MIN_BYTES || long.len() - short.len() > 1 || short.eq_ignore_ascii_case(long) {

@@ -1,4 +1,4 @@
-//! `limits.toml`: how much may be done within a window, whichever rule permits it.
+//! `limits.toml`: velocity limits, which cap activity within a time window regardless of the rule that permits it.
 
 mod applies;
 mod keys;
@@ -21,17 +21,17 @@ use tally_domain::roster::Roster;
 use tally_domain::{Account, Currency, LimitId};
 use toml::Spanned;
 
-/// Most limits: every request is compared with each, and claims of each that matches.
+/// The maximum number of limits. Every request is compared with each one, and makes a reservation on each that matches.
 pub const LIMITS_MAX: usize = 100;
 
-/// Shortest window: a certificate lives about as long, so that less would hardly be a window.
+/// The shortest window. A quorum certificate is valid for about this long, so a shorter window would mean little.
 const WINDOW_MIN_MS: u64 = 60 * 1_000;
 
-/// Longest window: a year. What was claimed is kept for as long.
+/// The longest window: a year. Reservations are stored for as long.
 const WINDOW_MAX_MS: u64 = 366 * DAY_MS;
 
-/// The actions that limits bound: those that use keys, and those that tell something of cards. Rules alone decide about
-/// making, changing and freezing keys, and about deleting cards.
+/// The actions that limits apply to: those that use keys, and those that disclose something about cards. Only rules
+/// govern creating, changing and freezing keys, and deleting cards.
 const LIMITED: [&str; 15] = [
     "sign",
     CALLS,
@@ -70,7 +70,7 @@ pub(crate) struct Limit {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Scope {
     pub(crate) key: Option<String>,
-    /// A token domain: a limit with a key is for no domain, and one with a domain for no key.
+    /// A token domain. A limit that names a key matches no domain, and vice versa.
     pub(crate) domain: Option<String>,
     pub(crate) client: Option<String>,
     pub(crate) asset: Option<String>,
@@ -98,14 +98,14 @@ impl Scope {
 /// How much a limit allows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Most {
-    /// So many accounting units: ten to the power of `decimals` make a whole one.
+    /// An amount in accounting units. Ten to the power of `decimals` of them make one whole unit.
     Amount { units: u128, decimals: u8 },
     /// This many movements, cards, or requests that move nothing.
     Count(u64),
 }
 
 impl Most {
-    /// The most that each line of the limit allows.
+    /// The budget of each of the limit's buckets.
     pub(crate) fn units(self) -> u128 {
         match self {
             Self::Amount { units, .. } => units,
@@ -143,7 +143,7 @@ impl By {
     }
 }
 
-/// What a limit can name.
+/// The parts of the bundle that a limit can refer to.
 pub(super) struct Known<'a> {
     pub(super) roster: &'a Roster,
     pub(super) lists: &'a Lists,
@@ -198,7 +198,7 @@ pub(super) fn load(file: &str, text: &str, known: &Known<'_>) -> Result<Vec<Limi
     limits.collect()
 }
 
-/// Where the numbers of the file are, without quotes.
+/// Returns the byte ranges of the `max` and `count` values in the file, without quotes.
 pub(crate) fn numbers(text: &str) -> Result<Vec<Range<usize>>, BundleError> {
     let rows: LimitsToml = reading::toml(LIMITS, text)?;
     let number = |row: &LimitToml| match (&row.max, &row.count) {
@@ -240,7 +240,7 @@ impl Reader<'_> {
                 let problem = Problem::Duplicate { what: "field to count by", value: last.get_ref().clone() };
                 Err(self.source.error(last, problem))
             }
-            // In one order, so that writing them in another makes no other line.
+            // Sorted, so that reordering the fields does not create a different limit bucket.
             _ => Ok(Limit { id, scope, most, window_ms, by: distinct.into_iter().collect() }),
         }
     }
@@ -322,7 +322,7 @@ fn account(text: &str) -> Option<String> {
     Account::parse(text).or_else(|| iban(text)).map(|account| account.as_str().to_owned())
 }
 
-/// A number such as `2_000_000.50` in units of so many decimals, if it is a whole number of them.
+/// Converts a number such as `2_000_000.50` to units with `decimals` places, if the result is exact.
 pub(crate) fn exact_units(text: &str, decimals: u8) -> Option<u128> {
     let (whole, part) = digits(text)?;
     units(&whole, &part, decimals)
@@ -338,7 +338,7 @@ fn digits(text: &str) -> Option<(String, String)> {
     Some((plain(whole)?, plain(part)?))
 }
 
-/// A doubt about a number such as `1.000`, which is 1 here and a thousand in half of the world.
+/// Warns about a number such as `1.000`, which means 1 here but a thousand in many locales.
 fn thousands(given: &str) -> Option<Problem> {
     let (whole, part) = given.split_once('.')?;
     let is_group = (1..=3).contains(&whole.len()) && !whole.starts_with('0') && part.len() == 3;
@@ -346,7 +346,7 @@ fn thousands(given: &str) -> Option<Problem> {
     is_group.then(|| Problem::Thousands { given: given.to_owned(), value, thousands: format!("{whole}_{part}") })
 }
 
-/// The number in accounting units; none when it is not a whole number of them, or more than can be counted.
+/// Converts the number to accounting units. Returns `None` if the result is fractional or overflows.
 fn units(whole: &str, part: &str, decimals: u8) -> Option<u128> {
     let part = part.trim_end_matches('0');
     let missing = usize::from(decimals).checked_sub(part.len())?;

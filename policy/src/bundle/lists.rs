@@ -1,5 +1,5 @@
-//! `lists/*.txt`: one address or bank account a line, and its payee's name where persons are to be shown one; what follows a
-//! `#` is a comment.
+//! `lists/*.txt`: one address or bank account per line, with an optional payee name to display to approvers. A `#`
+//! starts a comment.
 
 mod alike;
 mod lines;
@@ -24,23 +24,23 @@ pub(crate) type Names = BTreeMap<Listed, String>;
 /// An entry of a list.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Listed {
-    /// An address, as facts have it.
+    /// An address, in the form that facts use.
     Address(String),
     /// A bank account.
     Account(Account),
 }
 
-/// How a bank account looks.
+/// The expected format of a bank account, for error messages.
 pub(crate) const ACCOUNT_FORM: &str = "an IBAN in upper case without spaces, or `other:BANK/NUMBER`";
 
-/// How an entry of a list looks.
+/// The expected format of a list entry, for error messages.
 const ENTRY_FORM: &str =
     "0x and 40 hex digits, or an IBAN in upper case without spaces, or `other:BANK/NUMBER`; a heading begins with `#`";
 
 /// Longest name of a payee: as long as a payment file's can be (ISO 20022 `Max140Text`).
 const NAME_MAX_CHARS: usize = 140;
 
-/// Digits from which a name without letters was meant as an account's number.
+/// A name with no letters and at least this many digits is taken for an account number.
 const NUMBER_DIGITS: usize = 8;
 
 /// The name of the list in the file of this path.
@@ -112,11 +112,11 @@ impl File<'_> {
         }
         let others = fields.iter().enumerate().filter(|(other, _)| *other != at).map(|(_, field)| *field);
         let mut others: Vec<Field<'_>> = others.collect();
-        // If the second were taken for a name, it would be missing from the list.
+        // A second payee on the line must not be taken for a name, or it would be missing from the list.
         if let Some((byte, _)) = others.iter().find(|(_, text)| alike::count(text) > 0) {
             return Err(self.error(*byte, Problem::TwoEntries));
         }
-        // An IBAN already tells its bank, so a BIC beside it is left out.
+        // An IBAN already identifies its bank, so an accompanying BIC is ignored.
         if others.len() > 1 && matches!(&entry, Listed::Account(account) if account.is_iban()) {
             others.retain(|(_, text)| Agent::bic(text).is_none());
         }
@@ -156,7 +156,7 @@ impl File<'_> {
     }
 
     fn name(&self, names: &mut Names, entry: &Listed, byte: usize, name: &str) -> Result<(), BundleError> {
-        // `;` ends a line of what persons are shown.
+        // `;` ends a line in the text that approvers see.
         let shows = |c: char| !c.is_control() && !is_invisible(c) && c != ';';
         if name.chars().count() > NAME_MAX_CHARS || !name.chars().all(shows) {
             let want = "up to 140 characters that can be seen, without `;`";
@@ -166,7 +166,7 @@ impl File<'_> {
             let want = "a number alone may be another account; leave it out, or write the name";
             return Err(self.error(byte, Problem::Value { what: "payee's name", given: name.into(), want }));
         }
-        // As facts have it: the editions that know names write each account in one way.
+        // Use the same form as facts. Every edition that supports payee names also canonicalizes accounts.
         let payee = match entry {
             Listed::Account(account) => Listed::Account(account.by_one_name()),
             Listed::Address(_) => entry.clone(),

@@ -17,19 +17,20 @@ use toml::Spanned;
 const NETWORK_FORM: &str = "bitcoin, bitcoin-testnet, bitcoin-testnet4, bitcoin-signet, bitcoin-regtest, solana, \
                             solana-devnet, solana-testnet, or an EVM chain such as eip155:1";
 
-/// What the file says of each key that it names.
+/// The settings of each key that the file names.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Networks(BTreeMap<String, KeyNetwork>);
 
-/// What it says of one.
+/// The network settings of one key.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct KeyNetwork {
-    /// CAIP-2.
+    /// The CAIP-2 chain ID.
     pub(crate) chain: String,
-    /// In the place of the usual bounds: satoshis or lamports, and satoshis for a virtual byte.
+    /// Overrides for the default fee caps. `max_fee` is in satoshis or lamports, and `max_fee_rate` in satoshis per
+    /// virtual byte.
     pub(crate) max_fee: Option<u64>,
     pub(crate) max_fee_rate: Option<u64>,
-    /// Accounts of others that may pay a transaction's fee or command its nonce.
+    /// Third-party accounts that may pay a transaction's fee or be its nonce authority.
     pub(crate) sponsors: BTreeSet<String>,
     /// Owners of token accounts that are programs' addresses, such as the vault of a multisig program.
     pub(crate) program_owners: BTreeSet<String>,
@@ -56,8 +57,8 @@ struct KeyToml {
 }
 
 impl Networks {
-    /// Reads the file. `named` has the keys of rules and limits: with a slip in its name a key would stay on the main
-    /// network.
+    /// Reads the file. `named` holds the key names in rules and limits, to detect typos: a key whose name is mistyped
+    /// here would stay on the main network.
     pub(crate) fn load(
         file: &str,
         text: &str,

@@ -1,4 +1,4 @@
-//! `@approvals("2 of treasury, 1 of risk")`: how many persons of which groups.
+//! `@approvals("2 of treasury, 1 of risk")`: the number of approvers required from each group.
 
 use super::groups::Groups;
 use super::reading::plain_name;
@@ -6,24 +6,24 @@ use crate::error::Problem;
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::PersonName;
 
-/// Most groups that one rule asks.
+/// The maximum number of groups that one rule can require.
 const QUORUMS_MAX: usize = 8;
 
-/// Most approvals of one request: each is a signature that every node checks.
+/// The maximum number of approvals per request. Each is a signature that every node verifies.
 pub const APPROVALS_MAX: usize = 32;
 
 const FORM: &str = "a list such as `2 of treasury, 1 of risk`, each group once, at most 8 groups and 32 persons in all";
 
-/// A number of persons of a group.
+/// A required number of approvers from one group.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Quorum {
     /// The group, of `groups.toml`.
     pub group: String,
-    /// How many of its persons.
+    /// The number of its members who must approve.
     pub needed: usize,
 }
 
-/// Reads the annotation's text. The groups exist, and have enough persons to meet all quorums at once.
+/// Parses the annotation. Checks that the groups exist and have enough members to meet all quorums simultaneously.
 pub(crate) fn parse(text: &str, groups: &Groups) -> Result<Vec<Quorum>, Problem> {
     let quorums: Option<Vec<Quorum>> = text.split(',').map(quorum).collect();
     let fits = |q: &Vec<Quorum>| {
@@ -56,9 +56,10 @@ pub(crate) fn parse(text: &str, groups: &Groups) -> Result<Vec<Quorum>, Problem>
     }
 }
 
-/// What is still missing when these persons have approved: (group, how many). A person who is in several groups counts
-/// for one of them, and for the one where it helps most: a place for each person is found by augmenting paths
-/// (Kuhn's algorithm for bipartite matching).
+/// Returns the number of approvals that each group still owes, given those in `approved`.
+///
+/// An approver in several groups counts for only one, the one where it helps most. Approvers are assigned to seats by
+/// augmenting paths (Kuhn's algorithm for bipartite matching).
 pub(crate) fn missing(quorums: &[Quorum], groups: &Groups, approved: &BTreeSet<&PersonName>) -> Vec<Quorum> {
     let seats: Vec<&str> = quorums.iter().flat_map(|q| std::iter::repeat_n(q.group.as_str(), q.needed)).collect();
     let mut seated: BTreeMap<usize, &PersonName> = BTreeMap::new();
@@ -71,7 +72,7 @@ pub(crate) fn missing(quorums: &[Quorum], groups: &Groups, approved: &BTreeSet<&
     short.filter(|q| q.needed > 0).collect()
 }
 
-/// Finds a seat for the person, moving others to other seats where that makes room.
+/// Finds a seat for the approver, reassigning others if that frees one.
 fn seat<'a>(
     person: &'a PersonName,
     seats: &[&str],

@@ -1,4 +1,4 @@
-//! Reading text and TOML so that an error says where it is.
+//! Reads text and TOML files, with errors that carry a source location.
 
 use crate::error::{BundleError, Problem};
 use std::collections::BTreeMap;
@@ -25,7 +25,7 @@ pub(crate) fn toml<T: serde::de::DeserializeOwned>(file: &str, text: &str) -> Re
     })
 }
 
-/// The reader's message, with plain words for Rust's types.
+/// Rewrites the parser's message, replacing Rust type names with plain words.
 fn for_people(message: &str) -> String {
     let Some((what, kind)) = message.rsplit_once("expected ") else { return message.to_owned() };
     match kind {
@@ -35,13 +35,13 @@ fn for_people(message: &str) -> String {
     }
 }
 
-/// Whether a character is not seen: zero-width ones, marks of direction, soft hyphens.
+/// Whether a character is invisible: zero-width characters, direction marks and soft hyphens.
 pub(crate) fn is_invisible(c: char) -> bool {
     matches!(c, '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}')
 }
 
-/// The first character that is invisible, or that looks like a space or a quote and is none to a program. Text
-/// processors and web pages put them in.
+/// Finds the first character that is invisible, or that only looks like an ASCII space or quote. Word processors and
+/// web pages insert these.
 pub(crate) fn odd_character(text: &str) -> Option<(usize, char)> {
     let odd = |c: char| is_invisible(c) || !c.is_ascii() && c.is_whitespace() || matches!(c, '\u{2018}'..='\u{201f}');
     text.char_indices().find(|(_, c)| odd(*c))
@@ -56,7 +56,7 @@ pub(crate) fn odd_before(text: &str, byte: usize, comment: &str) -> Option<(usiz
     odd_character(line).map(|(at, character)| (start + at, character))
 }
 
-/// A TOML file while its values are checked.
+/// A TOML file whose values are being validated.
 pub(crate) struct Source<'a> {
     pub(crate) file: &'a str,
     pub(crate) text: &'a str,
@@ -68,7 +68,7 @@ impl Source<'_> {
         BundleError::at(self.file, self.text, value.span().start, problem)
     }
 
-    /// The value as `read` understands it, or an error with how a valid one looks.
+    /// Parses the value with `read`, or returns an error that describes the expected format.
     pub(crate) fn value<T>(
         &self,
         given: &Spanned<String>,
@@ -84,10 +84,10 @@ impl Source<'_> {
     }
 }
 
-/// How names of rules, lists, groups and assets look.
+/// The expected format of rule, list, group and asset names.
 pub(crate) const NAME_FORM: &str = "1 to 64 characters out of a-z, A-Z, 0-9, `.`, `_`, `-`";
 
-/// The name, if it could not confuse a log line, a path or a list of names.
+/// Returns the name if it is safe to use in a log line, a path or a list of names.
 pub(crate) fn plain_name(name: &str) -> Option<String> {
     let fits = (1..=NAME_MAX_BYTES).contains(&name.len());
     let plain = name.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-'));

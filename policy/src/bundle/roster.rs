@@ -1,4 +1,4 @@
-//! `roster.toml`: who takes part. No name, key or certificate stands for two (S-3.20).
+//! `roster.toml`: the cluster's nodes, clients and admins. Names, keys and TLS certificates must be unique (S-3.20).
 
 mod edit;
 
@@ -22,7 +22,8 @@ const PUBLIC_KEY: &str = "public key";
 /// Longest host name (RFC 1035) with a colon and a port.
 const ADDRESS_MAX_BYTES: usize = 253 + 6;
 
-/// Most changes of voters in a cluster's life: one a month for twenty years. A false certificate is tried against each.
+/// The maximum number of voter changes in a cluster's lifetime: one a month for twenty years. It is bounded because a
+/// forged quorum certificate is checked against each earlier set of voters.
 const EARLIER_MAX: usize = 256;
 
 #[derive(serde::Deserialize)]
@@ -41,7 +42,7 @@ struct RosterToml {
     voting: Option<Spanned<VotingToml>>,
     #[serde(default)]
     admin: Vec<AdminToml>,
-    /// How many admins sign the next bundle.
+    /// The number of admins who must sign the next bundle.
     admins_needed: Option<Spanned<usize>>,
 }
 
@@ -65,13 +66,13 @@ struct EarlierToml {
     keys_lost: Vec<Spanned<String>>,
 }
 
-/// What `roster.toml` says.
+/// The contents of `roster.toml`.
 pub(crate) struct Loaded {
     pub(crate) roster: Roster,
     /// Every group that a rule can name: those of clients and those of the top-level `groups`.
     pub(crate) groups: BTreeSet<String>,
     pub(crate) admins: Admins,
-    /// Every public key, as it is printed: nobody else may have one of them.
+    /// Every public key in its printed form. Nobody else may reuse one of them.
     pub(crate) keys: BTreeSet<String>,
 }
 
@@ -152,7 +153,7 @@ impl Reader<'_> {
     }
 
     fn earlier(&self, row: &EarlierToml, cluster: &ClusterId) -> Result<Earlier, BundleError> {
-        // Names and keys come again from one entry to the next, but not within one.
+        // Names and keys may repeat across entries, but not within one.
         let mut reader = Reader { source: Source { ..self.source }, seen: BTreeSet::new() };
         let mut nodes = Vec::new();
         for (role, table) in [(NodeRole::Signer, &row.signers), (NodeRole::Witness, &row.witnesses)] {
@@ -170,8 +171,8 @@ impl Reader<'_> {
         })
     }
 
-    /// How many bad nodes votes withstand. Refuses more than any quorum of these nodes withstands, because no key with
-    /// a limit could sign.
+    /// Reads the fault tolerance of voting. Rejects a tolerance that no quorum of these nodes can provide, because no
+    /// key with a limit could then sign.
     fn tolerance(&self, row: Option<&Spanned<VotingToml>>, nodes: &[RosterNode]) -> Result<Tolerance, BundleError> {
         let signers = nodes.iter().filter(|n| n.role == NodeRole::Signer).count();
         let Some(row) = row else { return Ok(Tolerance::usual(signers, nodes.len())) };

@@ -10,28 +10,28 @@ use tally_domain::passkey::Weight;
 use tally_domain::time::CLOCK_TOLERANCE_MS;
 use tally_domain::{ClusterId, Digest, UnixMillis};
 
-/// Most bytes that an envelope adds to its files: names, lengths and signatures.
+/// The maximum overhead of an envelope: file names, lengths and signatures.
 const FRAME_MAX_BYTES: usize = 64 * 1024;
 
 /// Largest signed bundle.
 pub const SIGNED_BUNDLE_MAX_BYTES: usize = BUNDLE_MAX_BYTES + FRAME_MAX_BYTES;
 
-/// Why a bundle is believed.
+/// The basis on which a bundle is trusted.
 #[derive(Clone, Copy)]
 pub enum Trust<'a> {
-    /// The first of a cluster: its digest is in the node's configuration, and its own admins have signed it.
+    /// The cluster's first bundle. Its digest is in the node's configuration, and its own admins have signed it.
     Pinned(Digest),
-    /// It follows this bundle, whose admins have signed it.
+    /// It succeeds the given bundle, whose admins have signed it.
     After(&'a Bundle),
-    /// As `After`, and a quorum of nodes has voted for it since. They have checked its validity, which may be over by
-    /// now.
+    /// Like `After`, and a quorum of nodes has since voted for it. They checked its validity period, which may have
+    /// ended by now.
     Voted(&'a Bundle),
-    /// This node has opened it before and kept its digest where nobody else writes. Signatures and time are not checked
-    /// again: an expired bundle is still what the next one follows, and decides nothing.
+    /// This node has verified it before, and stored its digest where nobody else can write. Signatures and time are not
+    /// checked again. An expired bundle decides nothing, but the next bundle still chains to it.
     Reopened(Digest),
 }
 
-/// A bundle in its envelope. Says nothing about who signed it until it is opened.
+/// A bundle in its envelope. The signatures are unverified until `open` is called.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[must_use]
 pub struct SignedBundle {
@@ -43,8 +43,8 @@ impl SignedBundle {
     /// Packs files that load as a bundle. `previous` is the bundle that this one follows.
     ///
     /// # Errors
-    /// [`OpenError::Content`] for files that are no bundle, and what [`SignedBundle::open`] would find wrong with the
-    /// chain and the validity, so that no admin signs what no node takes.
+    /// [`OpenError::Content`] if the files are not a valid bundle. Also any chain or validity error that
+    /// [`SignedBundle::open`] would report, so that no admin signs a bundle that the nodes would reject.
     pub fn pack(files: &Files, previous: Option<&Bundle>, validity: Validity) -> Result<Self, OpenError> {
         let loaded = Bundle::load(files)?;
         let header =
@@ -57,7 +57,7 @@ impl SignedBundle {
         Ok(packed)
     }
 
-    /// Reads an envelope, signed or not. Its one encoding is accepted and no other.
+    /// Parses an envelope, signed or not. Only the canonical encoding is accepted.
     ///
     /// # Errors
     /// [`OpenError`]; no signature is checked.
@@ -78,12 +78,12 @@ impl SignedBundle {
         self.envelope.encode_to_vec()
     }
 
-    /// The digest that names the bundle, whoever has signed it.
+    /// The digest that identifies the bundle, independent of its signatures.
     pub fn digest(&self) -> Digest {
         content_digest(&self.envelope)
     }
 
-    /// The header: what the bundle says of itself.
+    /// The header, which holds the bundle's metadata.
     pub fn header(&self) -> &Header {
         &self.header
     }
@@ -91,19 +91,20 @@ impl SignedBundle {
     /// Its files, for showing and comparing.
     ///
     /// # Errors
-    /// [`OpenError::NotCanonical`] when two have one path.
+    /// [`OpenError::NotCanonical`] when two files have the same path.
     pub fn files(&self) -> Result<Files, OpenError> {
         files(body(&self.envelope.payload)?)
     }
 
-    /// The names of those of `admins` that have signed; with a passkey, at as many pages as are needed.
+    /// Returns the names of the `admins` who have signed. A passkey counts once it has signed at the required number of
+    /// consoles.
     ///
     /// # Errors
     /// [`OpenError::Signature`] when a signature is by none of them or does not verify.
     pub fn signers(&self, admins: &Admins) -> Result<BTreeSet<String>, OpenError> {
         let name = |s: &Signature| {
             let wrong = || OpenError::Signature { key: s.key_id.clone() };
-            // The hint must be the key's own text, so that not one byte of a signed bundle is free.
+            // The key ID must be the key's exact text, so that no byte of a signed bundle is malleable.
             let (name, key) = admins.by_key(&s.key_id).ok_or_else(wrong)?;
             let weight = key.weigh(&self.envelope, &s.signature).ok_or_else(wrong)?;
             Ok((weight == Weight::Full).then(|| name.to_owned()))
@@ -132,7 +133,7 @@ impl SignedBundle {
         self.envelope.signatures.push(Signature { key_id, signature });
     }
 
-    /// Checks who signed it, that it follows, and that it may be used now; then loads it.
+    /// Verifies the signatures, the link to the previous bundle and the validity period, and loads the bundle.
     ///
     /// # Errors
     /// [`OpenError`].

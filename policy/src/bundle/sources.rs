@@ -1,4 +1,4 @@
-//! `sources.toml`: the services whose signed statements rules may read, such as a risk engine.
+//! `sources.toml`: the risk providers, such as a risk engine, whose signed attestations rules may read.
 
 use super::doubts::Doubts;
 use super::reading::{self, NAME_FORM, Source as File};
@@ -11,13 +11,13 @@ use tally_domain::source::SOURCES_MAX;
 use tally_domain::{Edition, ModelName, SourceName, VerdictName};
 use toml::Spanned;
 
-/// Most keys of a source: the one in use and the next, at two sites. A node may try each.
+/// The maximum number of keys per provider: the current and the next key, at two sites. A node may have to try each.
 const KEYS_MAX: usize = 4;
 
 const SOURCE_FORM: &str = "a-z, 0-9 and `_`, a letter first, and no word of Cedar or of the context such as `tx`";
 const KEY_FORM: &str = "`ed25519:` and 64 hex digits, or `p256:` and 66, as `tally keyfile new` prints it";
 
-/// Words of Cedar, and the records that contexts have.
+/// Reserved names: Cedar keywords and the records of the request context.
 const TAKEN: [&str; 25] = [
     "true",
     "false",
@@ -46,18 +46,18 @@ const TAKEN: [&str; 25] = [
     "freeze",
 ];
 
-/// The sources by name.
+/// The risk providers by name.
 pub(crate) type Sources = BTreeMap<SourceName, StatementSource>;
 
-/// One source.
+/// A risk provider.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct StatementSource {
-    /// By their text.
+    /// The provider's public keys, indexed by their text form.
     pub(crate) keys: BTreeMap<String, VerifyingKey>,
     pub(crate) models: BTreeSet<ModelName>,
-    /// If its statements have a score: the highest.
+    /// The highest score, if its attestations have one.
     pub(crate) max_score: Option<u32>,
-    /// Empty if its statements have no verdict.
+    /// The possible verdicts. Empty if its attestations have none.
     pub(crate) verdicts: BTreeSet<VerdictName>,
 }
 
@@ -79,7 +79,8 @@ struct SourceToml {
     verdicts: Vec<Spanned<String>>,
 }
 
-/// Reads the file. `others` are the keys of the roster: with one of a client's, the client could vouch for itself.
+/// Reads the file. `others` are the roster's keys, which a provider must not reuse: a client could otherwise vouch for
+/// itself.
 pub(crate) fn load(file: &str, text: &str, others: &BTreeSet<String>, doubts: &Doubts) -> Result<Sources, BundleError> {
     if doubts.edition() < Edition::Two {
         return Err(BundleError::whole(file, Problem::LaterEdition { what: "this file" }));
@@ -144,7 +145,7 @@ impl StatementSource {
         format!("{{ model: String{score}{verdict} }}")
     }
 
-    /// Whether every statement that counts for this source counts for `other` too, and says the same there.
+    /// Whether every attestation that is valid for this provider is also valid for `other`, with the same meaning.
     pub(crate) fn is_within(&self, other: &Self) -> bool {
         self.keys.keys().all(|key| other.keys.contains_key(key))
             && self.models.is_subset(&other.models)

@@ -1,4 +1,4 @@
-//! Spans of time as people write them: `10m`, `24h`, `30d`.
+//! Human-readable durations: `10m`, `24h`, `30d`.
 
 use super::reading::Source;
 use crate::error::{BundleError, Problem};
@@ -10,7 +10,7 @@ pub(crate) const DAY_MS: u64 = 24 * HOUR_MS;
 
 const FORM: &str = "a whole number and a unit, such as 10m, 24h or 30d";
 
-/// The milliseconds of a span that is within `range`; `want` says in words which range.
+/// Parses a duration into milliseconds and checks that it is within `range`. `want` describes the range for the error.
 pub(crate) fn read(
     source: &Source<'_>,
     given: &Spanned<String>,
@@ -25,7 +25,7 @@ pub(crate) fn read(
     Err(source.error(given, Problem::Value { what, given: given.get_ref().clone(), want }))
 }
 
-/// A span of milliseconds in the largest unit that is exact. One day is written `24h`, as in bundles, because it is no
+/// Formats milliseconds in the largest unit that is exact. One day is written `24h`, as in bundles, because it is not a
 /// calendar day.
 pub fn words(ms: u64) -> String {
     let units = [("d", DAY_MS), ("h", HOUR_MS), ("m", MINUTE_MS)];

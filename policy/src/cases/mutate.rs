@@ -1,5 +1,5 @@
-//! Finds thresholds whose change no case would notice: each number is moved a step up and a step down, and all cases
-//! are decided again.
+//! Mutation testing for policies: finds thresholds that could change without failing any case. Each number is moved one
+//! step up and one step down, and all cases are run again.
 
 use super::Case;
 use crate::bundle::{Bundle, Files, LIMITS, POLICY, file_text, limit_numbers};
@@ -7,23 +7,23 @@ use crate::error::{BundleError, SourceLocation};
 use crate::rules::rule_numbers;
 use std::ops::Range;
 
-/// A number that decides, and another in its place that no case would notice.
+/// A threshold in the policy, and a different value with which all cases still pass.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Threshold {
     /// The file.
     pub file: String,
-    /// Where in it.
+    /// The location in the file.
     pub place: SourceLocation,
-    /// The number.
+    /// The current value.
     pub is: String,
-    /// The other.
+    /// The changed value that no case detects.
     pub could_be: String,
 }
 
-/// The thresholds of the files that no case notices. `cases` pass as the files are.
+/// Returns the threshold changes that no case detects. `cases` must pass with the unchanged files.
 ///
 /// # Errors
-/// [`BundleError`] when the files are no bundle.
+/// [`BundleError`] when the files are not a valid bundle.
 pub fn unnoticed(files: &Files, cases: &[Case]) -> Result<Vec<Threshold>, BundleError> {
     let mut numbers: Vec<(&str, Range<usize>)> =
         rule_numbers(file_text(files, POLICY)?).into_iter().map(|range| (POLICY, range)).collect();
@@ -39,7 +39,7 @@ pub fn unnoticed(files: &Files, cases: &[Case]) -> Result<Vec<Threshold>, Bundle
             let (before, after) = (text.get(..range.start), text.get(range.end..));
             let text = format!("{}{could_be}{}", before.unwrap_or_default(), after.unwrap_or_default());
             changed.insert(file.into(), text.into_bytes());
-            // Files that do not load cannot come about by oversight.
+            // A change that stops the bundle from loading cannot go unnoticed.
             let Ok(bundle) = Bundle::load(&changed) else { continue };
             if cases.iter().all(|case| case.run(&bundle).wrong.is_none()) {
                 let place = SourceLocation::of_byte(file_text(files, file)?, range.start);
@@ -50,7 +50,7 @@ pub fn unnoticed(files: &Files, cases: &[Case]) -> Result<Vec<Threshold>, Bundle
     Ok(found)
 }
 
-/// The number with its last place one up and one down.
+/// Returns the number plus and minus one in its last decimal place.
 fn steps(number: &str) -> Vec<String> {
     let places = number.split_once('.').map_or(0, |(_, part)| part.len());
     let digits: String = number.chars().filter(|c| c.is_ascii_digit()).collect();

@@ -1,4 +1,4 @@
-//! Reading cases, strictly: a case that is half understood would pass for the wrong reason.
+//! Parses test cases strictly, because a partly understood case could pass for the wrong reason.
 
 mod evm;
 mod shares;
@@ -344,7 +344,7 @@ impl Reader<'_> {
     }
 }
 
-/// The moment in milliseconds since 1970, if it is one in UTC.
+/// Converts a UTC date and time to milliseconds since 1970. Returns `None` for any other kind of value.
 fn moment(at: &Datetime) -> Option<UnixMillis> {
     let (date, time, offset) = (at.date?, at.time?, at.offset?);
     let midnight = UnixMillis::of_day(date.year.into(), date.month.into(), date.day.into())?;
@@ -357,7 +357,7 @@ fn moment(at: &Datetime) -> Option<UnixMillis> {
 mod tests {
     use super::*;
 
-    /// Each moment as `date --utc --date=... +%s` gives it.
+    /// The expected values are those of `date --utc --date=... +%s`.
     #[test]
     fn moments_are_those_of_the_calendar() {
         for (text, ms) in [

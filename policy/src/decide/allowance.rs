@@ -9,10 +9,10 @@ use tally_domain::facts::{
 };
 use tally_domain::{Edition, UnixMillis};
 
-/// What rules see as the method of a payment by authorization (EIP-3009): the key pays, as with a token's `transfer`.
+/// The method that rules see for an EIP-3009 payment authorization. The key pays, as with an ERC-20 `transfer`.
 const TRANSFER: &str = "transfer";
 
-/// The transaction or typed data that gives an allowance.
+/// The transaction or typed data that grants an allowance.
 struct Given<'a> {
     chain: &'a str,
     method: &'a str,
@@ -35,9 +35,9 @@ impl Case<'_> {
         }
     }
 
-    /// Typed data that moves value is decided as a movement without a fee, because whoever submits it pays the fee. Of
-    /// several allowances each is decided alone, and all must be permitted. If it has neither, or takes an
-    /// authorization back, it is decided by its domain.
+    /// Decides typed data. If it moves value, it is decided as a movement without a fee, because the submitter pays the
+    /// fee. Each allowance is decided separately, and all must be permitted. Any other typed data, including the
+    /// cancellation of an authorization, is decided by its domain.
     pub(super) fn typed_data(&self, typed: &TypedDataFacts) -> Decision {
         if let Some(Authorization::Transfer { movement, .. }) = typed.authorization.as_deref() {
             let exact = Exact::of_evm([movement.amount].into_iter(), 1, 0.into());
@@ -139,7 +139,7 @@ fn more_than_any() -> RestrictedExpression {
     RestrictedExpression::new_decimal(MORE_THAN_ANY)
 }
 
-/// Whole minutes from now until a moment in seconds, rounded up. 0 if the moment is over, and the largest number if
+/// Returns the minutes until a Unix time in seconds, rounded up. Returns 0 if that time has passed, and `i64::MAX` if
 /// there is none.
 fn minutes_until(now: UnixMillis, moment: Option<u64>) -> i64 {
     let Some(seconds) = moment else { return i64::MAX };

@@ -8,7 +8,8 @@ use cedar_policy::RestrictedExpression;
 use tally_domain::facts::{Amount, AssetRef, Movement, TransactionFacts};
 
 impl Case<'_> {
-    /// The call is an action of its own, and what is sent along is a movement: both must be permitted.
+    /// Decides a contract call. The call is one action, and any native coin sent with it is a movement. Both must be
+    /// permitted.
     pub(super) fn call(&self, call: &Call<'_>) -> Decision {
         let Some(native) = self.native(call.chain) else {
             return self.opaque(&unknown_asset(call.chain, &AssetRef::Native, call.to));

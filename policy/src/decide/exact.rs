@@ -1,5 +1,5 @@
-//! The whole numbers that rules see of a movement and its transaction. Cedar's `decimal` has four places, which is 10,000
-//! satoshis; these are exact.
+//! The exact integer fields that rules see for a movement and its transaction. Cedar's `decimal` has only four places,
+//! which is a resolution of 10,000 satoshis.
 
 use super::{Fields, text};
 use cedar_policy::RestrictedExpression;
@@ -19,13 +19,13 @@ pub(crate) const FIELDS: [&str; 10] = [
     "durable",
 ];
 
-/// What a movement's transaction has beside it.
+/// Facts about the whole transaction that contains a movement.
 pub(super) struct Exact<'a> {
-    /// All that goes to others of the movement's asset.
+    /// The total of the movement's asset that goes to other parties.
     pub(super) total: Amount,
     pub(super) fee: Amount,
     pub(super) fee_rate: u64,
-    /// All that goes to the key's own addresses of the movement's asset.
+    /// The total of the movement's asset that goes to the key's own addresses.
     pub(super) change: Amount,
     pub(super) inputs: usize,
     pub(super) payees: usize,
@@ -35,7 +35,7 @@ pub(super) struct Exact<'a> {
 }
 
 impl Exact<'_> {
-    /// Of EVM chains, which have no coins, memos or lock times.
+    /// Builds the facts for an EVM chain, which has no UTXOs, memos or lock times.
     pub(super) fn of_evm(amounts: impl Iterator<Item = Amount>, payees: usize, fee: Amount) -> Self {
         let total = amounts.map(|amount| u128::from(units(&amount).unsigned_abs())).sum::<u128>().into();
         Self { total, fee, fee_rate: 0, change: 0.into(), inputs: 0, payees, lock_time: 0, memos: &[], durable: false }
@@ -61,7 +61,7 @@ impl Exact<'_> {
     }
 }
 
-/// An amount that a `Long` does not hold is the largest, and so above every bound.
+/// Converts an amount to a `Long`. It saturates, so an oversized amount exceeds every bound.
 fn units(amount: &Amount) -> i64 {
     let low = amount.0.split_last_chunk().filter(|(high, _)| high.iter().all(|byte| *byte == 0));
     low.and_then(|(_, low)| u64::from_be_bytes(*low).try_into().ok()).unwrap_or(i64::MAX)

@@ -1,4 +1,4 @@
-//! What rules are asked about files of bank payments.
+//! Decides bank payment files.
 
 mod record;
 
@@ -11,8 +11,8 @@ use std::iter::once;
 use tally_domain::facts::{CreditTransfer, PaymentBlock, PaymentFacts};
 use tally_domain::{Account, Currency};
 
-/// Most names of accounts and service levels that one transfer is decided by: a bundle that knows an account by more is to be
-/// mended first.
+/// The maximum number of combinations of account aliases and service levels that are evaluated for one transfer. A
+/// bundle with more aliases for an account must be fixed first.
 const NAMES_MAX: usize = 16;
 
 impl Case<'_> {
@@ -32,8 +32,8 @@ impl Case<'_> {
         waiting::all(decisions).unwrap_or_else(|| inexpressible("the file has no transfers".into()))
     }
 
-    /// Decides one transfer. If the bundle may know an account by another name, both names are asked about, and so is
-    /// every service level: else a forbid would miss what it names.
+    /// Decides one transfer. The rules are evaluated for every possible alias of its accounts in the bundle, and for
+    /// every service level. Otherwise a forbid could miss its target.
     fn transfer<'a>(
         &'a self,
         payment: &PaymentFacts,
@@ -84,7 +84,7 @@ impl Case<'_> {
         }
     }
 
-    /// Whether a limit would count one account by two names, or miss it by one of them.
+    /// Whether a limit would count one account separately under two aliases, or miss one of the aliases.
     fn is_unsure(&self, limit: &Limit, payment: &PaymentFacts, creditors: &[&Account]) -> bool {
         let scope = &limit.scope;
         let is = |named: &Option<String>, value: &str| named.as_ref().is_none_or(|name| name == value);
@@ -99,7 +99,7 @@ impl Case<'_> {
     }
 }
 
-/// What to write where the file and the policy may name one account in two ways.
+/// Returns advice for when the file and the policy may identify the same account differently.
 fn doubt(names: &[&Account]) -> Option<String> {
     let [given, known, ..] = names else { return None };
     let advice = match (given.better_name(), known.better_name()) {

@@ -1,4 +1,4 @@
-//! What rules are asked about messages, raw digests, keys, freezes and vetoes: one record of fields each.
+//! Builds the Cedar context records for messages, raw digests, keys, freezes and vetoes.
 
 use super::{Fields, text};
 use cedar_policy::RestrictedExpression;
@@ -19,7 +19,7 @@ pub(super) fn raw_record(raw: &RawFacts) -> Fields {
     vec![("bytes".into(), RestrictedExpression::new_long(i64::try_from(raw.bytes).unwrap_or(i64::MAX)))]
 }
 
-/// The spec of a key in an HSM is 1 of 1, because its home alone signs with it.
+/// An HSM key is presented as 1 of 1, because only its home node signs with it.
 pub(super) fn hsm_spec_record(spec: &HsmKeySpec) -> Fields {
     vec![
         ("backing".into(), text(Backing::Hsm.as_str())),

@@ -1,4 +1,4 @@
-//! Transactions of Bitcoin and Solana: what is refused whatever the rules say, and what rules are asked.
+//! Decides Bitcoin and Solana transactions: first the built-in checks that no rule can override, then the rules.
 
 use super::exact::Exact;
 use super::{Case, Decision, Denied, in_units, inexpressible, unknown_asset, waiting};
@@ -6,12 +6,13 @@ use crate::bundle::{KeyNetwork, Listed};
 use tally_domain::facts::{Amount, AssetRef, Facts, Movement, Payee, Payout, SpendFacts, SpendTerms};
 use tally_domain::{Network, Reason};
 
-/// A fee of Bitcoin above this many satoshis is absurd if it is also above [`FEE_SHARE`] of what is sent. It is what a
-/// transaction of two inputs costs at 500 satoshis a virtual byte.
+/// A Bitcoin fee above this many satoshis is excessive if it also exceeds the amount sent divided by [`FEE_SHARE`].
+/// This is the cost of a two-input transaction at 500 satoshis per virtual byte.
 const FEE_SATOSHIS: u64 = 100_000;
 const FEE_SHARE: u128 = 10;
 
-/// Highest fee rate, in satoshis for a virtual byte: a tenth of the `maxfeerate` at which Bitcoin Core refuses to send.
+/// The maximum fee rate in satoshis per virtual byte: a tenth of the `maxfeerate` at which Bitcoin Core refuses to
+/// send.
 const FEE_RATE_MAX: u64 = 1_000;
 
 /// Highest fee of Solana without rent, 0.01 SOL: 2,000 times that of a plain transfer.
@@ -32,8 +33,8 @@ impl Case<'_> {
         if own == asked { Ok(()) } else { Err(refused(Reason::ChainMismatch, why())) }
     }
 
-    /// Each payout is decided alone, and all must be permitted. A transaction without one is asked about once, as a
-    /// movement of nothing to nobody.
+    /// Decides each payout separately, and all must be permitted. A transaction without payouts is evaluated once, with
+    /// a zero amount and no payee.
     pub(super) fn spend(&self, spend: &SpendFacts) -> Decision {
         let usual = KeyNetwork::default();
         let own = self.bundle.networks.of(self.key).unwrap_or(&usual);
@@ -103,7 +104,7 @@ impl Case<'_> {
                     asset.symbol, asset.decimals
                 )
             }
-            // No list of blocked wallets, and no limit for one, would see who is paid.
+            // The owner is unknown, so the payment would bypass wallet block lists and per-payee limits.
             (Payee::TokenAccount, _) if !is_listed() => format!(
                 "nothing shows whose token account {to} is: name its owner as a payee of the request (--payee), let the \
                  transaction create it if it is missing, or put it into a list"
@@ -138,8 +139,8 @@ fn check_fee(spend: &SpendFacts, own: &KeyNetwork) -> Result<(), Box<Denied>> {
     }
 }
 
-/// Whoever pays the fee signs last, and so chooses whether and when the transaction is sent; whoever commands its nonce
-/// alone can cancel it.
+/// Requires a third-party fee payer or nonce authority to be a listed sponsor. The fee payer signs last, and so chooses
+/// whether and when the transaction is sent. Only the nonce authority can cancel it.
 fn check_sponsors(spend: &SpendFacts, own: &KeyNetwork) -> Result<(), Box<Denied>> {
     let SpendTerms::Solana { fee_payer, nonce, .. } = &spend.terms else { return Ok(()) };
     let roles =

@@ -1,4 +1,4 @@
-//! What rules are asked about token domains.
+//! Builds the Cedar requests for token domains.
 
 use super::{Case, Decision, text};
 use cedar_policy::RestrictedExpression;

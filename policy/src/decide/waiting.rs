@@ -1,4 +1,4 @@
-//! Permits that wait for persons, and what a request of several parts waits for.
+//! Handles permits that require approval, and combines the decisions for a request with several parts.
 
 use super::{Case, Decision, Denied, inexpressible};
 use crate::bundle::Quorum;
@@ -6,27 +6,28 @@ use crate::rules::Rule;
 use std::collections::BTreeSet;
 use tally_domain::Reason;
 
-/// The approvals that one part of a request needs, by one rule or another. The path with the fewest missing persons
-/// comes first.
+/// The alternative ways to approve one part of a request, one per matching permit. The path with the fewest missing
+/// approvals comes first.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Need {
     /// One of these paths is enough.
     pub paths: Vec<ApprovalPath>,
 }
 
-/// A permit that matches and waits for persons.
+/// A matching permit that is pending approval.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ApprovalPath {
     /// The permit.
     pub rule: String,
-    /// What it asks, of each group.
+    /// The approvals that it requires from each group.
     pub needed: Vec<Quorum>,
-    /// What is missing yet.
+    /// The approvals that are still missing.
     pub missing: Vec<Quorum>,
 }
 
 impl Case<'_> {
-    /// Any permit that matches will do: the first in the file that asks nobody, else the first that enough have approved.
+    /// Chooses among the matching permits: the first in the file that needs no approval, or else the first that has
+    /// enough approvals.
     pub(super) fn approved(&self, permits: &[&Rule]) -> Decision {
         if let Some(rule) = permits.iter().find(|rule| rule.approvals.is_empty()) {
             return Decision::Permit { rule: rule.id.clone() };

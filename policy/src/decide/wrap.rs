@@ -1,4 +1,4 @@
-//! What rules are asked about KEKs.
+//! Builds the Cedar requests for KEKs.
 
 use super::{Case, Decision, Fields, text};
 use cedar_policy::RestrictedExpression;
@@ -23,8 +23,8 @@ impl Case<'_> {
         self.ask("create_kek", "kek", kek_record("create", KekNumber::FIRST, 0))
     }
 
-    /// A rotation is asked about with the number that the new version will have. Hours are rounded down: a rule that
-    /// demands a day gets a day.
+    /// For a rotation, rules see the number of the new version. The delay is rounded down to hours, so a rule that
+    /// demands a day gets at least a day.
     pub(super) fn change_kek(&self, change: KekChange, version: KekNumber) -> Decision {
         let hours = change.delay_ms().unwrap_or(0) / MS_PER_HOUR;
         let hours = i64::try_from(hours).unwrap_or(i64::MAX);

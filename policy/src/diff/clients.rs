@@ -34,8 +34,8 @@ fn described(client: &RosterClient) -> String {
 }
 
 fn changed(was: &RosterClient, is: &RosterClient, old: &Bundle, new: &Bundle, powers: &Powers<'_>) -> Vec<Change> {
-    // Every field is looked at: one that is added to the roster does not compile here until it is.
-    // Its operators' passkeys are compared with the persons.
+    // The pattern is exhaustive, so a new roster field does not compile until it is handled here. The operators'
+    // passkeys are compared separately, per user.
     let RosterClient { id, tenant, intent_key, tls_spki_sha256, groups, operators: _ } = is;
     let change = |direction, words: String| Change::new(direction, ROSTER, id.as_str(), words);
     let mut all = Vec::new();
@@ -47,7 +47,7 @@ fn changed(was: &RosterClient, is: &RosterClient, old: &Bundle, new: &Bundle, po
         all.push(change(Looser, "the client's intent key is another".into()).with(keys.0, keys.1));
     }
     let (before, after) = (set(&was.tls_spki_sha256), set(tls_spki_sha256));
-    // The holder of this key may be the one who watches, while the client's other key is in a safe.
+    // This may be the key used for monitoring, while the client's other key is locked in a safe.
     let lost = |key: &&String| change(Tighter, format!("TLS key {key} is gone")).taking(powers.held_by(id));
     all.extend((&before - &after).iter().map(lost));
     all.extend((&after - &before).iter().map(|key| change(Looser, format!("TLS key {key} is new"))));
@@ -62,7 +62,7 @@ fn changed(was: &RosterClient, is: &RosterClient, old: &Bundle, new: &Bundle, po
         taken
     };
     for group in &before - &after {
-        // Out of a group that a forbid names, the client may do more.
+        // Leaving a group that a forbid names lets the client do more.
         let tightens = matches!(used(group), NameUse::Nowhere | NameUse::Allow);
         let direction = if tightens { Tighter } else { Looser };
         all.push(change(direction, format!("the client leaves group {group}")).taking(taken(group)));

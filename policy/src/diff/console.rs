@@ -1,4 +1,4 @@
-//! Changes of the console's pages, of passkeys, and of who sees what.
+//! Changes to console URLs, passkeys and views.
 
 use super::{Change, Direction};
 use crate::bundle::{CONSOLE, Console, Enrolled, View};
@@ -40,7 +40,7 @@ pub(super) fn changes(old: Option<&Console>, new: Option<&Console>) -> Vec<Chang
     all
 }
 
-/// Whether a passkey is the other one, and may do all that it may. Label and id decide nothing.
+/// Whether `one` is the same passkey as `other`, with at least the same rights. The label and ID affect no decision.
 fn covers(one: &Enrolled, other: &Enrolled) -> bool {
     let is_same = (&one.person, &one.passkey.key, one.passkey.synced)
         == (&other.person, &other.passkey.key, other.passkey.synced);

@@ -37,7 +37,7 @@ pub(super) fn changes(old: &Bundle, new: &Bundle) -> Vec<Change> {
     all
 }
 
-/// Whether `new` is `old` with less of the same units.
+/// Whether `new` differs from `old` only by a smaller budget in the same units.
 fn is_lower(old: &Limit, new: &Limit) -> bool {
     let same_units = match (old.most, new.most) {
         (Most::Amount { decimals: a, .. }, Most::Amount { decimals: b, .. }) => a == b,
@@ -47,7 +47,7 @@ fn is_lower(old: &Limit, new: &Limit) -> bool {
     same_units && new.most.units() < old.most.units() && Limit { most: new.most, ..old.clone() } == *new
 }
 
-/// A limit in the words of its file.
+/// Formats a limit with the field names of its file.
 fn shown(limit: &Limit) -> String {
     let most = match limit.most {
         Most::Amount { units, decimals } => format!("max {}", exact(&Amount::from(units), decimals)),

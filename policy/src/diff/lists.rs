@@ -20,7 +20,7 @@ pub(super) fn changes(old: &Bundle, new: &Bundle, powers: &Powers<'_>) -> Vec<Ch
             let limited = bundle.limits.iter().any(|l| l.scope.list.as_ref() == Some(name));
             list.used_by(bundle.rules.list()).and(if limited { NameUse::Mixed } else { NameUse::Nowhere })
         };
-        // By the rules of both: each sees the other's list for as long as it is active.
+        // Consider the rules of both bundles, because either set of rules may use the list while its bundle is active.
         let used = using(old).and(using(new));
         let (added, taken) = (&after - &before, &before - &after);
         let file = format!("lists/{name}.txt");
@@ -43,8 +43,8 @@ pub(super) fn changes(old: &Bundle, new: &Bundle, powers: &Powers<'_>) -> Vec<Ch
     all
 }
 
-/// Persons approve by the names of payees, so no change of names is active at once. A payee who is in no list any more
-/// does not matter: it has no name that could be mistaken.
+/// Approvers rely on payee names, so every change of a name is time-locked. A payee who is no longer in any list is
+/// ignored, because it has no name that could mislead.
 fn names_of_payees(old: &Bundle, new: &Bundle) -> Option<Change> {
     let changed = new.names.iter().filter(|(payee, name)| old.names.get(*payee) != Some(*name));
     let listed = |payee: &Listed| new.lists.values().any(|entries| entries.contains(payee));

@@ -1,5 +1,5 @@
-//! How rules use a list, or a group of clients, read from Cedar's JSON of them: whether an entry more, or less, can only
-//! deny more.
+//! Analyses how rules use a list or a client group, from their Cedar JSON. This shows whether adding or removing an
+//! entry can only deny more.
 
 use super::reach::can_fail;
 use crate::rules::{Effect, Rule};
@@ -12,16 +12,16 @@ pub(super) enum Named<'a> {
     Group(&'a str),
 }
 
-/// How it is used by all rules together.
+/// How all rules together use a list or group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum NameUse {
     /// By no rule.
     Nowhere,
-    /// By permits only, which ask that something is in it: an entry less permits less.
+    /// Only by permits that require membership. Removing an entry permits less.
     Allow,
-    /// By forbids only, which ask that something is in it: an entry more forbids more.
+    /// Only by forbids that require membership. Adding an entry forbids more.
     Deny,
-    /// By both, negated, or in a way that is not followed here.
+    /// By both, under negation, or in a way that this analysis does not follow.
     Mixed,
 }
 
@@ -68,7 +68,8 @@ fn by_rule(rule: &Rule, name: Named<'_>) -> NameUse {
     match rule.effect {
         _ if signs.is_empty() => NameUse::Nowhere,
         _ if signs.contains(&Sign::Other) => NameUse::Mixed,
-        // With an entry less, Cedar might no longer evaluate a part that fails, and permit what the failure denied.
+        // After an entry is removed, Cedar might skip a subexpression that fails, and so permit a request that the
+        // failure denied.
         Effect::Permit if can_fail(&rule.meaning) => NameUse::Mixed,
         Effect::Permit => NameUse::Allow,
         Effect::Forbid => NameUse::Deny,
@@ -77,9 +78,9 @@ fn by_rule(rule: &Rule, name: Named<'_>) -> NameUse {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Sign {
-    /// The condition holds rather when something is in the list.
+    /// Membership can only help the condition to hold.
     Plain,
-    /// It does not, or nobody can tell.
+    /// Membership has the opposite or an unknown effect.
     Other,
 }
 

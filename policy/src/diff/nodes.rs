@@ -1,4 +1,4 @@
-//! Changes of nodes. They do not wait out the loosening delay: each operator confirms them by hand instead.
+//! Changes to nodes. They are not time-locked; each operator confirms them manually instead.
 
 use super::{Change, Direction, changes};
 use crate::bundle::{Bundle, ROSTER};
@@ -6,8 +6,8 @@ use crate::error::OpenError;
 use tally_domain::quorum;
 use tally_domain::roster::{Roster, RosterNode};
 
-/// How a bundle changes the nodes, if it may. One that does changes nothing else, so that nothing rides on the
-/// operators' consent.
+/// Returns a bundle's change to the nodes, if it is allowed. Such a bundle must change nothing else, so that the
+/// operators' consent cannot carry other changes.
 ///
 /// # Errors
 /// [`OpenError::Nodes`], [`OpenError::NodesAndMore`].

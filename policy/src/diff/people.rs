@@ -7,7 +7,7 @@ use tally_domain::{ClientId, PersonName};
 
 use Direction::{Looser, Tighter};
 
-/// Persons who approve and their groups. With fewer of them less is approved, so that whatever goes tightens.
+/// Changes to approvers and their groups. Fewer approvers can approve less, so every removal is restrictive.
 pub(super) fn approvers(old: &Bundle, new: &Bundle) -> Vec<Change> {
     let change = |direction, item: &str, words: String| Change::new(direction, GROUPS, item, words);
     let mut all = Vec::new();
@@ -52,7 +52,7 @@ fn person(name: &PersonName, was: &Person, is: &Person, new: &Bundle) -> Vec<Cha
         let words = format!("now operates {}, and does not approve what they ask for", listed(more.iter()));
         all.push(change(Tighter, words));
     }
-    // A client that is gone asks for nothing that the person could approve.
+    // A removed client makes no requests that its former operator could approve.
     let is_left = |client: &&ClientId| new.roster().client(client).is_some();
     let fewer: Vec<_> = was.clients.difference(&is.clients).filter(is_left).collect();
     if !fewer.is_empty() {
@@ -62,11 +62,11 @@ fn person(name: &PersonName, was: &Person, is: &Person, new: &Bundle) -> Vec<Cha
     all
 }
 
-/// Who signs the next bundle, and how many of them must.
+/// Changes to the admins, and to the number who must sign the next bundle.
 pub(super) fn admins(old: &Admins, new: &Admins) -> Vec<Change> {
     let change = |direction, item: &str, words: String| Change::new(direction, ROSTER, item, words);
     let (before, after) = (old.keys_by_name(), new.keys_by_name());
-    // Those who are left could sign nothing unless fewer had to.
+    // If too few admins remain, they can sign nothing unless the required number is lowered.
     let enough = old.needed().is_some_and(|needed| after.len() >= needed);
     let mut all = Vec::new();
     for name in before.keys().filter(|name| !after.contains_key(*name)) {

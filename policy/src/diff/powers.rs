@@ -1,6 +1,7 @@
-//! The two protecting powers: to freeze, and to veto a bundle that waits. If a bundle that only tightens could take
-//! them at once, the next one could loosen everything with nobody left to veto it. So a change that may take one of
-//! them from a client waits, and names the client.
+//! Tracks the two protective rights: to freeze, and to veto a time-locked bundle.
+//!
+//! If a restrictive bundle could remove them immediately, the next bundle could permit everything with nobody left to
+//! veto it. So a change that may remove either right from a client is time-locked, and names the client.
 
 use super::name_use::Named;
 use super::reach::{Holds, reach};
@@ -10,10 +11,10 @@ use std::collections::BTreeSet;
 use tally_domain::ClientId;
 use tally_domain::roster::RosterClient;
 
-/// The actions that protect.
+/// The protective actions.
 const PROTECTING: [&str; 2] = ["freeze", "veto_policy"];
 
-/// A client that may lose one of the protecting powers.
+/// A client that may lose the right to freeze or veto.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Taken {
     /// The client.
@@ -27,7 +28,7 @@ pub(super) struct Powers<'a>(Vec<Holder<'a>>);
 
 struct Holder<'a> {
     before: &'a RosterClient,
-    /// The same client in the next bundle, whose groups may be others.
+    /// The same client in the next bundle, where its groups may differ.
     after: Option<&'a RosterClient>,
     action: &'static str,
 }
@@ -48,7 +49,7 @@ impl<'a> Powers<'a> {
         )
     }
 
-    /// The powers that depend on this rule, or may.
+    /// The freeze and veto rights that may depend on this rule.
     pub(super) fn reached_by(&self, rule: &Rule) -> BTreeSet<Taken> {
         let reached = |holder: &&Holder<'_>| {
             let mut clients = std::iter::once(holder.before).chain(holder.after);
@@ -57,13 +58,13 @@ impl<'a> Powers<'a> {
         self.0.iter().filter(reached).map(Holder::taken).collect()
     }
 
-    /// The powers that depend, or may, on any rule of either bundle that names this list or group.
+    /// The freeze and veto rights that may depend on a rule of either bundle that names this list or group.
     pub(super) fn reached_through(&self, name: Named<'_>, old: &Bundle, new: &Bundle) -> BTreeSet<Taken> {
         let rules = old.rules.list().iter().chain(new.rules.list());
         rules.filter(|rule| name.is_in(rule)).flat_map(|rule| self.reached_by(rule)).collect()
     }
 
-    /// The powers of one client.
+    /// One client's freeze and veto rights.
     pub(super) fn held_by(&self, client: &ClientId) -> BTreeSet<Taken> {
         self.0.iter().filter(|holder| holder.before.id == *client).map(Holder::taken).collect()
     }

@@ -1,5 +1,5 @@
-//! Whether a rule matches what a client asks for under an action, told from Cedar's JSON of the rule alone. The client,
-//! its groups and the action are known here. The facts are not, and may be either way.
+//! Determines statically, from a rule's Cedar JSON, whether it matches a client's requests for an action. The client,
+//! its groups and the action are known. The request's facts are unknown and may have any value.
 
 use crate::rules::Rule;
 use serde_json::Value;
@@ -15,8 +15,8 @@ pub(super) enum Holds {
 
 use Holds::{Always, Never, Perhaps};
 
-/// Whether the rule matches what this client asks for under this action. Actions in groups of actions are not followed:
-/// ask about plain ones.
+/// Whether the rule matches this client's requests for this action. Action groups are not expanded, so pass only an
+/// action that is in no group.
 pub(super) fn reach(rule: &Rule, client: &RosterClient, action: &str) -> Holds {
     let asked = Asked { client, action };
     let scope = ["principal", "action", "resource"].map(|variable| asked.scope(variable, &rule.meaning));
@@ -25,8 +25,8 @@ pub(super) fn reach(rule: &Rule, client: &RosterClient, action: &str) -> Holds {
     parts.fold((Always, false), and).0
 }
 
-/// Whether evaluating this can end in an error: in strict mode only arithmetic can, by overflow. An error denies, so that
-/// taking such a permit away could permit.
+/// Whether evaluation can fail. In strict mode only arithmetic can, by overflow. An error denies the request, so
+/// removing such a permit could allow more.
 pub(super) fn can_fail(meaning: &Value) -> bool {
     match meaning {
         Value::Object(fields) => {
@@ -130,7 +130,7 @@ impl Asked<'_> {
         }
     }
 
-    /// Whether what the variable stands for is this entity or in it. No client is a group, so that both are one question.
+    /// Whether the variable equals this entity or is in it. No client is a group, so one check serves both.
     fn is_in(&self, variable: &str, entity: &Value) -> Holds {
         let entity = entity.get("__entity").unwrap_or(entity);
         let text = |field: &str| entity.get(field).and_then(Value::as_str);
@@ -155,7 +155,7 @@ fn variable(expression: &Value) -> Option<&str> {
     expression.get("Var")?.as_str()
 }
 
-/// An entity that is written out.
+/// Returns the expression's entity literal, if it is one.
 fn literal(expression: &Value) -> Option<&Value> {
     expression.get("Value")
 }

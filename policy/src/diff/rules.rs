@@ -40,7 +40,7 @@ pub(super) fn changes(old: &Bundle, new: &Bundle, powers: &Powers<'_>) -> Vec<Ch
 fn deleted(rule: &Rule, new: &Bundle, powers: &Powers<'_>) -> Change {
     let only = only_client(rule).filter(|client| new.roster().clients.iter().all(|c| c.id != *client));
     let (direction, words) = match (rule.effect, only.clone()) {
-        // No client is left that it could have stopped, or failed for.
+        // No client remains whose requests the rule could have denied, by matching or by failing.
         (Effect::Forbid, Some(client)) => (Tighter, format!("a forbid is gone with {client}, whom alone it was for")),
         (Effect::Permit, Some(client)) => (Tighter, format!("a permit is gone with {client}, whom alone it was for")),
         (Effect::Forbid, None) => (Looser, "a forbid is gone".into()),
@@ -60,7 +60,8 @@ fn only_client(rule: &Rule) -> Option<ClientId> {
     ClientId::parse(entity.get("id")?.as_str()?).ok()
 }
 
-/// Tighter if as many or more persons of every group are asked as before, whichever groups are asked besides.
+/// The change is restrictive if every group that was required before must supply at least as many approvals. Additional
+/// groups are allowed.
 fn approvals(old: &[Quorum], new: &[Quorum]) -> (Direction, String) {
     let raised = old.iter().all(|was| new.iter().any(|is| is.group == was.group && is.needed >= was.needed));
     let shown = |quorums: &[Quorum]| match quorums {

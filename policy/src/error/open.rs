@@ -1,31 +1,31 @@
-//! Why a signed bundle is not believed.
+//! Errors from verifying a signed bundle.
 
 use super::BundleError;
 use tally_domain::time::span_words;
 use tally_domain::{ClusterId, Digest, UnixMillis};
 
-/// A signed bundle is not believed.
+/// Why a signed bundle fails verification.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum OpenError {
-    /// Too many bytes to be one.
+    /// The input is too large to be a signed bundle.
     #[error("the signed bundle is larger than {limit} bytes")]
     Oversized {
         /// The limit.
         limit: usize,
     },
-    /// Not the one encoding of what it says.
+    /// The encoding is not canonical.
     #[error("this is not a signed bundle: not an envelope of that type, or not in its one encoding")]
     NotCanonical,
     /// A layout that this version does not know.
     #[error("the bundle has layout {found}, this version reads {known}; use a version that knows it")]
     UnknownFormat {
-        /// Its layout.
+        /// The bundle's layout.
         found: u32,
-        /// Ours.
+        /// The layout that this version reads.
         known: u32,
     },
-    /// A signature that does not count.
+    /// A signature is invalid or is not an admin's.
     #[error("the signature of `{key}` does not verify, or is of nobody who may sign; remove it, or sign again")]
     Signature {
         /// The key that the signature names.
@@ -34,15 +34,15 @@ pub enum OpenError {
     /// Not enough admins.
     #[error("{have} of the {need} admins that are needed have signed; let more of them sign")]
     TooFewSignatures {
-        /// How many distinct admins have.
+        /// The number of distinct admins who have signed.
         have: usize,
-        /// How many must.
+        /// The number required.
         need: usize,
     },
     /// Nobody may sign.
     #[error("the roster names no admins, so that nobody can sign; add `[[admin]]` and `admins_needed` to roster.toml")]
     NoAdmins,
-    /// Its nodes may not follow those of the bundle before it.
+    /// The change of nodes from the previous bundle is not allowed.
     #[error("{0}")]
     Nodes(tally_domain::quorum::BadChange),
     /// It changes nodes and something else.
@@ -53,22 +53,22 @@ pub enum OpenError {
         /// That change.
         words: String,
     },
-    /// Its time is over.
+    /// The bundle has expired.
     #[error("the bundle expired at {not_after}; sign a new one")]
     Expired {
-        /// When.
+        /// The expiry time.
         not_after: UnixMillis,
     },
-    /// Its time has not come.
+    /// The bundle is not valid yet.
     #[error("the bundle is not valid before {not_before}; wait, or check the clock")]
     NotYetValid {
-        /// From when on it is.
+        /// The start of the validity period.
         not_before: UnixMillis,
     },
     /// Valid for too long, or never.
     #[error("the bundle is valid for {}; it must be more than none and at most {}", span_words(*.ms), span_words(*.most_ms))]
     Validity {
-        /// For how long it is.
+        /// The length of the validity period.
         ms: u64,
         /// The limit.
         most_ms: u64,
@@ -92,7 +92,7 @@ pub enum OpenError {
     /// The active bundle itself.
     #[error("this is the bundle that is active already")]
     Known,
-    /// Not one that can follow the active one.
+    /// The bundle is not a valid successor of the active one.
     #[error(
         "version {version} does not follow: the next is {active_version} + 1, or a few more where numbers were vetoed, with \
          {active} as the bundle before it"
@@ -113,15 +113,15 @@ pub enum OpenError {
         /// The cluster of the bundle.
         found: ClusterId,
     },
-    /// Not the bundle that was named.
+    /// The bundle does not have the expected digest.
     #[error("the bundle has digest {found}, not {expected}")]
     OtherDigest {
-        /// The digest that was named.
+        /// The expected digest.
         expected: Digest,
         /// The digest that the bundle has.
         found: Digest,
     },
-    /// What is in it is no bundle.
+    /// The files are not a valid bundle.
     #[error(transparent)]
     Content(BundleError),
 }

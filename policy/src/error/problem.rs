@@ -1,30 +1,30 @@
-//! What can be wrong with a bundle's files, in words that its author can act on.
+//! Problems in a bundle's files, with messages that the author can act on.
 
 use tally_domain::Edition;
 use tally_domain::account::BadIban;
 
-/// What is wrong with a bundle, and what to do about it.
+/// A problem in a bundle. The message says how to fix it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Problem {
-    /// A file that every bundle has is not there.
+    /// A required file is missing.
     #[error("the file is missing; a bundle has policy.cedar, assets.toml, roster.toml, bundle.toml and lists/*.txt")]
     Missing,
-    /// A file that no bundle has.
+    /// A file that does not belong in a bundle.
     #[error(
         "a bundle has no such file; remove it, or give a list, cases or an ABI a plain name such as lists/vendors.txt, \
          tests/payouts.case.toml or abi/vault.json"
     )]
     UnknownFile,
-    /// What an editor, a text processor or a file manager puts beside files.
+    /// A stray file from an editor, a word processor or a file manager.
     #[error("a program left this file there, and it is no part of the bundle: delete it")]
     Leftover,
     /// Over a limit of size or number.
     #[error("{what} is over the limit of {limit}; make it smaller")]
     TooLarge {
-        /// What is too large.
+        /// The quantity that is too large.
         what: &'static str,
-        /// The limit, in bytes or pieces as `what` says.
+        /// The limit, in bytes or items according to `what`.
         limit: usize,
     },
     /// Not text.
@@ -33,21 +33,21 @@ pub enum Problem {
     /// Not TOML, or a field that is unknown, missing or of another type.
     #[error("{message}")]
     Toml {
-        /// What the TOML reader says.
+        /// The TOML parser's message.
         message: String,
     },
     /// Not a contract's ABI.
     #[error("this is not the ABI of a contract, as Solidity's compiler writes it: {message}")]
     Abi {
-        /// What the JSON reader says.
+        /// The JSON parser's message.
         message: String,
     },
     /// Cedar cannot read the rule, or it does not fit the schema.
     #[error("{message}{}", help.as_deref().map(|h| format!("; {h}")).unwrap_or_default())]
     Cedar {
-        /// What Cedar says.
+        /// Cedar's message.
         message: String,
-        /// What Cedar says to do, if it does.
+        /// Cedar's suggested fix, if any.
         help: Option<String>,
     },
     /// A rule with `?principal` or `?resource`.
@@ -68,7 +68,7 @@ pub enum Problem {
     /// A name that the bundle does not define.
     #[error("there is no {what} `{name}`; {known}")]
     UnknownName {
-        /// What it should be: a list, a group, an asset.
+        /// The kind of name, such as a list, a group or an asset.
         what: &'static str,
         /// The name.
         name: String,
@@ -78,55 +78,56 @@ pub enum Problem {
     /// Written for a later version.
     #[error("the bundle has edition {edition}, and this version reads up to {known}; update this program")]
     NewerEdition {
-        /// What the bundle says.
+        /// The bundle's edition.
         edition: u32,
-        /// The newest that is read.
+        /// The newest supported edition.
         known: Edition,
     },
-    /// A field that nodes of the release do not have.
+    /// A field that edition 1 does not have.
     #[error("`{field}` is there from edition 2 on; write `edition = 2` into bundle.toml once every node reads it")]
     FieldOfEditionTwo {
         /// The field.
         field: &'static str,
     },
-    /// An IBAN that no country has.
+    /// An IBAN that is not valid in any country.
     #[error("`{given}` is not a valid IBAN: {why}")]
     Iban {
-        /// What was given.
+        /// The IBAN as written.
         given: String,
-        /// What is wrong with it.
+        /// Why it is invalid.
         why: Box<BadIban>,
     },
-    /// An account by a name that no request has.
+    /// An account in a non-canonical form, which no request uses.
     #[error("the account `{given}` is `{written}` in every request; write that")]
     OtherName {
-        /// What was given.
+        /// The account as written.
         given: String,
-        /// Its one name.
+        /// Its canonical form.
         written: String,
     },
     /// A value that is not allowed.
     #[error("`{given}` is not a valid {what}: {want}")]
     Value {
-        /// What it should be.
+        /// The kind of value.
         what: &'static str,
-        /// What was given.
+        /// The value as written.
         given: String,
-        /// How a valid one looks.
+        /// The expected format.
         want: &'static str,
     },
-    /// A character that people do not see, or take for another.
+    /// A character that is invisible or looks like another.
     #[error("there is {} (U+{:04X}) here; {}", odd(*.character).0, u32::from(*.character), odd(*.character).1)]
     OddCharacter {
         /// The character.
         character: char,
     },
-    /// Line ends that most programs do not know: all that follows a comment would be in it.
+    /// Lines end in bare carriage returns, which most programs do not recognize. A comment would swallow the rest of
+    /// the file.
     #[error(
         "the lines end with carriage returns alone, as on old Macs; save the file with the line ends of Unix or Windows"
     )]
     CarriageReturns,
-    /// Letters of both cases that are no checksum.
+    /// A mixed-case address that fails its checksum.
     #[error(
         "`{given}` has a typing error: its capitals are a checksum (EIP-55), which does not fit; copy the address again, or \
          write it in lower case if you are sure of each digit"
@@ -135,14 +136,14 @@ pub enum Problem {
         /// The address.
         given: String,
     },
-    /// Something that is written in one way only where it is compared.
+    /// A value that never matches because it is not in canonical form.
     #[error("`{given}` never matches: this {what} is written `{written}`")]
     Spelling {
-        /// What it is.
+        /// The kind of value.
         what: &'static str,
-        /// What was given.
+        /// The value as written.
         given: String,
-        /// What requests have.
+        /// The form that requests use.
         written: String,
     },
     /// As `Spelling`, in typed data, where only the request says of which type a value is.
@@ -151,9 +152,9 @@ pub enum Problem {
          `containsAny([\"{given}\", \"{written}\"])`"
     )]
     TypedSpelling {
-        /// What was given.
+        /// The value as written.
         given: String,
-        /// What requests have where it is an address or a number.
+        /// The form that requests use if the value is an address or a number.
         written: String,
     },
     /// A comparison that does not depend on the request.
@@ -163,30 +164,30 @@ pub enum Problem {
         condition: String,
         /// Always or never.
         holds: &'static str,
-        /// What it can be.
+        /// The field's possible values.
         range: &'static str,
     },
-    /// Something that the bundle allows for, but hardly means.
+    /// A value that is allowed but probably not intended.
     #[error("`{given}` may be mistyped: {why}")]
     Unlikely {
-        /// What was given.
+        /// The value as written.
         given: String,
         /// Why it is unlikely.
         why: &'static str,
     },
-    /// A bank by one of its names, where a file may have another.
+    /// A bank is matched by one identifier, although a payment file may use another.
     #[error(
         "a file may name `{given}` otherwise, or only by the IBAN, and this misses it; \
          `context.payment.banks.contains(...)` has each name (from edition 2 on)"
     )]
     BankByOneName {
-        /// What was given.
+        /// The identifier as written.
         given: String,
     },
-    /// Two names that people take for one.
+    /// Two key names that differ only in case.
     #[error("key `{given}` is `{other}` elsewhere in the bundle, and capitals make it another key; write one of them")]
     TwoSpellings {
-        /// What was given.
+        /// The name as written.
         given: String,
         /// The other spelling.
         other: String,
@@ -196,12 +197,12 @@ pub enum Problem {
     TwoAtOnce {
         /// The field.
         field: Box<str>,
-        /// What it has to be.
+        /// The first literal.
         one: Box<str>,
-        /// What it has to be, too.
+        /// The second literal.
         other: Box<str>,
     },
-    /// A type of typed data where rules do not see it.
+    /// A rule names a type of typed data that is decided under a different action.
     #[error(
         "typed data of the type `{written}` is decided under the action `{action}`, and this rule misses it; name that action"
     )]
@@ -211,26 +212,26 @@ pub enum Problem {
         /// The action that decides.
         action: &'static str,
     },
-    /// A known type of typed data with other capitals.
+    /// A known type of typed data, with different capitalization.
     #[error("`{given}` may be mistyped: the known type is `{written}`, and capitals make it another one")]
     TypeInOtherCase {
-        /// What was given.
+        /// The type as written.
         given: String,
         /// The type, as its standard writes it.
         written: &'static str,
     },
-    /// A name of a key that is nearly another one.
+    /// A key name that is one typo away from another.
     #[error("key `{given}` is named only here; did you mean `{other}`?")]
     MistypedKey {
-        /// What was given.
+        /// The name as written.
         given: String,
         /// The name that is nearly the same.
         other: String,
     },
-    /// A limit that no request ever takes of.
+    /// A limit that no request can count against.
     #[error("this limit never applies: {why}")]
     NeverApplies {
-        /// Why not.
+        /// The reason.
         why: &'static str,
     },
     /// More than one name for one payee.
@@ -243,7 +244,7 @@ pub enum Problem {
         /// The other one.
         other: String,
     },
-    /// A second payee where a name is looked for.
+    /// A second payee where a name is expected.
     #[error("there are two accounts or addresses on one line; write each on a line of its own")]
     TwoEntries,
     /// A `#` that may belong to a name.
@@ -251,16 +252,16 @@ pub enum Problem {
         "`#` begins a comment: put a name that has one into quotes, or write a space on both sides of it for a comment"
     )]
     HashInName,
-    /// A point that may have been meant to stand between thousands.
+    /// A decimal point that may have been meant as a thousands separator.
     #[error(
         "`{given}` is {value}, as a point stands before decimals: write `{thousands}` if you mean thousands, else `{value}`"
     )]
     Thousands {
-        /// What was given.
+        /// The number as written.
         given: String,
-        /// What it is, without a doubt.
+        /// Its actual value, written unambiguously.
         value: String,
-        /// What it is with thousands.
+        /// Its value if the point were a thousands separator.
         thousands: String,
     },
     /// More columns than an entry and its name.
@@ -277,7 +278,7 @@ pub enum Problem {
     /// Something that nodes of the first release do not read.
     #[error("{what} is read from edition 2 on: write `edition = 2` into bundle.toml once every node reads it")]
     LaterEdition {
-        /// What it is.
+        /// The feature.
         what: &'static str,
     },
     /// Two assets of one name.
@@ -289,24 +290,24 @@ pub enum Problem {
         /// The asset.
         value: String,
     },
-    /// A rule that could tell whether a statement is there.
+    /// A rule that could detect whether an attestation is present.
     #[error(
         "a rule cannot ask whether a statement is there, nor use `context` as a whole: read a field such as \
          `context.risk.score`. Without the statement such a permit does not match, and such a forbid denies"
     )]
     StatementTested,
-    /// Something that may be there only once.
+    /// A duplicate of something that must be unique.
     #[error("{what} `{value}` is there twice; remove one")]
     Duplicate {
-        /// What it is.
+        /// The kind of item.
         what: &'static str,
         /// The repeated value.
         value: String,
     },
-    /// A forbid with approvals. Only permits can wait for persons.
+    /// A forbid with approvals. Only permits can require approval.
     #[error("a forbid has no @approvals: it forbids whoever approves; remove them, or give them to a permit")]
     ForbidWithApprovals,
-    /// Nodes wait for persons only before they sign or reveal.
+    /// A rule requires approval for an action that cannot wait for it.
     #[error(
         "a rule with @approvals is for signatures and for `reveal`, and names action `{action}`; nodes would refuse that \
          for ever (of other actions only those that end a key or change its shares can wait)"
@@ -322,9 +323,9 @@ pub enum Problem {
     GroupTooSmall {
         /// The group.
         group: String,
-        /// How many the rule needs.
+        /// The number of approvals that the rule requires.
         needed: usize,
-        /// How many there are.
+        /// The size of the group.
         persons: usize,
     },
     /// Quorums that nobody could ever meet together.
@@ -332,7 +333,7 @@ pub enum Problem {
         "`{approvals}` needs more persons than its groups have together: who is in two groups counts for one of them"
     )]
     GroupsOverlap {
-        /// As the rule says it.
+        /// The annotation as written.
         approvals: String,
     },
     /// A synced passkey where a group admits none.
@@ -345,13 +346,13 @@ pub enum Problem {
         /// The group.
         group: String,
     },
-    /// Somebody without a key.
+    /// An approver or admin without a key.
     #[error("`{name}` has no keys; name at least one")]
     NoKeys {
-        /// The person or admin.
+        /// The name of the approver or admin.
         name: String,
     },
-    /// No number of admins, or one that they cannot reach.
+    /// `admins_needed` is missing or out of range.
     #[error("`admins_needed` must be there, and be 1 to the number of admins, of which there are {admins}")]
     AdminsNeeded {
         /// How many admins there are.
@@ -369,7 +370,7 @@ pub enum Problem {
     /// A limit with an amount and without an asset.
     #[error("a limit with `max` must name its `asset`: amounts of different assets do not add up")]
     MaxWithoutAsset,
-    /// Not a number of accounting units.
+    /// A `max` that cannot be represented in accounting units.
     #[error(
         "`max` has more than the {decimals} decimals that the asset is counted in, or is more than can be counted \
          (2^128 of its smallest units); make it smaller or coarser"
@@ -384,30 +385,30 @@ pub enum Problem {
          `opaque`, `create_key`, `retire_key`, `destroy_key`, `refresh_key`, `repair_key` and `reshare_key`"
     )]
     CaseAsksOnce,
-    /// Fields of one backing with another.
+    /// A case's key has fields that do not fit its backing.
     #[error("a key of backing `threshold` has `t` and `n`, one of backing `hsm` has `home`")]
     CaseKeySpec,
-    /// A signed header beside files that say something else.
+    /// The signed header disagrees with the files.
     #[error("the {what} here is not the one that the bundle was signed with; pack and sign it again")]
     HeaderDiffers {
-        /// What differs.
+        /// The field that differs.
         what: &'static str,
     },
-    /// A chain of which the fee could not be told.
+    /// A chain without a native coin, so that its fees cannot be expressed.
     #[error("chain `{chain}` has assets but no native coin, in which fees are paid; add one without a contract")]
     NoNativeCoin {
         /// The chain.
         chain: String,
     },
-    /// Our bug.
+    /// A bug in this crate.
     #[error("the bundle could not be loaded ({what}); this is a bug, please report it")]
     Internal {
-        /// What failed.
+        /// The operation that failed.
         what: &'static str,
     },
 }
 
-/// What a character is, and what to do about it.
+/// Returns a description of the character, and the remedy.
 fn odd(character: char) -> (&'static str, &'static str) {
     match character {
         '\u{2018}'..='\u{201f}' => ("a typographic quote", "write a plain one"),

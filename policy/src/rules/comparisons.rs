@@ -1,4 +1,4 @@
-//! Comparisons of a request's fields with literals: each literal must be something that the field can be.
+//! Checks comparisons of request fields with literals. Each literal must be a possible value of the field.
 
 use super::ranges::{range, sign};
 use super::references::{Known, Wrong, named};
@@ -9,10 +9,10 @@ use crate::vocabulary::{Form, GIVING_LEAVE, METHODS, MOVING, SERVICES, SPENDING,
 use serde_json::Value;
 use tally_domain::{Backing, Currency, Edition, HsmScheme, Network, Purpose, Scheme};
 
-/// What a bank's own codes begin with.
+/// The prefix of a bank's proprietary codes.
 const PROPRIETARY: &str = "Prtry:";
 
-/// What a field is compared with.
+/// A literal that a field is compared with.
 #[derive(Clone, Copy)]
 pub(super) enum Literal<'a> {
     Text(&'a str),
@@ -22,7 +22,8 @@ pub(super) enum Literal<'a> {
 }
 
 impl Known<'_> {
-    /// What is wrong with a comparison such as `context.tx.asset == "USDC"` or `["USDC", "DAI"].contains(context.tx.asset)`.
+    /// Returns the problems in a comparison such as `context.tx.asset == "USDC"` or `["USDC",
+    /// "DAI"].contains(context.tx.asset)`.
     pub(super) fn comparison(&self, operator: &str, of: &Value) -> Vec<Wrong> {
         let Some((left, right)) = sides(of) else { return Vec::new() };
         let (path, other, turned) = match (path(left), path(right)) {
@@ -35,7 +36,7 @@ impl Known<'_> {
         }
         let literals = literals(operator, other);
         let texts: Vec<_> = literals.iter().filter_map(Literal::text).collect();
-        // The field has to be only one of several texts.
+        // With `containsAny`, the field needs to match only one of the texts.
         let or: &[&str] = if operator == "containsAny" { &texts } else { &[] };
         let forms = self.forms(&path);
         let check = |literal: &Literal<'_>| {
@@ -49,7 +50,8 @@ impl Known<'_> {
         literals.iter().filter_map(check).collect()
     }
 
-    /// Lists that have nothing of the field's kind. They are a warning, as an empty list is: something may come into them.
+    /// Warns about lists that have no entry of the field's kind. This is not an error because, as with an empty list,
+    /// entries may be added later.
     fn lists_of_others(&self, path: &[&str], lists: &Value) -> Vec<Wrong> {
         let is_of = |entry: &Listed| match self.forms(path).first() {
             Some(Form::Address) => matches!(entry, Listed::Address(_)),
@@ -65,7 +67,7 @@ impl Known<'_> {
         names.map(|name| Wrong::unlikely(name, Problem::Unlikely { given: name.into(), why })).collect()
     }
 
-    /// What the field of that path can be.
+    /// Returns the possible forms of the field at this path.
     fn forms(&self, path: &[&str]) -> Vec<Form> {
         let [record, field, of_field @ ..] = path else { return Vec::new() };
         match form_of(record, field) {
@@ -175,7 +177,7 @@ impl Known<'_> {
         wrong.then(|| Wrong::new(method, Problem::Value { what, given: method.into(), want }, Edition::Two))
     }
 
-    /// Doubts a known type of typed data that is written otherwise, or that another action decides about.
+    /// Warns about a known type of typed data that is misspelled, or is decided under another action.
     fn known_type(&self, text: &str) -> Option<Wrong> {
         let (written, action) = *TYPES.iter().find(|(name, _)| name.eq_ignore_ascii_case(text))?;
         let problem = match action {
@@ -196,7 +198,8 @@ impl<'a> Literal<'a> {
     }
 }
 
-/// Checks a text that facts write in one way only. `canonical` is that way, and `None` if the text is no such value.
+/// Checks that a text is in the canonical form that facts use. `canonical` is `None` if the text is not a valid value
+/// at all.
 fn check_spelling(text: &str, what: &'static str, canonical: Option<String>, want: &'static str) -> Option<Wrong> {
     match canonical {
         Some(written) if written == text => None,
@@ -205,7 +208,8 @@ fn check_spelling(text: &str, what: &'static str, canonical: Option<String>, wan
     }
 }
 
-/// Checks a bank that a rule knows by one name. Even the right name is a warning: a file may have another one.
+/// Checks a bank that a rule matches by a single identifier. Even a correct one draws a warning, because a payment file
+/// may use another.
 fn check_bank(text: &str) -> Option<Wrong> {
     let want = "a BIC such as `DEUTDEFF`, its number in a clearing system such as `USABA:021000021`, or both joined \
                 by `+`";
@@ -215,7 +219,7 @@ fn check_bank(text: &str) -> Option<Wrong> {
     })
 }
 
-/// Whether keys can have this word, and which words they can have.
+/// Whether the text is a valid backing, scheme or purpose, with a description of the valid values.
 fn word_of_keys(form: Form, text: &str) -> (bool, &'static str, &'static str) {
     match form {
         Form::Backing => (Backing::parse(text).is_ok(), "backing", "the backings are `threshold` and `hsm`"),
@@ -247,8 +251,8 @@ fn why_unlikely(form: Form, text: &str) -> Option<&'static str> {
     (!known).then_some(why)
 }
 
-/// Typed data has the type of each value, and a rule has not. So a value that looks like an address or a number, but is
-/// not written as facts write it, must stand beside the spelling of facts.
+/// Checks a `path=value` literal. Typed data declares each value's type, but a rule does not. So a value that looks
+/// like a non-canonical address or number must be listed together with its canonical form.
 fn value_of_typed_data(text: &str, or: &[&str]) -> Option<Wrong> {
     let (path, value) = text.split_once('=')?;
     if path.contains(char::is_whitespace) {
@@ -299,7 +303,8 @@ pub(super) fn path(expression: &Value) -> Option<Vec<&str>> {
     Some(path)
 }
 
-/// What is compared with: a literal, or each of a set of them. A pattern without a `*` is a text.
+/// Returns the literals that a field is compared with: a single one, or the members of a set. A pattern without `*`
+/// counts as a text.
 fn literals<'a>(operator: &str, expression: &'a Value) -> Vec<Literal<'a>> {
     if operator == "like" {
         return match expression.as_array().map(Vec::as_slice) {

@@ -1,5 +1,5 @@
-//! The conditions of all rules, to say which one does not hold. Rules share many of them, so each is kept once, and of one
-//! request each is asked about at most once.
+//! The conditions of all rules, used to report which one failed. Rules share many conditions, so each is stored once
+//! and evaluated at most once per request.
 
 use super::source::{ConditionText, Readable};
 use crate::error::Problem;
@@ -19,12 +19,12 @@ struct Condition {
     expression: Expression,
 }
 
-/// What is known about one request.
+/// The cached evaluation results for one request.
 pub(super) struct Asked<'a> {
     conditions: &'a Conditions,
     request: &'a Request,
     entities: &'a Entities,
-    /// Whether each holds, where it has been looked at.
+    /// The result of each condition, if it has been evaluated.
     known: Vec<Option<bool>>,
 }
 
@@ -36,7 +36,7 @@ pub(super) fn absent_attribute(error: &EvaluationError) -> Option<String> {
 }
 
 impl Conditions {
-    /// Takes a condition in and says its number.
+    /// Adds a condition and returns its index.
     pub(super) fn add(&mut self, text: ConditionText) -> Result<usize, Problem> {
         if let Some(known) = self.numbers.get(&text.shown) {
             return Ok(*known);

@@ -6,7 +6,7 @@ use crate::error::Problem;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// Each second literal that a field would have to equal, in a rule given as Cedar's JSON.
+/// Reports each field that would have to equal two different literals, in a rule given as Cedar JSON.
 pub(super) fn contradictions(rule: &Value) -> Vec<Wrong> {
     let conditions = rule.get("conditions").and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();
     let is_when = |condition: &&Value| condition.get("kind").and_then(Value::as_str) == Some("when");

@@ -1,11 +1,12 @@
-//! The actions that end keys or change their shares are newer than bundles in use. No such bundle permits them, because a permit must name its
-//! actions. A forbid may leave its action open: it covers these too, and must still load.
+//! Compatibility for bundles that predate the actions to retire or destroy a key or change its shares. No such bundle
+//! permits them, because a permit must name its actions. A forbid with an unconstrained action covers them too, and
+//! must still load.
 
 use super::references;
 use cedar_policy::{ActionConstraint, Policy, PolicySet, Schema, ValidationMode, Validator};
 use serde_json::json;
 
-/// Their names.
+/// The names of these actions.
 pub(super) const ACTIONS: [&str; 5] = ["retire_key", "destroy_key", "refresh_key", "repair_key", "reshare_key"];
 
 /// Whether a rule does not name these actions, and is valid for all others. It may then read facts that these lack; such an

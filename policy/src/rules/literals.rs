@@ -4,7 +4,7 @@ use crate::amount::parse_decimal;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// The literals of all rules. Too many do no harm, so every text of a rule's JSON counts, whatever its role.
+/// The literals of all rules. A superset is harmless, so every string in a rule's JSON is included, whatever its role.
 #[derive(Default)]
 pub(crate) struct Literals {
     texts: BTreeSet<String>,
@@ -14,11 +14,11 @@ pub(crate) struct Literals {
     decimals: BTreeSet<i64>,
 }
 
-/// Where a decimal stands among those of the rules: the nearest ones at or below it, and at or above it.
+/// A decimal's position among the rules' decimals: the nearest one at or below it, and the nearest at or above it.
 pub(crate) type Band = (Option<i64>, Option<i64>);
 
 impl Literals {
-    /// Adds those of a rule, given as Cedar's JSON.
+    /// Adds the literals of a rule, given as Cedar JSON.
     pub(super) fn add(&mut self, rule: &Value) {
         match rule {
             Value::String(text) => {
@@ -45,7 +45,7 @@ impl Literals {
         self.fields.contains(name)
     }
 
-    /// The band of a decimal. Two of one band compare alike with every decimal in the rules.
+    /// Returns a decimal's band. Two decimals in the same band compare identically with every decimal in the rules.
     pub(crate) fn band(&self, decimal: i64) -> Band {
         (self.decimals.range(..=decimal).next_back().copied(), self.decimals.range(decimal..).next().copied())
     }

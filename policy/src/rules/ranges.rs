@@ -1,4 +1,4 @@
-//! Comparisons of numbers that come out the same whatever the request is.
+//! Finds numeric comparisons that have the same result for every request.
 
 use super::comparisons::Literal;
 use super::references::Wrong;
@@ -6,7 +6,7 @@ use crate::error::Problem;
 use crate::vocabulary::Form;
 use tally_domain::Edition;
 
-/// A comparison that is the same whatever the field is.
+/// Reports a comparison that is always true or always false over the field's range.
 pub(super) fn range(form: Form, path: &[&str], operator: &str, literal: Literal<'_>, turned: bool) -> Option<Wrong> {
     let (from, to, range) = match form {
         Form::Number { from, to, range } => (from, to, range),
@@ -22,7 +22,7 @@ pub(super) fn range(form: Form, path: &[&str], operator: &str, literal: Literal<
         Some(n) if n >= from => (n > to).then_some("always"),
         _ => Some("never"),
     };
-    // For a field without an upper end, `>= 0` is a way to say any value.
+    // For a field without an upper bound, `>= 0` is an accepted way to match any value.
     let at_least = |n: Option<i64>| match n {
         Some(n) if n <= to => (n < from && !(n >= 0 && to == i64::MAX)).then_some("always"),
         _ => Some("never"),
@@ -40,7 +40,7 @@ pub(super) fn range(form: Form, path: &[&str], operator: &str, literal: Literal<
     Some(Wrong::new(&shown, Problem::Range { condition, holds, range }, Edition::Two))
 }
 
-/// The operator with the field on its left.
+/// Normalizes the operator so that the field is on its left.
 pub(super) fn sign(operator: &str, turned: bool) -> Option<&'static str> {
     let sign = match operator {
         "<" | "lessThan" => "<",

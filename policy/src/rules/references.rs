@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use tally_domain::roster::Roster;
 use tally_domain::{Account, Edition};
 
-/// What a bundle defines.
+/// The parts of a bundle that rules can refer to.
 pub(crate) struct Known<'a> {
     pub(crate) roster: &'a Roster,
     pub(crate) groups: &'a BTreeSet<String>,
@@ -20,7 +20,7 @@ pub(crate) struct Known<'a> {
     pub(crate) assets: &'a Assets,
     pub(crate) contracts: &'a Contracts,
     pub(crate) sources: &'a Sources,
-    /// Persons who approve, in groups of their own.
+    /// The approvers and their groups, which are distinct from client groups.
     pub(crate) approvers: &'a Groups,
     /// Keys that are named anywhere. They need not exist.
     pub(crate) keys: KeyNames,
@@ -29,14 +29,14 @@ pub(crate) struct Known<'a> {
 
 /// A literal in a rule that can never match.
 pub(super) struct Wrong {
-    /// As it stands in the rule, without quotes.
+    /// The literal as written in the rule, without quotes.
     pub(super) literal: String,
     pub(super) problem: Problem,
-    /// From which edition on a bundle is refused for it; none where it is only unlikely.
+    /// The first edition in which this is an error. `None` if it is only a warning.
     pub(super) since: Option<Edition>,
 }
 
-/// All that is wrong in a rule, given as Cedar's JSON.
+/// Returns all problems in a rule, given as Cedar JSON.
 pub(super) fn all_wrong(rule: &Value, known: &Known<'_>) -> Vec<Wrong> {
     let mut found = contradictions(rule);
     collect(rule, known, &mut found);
@@ -89,7 +89,8 @@ impl Known<'_> {
                 return address(self.doubts.edition(), id).map(|problem| Wrong::new(id, problem, Edition::One));
             }
             "Account" => return account(id),
-            // Nodes of the first release cannot read such a rule; the edition keeps the bundle from leaving them behind.
+            // Nodes of the first release cannot load such a rule. Requiring edition 2 stops the bundle from locking
+            // them out.
             "Action" if super::key_ends::ACTIONS.contains(&id) && self.doubts.edition() < Edition::Two => {
                 let problem = Problem::LaterEdition { what: "a rule for `retire_key`, `destroy_key` or new shares" };
                 return Some(Wrong::new(id, problem, Edition::One));
@@ -129,7 +130,7 @@ impl Wrong {
     }
 }
 
-/// What is wrong with an address. An empty one is right: facts have it where nobody is named.
+/// Validates an address. An empty one is valid, because facts use it when no party is named.
 fn address(edition: Edition, id: &str) -> Option<Problem> {
     match address_in(edition, id) {
         _ if id.is_empty() => None,

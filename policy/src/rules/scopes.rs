@@ -1,12 +1,12 @@
-//! Rules in the shape in which a decision asks Cedar about them.
+//! Groups rules by scope, so that a decision evaluates fewer of them.
 //!
-//! Most rules of a bundle share their scope (who, what, with which key) with others, and Cedar alone looks at it again for
-//! each rule. Here each scope is a policy of its own, and a rule is asked about only when its scope matches, by its
-//! conditions alone. The answers are the same: a rule is its scope `&&` its conditions, and Cedar looks at nothing behind a
-//! part that does not hold. For the same reason it is not asked about scopes that are for other actions.
+//! Most rules share their scope (client, action and key) with others, and plain Cedar evaluates it again for each rule.
+//! Here each scope is a separate policy, and a rule's conditions are evaluated only when its scope matches. The results
+//! are the same, because a rule is its scope `&&` its conditions, and Cedar short-circuits. For the same reason, scopes
+//! for other actions are skipped.
 //!
-//! A scope reads nothing but client, action, key and the bundle's entities. So the scopes that match these are looked up
-//! once; the conditions of their rules are evaluated for every request.
+//! A scope depends only on the client, action, key and the bundle's entities, so the matching scopes are cached. The
+//! conditions of their rules are evaluated for every request.
 
 use super::conditions::absent_attribute;
 use crate::error::Problem;
@@ -15,15 +15,16 @@ use cedar_policy::{AuthorizationError, Authorizer, Entities, EntityUid, Policy, 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Mutex, PoisonError};
 
-/// Most combinations of client, action and key whose scopes are remembered, some 500 bytes each. When there are more,
-/// the memory is cleared.
+/// The maximum number of cached combinations of client, action and key, at about 500 bytes each. The cache is cleared
+/// when it is full.
 const MATCHING_MAX: usize = 4_096;
 
 /// All scopes of a bundle and the rules of each.
 #[derive(Default)]
 pub(super) struct Scopes {
     list: Vec<Scope>,
-    /// Each as a permit without conditions, named by its number in `list`; by the actions that it names, if it does.
+    /// Each scope as an unconditional permit whose ID is its index in `list`, grouped by the actions that it names, if
+    /// any.
     by_actions: BTreeMap<Option<Vec<EntityUid>>, PolicySet>,
     /// The numbers of the scopes that match a principal, an action and a resource.
     matching: Mutex<HashMap<[Option<EntityUid>; 3], BTreeSet<usize>>>,
@@ -41,7 +42,7 @@ struct Scope {
 pub(super) struct Matched {
     /// Numbers of the scopes that match.
     pub(super) scopes: BTreeSet<usize>,
-    /// Rules that match. Where a forbid of a scope does, no permit of that scope is named.
+    /// The matching rules. If a forbid in a scope matches, that scope's permits are omitted.
     pub(super) rules: BTreeSet<String>,
     /// Rules that could not be evaluated.
     pub(super) failed: Vec<Failed>,
@@ -51,12 +52,12 @@ pub(super) struct Matched {
 pub(super) struct Failed {
     pub(super) rule: String,
     pub(super) message: String,
-    /// The attribute that it read, if that is not there.
+    /// The missing attribute, if that caused the failure.
     pub(super) absent: Option<String>,
 }
 
 impl Scopes {
-    /// Takes a rule in and says the number of its scope.
+    /// Adds a rule and returns the index of its scope.
     pub(super) fn add(&mut self, rule: &Policy) -> Result<usize, Problem> {
         let internal = || Problem::Internal { what: "scope of a rule" };
         let whole = rule.to_pst().map_err(|_| internal())?;
@@ -93,7 +94,7 @@ impl Scopes {
         Some(number)
     }
 
-    /// Asks about all rules. `entities` are those of the bundle, and so the same each time.
+    /// Evaluates all rules. `entities` are the bundle's, and so are the same on every call.
     pub(super) fn ask(&self, request: &Request, entities: &Entities) -> Matched {
         let mut matched = Matched::default();
         let matching = || self.matching.lock().unwrap_or_else(PoisonError::into_inner);
@@ -105,7 +106,7 @@ impl Scopes {
             if matching.len() >= MATCHING_MAX {
                 matching.clear();
             }
-            // An error must deny the next request too.
+            // Do not cache after an error, which must deny the next request too.
             if matched.failed.is_empty() {
                 matching.insert(about, scopes.clone());
             }
@@ -131,7 +132,7 @@ impl Scopes {
 }
 
 impl Matched {
-    /// Notes the errors and gives the policies that decide.
+    /// Records evaluation errors and returns the determining policies.
     fn ask(&mut self, request: &Request, policies: &PolicySet, entities: &Entities) -> BTreeSet<PolicyId> {
         let response = Authorizer::new().is_authorized(request, policies, entities);
         self.failed.extend(response.diagnostics().errors().map(|error| {

@@ -1,9 +1,9 @@
-//! The text of `policy.cedar`: where rules, annotations and conditions are in it. Cedar's own parser decides what is
-//! valid; this only finds places and pieces for people, and lets `decimal("1000")` stand for `decimal("1000.0")`.
+//! Locates rules, annotations and conditions in the text of `policy.cedar`. Cedar's own parser decides what is valid.
+//! This module only finds locations and excerpts for display, and lets `decimal("1000")` stand for `decimal("1000.0")`.
 
 use std::ops::Range;
 
-/// A piece of the text that has a meaning of its own.
+/// A lexical token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Token<'a> {
     pub(super) kind: Kind,
@@ -41,7 +41,8 @@ impl Token<'_> {
     }
 }
 
-/// All tokens; white space and comments are left out. A string that does not end goes on to the end of the text.
+/// Splits the text into tokens, skipping white space and comments. An unterminated string extends to the end of the
+/// text.
 pub(super) fn tokens(text: &str) -> Vec<Token<'_>> {
     let mut found = Vec::new();
     let mut start = 0;
@@ -81,9 +82,9 @@ fn quoted(rest: &str) -> usize {
     rest.len()
 }
 
-/// How deep a rule's expression can be, never less than it is. Brackets add up: each counts one for itself, one for a
-/// comparison, one for each operator that may have what follows below it, and one for each link of a chain of
-/// attributes, calls and indices.
+/// Returns an upper bound on a rule's expression depth. The depths of nested brackets add up. Each bracket counts one
+/// for itself, one for a comparison, one for each operator that may nest the rest below it, and one for each link in a
+/// chain of attributes, calls and indices.
 pub(super) fn depth(rule: &[Token<'_>]) -> usize {
     #[derive(Clone, Copy, Default)]
     struct Level {
@@ -122,7 +123,8 @@ pub(super) fn rules<'t, 'a>(tokens: &'t [Token<'a>]) -> Vec<&'t [Token<'a>]> {
     tokens.split_inclusive(|t| t.is(";")).collect()
 }
 
-/// Where the numbers that decide are: those of conditions, of `decimal("...")` without its quotes, and of `@approvals`.
+/// Returns the byte ranges of the numbers that affect decisions: those in conditions, in `decimal("...")` (without the
+/// quotes) and in `@approvals`.
 pub(crate) fn numbers(text: &str) -> Vec<Range<usize>> {
     let tokens = tokens(text);
     let digit = |s: &str| s.bytes().next().is_some_and(|b| b.is_ascii_digit());
@@ -155,7 +157,7 @@ pub(super) fn span<'a>(text: &'a str, tokens: &[Token<'_>]) -> &'a str {
     }
 }
 
-/// Where the annotation of that name is.
+/// Returns the byte offset of the named annotation.
 pub(super) fn annotation(tokens: &[Token<'_>], name: &str) -> Option<usize> {
     tokens.windows(2).find_map(|pair| match pair {
         [at, word] if at.is("@") && word.is(name) => Some(at.start),
@@ -163,8 +165,8 @@ pub(super) fn annotation(tokens: &[Token<'_>], name: &str) -> Option<usize> {
     })
 }
 
-/// Where the string or number with this content is. Of a decimal that was completed for Cedar, the author's text is
-/// found.
+/// Returns the byte offset of the string or number with this content. For a decimal that was completed for Cedar, finds
+/// the author's text.
 pub(super) fn literal(tokens: &[Token<'_>], content: &str) -> Option<usize> {
     let number = content.strip_prefix('-').unwrap_or(content);
     let is = |t: &&Token<'_>| match t.kind {
@@ -211,7 +213,7 @@ pub(super) fn conditions(rule: &[Token<'_>]) -> Vec<ConditionText> {
     found
 }
 
-/// What is between the `{` that comes next and its `}`.
+/// Returns the tokens between the next `{` and its matching `}`.
 fn block<'t, 'a>(tokens: &'t [Token<'a>]) -> &'t [Token<'a>] {
     let mut depth = 0;
     let end = tokens
@@ -254,14 +256,14 @@ fn one_line(tokens: &[Token<'_>]) -> String {
     line
 }
 
-/// Text for Cedar's parser, and the way back to the author's text.
+/// Text for Cedar's parser, with a mapping back to offsets in the author's text.
 pub(super) struct Readable {
     pub(super) text: String,
-    /// Where [`PLACES`] was put in, as bytes of `text`, ascending.
+    /// The byte offsets in `text` at which [`PLACES`] was inserted, ascending.
     inserted: Vec<usize>,
 }
 
-/// What `decimal("1000")` lacks.
+/// The suffix that makes `decimal("1000")` valid Cedar.
 const PLACES: &str = ".0";
 
 impl Readable {

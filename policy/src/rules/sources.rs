@@ -1,4 +1,5 @@
-//! What rules may not do with sources: look whether a statement is there, or compare it with a value that it never has.
+//! Checks how rules use risk providers. A rule must not test whether an attestation is present, or compare it with a
+//! value that it can never have.
 
 use super::references::Wrong;
 use crate::bundle::{Sources, StatementSource};
@@ -6,7 +7,7 @@ use crate::error::Problem;
 use serde_json::Value;
 use tally_domain::Edition;
 
-/// All that is wrong with a rule's use of sources, given as Cedar's JSON.
+/// Returns all problems in a rule's use of risk providers. The rule is given as Cedar JSON.
 pub(super) fn all_wrong(rule: &Value, sources: &Sources) -> Vec<Wrong> {
     let mut found = Vec::new();
     if !sources.is_empty() {
@@ -26,7 +27,7 @@ pub(super) fn tests_presence(expression: &Value) -> bool {
 
 fn collect(expression: &Value, sources: &Sources, found: &mut Vec<Wrong>) {
     if is_context(expression) {
-        // The whole context, compared or put into a record, would tell whether a statement is there.
+        // Comparing the whole context, or putting it in a record, would reveal whether an attestation is present.
         return found.push(Wrong::new("", Problem::StatementTested, Edition::Two));
     }
     let fields = match expression {
@@ -55,7 +56,7 @@ fn is_context(expression: &Value) -> bool {
     expression.get("Var").and_then(Value::as_str) == Some("context")
 }
 
-/// The words in a comparison that a source's verdict or model never is.
+/// Reports literals in a comparison that are not among a provider's verdicts or models.
 fn compared(operator: &str, of: &Value, sources: &Sources) -> Vec<Wrong> {
     let (Some(left), Some(right), "==" | "!=" | "contains") = (of.get("left"), of.get("right"), operator) else {
         return Vec::new();
@@ -70,7 +71,7 @@ fn compared(operator: &str, of: &Value, sources: &Sources) -> Vec<Wrong> {
         "verdict" if source.verdicts.iter().all(|known| known.as_str() != word) => {
             Some(Wrong::new(word, unknown("verdict", word), Edition::Two))
         }
-        // No error: a model must be easy to take out.
+        // Only a warning, because it must be easy to withdraw a model.
         "model" if source.models.iter().all(|known| known.as_str() != word) => {
             Some(Wrong::unlikely(word, unknown("model", word)))
         }
@@ -79,7 +80,8 @@ fn compared(operator: &str, of: &Value, sources: &Sources) -> Vec<Wrong> {
     words.iter().filter_map(|word| wrong(word.get("Value")?.as_str()?)).collect()
 }
 
-/// A comparison of a score that gives the same for all that the source can have: `> 700` where the highest is 100.
+/// Reports a comparison that has the same result for all of a provider's scores, such as `> 700` when the maximum is
+/// 100.
 fn out_of_range(operator: &str, of: &Value, sources: &Sources) -> Option<Wrong> {
     let (left, right) = (of.get("left")?, of.get("right")?);
     let most = |side| field(side, sources).filter(|(_, field)| *field == "score")?.0.max_score.map(i64::from);
@@ -101,7 +103,7 @@ fn out_of_range(operator: &str, of: &Value, sources: &Sources) -> Option<Wrong> 
     is_constant.then(|| Wrong::new(&given.to_string(), problem, Edition::Two))
 }
 
-/// The source and the field that `context.SOURCE.FIELD` names.
+/// The risk provider and field that `context.SOURCE.FIELD` refers to.
 fn field<'a>(expression: &'a Value, sources: &'a Sources) -> Option<(&'a StatementSource, &'a str)> {
     let outer = expression.get(".")?;
     let inner = outer.get("left")?.get(".").filter(|inner| inner.get("left").is_some_and(is_context))?;

@@ -1,5 +1,5 @@
-//! How facts write what people write in several ways. Each function gives what facts would have, or nothing where the text
-//! is none of its kind.
+//! Canonical forms of values that can be written in several ways. Each function returns the form that facts use, or
+//! `None` if the text is not a value of that kind.
 
 use alloy_primitives::U256;
 use tally_domain::Agent;
@@ -60,8 +60,8 @@ pub(crate) fn bank(text: &str) -> Option<String> {
     Some(text.split('+').map(part).collect::<Option<Vec<_>>>()?.join("+"))
 }
 
-/// What typed data would have in place of a value that looks like an address, a number, bytes or yes and no; nothing where
-/// it is written so.
+/// Returns the canonical form of a typed data value that looks like an address, a number, bytes or a boolean. Returns
+/// `None` if it is already canonical.
 pub(crate) fn of_typed_data(value: &str) -> Option<String> {
     let written = match hex_digits(value) {
         Some(digits) if digits.len() == ADDRESS_DIGITS || digits.len() >= WORD_DIGITS => {
@@ -81,7 +81,7 @@ pub(crate) fn steps(text: &str) -> Option<i64> {
     format!("{whole}{part:0<4}").parse().ok()
 }
 
-/// What follows `0x`, if it is hex digits.
+/// Returns the text after `0x`, if it consists of hex digits.
 fn hex_digits(text: &str) -> Option<&str> {
     let digits = text.strip_prefix("0x").or_else(|| text.strip_prefix("0X"))?;
     (!digits.is_empty() && digits.bytes().all(|b| b.is_ascii_hexdigit())).then_some(digits)

@@ -1,4 +1,4 @@
-//! Allowances and typed data, in words.
+//! Summaries of allowances and typed data.
 
 use super::{amount_of, called, contract, moved, on_behalf, plain, safe};
 use crate::bundle::Bundle;
@@ -42,7 +42,7 @@ pub(super) fn typed_data(bundle: &Bundle, typed: &TypedDataFacts) -> String {
     text
 }
 
-/// When a payment can be submitted. The two bounds themselves are too early and too late.
+/// Describes the period in which a payment can be submitted. Both bounds are exclusive.
 fn handed_in(after: Option<u64>, before: Option<u64>) -> String {
     let after = after.map(|at| format!(" after {}", moment(at))).unwrap_or_default();
     let before = before.map_or_else(|| " at any time".to_owned(), |at| format!(" before {}", moment(at)));
@@ -88,7 +88,7 @@ pub(super) fn allowance(bundle: &Bundle, chain: &str, allowance: &Allowance) -> 
 /// The last second of the year 9999.
 const CALENDAR_ENDS_S: u64 = 253_402_300_799;
 
-/// A moment that a contract was given in seconds; contracts take any number, and calendars do not.
+/// Formats a contract's timestamp in seconds. Contracts accept any number, including those beyond the calendar's range.
 fn moment(seconds: u64) -> String {
     match seconds {
         ..=CALENDAR_ENDS_S => UnixMillis(seconds.saturating_mul(1_000)).to_string(),

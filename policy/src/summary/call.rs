@@ -1,4 +1,4 @@
-//! Calls of contracts whose ABI the bundle has, in words.
+//! Summaries of calls to contracts whose ABI is in the bundle.
 
 use super::{amount_of, attributed, exact, plain};
 use crate::bundle::{Bundle, Call, Value};
@@ -15,7 +15,8 @@ pub(super) fn call(bundle: &Bundle, call: &Call<'_>) -> String {
     format!("{text}{}; fee at most {fee}{}", sent_along(bundle, call), attributed(call.attribution))
 }
 
-/// A call within other content. Each argument has the function's name before its own, because the content has names, too.
+/// Describes a call nested in other content. Arguments are prefixed with the function's name, to distinguish them from
+/// the outer content's fields.
 pub(super) fn within(bundle: &Bundle, call: &Call<'_>) -> String {
     let mut text = format!(": {}", plain(&call.action()));
     for (name, value) in &call.args {
@@ -53,7 +54,7 @@ fn words(edition: Edition, value: &Value) -> String {
         }
         Value::Units { amount, symbol, decimals } => format!("{} {symbol}", exact(amount, *decimals)),
         Value::Set(all) => format!("[{}]", all.iter().map(|one| words(edition, one)).collect::<Vec<_>>().join(", ")),
-        // Lists are of words.
+        // Arrays contain only single-word ABI values, never tuples.
         Value::Record(_) => String::new(),
     }
 }

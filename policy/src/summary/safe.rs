@@ -1,4 +1,4 @@
-//! What a Safe does once enough of its owners have signed, in words.
+//! Summaries of the calls that a Safe makes once enough of its owners have signed.
 
 use super::{call, called, effects, plain, summary};
 use crate::bundle::Bundle;

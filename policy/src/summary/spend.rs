@@ -1,10 +1,11 @@
-//! Transactions of Bitcoin and Solana in words. Totals come first: the log keeps only the beginning of a long summary.
+//! Summaries of Bitcoin and Solana transactions. Totals come first, because the audit log stores only the start of a
+//! long summary.
 
 use super::{amount_of, called, plain};
 use crate::bundle::Bundle;
 use tally_domain::facts::{AssetRef, CANCEL_NONCE, Payee, Payout, SpendFacts, SpendTerms, TRANSFER};
 
-/// Lock times below this are heights, and the others times.
+/// Lock times below this are block heights, and the rest are Unix times.
 const LOCKTIME_THRESHOLD: u32 = 500_000_000;
 
 pub(super) fn spend(bundle: &Bundle, spend: &SpendFacts) -> String {

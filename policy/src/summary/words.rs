@@ -1,28 +1,30 @@
-//! The client's own words: the text of a message, and the note. Both are shown in full, and so that nothing in them
-//! moves a cursor, hides, or passes for another line.
+//! Displays client-supplied text: the message and the note. Both are shown in full, and escaped so that nothing in them
+//! can move the cursor, stay hidden or fake another line.
 
 use std::fmt::Write as _;
 use tally_domain::Digest;
 
-/// Largest message that persons can approve: all of it is shown to them. No more than what typed data may show.
+/// The largest message that can be approved, because approvers see all of it. It is no larger than the display limit
+/// for typed data.
 pub const MESSAGE_SHOWN_MAX_BYTES: u64 = 64 * 1024;
 
-/// Bytes that are no text are shown up to this length, where they may be digests; longer ones are known by their hash.
+/// Binary messages up to this length are shown in hex, because they may be digests. Longer ones are identified by their
+/// hash.
 const BYTES_SHOWN_MAX: usize = 64;
 
-/// The client's own words, beside what was decoded.
+/// Client-supplied text, shown in addition to the decoded facts.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Words<'a> {
     /// The message that is to be signed, if it is one.
     pub message: Option<&'a [u8]>,
     /// Why rules do not take the message for text, if they do not.
     pub no_text: Option<String>,
-    /// For people: the intent's note.
+    /// The intent's human-readable note.
     pub note: &'a str,
 }
 
 impl Words<'_> {
-    /// Line by line, below what was decoded.
+    /// Returns the lines to display below the decoded facts.
     pub(super) fn lines(&self) -> String {
         let mut lines = String::new();
         if let Some(message) = self.message {
@@ -62,8 +64,8 @@ fn quoted(text: &str) -> String {
     lines
 }
 
-/// Text as it is, but for characters that do something or that nobody sees: they are written as Rust does, `\u{202e}`. So is a
-/// backslash that would begin such a one, so that no two texts look alike.
+/// Escapes control and invisible characters in Rust syntax, such as `\u{202e}`. A backslash that looks like the start
+/// of an escape is escaped too, so that no two texts display alike.
 fn escaped(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for (at, c) in text.char_indices() {

@@ -1,17 +1,17 @@
-//! What each field of a request can hold, as facts write it. A rule that compares a field with anything else never says
-//! what its author means, and a forbid with such a comparison forbids nothing.
+//! The values that each request field can hold, in the form that facts use. A rule that compares a field with any other
+//! value does not do what its author intends, and such a forbid forbids nothing.
 
 use tally_domain::Edition;
 
-/// The field of that name in a request's context, `RECORD.FIELD`.
+/// Returns the form of `RECORD.FIELD` in a request's context.
 pub(crate) fn form_of(record: &str, field: &str) -> Option<Form> {
     FIELDS.iter().find(|(name, _)| name.split_once('.') == Some((record, field))).map(|(_, form)| *form)
 }
 
-/// What a field holds.
+/// The kind of value that a field holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Form {
-    /// Yes or no.
+    /// A boolean.
     Bool,
     /// Free text.
     Text,
@@ -25,15 +25,15 @@ pub(crate) enum Form {
     Amount,
     /// A whole number of this range.
     Number { from: i64, to: i64, range: &'static str },
-    /// One of few words.
+    /// One of a fixed set of strings.
     Words(&'static Words),
     /// A symbol of `assets.toml`.
     Asset,
     /// A method that moves value: mostly a function that is called.
     Method,
-    /// A method that gives an allowance: a function that is called, or a type of typed data.
+    /// A method that grants an allowance: a contract function, or a type of typed data.
     LeaveMethod,
-    /// A chain of `assets.toml`: what is on others is not decoded.
+    /// A chain listed in `assets.toml`. Content for other chains is not decoded.
     DecodedChain,
     /// Any chain, or none.
     Chain,
@@ -63,23 +63,23 @@ pub(crate) enum Form {
     Service,
     /// A local instrument of ISO 20022, or none: there are hundreds.
     Instrument,
-    /// How a key is kept.
+    /// A key's backing: threshold or HSM.
     Backing,
-    /// How a key signs.
+    /// A key's signature scheme.
     Scheme,
-    /// What a key signs.
+    /// A key's purpose.
     Purpose,
 }
 
-/// The few words that a field can be.
+/// The fixed set of strings that a field can hold.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Words {
-    /// What such a word stands for.
+    /// The kind of value, for error messages.
     pub(crate) what: &'static str,
     pub(crate) all: &'static [&'static str],
-    /// All of them, for people.
+    /// A human-readable list of the values.
     pub(crate) known: &'static str,
-    /// From which edition on a bundle with another word is refused.
+    /// The first edition that rejects a bundle with any other value.
     pub(crate) since: Edition,
 }
 
@@ -202,8 +202,8 @@ pub(crate) const GIVING_LEAVE: &[&str] = &[
     "PermitBatchWitnessTransferFrom",
 ];
 
-/// Types of typed data that nodes know, and the action that decides about them from edition 2 on, where it is not
-/// `sign_typed_data`. A message of the same name and with other members may still be of that one.
+/// The known types of typed data, each with the action that decides it from edition 2 on, unless that is
+/// `sign_typed_data`. A message with the same type name but different members may still fall under `sign_typed_data`.
 pub(crate) const TYPES: &[(&str, Option<&str>)] = &[
     ("Permit", Some("sign_allowance")),
     ("PermitForAll", Some("sign_allowance")),
@@ -219,7 +219,7 @@ pub(crate) const TYPES: &[(&str, Option<&str>)] = &[
     ("SafeTx", None),
 ];
 
-/// Service levels (ISO 20022 `ExternalServiceLevel1Code`). The list grows, so that another one is only unlikely.
+/// Service levels (ISO 20022 `ExternalServiceLevel1Code`). The list grows, so an unknown code is only a warning.
 pub(crate) const SERVICES: &[&str] = &[
     "BKTR", "EOLO", "G001", "G002", "G003", "G004", "G005", "G006", "G007", "G009", "INST", "NPCA", "NUGP", "NURG",
     "PRPT", "SDVA", "SEPA", "SPLI", "SRTP", "SVAT", "SVDE", "URGP", "URNS", "WFSM",
@@ -270,7 +270,7 @@ const DOMAIN_MODES: Words = Words {
     since: Edition::One,
 };
 
-/// What can be frozen ([`tally_domain::Scope::as_str`]).
+/// The scopes of a freeze ([`tally_domain::Scope::as_str`]).
 const SCOPES: Words =
     Words { what: "scope", all: &["key", "all"], known: "the scopes are `key` and `all`", since: Edition::One };
 

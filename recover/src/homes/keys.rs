@@ -1,4 +1,4 @@
-//! Does in software what a token would do with the keys of a backup, and compares with what the node has recorded.
+//! Uses a backup's keys in software as an HSM would, and compares the results with the node's records.
 
 use anyhow::{Context as _, ensure};
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
@@ -20,17 +20,18 @@ use zeroize::Zeroizing;
 /// AAD of a check value (docs/adr/0006).
 const CHECK_VALUE: &[u8] = b"tally/v1/kcv";
 
-/// What a KEK has sealed begins with a version and the KEK's id, and its plaintext with a digest (`hsm-adapter/src/seal.rs`).
+/// A blob encrypted by a KEK starts with a version and the KEK's ID, and its plaintext starts with a digest
+/// (`hsm-adapter/src/seal.rs`).
 const BLOB_HEADER_BYTES: usize = 17;
 const BLOB_DIGEST_BYTES: usize = 32;
 
-/// Signed with a resident key. No client's message begins like this.
+/// The test message that an HSM key signs. No client message starts like this.
 const PROBE: &[u8] = b"tally/v1/backup-probe";
 
-/// Opened keys by their ids on the token.
+/// Decrypted keys, by their object IDs in the HSM.
 type Keys = BTreeMap<Vec<u8>, SecretBytes>;
 
-/// Opens every copy of a key's file and uses it; says what that has shown.
+/// Unwraps and uses every key copy in a key's file. Returns a description of the result.
 pub fn prove(reader: &Reader<'_>, file: &KeyFile) -> anyhow::Result<String> {
     let mut keys = Keys::new();
     for copy in file.live.iter().filter_map(|key| file.image.copy_of(*key)) {
@@ -45,7 +46,7 @@ pub fn prove(reader: &Reader<'_>, file: &KeyFile) -> anyhow::Result<String> {
             Ok("the private key signs for the recorded public key".into())
         }
         (Material::Kek { .. }, _) => {
-            // A token that makes its own IVs records zeros: it cannot compute a check value.
+            // An HSM that generates its own IVs cannot compute a check value, and records zeros.
             for version in file.image.versions.iter().filter(|version| version.check_value != [0; 3]) {
                 let fits = |key| check_value(key).is_some_and(|tag| tag.starts_with(&version.check_value));
                 ensure!(
@@ -108,7 +109,8 @@ impl Domain {
         Ok(Self { name, data_keys, index_keys: index_keys.collect() })
     }
 
-    /// Whether a row has a card number that can be opened here; `None` if it should open and does not.
+    /// Whether a row has a card number that can be decrypted here. Returns `None` if it should decrypt and verify but
+    /// does not.
     fn opens(&self, card: &CardImage) -> Option<bool> {
         let (Some(number), Some(iv), Some(sealed)) = (card.data_key, &card.iv, &card.sealed) else {
             return Some(false);
@@ -121,12 +123,12 @@ impl Domain {
     }
 }
 
-/// Whether the token has appended an IV of 16 bytes, which AWS-LC does not take.
+/// Whether the HSM appended a 16-byte IV, which AWS-LC does not support.
 fn has_long_iv(iv: &[u8], sealed: &[u8]) -> bool {
     sealed.last_chunk::<16>().is_some_and(|last| last.starts_with(iv))
 }
 
-/// AES-KWP or AES-KW, whichever the token has used: their check values differ (RFC 5649, 3).
+/// Unwraps with AES-KWP or AES-KW, whichever the HSM used. Their check values differ (RFC 5649, 3).
 fn unwrap(kek: &SecretBytes, wrapped: &[u8]) -> Option<SecretBytes> {
     let (kek, mut room) = (|| AesKek::new(&AES_256, kek.expose()).ok(), Zeroizing::new(vec![0; wrapped.len()]));
     // RFC 3394, 2: at least two blocks and the check value.

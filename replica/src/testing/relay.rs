@@ -1,4 +1,4 @@
-//! Stands between a replica and its database, and does what networks do.
+//! A TCP relay between a replica and its database that injects network faults.
 
 use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -15,7 +15,7 @@ pub struct Relay {
 #[derive(Default)]
 struct State {
     cut_off: AtomicBool,
-    /// Where the next large message breaks its connection, if not 0.
+    /// If not 0, selects the point at which the next large message breaks its connection.
     armed: AtomicU64,
     broken: AtomicU64,
 }
@@ -47,7 +47,8 @@ impl Relay {
         self.state.cut_off.store(cut_off, SeqCst);
     }
 
-    /// Breaks the connection of the next append. By `dice`: within its bytes, right after them, or when its answer comes.
+    /// Breaks the connection during the next append. `dice` selects the point: within its bytes, right after them, or
+    /// when its response arrives.
     pub fn break_next_append(&self, dice: u32) {
         self.state.armed.store(u64::from(dice) + 1, SeqCst);
     }

@@ -1,4 +1,4 @@
-//! Checks of an intent before policy is asked: its action, times and bundle version, and the purpose of its key.
+//! Checks an intent before the policy is evaluated: its action, times and bundle version, and the purpose of its key.
 
 use tally_domain::time::{APPROVED_INTENT_VALIDITY_MAX_MS, CLOCK_TOLERANCE_MS, INTENT_VALIDITY_MAX_MS};
 use tally_domain::{Action, ContentKind, Intent, PayloadKind, Purpose, Reason, Refusal, UnixMillis};
@@ -13,8 +13,8 @@ pub(crate) fn check_times(intent: &Intent, now: UnixMillis) -> Result<(), Refusa
     check_sign_times(intent, now)
 }
 
-/// Checks the short maximum validity. Only a request that waits for persons' approvals may be valid for longer, and
-/// whether it waits is known after the decision.
+/// Checks the short maximum validity. Only a request that needs approval may be valid for longer, and that is known
+/// only after the decision.
 pub(crate) fn check_short(intent: &Intent) -> Result<(), Refusal> {
     check_validity(intent, INTENT_VALIDITY_MAX_MS)
 }
@@ -26,8 +26,7 @@ fn check_validity(intent: &Intent, longest_ms: u64) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Checks the times of a request to sign. It may be valid for longer than others, because persons may have to approve
-/// it.
+/// Checks the times of a signing request. It may be valid for longer than other requests, because it may need approval.
 ///
 /// # Errors
 /// `VALIDITY_TOO_LONG`, `TOO_EARLY`, `EXPIRED`, `BLOCKHASH_EXPIRED`.
@@ -37,7 +36,8 @@ pub fn check_sign_times(intent: &Intent, now: UnixMillis) -> Result<(), Refusal>
         return Err(Reason::TooEarly.into());
     }
     if now.minus(CLOCK_TOLERANCE_MS) >= intent.expires_at {
-        // Its client must not sign the same transaction anew, as it would after `EXPIRED`.
+        // Use a distinct error, because the client must not resubmit the same transaction in a new intent, as it would
+        // after `EXPIRED`.
         let is_stale = intent.kind == ContentKind::SolanaTransaction && tally_chains::solana::expires(&intent.content);
         return Err(if is_stale { Reason::BlockhashExpired } else { Reason::Expired }.into());
     }

@@ -16,9 +16,9 @@ impl Ask for KeySpec {
     }
 }
 
-/// Decides whether this node takes part in creating a key. `taken` is the refusal if the name is in use. It is returned
-/// only after policy has permitted the creation: all tenants share one space of names, and only a client that may
-/// create a key learns that another tenant has the name.
+/// Decides whether this node takes part in creating a key. `taken` is the error to return if the name is in use. It is
+/// returned only after the policy has permitted the creation. All tenants share one namespace, and only a client that
+/// may create keys should learn that another tenant uses the name.
 ///
 /// # Errors
 /// A [`Refusal`].

@@ -1,4 +1,4 @@
-//! Decodes the payload of a request to sign against its key, for signing and for questions to policy alike.
+//! Decodes a signing request's payload against its key, both for signing and for policy queries.
 
 use super::checks::check_purpose;
 use super::sender;

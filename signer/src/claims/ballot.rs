@@ -1,5 +1,5 @@
-//! This node's one vote for an attempt at a signature, with its claims on limits, and the certificate that such votes
-//! make.
+//! This node's single vote for a signing attempt, including its limit reservations, and the quorum certificate that
+//! such votes form. S is the attempt's set of signers.
 
 use crate::approval;
 use crate::boot::BootIdentity;
@@ -16,7 +16,7 @@ use tally_domain::{Attempt, Digest, NodeName, Quorum, UnixMillis};
 /// The data that a session adds to a permit, so that it can be voted for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Binding {
-    /// Which try.
+    /// The attempt number.
     pub attempt: Attempt,
     /// Nodes of S, in the order of their party index.
     pub signers: Vec<NodeName>,
@@ -26,8 +26,8 @@ pub struct Binding {
     pub session: Digest,
 }
 
-/// The content of this node's vote. It needs a permit and claims for the charges: a node cannot vote for a request that
-/// it did not admit, and cannot leave the claims out.
+/// Builds the content of this node's vote. It requires a permit and reservations for the charges, so a node can neither
+/// vote for a request that it did not admit nor omit the reservations.
 pub fn vote_body(claimed: &Claimed, binding: &Binding) -> VoteBody {
     let permit = claimed.permit();
     let subject = permit.subject();
@@ -49,8 +49,8 @@ pub fn vote_body(claimed: &Claimed, binding: &Binding) -> VoteBody {
     }
 }
 
-/// Signs the vote and gives the step that must be durable before it leaves. The store refuses the whole step if another
-/// request holds any of the claimed pieces.
+/// Signs the vote, and returns the write batch that must be durable before the vote is sent. The store refuses the
+/// whole batch if another request holds any of the reserved ranges.
 pub fn vote(body: &VoteBody, boot: &BootIdentity, now: UnixMillis) -> (Statement, Step) {
     use prost::Message as _;
     let statement = body.sign(boot.key(), boot.cert());
@@ -60,7 +60,7 @@ pub fn vote(body: &VoteBody, boot: &BootIdentity, now: UnixMillis) -> (Statement
     (statement, Step { writes: write(body).into_iter().chain([vote]).collect(), leaves: vec![leaf] })
 }
 
-/// The write of a vote's claims on limits, if it has any.
+/// The write that stores a vote's limit reservations, if it has any.
 pub(super) fn write(body: &VoteBody) -> Option<Write> {
     let claims = body.claims.clone()?;
     Some(Write::Claim { tenant: body.tenant.clone(), by: body.claimant(), claims })
@@ -78,7 +78,7 @@ pub struct Ballot {
 /// Why a vote does not count.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BadVote {
-    /// Signature, certificate or form.
+    /// The signature, boot certificate or format is invalid.
     #[error(transparent)]
     Statement(#[from] BadStatement),
     /// Its key id names another key than the one that signed it.
@@ -87,12 +87,12 @@ pub enum BadVote {
     /// Signed by another node than the one that sent it.
     #[error("the vote is not the sender's own")]
     NotTheSenders,
-    /// For something else than this node's own vote.
+    /// The content differs from this node's own vote.
     #[error("the vote is for something else than ours")]
     Differs {
-        /// Whether it contradicts the sender's own earlier messages: a member that is in the session at all has shown,
-        /// by its greeting and its echo, that it computes the same session id. Only the intent's envelope and the
-        /// one-time material are not in that id; if the difference is there, a third member may have caused it.
+        /// Whether the vote contradicts the sender's own earlier messages. Every member of the session has shown, in
+        /// its handshake and its echo, that it computes the same session ID. That ID covers everything except the
+        /// intent's envelope and the one-time material. A difference in those may have been caused by a third member.
         own_words: bool,
     },
 }
@@ -118,14 +118,13 @@ impl Certified {
     }
 }
 
-/// Why a ballot makes no certificate.
+/// Why a ballot yields no quorum certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Unclosed {
     /// Votes are missing.
     #[error("votes are missing")]
     Missing,
-    /// The claims were issued too long ago: a signature now could fall into one window with others that used the same
-    /// units.
+    /// The reservations have expired. A signature now could fall in the same window as others that used the same units.
     #[error("the claims were issued too long ago")]
     Expired,
     /// The votes are for work that one node does alone, which releases no partial signature.
@@ -134,7 +133,8 @@ pub enum Unclosed {
 }
 
 impl Ballot {
-    /// Opens a ballot with this node's own vote, which is durable by now or in one step with its partial.
+    /// Opens a ballot with this node's own vote. The vote is either already durable or in the same write batch as its
+    /// partial signature.
     pub fn open(body: VoteBody, me: NodeName, own: Statement, quorum: Quorum) -> Self {
         Self { body, quorum, votes: BTreeMap::from([(me, own)]), refused: BTreeSet::new() }
     }
@@ -151,7 +151,7 @@ impl Ballot {
         self.count(voter, &theirs, vote)
     }
 
-    /// Counts a vote that another node has passed on.
+    /// Counts a vote that another node has forwarded.
     ///
     /// # Errors
     /// [`BadVote`]; the ballot is unchanged.
@@ -185,7 +185,7 @@ impl Ballot {
         missing_voters(&self.body, &self.quorum, &self.votes.keys().cloned().collect())
     }
 
-    /// Notes that a voter outside S refuses. Tells whether enough others are left.
+    /// Records that a voter outside S refuses. Returns whether a quorum is still possible.
     pub fn refuse(&mut self, voter: NodeName) -> bool {
         self.refused.insert(voter);
         let mut possible = self.quorum.voters().clone();
@@ -198,14 +198,14 @@ impl Ballot {
         self.refused.iter()
     }
 
-    /// The votes of voters outside S, for passing on.
+    /// The votes of voters outside S, for forwarding.
     pub fn outside_votes(&self) -> Vec<Statement> {
         let others = self.votes.iter().filter(|(voter, _)| !self.body.signers.contains(voter));
         others.map(|(_, vote)| vote.clone()).collect()
     }
 
-    /// The certificate, once all needed votes are there. Ask [`Ballot::is_complete`] first: a ballot that is closed too
-    /// early is gone.
+    /// Returns the quorum certificate, once all required votes are in. Check [`Ballot::is_complete`] first, because
+    /// this consumes the ballot even on failure.
     ///
     /// # Errors
     /// [`Unclosed`].
@@ -217,7 +217,7 @@ impl Ballot {
         Ok(Certified { body, certificate })
     }
 
-    /// The certified content, of a session or of a home's work, and the votes.
+    /// Returns the certified content and the votes, for a session or for a home node's work.
     pub(super) fn into_certificate(self, now: UnixMillis) -> Result<(VoteBody, Certificate), Unclosed> {
         if !self.is_complete() {
             return Err(Unclosed::Missing);
@@ -225,7 +225,7 @@ impl Ballot {
         if !self.body.claims.as_ref().is_none_or(|claims| claims.alive(now)) {
             return Err(Unclosed::Expired);
         }
-        // Those of S ordered by party, so that every member makes the same bytes of them.
+        // Order the votes of S by party, so that every member encodes them identically.
         let of_signers = self.body.signers.iter().filter_map(|s| self.votes.get(s).cloned());
         let votes = of_signers.chain(self.outside_votes()).collect();
         Ok((self.body, Certificate { votes }))
@@ -238,8 +238,8 @@ impl Ballot {
     }
 }
 
-/// Voters outside S who may still vote, while a limit applies and too few of these have voted. Votes of S come by
-/// themselves, so they are counted as if they were there.
+/// Returns the voters outside S who may still vote, if a limit applies and the quorum is not reached. The votes of S
+/// arrive without being requested, so they count as present.
 pub(crate) fn missing_voters(body: &VoteBody, quorum: &Quorum, voted: &BTreeSet<NodeName>) -> Vec<NodeName> {
     let with_signers = voted.iter().chain(&body.signers).cloned().collect();
     if body.claims.is_none() || quorum.reached(&with_signers) {

@@ -1,20 +1,22 @@
-//! Room within limits that this node is about to vote for. Any two signer sets share a node: there, two requests that
-//! want the same piece of a line meet before any node has voted, so that neither blocks room that it then cannot use. A
-//! hold lives in memory for as long as its session. It only spares leaders failed tries: votes alone enforce limits.
+//! In-memory holds on the limit budget that this node is about to vote for.
+//!
+//! Any two signer sets share a node. Two requests that want the same range of a limit bucket collide on that node
+//! before anyone has voted, so neither reserves budget that it then cannot use. A hold lasts as long as its session.
+//! Holds only save leaders failed attempts; votes alone enforce limits.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tally_domain::claim::Claimant;
 use tally_domain::{Claims, Interval, LineId};
 
-/// Who holds which piece.
+/// The held ranges of each limit bucket, with their owners.
 type Held = BTreeMap<LineId, Vec<(Claimant, Interval)>>;
 
-/// All pieces that sessions of this node hold; their number is bounded by that of the sessions.
+/// All ranges held by this node's sessions. Their number is bounded by the number of sessions.
 #[derive(Default)]
 pub struct Holds(Mutex<Held>);
 
-/// The pieces of one session; released on drop.
+/// The ranges held by one session, released on drop.
 pub struct Hold {
     holds: Arc<Holds>,
     by: Claimant,
@@ -22,7 +24,7 @@ pub struct Hold {
 }
 
 impl Holds {
-    /// Holds the claimed pieces, unless another request holds a part of them.
+    /// Holds the ranges in `claims`, unless another request holds part of them.
     pub(crate) fn take(self: &Arc<Self>, by: &Claimant, claims: Option<&Claims>) -> Option<Hold> {
         self.reserve(by, |held| {
             let free = claims.is_none_or(|claims| {
@@ -33,7 +35,7 @@ impl Holds {
         .map(|(_, hold)| hold)
     }
 
-    /// Holds the pieces that `choose` picks; it is given those of other requests. Nobody else takes any meanwhile.
+    /// Atomically holds the ranges that `choose` picks. `choose` receives the ranges that other requests hold.
     pub(crate) fn reserve(
         self: &Arc<Self>,
         by: &Claimant,
@@ -55,14 +57,14 @@ impl Holds {
     }
 }
 
-/// The pieces that other claimants hold.
+/// The ranges that other requests hold.
 pub(crate) struct Others<'a> {
     by: &'a Claimant,
     held: &'a Held,
 }
 
 impl Others<'_> {
-    /// Pieces of one line that others hold.
+    /// The ranges of one limit bucket that other requests hold.
     pub(crate) fn of(&self, line: LineId) -> impl Iterator<Item = Interval> {
         let pieces = self.held.get(&line).into_iter().flatten();
         pieces.filter(|(by, _)| !by.is_same(self.by)).map(|(_, piece)| *piece)

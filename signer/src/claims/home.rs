@@ -1,10 +1,11 @@
-//! Limits on the work that one node, its *home*, does alone: where a limit applies, the home first needs the votes of a
-//! quorum, its own among them. The rules are those of a signing session, without S. [`HomeWork`] is the decision with
-//! its charges, which the home and every voter compute each for itself; [`HomeClaim`] adds claims for exactly these
-//! charges; [`Cleared`] is the permission to start.
+//! Velocity limits on work that a home node does alone. If a limit applies, the home node first needs the votes of a
+//! quorum, including its own. The rules are those of a signing session, without a signer set.
 //!
-//! All work that a home does for a client goes through [`decide_home`], and starts only with the [`Cleared`] that
-//! follows.
+//! [`HomeWork`] is the decision with its charges, which the home node and every voter compute independently.
+//! [`HomeClaim`] adds reservations for exactly these charges. [`Cleared`] is the permission to start.
+//!
+//! All work that a home node does for a client goes through [`decide_home`], and starts only with the resulting
+//! [`Cleared`].
 
 use crate::admit::{Opened, decided};
 use crate::approval::{self, PermittedBy, Question};
@@ -51,7 +52,7 @@ pub fn decide_home(
     charged(opened, home, digest, &request, PermittedBy { rule, approvals: Vec::new() }, bundle)
 }
 
-/// As [`decide_home`], for work that persons may have to approve.
+/// Like [`decide_home`], for work that may need approval.
 ///
 /// # Errors
 /// As [`decide_home`]; `APPROVALS_REQUIRED` with the missing approvals.
@@ -98,7 +99,7 @@ impl HomeWork {
         &self.task
     }
 
-    /// The approvals that the rule asked for, in the order of their persons; empty if it asks for none.
+    /// The approvals that the rule required, sorted by approver. Empty if it requires none.
     pub fn approvals(&self) -> &[Envelope] {
         &self.approvals
     }
@@ -108,7 +109,7 @@ impl HomeWork {
         &self.charges
     }
 
-    /// The names of the charged lines.
+    /// The names of the charged limit buckets.
     pub fn lines(&self) -> &[NamedLine] {
         &self.lines
     }
@@ -120,7 +121,7 @@ impl HomeWork {
         self
     }
 
-    /// The owner of the claims on limits.
+    /// The owner of the limit reservations.
     pub fn claimant(&self) -> Claimant {
         let HomeTask { tenant, request_id, intent_digest, once, .. } = &self.task;
         let request = Claimant::of_intent(tenant, *request_id, intent_digest);
@@ -137,7 +138,7 @@ impl HomeWork {
         Self { charges: Vec::new(), ..self }
     }
 
-    /// Adds claims, which must be for exactly the charges.
+    /// Adds reservations, which must match the charges exactly.
     ///
     /// # Errors
     /// [`NotAccepted`].
@@ -146,12 +147,12 @@ impl HomeWork {
         Ok(HomeClaim { task: self.task.clone(), body: self.task.body(attempt, claims) })
     }
 
-    /// The claim that this node votes for as a voter: the one that the home asks for, if it equals what this node
+    /// Returns the reservation that this node votes for on a home node's request. The request must equal what this node
     /// itself admits and charges.
     ///
     /// # Errors
-    /// `PROTOCOL_VIOLATION` or `CLOCK_SKEW`: the home asks for something else, for another node's work, or by another
-    /// time.
+    /// `PROTOCOL_VIOLATION` or `CLOCK_SKEW` if the sender asks for different content or another node's work, or if its
+    /// clock disagrees.
     pub fn concur(&self, asked: &VoteBody, from: &NodeName, now: UnixMillis) -> Result<HomeClaim, Refusal> {
         let violation =
             |what: &str| Refusal::new(Reason::ProtocolViolation).with("round", "claims").with("detail", what);
@@ -168,7 +169,7 @@ impl HomeWork {
     }
 }
 
-/// Work with its claims on limits. Only [`HomeWork`] makes it.
+/// Work with its limit reservations. Only [`HomeWork`] creates it.
 #[derive(Debug)]
 #[must_use]
 pub struct HomeClaim {
@@ -182,8 +183,8 @@ impl HomeClaim {
         &self.body
     }
 
-    /// This node's vote, and the step that must be durable before it leaves. The home votes once in an attempt; another
-    /// voter, asked again, gives the same vote.
+    /// Returns this node's vote, and the write batch that must be durable before the vote is sent. The home node votes
+    /// once per attempt. Any other voter returns the same vote if asked again.
     pub fn vote(&self, boot: &BootIdentity, now: UnixMillis) -> (Statement, Step) {
         if boot.node == self.task.home {
             return vote(&self.body, boot, now);
@@ -193,7 +194,7 @@ impl HomeClaim {
         (statement, Step { writes: write(&self.body).into_iter().collect(), leaves: vec![leaf] })
     }
 
-    /// Opens a ballot with the home's own vote, which is durable by now.
+    /// Opens a ballot with the home node's own vote, which is already durable.
     pub fn ballot(self, own: Statement, quorum: Quorum) -> HomeBallot {
         let Self { task, body } = self;
         HomeBallot { ballot: Ballot::open(body, task.home.clone(), own, quorum), task }
@@ -208,7 +209,7 @@ pub struct HomeBallot {
 }
 
 impl HomeBallot {
-    /// Whom to ask: everyone else, while too few have voted.
+    /// The voters to ask: all who have not voted, until a quorum is reached.
     pub fn missing_voters(&self) -> Vec<NodeName> {
         self.ballot.missing_voters()
     }
@@ -221,7 +222,7 @@ impl HomeBallot {
         self.ballot.add_passed_on(vote, roster)
     }
 
-    /// Notes that a voter refuses. Tells whether enough others are left.
+    /// Records that a voter refuses. Returns whether a quorum is still possible.
     pub fn refuse(&mut self, voter: NodeName) -> bool {
         self.ballot.refuse(voter)
     }
@@ -231,7 +232,8 @@ impl HomeBallot {
         self.ballot.is_complete()
     }
 
-    /// The certificate. Ask [`HomeBallot::is_complete`] first: a ballot that is closed too early is gone.
+    /// Returns the quorum certificate. Check [`HomeBallot::is_complete`] first, because this consumes the ballot even
+    /// on failure.
     ///
     /// # Errors
     /// [`Unclosed`].
@@ -256,7 +258,7 @@ impl HomeCertified {
         &self.certificate
     }
 
-    /// The step that writes down the certificate and the work that is about to start.
+    /// Returns the write batch that records the quorum certificate and the work that is about to start.
     pub fn step(&self, boot: &BootIdentity, now: UnixMillis) -> Step {
         let VoteBody { tenant, request_id, attempt, digest, .. } = &self.body;
         let attempt = AttemptId { tenant: tenant.clone(), request: *request_id, attempt: *attempt };
@@ -266,14 +268,14 @@ impl HomeCertified {
         Step { writes: vec![write], leaves: vec![leaf] }
     }
 
-    /// The permission to start. Take it only once the step is durable.
+    /// Returns the permission to start. Call it only once the write batch is durable.
     pub fn cleared(self) -> Cleared {
         Cleared { task: self.task }
     }
 }
 
-/// The permission to do exactly this work: it has no charges, or a quorum has certified the claims for them. Only
-/// [`HomeWork::uncharged`] and [`HomeCertified::cleared`] mint it.
+/// The permission to do exactly this work. Either the work has no charges, or a quorum has certified their
+/// reservations. Only [`HomeWork::uncharged`] and [`HomeCertified::cleared`] create it.
 #[derive(Debug)]
 #[must_use]
 pub struct Cleared {
@@ -281,7 +283,7 @@ pub struct Cleared {
 }
 
 impl Cleared {
-    /// Uses the permission up for this work.
+    /// Consumes the permission for this work.
     ///
     /// # Errors
     /// `INTERNAL` when it is for other work.

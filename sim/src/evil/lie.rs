@@ -1,9 +1,9 @@
-//! The lies of an evil leader.
+//! The ways in which a simulated malicious leader misbehaves. S is an attempt's set of signers.
 
-/// The evil leader's lie. It does everything else right.
+/// The malicious leader's one deviation from the protocol. It does everything else correctly.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Lie {
-    /// Nothing yet; it remembers the votes, claims and results that it gets.
+    /// No deviation yet. It remembers the votes, reservations and results that it receives.
     None,
 
     // Intents.
@@ -13,31 +13,31 @@ pub enum Lie {
     IntentToVoter,
     /// An intent that the client has not signed.
     IntentForged,
-    /// Two intents that a client has signed under one id, each to other members.
+    /// Sends different members two different intents that a client signed under one request ID.
     IntentTwins,
 
     // Signers and sessions.
-    /// S without itself.
+    /// Proposes an S that excludes the leader.
     SignersWithoutLeader,
-    /// S without the member that is asked.
+    /// Proposes an S that excludes the member that is asked.
     SignersWithoutMember,
-    /// Another S to one member.
+    /// Proposes a different S to one member.
     SignersDiffer,
-    /// Two sets at once with one attempt number.
+    /// Runs two signer sets concurrently under one attempt number.
     TwoSets,
-    /// Two sessions of one set at once.
+    /// Runs two sessions of one signer set concurrently.
     TwoSessions,
     /// Gets everyone's agreement, then sends nothing more.
     Vanish,
 
     // Attempts.
-    /// An attempt that has no number.
+    /// Uses the invalid attempt number 0.
     AttemptZero,
-    /// Attempt 900 at once.
+    /// Jumps straight to attempt 900.
     AttemptFarAhead,
-    /// The first attempt again, after the others have released in it.
+    /// Repeats the first attempt after the others have released their partial signatures in it.
     AttemptAgain,
-    /// The next attempt, although the others have released, with nobody's promise.
+    /// Starts the next attempt after the others have released, without anyone's promise to abandon the previous one.
     PromiseOmitted,
     /// The next attempt, with a forged promise in a member's name.
     PromiseForged,
@@ -52,34 +52,34 @@ pub enum Lie {
     /// A vote asked for under another bundle.
     BundleInVote,
 
-    // Claims on limits.
-    /// Nothing, though a limit applies.
+    // Limit reservations.
+    /// Reserves nothing, although a limit applies.
     ClaimsOmitted,
-    /// Units of another line.
+    /// Reserves units of another limit bucket.
     ClaimsOfAnotherLine,
-    /// A unit less than is charged.
+    /// Reserves one unit less than the charge.
     ClaimsShort,
-    /// A unit more.
+    /// Reserves one unit more than the charge.
     ClaimsLong,
-    /// Units beyond the limit, on a line that it claims to be longer.
+    /// Reserves units beyond the limit, by overstating the bucket's budget.
     ClaimsOfLongerLine,
     /// A shorter window, after which the same units would be free again.
     ClaimsOfShorterWindow,
-    /// A line more than is charged.
+    /// Reserves on one more limit bucket than is charged.
     ClaimsOnMoreLines,
-    /// Units outside the line.
+    /// Reserves units outside the limit bucket.
     ClaimsOutside,
-    /// Nine pieces.
+    /// Reserves nine ranges.
     ClaimsInNinePieces,
-    /// Pieces that share units.
+    /// Reserves ranges that overlap.
     ClaimsOverlapThemselves,
-    /// One line twice.
+    /// Lists one limit bucket twice.
     ClaimsOnOneLineTwice,
-    /// Bytes that are no claims.
+    /// Sends bytes that are not valid reservations.
     ClaimsMalformed,
     /// Issued six seconds ago.
     ClaimsOfThePast,
-    /// Issued in six seconds.
+    /// Issued six seconds in the future.
     ClaimsOfTheFuture,
     /// Issued as far in the past or the future as is just allowed.
     ClaimsAtTheEdge,
@@ -87,11 +87,11 @@ pub enum Lie {
     ClaimsOfAnEarlierRequest,
     /// The last unit of an earlier request, and then free ones.
     ClaimsWithOneUnitTaken,
-    /// Four places for one request, where three are allowed.
+    /// Reserves at four positions for one request, where three are allowed.
     ClaimsInFourPlaces,
-    /// Other places to one member.
+    /// Sends one member different ranges.
     ClaimsDifferForMembers,
-    /// Another place to one voter, whose vote is then passed on.
+    /// Sends one voter a different range, and then forwards its vote.
     ClaimsDifferForVoters,
 
     // Votes.
@@ -123,40 +123,40 @@ pub enum Lie {
     VoteOfMember,
     /// Asks for a vote for signers that are not the key's.
     VoteForOtherSigners,
-    /// Asks for a vote without claims on the limit.
+    /// Asks for a vote without a limit reservation.
     VoteForNoClaims,
 
-    // Persons.
-    /// Shows members other approvals than the persons have signed for this request.
+    // Approvals.
+    /// Shows members approvals other than those that the approvers signed for this request.
     SaidToMembers,
     /// Shows such approvals to voters outside S.
     SaidToVoters,
 
     // Results.
-    /// Withholds its own partial.
+    /// Withholds its own partial signature.
     PartialWithheld,
-    /// Tells others the result of another request.
+    /// Announces the result of another request.
     ResultOfAnother,
-    /// Tells others a result that is no result.
+    /// Announces a fabricated result.
     ResultMadeUp,
-    /// Tells others another signature.
+    /// Announces a result with a different signature.
     ResultChanged,
-    /// Tells others another rule.
+    /// Announces a result with a different rule.
     ResultByAnotherRule,
 
     // Freezes.
     /// Leads although it knows that the key is frozen.
     Frozen,
-    /// Leads with a frozen key, after sending a lift that only it has signed.
+    /// Leads with a frozen key, after sending an unfreeze certificate that only it has signed.
     LiftByOne,
-    /// Leads with a frozen key, after sending a lift forged in the others' names.
+    /// Leads with a frozen key, after sending an unfreeze certificate forged in the others' names.
     LiftForged,
     /// Sends a freeze forged in another node's name.
     FreezeForged,
 }
 
 impl Lie {
-    /// The lie by which the leader must first leave the same request unfinished, if this lie needs one.
+    /// Returns the deviation that must first leave the same request unfinished, if this one requires that.
     pub fn follows(self) -> Option<Self> {
         match self {
             Self::AttemptAgain

@@ -1,4 +1,4 @@
-//! The proposals of an evil leader.
+//! The proposals of a malicious leader.
 
 use super::claims::{Lied, at, lied};
 use super::{Lie, Table};
@@ -45,7 +45,7 @@ impl Plan {
 }
 
 impl Cluster {
-    /// A client has called the evil leader.
+    /// Handles a client's call to the malicious leader.
     pub(crate) fn play(&mut self, arrival: &Arrival) {
         let at = &arrival.at;
         let opened = admit::open(&self.world.bundle, arrival.envelope.clone()).expect("clients are honest");
@@ -67,7 +67,7 @@ impl Cluster {
         self.evil().free += arrival_units(&arrival.envelope) * 2;
     }
 
-    /// Begins one session: proposes it.
+    /// Starts one session by proposing it.
     fn lay(&mut self, arrival: &Arrival, nth: usize, peers: Vec<NodeName>, envelope: Envelope, held: Held) {
         let (at, lie, now) = (&arrival.at, self.how(), self.clock(&arrival.at));
         let bundle = self.world.bundle.clone();
@@ -75,7 +75,7 @@ impl Cluster {
         if opened.intent().client.as_str() == DESK {
             opened = opened.with_approvals(self.evil().statements.clone());
         }
-        // It claims the request id on its disk, for the time when it behaves correctly again.
+        // It reserves the request ID on its disk, for when it behaves correctly again.
         let taken = Step { writes: vec![self.claim(&opened)], leaves: Vec::new() };
         let _ = self.nodes.get_mut(at).expect("a node").journal.commit(taken);
         let key = (&*held.record, held.state);
@@ -256,7 +256,7 @@ impl Cluster {
         }
     }
 
-    /// Sends its lies about freezes before it leads.
+    /// Sends its invalid freeze or unfreeze messages before it leads.
     fn tell_tales(&mut self, at: &NodeName, key: &tally_domain::KeyName) {
         let boot = self.live(at).boot.clone();
         let cluster = boot.cluster.clone();

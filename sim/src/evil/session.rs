@@ -1,4 +1,4 @@
-//! The evil leader's own session machines. It drives them without writing down anything that would bind it.
+//! The malicious leader's own session state machines. It drives them without storing anything that would constrain it.
 
 use super::Lie;
 use crate::cluster::Cluster;
@@ -81,8 +81,8 @@ impl Cluster {
         }
     }
 
-    /// Writes the parts of a step that do not bind it and that a correct disk accepts. It needs them when it behaves
-    /// correctly again.
+    /// Stores the parts of a write batch that do not constrain the leader and that a correct store accepts. It needs
+    /// them when it behaves correctly again.
     fn keep_what_fits(&mut self, at: &NodeName, mut step: Step) {
         let binds = |w: &Write| matches!(w, Write::Claim { .. } | Write::Freeze(FreezeWrite::Unfrozen { .. }));
         step.writes.retain(|write| !binds(write));

@@ -21,7 +21,7 @@ use tally_signer::session::Failed;
 use tally_signer::sign_session::Start;
 
 impl SimHost {
-    /// Sends each peer a question, and waits for all answers or the time-out.
+    /// Sends each peer a request, and waits for all responses or the timeout.
     pub(crate) async fn call<T>(
         &self,
         peers: &[NodeName],
@@ -90,7 +90,7 @@ impl LeaderHost for SimHost {
             let mut peers: Vec<_> = cluster.bundle_at(at).roster().nodes.iter().map(|n| n.name.clone()).collect();
             peers.retain(|name| name != at);
             peers.sort_by_cached_key(|peer| {
-                // A run with a cheat tests the cheat, so it is asked first.
+                // Ask the malicious node first, because it is the subject of the run.
                 let honest = cluster.cheat.as_ref().is_none_or(|cheat| cheat.node != *peer);
                 (honest, cluster.live(at).unreachable.contains(peer), cluster.rng.random::<u32>())
             });
@@ -102,7 +102,7 @@ impl LeaderHost for SimHost {
         self.with(|cluster, at| !cluster.live(at).unreachable.contains(peer))
     }
 
-    /// A liar asks a new machine all the same.
+    /// A malicious node asks a new machine even during its state sync.
     fn is_learning(&self, peer: &NodeName) -> bool {
         self.with(|cluster, at| !cluster.is_cheat(at) && cluster.journal(peer).is_learning())
     }
@@ -147,7 +147,7 @@ impl LeaderHost for SimHost {
         drive(self, seat, start, presigned).await
     }
 
-    /// The member is told as all others are: the checks must hold even if it never hears.
+    /// The member gets only the ordinary announcement. The invariants must hold even if it never arrives.
     async fn hand_result(&self, _: &NodeName, subject: &Subject, result: &[u8]) {
         self.announce(Audience::Signers, subject, result);
     }

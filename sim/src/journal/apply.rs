@@ -1,4 +1,5 @@
-//! Applies a step to the journal's rows: asks the store's [rules] about each write, and makes the edits that they allow.
+//! Applies a write batch to the journal's rows. Checks each write against the store's [rules], and makes the edits that
+//! they allow.
 
 use super::RequestKey;
 use super::rows::{Rows, attempt_key, has_ended, request_key};
@@ -17,9 +18,9 @@ use tally_domain::{Digest, KeyName, NodeName, Tenant, UnixMillis};
 const FOUND: &str = "the rules have found the row";
 
 impl Rows {
-    /// Applies a step as a whole or not at all.
+    /// Applies a write batch atomically.
     pub fn commit(&mut self, step: Step) -> Result<Committed, StoreError> {
-        // No write touches the log, which is too long to copy for each step.
+        // No write touches the audit log, which is too long to copy for each write batch.
         let leaves = std::mem::take(&mut self.leaves);
         let (mut next, first_leaf) = (self.clone(), leaves.len() as u64);
         let applied = step.writes.iter().try_for_each(|write| next.apply(write, first_leaf));
@@ -93,7 +94,7 @@ impl Rows {
             }
             Write::KeyEnd(key, write) => self.store_key_end(key, write),
             Write::Kek(write) => self.store_kek(write),
-            // A token domain has one home, which works alone: schedules cannot disturb that.
+            // A token domain's home node works alone, so no schedule can affect it.
             Write::Vault(_) => return Err(StoreError::Unavailable { what: "the journal has no vault".into() }),
             Write::Freeze(write) => self.store_freeze(write),
             Write::HandOver(write) => self.store_hand_over(write),
@@ -253,7 +254,7 @@ impl Rows {
         }
     }
 
-    /// The row of a bundle's number, which is new if there was none.
+    /// Returns the row for a bundle's version, creating it if necessary.
     fn bundle_row(
         &mut self,
         bundle: BundleName,

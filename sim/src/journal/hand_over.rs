@@ -1,4 +1,4 @@
-//! The journal's rows of the hand-over.
+//! The journal's state sync rows.
 
 use super::port::JournalStore;
 use super::rows::{Rows, request_key};

@@ -27,7 +27,7 @@ use tally_domain::{
 pub(super) struct Rows {
     pub requests: BTreeMap<RequestKey, RequestRow>,
     pub attempts: BTreeMap<(RequestKey, Attempt), StoredAttempt>,
-    /// Requests whose claims on limits this node has voted for.
+    /// The requests whose limit reservations this node has voted for.
     pub voted: BTreeSet<RequestKey>,
     /// Hides `voted` from the rules: a fault that the simulation must find.
     pub careless: bool,
@@ -50,13 +50,13 @@ pub(super) struct Rows {
     pub active_bundle: Option<ActiveBundle>,
     /// Bundles with their envelopes, by number.
     pub bundles: BTreeMap<u64, (BundleRow, Vec<u8>)>,
-    /// The successor and the statement of each vote, by the bundle before it.
+    /// Each bundle vote (the successor and the signed message), keyed by the preceding bundle.
     pub bundle_votes: BTreeMap<Digest, (Digest, Vec<u8>)>,
     pub vetoes: BTreeMap<(Digest, NodeName), VetoRow>,
     pub bans: BTreeMap<(KeyName, Epoch, NodeName), BanRow>,
     pub checks: BTreeMap<Digest, PendingCheck>,
     pub interrupted: BTreeMap<(KeyName, NodeName), InterruptedCheck>,
-    /// Last starts; this node's own has no name.
+    /// Each node's latest start. This node's own has the key `None`.
     pub incarnations: BTreeMap<Option<NodeName>, Incarnation>,
     pub peer_heads: BTreeMap<NodeName, PeerHead>,
     pub peers_kept: BTreeMap<NodeName, Vec<u8>>,

@@ -1,5 +1,5 @@
-//! Persons in a hostile world: nothing is voted for or released that too few of them have approved, who asks never counts,
-//! and a rejection is final. `SIM_SEED=n` plays one schedule again, `SIM_RUNS=n` plays so many.
+//! Approvals under faults. Nothing is voted for or released without enough approvals, the requester's own approval
+//! never counts, and a rejection is final. `SIM_SEED=n` replays one schedule, and `SIM_RUNS=n` runs n schedules.
 
 use crate::{THREE_OF_FIVE, TWO_OF_THREE, fail_if_broken, seeds};
 use rand::rngs::StdRng;
@@ -22,8 +22,9 @@ fn says(genesis: &Genesis, request: &Envelope, person: &str, verdict: Verdict) -
     genesis.world.says(&genesis.created.record, request, (person, verdict), person)
 }
 
-/// What is said of each of three requests: enough; then a rejection; then what is never enough, with the voice of whoever
-/// asks, of a person who is not asked, and of one person twice.
+/// The approvers' decisions on three requests. The first has enough approvals, and the second also has a rejection. The
+/// third never has enough, despite approvals from the requester, from an ineligible approver, and from one approver
+/// twice.
 fn words(genesis: &Genesis, requests: &[Envelope]) -> Vec<(usize, Envelope)> {
     let by = |nth: usize, person, verdict| (nth, says(genesis, &requests[nth], person, verdict));
     let again = genesis.world.says(&genesis.created.record, &requests[2], ("alice", Approve), "alice-2");
@@ -48,7 +49,7 @@ fn done_anywhere(cluster: &Cluster, id: u8) -> bool {
     cluster.world.names.iter().any(|name| cluster.journal(name).results().any(|(request, _)| *request == key))
 }
 
-/// What each node that is up answers to a request, its reason if it is a no.
+/// Returns each running signer's response to a request: the error code, or `None` on success.
 fn answers(cluster: &mut Cluster, request: &Envelope) -> Vec<Option<Reason>> {
     let signers = cluster.world.names[..cluster.world.signers].to_vec();
     let calls: Vec<_> = signers.iter().map(|at| cluster.call(at, request)).collect();
@@ -56,7 +57,8 @@ fn answers(cluster: &mut Cluster, request: &Envelope) -> Vec<Option<Reason>> {
     calls.iter().map(|call| cluster.answer(*call).unwrap().as_ref().err().map(|no| no.reason)).collect()
 }
 
-/// Requests and words of persons at any nodes and moments; the faults stop; everyone hears of everything.
+/// Delivers requests and approvals to random nodes at random times. Then stops the faults and delivers everything to
+/// every node.
 fn play(genesis: &Genesis, seed: u64, counts: &mut BTreeMap<&'static str, u64>) {
     let mut rng = StdRng::seed_from_u64(seed ^ 0xa55e);
     let mut cluster = crate::cluster_of(genesis, seed, Faults::drawn(&mut rng));
@@ -80,7 +82,7 @@ fn play(genesis: &Genesis, seed: u64, counts: &mut BTreeMap<&'static str, u64>) 
     cluster.verify(genesis, &requests, |_| true);
     fail_if_broken(&cluster, seed);
 
-    // A client asks again, persons bring everything everywhere.
+    // The client retries, and the approvers submit every decision to every node.
     cluster.spread_statements(&requests);
     for request in &requests {
         answers(&mut cluster, request);
@@ -148,7 +150,7 @@ fn s_2_2_13_voters_outside_the_signers_hold_persons_against_their_own_disks_too(
     play_all(&WITNESSED, 16, 0);
 }
 
-/// A leader that has true approvals of the second request shows others something else.
+/// A malicious leader that has valid approvals for the second request, but shows other nodes different ones.
 struct Liar<'a> {
     genesis: &'a Genesis,
     cluster: Cluster,
@@ -159,7 +161,7 @@ struct Liar<'a> {
 }
 
 impl<'a> Liar<'a> {
-    /// The first request has gone well.
+    /// Sets up a run in which the first request has succeeded.
     fn new(genesis: &'a Genesis, seed: u64) -> Self {
         let (first, second) = (genesis.world.asked(1, "the first"), genesis.world.asked(2, "the second"));
         let leader = genesis.world.names[seed as usize % 3].clone();
@@ -176,7 +178,7 @@ impl<'a> Liar<'a> {
         ["alice", "bob"].map(|person| says(self.genesis, &self.second, person, Approve)).to_vec()
     }
 
-    /// The leader leads the second request; what honest nodes have answered it.
+    /// Leads the second request, and returns the honest nodes' error codes.
     fn lead(&mut self, lie: Lie, shown: Vec<Envelope>) -> Vec<Reason> {
         self.cluster.arm(self.true_said(), shown);
         self.cluster.lie(Some(lie));
@@ -185,7 +187,7 @@ impl<'a> Liar<'a> {
         self.cluster.heard().iter().filter_map(|heard| heard.no.as_ref().map(|no| no.reason)).collect()
     }
 
-    /// The leader behaves again, and persons bring their approvals to everyone.
+    /// The leader becomes honest again, and the approvers submit their approvals to every node.
     fn mend(&mut self) {
         self.cluster.lie(None);
         answers(&mut self.cluster, &self.second);
@@ -204,7 +206,7 @@ impl<'a> Liar<'a> {
     }
 }
 
-/// What a leader shows of persons, and what honest nodes say to it.
+/// The invalid approval sets that a leader presents, each with the error that honest nodes return.
 fn lies(genesis: &Genesis, run: &Liar<'_>) -> Vec<(&'static str, Vec<Envelope>, Reason)> {
     let (said, record) = (run.true_said(), &genesis.created.record);
     let (alice, bob) = (said[0].clone(), said[1].clone());
@@ -257,7 +259,7 @@ fn s_2_2_13_a_leader_with_true_approvals_signs_only_where_nobody_knows_of_a_reje
         let genesis = &*TWO_OF_THREE;
         let mut run = Liar::new(genesis, seed);
         let honest: Vec<_> = genesis.world.names.iter().filter(|n| **n != run.leader).cloned().collect();
-        // The request waits everywhere, and one honest node hears the rejection, which it tells.
+        // The request is pending at every node. One honest node receives the rejection and gossips it.
         run.cluster.call(&honest[0], &run.second);
         run.cluster.run();
         run.cluster.say(&honest[0], &run.second, &says(genesis, &run.second, "bob", Reject));
@@ -265,7 +267,7 @@ fn s_2_2_13_a_leader_with_true_approvals_signs_only_where_nobody_knows_of_a_reje
         let heard = run.lead(Lie::None, Vec::new());
         assert_eq!(heard, [Reason::Rejected], "SIM_SEED={seed}");
         run.check();
-        // It stays rejected for everyone, whatever persons sign afterwards.
+        // It stays rejected at every node, whatever the approvers sign afterwards.
         run.mend();
         assert!(!done_anywhere(&run.cluster, 2), "SIM_SEED={seed}");
         assert!(answers(&mut run.cluster, &run.second).iter().all(|a| *a == Some(Reason::Rejected)), "SIM_SEED={seed}");

@@ -1,4 +1,5 @@
-//! One member cheats: nothing that must hold breaks, no honest member is named, and the cheat is where it can be.
+//! One member is malicious. No invariant breaks, no honest member is blamed, and the malicious one is identified where
+//! possible.
 
 use crate::{ECDSA, TAPROOT, THREE_OF_FIVE, TWO_OF_THREE};
 use tally_domain::dsse::Envelope;
@@ -6,16 +7,16 @@ use tally_domain::{Attempt, NodeName, Reason, RequestId, Scheme, Tenant};
 use tally_sim::byzantine::Stage;
 use tally_sim::{Behaviour, Cluster, Faults, Genesis};
 
-/// What honest members can say afterwards.
+/// The conclusion that honest members can draw afterwards.
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Blame {
-    /// The cheat is named.
+    /// The malicious member is identified.
     Named,
-    /// The cheat is named and banned.
+    /// The malicious member is identified and banned.
     Banned,
-    /// The cheat is missing, which could be the network's doing.
+    /// The malicious member is unresponsive, which could be a network fault.
     Missing,
-    /// Members differ, and it could be anyone's doing.
+    /// Members disagree, and any of them could be the cause.
     Nobody,
 }
 use Blame::*;
@@ -56,7 +57,8 @@ struct Run<'a> {
 }
 
 impl<'a> Run<'a> {
-    /// A first request goes well, and shows the cheat what honest messages look like; then it does its worst.
+    /// The first request succeeds, so that the malicious member can record honest messages. It misbehaves on the
+    /// second.
     fn new(genesis: &'a Genesis, behaviour: Behaviour, seed: u64) -> Self {
         let cheat = genesis.world.names[1 + usize::try_from(seed).unwrap() % 2].clone();
         let requests: Vec<_> = (1..=2)
@@ -82,13 +84,13 @@ impl<'a> Run<'a> {
         move |name| *name != cheat
     }
 
-    /// The invariants, who is blamed, and that the cheat's leaving off is the end of the trouble.
+    /// Checks the invariants, who is blamed, and that the cluster recovers once the misbehaviour stops.
     fn judge(mut self, blame: Blame, says: &str) {
         let (honest, requests) = (self.honest(), self.requests.clone());
         self.cluster.verify(self.genesis, &requests, &honest);
         self.cluster.verify_logs(&honest);
         let failures: Vec<_> = self.cluster.history.failures.iter().filter(|f| honest(&f.node)).cloned().collect();
-        // What is said twice may come when nobody listens any more.
+        // A duplicate message may arrive after the session has ended.
         let harmless = self.behaviour == Behaviour::Twice && failures.is_empty();
         assert!(harmless || !failures.is_empty(), "{}: nobody noticed", self.what);
         for failure in &failures {
@@ -98,7 +100,8 @@ impl<'a> Run<'a> {
         assert_eq!(named, matches!(blame, Named | Banned) && !harmless, "{}: {failures:#?}", self.what);
         let missed = failures.iter().any(|f| f.missing.contains(&self.cheat));
         assert!(missed || blame != Missing, "{}: {failures:#?}", self.what);
-        // The correct machine inside may be the first to see that greetings differ. Its leaving is then all that is heard.
+        // The malicious node's inner, correct state machine may be the first to see that the handshakes differ. The
+        // others then see only its abort.
         let left = self.behaviour == Behaviour::EquivocateHello
             && failures.iter().all(|f| f.trouble.contains("PeerAborted") && f.trouble.contains("SESSION_ABORTED"));
         let said = left || failures.iter().any(|f| f.trouble.contains(says));
@@ -115,7 +118,7 @@ impl<'a> Run<'a> {
     }
 }
 
-/// So many seeds for each behaviour; with five there is one that the cheat leads. `SIM_RUNS=n` plays more.
+/// The number of seeds for each behaviour. With five, the malicious node leads in one. `SIM_RUNS=n` runs more.
 fn runs(usual: u64) -> u64 {
     std::env::var("SIM_RUNS").map_or(usual, |text| text.parse().expect("a number"))
 }
@@ -142,7 +145,7 @@ fn a_cheat_among_two_signers_breaks_nothing_and_is_named_where_it_can_be() {
 #[test]
 fn a_cheat_among_three_signers_breaks_nothing_and_is_named_where_it_can_be() {
     for (behaviour, blame, says) in behaviours() {
-        // The last is one that the cheat leads.
+        // The malicious node leads with the last seed.
         for seed in 3..3 + runs(2) {
             Run::new(&THREE_OF_FIVE, behaviour, seed).judge(blame, says);
         }
@@ -151,8 +154,8 @@ fn a_cheat_among_three_signers_breaks_nothing_and_is_named_where_it_can_be() {
 
 #[test]
 fn a_cheat_with_ecdsa_breaks_nothing_and_is_named_where_it_can_be() {
-    // A bit of the OT messages is a failed check, not a message that cannot be read; of a bad partial nobody can tell
-    // whose it is.
+    // A flipped bit in an OT message is a failed check, not a parse error. A bad partial signature cannot be attributed
+    // to a signer.
     let of_ecdsa = |(behaviour, blame, says)| match behaviour {
         Behaviour::FlipPartial => (behaviour, Nobody, "Signature"),
         Behaviour::FlipProtocol => (behaviour, Banned, "Malicious"),
@@ -170,13 +173,13 @@ fn a_cheat_with_taproot_breaks_nothing_and_is_named_where_it_can_be() {
     }
 }
 
-/// A cheat in eight sessions at once, each of which would tell it a bit of what two signers keep for ever. Gives how many sessions
-/// a ban has ended, and what was broken.
+/// Runs a malicious member in eight concurrent sessions, each of which could leak one bit of a long-lived pairwise
+/// secret. Returns the number of sessions that a ban ended, and the violations.
 fn cheat_in_all_at_once(seed: u64, lax_bans: bool) -> (usize, Vec<String>) {
     let genesis = &*ECDSA;
     let [first, cheat, third] = genesis.world.names.as_slice() else { panic!("three nodes") };
     let mut cluster = Cluster::new(genesis, seed, Faults { lax_bans, ..Faults::NONE });
-    // So that the cheat is in every S.
+    // Take the third node down, so that the malicious one is in every signer set.
     cluster.mend(Some(third));
     cluster.corrupt(cheat);
     cluster.misbehave(Behaviour::FlipProtocol);
@@ -202,7 +205,7 @@ fn s_3_15_a_ban_ends_every_open_session_and_without_that_the_fault_is_found() {
     assert!(ended > 0 && found > 0, "{ended} sessions were ended, {found} faults found");
 }
 
-/// G4: only a promise ends an attempt, whatever a leader says.
+/// G4: only a promise to abandon an attempt ends it, whatever a leader says.
 #[test]
 fn a_leader_that_starts_anew_without_a_promise_gets_no_second_partial() {
     let genesis = &*TWO_OF_THREE;

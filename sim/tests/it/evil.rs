@@ -1,6 +1,6 @@
-//! A leader lies, with up to f - 1 others in league with it and one voter that forgets: nothing that must hold breaks, no
-//! honest node is named, and honest nodes say what the table says. `SIM_SEED=n` plays one schedule of each again,
-//! `SIM_RUNS=n` plays so many.
+//! A malicious leader, with up to f - 1 colluding nodes and one voter that loses state. No invariant breaks, no honest
+//! node is blamed, and honest nodes respond as the table says. `SIM_SEED=n` replays one schedule of each case, and
+//! `SIM_RUNS=n` runs n schedules.
 
 use std::sync::LazyLock;
 use tally_audit::event::{Event, Origin, Verdict, What};
@@ -11,38 +11,39 @@ use tally_sim::{Behaviour, Cluster, Faults, Genesis, Lie, World};
 
 const LIMIT: Limit = Limit { max: 80, window_ms: 60_000 };
 
-/// What a client also says under the id of the second request.
+/// A different message that the client also signs under the second request's ID.
 const TWIN: &str = "nine else";
 
 /// Two of three, and no limit.
 static FREE: LazyLock<Genesis> = LazyLock::new(|| Genesis::new(Scheme::Ed25519, 2, 3, 1));
 /// Two of three with a limit: all three vote.
 static PLAIN: LazyLock<Genesis> = LazyLock::new(|| limited(3, 0, 2));
-/// Two of three and two witnesses: four of five vote, with one that lies and one that forgets.
+/// Two of three and two witnesses. Four of five vote, which tolerates one malicious and one restored node.
 static WITNESSED: LazyLock<Genesis> = LazyLock::new(|| limited(3, 2, 2));
-/// Three of five and a witness: five of six vote, with two that lie and one that forgets.
+/// Three of five and a witness. Five of six vote, which tolerates two malicious nodes and one restored node.
 static LEAGUE: LazyLock<Genesis> = LazyLock::new(|| limited(5, 1, 3));
 
 fn limited(signers: u8, witnesses: u8, t: u32) -> Genesis {
     Genesis::of(World::new(signers, witnesses, Some(LIMIT)), Scheme::Ed25519, t, 7)
 }
 
-/// What honest nodes say.
+/// The expected reaction of the honest nodes.
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Says {
-    /// A no with this reason and these words. A clock or another leader might have caused it.
+    /// An error with this code and text. A clock or another leader might have caused it.
     No(Reason, &'static str),
-    /// The same, and in the log, with the leader as who brought it.
+    /// The same error, also recorded in the audit log with the leader as the request's origin.
     Logged(Reason, &'static str),
-    /// The leader is named as who broke the protocol.
+    /// The leader is blamed for a protocol violation.
     Named(&'static str),
-    /// The leader is named as who is missing. It cannot be told apart from a network that fails.
+    /// The leader is reported as unresponsive. This is indistinguishable from a network fault.
     Missing(&'static str),
-    /// Someone is missing, whoever loses patience first says so. It cannot be told apart from a network that fails either.
+    /// The first node to time out reports some node as unresponsive. This too is indistinguishable from a network
+    /// fault.
     Stalled,
-    /// The members differ, and it could be anyone's doing.
+    /// The members disagree, and any of them could be the cause.
     Differs(&'static str),
-    /// Whoever is told does not believe it, and keeps nothing.
+    /// The announced result fails verification, and its receivers store nothing.
     Unbelieved,
     /// The honest logs together prove it.
     Proved(&'static str),
@@ -120,16 +121,17 @@ const LIES: [(Lie, Says); 64] = [
     (Lie::FreezeForged, Nothing),
 ];
 
-/// A lie and where it can be told.
+/// Whether a deviation applies to this cluster.
 fn fits(lie: Lie, genesis: &Genesis) -> bool {
     let (limit, t) = (genesis.world.limit.is_some(), genesis.created.record.threshold.t());
     let witnesses = genesis.world.names.len() > genesis.world.signers;
     match lie {
         Lie::SignersDiffer | Lie::ClaimsDifferForMembers | Lie::VotesWithheldFromOne => t > 2,
-        // Two signers that vote for one thing each are all that an unlimited request needs: `SECURITY.md` says so.
+        // A request without a limit needs only two signers, so each intent could get its own votes. `SECURITY.md`
+        // documents this.
         Lie::IntentTwins => limit,
         Lie::VotesUnasked => !limit,
-        // It takes two votes of voters outside S.
+        // These need two votes from outside the signer set.
         Lie::VotesOfOneForTwo | Lie::ClaimsDifferForVoters => limit && witnesses,
         Lie::IntentToVoter | Lie::BundleInVote => limit,
         Lie::OwnVoteWithheld => true,
@@ -137,11 +139,11 @@ fn fits(lie: Lie, genesis: &Genesis) -> bool {
     }
 }
 
-/// What is said of a lie where it is told.
+/// The expected reaction to a deviation in this cluster.
 fn said_of(lie: Lie, says: Says, genesis: &Genesis) -> Says {
     let to_spare = genesis.world.limit.is_none() || genesis.world.names.len() == genesis.world.signers + 2;
     match lie {
-        // While the one set signs, its votes are missing to the other's quorum.
+        // While one signer set signs, its votes are unavailable for the other set's quorum.
         Lie::TwoSets | Lie::IntentTwins if !to_spare => No(Reason::Contention, ""),
         _ => says,
     }
@@ -151,20 +153,21 @@ struct Run<'a> {
     genesis: &'a Genesis,
     cluster: Cluster,
     leader: NodeName,
-    /// In league with the leader; then the voter that forgets.
+    /// The node that colludes with the leader. `forgets` is the voter that loses state.
     friend: Option<NodeName>,
     forgets: Option<NodeName>,
     requests: Vec<Envelope>,
-    /// Whether the request of the lie was signed.
+    /// Whether the attacked request was signed.
     signed: bool,
-    /// Failures before the lie.
+    /// The number of failures before the attack.
     before: usize,
     lie: Lie,
     what: String,
 }
 
 impl<'a> Run<'a> {
-    /// A first request goes well. Then the leader lies about the second, and has more of the client's intents at hand.
+    /// The first request succeeds. The leader then misbehaves on the second, with more of the client's intents
+    /// available.
     fn new(genesis: &'a Genesis, lie: Lie, seed: u64) -> Self {
         let names = &genesis.world.names;
         let (leader, league) = (names[seed as usize % 3].clone(), genesis.created.record.threshold.t() > 2);
@@ -207,7 +210,7 @@ impl<'a> Run<'a> {
         self.signed = self.lead(lie, 1);
     }
 
-    /// The leader is called for a request, and lies; whether it was signed.
+    /// Calls the leader with a request and makes it misbehave. Returns whether the request was signed.
     fn lead(&mut self, lie: Lie, request: usize) -> bool {
         self.cluster.lie(Some(lie));
         let call = self.cluster.call(&self.leader.clone(), &self.requests[request]);
@@ -215,7 +218,7 @@ impl<'a> Run<'a> {
         matches!(self.cluster.answer(call), Some(Ok(_)))
     }
 
-    /// Whose disks and words count.
+    /// Selects the honest nodes, whose disks and responses are checked.
     fn honest(&self) -> impl Fn(&NodeName) -> bool + use<> {
         let bad = [Some(self.leader.clone()), self.friend.clone(), self.forgets.clone()];
         move |name| !bad.contains(&Some(name.clone()))
@@ -229,7 +232,7 @@ impl<'a> Run<'a> {
         self.cluster.journal(name).leaves().iter().map(|leaf| Event::from_leaf(leaf).unwrap().what).collect()
     }
 
-    /// Whether some honest node has a refusal of what the leader brought in its log.
+    /// Whether some honest node has logged its refusal of a request from the leader.
     fn logged(&self, reason: Reason) -> bool {
         let by_leader =
             |what: &What| matches!(what, What::IntentReceived { from: Origin::Peer(p), .. } if *p == self.leader);
@@ -237,7 +240,8 @@ impl<'a> Run<'a> {
         self.honest_nodes().iter().any(|n| self.log(n).windows(2).any(|pair| by_leader(&pair[0]) && refused(&pair[1])))
     }
 
-    /// Whether some honest node has the leader in its log as whose fault the end of a session is, or as missing there.
+    /// Whether some honest node's audit log blames the leader for a failed session or, with `silent`, lists it as
+    /// unresponsive.
     fn told_of(&self, silent: bool) -> bool {
         let tells = |what: &What| match what {
             What::SessionFailed { missing, .. } if silent => missing.contains(&self.leader),
@@ -247,7 +251,7 @@ impl<'a> Run<'a> {
         self.honest_nodes().iter().any(|n| self.log(n).iter().any(tells))
     }
 
-    /// The honest nodes say what the table says, and name nobody else.
+    /// Checks that the honest nodes respond as the table says, and blame nobody but the leader.
     fn judge(&mut self, says: Says) {
         let honest = self.honest();
         let failures = self.cluster.history.failures[self.before..].iter();
@@ -267,7 +271,7 @@ impl<'a> Run<'a> {
                 let mut of_leader = failures.iter().filter(|f| f.culprits.contains(&self.leader));
                 of_leader.any(|f| f.trouble.contains(words)) && self.told_of(false)
             }
-            // Whom the leader has kept from answering is missing all the same; nobody is to blame for that.
+            // A node that the leader prevented from responding is also reported as unresponsive, but nobody is blamed.
             Missing(words) => {
                 let mut of_leader = failures.iter().filter(|f| f.missing.contains(&self.leader));
                 let blamed = failures.iter().any(|f| !f.culprits.is_empty());
@@ -282,7 +286,7 @@ impl<'a> Run<'a> {
             Nothing => self.signed && failures.is_empty(),
             Proved(_) => self.signed,
         };
-        // What is said too much may come when nobody listens any more.
+        // A surplus message may arrive after the session has ended.
         let more = matches!(self.lie, Lie::VotesTwice | Lie::VotesUnasked | Lie::TwoSessions);
         let holds = holds || more && self.signed && failures.is_empty();
         assert!(holds, "{what}: {says:?}, {failures:#?}\n{:#?}", self.cluster.heard());
@@ -296,7 +300,8 @@ impl<'a> Run<'a> {
         self.honest_nodes().iter().all(|n| took_part(n) || !told(n))
     }
 
-    /// What must hold, now and after the leader has left off and the limit has been used up by others.
+    /// Checks the invariants now, and again after the leader stops misbehaving and other requests have used up the
+    /// limit.
     fn hold(mut self, says: Says) {
         self.check();
         if self.frozen() {
@@ -316,7 +321,7 @@ impl<'a> Run<'a> {
         self.check_logs(says);
     }
 
-    /// The honest logs agree, or prove who lied.
+    /// Checks that the honest nodes' audit logs agree, or prove who misbehaved.
     fn check_logs(&mut self, says: Says) {
         let before = self.cluster.history.violations.len();
         self.cluster.verify_logs(self.honest());
@@ -347,7 +352,7 @@ impl<'a> Run<'a> {
     }
 }
 
-/// From another seed on for each lie, so that different nodes lead.
+/// Starts from a different seed for each deviation, so that different nodes lead.
 fn seeds(from: usize, runs: u64) -> Box<dyn Iterator<Item = u64>> {
     let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect("a number"));
     let from = from as u64;
@@ -357,7 +362,7 @@ fn seeds(from: usize, runs: u64) -> Box<dyn Iterator<Item = u64>> {
     }
 }
 
-/// All lies, and in the end which of them did harm or were not told of.
+/// Runs every deviation, then reports those that broke an invariant or drew the wrong reaction.
 fn tell_all(genesis: &Genesis, runs: u64) {
     let mut failed = Vec::new();
     for (from, (lie, says)) in LIES.into_iter().enumerate().filter(|(_, (lie, _))| fits(*lie, genesis)) {

@@ -1,5 +1,5 @@
-//! A voter that is made to forget that it has voted: two intents under one request id, one compromised leader, a client in league
-//! with it. The schedule is played as it was written down when the fault was found.
+//! An attack that makes a voter forget its vote. A compromised leader and a colluding client use two intents under one
+//! request ID. The schedule is fixed, and reproduces a known fault.
 
 use tally_domain::dsse::Envelope;
 use tally_domain::{NodeName, Reason, Refusal, Scheme};
@@ -14,7 +14,7 @@ fn genesis(max: u128) -> Genesis {
     Genesis::of(World::new(3, 1, Some(Limit { max, window_ms: 60_000 })), Scheme::Ed25519, 2, 7)
 }
 
-/// Plays the schedule; gives the cluster and what the second intent was answered.
+/// Runs the schedule. Returns the cluster and the response to the second intent.
 fn play(genesis: &Genesis, votes_are_forgotten: bool) -> (Cluster, Result<Vec<u8>, Refusal>) {
     let [m, a, b, w] = [0, 1, 2, 3].map(|i: usize| genesis.world.names[i].clone());
     let (first, second) = (genesis.world.note(2, FIRST), genesis.world.note(2, SECOND));
@@ -24,14 +24,15 @@ fn play(genesis: &Genesis, votes_are_forgotten: bool) -> (Cluster, Result<Vec<u8
     }
     let disk = cluster.copy_of(&m);
 
-    // M leads the first intent with A; B gives the third vote. M keeps its partial back, and alone has the signature.
+    // M leads the first intent with A, and B casts the third vote. M withholds its partial signature, so only M has the
+    // signature.
     cluster.corrupt_leader(&m, vec![first.clone(), second.clone()]);
     cluster.crash(&w);
     cluster.lie(Some(Lie::PartialWithheld));
     asked(&mut cluster, &m, &first).expect("the first signature");
     assert!(cluster.journal(&b).attempts(&key(&first)).is_empty(), "B voted outside the session");
 
-    // B leads the first intent, A is away, and M says that the id is another intent's.
+    // B leads the first intent while A is unreachable, and M replies that the ID belongs to another intent.
     cluster.restore(&m, disk);
     cluster.lie(None);
     cluster.crash(&a);
@@ -57,7 +58,7 @@ fn asked(cluster: &mut Cluster, at: &NodeName, envelope: &Envelope) -> Result<Ve
     cluster.answer(call).expect("an answer").clone()
 }
 
-/// What the checks of a run find, by the disks and logs of all but M.
+/// Returns the violations found in the disks and audit logs of all nodes except M.
 fn found(mut cluster: Cluster, genesis: &Genesis) -> String {
     let honest = |name: &NodeName| *name != genesis.world.names[0];
     let requests = [genesis.world.note(2, FIRST), genesis.world.note(2, SECOND)];
@@ -83,7 +84,7 @@ fn the_checks_find_two_signatures_when_votes_are_forgotten() {
     assert!(found.contains("is certified for two digests"), "{found}");
 }
 
-/// Another intent's pieces are in the way whatever the id.
+/// Another intent's reserved ranges conflict even under the same request ID.
 #[test]
 fn a_limit_is_not_spent_twice_even_when_votes_are_forgotten() {
     let genesis = genesis(9);

@@ -1,5 +1,5 @@
-//! Freezes in a hostile world: whoever knows of one releases nothing, and after a majority has lifted it all goes on.
-//! `SIM_SEED=n` plays one schedule again, `SIM_RUNS=n` plays so many.
+//! Freezes under faults. A node that knows of a freeze releases nothing, and work resumes after a majority lifts it.
+//! `SIM_SEED=n` replays one schedule, and `SIM_RUNS=n` runs n schedules.
 
 use crate::{THREE_OF_FIVE, TWO_OF_THREE, fail_if_broken, seeds};
 use rand::rngs::StdRng;
@@ -14,7 +14,7 @@ fn key(name: &str) -> Scope {
     Scope::Key(KeyName::parse(name).unwrap())
 }
 
-/// Lifts all that is in force, scope by scope, with the words of a majority drawn for each.
+/// Lifts all freezes, scope by scope, each with the votes of a random majority.
 fn thaw(cluster: &mut Cluster, rng: &mut StdRng, freezes: &[(FreezeName, Scope)]) {
     let names = cluster.world.names.clone();
     let scopes: BTreeSet<&Scope> = freezes.iter().map(|(_, scope)| scope).collect();
@@ -29,7 +29,8 @@ fn thaw(cluster: &mut Cluster, rng: &mut StdRng, freezes: &[(FreezeName, Scope)]
     }
 }
 
-/// Requests and freezes of any kind at any nodes and moments; the faults stop; all know; all is lifted.
+/// Delivers requests and freezes to random nodes at random times. Then stops the faults, gossips all freezes and lifts
+/// them.
 fn play(genesis: &Genesis, seed: u64, counts: &mut BTreeMap<&'static str, u64>) {
     let mut rng = StdRng::seed_from_u64(seed ^ 0xf1ee);
     let mut cluster = crate::cluster_of(genesis, seed, Faults::drawn(&mut rng));
@@ -96,8 +97,8 @@ fn s_2_16_nothing_is_released_by_three_of_five_once_they_know_a_freeze() {
     play_all(&THREE_OF_FIVE, 40);
 }
 
-/// Of all moments at which a freeze can come into one signature, none lets it through at the node that froze, and some
-/// come between its vote and its release.
+/// Whenever a freeze arrives during signing, the node that imposed it releases nothing afterwards. Some schedules place
+/// the freeze between its vote and its release.
 #[test]
 fn a_freeze_in_the_middle_of_a_signature_stops_it_there() {
     let genesis = &*TWO_OF_THREE;

@@ -26,7 +26,7 @@ fn is_needed(guard: Guard, expected: &[&str], genesis: &Genesis, faults: Faults,
     panic!("without {guard:?} no run reports {missing:?}");
 }
 
-/// All nodes lead requests at once; then the faults stop, and the clients ask again.
+/// All nodes lead requests concurrently. Then the faults stop, and the clients retry.
 fn race(cluster: &mut Cluster, genesis: &Genesis, requests: u8) {
     let requests: Vec<Envelope> = (1..=requests).map(|id| genesis.world.note(id, "nine byte")).collect();
     for (request, leader) in requests.iter().zip(genesis.world.names.iter().cycle()) {

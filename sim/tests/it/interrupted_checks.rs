@@ -5,7 +5,7 @@ use tally_domain::ports::store::INTERRUPTIONS_MAX;
 use tally_domain::{NodeName, Reason, Refusal};
 use tally_sim::{Cluster, Faults};
 
-/// A cluster whose first node has counted so many interruptions for the second.
+/// A cluster whose first node has counted `times` interruptions for the second.
 fn interrupted(times: u32, seed: u64) -> Cluster {
     let (names, key) = (&ECDSA.world.names, &ECDSA.created.record.name);
     let mut cluster = Cluster::new(&ECDSA, seed, Faults::NONE);

@@ -1,5 +1,6 @@
-//! A limit, several leaders at once, a hostile world: no unit is certified twice within a horizon (I4), no window holds
-//! more than the limit (I5), and what nobody took can be had. `SIM_SEED=n` plays one schedule again, `SIM_RUNS=n` so many.
+//! A velocity limit with concurrent leaders, under faults. No unit is certified twice within a horizon (I4), no window
+//! exceeds the limit (I5), and unused budget stays available. `SIM_SEED=n` replays one schedule, and `SIM_RUNS=n` runs
+//! n schedules.
 
 use crate::seeds;
 use rand::rngs::StdRng;
@@ -16,14 +17,14 @@ const LIMIT: Limit = Limit { max: 60, window_ms: 60_000 };
 
 /// Three signers: a quorum is all of them.
 static PLAIN: LazyLock<Genesis> = LazyLock::new(|| genesis(3, 0, 2));
-/// Three signers and two witnesses: a quorum is four of five, with one that lies and one that forgets.
+/// Three signers and two witnesses. A quorum is four of five, which tolerates one malicious and one restored node.
 static WITNESSED: LazyLock<Genesis> = LazyLock::new(|| genesis(3, 2, 2));
 
 fn genesis(signers: u8, witnesses: u8, t: u32) -> Genesis {
     Genesis::of(World::new(signers, witnesses, Some(LIMIT)), Scheme::Ed25519, t, 7)
 }
 
-/// Who is not to be believed in a run.
+/// The faulty nodes in a run.
 #[derive(Clone, Copy, PartialEq)]
 enum Bad {
     Nobody,
@@ -61,7 +62,7 @@ impl Run<'_> {
         );
     }
 
-    /// Some requests, each called at one or more signers, in a hostile world.
+    /// Sends each request to one or more signers, under faults.
     fn storm(&mut self, requests: &[Envelope], rng: &mut StdRng) {
         for request in requests {
             for _ in 0..rng.random_range(1..3) {
@@ -102,7 +103,7 @@ fn play(genesis: &Genesis, bad: Bad, seed: u64, counts: &mut BTreeMap<&'static s
     run.check(&requests);
     let first = &genesis.world.names[0];
     let before = done(&mut run.cluster, &requests, first);
-    // A horizon later the line is free again for what had no room on it.
+    // One horizon later, the limit bucket has budget again for the requests that did not fit.
     run.cluster.skip_to(run.cluster.now().plus(horizon_ms(LIMIT.window_ms)));
     run.cluster.settle(&requests, None);
     run.check(&requests);
@@ -153,7 +154,7 @@ fn i4_i5_a_signer_that_lies_and_a_witness_that_forgets_do_not_break_the_limit() 
     play_all(&WITNESSED, Bad::SignerAndWitness, 24);
 }
 
-/// With one voter away out of five the limit can still be used; with two it cannot, and the answer says so.
+/// The limit still works with one of five voters unreachable. With two it does not, and the error says so.
 #[test]
 fn a_quorum_does_without_one_witness_and_not_without_two() {
     let genesis = &WITNESSED;

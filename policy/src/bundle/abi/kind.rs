@@ -7,25 +7,26 @@ use alloy_primitives::hex;
 use std::collections::BTreeSet;
 use tally_domain::facts::Amount;
 
-/// Most values of a function, those within tuples too.
+/// The maximum number of arguments of a function, including tuple members.
 const VALUES_MAX: usize = 32;
 
-/// Deepest tuple within tuples: rules go as deep, and there are only so many links to an expression.
+/// The maximum nesting depth of tuples. Rules must reach the same depth, and the length of an expression chain is
+/// limited.
 const DEPTH_MAX: usize = 4;
 
-/// Longest list, and most elements of one of a fixed length: people are shown each.
+/// The maximum length of a dynamic or fixed-size array, because approvers are shown every element.
 const LIST_MAX: usize = 64;
 
-/// Longest text or bytes.
+/// The maximum length of a string or bytes argument.
 const TEXT_MAX_BYTES: usize = 1024;
 
 /// Longest name of an argument or of a type: no contract comes near.
 const NAME_MAX_BYTES: usize = 64;
 
-/// The largest unsigned integers that always fit into Cedar's `Long`; it has a sign.
+/// The widest unsigned integer type that always fits in Cedar's signed `Long`.
 const LONG_UINT_BITS: usize = 56;
 
-/// The largest signed ones.
+/// The widest signed integer type that fits in Cedar's `Long`.
 const LONG_INT_BITS: usize = 64;
 
 /// How rules see an argument.
@@ -49,7 +50,7 @@ pub(crate) enum Kind {
     /// `0x` and hex digits.
     Bytes,
     Text,
-    /// A list of values, of which neither order nor number is seen.
+    /// An array. Rules see neither the order nor the number of its values.
     Set(Box<Kind>),
     /// A tuple.
     Record(Vec<(String, Kind)>),
@@ -72,11 +73,11 @@ pub(crate) enum Value {
     Record(Vec<(String, Value)>),
 }
 
-/// Why a function's arguments are not read.
+/// Why a function's arguments cannot be decoded.
 pub(super) enum Unread {
-    /// It has a type that rules cannot see.
+    /// An argument has a type that rules cannot represent.
     Type(String),
-    /// It has a name that rules cannot say.
+    /// An argument has a name that rules cannot refer to.
     Name(Problem),
 }
 
@@ -125,8 +126,8 @@ fn of(param: &Param, depth: usize, room: &mut usize) -> Result<Kind, Unread> {
     kind.ok_or_else(|| unread("only numbers, addresses, bytes, text, tuples of them, and lists of words are"))
 }
 
-/// Types that are one word of call data. Only lists of these are read: elements of other types could share their bytes,
-/// so that a little data became a lot.
+/// Maps the types that occupy one word of call data. Only arrays of these are decoded. Elements of other types could
+/// overlap, so a small input could expand into a very large value.
 fn word(known: &DynSolType) -> Option<Kind> {
     match known {
         DynSolType::Address => Some(Kind::Address),
@@ -141,7 +142,7 @@ fn word(known: &DynSolType) -> Option<Kind> {
 }
 
 impl Kind {
-    /// Its type in Cedar's words.
+    /// The type in Cedar schema syntax.
     pub(crate) fn schema(&self) -> String {
         match self {
             Self::Address => "Address".into(),
@@ -154,7 +155,7 @@ impl Kind {
         }
     }
 
-    /// The value of an argument, or why it is not read. `Err(None)` if it is not of this type.
+    /// Returns an argument's value, or the reason that it cannot be decoded. `Err(None)` means a type mismatch.
     pub(super) fn read(&self, given: &DynSolValue) -> Result<Value, Option<String>> {
         match (self, given) {
             (Self::Address, DynSolValue::Address(a)) => Ok(Value::Address(hex::encode_prefixed(a))),
@@ -197,7 +198,7 @@ pub(crate) fn record_schema(fields: &[(String, Kind)]) -> String {
     format!("{{ {} }}", fields.join(", "))
 }
 
-/// The number in decimal, if its type has room for it: alloy gives the whole word in any case.
+/// Returns the number in decimal if it is in range for its type. alloy returns the whole word without checking that.
 fn digits(number: &DynSolValue) -> Result<String, Option<String>> {
     match number {
         DynSolValue::Uint(n, bits) if n.bit_len() <= *bits => Ok(n.to_string()),

@@ -1,25 +1,25 @@
 //! ABIs as people write them for ethers and viem: a list of texts such as `function transfer(address to, uint256 amount)`.
 //!
-//! alloy's own reader of such texts knows no names within tuples, by which rules name an argument.
+//! alloy's own parser does not support the names of tuple members, which rules need in order to refer to an argument.
 
 use alloy_dyn_abi::DynSolType;
 use alloy_json_abi::{Function, JsonAbi, Param, StateMutability};
 
-/// Deepest tuple within tuples that is read here. Rules go less deep.
+/// The maximum nesting depth of tuples in this parser. The limit for rules is lower.
 const DEPTH_MAX: usize = 8;
 
-/// Most characters of a text that an error repeats: enough to find it.
+/// The maximum number of characters that an error quotes, which is enough to find the signature.
 const SHOWN_MAX_CHARS: usize = 100;
 
-/// What begins the declarations of things that no transaction calls by name.
+/// Keywords that start declarations which a transaction cannot call by name.
 const OTHERS: [&str; 5] = ["constructor", "error", "event", "fallback", "receive"];
 
-/// Words of Solidity between an argument's type and its name.
+/// Solidity keywords that can appear between an argument's type and its name.
 const PLACES: [&str; 4] = ["calldata", "memory", "payable", "storage"];
 
 const FORM: &str = "a function is written as `function transfer(address to, uint256 amount)`";
 
-/// Whether an ABI is written so.
+/// Whether an ABI is in the human-readable format.
 pub(super) fn are_in(text: &str) -> bool {
     text.trim_start().strip_prefix('[').is_some_and(|list| list.trim_start().starts_with('"'))
 }
@@ -73,7 +73,7 @@ fn enclosed(text: &str) -> Option<(&str, &str)> {
     Some((inside, after.strip_prefix(')')?))
 }
 
-/// The arguments between the commas that are in no parentheses.
+/// Parses a parameter list, splitting it at commas outside parentheses.
 fn params(list: &str, depth: usize) -> Result<Vec<Param>, &'static str> {
     if list.trim().is_empty() {
         return Ok(Vec::new());
@@ -107,7 +107,7 @@ fn param(text: &str, depth: usize) -> Result<Param, &'static str> {
         None => {
             let (kind, names) = text.split_once(char::is_whitespace).unwrap_or((text, ""));
             let kind = in_full(kind);
-            // A selector is made of the types that the chain knows.
+            // Selectors are computed from ABI types, so user-defined types cannot be used.
             DynSolType::parse(&kind).map_err(
                 |_| "an argument has a type of its own: write a struct as `tuple(...)`, a contract as `address`, an enum as `uint8`",
             )?;

@@ -1,4 +1,5 @@
-//! `[[view]]`: what a group of persons sees at the console, beside the requests that ask it.
+//! `[[view]]`: the data that a group of users can see in the console, in addition to the requests that need its
+//! approval.
 
 use super::super::groups::Groups;
 use super::super::reading::{NAME_FORM, Source};
@@ -15,13 +16,13 @@ const ALL: &str = "*";
 /// One rule for viewing. Without `tenants` it shows no request.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct View {
-    /// The group of persons that it is for.
+    /// The user group that the view applies to.
     pub group: String,
-    /// Whose requests it shows; `None` for all tenants'.
+    /// The tenants whose requests it shows; `None` for all tenants.
     pub tenants: Option<BTreeSet<Tenant>>,
-    /// With which keys; `None` for all of theirs.
+    /// The keys whose requests it shows; `None` for all keys of those tenants.
     pub keys: Option<BTreeSet<KeyName>>,
-    /// The screens about the whole cluster that it opens.
+    /// The cluster-wide screens that it grants access to.
     pub screens: BTreeSet<Screen>,
 }
 
@@ -31,7 +32,7 @@ pub struct View {
 pub enum Screen {
     /// The whole bundle, with the lists of all tenants.
     Rules,
-    /// How the nodes are.
+    /// The status of the nodes.
     Nodes,
 }
 
@@ -46,16 +47,16 @@ pub(super) struct ViewToml {
     screens: BTreeSet<Screen>,
 }
 
-/// What one person may see and do at the console.
+/// One user's console permissions.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Sight {
-    /// The person's groups: the person sees the requests that have asked one of them.
+    /// The user's groups. The user sees the requests that have needed approval from one of them.
     pub groups: BTreeSet<String>,
-    /// The rules for these groups.
+    /// The view rules for these groups.
     pub views: Vec<View>,
-    /// The clients that the person operates.
+    /// The clients that the user operates.
     pub clients: BTreeSet<ClientId>,
-    /// Whether a passkey of the person signs bundles.
+    /// Whether one of the user's passkeys can sign bundles.
     pub admin: bool,
 }
 
@@ -103,12 +104,13 @@ impl fmt::Display for View {
 }
 
 impl Sight {
-    /// Whether a rule shows the person all requests with a tenant's key.
+    /// Whether a view rule shows the user all requests for this tenant's key.
     pub fn views(&self, tenant: &Tenant, key: &KeyName) -> bool {
         self.views.iter().any(|view| view.shows(tenant, key))
     }
 
-    /// Whether the person may open a screen. Admins need the rules to sign them, and operators the nodes to freeze.
+    /// Whether the user may open a screen. Admins need the rules screen to sign bundles, and operators need the nodes
+    /// screen to freeze.
     pub fn opens(&self, screen: Screen) -> bool {
         let by_office = match screen {
             Screen::Rules => self.admin,
@@ -119,7 +121,7 @@ impl Sight {
 }
 
 impl Bundle {
-    /// What a person may see; nothing for one that the bundle does not name.
+    /// Returns a user's permissions, which are empty if the bundle does not list the user.
     pub fn sight(&self, person: &PersonName) -> Sight {
         let (Some(console), Some(known)) = (self.console(), self.groups.person(person)) else {
             return Sight::default();

@@ -54,7 +54,7 @@ fn at_banks(scope: &Scope, known: &Known<'_>) -> bool {
     asset && to && listed && scope.action.as_deref().is_none_or(|action| action == "sign_payment")
 }
 
-/// Whether its list has such an entry, or is still empty.
+/// Whether the limit's list, if any, has a matching entry or is still empty.
 fn lists(scope: &Scope, known: &Known<'_>, is: impl Fn(&Listed) -> bool) -> bool {
     let entries = scope.list.as_ref().and_then(|list| known.lists.get(list));
     entries.is_none_or(|entries| entries.is_empty() || entries.iter().any(is))

@@ -1,4 +1,4 @@
-//! Finds limits on keys that the rules do not speak of.
+//! Finds limits on keys that the rules do not mention.
 
 use super::LimitsToml;
 use crate::bundle::doubts::Doubts;

@@ -5,7 +5,7 @@ use crate::bundle::any_address;
 use tally_domain::Account;
 use tally_domain::account::BadIban;
 
-/// Characters behind `0x` from which a word was meant as an address: nobody is called so.
+/// A word with at least this many characters after `0x` is taken for an address. No real name looks like that.
 const ADDRESS_MIN_CHARS: usize = 20;
 
 /// Hex digits of an address, which some programs write without `0x`.
@@ -17,13 +17,13 @@ const BASE58_MIN_CHARS: usize = 26;
 /// Characters of the longest IBAN (ISO 13616).
 const IBAN_MAX_CHARS: usize = 34;
 
-/// Characters of the shortest IBAN, Norway's. Numbers for VAT, which stand behind names, begin alike and are shorter.
+/// The length of the shortest IBAN, Norway's. VAT numbers, which can follow a name, start like an IBAN but are shorter.
 const IBAN_MIN_CHARS: usize = 15;
 
-/// Digits behind the check digits that an IBAN has at least: the Netherlands' have ten, of which two may be mistyped.
+/// The minimum number of digits after an IBAN's check digits. Dutch IBANs have ten, and two may be mistyped.
 const IBAN_MIN_DIGITS: usize = 8;
 
-/// Characters of a group, as IBANs are printed.
+/// The size of a character group in a printed IBAN.
 const GROUP_CHARS: usize = 4;
 
 /// How many addresses and accounts are in a text.
@@ -39,7 +39,7 @@ pub(super) fn count(text: &str) -> usize {
     found
 }
 
-/// What is wrong with the one IBAN that a text was meant as.
+/// Explains why a text that looks like a single IBAN is invalid.
 pub(super) fn bad_iban(text: &str) -> Option<BadIban> {
     let joined: String = text.split_whitespace().collect();
     let is_meant = starts_as_iban(&joined) && joined.bytes().all(|b| b.is_ascii_alphanumeric());
@@ -68,7 +68,7 @@ fn starts_as_iban(word: &str) -> bool {
         if a.is_ascii_alphabetic() && b.is_ascii_alphabetic() && c.is_ascii_digit() && d.is_ascii_digit())
 }
 
-/// How many more words an IBAN has that begins with this one, if one does.
+/// If an IBAN starts with the word `first`, returns the number of following words that belong to it.
 fn iban_groups(first: &str, after: &[&str]) -> Option<usize> {
     let first = first.strip_prefix("IBAN").unwrap_or(first);
     let (mut joined, mut groups) = (first.to_owned(), 0);

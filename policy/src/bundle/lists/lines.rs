@@ -5,20 +5,20 @@ use super::alike;
 /// A field of a line, and where it begins.
 pub(super) type Field<'a> = (usize, &'a str);
 
-/// What stands between fields. A name after `=` may have all others in it.
+/// The field separators. A name after `=` may contain any of the others.
 const SEPARATORS: [char; 4] = ['=', ',', ';', '\t'];
 
 /// Words in the heading of a spreadsheet's column that has the addresses or accounts.
 const HEADINGS: [&str; 10] =
     ["address", "wallet", "iban", "account", "adresse", "konto", "compte", "cuenta", "conto", "rekening"];
 
-/// Lines in which the headings of a table are looked for: exports have a title, a date and an empty row above them.
+/// The number of lines searched for column headings. Exports put a title, a date and an empty row above them.
 const TOP_LINES: usize = 10;
 
-/// Digits in a row from which a word above the headings may be an account. Dates have fewer.
+/// A word above the headings with at least this many digits may be an account. The parts of a date have fewer.
 const ACCOUNT_DIGITS: usize = 5;
 
-/// The one entry of a line, as the first edition has it.
+/// Reads the whole line as one entry, as edition 1 does.
 pub(super) fn whole(line: &str) -> Vec<Field<'_>> {
     let entry = line.split('#').next().unwrap_or_default();
     let text = entry.trim();
@@ -78,7 +78,7 @@ fn cut(line: &str, separator: char) -> Vec<Field<'_>> {
     found
 }
 
-/// What is between two bytes of a line, without spaces and quotes around it.
+/// Returns the text between two byte offsets of a line, without surrounding spaces and quotes.
 fn field(line: &str, start: usize, end: usize) -> Option<Field<'_>> {
     let text = line.get(start..end)?;
     let inner = text.trim();

@@ -1,4 +1,4 @@
-//! Writes other nodes into the text of `roster.toml`, and leaves the rest of it as it is.
+//! Replaces the nodes in the text of `roster.toml`, and preserves the rest of the file.
 
 use super::{NodeToml, RosterToml, read_roster};
 use crate::bundle::{ROSTER, reading};
@@ -9,11 +9,11 @@ use tally_domain::quorum::Tolerance;
 use tally_domain::roster::{NodeRole, Roster, RosterNode};
 use toml::Spanned;
 
-/// The text with these nodes in place of its own; new names go last. If the voters change, the present ones are added
-/// to `[[earlier]]`, with the keys that the change gives up.
+/// Returns the text with its nodes replaced by `nodes`. New nodes are appended. If the voters change, the current ones
+/// are added to `[[earlier]]`, together with the keys that the change abandons.
 ///
 /// # Errors
-/// When the text is no roster, or would be none afterwards.
+/// When the text is not a valid roster, before or after the edit.
 pub fn with_nodes(text: &str, nodes: &[RosterNode], keys_lost: &[KeyName]) -> Result<String, BundleError> {
     with_nodes_and_voting(text, nodes, None, keys_lost)
 }
@@ -63,7 +63,7 @@ pub fn with_nodes_and_voting(
     Ok(edited)
 }
 
-/// From a table's header to the end of its last value.
+/// Returns the byte range from a table's header to the end of its last value.
 fn place(row: &Spanned<NodeToml>) -> Range<usize> {
     let NodeToml { name, role, address, identity, tls_spki_sha256, next_tls_spki_sha256 } = row.get_ref();
     let values = [name, role, address, identity, tls_spki_sha256].into_iter().chain(next_tls_spki_sha256);

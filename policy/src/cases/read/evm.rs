@@ -9,7 +9,7 @@ use tally_domain::{Edition, Network};
 use toml::Spanned;
 use toml::value::Datetime;
 
-/// Most times that one movement is repeated: as many outputs as a transaction has.
+/// The maximum repeat count of one movement, which equals the maximum number of outputs in a transaction.
 const TIMES_MAX: usize = 256;
 
 #[derive(serde::Deserialize)]
@@ -37,7 +37,7 @@ struct MoveToml {
     times: Option<Spanned<usize>>,
 }
 
-/// An allowance that a transaction gives or, if there is a domain, typed data.
+/// An allowance granted by a transaction or, if `domain` is set, by typed data.
 #[derive(serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct AllowanceToml {
@@ -72,8 +72,8 @@ pub(super) struct TypedDataToml {
     fields: Vec<Spanned<String>>,
 }
 
-/// A call of a contract in `contracts.toml`, its arguments in words: numbers in the contract's own units, tuples in `()` and
-/// lists in `[]`.
+/// A call of a contract in `contracts.toml`. Arguments are given as text: numbers in the contract's own units, tuples
+/// in `()` and lists in `[]`.
 #[derive(serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct CallToml {

@@ -35,7 +35,7 @@ impl Reader<'_> {
             Action::ReshareKey => ShareChange::Reshare { t, nodes },
             _ => ShareChange::Refresh,
         };
-        // Rules see nothing of the key as it is.
+        // Rules do not see the key's current state, so placeholder values suffice.
         let shape = KeyShape::Threshold(KeySpec { scheme: Scheme::Ed25519, purpose: Purpose::Message, threshold });
         let key = KeyFacts { shape, public_key: Vec::new(), evm_address: None };
         Ok(ChangeFacts { order: ShareOrder { from: Epoch(1), change }, key, before: after.clone(), after })

@@ -1,4 +1,4 @@
-//! What sources say in a case: `statements = { risk = { score = 12 } }`.
+//! Risk provider attestations in a case: `statements = { risk = { score = 12 } }`.
 
 use super::{Asked, CaseToml, Reader};
 use crate::bundle::NAME_FORM;
@@ -12,7 +12,7 @@ use toml::Spanned;
 pub(super) struct StatementToml {
     score: Option<u32>,
     verdict: Option<Spanned<String>>,
-    /// Without it, the first that the bundle admits.
+    /// Defaults to the first model that the bundle accepts.
     model: Option<Spanned<String>>,
 }
 

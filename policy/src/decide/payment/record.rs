@@ -1,7 +1,8 @@
 //! One transfer as rules see it, and which transfers no rule can tell apart.
 //!
-//! A payroll has thousands of transfers that differ in payee and amount, and Cedar is asked once for each [`Class`] of
-//! them. The answers are those that it would give for each transfer, because of what a rule can do with these two:
+//! A payroll file has thousands of transfers that differ in payee and amount. Cedar is evaluated only once for each
+//! [`Class`] of them. The results equal those of evaluating every transfer, because rules can do little with these two
+//! fields:
 //!
 //! - An `Account` has no attributes. A rule can ask for its lists, and compare it with a literal or with the debtor.
 //! - A `decimal` has no arithmetic, and strict validation lets a rule make one only from a literal. A rule can compare
@@ -17,17 +18,17 @@ use std::collections::BTreeSet;
 use tally_domain::facts::{Amount, PaymentFacts};
 use tally_domain::{Account, Agent};
 
-/// A transfer by one name of each account, and one service level.
+/// A transfer, with one identifier chosen for each account and one service level.
 pub(super) struct Record<'a> {
     pub(super) terms: Terms<'a>,
     pub(super) creditor: &'a Account,
-    /// The creditor as the file names it, which tells its bank.
+    /// The creditor as written in the file, from which its bank is derived.
     pub(super) written: &'a Account,
     pub(super) bank: Option<&'a Agent>,
     pub(super) amount: &'a Amount,
 }
 
-/// The fields of a record that are part of its class as they are.
+/// The fields of a record that go into its class unchanged.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Terms<'a> {
     pub(super) debtor: &'a Account,
@@ -38,7 +39,7 @@ pub(super) struct Terms<'a> {
     pub(super) urgent: bool,
 }
 
-/// All that the rules of a bundle can learn of a record, beyond what the whole file has in common.
+/// Everything that a bundle's rules can observe about a record, apart from the fields common to the whole file.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Class<'a> {
     terms: Terms<'a>,
@@ -47,7 +48,8 @@ pub(super) struct Class<'a> {
     lists: BTreeSet<&'a EntityUid>,
     /// The bank and its names, if a rule reads them.
     bank: Option<(&'a str, BTreeSet<String>)>,
-    /// The amount among the rules' literals, and against the total; `None` if no `decimal` holds them.
+    /// The amount's position among the rules' literals, and its comparison with the total. `None` if either overflows a
+    /// `decimal`.
     amount: Option<(Band, Ordering)>,
 }
 
