@@ -59,7 +59,7 @@ enum Store {
 }
 
 impl Demo {
-    /// Runs it.
+    /// Runs the demo.
     pub async fn run(self, out: Out) -> anyhow::Result<Shown> {
         let mut stop = Stop::listen()?;
         // Dropping the tour stops its nodes.
@@ -94,7 +94,7 @@ impl Demo {
         }
         let seconds = began.elapsed().as_secs_f64();
         let verdict = if failed { "FAILED" } else { "ok" };
-        // Without a node that ran there is no log to read, and nothing to keep.
+        // If no node has run, there is no log to read and no reason to keep the directory.
         let left = match self.keep {
             Some(dir) => Some(dir),
             None => (failed && any_ran(&dir)).then(|| scratch.keep()),
@@ -111,7 +111,7 @@ impl Demo {
     }
 }
 
-/// Whether a node of the directory has run: then it has a log.
+/// Returns whether any node in the directory has run, as shown by its log file.
 fn any_ran(dir: &Path) -> bool {
     let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
     entries.into_iter().any(|entry| entry.path().join(NODE_LOG).exists())

@@ -1,4 +1,4 @@
-//! `tally dev`: a cluster for development on one machine, each node with its own directory, token and log.
+//! `tally dev`: a development cluster on one machine. Each node has its own directory, software HSM and log.
 
 pub mod cluster;
 pub mod console;
@@ -40,7 +40,7 @@ pub enum Dev {
 }
 
 impl Dev {
-    /// Runs it.
+    /// Runs the command.
     pub async fn run(self, profile: &ProfileArg, out: Out) -> anyhow::Result<Shown> {
         match self {
             Self::Init(init) => init.run(),

@@ -1,4 +1,5 @@
-//! Files that commands make: with their final mode from the start, whole or not at all, and on the disk when the command ends.
+//! Writes files for commands. Each file has its final mode from the start, is written atomically, and is durable when
+//! the command exits.
 
 use crate::output::Usage;
 use anyhow::Context as _;
@@ -13,11 +14,11 @@ use tempfile::NamedTempFile;
 pub enum Mode {
     /// Everyone.
     Public,
-    /// Its owner alone, and nobody may write.
+    /// Only the owner can read it, and nobody can write it.
     Secret,
 }
 
-/// Writes a new file; never one that is there.
+/// Writes a new file. Fails if the path exists.
 pub fn create(path: &Path, bytes: impl AsRef<[u8]>, mode: Mode) -> anyhow::Result<()> {
     must_be_new(path)?;
     let bits = match mode {
@@ -28,7 +29,7 @@ pub fn create(path: &Path, bytes: impl AsRef<[u8]>, mode: Mode) -> anyhow::Resul
     written.and_then(|_| sync_beside(path)).with_context(|| format!("cannot write {}", path.display()))
 }
 
-/// Writes a file that holds no secret. One that is there keeps its mode and its owner, and a link stays a link.
+/// Writes a file that holds no secret. An existing file keeps its mode and owner, and a symlink is preserved.
 pub fn replace(path: &Path, bytes: impl AsRef<[u8]>) -> anyhow::Result<()> {
     let Ok(real) = path.canonicalize() else { return create(path, bytes, Mode::Public) };
     let write = || {
@@ -40,7 +41,7 @@ pub fn replace(path: &Path, bytes: impl AsRef<[u8]>) -> anyhow::Result<()> {
     write().with_context(|| format!("cannot write {}", path.display()))
 }
 
-/// Gives a file the owner of another: what root renews, the node's user must still read.
+/// Copies the owner of `other` to `path`, so that the node's user can still read a file that root has renewed.
 pub fn own_as(path: &Path, other: &Path) -> std::io::Result<()> {
     if !rustix::process::geteuid().is_root() {
         return Ok(());
@@ -49,7 +50,7 @@ pub fn own_as(path: &Path, other: &Path) -> std::io::Result<()> {
     std::os::unix::fs::chown(path, Some(other.uid()), Some(other.gid()))
 }
 
-/// Refuses a path that is taken, also by a link to nothing.
+/// Fails if the path exists, even as a dangling symlink.
 pub fn must_be_new(path: &Path) -> Result<(), Usage> {
     match path.symlink_metadata() {
         Ok(_) => {
@@ -59,12 +60,12 @@ pub fn must_be_new(path: &Path) -> Result<(), Usage> {
     }
 }
 
-/// Makes a directory for its owner alone, unless it is there.
+/// Creates a directory that only its owner can access, unless it exists.
 pub fn make_dir(dir: &Path) -> anyhow::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(dir).with_context(|| format!("cannot make {}", dir.display()))
 }
 
-/// `node.key` and `.next` give `node.key.next`.
+/// Appends a suffix to a path, as in `node.key` to `node.key.next`.
 pub fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(suffix);
@@ -80,7 +81,7 @@ fn parent(path: &Path) -> &Path {
     path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
-/// A temporary file is born 0600, and gets its mode before its content.
+/// Writes a temporary file. It is created with mode 0600, and gets its final mode before any content.
 fn staged(path: &Path, bytes: &[u8], mode: u32) -> std::io::Result<NamedTempFile> {
     let mut file = NamedTempFile::new_in(parent(path))?;
     file.as_file().set_permissions(Permissions::from_mode(mode))?;

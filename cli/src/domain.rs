@@ -1,4 +1,4 @@
-//! `tally domain`: token domains, their keys, and what becomes of them.
+//! `tally domain`: manages token domains and the lifecycle of their keys.
 
 use crate::input;
 use crate::intents::Kept;
@@ -16,10 +16,10 @@ use tally_domain::{DomainName, KeyName, NodeName, RequestId};
 use tally_tokenization::spec::{BadSpec, Keeping, Mode};
 use tally_tokenization::{DomainChange, DomainSpec, Format, RotatedKey};
 
-/// Longest wait for a shredding: a million cards take some minutes.
+/// Timeout for shredding. A million cards take several minutes.
 const SHRED_MAX: Duration = Duration::from_secs(3_600);
 
-/// How often it is asked how far a rotation is.
+/// The polling interval for the progress of a rotation.
 const ASK_EVERY: Duration = Duration::from_millis(250);
 
 /// `tally domain ...`
@@ -169,7 +169,7 @@ pub struct Delete {
 }
 
 impl Domain {
-    /// Runs it.
+    /// Runs the command.
     pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<Shown> {
         let (client, kept) = (profile.client()?, Kept::beside(profile.path()?));
         match self {
@@ -248,7 +248,7 @@ impl Rotate {
     }
 }
 
-/// Waits until nothing of the domain is on its way any more.
+/// Waits until all of the domain's rotations have finished and, with `shred`, its old keys are destroyed.
 pub async fn settled(client: &Client, name: &KeyName, shred: bool) -> anyhow::Result<DomainInfo> {
     let began = Instant::now();
     let progress = Progress::start(&format!("rotating {name}"), None);
@@ -284,7 +284,7 @@ async fn changed(client: &Client, kept: &Kept, of: OfDomain, change: DomainChang
     Ok(Shown::done(lines.join("\n"), document))
 }
 
-/// All domains, each as its home tells it, or as the node that was asked does where the home does not answer.
+/// Lists all domains as their home nodes report them. If a home node does not respond, the queried node's view is used.
 async fn everywhere(client: &Client) -> anyhow::Result<Vec<DomainInfo>> {
     let mut all = client.domains().await?;
     for domain in all.iter_mut().filter(|domain| domain.format.is_empty()) {
@@ -349,7 +349,7 @@ fn to_json(d: &DomainInfo) -> Value {
     })
 }
 
-/// Adds what decided and which request it was.
+/// Adds the verdict, the permitting rule and the request ID to a JSON document.
 pub fn with_verdict(document: &mut Value, rule: &str, request: &RequestId) {
     if let Value::Object(members) = document {
         members.insert("verdict".into(), "permitted".into());

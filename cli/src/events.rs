@@ -1,4 +1,4 @@
-//! `tally events`: what has happened at a node, as lines for people or as CloudEvents for another program.
+//! `tally events`: prints a node's events as text lines or as CloudEvents.
 
 use crate::output::{Out, Shown, Usage};
 use crate::policy::now;
@@ -11,7 +11,7 @@ use tally_domain::NodeName;
 use tally_domain::time::parse_span;
 use tally_events::{Filter, Since, notice};
 
-/// How far back the command looks that is told neither where to begin nor to follow.
+/// How far back to start when neither `--since` nor `--follow` is given.
 const LATELY: &str = "1h";
 
 /// `tally events`
@@ -40,7 +40,7 @@ pub struct Events {
 }
 
 impl Events {
-    /// Runs it. With `--json` each event is one line.
+    /// Runs the command. With `--json`, each event is one line.
     pub async fn run(self, client: &Client, out: Out) -> anyhow::Result<Shown> {
         Filter::new(&self.types, &self.tenants).map_err(|error| Usage(error.to_string()))?;
         let (since, of_cursor) = self.begin()?;
@@ -71,7 +71,7 @@ impl Events {
         }
     }
 
-    /// `--since` as nodes read it, and the node that it names.
+    /// Converts `--since` to the form that nodes accept. Also returns the node, if it is a cursor.
     fn begin(&self) -> Result<(String, Option<NodeName>), Usage> {
         let Some(text) = self.since.as_deref().or((!self.follow).then_some(LATELY)) else {
             return Ok((String::new(), None));
@@ -86,11 +86,11 @@ impl Events {
     }
 }
 
-/// A reader that has gone ends the command: events must not be dropped without a word.
+/// Prints events. Fails if standard output is closed, because events must not be dropped silently.
 fn print(events: &[String], out: Out) -> anyhow::Result<()> {
     let mut text = String::new();
     for event in events {
-        // Read and written anew, so that a node cannot put a line of its own between two events, or move a cursor.
+        // Parse and re-serialize, so that a node cannot inject a line between two events or move a cursor.
         let event: serde_json::Value =
             serde_json::from_str(event).context("the node has sent an event that is no JSON")?;
         let line = if out.is_json() { event.to_string() } else { notice::line(&event).replace(char::is_control, " ") };

@@ -12,11 +12,11 @@ pub struct Payload {
     pub chain: String,
     /// The unsigned transaction as nodes read it.
     pub bytes: Vec<u8>,
-    /// Who sends it, if the file says so.
+    /// The sender, if the file specifies one.
     pub from: Option<[u8; 20]>,
 }
 
-/// Reads either form; the first character tells which.
+/// Parses JSON or hex, depending on the first character.
 pub fn parse(file: &[u8]) -> Result<Payload, Usage> {
     let text = text::read(file).map_err(|e| Usage(format!("the transaction is neither JSON nor hex: {e}")))?;
     let text = text.trim();
@@ -29,7 +29,7 @@ pub fn parse(file: &[u8]) -> Result<Payload, Usage> {
         Some('[') => {
             return Err(Usage("the file holds a JSON list; give one transaction, a JSON object, in each file".into()));
         }
-        // Hex as a program writes a string in JSON.
+        // Hex inside a JSON string.
         Some('"') => (from_hex(&read_json::<String>(text, 0).map_err(|e| Usage(e.to_string()))?)?, None),
         Some(_) => (from_hex(text)?, None),
     };
@@ -83,7 +83,7 @@ mod tests {
         tx.to_string().into_bytes()
     }
 
-    /// The nine fields of EIP-1559 in RLP, by an encoder of ten lines that shares nothing with ours.
+    /// The nine EIP-1559 fields in RLP, produced by an independent ten-line encoder.
     const UNSIGNED: &str =
         "02f00107843b9aca008504a817c8008252089470997970c51812dc3a010c7d01b50e0d17dc79c8880de0b6b3a764000080c0";
 
@@ -114,7 +114,7 @@ mod tests {
         assert_eq!(parse(&spelled).unwrap(), expected);
     }
 
-    /// The transaction of EIP-155 with its bytes, and one with an access list by the same encoder of ten lines.
+    /// Uses the example from EIP-155, and an access list transaction produced by the same independent encoder.
     #[test]
     fn fees_make_the_type() {
         let priced = |list: Option<Value>, kind: Option<u64>| {

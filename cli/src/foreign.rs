@@ -1,5 +1,5 @@
-//! Signatures verified, and children of keys computed, by libraries that no node signs with: libsecp256k1 and AWS-LC. The digest is computed here from what was
-//! asked for, never taken from the answer.
+//! Verifies signatures and derives child keys with libraries that no node signs with: libsecp256k1 and AWS-LC. The
+//! digest is computed from the request, and never taken from the response.
 
 use anyhow::{Context as _, bail, ensure};
 use aws_lc_rs::digest::SHA256;
@@ -18,13 +18,13 @@ use tally_domain::{Digest, Intent, PayloadKind, PublicKey, Scheme, WalletKind};
 /// A compressed point of secp256k1; an Ed25519 public key has 32 bytes.
 const SECP256K1_KEY_BYTES: usize = 33;
 
-/// A signature over what the intent asks for, by the public key that was answered.
+/// The result of verifying a signature over the intent's content with the public key in the response.
 pub struct Verified {
     /// EIP-55 address that libsecp256k1 recovers from an ECDSA signature.
     pub sender: Option<String>,
 }
 
-/// Verifies what was answered to an intent: each signature that it asks for, in its order.
+/// Verifies the response to an intent: every requested signature, in order.
 pub fn verify(intent: &Intent, signed: &Signed) -> anyhow::Result<Verified> {
     let kind = intent.payload_kind()?;
     if let PayloadKind::Wallet(kind) = kind {
@@ -40,7 +40,7 @@ pub fn verify(intent: &Intent, signed: &Signed) -> anyhow::Result<Verified> {
         verify_each(intent, in_shares(Scheme::EcdsaSecp256k1)?, signed, |what, one| ecdsa(&one.public_key, what, one))?;
         Some(signed.public_key.clone())
     } else {
-        // Both other schemes have keys of 32 bytes; no signature is good in both.
+        // Ed25519 and Taproot both have 32-byte keys, but no signature is valid in both schemes.
         let plain = |what: &ToSign, one: &ListedSignature| ed25519(&one.public_key, what.message(), &one.signature);
         if !in_shares(Scheme::Ed25519).is_ok_and(|decoded| verify_each(intent, decoded, signed, plain).is_ok()) {
             let schnorr = |what: &ToSign, one: &ListedSignature| bip340(&one.public_key, what, &one.signature);
@@ -52,12 +52,12 @@ pub fn verify(intent: &Intent, signed: &Signed) -> anyhow::Result<Verified> {
     if kind == PayloadKind::EvmTransaction {
         check_transaction(&intent.content, signed)?;
     }
-    // Shares sign every message under the prefix of EIP-191.
+    // Threshold ECDSA keys sign every message with the EIP-191 prefix.
     let is_for_evm = is_for_evm(kind) || (kind == PayloadKind::Message && signed.home.is_none());
     Ok(Verified { sender: secp256k1_key.filter(|_| is_for_evm).map(|key| evm_address(&key)).transpose()? })
 }
 
-/// Each signature of an answer.
+/// Returns all signatures in a response.
 pub fn made(signed: &Signed) -> Vec<Made<'_>> {
     let Signed { public_key, signed_bytes, signature, signatures, .. } = signed;
     let listed = signatures.iter().skip(1).map(|ListedSignature { public_key, signed_bytes, signature, .. }| Made {
@@ -68,7 +68,8 @@ pub fn made(signed: &Signed) -> Vec<Made<'_>> {
     std::iter::once(Made { public_key, signed_bytes, signature }).chain(listed).collect()
 }
 
-/// Content of Bitcoin or Solana. Assembling it here shows that each signature is over a part of it, by that part's key.
+/// Verifies a Bitcoin or Solana response. Reassembling the content shows that each signature covers one part of it, and
+/// was made with that part's key.
 fn verify_assembled(kind: WalletKind, intent: &Intent, signed: &Signed) -> anyhow::Result<()> {
     let made = made(signed);
     for one in &made {
@@ -93,7 +94,7 @@ fn verify_assembled(kind: WalletKind, intent: &Intent, signed: &Signed) -> anyho
     Ok(())
 }
 
-/// Holds the answer's signature against the first job, and its list against all jobs.
+/// Checks the response's main signature against the first job, and its signature list against all jobs.
 fn verify_each(
     intent: &Intent,
     decoded: Decoded,
@@ -129,12 +130,12 @@ fn bip340(output_key: &[u8], what: &ToSign, signature: &[u8]) -> anyhow::Result<
     verified.context("libsecp256k1 does not verify the signature as one of BIP-340")
 }
 
-/// Whether contracts and people know the signer by its EVM address.
+/// Returns whether this kind of payload identifies its signer by an EVM address.
 fn is_for_evm(kind: PayloadKind) -> bool {
     matches!(kind, PayloadKind::EvmTransaction | PayloadKind::TypedData | PayloadKind::PersonalMessage)
 }
 
-/// Verifies what a key in an HSM has signed.
+/// Verifies a signature made by an HSM key.
 fn resident(key: &PublicKey, what: &ToSign, one: &ListedSignature) -> anyhow::Result<()> {
     ensure!(one.public_key == key.to_spki(), "the answer names two keys of an HSM");
     if let Some(compressed) = key.secp256k1_compressed() {
@@ -184,7 +185,7 @@ pub fn ed25519(public_key: &[u8], message: &[u8], signature: &[u8]) -> anyhow::R
     Ok(())
 }
 
-/// The raw transaction must be the one that was asked for with this very signature in it.
+/// Checks that the raw transaction is the requested one and contains exactly this signature.
 fn check_transaction(content: &[u8], signed: &Signed) -> anyhow::Result<()> {
     let (r, s) = signed.signature.split_first_chunk::<32>().context("the signature is too short")?;
     let s = s.try_into().context("the signature is not 64 bytes")?;
@@ -193,7 +194,8 @@ fn check_transaction(content: &[u8], signed: &Signed) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The key that the public shares of parties 1 and 2 of a key of two signers give, by libsecp256k1: 2 P1 - P2 (Lagrange).
+/// Combines the public shares of parties 1 and 2 of a key with threshold 2, using libsecp256k1. By Lagrange
+/// interpolation, the key is 2 P1 - P2.
 pub fn joined(first: &[u8], second: &[u8]) -> anyhow::Result<Vec<u8>> {
     let (first, second) = (secp256k1::PublicKey::from_slice(first)?, secp256k1::PublicKey::from_slice(second)?);
     Ok(secp256k1::PublicKey::combine_keys(&[&first, &first, &second.negate(secp256k1::SECP256K1)])?
@@ -211,7 +213,7 @@ pub fn bip32_child(xpub: &str, steps: &[u32]) -> anyhow::Result<Vec<u8>> {
     Ok(key.to_bytes().to_vec())
 }
 
-/// The output key that libsecp256k1 makes of that child, where it commits to no scripts (BIP-86).
+/// Returns the Taproot output key of a child, computed by libsecp256k1 with no script commitment (BIP-86).
 pub fn taproot_child(xpub: &str, steps: &[u32]) -> anyhow::Result<Vec<u8>> {
     let child = secp256k1::PublicKey::from_slice(&bip32_child(xpub, steps)?)?;
     let (internal, _) = child.x_only_public_key();

@@ -46,12 +46,12 @@ pub struct Unfreeze {
     note: String,
 }
 
-/// A freeze in one line: what, by whom, since when.
+/// Formats a freeze as one line with its scope, node and start time.
 pub fn line(f: &FreezeInfo) -> String {
     format!("{} by {} since {} (freeze {})", f.scope, f.name.by, utc(f.time), f.name.id)
 }
 
-/// A freeze for scripts.
+/// Formats a freeze as JSON.
 pub fn to_json(f: &FreezeInfo) -> Value {
     json!({
         "scope": f.scope.as_str(), "key": f.scope.key().map(KeyName::as_str), "node": f.name.by.as_str(),
@@ -70,7 +70,7 @@ fn option(scope: &Scope) -> String {
 }
 
 impl Freeze {
-    /// Runs it.
+    /// Runs the command.
     pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<Shown> {
         let (client, kept) = (profile.client()?, Kept::beside(profile.path()?));
         let scope = scope(self.key);
@@ -110,7 +110,8 @@ impl Freeze {
     }
 }
 
-/// What a freeze does not stop yet. Where that cannot be found out it is all of it, unless most nodes have it.
+/// Returns the keys that a freeze does not stop yet. If that query failed, returns the whole scope, unless a majority
+/// of nodes has the freeze.
 fn still_open(frozen: &Frozen, open: Result<Vec<KeyName>, ClientError>) -> Vec<String> {
     let have = 1 + frozen.told.acknowledged.len();
     match open {
@@ -121,7 +122,7 @@ fn still_open(frozen: &Frozen, open: Result<Vec<KeyName>, ClientError>) -> Vec<S
 }
 
 impl Unfreeze {
-    /// Runs it.
+    /// Runs the command.
     pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<Shown> {
         let client = profile.client()?;
         let scope = scope(self.key);
@@ -164,13 +165,13 @@ impl Unfreeze {
     }
 }
 
-/// What also stops the key, or some key, and stays.
+/// Describes the other freezes that overlap the scope and remain in force.
 fn staying(scope: &Scope, others: &[FreezeInfo]) -> Vec<String> {
     let stays = others.iter().filter(|f| *scope == Scope::All || f.scope == Scope::All);
     stays.map(|f| format!("{}: tally unfreeze{}", line(f), option(&f.scope))).collect()
 }
 
-/// What a node answers to the lift of freezes that it does not know: here no endpoint does, of this key or of everything.
+/// Builds the error that a node returns for an unknown freeze. Used when no endpoint knows a freeze with this scope.
 fn nothing_to_lift(endpoint: &str, scope: &Scope, stay: &[String]) -> ClientError {
     let mut metadata = BTreeMap::from([("scope".to_owned(), scope.as_str().to_owned())]);
     metadata.extend(scope.key().map(|key| ("key".to_owned(), key.to_string())));
@@ -187,7 +188,7 @@ fn lifted_lines(scope: &Scope, id: RequestId, lifts: &[FreezeInfo], lifted: &Unf
     lines
 }
 
-/// Who has heard of it besides the node that answered, and who has not.
+/// Lists which other nodes have acknowledged the announcement, and which have not.
 pub fn told_lines(told: &Told) -> Vec<String> {
     let line = |name: &str, nodes: &[NodeName]| {
         let nodes: Vec<_> = nodes.iter().map(NodeName::as_str).collect();
@@ -196,12 +197,12 @@ pub fn told_lines(told: &Told) -> Vec<String> {
     [line("acknowledged by", &told.acknowledged), line("not yet by", &told.waiting)].into_iter().flatten().collect()
 }
 
-/// Names of nodes, for scripts.
+/// Formats node names as JSON.
 pub fn names(nodes: &[NodeName]) -> Value {
     nodes.iter().map(NodeName::as_str).collect()
 }
 
-/// The freezes that any endpoint knows: one that has been told of few of them is no measure.
+/// Returns the union of the freezes known to all endpoints, because a single node may have missed some.
 async fn in_force(client: &Client) -> Result<Vec<FreezeInfo>, ClientError> {
     let nodes = (0..client.endpoints().count()).filter_map(|i| client.only(i));
     let answers = join_all(nodes.map(async |one| one.once().freezes().await)).await;

@@ -1,4 +1,4 @@
-//! `tally hsm`: the nodes' tokens, and tokens that are to become one.
+//! `tally hsm`: commands for the nodes' HSMs, and for testing an HSM before a node uses it.
 
 mod doctor;
 mod replicate;
@@ -19,7 +19,7 @@ pub enum Hsm {
 }
 
 impl Hsm {
-    /// Runs it.
+    /// Runs the command.
     pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<Shown> {
         match self {
             Self::Doctor(doctor) => doctor.run().await,

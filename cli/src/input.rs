@@ -1,4 +1,4 @@
-//! Reading what a command is given: files with a limit, `-` for standard input, and words that clap parses.
+//! Command input: size-limited files, `-` for standard input, and value parsers for clap.
 
 use crate::output::Usage;
 use anyhow::Context as _;
@@ -9,7 +9,7 @@ use tally_domain::{DerivationPath, Network, RequestId};
 /// Largest file to sign: four times what an intent may hold, so that hex of it fits too.
 pub const INPUT_MAX_BYTES: u64 = 4 * 64 * 1024;
 
-/// What errors call `-`.
+/// The name for `-` in error messages.
 const STDIN: &str = "standard input";
 
 /// A file's bytes; `-` is standard input.
@@ -17,7 +17,7 @@ pub fn read(path: &Path) -> anyhow::Result<Vec<u8>> {
     read_most(path, INPUT_MAX_BYTES)
 }
 
-/// The same, if there are not more than `most`.
+/// Reads a file or standard input. Fails if it exceeds `most` bytes.
 pub fn read_most(path: &Path, most: u64) -> anyhow::Result<Vec<u8>> {
     if path == Path::new("-") { at_most(read_start(path, most + 1)?, STDIN, most) } else { file(path, most) }
 }
@@ -27,17 +27,17 @@ pub fn read_start(path: &Path, length: u64) -> anyhow::Result<Vec<u8>> {
     if path == Path::new("-") { start(std::io::stdin().lock(), STDIN, length) } else { file_start(path, length) }
 }
 
-/// A file's bytes, if there are not more than `most`.
+/// Reads a file. Fails if it exceeds `most` bytes.
 pub fn file(path: &Path, most: u64) -> anyhow::Result<Vec<u8>> {
     at_most(file_start(path, most + 1)?, &path.display().to_string(), most)
 }
 
-/// A small file's text, however an editor has saved it, with plain line ends.
+/// Reads a small text file, and normalizes its encoding and line endings.
 pub fn text(path: &Path) -> anyhow::Result<String> {
     as_text(&file(path, INPUT_MAX_BYTES)?, path)
 }
 
-/// The same, of bytes that were read from `path`.
+/// Normalizes the encoding and line endings of bytes that were read from `path`.
 pub fn as_text(bytes: &[u8], path: &Path) -> anyhow::Result<String> {
     let text = tally_domain::text::read(bytes).map_err(|e| Usage(format!("{}: {e}", path.display())))?;
     Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
@@ -62,7 +62,7 @@ fn at_most(bytes: Vec<u8>, name: &str, most: u64) -> anyhow::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// How long the JSON object is that a text begins with; nothing if it is not closed.
+/// Returns the length of the JSON object at the start of `text`, or `None` if it is not closed.
 pub fn object_length(text: &str) -> Option<usize> {
     let (mut depth, mut in_text, mut escaped) = (0_usize, false, false);
     for (at, byte) in text.bytes().enumerate() {
@@ -94,7 +94,7 @@ pub fn network(text: &str) -> Result<Network, String> {
     Network::parse(text).ok_or_else(|| format!("a network is {}", Network::NAMES))
 }
 
-/// Reads a span such as `30m`, in milliseconds.
+/// Parses a duration such as `30m` into milliseconds.
 pub fn span(text: &str) -> Result<u64, String> {
     let seconds = tally_domain::time::parse_span(text).filter(|seconds| *seconds > 0);
     seconds.map(|seconds| u64::from(seconds) * 1_000).ok_or_else(|| "a span is such as 90s, 30m, 8h or 1d".into())

@@ -1,5 +1,5 @@
-//! Signed intents, kept beside the profile while their outcome is not known. A request id names one intent for ever, its
-//! times included, so that a command that is given an id again must send the very bytes that it sent before.
+//! Stores signed intents next to the profile while their outcome is unknown. A request ID permanently identifies one
+//! intent, including its timestamps. A retry with the same ID must therefore send exactly the same bytes.
 
 use anyhow::Context as _;
 use std::io::Write as _;
@@ -11,53 +11,53 @@ use tally_domain::detached::CONTENT_MAX_BYTES;
 use tally_domain::intent::ENVELOPE_MAX_BYTES;
 use tally_domain::{Reason, RequestId, UnixMillis};
 
-/// Beside the profile.
+/// The name of the directory, which is next to the profile.
 const DIR: &str = "intents";
 
-/// Largest kept intent: its envelope, and the content beside it.
+/// The maximum size of a stored intent: its envelope plus its content.
 const FILE_MAX_BYTES: u64 = (ENVELOPE_MAX_BYTES + CONTENT_MAX_BYTES) as u64;
 
-/// How long an intent is kept after it has expired: no node takes it any more, but its result can still be asked for by
-/// a user who comes back to it the next morning.
+/// How long an intent is stored after it expires. No node accepts it any more, but a user who returns the next morning
+/// can still ask for its result.
 const KEPT_EXPIRED: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// Where a profile's intents are kept.
+/// The store of a profile's signed intents.
 pub struct Kept {
     dir: PathBuf,
 }
 
-/// A request that did not do what was asked.
+/// A failed request.
 #[derive(Debug, thiserror::Error)]
 #[error("{error}")]
 pub struct Failed {
-    /// Its id.
+    /// The request ID.
     pub request_id: RequestId,
-    /// Whether giving the id again sends the same intent again.
+    /// Whether a retry with this ID resends the same intent.
     pub can_be_sent_again: bool,
-    /// Why.
+    /// The cause of the failure.
     #[source]
     pub error: ClientError,
 }
 
-/// An intent, and whether the user named its id.
+/// An intent, and whether the user specified its request ID.
 pub struct Asked {
-    /// What to send.
+    /// The signed intent to send.
     pub intent: SealedIntent,
     named: bool,
 }
 
 impl Kept {
-    /// Those of a profile.
+    /// Returns the store next to a profile.
     pub fn beside(profile: &Path) -> Self {
         Self { dir: profile.with_file_name(DIR) }
     }
 
-    /// The intent for an order: the one that was kept under the id if it asks for the same, a new one otherwise.
+    /// Returns the intent stored under `id` if it matches the request parameters. Otherwise signs a new intent.
     pub fn seal(&self, client: &Client, order: Order, id: Option<RequestId>) -> anyhow::Result<Asked> {
         self.seal_by(client, order, id, |order| Ok(client.seal(order)?))
     }
 
-    /// The same, with a new intent from `seal`.
+    /// Returns the matching stored intent, or calls `seal` to sign a new one.
     pub fn seal_by(
         &self,
         client: &Client,
@@ -68,7 +68,7 @@ impl Kept {
         let Some(id) = id else {
             let intent = seal(order)?;
             self.prune(client);
-            // Without it this command cannot be repeated, but no one has said that it will be.
+            // If this fails, the command cannot be retried. That is acceptable, because the user gave no request ID.
             let _ = self.keep(&intent);
             return Ok(Asked { intent, named: false });
         };
@@ -83,7 +83,7 @@ impl Kept {
         Ok(Asked { intent, named: true })
     }
 
-    /// The intent that is kept under an id.
+    /// Returns the intent stored under a request ID.
     pub fn find(&self, client: &Client, id: RequestId) -> anyhow::Result<Option<SealedIntent>> {
         if !self.path(id).exists() {
             return Ok(None);
@@ -91,24 +91,26 @@ impl Kept {
         Ok(Some(SealedIntent::from_bytes(&crate::input::file(&self.path(id), FILE_MAX_BYTES)?, client.profile())?))
     }
 
-    /// Notes an outcome. A final one needs no repeating, unless the user named the id in order to. Nodes never accept an
-    /// intent whose validity is too long, so a new one is signed under its id.
+    /// Deletes the stored intent after a final outcome, unless the user specified the ID in order to repeat the
+    /// request.
+    ///
+    /// An intent whose validity is too long is always deleted. Nodes never accept it, so a retry must sign a new one.
     pub fn settle<T>(&self, asked: &Asked, outcome: Result<T, ClientError>) -> Result<T, Failed> {
         let request_id = asked.intent.request_id();
-        // A request that waits for persons is sent again once they have approved.
+        // A request that is pending approval is resent once it has been approved.
         let waits = |e: &ClientError| e.is_transient() || e.exit() == Exit::NeedsApproval;
         let open = outcome.as_ref().is_err_and(waits);
         let path = self.path(request_id);
         let too_long =
             outcome.as_ref().is_err_and(|e| e.refused().is_some_and(|r| r.reason == Reason::ValidityTooLong));
         if too_long || (!asked.named && !open) {
-            // Left behind, it does no harm.
+            // A leftover file is harmless.
             let _ = std::fs::remove_file(&path);
         }
         outcome.map_err(|error| Failed { request_id, can_be_sent_again: open && path.exists(), error })
     }
 
-    /// Written and on the disk before anything is sent.
+    /// Writes and syncs the intent. This happens before anything is sent.
     fn keep(&self, intent: &SealedIntent) -> anyhow::Result<()> {
         let path = self.path(intent.request_id());
         let write = || {
@@ -126,7 +128,7 @@ impl Kept {
         let now = SystemTime::now();
         let long_ago = UnixMillis(since_epoch(now)).minus(KEPT_EXPIRED.as_secs() * 1_000);
         for path in entries.flatten().map(|entry| entry.path()) {
-            // A file that is younger cannot hold one that expired before that; it need not be opened.
+            // A newer file cannot hold an intent that expired that long ago, so it need not be opened.
             let written = path.metadata().and_then(|m| m.modified());
             if !written.is_ok_and(|at| at + KEPT_EXPIRED < now) {
                 continue;
@@ -134,7 +136,7 @@ impl Kept {
             let read = crate::input::file(&path, FILE_MAX_BYTES).ok();
             let kept = read.and_then(|bytes| SealedIntent::from_bytes(&bytes, client.profile()).ok());
             if kept.is_some_and(|kept| kept.intent().expires_at < long_ago) {
-                // Left behind, it does no harm.
+                // A leftover file is harmless.
                 let _ = std::fs::remove_file(&path);
             }
         }

@@ -1,4 +1,4 @@
-//! `tally key`: creates, shows and ends keys, and changes their shares.
+//! `tally key`: creates, shows, retires and destroys keys, and changes their shares.
 
 mod addresses;
 mod create;
@@ -119,7 +119,7 @@ pub enum Key {
 }
 
 impl Key {
-    /// Runs it.
+    /// Runs the command.
     pub async fn run(self, profile: &ProfileArg, out: Out) -> anyhow::Result<Shown> {
         let client = profile.client()?;
         match self {

@@ -1,4 +1,4 @@
-//! `tally keyfile`: the private keys with which clients sign intents, persons approvals, and admins bundles.
+//! `tally keyfile`: the private keys that sign clients' intents, approvers' approvals and admins' bundles.
 
 use crate::disk::{self, Mode};
 use crate::output::{Shown, Usage, field};
@@ -39,7 +39,7 @@ pub enum Scheme {
 }
 
 impl Keyfile {
-    /// Runs it.
+    /// Runs the command.
     pub fn run(self) -> anyhow::Result<Shown> {
         match self {
             Self::New { file, scheme } => {
@@ -65,21 +65,21 @@ impl Keyfile {
     }
 }
 
-/// Whether a file is named as a public half.
+/// Returns whether the path has the `.pub` extension of a public key file.
 pub fn is_public(path: &Path) -> bool {
     path.extension().is_some_and(|ending| ending.eq_ignore_ascii_case("pub"))
 }
 
 /// Reads a private key.
 pub fn read(path: &Path) -> Result<SigningKey, Usage> {
-    // The line of a public Ed25519 key reads as a private one too.
+    // An Ed25519 public key would also parse as a private key.
     if is_public(path) {
         return Err(Usage(format!("{} is a public half; name the file without `.pub`", path.display())));
     }
     tally_client::signing_key(path).map_err(|e| Usage(e.to_string()))
 }
 
-/// A new key, in a new file.
+/// Generates a key and writes it to a new file.
 pub fn create(path: &Path, scheme: Scheme) -> anyhow::Result<SigningKey> {
     let (mut secret, mut digits) = (Zeroizing::new([0; 32]), Zeroizing::new([0; 64]));
     getrandom::fill(secret.as_mut_slice()).context("the operating system gives no randomness")?;

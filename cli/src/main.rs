@@ -1,10 +1,11 @@
 //! `tally`: the command line for operators, developers and auditors.
 //!
-//! Does: creates keys, signs, lets persons approve, wraps data keys, keeps card numbers under tokens, freezes and has that lifted,
-//! shows requests, keys, policy and nodes, exports and
-//! verifies audit logs offline, measures, makes the keys and certificates of nodes and clients,
-//! makes and runs throw-away clusters, and gives the tour ([`demo`]).
-//! Does not: hold shares or decide anything. Signatures that it shows it has verified with libraries that no node uses.
+//! Does: creates keys, signs, submits approvals, wraps data keys, tokenizes card numbers, freezes and unfreezes. Shows
+//! requests, keys, policy and nodes. Exports audit logs and verifies them offline. Creates keys and certificates for
+//! nodes and clients. Runs benchmarks, development clusters and the [`demo`].
+//!
+//! Does not: hold shares or make decisions. It verifies the signatures that it shows, using libraries that no node
+//! signs with.
 
 mod approve;
 mod audit;

@@ -1,4 +1,4 @@
-//! What a shell and `man` are told of this program, from the same definitions that read its arguments.
+//! Shell completions and man pages, generated from the definitions that parse the arguments.
 
 use crate::output::Shown;
 use anyhow::Context as _;
@@ -24,7 +24,7 @@ pub struct Man {
 }
 
 impl Completion {
-    /// Runs it.
+    /// Runs the command.
     pub fn run(&self) -> Shown {
         let mut script = Vec::new();
         clap_complete::generate(self.shell, &mut crate::Args::command(), "tally", &mut script);
@@ -35,7 +35,7 @@ impl Completion {
 }
 
 impl Man {
-    /// Runs it.
+    /// Runs the command.
     pub fn run(&self) -> anyhow::Result<Shown> {
         std::fs::create_dir_all(&self.dir).with_context(|| format!("cannot make {}", self.dir.display()))?;
         let mut command = crate::Args::command();
@@ -72,12 +72,12 @@ mod tests {
         arguments::hold(crate::Args::command(), "tally.arguments");
     }
 
-    /// gRPC's codes that were wrong in 0.1.0 (`google/rpc/code.proto`): a client does not repeat a call after
-    /// `FAILED_PRECONDITION`, and looks for damage after `DATA_LOSS`.
+    /// The gRPC codes that were wrong in 0.1.0 (`google/rpc/code.proto`). Clients do not retry after
+    /// `FAILED_PRECONDITION`, and treat `DATA_LOSS` as corruption.
     const CORRECTED: [&str; 3] =
         ["BUNDLE_MISMATCH FailedPrecondition 5", "STALE_INCARNATION FailedPrecondition 5", "BLOB_TAMPERED DataLoss 1"];
 
-    /// Scripts read the exit code, programs the reason.
+    /// Scripts depend on the exit code, and programs on the reason.
     #[test]
     fn reasons_and_their_exit_codes_are_those_of_every_release() {
         let mut today = String::new();

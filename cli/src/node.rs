@@ -1,4 +1,4 @@
-//! `tally node`: how the nodes are.
+//! `tally node`: node status and setup.
 
 mod brief;
 mod certificates;
@@ -41,7 +41,7 @@ pub enum Node {
 }
 
 impl Node {
-    /// Runs it.
+    /// Runs the command.
     pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<Shown> {
         let (client, verbose) = match self {
             Self::Setup(setup) => return setup.run(),
@@ -58,7 +58,7 @@ impl Node {
     }
 }
 
-/// Who can sign with a key, by all endpoints that answer; nothing if none says so.
+/// Returns which nodes can sign with a key, combining all endpoints that respond. `None` if no node reports the key.
 pub async fn signers_of(client: &Client, key: &KeyName) -> Option<SignerHealth> {
     let asked = client.endpoints().enumerate().filter_map(|(i, endpoint)| Some((endpoint, client.only(i)?)));
     let answers = join_all(asked.map(async |(endpoint, one)| (endpoint, one.once().node().await))).await;
@@ -70,7 +70,8 @@ fn apart(there: UnixMillis, here: UnixMillis) -> i64 {
     i64::try_from(i128::from(there.0) - i128::from(here.0)).unwrap_or(i64::MAX)
 }
 
-/// `own_off_ms` is how far this machine's clock is off, by most nodes' clocks: that is no fault of theirs.
+/// Builds the status report. `own_off_ms` is the offset of this machine's clock from most nodes' clocks, and does not
+/// count against the nodes.
 fn shown(answers: &[Answer<'_>], own_off_ms: i64, verbose: bool) -> Shown {
     let (wrong, votes) = (troubles(answers), Votes::of(answers));
     let exit = if wrong.is_empty() { Exit::Done } else { Exit::Unavailable };
@@ -78,7 +79,7 @@ fn shown(answers: &[Answer<'_>], own_off_ms: i64, verbose: bool) -> Shown {
     let up = answers.iter().filter(|(_, answer)| answer.is_ok()).count();
     let mut text = vec![brief::verdict(up, answers.len(), wrong.len())];
     text.extend(wrong.iter().map(|what| format!("NOT WELL: {what}")));
-    // Which keys sign, with whom, and what the next loss would do.
+    // Show which nodes can sign with each key, and the effect of losing one more.
     text.extend(keys.iter().map(SignerHealth::line).filter(|line| !wrong.contains(line)));
     text.extend(votes.as_ref().filter(|votes| votes.suffice()).map(Votes::words));
     let record = if verbose { record } else { brief::record };
@@ -145,7 +146,7 @@ fn record(endpoint: &str, answer: &Result<NodeInfo, ClientError>) -> String {
 
 fn hsm(role: &str, hsm: &HsmInfo) -> Vec<String> {
     let how = match &hsm.error {
-        // Which token it is, its operators and auditors are told.
+        // Only operators and auditors are shown the identity of the HSM.
         None if hsm.serial.is_empty() => "ok".into(),
         None => format!("ok, {} ({}, serial {})", hsm.label, hsm.model, hsm.serial),
         Some(error) => format!("NOT OK: {error}"),
@@ -165,12 +166,12 @@ fn hsm(role: &str, hsm: &HsmInfo) -> Vec<String> {
     lines
 }
 
-/// When a token last did what only it can do.
+/// Formats the time since the HSM last proved that it works, by signing.
 pub fn proven(hsm: &HsmInfo) -> String {
     hsm.proven_ms_ago.map_or_else(|| "never".into(), |ms| format!("{} s ago", ms / 1_000))
 }
 
-/// A node's token, for scripts.
+/// Formats a node's HSM status as JSON.
 pub fn hsm_json(hsm: &HsmInfo) -> Value {
     let latency =
         |l: &LatencyInfo| json!({ "operation": l.operation, "count": l.count, "p50_us": l.p50_us, "p99_us": l.p99_us });
@@ -276,7 +277,7 @@ pub mod tests {
         }
     }
 
-    /// A node that has everything to tell that a node can.
+    /// A fully populated node status.
     fn eloquent() -> NodeInfo {
         let plain = node("node-1");
         let now = UnixMillis(100_000_000);
@@ -330,8 +331,8 @@ pub mod tests {
         }
     }
 
-    /// The list of what an operator asks for first: peers, keys, sessions, last signature of each key and its age, queue, clock
-    /// offset, HSM.
+    /// Covers the details that operators look for first: peers, keys, sessions, each key's last signature and its age,
+    /// queue, clock offset and HSM.
     #[test]
     fn text_and_json_tell_peers_keys_sessions_signatures_queue_clocks_and_hsm() {
         let answers = [("https://one", Ok(eloquent()))];

@@ -16,7 +16,7 @@ use tally_tokenization::scrub::scrub;
 /// How often the progress line is renewed.
 const PROGRESS_TICK: Duration = Duration::from_millis(250);
 
-/// What a command has to show at its end.
+/// The final output of a command.
 #[derive(Debug)]
 pub struct Shown {
     text: String,
@@ -27,35 +27,35 @@ pub struct Shown {
     is_error: bool,
 }
 
-/// The command or what it was given is wrong.
+/// A usage error: the command or its input is invalid.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct Usage(pub String);
 
-/// Where and how it is printed.
+/// The output mode: text or JSON.
 #[derive(Debug, Clone, Copy)]
 pub struct Out {
     json: bool,
 }
 
 impl Shown {
-    /// With one more line of text, if the command has succeeded.
+    /// Appends a line of text if the command succeeded.
     #[must_use]
     pub fn and_if_done(self, line: &str) -> Self {
         if self.exit == Exit::Done { Self { text: format!("{}\n{line}", self.text), ..self } } else { self }
     }
 
-    /// A result.
+    /// A successful result.
     pub fn done(text: impl Into<String>, json: Value) -> Self {
         Self::with_exit(Exit::Done, text, json)
     }
 
-    /// A result that is not a success.
+    /// A result with the given exit code.
     pub fn with_exit(exit: Exit, text: impl Into<String>, json: Value) -> Self {
         Self { text: text.into(), json, exit, is_error: false }
     }
 
-    /// The same, with another exit code.
+    /// Replaces the exit code.
     pub fn ending(self, exit: Exit) -> Self {
         Self { exit, ..self }
     }
@@ -65,7 +65,7 @@ impl Shown {
         Self::with_exit(exit, "", Value::Null)
     }
 
-    /// What an error looks like.
+    /// Formats an error.
     pub fn failure(error: &anyhow::Error) -> Self {
         let failed = error.downcast_ref::<Failed>();
         let client = failed.map(|f| &f.error).or_else(|| error.downcast_ref::<ClientError>());
@@ -84,7 +84,7 @@ impl Shown {
         shown
     }
 
-    /// What an error repeats of what was given, a file's name for example, may be a card number in the wrong place.
+    /// Redacts card numbers. Input that an error echoes, such as a file name, could be a misplaced PAN.
     fn without_cards(self) -> Self {
         let clean = |text: &str| String::from_utf8_lossy(&scrub(text.as_bytes()).0).into_owned();
         let json = serde_json::from_str(&clean(&self.json.to_string())).unwrap_or(Value::Null);
@@ -104,10 +104,10 @@ impl Shown {
     }
 }
 
-/// Facts about a refusal that are shown before the others: what to change, then where.
+/// The error metadata that is shown first: what to change, then where.
 const FACTS_FIRST: [&str; 5] = ["detail", "opaque", "rule_error", "rule", "condition"];
 
-/// The word for a refusal: denied is not failed.
+/// Returns the verdict for an exit code. It distinguishes a policy denial from a failure.
 pub fn verdict(exit: Exit) -> &'static str {
     match exit {
         Exit::Done => "DONE",
@@ -126,7 +126,7 @@ fn refusal(refused: &Refused) -> Shown {
     Shown::with_exit(exit, lines.join("\n"), refusal_json(refused))
 }
 
-/// What a node says about a refusal, a line each.
+/// Formats the metadata of a node's error, one entry per line.
 pub fn facts(refused: &Refused) -> Vec<String> {
     let named = |name: &&str| refused.metadata.contains_key(*name);
     let first = FACTS_FIRST.into_iter().filter(named);
@@ -134,10 +134,10 @@ pub fn facts(refused: &Refused) -> Vec<String> {
     first.chain(rest).filter_map(|name| Some(fact(name, refused.metadata.get(name)?))).collect()
 }
 
-/// A refusal for scripts.
+/// Formats a node's error as JSON.
 pub fn refusal_json(refused: &Refused) -> Value {
     json!({
-        // One word, as `tally policy simulate` and `explain` have it.
+        // A single word, as in `tally policy simulate` and `explain`.
         "verdict": verdict(Exit::of(refused.reason)).to_lowercase().replace(' ', "-"),
         "reason": refused.reason.as_str(),
         "code": format!("{:?}", refused.code),
@@ -147,10 +147,10 @@ pub fn refusal_json(refused: &Refused) -> Value {
     })
 }
 
-/// Numbers that are larger are moments, in milliseconds since 1970, not spans: the year 1973.
+/// Values from here up (the year 1973) are timestamps in milliseconds since 1970. Smaller values are durations.
 const MOMENTS_FROM_MS: u64 = 100_000_000_000;
 
-/// A fact about a refusal: scripts get numbers, people get moments and spans.
+/// Formats one metadata entry, showing numbers as times or durations. JSON output keeps the raw numbers.
 fn fact(name: &str, value: &str) -> String {
     let read = |unit: &str, ms: u64| Some((name.strip_suffix(unit)?, value.parse::<u64>().ok()?.checked_mul(ms)?));
     match read("_ms", 1).or_else(|| read("_s", 1_000)) {
@@ -189,14 +189,14 @@ fn error_document(exit: Exit, message: &str) -> Value {
 const NOT_AN_ARGUMENT: &str = "note: a long number is not repeated here, as it may be a card number, and a card number is never an \
 argument: it comes on standard input. Other users may have seen the command line, and the shell may keep it.";
 
-/// Prints that the arguments make no command, or the help that they ask for; gives the exit code.
+/// Prints an argument error or the requested help, and returns the exit code.
 pub fn misread(wrong: &clap::Error) -> ExitCode {
     let json = std::env::args_os().any(|argument| argument == "--json");
     let rendered = wrong.render().to_string();
     let text = without_digits(&rendered);
     let meant = text != rendered && wrong.use_stderr();
     if !meant && (!json || !wrong.use_stderr()) {
-        // Nowhere left to say that it cannot be printed.
+        // There is nowhere left to report a failure to print.
         let _ = wrong.print();
         return ExitCode::from(u8::try_from(wrong.exit_code()).unwrap_or(Exit::Usage.code()));
     }
@@ -208,13 +208,13 @@ pub fn misread(wrong: &clap::Error) -> ExitCode {
 
 /// A line of a record: name, then value, aligned.
 pub fn field(name: &str, value: impl std::fmt::Display) -> String {
-    // Foreign text must not move the cursor or break the line.
+    // Untrusted text must not move the cursor or break the line.
     let value: String = value.to_string().chars().map(|c| if c.is_control() { ' ' } else { c }).collect();
     format!("  {name:<16} {value}")
 }
 
 impl Out {
-    /// Text, or JSON.
+    /// Selects text or JSON output.
     pub fn new(json: bool) -> Self {
         Self { json }
     }
@@ -224,7 +224,7 @@ impl Out {
         self.json
     }
 
-    /// A line of text as it happens; nothing if JSON was asked for.
+    /// Prints a line of text immediately. Does nothing in JSON mode.
     pub fn say(self, line: &str) {
         if !self.json {
             // If the output cannot be written, the last write reports it.
@@ -232,31 +232,31 @@ impl Out {
         }
     }
 
-    /// The JSON document of a command that goes on afterwards.
+    /// Prints the JSON document of a command that keeps running afterwards.
     pub fn document(self, json: &Value) {
         if self.json {
             drop(stdout(&format!("{json:#}")));
         }
     }
 
-    /// One of many JSON documents, on one line.
+    /// Prints one of a series of JSON documents, on a single line.
     pub fn json_line(self, json: &Value) {
         if self.json {
             drop(stdout(&json.to_string()));
         }
     }
 
-    /// A part of one JSON document that is printed as it comes to be.
+    /// Prints a fragment of a streamed JSON document.
     pub fn json_part(self, text: &str) -> std::io::Result<()> {
         if self.json { stdout(text) } else { Ok(()) }
     }
 
-    /// What a person should know meanwhile; it is no part of what was asked for.
+    /// Prints a note to standard error. It is not part of the command's result.
     pub fn note(self, text: &str) {
         stderr(&format!("note: {text}"));
     }
 
-    /// Prints what a command has to show, and gives its exit code.
+    /// Prints a command's final output, and returns its exit code.
     pub fn finish(self, shown: Shown) -> ExitCode {
         let shown = if shown.is_error { shown.without_cards() } else { shown };
         let printed = match (self.json, shown.is_error) {
@@ -292,13 +292,13 @@ fn stderr(text: &str) {
     drop(writeln!(std::io::stderr(), "{text}"));
 }
 
-/// A line on the terminal while something takes long; gone when dropped. Nothing if standard error is no terminal.
+/// A progress line that is cleared when dropped. It is shown only if standard error is a terminal.
 pub struct Progress {
     ticking: Option<tokio::task::JoinHandle<()>>,
 }
 
 impl Progress {
-    /// Shows `what` and the seconds that have gone by, of `of` if that is known.
+    /// Shows `what` and the elapsed seconds, out of the total `of` if known.
     pub fn start(what: &str, of: Option<Duration>) -> Self {
         let (what, began) = (what.to_owned(), Instant::now());
         Self::ticking(move || progress_line(&what, began.elapsed(), of))

@@ -1,4 +1,4 @@
-//! `tally policy`: inspects bundles, brings them to the nodes, and shows the usage of their limits.
+//! `tally policy`: inspects bundles, proposes them to the nodes, and shows the usage of their velocity limits.
 
 mod advice;
 mod ask;
@@ -147,7 +147,7 @@ pub enum Policy {
 }
 
 impl Policy {
-    /// Runs it.
+    /// Runs the command.
     pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<Shown> {
         match self {
             Self::Init { dir } => init::run(&dir),

@@ -4,7 +4,7 @@ use crate::output::Usage;
 use std::path::{Path, PathBuf};
 use tally_client::{Client, ClientError, Profile};
 
-/// Where `tally dev init` puts one, seen from the cluster's directory.
+/// The path of the profile that `tally dev init` writes, relative to the cluster's directory.
 pub const DEFAULT: &str = "client/profile.toml";
 
 /// `--profile FILE`.

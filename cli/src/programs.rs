@@ -4,7 +4,7 @@ use crate::output::Usage;
 use anyhow::Context as _;
 use std::path::{Path, PathBuf};
 
-/// A program: as given by `option`, beside this one, or on the PATH.
+/// Locates a program: at the path given with `option`, next to this program, or on the PATH.
 pub fn find(name: &str, option: &str, given: Option<&Path>) -> anyhow::Result<PathBuf> {
     if let Some(path) = given {
         let found = path.is_file().then(|| std::path::absolute(path));

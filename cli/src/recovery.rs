@@ -1,4 +1,5 @@
-//! `tally backup` and `tally recovery`. Whatever opens a backup runs in `tally-recover`, so that no secret enters this program.
+//! `tally backup` and `tally recovery`. Backups are decrypted only in `tally-recover`, so that their secrets never
+//! enter this program.
 
 mod prune;
 mod status;
@@ -59,7 +60,7 @@ pub struct Offline {
 }
 
 impl Offline {
-    /// Becomes the offline program, which so has the terminal and the signals.
+    /// Replaces this process with `tally-recover`, which thereby takes over the terminal and signals.
     fn run(self, command: &str, out: Out) -> anyhow::Result<Shown> {
         let program = programs::find("tally-recover", "--tally-recover", self.tally_recover.as_deref())?;
         let json = out.is_json().then_some("--json");
@@ -69,7 +70,7 @@ impl Offline {
 }
 
 impl Backup {
-    /// Runs it.
+    /// Runs the command.
     pub fn run(self, out: Out) -> anyhow::Result<Shown> {
         let Self::Verify(offline) = self;
         offline.run("verify", out)
@@ -77,7 +78,7 @@ impl Backup {
 }
 
 impl Recovery {
-    /// Runs it.
+    /// Runs the command.
     pub async fn run(self, profile: &ProfileArg, out: Out) -> anyhow::Result<Shown> {
         match self {
             Self::Status => Ok(status::run(&profile.client()?).await),

@@ -1,4 +1,4 @@
-//! `tally report`: a period from one node's log, as text, as a page that prints, or as CSV.
+//! `tally report`: summarizes a period of one node's audit log as text, printable HTML or CSV.
 
 use crate::output::{Out, Shown, Usage};
 use crate::policy::now;
@@ -33,7 +33,7 @@ pub struct Report {
 }
 
 impl Report {
-    /// Runs it.
+    /// Runs the command.
     pub async fn run(self, client: &Client, out: Out) -> anyhow::Result<Shown> {
         let period = self.since..self.until.unwrap_or_else(now);
         if period.is_empty() {
@@ -57,7 +57,7 @@ impl Report {
         crate::disk::must_be_new(path)?;
         let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
         let cannot = || format!("cannot write {}", path.display());
-        // The file appears whole or not at all.
+        // Write the file atomically.
         let mut file = tempfile::NamedTempFile::new_in(folder).with_context(cannot)?;
         if ending == "csv" {
             let filter = RequestFilter { since_ms: period.start.0, until_ms: period.end.0, ..RequestFilter::default() };

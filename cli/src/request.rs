@@ -12,7 +12,7 @@ use tally_client::{Client, RequestInfo, RequestState};
 use tally_domain::outcome::Progress;
 use tally_domain::{Action, ClientId, Reason, RequestId};
 
-/// What nodes say of a request that enough persons have approved.
+/// The state that nodes report once a request has enough approvals.
 const APPROVED: &str = "approved";
 
 /// `tally request ...`
@@ -64,7 +64,7 @@ pub enum Request {
 }
 
 impl Request {
-    /// Runs it.
+    /// Runs the command.
     pub async fn run(self, client: &Client, out: Out) -> anyhow::Result<Shown> {
         match self {
             Self::Show { id } => {
@@ -97,7 +97,7 @@ fn cancelled(request: &RequestInfo) -> Shown {
     Shown::done(format!("{head}\n{}", record(request)), with(request, json!({ "verdict": "cancelled" })))
 }
 
-/// What `tally request cancel` would make of it, for this client.
+/// Describes what `tally request cancel` would do to the request if this client ran it.
 fn planned(request: &RequestInfo, me: &ClientId) -> Shown {
     let (would, head) = match &request.state {
         _ if request.client != *me => (false, format!("it is of {}, who alone can cancel it", request.client)),
@@ -114,7 +114,7 @@ fn planned(request: &RequestInfo, me: &ClientId) -> Shown {
     Shown::done(format!("{head}\n{}", record(request)), with(request, plan))
 }
 
-/// A request as JSON, and more of it.
+/// Formats a request as JSON, with additional members.
 fn with(request: &RequestInfo, more: Value) -> Value {
     let mut document = to_json(request);
     if let (Value::Object(members), Value::Object(more)) = (&mut document, more) {
@@ -144,11 +144,11 @@ fn word(r: &RequestInfo) -> String {
     }
 }
 
-/// The text for a request that a node has taken up and not ended since, even if an earlier try was refused.
+/// The text for a request that a node has started and not finished, even if an earlier attempt was refused.
 const OPEN: &str = "The request has no result yet: it is worked on at this moment, or the last try ended without one because \
                     nodes were away. Sent again with the same id it goes on.";
 
-/// What a state means; nothing for a refusal's word of another version.
+/// Explains a state. Returns `None` for an error reason that this version does not know.
 fn why(state: &RequestState) -> Option<&'static str> {
     match state {
         RequestState::Refused(word) => Reason::parse(word).map(Reason::sentence),

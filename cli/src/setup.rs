@@ -26,7 +26,7 @@ impl std::str::FromStr for Address {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let read = || {
             let (host, port) = text.strip_prefix("https://").unwrap_or(text).trim_end_matches('/').rsplit_once(':')?;
-            // A roster takes no underscore, and nobody can call the address that stands for all of a machine's.
+            // A roster allows no underscore in a host, and peers cannot connect to a wildcard address.
             let fits = host.contains(':') == host.starts_with('[')
                 && !host.contains('_')
                 && !["0.0.0.0", "[::]"].contains(&host);
@@ -48,14 +48,14 @@ impl std::fmt::Display for Address {
     }
 }
 
-/// Makes the directory, unless it has one of these files. It may hold others, such as the PIN.
+/// Creates the directory, and fails if it contains one of these files. Other files, such as the PIN file, are allowed.
 fn prepare(dir: &Path, files: &[&str]) -> anyhow::Result<()> {
     use cert::holder::{CONFIG, PROFILE};
     files.iter().chain(&[CONFIG, PROFILE, CARD]).try_for_each(|name| disk::must_be_new(&dir.join(name)))?;
     disk::make_dir(dir)
 }
 
-/// Writes the first request, after the card.
+/// Writes the first certificate request. Call this after writing the enrolment file.
 fn first_request(dir: &Path) -> anyhow::Result<Shown> {
     let holder = Holder::open(dir)?;
     let then = format!("Give the card to the admins. Then: tally cert install {} CERT --ca FILE", quoted(dir));

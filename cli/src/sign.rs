@@ -117,7 +117,7 @@ pub struct Content {
 }
 
 impl Content {
-    /// What it asks for, with this child of the key.
+    /// Builds the request parameters for signing this content with the child key at `path`.
     pub async fn order(
         &self,
         client: &Client,
@@ -168,7 +168,7 @@ impl Content {
 }
 
 impl Sign {
-    /// Runs it.
+    /// Runs the command.
     pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<Shown> {
         let (client, kept) = (profile.client()?, Kept::beside(profile.path()?));
         if let Some(out) = &self.out {
@@ -269,7 +269,7 @@ fn unseen(kind: ContentKind, content: &[u8]) -> Vec<&'static str> {
     all.into_iter().filter(|(is_so, _)| *is_so).map(|(_, what)| what).collect()
 }
 
-/// The signature; of a list each one with its number, path and public key.
+/// Formats the signature. For a list, formats each signature with its number, path and public key.
 pub fn signature_lines(signed: &Signed) -> Vec<String> {
     if signed.signatures.is_empty() {
         return vec![field("signature", hex::encode(&signed.signature))];
@@ -281,7 +281,7 @@ pub fn signature_lines(signed: &Signed) -> Vec<String> {
     each.collect()
 }
 
-/// The signature as `ecrecover` and wallets' libraries take it.
+/// Returns the signature in the format that `ecrecover` and wallet libraries expect.
 pub fn ethereum(signed: &Signed) -> Option<String> {
     signed.ethereum_signature().map(|whole| format!("0x{}", hex::encode(whole)))
 }

@@ -1,4 +1,4 @@
-//! Sources, such as a risk engine: `--source` asks them about a request, and `tally source sign` answers as one.
+//! Risk providers. `--source` fetches their attestations for a request, and `tally source sign` acts as a provider.
 
 use crate::input;
 use crate::output::{Shown, Usage};
@@ -14,7 +14,7 @@ use tally_domain::intent::ENVELOPE_MAX_BYTES;
 use tally_domain::source::{STATEMENTS_MAX_BYTES, SourceStatement, read_request};
 use tally_domain::{ModelName, SourceName, VerdictName};
 
-/// Largest request that a source is sent: an intent, and the content beside it.
+/// The maximum size of a request to a risk provider: an intent plus its content.
 const REQUEST_MAX_BYTES: u64 = (ENVELOPE_MAX_BYTES + CONTENT_MAX_BYTES) as u64;
 
 /// The sources to ask about a request.
@@ -28,7 +28,7 @@ pub struct Sources {
 }
 
 impl Sources {
-    /// Signs an order with the statements of all sources in it.
+    /// Signs an intent that includes the attestations of all risk providers.
     pub fn seal(&self, client: &Client, order: Order) -> anyhow::Result<SealedIntent> {
         if self.commands.is_empty() {
             return Ok(client.seal(order)?);
@@ -36,7 +36,7 @@ impl Sources {
         let mut draft = order.draft(client.profile())?;
         let request = draft.source_request();
         for (command, number) in self.commands.iter().zip(1..) {
-            // By its number: the command may hold a credential.
+            // Identify the command by number, because its text may contain a credential.
             let unsent = || format!("no node was asked, because of --source number {number}");
             draft.add_statement(&ask(command, &request).with_context(unsent)?).with_context(unsent)?;
         }
@@ -50,7 +50,7 @@ fn ask(command: &str, request: &[u8]) -> anyhow::Result<Vec<u8>> {
     let (mut input, output) = child.stdin.take().zip(child.stdout.take()).context("sh has no pipes")?;
     let mut answer = Vec::new();
     let read = std::thread::scope(|scope| {
-        // A command that ends without reading says why by its exit code.
+        // Ignore write errors. A command that exits without reading reports the cause through its exit code.
         scope.spawn(move || drop(input.write_all(request)));
         output.take(STATEMENTS_MAX_BYTES as u64).read_to_end(&mut answer)
     });
@@ -94,7 +94,7 @@ pub struct Sign {
 }
 
 impl Source {
-    /// Runs it.
+    /// Runs the command.
     pub fn run(self) -> anyhow::Result<Shown> {
         let Self::Sign(Sign { name: source, key, model, score, verdict, valid_for }) = self;
         let usage =

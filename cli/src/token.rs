@@ -1,4 +1,5 @@
-//! `tally token`: cards and the tokens that stand for them. A card number is never an argument: it comes on standard input.
+//! `tally token`: card numbers (PANs) and their card tokens. A PAN is read from standard input, and is never an
+//! argument.
 
 mod import;
 
@@ -131,7 +132,7 @@ pub struct Delete {
 }
 
 impl Token {
-    /// Runs it.
+    /// Runs the command.
     pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<Shown> {
         // A dry run needs no profile.
         let this = match self {
@@ -244,7 +245,7 @@ impl Delete {
         let asked = kept.seal(client, order, request_id)?;
         let deleted = kept.settle(&asked, client.delete_token(&asked.intent, whose.as_ref()).await)?;
         let (what, exit) = match (deleted.deleted, &whose) {
-            // A name that was mistyped would look as if there were nothing left.
+            // Report a failure, because a mistyped subject would otherwise look as if all its cards were deleted.
             (0, Some(_)) => ("none: the domain has no card numbers of this subject".into(), Exit::Other),
             (0, None) => ("none: it was deleted before".into(), Exit::Done),
             (1, _) => ("1 card number".into(), Exit::Done),
@@ -262,7 +263,7 @@ fn drawn(client: &Client, given: Option<RequestId>) -> anyhow::Result<RequestId>
     })
 }
 
-/// Reads a card number, without the line's end and the marks that editors put around text.
+/// Reads a card number, dropping surrounding whitespace and any byte-order mark.
 fn card_on_stdin() -> anyhow::Result<SecretBytes> {
     let bytes = Zeroizing::new(input::read(Path::new("-"))?);
     let text = Zeroizing::new(text::read(&bytes).map_err(|e| Usage(format!("standard input: {e}")))?.into_owned());
@@ -270,10 +271,11 @@ fn card_on_stdin() -> anyhow::Result<SecretBytes> {
     if card.is_empty() {
         return Err(Usage("give the card number on standard input".into()).into());
     }
-    // Plain text goes as it was typed: the same request again must have the same. Nodes of the last release read nothing else.
+    // ASCII is sent as typed, because a retry must have identical content. Other text is reduced to its digits, because
+    // nodes of the last release read only ASCII.
     match Pan::parse(card.as_bytes()) {
         Ok(pan) if !card.is_ascii() => Ok(SecretBytes::new(pan.expose().to_vec())),
-        // Nodes of the last release would keep a verification code as the number's last digits.
+        // Nodes of the last release would store a trailing verification code as part of the PAN.
         Err(why @ BadPan::Behind) => Err(Usage(format!("standard input: {why}")).into()),
         _ => Ok(SecretBytes::new(card.as_bytes().to_vec())),
     }

@@ -1,4 +1,4 @@
-//! Small things as text: moments, and paths in commands to be copied.
+//! Text formatting for times, amounts, and paths in commands that users copy.
 
 use std::path::Path;
 use tally_domain::UnixMillis;
@@ -9,12 +9,12 @@ pub fn utc(time: UnixMillis) -> String {
     time.to_string()
 }
 
-/// A span of time that is still to come; whoever waits until the second is over has waited long enough.
+/// Formats a remaining duration. It is rounded up to a second, so that waiting that long is always enough.
 pub fn lasting(ms: u64) -> String {
     span_words(ms.div_ceil(1_000).saturating_mul(1_000))
 }
 
-/// Accounting units as whole ones, exactly; a plain number where movements and requests are counted.
+/// Converts accounting units to whole units, exactly. A count of movements or requests is printed as it is.
 pub fn units(decimals: Option<u8>, units: u128) -> String {
     let Some(decimals) = decimals else { return units.to_string() };
     let digits = format!("{units:0>width$}", width = usize::from(decimals) + 1);
@@ -25,7 +25,7 @@ pub fn units(decimals: Option<u8>, units: u128) -> String {
     }
 }
 
-/// A path as a shell takes it back: in quotes where it has anything but letters, digits and a few signs.
+/// Quotes a path for the shell, unless it has only letters, digits and safe punctuation.
 pub fn quoted(path: &Path) -> String {
     let text = path.display().to_string();
     let plain = |c: char| c.is_ascii_alphanumeric() || "/._-+=:@%,".contains(c);

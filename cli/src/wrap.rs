@@ -1,4 +1,4 @@
-//! `tally wrap`: keys that wrap other keys, and what they wrap.
+//! `tally wrap`: manages key-encryption keys (KEKs), and wraps and unwraps data with them.
 
 mod call;
 mod life;
@@ -52,7 +52,7 @@ pub enum Wrap {
 }
 
 impl Wrap {
-    /// Runs it.
+    /// Runs the command.
     pub async fn run(self, profile: &ProfileArg, printed: Out) -> anyhow::Result<Shown> {
         let (client, kept) = (profile.client()?, Kept::beside(profile.path()?));
         match self {

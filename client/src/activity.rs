@@ -1,4 +1,4 @@
-//! Searches, exports and reports, and what became of a signature.
+//! Searches, exports and reports, and reporting the outcome of a signed payment.
 
 use crate::answer::{self, BadField, RequestInfo};
 use crate::client::Client;
@@ -12,21 +12,21 @@ use tally_proto::v1::activity_service_client::ActivityServiceClient;
 
 pub use v1::{ReportTable, RequestDetails, RequestFilter, RequestPayment};
 
-/// A report reads all events of its period.
+/// The timeouts are long, because a report reads all events of its period.
 const LOOK: Limits = Limits::of(60, 120, Patience::LONG);
 
-/// Largest answer: the CSV of the largest payroll, which comes in one part.
+/// The maximum response size. It fits the CSV of the largest payroll, which is returned in one part.
 const ANSWER_MAX_BYTES: usize = 32 * 1024 * 1024;
 
-/// An answer of a node's index of its log, which the node begins at the first question.
+/// A response from a node's audit log index. The node starts building the index at the first query.
 #[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
 pub struct Indexed<T> {
-    /// The answer.
+    /// The result.
     pub found: T,
-    /// Where the next page begins, if there may be one.
+    /// The token for the next page, if there may be one.
     pub next: Option<String>,
-    /// Leaves of the log that the index lacks. While there are any, ask again.
+    /// The number of audit log entries that are not indexed yet. Repeat the query until it is zero.
     pub behind: u64,
 }
 
@@ -38,16 +38,16 @@ pub struct Report {
     pub title: String,
     /// Its tables.
     pub tables: Vec<ReportTable>,
-    /// The same as one file, with charts.
+    /// The report as one HTML file, with charts.
     pub html: String,
 }
 
-/// Whose requests an export or a report is of.
+/// The tenants that an export or a report covers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Tenants {
-    /// The profile's tenant's.
+    /// The profile's tenant only.
     Own,
-    /// All; for auditors.
+    /// All tenants. Only auditors may use this.
     All,
 }
 
@@ -56,10 +56,10 @@ fn indexed<T>(found: T, next: String, behind: u64) -> Result<Indexed<T>, BadFiel
 }
 
 impl Client {
-    /// A page of the tenant's requests that a filter finds, newest first, with amounts and payees.
+    /// Returns a page of the tenant's requests that match a filter, newest first, with amounts and payees.
     ///
     /// # Errors
-    /// [`ClientError`], here and below.
+    /// [`ClientError`].
     pub async fn search_requests(
         &self,
         filter: RequestFilter,
@@ -78,7 +78,7 @@ impl Client {
         self.call(LOOK, request, send, read).await
     }
 
-    /// A part of the CSV of the requests that a filter finds. `language` is `en` or `zh`.
+    /// Returns one part of the CSV export of the requests that match a filter. `language` is `en` or `zh`.
     ///
     /// # Errors
     /// [`ClientError`].
@@ -122,11 +122,11 @@ impl Client {
         self.call(LOOK, request, send, read).await
     }
 
-    /// Tells every node what became of a signed request; gives the endpoints that have not taken it, each with why.
-    /// Telling it again does no harm.
+    /// Reports the outcome of a signed request to every node. Returns the endpoints that did not accept it, with their
+    /// errors. The call is safe to repeat.
     ///
     /// # Errors
-    /// [`ClientError`] if no node has taken it.
+    /// [`ClientError`] if no node accepted the report.
     pub async fn report_outcome(
         &self,
         id: RequestId,

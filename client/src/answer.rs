@@ -1,4 +1,4 @@
-//! The answers of nodes, as types of this crate. Wire types go no further than this module.
+//! Node responses, converted to this crate's types. Wire types do not leave this module.
 
 mod approval;
 mod bundle;
@@ -48,7 +48,7 @@ pub(crate) use wrap::{changed_kek, created_kek, data_key, kek, rewrapped, unwrap
 use tally_domain::{Backing, Digest, Epoch, KeyName, Network, NodeName, PublicKey, Purpose, Scheme, Threshold};
 use tally_proto::v1;
 
-/// The field of an answer that is not valid.
+/// The name of an invalid field in a response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct BadField(pub(crate) &'static str);
 
@@ -60,16 +60,16 @@ const KEK_SCHEME: &str = "aes-256";
 pub struct KeyInfo {
     /// Its name.
     pub name: KeyName,
-    /// Where it lives.
+    /// Where the key is stored.
     pub backing: KeyBacking,
     /// Its one purpose.
     pub purpose: Purpose,
-    /// `pending`, `active`, `frozen`, `retired`, `destroying` or `destroyed`; later versions have more words.
+    /// `pending`, `active`, `frozen`, `retired`, `destroying` or `destroyed`. Later versions may add states.
     pub state: String,
-    /// Of a threshold key: secp256k1 33 bytes compressed, Ed25519 32 bytes, Taproot the output key, 32 bytes. Of a key
-    /// in an HSM: its SubjectPublicKeyInfo in DER. Empty for a KEK.
+    /// The public key. For a threshold key, it is a compressed secp256k1 point (33 bytes), an Ed25519 key (32 bytes) or
+    /// a Taproot output key (32 bytes). For an HSM key, it is the SubjectPublicKeyInfo in DER. Empty for a KEK.
     pub public_key: Vec<u8>,
-    /// EIP-55 address; secp256k1 only, and in an HSM only of keys for transactions.
+    /// The EIP-55 address. Only secp256k1 keys have one, and an HSM key must also have the purpose `transaction`.
     pub evm_address: Option<String>,
     /// The holders that are not known to have a backup; empty if the key is backed up. `None` if the node does not say.
     pub not_backed_up_at: Option<Vec<String>>,
@@ -77,14 +77,14 @@ pub struct KeyInfo {
     pub network: Option<String>,
 }
 
-/// Where a key lives.
+/// Where a key is stored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum KeyBacking {
-    /// In shares at many nodes.
+    /// A threshold key, split into shares on several nodes.
     Threshold {
         /// Its scheme.
         scheme: Scheme,
-        /// Signers and share-holders.
+        /// The number of nodes needed to sign, and the number that hold shares.
         threshold: Threshold,
         /// Generation of the shares.
         epoch: Epoch,
@@ -98,22 +98,22 @@ pub enum KeyBacking {
     },
     /// In the HSM of one node.
     Hsm {
-        /// The public key, and with it the scheme.
+        /// The public key, which also determines the scheme.
         public_key: PublicKey,
-        /// That node.
+        /// The home node.
         home: NodeName,
     },
     /// A KEK, which wraps other keys, in the HSM of one node.
     Kek {
         /// Its first version's check value, six hex digits.
         check_value: String,
-        /// That node.
+        /// The home node.
         home: NodeName,
     },
 }
 
 impl KeyInfo {
-    /// The key's network in the family of this main network: the one that it is bound to, or else the main one.
+    /// Returns the network that the key is bound to, if it is in the same family as `main`. Otherwise returns `main`.
     pub fn network_of(&self, main: Network) -> Network {
         self.network.as_deref().and_then(Network::of_chain).filter(|own| own.main() == main).unwrap_or(main)
     }
@@ -126,8 +126,8 @@ impl KeyInfo {
         }
     }
 
-    /// The public key, as a type that can write it in any form. `None` for a KEK, for a Taproot key, whose x alone has
-    /// no such form, and if the node's bytes are no public key.
+    /// Returns the public key as a type that supports all export formats. Returns `None` for a KEK, for a Taproot key
+    /// (an x-only key has no such format), and if the node sent an invalid key.
     pub fn to_public_key(&self) -> Option<PublicKey> {
         match &self.backing {
             KeyBacking::Threshold { scheme: Scheme::Taproot, .. } => None,
@@ -148,7 +148,7 @@ impl KeyBacking {
         }
     }
 
-    /// Where the key lives, in one word.
+    /// Returns the kind of backing: threshold or HSM.
     pub fn kind(&self) -> Backing {
         match self {
             Self::Threshold { .. } => Backing::Threshold,

@@ -1,4 +1,4 @@
-//! Requests that wait for persons to approve them, and what these persons sign.
+//! Requests that are pending approval, and submitting approvals and rejections.
 
 use crate::answer::{self, PendingInfo};
 use crate::client::Client;
@@ -11,15 +11,15 @@ use tally_proto::v1;
 use tally_proto::v1::approval_service_client::ApprovalServiceClient;
 
 impl Client {
-    /// The tenant's requests that wait at the first node that answers.
+    /// Returns the tenant's pending requests from the first node that responds.
     ///
     /// # Errors
-    /// [`ClientError`], here and below.
+    /// [`ClientError`].
     pub async fn pending(&self) -> Result<Vec<PendingInfo>, ClientError> {
         self.list(false).await
     }
 
-    /// As [`Client::pending`], with the last thousand of those whose time is over.
+    /// Like [`Client::pending`], but also returns the last thousand expired requests.
     ///
     /// # Errors
     /// [`ClientError`].
@@ -33,8 +33,8 @@ impl Client {
         self.call(READ, request, send, |r| r.requests.into_iter().map(|p| answer::pending(Some(p))).collect()).await
     }
 
-    /// One request as the first node that answers decodes it. Before you show it to a person, ask every node, and show
-    /// it only if they agree.
+    /// Returns a request as decoded by the first node that responds. Before you show it to an approver, query every
+    /// node, and show it only if they agree.
     ///
     /// # Errors
     /// [`ClientError`].
@@ -47,8 +47,8 @@ impl Client {
         self.call(READ, request, send, |r| answer::pending(r.request)).await
     }
 
-    /// Sends a person's signed approval or rejection to the first node that answers, which tells the others. Sending it
-    /// again changes nothing.
+    /// Sends a signed approval or rejection to the first node that responds, which forwards it to the others. The call
+    /// is idempotent.
     ///
     /// # Errors
     /// [`ClientError`].

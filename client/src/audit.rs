@@ -8,23 +8,24 @@ use tally_proto::v1;
 use tally_proto::v1::audit_service_client::AuditServiceClient;
 use tokio::time::timeout;
 
-/// Longest wait for the next part of a log.
+/// Timeout for the next chunk of a log.
 const PART_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Largest part of a log that is taken: the transport's own limit for a message is 4 MiB, a leaf may have 1 MiB.
+/// The maximum accepted chunk size. The transport's own message limit is 4 MiB, and one audit log entry can be 1 MiB.
 const PART_MAX_BYTES: usize = 8 * 1024 * 1024;
 
-/// A signed statement of how long a node's log is and what its root is.
+/// A node's signature over the size and root hash of its audit log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogCheckpoint {
-    /// A C2SP tlog-checkpoint. Its signature is for the caller to check.
+    /// A C2SP tlog-checkpoint. The caller must verify its signature.
     pub note: String,
-    /// Leaves covered, as the node says beside the note.
+    /// The number of entries covered, as the node reports it outside the signed note.
     pub size: u64,
 }
 
 impl Client {
-    /// A checkpoint over all that is in the log of the first node that answers. Use [`Client::only`] to ask a certain one.
+    /// Returns a checkpoint over the whole audit log of the first node that responds. Use [`Client::only`] to select a
+    /// node.
     ///
     /// # Errors
     /// [`ClientError`].
@@ -34,11 +35,11 @@ impl Client {
         self.call(READ, v1::GetCheckpointRequest {}, send, read).await
     }
 
-    /// Gives the first `size` leaves of the first endpoint's log to `take`, in order and without gaps. One attempt at
-    /// one node: parts of two nodes' logs do not make one log.
+    /// Passes the first `size` entries of the first endpoint's audit log to `take`, in order and without gaps. There is
+    /// no retry or failover, because the logs of different nodes cannot be mixed.
     ///
     /// # Errors
-    /// [`ClientError`]; some leaves may have been given by then.
+    /// [`ClientError`]. Some entries may already have been passed to `take`.
     pub async fn read_log(&self, size: u64, mut take: impl FnMut(Vec<u8>)) -> Result<(), ClientError> {
         let Some(link) = self.first() else { return Ok(()) };
         if size == 0 {

@@ -1,4 +1,4 @@
-//! What a node says of its backups.
+//! The backup status that a node reports.
 
 use crate::answer::BadField;
 use crate::client::Client;
@@ -13,27 +13,27 @@ use tally_proto::v1::node_service_client::NodeServiceClient;
 pub struct BackupsInfo {
     /// The node.
     pub node: NodeName,
-    /// Its clock, by which ages are told.
+    /// The node's current time, for computing ages.
     pub time: UnixMillis,
     /// The id of its recovery key, if it has one.
     pub recovery_key: Option<Digest>,
-    /// Peers that have the same one.
+    /// The peers that use the same recovery key.
     pub same_key_peers: Vec<String>,
-    /// What is wrong with the medium or with files on it.
+    /// Problems with the backup directory or its files.
     pub faults: Vec<String>,
-    /// What it must back up: first what is missing, then the oldest. Not all if there is very much.
+    /// The items that need a backup: missing ones first, then the oldest. A very long list is truncated.
     pub items: Vec<BackupItem>,
     /// How many items there are.
     pub item_count: u64,
     /// How many of them are missing.
     pub missing_count: u64,
-    /// Files that it no longer needs and that still open. Not all if there are very many.
+    /// Obsolete backup files that can still be decrypted. A very long list is truncated.
     pub old: Vec<OldBackup>,
-    /// How many there are.
+    /// The total number of obsolete files.
     pub old_count: u64,
     /// How the last drill has ended (`passed`, `failed` or `unfinished`), and when it began.
     pub drill: Option<(String, UnixMillis)>,
-    /// When the last drill began that passed with the present recovery key.
+    /// The start time of the last drill that passed with the current recovery key.
     pub drill_passed: Option<UnixMillis>,
 }
 
@@ -54,23 +54,23 @@ pub struct BackupItem {
     pub made: Option<UnixMillis>,
 }
 
-/// A file that a node no longer needs, and that still opens.
+/// An obsolete backup file that can still be decrypted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OldBackup {
-    /// Its name on the medium.
+    /// Its name in the backup directory.
     pub file: String,
     /// Its SHA-256.
     pub digest: Digest,
     /// When it was made.
     pub made: UnixMillis,
-    /// Why it is old.
+    /// Why it is obsolete.
     pub why: String,
     /// Why it must stay for now; `None` if it may be destroyed.
     pub keep: Option<String>,
 }
 
 impl Client {
-    /// The backups of the first node that answers. Use [`Client::only`] to ask a certain one.
+    /// Returns the backup status of the first node that responds. Use [`Client::only`] to select a node.
     ///
     /// # Errors
     /// [`ClientError`].

@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
 
-/// Longest wait for the next answer: a node takes no longer for any request that it has in work.
+/// Timeout for the next response. A node never takes longer for a request that it is processing.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The outcome of one intent.
@@ -36,9 +36,11 @@ impl Client {
         outcomes.into_iter().map(|outcome| outcome.unwrap_or_else(|| Err(nobody()))).collect()
     }
 
-    /// Signs many intents over one stream to the first node, and over another to the next if that breaks. Those that
-    /// are still open then are sent one by one, as by [`Client::sign`]. If no node can answer for one of these, the
-    /// rest is not sent. Gives each outcome to `take` as soon as it is there, with the index of its intent.
+    /// Signs many intents over one stream to the first node, and fails over to the next node if the stream breaks.
+    /// Remaining intents are then sent one by one with [`Client::sign`]. If no node can answer one of those, the rest
+    /// are not sent.
+    ///
+    /// Each outcome is passed to `take` as soon as it arrives, with the index of its intent.
     pub async fn batch_sign_each(&self, intents: &[SealedIntent], mut take: impl FnMut(usize, OneOutcome)) {
         let mut open: BTreeSet<usize> = (0..intents.len()).collect();
         for link in self.in_order() {
@@ -55,7 +57,8 @@ impl Client {
         }
     }
 
-    /// Has one node sign the open intents. An answer closes its intent, unless another node could answer otherwise.
+    /// Streams the open intents to one node. A response closes its intent, unless another node could respond
+    /// differently.
     async fn stream(
         &self,
         link: &Link,
@@ -73,8 +76,8 @@ impl Client {
         let opened = self.answered(link, Patience::USUAL, service.batch_sign(tokio_stream::iter(requests))).await?;
         let mut answers = opened.map_err(broken)?.into_inner();
         loop {
-            // Wait longer than usual: a node with many requests in work is busy, and another would have to begin them
-            // all anew.
+            // Wait longer than usual. A node that is processing many requests is busy, and another node would have to
+            // restart them all.
             let answer = self.answered(link, Patience::LONG, answers.message()).await?;
             let Some(answer) = answer.map_err(broken)? else { return Ok(()) };
             let at = usize::try_from(answer.index).ok().and_then(|index| sent.get(index));
@@ -90,7 +93,7 @@ impl Client {
         }
     }
 
-    /// The next answer of a stream, unless the node takes too long for it, or hangs.
+    /// Waits for the next response on a stream. Fails if the node times out or hangs.
     async fn answered<T>(
         &self,
         link: &Link,
@@ -113,13 +116,13 @@ fn nobody() -> ClientError {
     ClientError::Deadline { endpoint: "the cluster".into() }
 }
 
-/// Whether another node may answer otherwise.
+/// Returns whether another node might respond differently.
 fn is_open(outcome: &OneOutcome) -> bool {
     let elsewhere = |e: &ClientError| e.refused().is_some_and(|r| matches!(r.reason, Reason::HomeNode));
     outcome.as_ref().is_err_and(|e| e.is_transient() || e.retry_after().is_some() || elsewhere(e))
 }
 
-/// The error that the same failure would be in a call of its own.
+/// Converts a stream failure to the error that a single call would return.
 fn failed(link: &Link, f: v1::SignFailure) -> ClientError {
     let metadata: HashMap<_, _> = f.metadata.into_iter().map(|detail| (detail.name, detail.value)).collect();
     let mut details = ErrorDetails::with_error_info(f.reason, ERROR_DOMAIN, metadata);

@@ -11,11 +11,12 @@ use tally_proto::v1;
 use tally_proto::v1::signing_service_client::SigningServiceClient;
 
 impl Client {
-    /// Cancels one of this client's own requests to sign or to reveal, by its id. Once this returns, nobody can make
-    /// its signature any more. Cancelling again changes nothing.
+    /// Cancels one of this client's own requests, such as one to sign or reveal. Once this succeeds, the request can
+    /// never be signed. The call is idempotent.
     ///
     /// # Errors
-    /// [`ClientError`]; `ALREADY_SIGNED` when it is too late, `IN_DOUBT` when too few nodes have answered: ask again.
+    /// [`ClientError`]. `ALREADY_SIGNED` means that it is too late. `IN_DOUBT` means that too few nodes responded, and
+    /// the call should be retried.
     pub async fn cancel_request(&self, id: RequestId) -> Result<RequestInfo, ClientError> {
         let request = self.find_request(id).await?;
         self.send_cancellation(&self.cancellation(&request)?).await
@@ -41,7 +42,7 @@ impl Client {
         Ok(cancellation.sign(profile.intent_key()?))
     }
 
-    /// Sends a cancellation to the first node that answers, which tells the others.
+    /// Sends a cancellation to the first node that responds, which forwards it to the others.
     ///
     /// # Errors
     /// [`ClientError`].

@@ -1,4 +1,4 @@
-//! Connections to nodes: mutual TLS, made when first needed and made again when they break.
+//! Mutual TLS connections to nodes. They are opened on first use, and reopened when they break.
 
 use crate::dial::Dial;
 use crate::error::ClientError;
@@ -11,11 +11,11 @@ use tonic::codegen::{Service, http};
 use tonic::transport::channel::ResponseFuture;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 
-/// Longest wait for a connection: a node in the same region answers in milliseconds.
+/// The connection timeout. A node in the same region responds in milliseconds.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How often a quiet connection with a call on it is probed, and how long an answer may take: finds a node whose
-/// machine is gone without waiting for TCP, by the time that another of its replicas has taken over.
+/// The keep-alive interval and timeout for a quiet connection with an open call. They detect a lost machine without
+/// waiting for TCP, by the time that another replica has taken over.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -26,8 +26,8 @@ pub(crate) struct Link {
     pub(crate) channel: Channel,
 }
 
-/// A connection whose calls carry their time limit (gRPC's `grpc-timeout`), so that a node begins nothing new for a
-/// caller that has gone.
+/// A connection whose calls carry their timeout (`grpc-timeout`), so that a node starts no new work for a caller that
+/// has given up.
 #[derive(Clone)]
 pub(crate) struct Timed {
     channel: Channel,

@@ -1,4 +1,4 @@
-//! The client: one method for each call, with the same rules for going on to the next node.
+//! The client: one method for each call, all with the same failover rules.
 
 use crate::answer::{self, BadField, Child, CreatedKey, KeyInfo, NodeInfo, RequestInfo, RequestPage, Signed};
 use crate::channel::{self, Link, Timed};
@@ -23,11 +23,11 @@ use tokio::time::Instant;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse, health_client::HealthClient};
 
-/// Nodes that may answer that too few voters are there before that is the result: one may be cut off from the others,
-/// two are not.
+/// The call fails once this many nodes report too few voters. One such node may be partitioned from the rest, but two
+/// are assumed not to be.
 const VOTERS_ASKED_MAX: u32 = 2;
 
-/// Times that the home of a key may hang before that is the result: no other node can answer for the key.
+/// The call fails once a key's home node has hung this many times. No other node can serve the key.
 const HOME_HANGS_MAX: u32 = 2;
 
 /// A client of a cluster. Cheap to clone; clones share connections.
@@ -35,8 +35,8 @@ const HOME_HANGS_MAX: u32 = 2;
 pub struct Client {
     profile: Arc<Profile>,
     links: Vec<Link>,
-    /// All endpoints of the profile, even those that this client does not ask: another node that answers shows that one
-    /// hangs.
+    /// All endpoints of the profile, including those that this client does not call. A response from another node shows
+    /// that the called one hangs.
     all: Arc<[Link]>,
     homes: Homes,
     witnesses: Witnesses,
@@ -45,10 +45,10 @@ pub struct Client {
 }
 
 impl Client {
-    /// A client with this profile; connects when it first has to.
+    /// Creates a client with this profile. It connects on first use.
     ///
     /// # Errors
-    /// [`ClientError::Profile`] when the profile makes no TLS identity, [`ClientError::NoRuntime`].
+    /// [`ClientError::Profile`] if the profile has no valid TLS identity, or [`ClientError::NoRuntime`].
     pub fn new(profile: Profile) -> Result<Self, ClientError> {
         let links = channel::links(&profile)?;
         Ok(Self {
@@ -78,8 +78,7 @@ impl Client {
         Some(Self { links, ..self.clone() })
     }
 
-    /// A client that asks the same endpoints, but begins `by` further on. This spreads the leading of requests over the
-    /// nodes.
+    /// Returns a client whose endpoint order is rotated by `by`. Use it to spread the leader role across the nodes.
     #[must_use]
     pub fn rotated(&self, by: usize) -> Self {
         let mut links = self.links.clone();
@@ -88,7 +87,7 @@ impl Client {
         Self { links, ..self.clone() }
     }
 
-    /// A client that sends each call once: for looking at a node's state, not for getting something done.
+    /// Returns a client that does not retry. Use it to inspect a node's state, not for operations that must succeed.
     #[must_use]
     pub fn once(&self) -> Self {
         Self { attempts_max: 1, ..self.clone() }
@@ -101,15 +100,15 @@ impl Client {
         Some(Self { all: one.links.clone().into(), ..one })
     }
 
-    /// A client that leaves out the endpoints known as witnesses, which sign nothing. If all are, it asks them all, for
-    /// the error that they give.
+    /// Returns a client that skips known witnesses, which do not sign. If all endpoints are witnesses, it keeps them,
+    /// so that the caller gets their error.
     pub(crate) fn signers(&self) -> Self {
         let mut links = self.links.clone();
         links.retain(|link| !self.witnesses.has(&link.endpoint));
         if links.is_empty() { self.clone() } else { Self { links, ..self.clone() } }
     }
 
-    /// Draws a request id unless the order has one, sets the times, and signs.
+    /// Signs an intent for the request parameters. Sets its times, and generates a request ID if none was given.
     ///
     /// # Errors
     /// [`ClientError::Order`], [`ClientError::Randomness`].
@@ -117,7 +116,7 @@ impl Client {
         order.seal(&self.profile)
     }
 
-    /// Signs, or says why not. Calling it again with the same intent gives the same signature.
+    /// Requests a signature. Repeating the call with the same intent returns the same signature.
     ///
     /// # Errors
     /// [`ClientError`]; after [`ClientError::Deadline`] or [`ClientError::Unreachable`] the request may still complete.
@@ -136,7 +135,7 @@ impl Client {
         Ok(signed)
     }
 
-    /// Creates a key with all of its nodes, or in the HSM of one, or says why not.
+    /// Creates a threshold key with all of its nodes, or an HSM key on one node.
     ///
     /// # Errors
     /// [`ClientError`], as for [`Client::sign`].
@@ -150,7 +149,7 @@ impl Client {
     /// One request as the first node that answers knows it.
     ///
     /// # Errors
-    /// [`ClientError`], here and below.
+    /// [`ClientError`].
     pub async fn request(&self, id: RequestId) -> Result<RequestInfo, ClientError> {
         let request = v1::GetRequestRequest { tenant: self.tenant(), request_id: id.0.to_vec() };
         let send = |c, r: v1::GetRequestRequest| async move {
@@ -159,9 +158,10 @@ impl Client {
         self.call(READ, request, send, |r| answer::request(r.request)).await
     }
 
-    /// One request as the endpoint reports it that knows most of it. A node that was away when it came has not heard of
-    /// it. One that only voted does not know why it was refused, and one that does not lead it does not know why it is
-    /// not signed yet.
+    /// Returns the most informative report of a request among the endpoints.
+    ///
+    /// A node that was unreachable when the request arrived does not know it. A node that only voted does not know why
+    /// it was refused. Only the leader knows why it is not signed yet.
     ///
     /// # Errors
     /// [`ClientError`]; `REQUEST_NOT_FOUND` only if no node that answers knows the request.
@@ -227,7 +227,7 @@ impl Client {
         self.signers().call(READ, request, send, |r| Ok(answer::child(r))).await
     }
 
-    /// The state of the first node that answers. Use [`Client::only`] to ask a certain one.
+    /// Returns the status of the first node that responds. Use [`Client::only`] to select a node.
     ///
     /// # Errors
     /// [`ClientError`].
@@ -236,7 +236,7 @@ impl Client {
         self.call(READ, v1::GetStatusRequest {}, send, answer::node).await
     }
 
-    /// Whether the first node that answers takes calls (`grpc.health.v1`).
+    /// Returns whether the first node that responds is serving (`grpc.health.v1`).
     ///
     /// # Errors
     /// [`ClientError`].
@@ -250,7 +250,7 @@ impl Client {
         self.profile.tenant.to_string()
     }
 
-    /// Sends a call to one node after the other until one answers with something final.
+    /// Sends a call to each node in turn, until one returns a result or a non-transient error.
     pub(crate) async fn call<Q, W, T, Answer>(
         &self,
         limits: Limits,
@@ -299,8 +299,8 @@ impl Client {
         self.links.iter().position(|link| link.endpoint == home)
     }
 
-    /// As [`Client::call`], but begins with the node at `home`, if that is given, and also returns the endpoint that
-    /// answered. Once a node says which one is the key's home, only that one is asked.
+    /// Like [`Client::call`], but starts at the node `home` if given, and also returns the endpoint that responded.
+    /// Once a node names the key's home node, only that node is called.
     async fn call_from<Q, W, T, Answer>(
         &self,
         mut home: Option<usize>,
@@ -324,7 +324,7 @@ impl Client {
             if Instant::now() + next.pause >= until {
                 break;
             }
-            // Even a sleep of no time lasts until the timer's next millisecond.
+            // Even a zero-length sleep lasts until the timer's next millisecond.
             if !next.pause.is_zero() {
                 tokio::time::sleep(next.pause).await;
             }
@@ -375,14 +375,14 @@ impl Client {
         Err(expiry::explained(trouble, &self.profile))
     }
 
-    /// The endpoint of the home that a refusal names. `None` if this client has no such endpoint; it then asks them
-    /// all.
+    /// Returns the index of the home node that an error names. `None` if this client has no such endpoint, in which
+    /// case it tries all of them.
     fn home_in(&self, error: &ClientError) -> Option<usize> {
         let address = error.refused()?.home_address()?;
         self.links.iter().position(|link| link.endpoint.strip_prefix("https://") == Some(address))
     }
 
-    /// Completes once a node that a call waits for hangs. Never completes if there is no other node to go to, unless
+    /// Completes when the called node is found to hang. Never completes if there is no node to fail over to, unless
     /// this client sends each call only once.
     pub(crate) async fn hangs(&self, link: &Link, patience: Patience) {
         if self.links.len() == 1 && self.attempts_max > 1 {
@@ -392,12 +392,12 @@ impl Client {
         hangs(link, &others, patience).await;
     }
 
-    /// Asks this node last for a while.
+    /// Temporarily moves this node to the end of the call order.
     pub(crate) fn note_hung(&self, link: &Link) {
         self.hung.note(link);
     }
 
-    /// All nodes in the order in which to ask them: those that hung a moment ago last.
+    /// Returns all nodes in call order, with those that recently hung last.
     pub(crate) fn in_order(&self) -> impl Iterator<Item = &Link> {
         self.hung.last(&self.links).into_iter().filter_map(|at| self.links.get(at))
     }
@@ -411,8 +411,8 @@ fn says(error: &ClientError, reason: Reason) -> bool {
     error.refused().is_some_and(|refused| refused.reason == reason)
 }
 
-/// The error that tells more. A node's reason tells more than a connection that failed, whichever came last. But
-/// `HOME_NODE` tells less than why the home did not answer, and `NOT_A_SIGNER` tells least.
+/// Returns the more informative of two errors. A node's error outranks a connection failure, in either order. However,
+/// the reason why the home node did not respond outranks `HOME_NODE`, and `NOT_A_SIGNER` ranks lowest.
 fn more_telling(before: Option<ClientError>, now: ClientError) -> ClientError {
     match before {
         Some(before) if says(&before, Reason::HomeNode) => now,

@@ -1,4 +1,5 @@
-//! Certificates: statements of several nodes. Whatever becomes of their bytes, none opens but what all of them signed.
+//! Fuzzes quorum certificates. However the bytes are mutated, a certificate verifies only for a body that all nodes
+//! signed.
 
 use crate::target::Verdict;
 use crate::{bodies, world};
@@ -34,7 +35,7 @@ static SIGNED: LazyLock<BTreeSet<Vec<u8>>> = LazyLock::new(|| {
     ])
 });
 
-/// Of what is read its body.
+/// Decodes and verifies a certificate, and returns its body.
 type Reader = fn(&[u8]) -> Option<Result<Vec<u8>, String>>;
 
 const READERS: [(&str, Reader); 6] = [
@@ -46,7 +47,7 @@ const READERS: [(&str, Reader); 6] = [
     ("bundle", |b| of(b, |c: BundleCertificate| c.open(&ROSTER).map(|vote| vote.to_bytes()))),
 ];
 
-/// Their first bytes come after that of the proof, which released examples have.
+/// These selector bytes come after that of the double-vote proof, which released examples already use.
 const KEY_END: (u8, (&str, Reader)) =
     (7, ("key end", |b| of(b, |c: KeyEndCertificate| c.open(&ROSTER).map(|vote| vote.to_bytes()))));
 const EPOCH: (u8, (&str, Reader)) =
@@ -63,7 +64,7 @@ fn of<C: Message + Default, E: ToString>(
     Some(open(C::decode(bytes).ok()?).map_err(|e| e.to_string()))
 }
 
-/// The first byte says as what the rest is read: a certificate, or, beyond them, the proof that a node has voted twice.
+/// The first byte selects the certificate type. Any other value selects the proof that a node has voted twice.
 pub fn certificate(bytes: &[u8]) -> Verdict {
     let Some((which, bytes)) = bytes.split_first() else { return Verdict::said("nothing") };
     let later = [KEY_END, EPOCH].into_iter().find(|(first, _)| first == which).map(|(_, reader)| reader);
@@ -79,7 +80,7 @@ pub fn certificate(bytes: &[u8]) -> Verdict {
     }
 }
 
-/// Two votes in one certificate. Node 1 has voted twice; of node 2 nobody proves that.
+/// Reads two votes as a proof of double voting. Node 1 has voted twice, but no input may prove that of node 2.
 fn evidence(bytes: &[u8]) -> Verdict {
     let Ok(Certificate { votes }) = Certificate::decode(bytes) else { return Verdict::said("not protobuf") };
     let [first, second] = votes.as_slice() else { return Verdict::said("not two") };
@@ -92,7 +93,7 @@ fn evidence(bytes: &[u8]) -> Verdict {
     Verdict::of(proved, |(_, how)| format!("{how:?}"))
 }
 
-/// One of each, by both nodes; and two votes of one, which contradict each other.
+/// One certificate of each type, signed by both nodes, and two conflicting votes by one node.
 pub fn certificates() -> Vec<Vec<u8>> {
     let boots = [1, 2].map(world::boot_of);
     let votes = |vote: tally_domain::vote::VoteBody| {

@@ -1,4 +1,5 @@
-//! Files that operators write: a node's configuration, a token's capabilities; and the cursors that clients bring back.
+//! Fuzzes files that operators write, such as node configurations and HSM capability files, and cursors that clients
+//! send back.
 
 use crate::target::Verdict;
 use serde::Serialize;
@@ -36,8 +37,8 @@ pub const WORDS: &[&str] = &[
     "\u{0}",
 ];
 
-/// The first byte says which: a configuration, capabilities, a cursor of node-1 whose log has 1,000 leaves, a client's profile,
-/// the file of a key, or where events begin.
+/// The first byte selects the parser: node configuration, HSM capabilities, a cursor for node-1 with 1,000 log entries,
+/// client profile, key file, HSM doctor messages, or the start position for events.
 pub fn file(bytes: &[u8]) -> Verdict {
     let Some((which, text)) = bytes.split_first() else { return Verdict::said("nothing") };
     let Ok(text) = std::str::from_utf8(text) else { return Verdict::said("no text") };
@@ -115,7 +116,7 @@ pub fn file(bytes: &[u8]) -> Verdict {
     }
 }
 
-/// What `tally hsm doctor` and the process that it starts tell each other: it is written again as what it was read as.
+/// Checks that the JSON exchanged between `tally hsm doctor` and its child process survives a round trip.
 fn json<T: Serialize + DeserializeOwned>(what: &str, text: &str) -> Verdict {
     match serde_json::from_str::<T>(text) {
         Ok(read) => {

@@ -8,14 +8,14 @@ fn directory(target: &Target) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("corpus").join(target.name)
 }
 
-/// What changes begin with: the target's own examples, which must be read, and how many these are; then what is in its files,
-/// which may be anything.
+/// Returns the seed inputs, and how many of them are the target's own examples. Those come first and must be accepted.
+/// The corpus files follow, and may contain anything.
 pub fn examples(target: &Target) -> (Vec<Vec<u8>>, usize) {
     let mut all = (target.examples)();
     let own = all.len();
     let Ok(entries) = std::fs::read_dir(directory(target)) else { return (all, own) };
     let mut paths: Vec<PathBuf> = entries.filter_map(|entry| Some(entry.ok()?.path())).collect();
-    // As the file system gives them would be another order on another machine.
+    // The file system's order differs between machines.
     paths.sort();
     all.extend(
         paths.into_iter().map(|path| std::fs::read(&path).unwrap_or_else(|e| panic!("{}: {e}", path.display()))),
@@ -23,10 +23,10 @@ pub fn examples(target: &Target) -> (Vec<Vec<u8>>, usize) {
     (all, own)
 }
 
-/// Writes all examples of a target into a directory, for a driver that begins with files.
+/// Writes all examples of a target to a directory, for a fuzzer that reads its seeds from files.
 ///
 /// # Errors
-/// Those of the file system.
+/// Any file system error.
 pub fn keep(target: &Target, into: &std::path::Path) -> io::Result<()> {
     std::fs::create_dir_all(into)?;
     examples(target)

@@ -1,16 +1,16 @@
-//! Changes of the kinds that readers trip over, drawn from a seed.
+//! Seeded random mutations of the kinds that tend to break parsers.
 
-/// SplitMix64 (Steele, Lea, Flood 2014): small, seeded, and no two seeds alike.
+/// SplitMix64 (Steele, Lea, Flood 2014): a small generator with a different sequence for each seed.
 pub struct Dice(pub u64);
 
-/// No change makes more than this: above it every reader stops at once.
+/// The maximum length of a mutated input. Parsers reject longer input immediately.
 const LENGTH_MAX: usize = 256 * 1024;
 
-/// Bytes at which encodings turn: ends of ranges in RLP, varints, UTF-8, and what text is quoted and nested with.
+/// Boundary bytes: the ends of ranges in RLP, varints and UTF-8, and quoting and nesting characters.
 const TURNS: [u8; 20] =
     [0, 1, 7, 8, 0x0a, 0x20, 0x22, 0x2d, 0x30, 0x5b, 0x7b, 0x7f, 0x80, 0xb7, 0xb8, 0xc0, 0xe2, 0xf7, 0xf8, 0xff];
 
-/// Most copies of a piece at once: nesting and lists that grow.
+/// The maximum number of copies of a slice in one mutation. Copies produce deep nesting and long lists.
 const COPIES_MAX: usize = 200;
 
 impl Dice {
@@ -21,12 +21,12 @@ impl Dice {
         z ^ (z >> 31)
     }
 
-    /// Less than `n`, and 0 if that is 0.
+    /// Returns a number less than `n`, or 0 if `n` is 0.
     pub fn below(&mut self, n: usize) -> usize {
         (self.roll() % n.max(1) as u64) as usize
     }
 
-    /// A few changes.
+    /// Applies one to three mutations.
     pub fn change(&mut self, bytes: &mut Vec<u8>, other: &[u8], words: &[&str]) {
         for _ in 0..=self.below(3) {
             self.one_change(bytes, other, words);

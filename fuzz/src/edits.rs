@@ -1,15 +1,16 @@
-//! Changes of messages on their way, as bytes say: for what answers randomness of the same run, which no recorded bytes do.
+//! Mutates messages in transit, as directed by the fuzz input. This covers messages that depend on the run's
+//! randomness, which recorded bytes cannot match.
 
-/// Which message, what kind of change, where (two bytes), with what.
+/// The size of one edit: message index, kind of change, offset (two bytes) and value.
 const EDIT_BYTES: usize = 5;
 
-/// Most changes of one run: more of them only refuse it earlier.
+/// The maximum number of edits in one run. More would only make the run fail earlier.
 const EDITS_MAX: usize = 6;
 
 /// Bytes of a scalar, and of the larger part of a point.
 const FIELD_BYTES: usize = 32;
 
-/// What a field is replaced by: values at the ends of what scalars and points can be.
+/// Replacement values for a field: boundary values of scalars and points.
 const ENDS: [&str; 8] = [
     "0000000000000000000000000000000000000000000000000000000000000000",
     "ffffffffffffffffffffffffffffffffffffffffffffffffffffffffffffffff",
@@ -27,7 +28,7 @@ const ENDS: [&str; 8] = [
 pub struct Edits<'a>(pub &'a [u8]);
 
 impl Edits<'_> {
-    /// The message that is sent after those before it, as it arrives.
+    /// Applies the edits for the message that follows those in `before`, and returns it as it arrives.
     pub fn of(&self, before: &[Vec<u8>], sent: &[u8]) -> Vec<u8> {
         let mut bytes = sent.to_vec();
         for edit in self.0.chunks_exact(EDIT_BYTES).take(EDITS_MAX) {

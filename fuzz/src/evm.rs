@@ -1,4 +1,4 @@
-//! EVM transactions as nodes are asked to sign them, and as JSON asks for them.
+//! Fuzzes unsigned EVM transactions, in binary and in JSON.
 
 use crate::target::Verdict;
 use alloy_consensus::transaction::RlpEcdsaDecodableTx;
@@ -13,7 +13,7 @@ use tally_domain::{PayloadKind, Scheme};
 const LEGACY: &str = include_str!("../../chains/tests/vectors/ethers/transactions.json");
 const TYPED: &str = include_str!("../../chains/tests/vectors/ethers/typed-transactions.json");
 
-/// What a node makes of content: the same each time.
+/// Decodes content as a node does, and checks that the result is deterministic.
 pub fn understood(kind: PayloadKind, content: &[u8]) -> Result<Decoded, tally_chains::ChainError> {
     let chain = chain_of(kind, content)?;
     let decoded = decode(kind, Scheme::EcdsaSecp256k1, &chain, content)?;
@@ -32,7 +32,7 @@ pub fn digest(decoded: &Decoded) -> [u8; 32] {
     }
 }
 
-/// What of a signed transaction alloy reads, by type: whom, how much, and with what.
+/// The fields that alloy decodes from a signed transaction of any type.
 struct Reread {
     chain_id: Option<u64>,
     to: Option<[u8; 20]>,
@@ -54,11 +54,11 @@ fn reread(signed: &[u8]) -> Reread {
     }
 }
 
-/// Reads an unsigned transaction: it is refused, or is what its signed form says to alloy.
+/// Decodes an unsigned transaction. If it is accepted, the facts must match what alloy reads from its signed form.
 pub fn transaction(content: &[u8]) -> Verdict {
     let read = understood(PayloadKind::EvmTransaction, content);
     let Ok(decoded) = read else { return Verdict::refused(&read) };
-    // One encoding: what is signed is the hash of the very bytes.
+    // The encoding is canonical: the signed digest is the hash of exactly these bytes.
     assert_eq!(digest(&decoded), alloy_primitives::keccak256(content).0);
     assert!(chain_of(PayloadKind::EvmTransaction, &[content, &[0]].concat()).is_err(), "more behind it");
     let signed = signed_transaction(content, [1; 32], [2; 32], 1).unwrap();
@@ -90,16 +90,16 @@ fn cases(text: &str, field: &str) -> Vec<Vec<u8>> {
     let cases: Vec<Value> = serde_json::from_str(text).unwrap();
     let bytes = |case: &Value| hex::decode(case[field].as_str().unwrap().strip_prefix("0x").unwrap()).unwrap();
     let all = cases.iter().filter(|case| case["chainId"] != 0).map(bytes);
-    // A few of ethers' have more gas than 64 bits, which no chain takes.
+    // A few ethers vectors have gas values above 64 bits, which no chain accepts.
     all.filter(|tx| chain_of(PayloadKind::EvmTransaction, tx).is_ok()).collect()
 }
 
-/// Ethers' published cases, and calls that are understood.
+/// The published ethers vectors, and calls that the decoder recognizes.
 pub fn transactions() -> Vec<Vec<u8>> {
     [cases(LEGACY, "unsignedTransactionChainId5"), cases(TYPED, "unsigned"), calls()].concat()
 }
 
-/// `transfer`, `approve` of everything, two of them in a `multicall`.
+/// A `transfer`, an unlimited `approve`, both in a `multicall`, and empty call data.
 fn calls() -> Vec<Vec<u8>> {
     let word = |n: &str| format!("{n:0>64}");
     let transfer = format!("a9059cbb{}{}", word("70997970c51812dc3a010c7d01b50e0d17dc79c8"), word("5"));
@@ -121,7 +121,7 @@ fn calls() -> Vec<Vec<u8>> {
     vec![tx(&transfer), tx(&approve), tx(&format!("ac9650d8{both}")), tx("")]
 }
 
-/// What is asked for in JSON is what a node then reads of the transaction that is made of it.
+/// Checks that a transaction built from a JSON request decodes to the requested fields.
 pub fn consistent(request: &TransactionRequest) {
     let unsigned = evm_unsigned(&request.fields);
     let read = understood(PayloadKind::EvmTransaction, &unsigned).unwrap();

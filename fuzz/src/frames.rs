@@ -1,9 +1,9 @@
-//! What passes between a node and the process of its token's module: either may be the one that is broken.
+//! Fuzzes the frames between a node and its PKCS#11 module process. Either side may be faulty.
 
 use crate::target::Verdict;
 use tally_hsm_adapter::testing::frames;
 
-/// Reads frames to the end, or to where they stop being any.
+/// Reads frames until the end of the input or the first invalid frame.
 pub fn stream(bytes: &[u8]) -> Verdict {
     let (read, whole) = frames::read_all(bytes);
     let written: Vec<u8> = read.iter().flat_map(|(id, body)| frames::written(*id, body)).collect();
@@ -18,17 +18,18 @@ pub fn streams() -> Vec<Vec<u8>> {
     vec![all, Vec::new()]
 }
 
-/// The first byte says what the rest is read as. What is read is written as no more bytes, and those have one reading.
+/// The first byte selects the message type. A decoded message must re-encode to no more bytes, and that encoding must
+/// be stable.
 pub fn body(bytes: &[u8]) -> Verdict {
     let Some((which, body)) = bytes.split_first() else { return Verdict::said("nothing") };
     let Some(again) = frames::reread(*which, body) else { return Verdict::Refused(format!("not a {which}")) };
     assert!(again.len() <= body.len(), "{which} grows");
     assert_eq!(frames::reread(*which, &again).as_ref(), Some(&again), "{which} has two readings");
-    // Which question, which answer: the number of the variant.
+    // The first byte is the variant number of the request or response.
     Verdict::Read(format!("{which} {:?}", again.first()))
 }
 
-/// What a node asks and its token's process answers.
+/// Example requests of a node, and responses of its HSM process.
 pub fn bodies() -> Vec<Vec<u8>> {
     frames::examples().into_iter().map(|(which, body)| [&[which], body.as_slice()].concat()).collect()
 }

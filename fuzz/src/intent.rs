@@ -1,4 +1,4 @@
-//! What clients ask for: the body of an intent, and the content of those that are about keys, freezes, bundles and cards.
+//! Fuzzes intent bodies, and the content of intents for keys, freezes, bundles and cards.
 
 use crate::target::Verdict;
 use crate::world;
@@ -72,7 +72,7 @@ pub fn intents() -> Vec<Vec<u8>> {
     whole.chain([detached, scored]).map(|intent| intent.to_bytes()).collect()
 }
 
-/// What a kind of content is read as and written from: the same bytes, or it is refused.
+/// Decodes and re-encodes one kind of content. It must return the same bytes or an error.
 type Reader = fn(&[u8]) -> Result<Vec<u8>, BadIntent>;
 
 const READERS: [(&str, Reader); 13] = [
@@ -94,7 +94,7 @@ const READERS: [(&str, Reader); 13] = [
 fn domain(bytes: &[u8]) -> Option<Vec<u8>> {
     let spec = DomainSpec::from_bytes(bytes).ok()?;
     let bytes = spec.to_bytes();
-    // Whether there can be such a domain is another question, which must have an answer.
+    // The specification may be invalid, but validating it must not panic.
     let _ = spec.check();
     Some(bytes)
 }
@@ -103,7 +103,7 @@ fn shares(action: Action, bytes: &[u8]) -> Result<Vec<u8>, BadIntent> {
     ShareOrder::from_bytes(action, bytes).map(|order| order.to_bytes()).map_err(|_| BadIntent::NotCanonical)
 }
 
-/// The first byte says as what the rest is read.
+/// The first byte selects the decoder for the rest.
 pub fn spec(bytes: &[u8]) -> Verdict {
     let Some((which, bytes)) = bytes.split_first() else { return Verdict::said("nothing") };
     let Some((name, read)) = READERS.get(usize::from(*which)) else { return Verdict::said("none of them") };
@@ -117,7 +117,7 @@ pub fn spec(bytes: &[u8]) -> Verdict {
     }
 }
 
-/// One of each, behind the number of its reader.
+/// Examples of each kind, prefixed with the index of their decoder.
 pub fn specs() -> Vec<Vec<u8>> {
     let threshold = Threshold::new(2, 3).unwrap();
     let one = KekNumber(1);

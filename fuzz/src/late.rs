@@ -1,5 +1,5 @@
-//! Threshold protocols to their end, with what the other party sends changed on its way: what is sent in later rounds answers
-//! randomness of the same run.
+//! Runs threshold protocols to completion, mutating the other party's messages in transit. Later rounds depend on the
+//! run's randomness, so they cannot be replayed from a recording.
 
 use crate::edits::Edits;
 use crate::rounds::{Key, Made, Run, SCHEMES, keys, me, other, run};
@@ -10,8 +10,10 @@ use tally_domain::{DerivationPath, Digest, PartyIndex, Scheme};
 use tally_mpc::fault::Disagreement;
 use tally_mpc::{Combiner, Fault, KeyShare, Presignature, SignInput, Signature, derive_output, partial};
 
-/// The first byte says which protocol: making a key, preparing a signature, or preparing and making one. Behind it are changes.
-/// The honest party blames nobody or the other one. What it makes holds together, and a signature verifies elsewhere.
+/// The first byte selects the protocol: key generation, presigning, or presigning and signing. The rest encodes edits.
+///
+/// The honest party may blame only the other party. Its output must be consistent, and a signature must verify
+/// independently.
 pub fn round(bytes: &[u8]) -> Verdict {
     let Some((which, edits)) = bytes.split_first() else { return Verdict::said("nothing") };
     let (which, edits) = (usize::from(*which), Edits(edits));
@@ -29,7 +31,7 @@ pub fn round(bytes: &[u8]) -> Verdict {
         (Some(Made::Key(key)), theirs) => {
             let share = KeyShare::from_bytes(&key.share.to_bytes().unwrap()).unwrap();
             assert_eq!((share.party(), share.public_key()), (me(), key.public_key.as_slice()));
-            // Whoever has the same transcript has the same key: that is what the record is signed for.
+            // The same transcript must imply the same key. This is why the key record is signed.
             if let Some(Made::Key(theirs)) = theirs {
                 let same = theirs.transcript == key.transcript;
                 let public =
@@ -45,7 +47,7 @@ pub fn round(bytes: &[u8]) -> Verdict {
     }
 }
 
-/// The honest party puts the partials together, if both prepared the same.
+/// The honest party combines the partial signatures, if both presignatures match.
 fn signed(which: usize, mine: Presignature, theirs: Presignature, run: &Run, edits: &Edits<'_>) -> Verdict {
     if mine.binding() != theirs.binding() {
         return Verdict::Refused(format!("{} prepared apart", name(which)));
@@ -62,7 +64,7 @@ fn signed(which: usize, mine: Presignature, theirs: Presignature, run: &Run, edi
         Ok(None) => panic!("two of two have signed, and there is no signature"),
         Err(fault) => {
             assert_ne!(arrived, sent, "both prepared the same, and nothing was changed since: {fault:?}");
-            // Of DKLs23 nobody can say whose partial is wrong, nor of another input.
+            // No culprit can be identified for a bad DKLs23 partial signature, or for mismatched inputs.
             let unnamed = matches!(fault, Fault::Mismatch { what: Disagreement::Signature | Disagreement::Input, .. });
             assert!(unnamed || fault.culprit() == Some(other()), "{fault:?}");
             blamed(which, &fault)
@@ -79,7 +81,7 @@ fn input() -> SignInput {
     SignInput { message: vec![9; 32], path, merkle_root: None, entropy: Digest([8; 32]) }
 }
 
-/// By libraries that the protocols do not use, and by ed25519-dalek.
+/// Verifies the signature with libsecp256k1, which the protocols do not use, or with ed25519-dalek.
 fn verified(key: &Key, signature: &Signature) {
     let (share, input) = (key.share(), input());
     let child = derive_output(key.scheme, share.public_key(), &key.chain_code, &input.path, None).unwrap().public_key;
@@ -108,7 +110,7 @@ fn blamed(which: usize, fault: &Fault) -> Verdict {
     Verdict::refused(&format_args!("{} {fault:?}", name(which)))
 }
 
-/// Without digits, which words leave out.
+/// Names the protocol without digits, because verdict labels drop them.
 fn name(which: usize) -> &'static str {
     const NAMES: [&str; 9] = [
         "Ed key",
@@ -124,7 +126,7 @@ fn name(which: usize) -> &'static str {
     NAMES[which]
 }
 
-/// Each protocol without a change; and with one that changes nothing, so that there are places to change.
+/// Each protocol without edits, and with no-op edits for the fuzzer to mutate.
 pub fn runs() -> Vec<Vec<u8>> {
     let idle = |message: u8| [message, 0, 0, 40 * message, 0];
     (0..9).flat_map(|which| [vec![which], [vec![which], (0..5).flat_map(idle).collect()].concat()]).collect()

@@ -1,9 +1,12 @@
-//! One fuzz target for each decoder of what others send, store or configure, and a driver that changes examples at random.
+//! One fuzz target for each decoder of received, stored or configured data, and a driver that mutates examples at
+//! random.
 //!
-//! Does: names the targets ([`TARGETS`]), each with examples that must be read and with what must hold of whatever is read:
-//! that it is written again as the same bytes, that nothing verifies which nobody signed, that a second reader agrees. Plays
-//! them from a seed ([`play`]) in every run of all tests, and with coverage in `cargo xtask long fuzz` (`src/bin/guided.rs`).
-//! Does not: read files but those of `corpus/`, which are bytes that once broke something or that no code here makes.
+//! Does: lists the targets ([`TARGETS`]), each with valid examples and with properties that accepted input must have.
+//! It must re-encode to the same bytes, verify only if it was signed, and agree with a second decoder. The targets run
+//! from a seed ([`play`]) in every test run, and with coverage guidance in `cargo xtask long fuzz`
+//! (`src/bin/guided.rs`).
+//!
+//! Does not: read files outside `corpus/`, which holds regression inputs and inputs that this crate cannot generate.
 
 #![expect(
     clippy::unwrap_used,

@@ -1,4 +1,4 @@
-//! What is kept of a log and exported: leaves, files of them, frontiers and checkpoints.
+//! Fuzzes the stored and exported forms of the audit log: entries, export files, Merkle frontiers and checkpoints.
 
 use crate::target::Verdict;
 use crate::{bodies, world};
@@ -13,7 +13,7 @@ use tally_domain::key::end::KeyEndCertificate;
 use tally_domain::vote::Certificate;
 use tally_domain::{Attempt, ClientId, DerivationPath, Digest, Epoch, Incarnation, RequestId};
 
-/// Reads a leaf.
+/// Decodes an audit log entry.
 pub fn leaf(bytes: &[u8]) -> Verdict {
     let read = Event::from_leaf(bytes);
     if let Ok(event) = &read {
@@ -22,7 +22,7 @@ pub fn leaf(bytes: &[u8]) -> Verdict {
     Verdict::of(read, |event| event.kind().to_owned())
 }
 
-/// Leaves of most kinds; `corpus/leaf` has the others.
+/// Entries of most kinds. `corpus/leaf` has the others.
 pub fn leaves() -> Vec<Vec<u8>> {
     let (key, cert) = world::boot_of(1);
     let vote = bodies::vote(&[1, 2]).sign(&key, &cert);
@@ -99,7 +99,7 @@ pub fn leaves() -> Vec<Vec<u8>> {
     all.into_iter().map(|what| event(what).to_leaf()).collect()
 }
 
-/// Reads a file of leaves, and the frontier over them.
+/// Decodes the input as a Merkle frontier, or else as a file of entries.
 pub fn export(bytes: &[u8]) -> Verdict {
     let frontier = Frontier::from_bytes(bytes);
     if let Ok(frontier) = &frontier {
@@ -122,7 +122,7 @@ pub fn exports() -> Vec<Vec<u8>> {
     vec![encode_entries(leaves().iter().map(Vec::as_slice)).unwrap(), frontier.to_bytes(), Vec::new()]
 }
 
-/// Reads a checkpoint: only the note that the node has signed is one.
+/// Verifies a checkpoint. Only the note that the node signed may pass.
 pub fn checkpoint(bytes: &[u8]) -> Verdict {
     let Ok(note) = std::str::from_utf8(bytes) else { return Verdict::said("no text") };
     let name = checkpoints_of::origin(&world::cluster(), &world::node(1));
@@ -133,7 +133,7 @@ pub fn checkpoint(bytes: &[u8]) -> Verdict {
     Verdict::of(read, |_| "checkpoint".into())
 }
 
-/// Node 1's.
+/// A checkpoint signed by node 1.
 pub fn checkpoints() -> Vec<Vec<u8>> {
     let mut frontier = Frontier::new();
     frontier.append(Digest([1; 32]));

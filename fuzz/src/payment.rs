@@ -1,4 +1,4 @@
-//! Files of bank payments (pain.001): refused, or understood to the last byte; and messages, which are signed as they are.
+//! Fuzzes bank payment files (pain.001). A file is either refused or fully decoded, and is signed byte for byte.
 
 use crate::target::Verdict;
 use tally_chains::iso20022::payment;
@@ -48,7 +48,7 @@ pub fn file(content: &[u8]) -> Verdict {
         sum.checked_add(amount)
     });
     assert_eq!(sum.map(Amount::from), Some(facts.total), "the total is another than the sum");
-    // Facts and what is signed are of the same bytes, whatever signs them.
+    // The facts and the signature must cover the same bytes, for every scheme.
     let ed = decode(PayloadKind::Iso20022, Scheme::Ed25519, "", content).unwrap();
     assert_eq!(
         (ed.facts, ed.jobs.first().to_sign.clone()),
@@ -61,7 +61,7 @@ pub fn file(content: &[u8]) -> Verdict {
         let to_sign = ToSign::Digest(Digest::of(content));
         assert_eq!((decoded.facts, decoded.jobs.first().to_sign.clone()), (Facts::Payment(facts.clone()), to_sign));
     }
-    // Nothing that a bank would act on comes after it.
+    // Trailing content that a bank might act on must be refused.
     assert!(payment(&[content, b"<a/>"].concat()).is_err(), "more behind it");
     assert!(decode(PayloadKind::Iso20022, Scheme::Ed25519, "eip155:1", content).is_err(), "for a chain");
     Verdict::Read(format!("{} blocks, {} transfers", facts.blocks.len().min(4), transfers.len().min(9)))

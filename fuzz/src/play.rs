@@ -1,4 +1,4 @@
-//! Plays a target: examples as they are, then changed, from a seed.
+//! Runs a fuzz target: first on its examples, then on seeded mutations of them.
 
 use crate::corpus;
 use crate::dice::Dice;
@@ -7,56 +7,56 @@ use std::collections::HashSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
 
-/// Most inputs that are changed further; beyond it new ones take the places of old ones.
+/// The maximum size of the mutation pool. Once it is full, new inputs replace old ones.
 const POOL_MAX: usize = 2_000;
 
-/// Longest input that is changed further, unless an example is longer: changes make inputs longer more often than shorter, and
-/// long ones take long.
+/// The maximum length of an input in the pool, unless an example is longer. Mutations tend to lengthen inputs, and long
+/// inputs are slow.
 const KEPT_MAX_BYTES: usize = 8 * 1024;
 
-/// Tries at making a failing input smaller.
+/// The maximum number of attempts to shrink a failing input.
 const SMALLER_TRIES: usize = 2_000;
 
 /// When to stop.
 #[derive(Debug, Clone, Copy)]
 pub enum Budget {
-    /// After so many cases.
+    /// After this many cases.
     Cases(u64),
-    /// After so long.
+    /// After this much time.
     Time(Duration),
 }
 
-/// How it went.
+/// The statistics of a run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Played {
-    /// Inputs that were given.
+    /// The number of inputs tried.
     pub cases: u64,
-    /// Of them, those that were read.
+    /// The number of inputs accepted.
     pub read: u64,
-    /// Different words of verdicts.
+    /// The number of distinct verdicts.
     pub words: usize,
 }
 
-/// An input of which something does not hold.
+/// An input that violates a property.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Failure {
     /// The input.
     pub input: Vec<u8>,
-    /// Which case of the seed; none for an example as it is.
+    /// The case number within the seed's run. `None` for an unmodified example.
     pub case: Option<u64>,
 }
 
-/// Plays a target. The same seed gives the same inputs.
+/// Runs a target. The same seed produces the same inputs.
 ///
 /// # Errors
-/// The first [`Failure`]; what did not hold has been printed by then, as any panic is.
+/// The first [`Failure`]. Its panic message has already been printed.
 pub fn play(target: &Target, seed: u64, budget: Budget) -> Result<Played, Failure> {
     let (mut pool, own) = corpus::examples(target);
     let mut words: HashSet<Verdict> = HashSet::new();
     let mut played = Played { cases: 0, read: 0, words: 0 };
     for (i, example) in pool.iter().enumerate() {
         let verdict = verdict(target, example).ok_or_else(|| Failure { input: example.clone(), case: None })?;
-        // An example that is not read any more would show nothing of what is.
+        // An example that is no longer accepted would not exercise the checks on accepted input.
         assert!(i >= own || verdict.is_read(), "{}: example {i} is not read: {verdict:?}", target.name);
         words.insert(verdict);
     }
@@ -94,10 +94,10 @@ fn verdict(target: &Target, input: &[u8]) -> Option<Verdict> {
     catch_unwind(AssertUnwindSafe(|| (target.run)(input))).ok()
 }
 
-/// Pieces up to this length are tried in every length: a length and what it counts go together or not at all.
+/// Shrinking tries every slice length up to this one, because a length prefix and its data must be removed together.
 const FINE: usize = 16;
 
-/// The smallest input near this one that fails, too. What it fails with is not printed.
+/// Shrinks a failing input to the smallest one found that still fails. Panic messages are suppressed.
 pub fn smallest(target: &Target, failing: &[u8]) -> Vec<u8> {
     let hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(|_| {}));
@@ -124,7 +124,8 @@ pub fn smallest(target: &Target, failing: &[u8]) -> Vec<u8> {
 mod tests {
     use super::*;
 
-    /// Reads a list of pieces with their lengths, and breaks at a piece of nine bytes that begins with a zero.
+    /// A target with a planted bug. It parses length-prefixed items, and panics on a nine-byte item that starts with
+    /// zero.
     fn planted() -> Target {
         fn run(bytes: &[u8]) -> Verdict {
             let (mut rest, mut pieces) = (bytes, 0);
@@ -160,7 +161,7 @@ mod tests {
         let words = &["P", "L", "A", "N", "T", "E", "D"];
         let target = Target { name: "planted", run, examples: || vec![b"........".to_vec()], words };
         let found = play(&target, 1, Budget::Cases(500_000)).unwrap_err();
-        // No single change makes so much of it.
+        // No single mutation can produce this whole prefix.
         assert!(found.input.starts_with(b"PLANTED"));
     }
 }

@@ -1,4 +1,4 @@
-//! Messages of the threshold protocols, as an honest party of two reads what the other one sends it.
+//! Fuzzes the threshold protocol messages that an honest party receives in a two-party run.
 
 use crate::target::Verdict;
 use crate::world;
@@ -14,10 +14,10 @@ use tally_mpc::{
     SessionId,
 };
 
-/// Protocols are numbered by them: keys of each are made first, then presignatures.
+/// The schemes in protocol number order: first key generation for each, then presigning for each.
 pub const SCHEMES: [Scheme; 3] = [Scheme::Ed25519, Scheme::Taproot, Scheme::EcdsaSecp256k1];
 
-/// Most messages that are given to one machine: one more than any protocol has rounds.
+/// The maximum number of messages fed to one state machine. It is one more than the rounds of any protocol.
 const MESSAGES_MAX: usize = 5;
 
 /// The honest party.
@@ -25,7 +25,7 @@ pub fn me() -> PartyIndex {
     PartyIndex::new(1).unwrap()
 }
 
-/// The other one.
+/// The party whose messages are fuzzed.
 pub fn other() -> PartyIndex {
     PartyIndex::new(2).unwrap()
 }
@@ -54,14 +54,14 @@ fn session(protocol: Protocol, scheme: Scheme) -> SessionId {
     .id()
 }
 
-/// A key that two have made together.
+/// A key that the two parties generated.
 pub struct Key {
-    /// Of which scheme.
+    /// The signature scheme.
     pub scheme: Scheme,
-    /// With it children of the key are computed.
+    /// The chain code, for deriving child keys.
     pub chain_code: Digest,
     shares: BTreeMap<PartyIndex, SecretBytes>,
-    /// What the other party sent while it was made.
+    /// The messages that the other party sent during key generation.
     sent: Vec<Vec<u8>>,
 }
 
@@ -84,28 +84,28 @@ pub fn keys() -> impl Iterator<Item = &'static Key> {
     KEYS.iter()
 }
 
-/// A machine of either kind, at the honest party or the other one.
+/// One party's state machine, for key generation or presigning.
 enum Party {
     Making(Box<Keygen>),
     Preparing(Box<Offline>, KeyShare),
 }
 
-/// What a machine has made.
+/// The output of a state machine.
 pub enum Made {
     /// A key.
     Key(Box<KeygenOutput>),
-    /// What one signature is made with.
+    /// A presignature, for one signature.
     Presignature(Box<Presignature>),
 }
 
-/// What a message has led to.
+/// The result of processing a message.
 enum After {
     Wait(Vec<Outgoing>),
     Done(Vec<Outgoing>, Made),
 }
 
 impl Party {
-    /// From fixed randomness. What DKLs23 draws by itself is another each time.
+    /// Starts a party with fixed randomness. DKLs23 also draws its own, which differs on each run.
     fn start(which: usize, at: PartyIndex) -> (Self, Vec<Outgoing>) {
         let mut rng = StdRng::seed_from_u64(u64::from(at.get()));
         let scheme = SCHEMES[which % SCHEMES.len()];
@@ -138,19 +138,20 @@ fn signers() -> SignerSet {
     SignerSet::new(threshold(), &[me(), other()]).unwrap()
 }
 
-/// What two parties have come to.
+/// The result of a two-party run.
 #[derive(Default)]
 pub struct Run {
-    /// What the second one has sent.
+    /// The messages that the second party sent.
     pub sent: Vec<Vec<u8>>,
-    /// What each has made.
+    /// The output of each party.
     pub made: BTreeMap<PartyIndex, Made>,
 }
 
-/// Both parties to the end. What the second one sends arrives as `arrives` makes of it, which sees what came before.
+/// Runs both parties to completion. `arrives` transforms each message of the second party, given its earlier messages.
 ///
 /// # Errors
-/// What the first one finds. What the second one finds ends nothing: it may find that answers to what it never sent are wrong.
+/// A fault that the first party detects. Faults at the second party are ignored, because it may reject replies to
+/// messages that it never sent.
 pub fn run(which: usize, arrives: impl Fn(&[Vec<u8>], &[u8]) -> Vec<u8>) -> Result<Run, Fault> {
     let (mut parties, mut letters, mut run) = (BTreeMap::new(), VecDeque::new(), Run::default());
     for at in [me(), other()] {
@@ -202,8 +203,8 @@ fn made(scheme: Scheme) -> Key {
     Key { scheme, chain_code: chain_code.unwrap(), shares, sent }
 }
 
-/// The first byte says which protocol; behind it messages, each behind its length in three bytes. The honest party reads them
-/// until it is done, has no more, or refuses one; then it blames nobody or the sender, never itself.
+/// The first byte selects the protocol. Messages follow, each with a three-byte length prefix. The honest party reads
+/// them until it finishes, runs out of input or rejects one. It may blame the sender, but never itself.
 pub fn round(bytes: &[u8]) -> Verdict {
     let Some((which, mut rest)) = bytes.split_first() else { return Verdict::said("nothing") };
     let which = usize::from(*which);
@@ -232,12 +233,12 @@ pub fn round(bytes: &[u8]) -> Verdict {
     panic!("{which} takes more messages than it has rounds")
 }
 
-/// For words, which leave digits out.
+/// Encodes a number as a letter, because verdict labels drop digits.
 fn letter(n: usize) -> char {
     char::from(b'a' + (n % 26) as u8)
 }
 
-/// All that an honest peer sends, of each protocol.
+/// The messages that an honest peer sends in each protocol.
 pub fn messages() -> Vec<Vec<u8>> {
     let making = keys().map(|key| key.sent.clone());
     let preparing = (SCHEMES.len()..2 * SCHEMES.len()).map(|which| honest(which).sent);
@@ -250,7 +251,7 @@ pub fn messages() -> Vec<Vec<u8>> {
         bytes
     };
     let all = making.chain(preparing).enumerate().map(|(which, mut sent)| {
-        // What DKLs23 sends in later rounds answers randomness of another run: those are for `late-round`.
+        // Later DKLs23 rounds depend on the randomness of the recorded run. The `late-round` target covers them.
         if SCHEMES[which % SCHEMES.len()] == Scheme::EcdsaSecp256k1 {
             sent.truncate(1);
         }

@@ -1,4 +1,4 @@
-//! What a node keeps on its disk, after somebody has changed it there: rows of its database, and card numbers beside tokens.
+//! Fuzzes a node's stored data after tampering: database rows and encrypted card numbers.
 
 use crate::state::{domain, names, next, steps};
 use crate::target::Verdict;
@@ -11,10 +11,10 @@ use tally_node::testing::{open_vault_row, vault_row};
 use tally_store::testing::{Cell, Change, Rows, Seen};
 use tally_tokenization::Pan;
 
-/// Most changes at once: with more of them one hides what another does.
+/// The maximum number of changes per input. With more, one change would mask another.
 const CHANGES_MAX: usize = 4;
 
-/// Where a change is (table, column, row), what kind it is, and how many bytes of value follow.
+/// The header size of a change: table, column, row, kind of change, and the length of the value that follows.
 const CHANGE_HEAD: usize = 5;
 
 pub const WORDS: &[&str] =
@@ -30,7 +30,7 @@ fn seen(changes: &[Change]) -> Option<Seen> {
     ROWS.with_borrow_mut(|rows| rows.seen(changes, &names(), &next()).unwrap())
 }
 
-/// Changes of cells. What is read afterwards can be read, or the error says that it is damaged and not that the disk is away.
+/// Changes database cells. Reads must then succeed or report corruption, and never report the disk as unavailable.
 pub fn rows(bytes: &[u8]) -> Verdict {
     let changes = changes(bytes);
     let Some(Seen { changed, read, followed }) = seen(&changes) else { return Verdict::said("no such value") };
@@ -75,7 +75,7 @@ fn changes(mut bytes: &[u8]) -> Vec<Change> {
     all
 }
 
-/// No change, and a place in every column.
+/// An empty input, and a no-op change for every column.
 pub fn examples() -> Vec<Vec<u8>> {
     let shape = ROWS.with_borrow(Rows::shape);
     let places = shape
@@ -95,7 +95,8 @@ fn holder() -> Token {
 static KEPT: LazyLock<Sealed> =
     LazyLock::new(|| vault_row(DATA_KEY, &domain(), &holder(), &Pan::parse(PAN.as_bytes()).unwrap()).unwrap());
 
-/// A row of a hybrid domain: its token, its data key's number, its IV and what is encrypted. Only the one that was kept opens.
+/// Decrypts a row of a hybrid domain from its card token, data key number, IV and ciphertext. Only the original row may
+/// decrypt.
 pub fn kept(bytes: &[u8]) -> Verdict {
     let Some((iv, rest)) = bytes.split_first_chunk::<12>() else { return Verdict::said("no IV") };
     let Some((key, rest)) = rest.split_first_chunk::<4>() else { return Verdict::said("no key") };

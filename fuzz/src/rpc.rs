@@ -30,7 +30,8 @@ pub const WORDS: &[&str] = &[
 
 const A: &str = "0x70997970C51812dc3A010C7d01b50e0d17dc79C8";
 
-/// Reads a body. Every call in it is told something; what is understood as a transaction is the one that nodes then read.
+/// Parses a request body. Every call must get a response, and an accepted transaction must match what the nodes then
+/// decode.
 pub fn call(bytes: &[u8]) -> Verdict {
     let mut words = Vec::new();
     for spoken in rpc(bytes, &[1, 5]) {
@@ -60,7 +61,7 @@ pub fn call(bytes: &[u8]) -> Verdict {
     if understood { Verdict::Read(word) } else { Verdict::Refused(word) }
 }
 
-/// One of each method, and several at once.
+/// One call of each method, and a batch.
 pub fn calls() -> Vec<Vec<u8>> {
     let tx = json!({
         "from": A, "to": A, "gas": "0x5208", "nonce": "0x0", "gasPrice": "0x1", "value": "0x1", "chainId": "0x1",

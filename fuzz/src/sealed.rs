@@ -1,4 +1,4 @@
-//! What is sealed, taken apart: wrapped data as clients bring it back, and shares as they come out of the token's seal.
+//! Fuzzes the decoders of wrapped data from clients, and of shares after the HSM has decrypted them.
 
 use crate::rounds;
 use crate::target::Verdict;
@@ -7,7 +7,7 @@ use tally_domain::ports::hsm::KekId;
 use tally_domain::{Digest, EncryptionContext, KekNumber, SecretBytes, WrapLabel, WrappedKey};
 use tally_mpc::KeyShare;
 
-/// Reads wrapped data. What its label is bound to changes with every byte of the label.
+/// Decodes wrapped data. Any change to its label must change the associated data.
 pub fn wrapped_key(bytes: &[u8]) -> Verdict {
     let read = WrappedKey::from_bytes(bytes);
     if let Ok(wrapped) = &read {
@@ -31,7 +31,7 @@ pub fn wrapped_keys() -> Vec<Vec<u8>> {
     [60, 0].map(|sealed| WrappedKey { label: label(), sealed: vec![7; sealed] }.to_bytes()).into()
 }
 
-/// Reads a share. It holds together or is refused: a node would sign with it.
+/// Decodes a share. An inconsistent share must be refused, because a node would sign with it.
 pub fn share(bytes: &[u8]) -> Verdict {
     let read = KeyShare::from_bytes(&SecretBytes::new(bytes.to_vec()));
     if let Ok(share) = &read {

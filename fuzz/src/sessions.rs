@@ -1,5 +1,5 @@
-//! Sessions of nodes: what an honest member makes of what the other one sends, from the greeting to the result; and what is
-//! told of them afterwards, as results and as logs.
+//! Fuzzes node sessions: the messages that an honest participant receives, from the handshake to the result. Also
+//! fuzzes the results and audit logs that nodes report afterwards.
 
 use crate::cast::{Cast, Kind, Out, SESSIONS, Session};
 use crate::target::Verdict;
@@ -16,15 +16,16 @@ use tally_signer::keygen_session::Created;
 use tally_signer::result::{SignResult, check};
 use tally_signer::session::{Failure, SessionError};
 
-/// Most messages that are given to one session: more than any has, and what comes early.
+/// The maximum number of messages fed to one session. It exceeds what any session needs, including early messages.
 const MESSAGES_MAX: usize = 16;
 
-/// What one member sends in a session, at most: a share of a vote for each of its messages would be more.
+/// The maximum number of bytes that a participant may send in a session. Answering every message with its share of a
+/// vote would exceed it.
 const SENT_MAX_BYTES: usize = 64 * 1024;
 
 static CAST: LazyLock<Cast> = LazyLock::new(Cast::new);
 
-/// What a session ends with.
+/// The output of a session.
 pub enum Done {
     /// A signature.
     Signed(Box<SignResult>),
@@ -32,7 +33,7 @@ pub enum Done {
     Made(Box<Created>),
 }
 
-/// The first byte says which session; behind it messages, each behind its length in two bytes.
+/// The first byte selects the session. Messages follow, each with a two-byte length prefix.
 pub fn session(bytes: &[u8]) -> Verdict {
     let Some((which, mut rest)) = bytes.split_first() else { return Verdict::said("nothing") };
     let Some(kind) = SESSIONS.get(usize::from(*which)) else { return Verdict::said("no session") };
@@ -58,7 +59,7 @@ pub fn session(bytes: &[u8]) -> Verdict {
     Verdict::Read(format!("{kind:?} waits: {}", session.stage()))
 }
 
-/// What a member ends with holds elsewhere.
+/// Checks that other nodes would accept the session's output.
 fn finished(cast: &Cast, done: &Done) -> Verdict {
     match done {
         Done::Signed(result) => {
@@ -86,7 +87,7 @@ fn holds(cast: &Cast, result: &SignResult) {
     assert_eq!(vote.signers, [Cast::node(1), Cast::node(2)]);
 }
 
-/// Nobody is blamed but the sender, and it is nobody's mistake here.
+/// Checks that a failure blames only the sender, and is not reported as a local fault.
 fn ended(session: Session, trouble: &SessionError, peer: &NodeName) -> Verdict {
     let ours = matches!(trouble, SessionError::Own(_) | SessionError::Crashed { .. } | SessionError::Silent { .. });
     assert!(
@@ -105,7 +106,7 @@ fn ended(session: Session, trouble: &SessionError, peer: &NodeName) -> Verdict {
     Verdict::refused(&format_args!("{trouble:?}"))
 }
 
-/// All that an honest member sends, in each session.
+/// The messages that an honest participant sends in each session.
 pub fn sessions() -> Vec<Vec<u8>> {
     let framed = |(which, kind)| {
         let mut bytes = vec![which];
@@ -123,7 +124,7 @@ static RESULT: LazyLock<Vec<u8>> = LazyLock::new(|| match dialogue(&CAST, SESSIO
     Done::Made(_) => panic!("the first one signs"),
 });
 
-/// Reads what another node tells of a request that is done: the true result and no other is believed.
+/// Checks another node's report of a completed request. Only the genuine result may pass verification.
 pub fn result(bytes: &[u8]) -> Verdict {
     let read = check(bytes, &CAST.subject(), CAST.bundle.roster());
     if let Ok(result) = &read {
@@ -144,17 +145,17 @@ pub fn results() -> Vec<Vec<u8>> {
     vec![RESULT.clone()]
 }
 
-/// What two honest members do, to the end.
+/// A complete session between two honest participants.
 pub struct Dialogue {
-    /// What the second one sends.
+    /// The messages that the second participant sends.
     pub sent: Vec<Vec<u8>>,
-    /// What the first one writes into its log.
+    /// The audit log entries that the first participant writes.
     pub leaves: Vec<Vec<u8>>,
-    /// What the first one has then.
+    /// The first participant's output.
     pub done: Done,
 }
 
-/// Plays both of them.
+/// Runs both participants.
 pub fn dialogue(cast: &Cast, kind: Kind) -> Dialogue {
     let names = [Cast::node(1), Cast::node(2)];
     let (mut letters, mut sessions) = (VecDeque::new(), Vec::new());
@@ -178,8 +179,8 @@ pub fn dialogue(cast: &Cast, kind: Kind) -> Dialogue {
     Dialogue { sent, leaves, done: mine.unwrap_or_else(|| panic!("{kind:?} has no end")) }
 }
 
-/// Reads a file of leaves as an auditor does: with the checkpoint of the honest node no other leaves pass; with one over these
-/// very leaves a node that lies may pass, and what is told of it is what is there.
+/// Verifies a file of audit log entries as an auditor does. With the honest checkpoint, only the original entries pass.
+/// With a checkpoint over the mutated entries, a malicious node's log may pass, but the report must match its content.
 pub fn audited(bytes: &[u8]) -> Verdict {
     let Ok(leaves) = parse_entries(bytes) else { return Verdict::said("no leaves") };
     let (roster, node) = (CAST.bundle.roster(), Cast::node(1));
@@ -207,7 +208,7 @@ static LOG: LazyLock<(Vec<Vec<u8>>, String)> = LazyLock::new(|| {
     (leaves, checkpoint)
 });
 
-/// A node's log from its first start to a signature, and the beginning of it.
+/// A node's log from its first start to a signature, and the first half of that log.
 pub fn logs() -> Vec<Vec<u8>> {
     [LOG.0.len(), LOG.0.len() / 2].map(|n| encode_entries(LOG.0[..n].iter().map(Vec::as_slice)).unwrap()).into()
 }

@@ -1,4 +1,5 @@
-//! Envelopes, and statements of nodes: whatever becomes of their bytes, nothing verifies that nobody signed.
+//! Fuzzes envelopes and nodes' signed messages. However the bytes are mutated, only content that was really signed
+//! verifies.
 
 use crate::target::Verdict;
 use crate::{bodies, world};
@@ -22,13 +23,14 @@ pub const WORDS: &[&str] =
 
 static KEYS: LazyLock<Vec<SigningKey>> = LazyLock::new(|| vec![world::client(), SigningKey::p256(&[4; 32]).unwrap()]);
 static ROSTER: LazyLock<Roster> = LazyLock::new(world::roster);
-/// Type and payload of whatever was signed, once.
+/// The distinct types and payloads of all signed examples.
 static SIGNED: LazyLock<BTreeSet<(String, Vec<u8>)>> = LazyLock::new(|| {
     let examples = envelopes().into_iter().map(|bytes| Envelope::decode(bytes.as_slice()).unwrap());
     examples.map(|e| (e.payload_type, e.payload)).collect()
 });
 
-/// Reads an envelope by our own type and by the contract's, which must agree, and checks it under every key.
+/// Decodes an envelope with both the domain type and the protobuf API type, which must agree. Then verifies it with
+/// every key.
 pub fn envelope(bytes: &[u8]) -> Verdict {
     let (ours, wire) = (Envelope::decode(bytes), v1::Envelope::decode(bytes));
     assert_eq!(ours.is_ok(), wire.is_ok(), "two readers");
@@ -60,7 +62,7 @@ static BODIES: LazyLock<BTreeSet<Vec<u8>>> = LazyLock::new(|| {
     said().iter().filter_map(of).collect()
 });
 
-/// Reads a statement as every kind there is, and certificates of it alone.
+/// Tries to verify a signed message as each message type, and as the only member of a quorum certificate.
 pub fn statement(bytes: &[u8]) -> Verdict {
     let Ok(statement) = Statement::decode(bytes) else { return Verdict::said("not protobuf") };
     let roster = &*ROSTER;
@@ -79,7 +81,7 @@ pub fn statement(bytes: &[u8]) -> Verdict {
         ("veto", BundleVeto::open(&statement, roster).map(|(_, veto)| veto.to_bytes()).ok()),
         ("record", statement.open(KEY_TYPE, roster).ok().and_then(|_| payload(&statement))),
     ];
-    // Of one node they are too few, whatever it says.
+    // One node is never a quorum, whatever it signs.
     assert!(KeyCertificate { statements: one.clone() }.open(roster).is_err());
     assert!(HsmKeyCertificate { statements: one.clone() }.open(roster).is_err());
     assert!(UnfreezeCertificate { statements: one }.open(roster).is_err());
@@ -115,7 +117,7 @@ fn said() -> Vec<Statement> {
     ]
 }
 
-/// What node 1 has said, and a vote of node 2.
+/// Messages signed by node 1.
 pub fn statements() -> Vec<Vec<u8>> {
     said().iter().map(|statement| statement.encode_to_vec()).collect()
 }

@@ -1,4 +1,4 @@
-//! A node that has done some of everything, as its store keeps it.
+//! The store contents of a node that has performed a wide range of operations.
 
 use crate::world::{self, NOW};
 use std::collections::BTreeSet;
@@ -82,7 +82,7 @@ fn token(n: u8) -> NewToken {
     }
 }
 
-/// By which names it is read.
+/// The identifiers used to read the state back.
 pub fn names() -> Names {
     Names {
         tenant: world::tenant(),
@@ -97,7 +97,7 @@ pub fn names() -> Names {
     }
 }
 
-/// A node that has done some of everything.
+/// The write batches that build the state.
 pub fn steps() -> Vec<Step> {
     let step = |writes: Vec<Write>| Step { writes, leaves: vec![b"leaf".to_vec()] };
     [attempts(), waiting(), keys(), peers(), freezes(), cards()].map(step).into()
@@ -242,7 +242,8 @@ fn cards() -> Vec<Write> {
     writes.map(Write::Vault).into()
 }
 
-/// What is done on changed rows: room is looked for on the line, a token is used, another one is made.
+/// The write batch applied after rows are changed. It uses a card token, votes, and reserves budget in the limit
+/// bucket.
 pub fn next() -> Step {
     let writes = vec![
         Write::Vault(VaultWrite::Use { domain: domain(), token: token(1).token, at: NOW }),

@@ -9,30 +9,30 @@ use std::fmt::Debug;
 /// One decoder, or one family that reads the same bytes.
 #[derive(Clone, Copy)]
 pub struct Target {
-    /// For commands, and for its directory in `corpus/`.
+    /// The name used in commands, and for the target's directory in `corpus/`.
     pub name: &'static str,
-    /// Reads bytes, and panics when what must hold does not.
+    /// Decodes the input, and panics if a property is violated.
     pub run: fn(&[u8]) -> Verdict,
-    /// What is read. Changes begin with these.
+    /// Valid inputs, from which mutation starts.
     pub examples: fn() -> Vec<Vec<u8>>,
-    /// Words that changes put in: what a reader looks for and chance does not find.
+    /// A dictionary for mutations: strings that the decoder looks for and that random changes would not produce.
     pub words: &'static [&'static str],
 }
 
-/// What became of bytes, with a word for it. Bytes with a new word are worth changing further.
+/// The outcome for an input, with a label. An input with a new label is worth mutating further.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Verdict {
-    /// They were read.
+    /// The input was accepted.
     Read(String),
-    /// They were refused.
+    /// The input was rejected.
     Refused(String),
 }
 
-/// Longest word of a verdict.
+/// The maximum length of a verdict label.
 const WORD_MAX: usize = 80;
 
 impl Verdict {
-    /// Of a result. Values within its words are left out, so that there are not as many words as values.
+    /// Builds a verdict from a result. Values are stripped from errors, to keep the number of labels small.
     pub fn of<T, E: Debug>(result: Result<T, E>, word: impl FnOnce(&T) -> String) -> Self {
         match result {
             Ok(value) => Self::Read(word(&value)),
@@ -45,18 +45,18 @@ impl Verdict {
         Self::Refused(plain(&format!("{why:?}"), '"'))
     }
 
-    /// Refused, with a sentence that quotes with backticks.
+    /// Builds a rejection from a message that quotes values in backticks.
     pub fn said(sentence: &str) -> Self {
         Self::Refused(plain(sentence, '`'))
     }
 
-    /// Whether they were read.
+    /// Returns whether the input was accepted.
     pub fn is_read(&self) -> bool {
         matches!(self, Self::Read(_))
     }
 }
 
-/// What of a text does not depend on the values in it: not what is quoted, and no digits.
+/// Strips quoted text and digits, leaving the part of a message that does not depend on values.
 fn plain(text: &str, quote: char) -> String {
     let (mut word, mut quoted, mut escaped) = (String::new(), false, false);
     for c in text.chars() {
@@ -69,7 +69,7 @@ fn plain(text: &str, quote: char) -> String {
     word
 }
 
-/// All of them.
+/// All fuzz targets.
 pub const TARGETS: [Target; 38] = [
     Target { name: "intent", run: intent::intent, examples: intent::intents, words: intent::WORDS },
     Target { name: "spec", run: intent::spec, examples: intent::specs, words: intent::WORDS },

@@ -1,4 +1,4 @@
-//! Typed data (EIP-712): refused, or read as alloy reads it.
+//! Fuzzes typed data (EIP-712). A document is either refused or decoded as alloy decodes it.
 
 use crate::evm::{digest, understood};
 use crate::target::Verdict;
@@ -46,7 +46,7 @@ pub fn document(content: &[u8]) -> Verdict {
     let standard = has_standard_domain(&document);
     let second: TypedData = match serde_json::from_value(document) {
         Ok(second) => second,
-        // Alloy takes no colon in the name of a type.
+        // Alloy does not accept a colon in a type name.
         Err(_) if content.windows(2).any(|two| two[0].is_ascii_alphanumeric() && two[1] == b':') => {
             return Verdict::Read("a colon".into());
         }
@@ -54,7 +54,7 @@ pub fn document(content: &[u8]) -> Verdict {
     };
     match second.eip712_signing_hash() {
         Ok(hash) => assert!(!standard || digest == hash.0),
-        // Alloy knows no type that contains itself; a message of one is finite all the same.
+        // Alloy rejects recursive types, although a message of such a type is still finite.
         Err(alloy_dyn_abi::Error::TypeParser(_) | alloy_dyn_abi::Error::CircularDependency(_)) => {}
         Err(e) => panic!("{e}"),
     }
@@ -63,7 +63,7 @@ pub fn document(content: &[u8]) -> Verdict {
     Verdict::Read(format!("{} {}", facts.chain.is_empty(), contract.is_empty()))
 }
 
-/// The document as alloy reads it: ethers calls the message `value`, and leaves its type to be found.
+/// Converts the document for alloy. Ethers calls the message `value`, and leaves the primary type implicit.
 fn as_alloy(content: &[u8], primary_type: &str) -> Value {
     // Alloy takes large numbers as text only.
     let read = |text: &str| -> Value { tally_chains::read_json(text, 0).unwrap() };
@@ -80,7 +80,7 @@ fn as_alloy(content: &[u8], primary_type: &str) -> Value {
     document
 }
 
-/// Writes numbers and bytes that `JSON.stringify` has saved with their class as texts.
+/// Converts the `BigNumber` and `Buffer` objects that `JSON.stringify` produces to strings.
 fn unpack(value: &mut Value) {
     let text = match (value["type"].as_str(), &value["hex"], &value["data"]) {
         (Some("BigNumber"), Value::String(hex), _) => Some(hex.clone()),
@@ -98,7 +98,7 @@ fn unpack(value: &mut Value) {
     }
 }
 
-/// Whether the domain is declared as alloy declares it, whatever the document says.
+/// Returns whether the domain has the standard declaration, which alloy uses regardless of the document.
 fn has_standard_domain(document: &Value) -> bool {
     let standard = ["string name", "string version", "uint256 chainId", "address verifyingContract", "bytes32 salt"];
     let Some(declared) = document["types"].get("EIP712Domain").and_then(Value::as_array) else { return true };

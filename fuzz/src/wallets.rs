@@ -1,4 +1,5 @@
-//! PSBTs and transactions of Solana: refused, or read so that every satoshi is accounted for and only what was read is signed.
+//! Fuzzes PSBTs and Solana transactions. For accepted input, every satoshi must be accounted for, and only the decoded
+//! content may be signed.
 
 use crate::target::Verdict;
 use bitcoin::bip32::{ChildNumber, Fingerprint};
@@ -31,7 +32,7 @@ pub fn psbt(content: &[u8]) -> Verdict {
     assert_eq!(unsigned.payload.len(), content.len(), "without signatures nothing is added or lost");
     assert!(assemble(WalletKind::Psbt, &[content, &[0]].concat(), &[]).is_err(), "more behind it");
     let Facts::Spend(facts) = decoded.facts else { return Verdict::Read("opaque".into()) };
-    // The other reader knows version 0 alone, and looks at more of what is no concern of a signer.
+    // The `bitcoin` crate reads only version 0, and also validates fields that do not concern a signer.
     if let Ok(theirs) = Psbt::deserialize(content) {
         let sent: u64 = theirs.unsigned_tx.output.iter().map(|output| output.value.to_sat()).sum();
         assert_eq!(facts.paid(&AssetRef::Native) + facts.kept(&AssetRef::Native), sent.into());

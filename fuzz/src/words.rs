@@ -1,4 +1,4 @@
-//! Short texts and keys that people, files and other programs write: each has one spelling, or one meaning.
+//! Fuzzes the parsers of short strings and keys. Each value must have one spelling, or one meaning.
 
 use crate::target::Verdict;
 use crate::world;
@@ -44,7 +44,7 @@ pub const WORDS: &[&str] = &[
 
 type Reader = fn(&str) -> Option<String>;
 
-/// Each with what writes it again.
+/// The parsers. Each formats the parsed value again.
 const READERS: [(&str, Reader); 25] = [
     ("path", |t| shown(DerivationPath::parse(t))),
     ("tenant", |t| shown(Tenant::parse(t))),
@@ -79,14 +79,14 @@ fn shown<T: Display, E>(read: Result<T, E>) -> Option<String> {
     read.ok().map(|value| value.to_string())
 }
 
-/// A time has many spellings: it is what its digits say in its unit.
+/// A duration has many spellings, so this checks that it equals its digits times its unit.
 fn spelled(text: &str, time: Duration) -> String {
     let (digits, unit) = text.split_at(text.len() - 1);
     let unit = match unit {
         "d" => Duration::from_secs(86_400),
         "h" | "H" => Duration::from_secs(3_600),
         "M" => Duration::from_secs(60),
-        // Minutes of people, and milliseconds of gRPC.
+        // `m` means minutes in user input, and milliseconds in gRPC.
         "m" if time.subsec_nanos() == 0 && time.as_secs().is_multiple_of(60) => return text.to_owned(),
         "m" => Duration::from_millis(1),
         "s" | "S" => Duration::from_secs(1),
@@ -97,7 +97,7 @@ fn spelled(text: &str, time: Duration) -> String {
     text.to_owned()
 }
 
-/// The first byte says as what the rest is read; beyond the words, keys and addresses.
+/// The first byte selects the parser. Values beyond the string parsers select keys and addresses.
 pub fn word(bytes: &[u8]) -> Verdict {
     let Some((which, bytes)) = bytes.split_first() else { return Verdict::said("nothing") };
     let Some((name, read)) = READERS.get(usize::from(*which)) else { return key(*which, bytes) };
@@ -111,7 +111,7 @@ pub fn word(bytes: &[u8]) -> Verdict {
     }
 }
 
-/// The number of the first reader of bytes.
+/// The selector of the first binary parser.
 const KEYS: u8 = 100;
 
 fn key(which: u8, bytes: &[u8]) -> Verdict {
@@ -120,7 +120,7 @@ fn key(which: u8, bytes: &[u8]) -> Verdict {
             let read = PublicKey::from_spki(bytes);
             if let Ok(key) = &read {
                 assert_eq!(key.to_spki(), bytes, "a second encoding of a key");
-                // No signature that anybody could make up verifies.
+                // Made-up signatures must not verify.
                 for signature in [[0; 64].as_slice(), &[1; 64], &[0; 384], &bytes[..bytes.len().min(64)]] {
                     assert!(key.verify(&[7; 32], signature).is_err(), "a made-up signature verifies");
                 }

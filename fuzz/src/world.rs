@@ -9,7 +9,7 @@ use tally_domain::{
     ClientId, ClusterId, DerivationPath, Incarnation, Intent, KeyName, NodeName, Purpose, RequestId, Tenant, UnixMillis,
 };
 
-/// A moment: 2026-11-22.
+/// A fixed time: 2026-11-21T22:01:00Z.
 pub const NOW: UnixMillis = UnixMillis(1_795_298_460_000);
 
 pub fn cluster() -> ClusterId {
@@ -29,17 +29,17 @@ pub fn node(i: u8) -> NodeName {
     NodeName::parse(&format!("node-{i}")).unwrap()
 }
 
-/// What the client signs with.
+/// The client's intent key.
 pub fn client() -> SigningKey {
     SigningKey::ed25519(&[9; 32])
 }
 
-/// What a node's token signs with: Ed25519 for node 1, P-256 for node 2.
+/// A node's identity key: Ed25519 for node 1, P-256 for node 2.
 pub fn identity(i: u8) -> SigningKey {
     if i == 1 { SigningKey::ed25519(&[1; 32]) } else { SigningKey::p256(&[2; 32]).unwrap() }
 }
 
-/// What a node signs with in its first start, and the certificate of that.
+/// A node's boot key for its first start, and the certificate for that key.
 pub fn boot_of(i: u8) -> (SigningKey, Envelope) {
     let key = SigningKey::ed25519(&[10 + i; 32]);
     let cert =
@@ -74,7 +74,7 @@ pub fn roster() -> Roster {
     }
 }
 
-/// What the client asks for.
+/// An intent from the client.
 pub fn intent(action: Action, kind: ContentKind, content: Vec<u8>) -> Intent {
     Intent {
         request_id: RequestId([7; 16]),

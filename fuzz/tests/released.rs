@@ -1,4 +1,4 @@
-//! What each release wrote is read, and what is signed is still written as the same bytes.
+//! Checks that data from every release still decodes, and that signed data still encodes to the same bytes.
 //!
 //! `released/<version>/examples` has a line for each example: target and bytes. `TALLY_RECORD=1` writes the newest one.
 #![allow(clippy::unwrap_used, clippy::panic, missing_docs, reason = "tests fail loudly")]
@@ -6,7 +6,8 @@
 use std::path::{Path, PathBuf};
 use tally_fuzz::{Verdict, named};
 
-/// What is on disks, between nodes of two releases, or given by people. Not what a program says to itself.
+/// Formats that are stored, exchanged between releases, or supplied by users. A program's internal formats are
+/// excluded.
 const READ: [&str; 21] = [
     "intent",
     "spec",
@@ -31,7 +32,7 @@ const READ: [&str; 21] = [
     "config",
 ];
 
-/// What is signed has one encoding: with a field more, nodes of the release refuse it.
+/// Signed formats, which have one encoding. Nodes of an older release would refuse an additional field.
 const WRITTEN: [&str; 3] = ["intent", "spec", "body"];
 
 /// The recorded releases, oldest first.

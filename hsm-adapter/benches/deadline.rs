@@ -1,5 +1,5 @@
-//! How late a call into a module that hangs comes back to its caller, beyond the operation's deadline: with worker threads, and
-//! with a process.
+//! Measures how long after its deadline a call into a hung PKCS#11 module returns, with worker threads and with a
+//! separate process.
 //!
 //! `cargo bench -p hsmd --bench deadline`
 #![allow(clippy::unwrap_used, clippy::print_stdout, missing_docs, reason = "a measuring program, run by hand")]
@@ -15,14 +15,14 @@ use tally_domain::ports::hsm::{Hsm, HsmError};
 use tally_hsm_adapter::testing::SoftHsmToken;
 use tally_hsm_adapter::{Config, Mode, PinSource, Pkcs11Hsm, RemoteConfig, RemoteHsm, Role, provision};
 
-/// Set in the process that measures, which SoftHSM finds its configuration in.
+/// Set in the child process that measures, whose environment has the SoftHSM configuration.
 const DIR: &str = "TALLY_BENCH_DIR";
 const SERIAL: &str = "TALLY_BENCH_SERIAL";
 
 const DEADLINE: Duration = Duration::from_millis(200);
 const WORKERS: u32 = 4;
 
-/// Hung calls at one time: fewer than the adapter takes for the end of the token.
+/// The number of concurrent hung calls. It is too few for the adapter to treat the HSM as dead.
 const AT_ONCE: usize = 3;
 const ROUNDS: usize = 20;
 
@@ -51,7 +51,7 @@ fn main() {
     drop(process);
     let thread = Pkcs11Hsm::connect(config(&dir)).unwrap();
     show("worker threads", &dir, &thread);
-    // SoftHSM crashes when a process ends while a call is inside.
+    // SoftHSM crashes if the process exits during a call.
     wait_until_well(&thread);
     thread.shutdown();
 }

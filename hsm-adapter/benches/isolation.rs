@@ -1,5 +1,5 @@
-//! What it costs to have the PKCS#11 module behind worker threads, and behind a process: sealing 32 bytes, signing with the
-//! identity key, and the fingerprints of 256 cards, beside the same calls of the module in a bare loop, all in one run.
+//! Measures the cost of isolating the PKCS#11 module in worker threads or in a process, against direct calls in the
+//! same run. The operations are encrypting 32 bytes, signing with the identity key, and fingerprinting 256 cards.
 //!
 //! `cargo bench -p hsmd --bench isolation`
 #![allow(
@@ -27,10 +27,10 @@ use tally_domain::ports::hsm::{Hsm, IndexKeyId, SealingKeyId, VaultHsm, VaultKey
 use tally_hsm_adapter::testing::SoftHsmToken;
 use tally_hsm_adapter::{Mode, PinSource, Pkcs11Hsm, RemoteConfig, RemoteHsm, Role, provision};
 
-/// Set in the process that measures, which SoftHSM finds its configuration in.
+/// Set in the child process that measures, whose environment has the SoftHSM configuration.
 const DIR: &str = "TALLY_BENCH_DIR";
 
-/// The three take turns, so that what else the machine does is shared.
+/// The three variants are interleaved, so that background load affects them equally.
 const ROUNDS: usize = 40;
 const CALLS: usize = 250;
 
@@ -38,11 +38,11 @@ const KEY: SealingKeyId = SealingKeyId([1; 16]);
 const AAD: &[u8] = b"share of node-1";
 const INDEX: IndexKeyId = IndexKeyId([2; 16]);
 
-/// Cards of one message of a stream, and their inputs' length, about.
+/// The number of cards in one stream message, and the approximate input length of each.
 const CARDS: usize = 256;
 const CARD_BYTES: usize = 64;
 
-/// Messages: each takes as long as many of the other calls.
+/// The number of messages per round. Each takes as long as many of the other calls.
 const MESSAGES: usize = 10;
 
 fn main() {
@@ -128,7 +128,7 @@ fn remote(token: &SoftHsmToken) -> RemoteConfig {
     }
 }
 
-/// The calls that the adapter makes, without it.
+/// The baseline: the adapter's PKCS#11 calls, made directly.
 struct Bare {
     session: Session,
     sealing: ObjectHandle,
@@ -149,7 +149,7 @@ impl Bare {
         Self { session, sealing, identity, index }
     }
 
-    /// Encrypts, and opens again what came out.
+    /// Encrypts, then decrypts the result.
     fn seal(&self) {
         let mut iv = [9; 12];
         let sealed = {

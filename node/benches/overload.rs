@@ -1,10 +1,10 @@
-//! What a client that keeps to what there is gets while another one asks for ten times what the nodes can do: its latencies
-//! before, during and after, beside a floor from the same moments (a bare call over mTLS), and the memory of the nodes.
+//! Measures a well-behaved client while another client sends ten times the nodes' capacity. Reports its latency before,
+//! during and after the overload, against an interleaved baseline (a bare mTLS call), and the nodes' memory use.
 //!
 //! `cargo bench -p tallyd --bench overload [-- SECONDS]`
 //!
-//! Nodes and clients share the machine. Who asks too much runs only where nobody else wants to, so that what is seen is what
-//! its calls cost the nodes, and not what making them costs.
+//! Nodes and clients share the machine. The flooding client runs at idle priority, so the results show the cost of
+//! serving its calls and not the cost of making them.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -36,19 +36,19 @@ use tally_client::{Client, SealedIntent};
 use tally_domain::Reason;
 use tokio::runtime::Runtime;
 
-/// How long each phase lasts, unless it is said.
+/// The default duration of each phase.
 const SECONDS: u64 = 20;
 
-/// Workers that find out what the nodes can do.
+/// The number of workers used to measure the nodes' capacity.
 const FULL: usize = 16;
 
-/// How many times as much is asked for.
+/// The offered load, as a multiple of capacity.
 const TIMES: f64 = 10.0;
 
-/// Connections of the one who asks too much, to each node: each carries a hundred calls at once.
+/// The flooding client's connections to each node. Each carries a hundred concurrent calls.
 const CONNECTIONS: usize = 16;
 
-/// Between two calls of the healthy client.
+/// The pause between calls of the healthy client.
 const PAUSE: Duration = Duration::from_millis(20);
 
 #[derive(Default)]
@@ -112,7 +112,7 @@ fn resident_kib(cluster: &Cluster, i: usize) -> u64 {
     line.trim().trim_end_matches(" kB").parse().unwrap()
 }
 
-/// What the nodes can do: signatures a second with all workers busy.
+/// Measures the nodes' capacity: signatures per second with all workers busy.
 async fn capacity(client: &Client, time: Duration) -> f64 {
     let (began, done) = (Instant::now(), Arc::new(AtomicU64::new(0)));
     let mut workers = tokio::task::JoinSet::new();
@@ -139,7 +139,7 @@ struct Counts {
     other: AtomicU64,
 }
 
-/// Asks so many times a second, whatever is answered. All is sealed beforehand.
+/// Sends `rate` requests per second, regardless of the responses. All intents are signed in advance.
 async fn flood(clients: Vec<Client>, sealed: Vec<SealedIntent>, rate: f64, counts: Arc<Counts>) {
     let began = Instant::now();
     for (n, intent) in sealed.into_iter().enumerate() {
@@ -164,7 +164,7 @@ fn runtime(idle: bool) -> Runtime {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     builder.enable_all().worker_threads(2).on_thread_start(move || {
         if idle {
-            // Runs where nobody else wants to: a low priority alone still keeps others waiting for a slice of its time.
+            // Use the idle scheduling class. A thread with merely low priority still delays others for its time slice.
             let thread = std::fs::read_link("/proc/thread-self").unwrap();
             let thread = thread.file_name().unwrap().to_owned();
             let done = Command::new("chrt").args(["--idle", "--pid", "0"]).arg(thread).status();
@@ -201,7 +201,7 @@ fn main() {
         (0..CONNECTIONS).map(|_| cluster.client("payouts-2")).collect()
     };
     let flood = low.spawn(flood(clients, sealed, asked, counts.clone()));
-    // Its connections are made before it counts.
+    // Let the flooding client connect before measuring.
     std::thread::sleep(Duration::from_secs(1));
     let began = Instant::now();
     let first = counts.asked.load(Ordering::Relaxed);

@@ -1,6 +1,7 @@
-//! What the votes of voters outside S cost, until the leader has verified as many as it needs, beside a floor from the same
-//! run: one peer echo, one grouped fsync, an admission for each voter on as many cores as there are, and the verification of
-//! each vote that is needed.
+//! Measures a voting round with the voters outside the signer set S, until the leader has verified enough votes.
+//!
+//! The baseline comes from the same run: one peer echo, one grouped fsync, one admission per voter spread over all
+//! cores, and one verification per required vote.
 //!
 //! `cargo bench -p tallyd --bench voting`
 #![allow(
@@ -45,16 +46,16 @@ use tally_policy::{Decision, DecisionRequest, PolicyAction, decide};
 use tally_proto::v1;
 use tally_store::SqliteStore;
 
-/// Rounds; what is measured takes turns, so that what else the machine does is shared.
+/// The number of rounds. Measurements are interleaved, so that background load affects them equally.
 const ROUNDS: u32 = 300;
 
-/// A line that is not filled.
+/// A limit large enough that its bucket never fills.
 const LONG: u128 = 1_000_000;
 
 /// Voters outside S, of five: the third signer and the witnesses.
 const VOTERS: [usize; 3] = [2, 3, 4];
 
-/// How many of them must agree: four of five, two of whom sign.
+/// The number of their votes needed. The quorum is four of five, and the two signers supply two.
 const NEEDED: usize = 2;
 
 fn main() {
@@ -84,7 +85,7 @@ async fn measure() {
         let intent = client.seal(say(&format!("request {round}"))).unwrap();
         let body = askers[0]
             .body(&intent, Some(limits_votes::claims(&Charge { max: LONG, ..limits_votes::charge() }, round.into())));
-        // A leader passes on what the client has signed and what it votes for itself.
+        // A leader forwards the client's signed intent and the body of its own vote.
         let request = askers[0].request(&intent, body.to_bytes());
         let began = Instant::now();
         let mut answers: FuturesUnordered<_> = askers.iter().map(|asker| asker.ask(request.clone())).collect();
@@ -93,7 +94,7 @@ async fn measure() {
             let vote = answer.unwrap().vote.expect("the line is free");
             verify(&askers[0], &vote);
             votes.push(vote);
-            // As the leader does: it goes on with the last vote that it needs, and hears of the others later.
+            // Like the leader, stop the clock at the last required vote, and receive the others later.
             if votes.len() == NEEDED {
                 note("the round", began);
             }
@@ -134,7 +135,7 @@ async fn measure() {
     println!("with the verification of every voter's vote {each:.3} ms, {:.2} times that", round / each);
 }
 
-/// What a node does before it votes: the client's signature, its own reading of the content, policy.
+/// The admission checks before a vote: verify the client's signature, decode the content, and evaluate the policy.
 fn admit(asker: &Asker<'_>, intent: &SealedIntent) {
     let subject = asker.subject(intent);
     let intent = subject.intent();
@@ -149,7 +150,7 @@ fn admit(asker: &Asker<'_>, intent: &SealedIntent) {
     assert!(matches!(decision, Decision::Permit { .. }), "{decision:?}");
 }
 
-/// What a leader does with a vote.
+/// Verifies a vote as a leader does.
 fn verify(asker: &Asker<'_>, vote: &v1::Statement) {
     let vote: Statement = prost::Message::decode(prost::Message::encode_to_vec(vote).as_slice()).unwrap();
     vote.open(VOTE_TYPE, asker.bundle.roster()).unwrap();

@@ -1,4 +1,4 @@
-//! The directory of a node or a client, as far as certificates go. Its `node.toml` or `profile.toml` says where the files are.
+//! The certificate files in a node's or client's directory. Their paths come from its `node.toml` or `profile.toml`.
 
 use super::authority::Subject;
 use super::pem::{self, Chain};
@@ -17,7 +17,7 @@ pub const CONFIG: &str = "node.toml";
 pub const PROFILE: &str = "profile.toml";
 pub const CARD: &str = "card.toml";
 
-/// Of `node.toml`; `tallyd` checks the rest.
+/// The fields of `node.toml` that are needed here. `tallyd` validates the rest.
 #[derive(Deserialize)]
 pub struct NodeToml {
     pub cluster: ClusterId,
@@ -26,7 +26,7 @@ pub struct NodeToml {
     pub policy: Option<toml::Table>,
 }
 
-/// Of `profile.toml`. The SDK reads a profile only once its certificate is there.
+/// The fields of `profile.toml` that are needed here. The SDK cannot read a profile until its certificate exists.
 #[derive(Deserialize)]
 pub struct ProfileToml {
     pub cluster: ClusterId,
@@ -48,10 +48,10 @@ pub struct TlsFiles {
 pub struct Holder {
     dir: PathBuf,
     pub cluster: ClusterId,
-    /// A node's hosts are that of its card, then those of its certificate.
+    /// For a node, the hosts are the one in its enrolment file, followed by those in its certificate.
     pub subject: Subject,
     pub tls: TlsFiles,
-    /// None in a directory that was set up by hand.
+    /// The enrolment file. `None` in a directory that was set up by hand.
     pub card: Option<Card>,
 }
 
@@ -86,7 +86,7 @@ impl Holder {
         Ok(holder)
     }
 
-    /// Where a node's peers call it.
+    /// Returns the host at which peers reach the node, according to its enrolment file.
     pub fn host_of_card(&self) -> Option<String> {
         let Entry::Node(node) = &self.card.as_ref()?.entry else { return None };
         super::host(node.address.rsplit_once(':')?.0).ok()
@@ -102,12 +102,12 @@ impl Holder {
         }
     }
 
-    /// Where a new key waits until its certificate is installed.
+    /// Returns the path where a new key is stored until its certificate is installed.
     pub fn next_key(&self) -> PathBuf {
         disk::with_suffix(&self.tls.key, ".next")
     }
 
-    /// Writes the request for a key, and shows it with the card and the next steps.
+    /// Writes the certificate request for a key, and reports it with the enrolment file and the next steps.
     pub fn request(&self, key: &KeyPair, then: &str) -> anyhow::Result<Shown> {
         let (name, whom) = match &self.subject {
             Subject::Node(name, hosts) => ("node.csr", format!("--node {name} --host {}", hosts.join(" --host "))),

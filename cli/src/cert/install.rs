@@ -1,4 +1,4 @@
-//! `tally cert install`: checks a certificate before it takes the place of one that works.
+//! `tally cert install`: validates a certificate before it replaces a working one.
 
 use super::authority::Subject;
 use super::holder::Holder;
@@ -54,7 +54,7 @@ impl Install {
         if self.ca.is_some() {
             disk::replace(&tls.ca, authorities.text()?)?;
         }
-        // Cut off between key and certificate, the same command finishes the change.
+        // If the command is interrupted between the key and the certificate, running it again completes the change.
         if is_new_key && let Some(old) = take_next_key(&holder, hash)? {
             next.push(format!("The old key is {}: delete it once the new one works.", old.display()));
         }
@@ -66,7 +66,7 @@ impl Install {
         super::written(&tls.cert, next.join("\n"))
     }
 
-    /// Those trusted so far stay: peers may still have certificates of theirs.
+    /// Returns the CAs to trust. Existing CAs are kept, because peers may still use certificates that they issued.
     fn authorities(&self, trusted: &Path) -> anyhow::Result<Chain> {
         let given = self.ca.as_deref().map(Chain::read).transpose()?;
         if !trusted.exists() {
@@ -81,7 +81,7 @@ impl Install {
         Ok(chain)
     }
 
-    /// With a key that the roster does not name, a node does not start and a client is refused.
+    /// Checks that the roster lists the new key. Otherwise a node would not start, and a client would be rejected.
     fn must_be_in_roster(&self, holder: &Holder, hash: &str) -> anyhow::Result<()> {
         let needed = "this is for the new key, which the roster must name first; give the active bundle: --bundle FILE";
         let file = self.bundle.as_deref().ok_or_else(|| Usage(needed.into()))?;
@@ -100,7 +100,7 @@ impl Install {
     }
 }
 
-/// Some keep key and certificate in one file.
+/// Fails if the file contains a private key. Some operators store the key and the certificate in one file.
 fn must_hold_no_key(file: &Path) -> anyhow::Result<()> {
     if file.exists() && zeroize::Zeroizing::new(input::text(file)?).contains("PRIVATE KEY-----") {
         return Err(
@@ -110,7 +110,7 @@ fn must_hold_no_key(file: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Puts the key that waits in place of the one in use; gives where that one is now, unless it was lost.
+/// Replaces the current key with the pending one. Returns the new path of the old key, if it still existed.
 fn take_next_key(holder: &Holder, hash: &str) -> anyhow::Result<Option<PathBuf>> {
     let (key, next) = (&holder.tls.key, holder.next_key());
     let old = key.exists().then(|| disk::with_suffix(key, &format!(".before-{hash:.8}")));
@@ -127,7 +127,7 @@ fn take_next_key(holder: &Holder, hash: &str) -> anyhow::Result<Option<PathBuf>>
     Ok(old)
 }
 
-/// With the verifiers that nodes use: as a caller, and a node as a server too.
+/// Verifies the chain with the verifiers that nodes use: as a TLS client and, for a node, also as a TLS server.
 fn check(holder: &Holder, chain: &Chain, authorities: &Chain) -> anyhow::Result<()> {
     let uri = holder.subject.uri(&holder.cluster);
     anyhow::ensure!(chain.first.uris == [uri.as_str()], "it needs exactly one URI among its alternative names, {uri}");
@@ -144,7 +144,7 @@ fn check(holder: &Holder, chain: &Chain, authorities: &Chain) -> anyhow::Result<
     })?;
     let Subject::Node(_, known) = &holder.subject else { return Ok(()) };
     let as_server = WebPkiServerVerifier::builder_with_provider(roots, provider).build()?;
-    // Without a card, any host of the old certificate may be the roster's.
+    // Without an enrolment file, any host in the old certificate could be the one in the roster.
     let hosts = holder.host_of_card().map_or_else(|| known.clone(), |host| vec![host]);
     for name in hosts.into_iter().filter_map(|host| ServerName::try_from(host).ok()) {
         as_server.verify_server_cert(own, between, &name, &[], UnixTime::now())?;

@@ -16,7 +16,7 @@ use x509_cert::der::pem::{LineEnding, encode_string};
 use x509_parser::prelude::{ASN1Time, FromDer as _, GeneralName, X509Certificate, X509CertificationRequest};
 use zeroize::Zeroizing;
 
-/// The kinds of keys that a request may have: those that TLS 1.3 has everywhere.
+/// The key types allowed in a certificate request: those that all TLS 1.3 implementations support.
 static KINDS: [&SignatureAlgorithm; 4] =
     [&rcgen::PKCS_ECDSA_P256_SHA256, &rcgen::PKCS_ECDSA_P384_SHA384, &rcgen::PKCS_ED25519, &rcgen::PKCS_RSA_SHA256];
 
@@ -26,7 +26,7 @@ pub struct Chain {
     pub first: Facts,
 }
 
-/// What a certificate says.
+/// The parsed fields of a certificate.
 pub struct Facts {
     pub subject: String,
     issuer: String,
@@ -37,18 +37,19 @@ pub struct Facts {
     pub spki_sha256: String,
 }
 
-/// The public key of a request (RFC 2986) that this key has signed. Nothing else is taken from a request.
+/// The public key of a certificate request (RFC 2986) with a valid self-signature. No other field of the request is
+/// used.
 pub struct Requested {
     key: Vec<u8>,
     kind: &'static SignatureAlgorithm,
 }
 
-/// What the roster pins of a key.
+/// Returns the SHA-256 of a key's SPKI, which is the value that the roster pins.
 pub fn spki_sha256(key: &impl PublicKeyData) -> String {
     Digest::of(&key.subject_public_key_info()).to_string()
 }
 
-/// A new P-256 key, in a new file as PKCS#8.
+/// Generates a P-256 key and writes it to a new file as PKCS#8.
 pub fn create_key(path: &Path) -> anyhow::Result<KeyPair> {
     let key = KeyPair::generate().context("cannot make a key")?;
     disk::create(path, Zeroizing::new(key.serialize_pem()).as_bytes(), Mode::Secret)?;
@@ -68,10 +69,10 @@ pub fn read_key(path: &Path) -> anyhow::Result<KeyPair> {
     Ok(key)
 }
 
-/// The objects of one kind in a file: DER, or PEM as mail, editors and Windows leave it.
+/// Reads the objects of one type from a DER or PEM file. Tolerates PEM reformatted by mail, editors or Windows.
 fn objects<T: PemObject + From<Vec<u8>>>(path: &Path) -> anyhow::Result<Vec<T>> {
     let bytes = input::file(path, INPUT_MAX_BYTES)?;
-    // A sequence with a long length; no text begins so.
+    // A DER SEQUENCE with a long-form length. No text starts with these bytes.
     if let [0x30, 0x81 | 0x82, ..] = bytes[..] {
         return Ok(vec![bytes.into()]);
     }
@@ -82,7 +83,7 @@ fn objects<T: PemObject + From<Vec<u8>>>(path: &Path) -> anyhow::Result<Vec<T>> 
 }
 
 impl Chain {
-    /// Reads one certificate at least.
+    /// Reads a file that contains at least one certificate.
     pub fn read(path: &Path) -> anyhow::Result<Self> {
         let all: Vec<CertificateDer<'_>> = objects(path)?;
         let first = all.first().and_then(|der| Facts::of(der));
@@ -91,14 +92,14 @@ impl Chain {
         Ok(Self { all, first })
     }
 
-    /// As plain PEM.
+    /// Encodes the chain as plain PEM.
     pub fn text(&self) -> anyhow::Result<String> {
         self.all.iter().map(|der| Ok(encode_string("CERTIFICATE", LineEnding::LF, der)?)).collect()
     }
 }
 
 impl Facts {
-    /// Reads a certificate, and checks nothing.
+    /// Parses a certificate without verifying it.
     pub fn of(der: &[u8]) -> Option<Self> {
         let (_, cert) = X509Certificate::from_der(der).ok()?;
         let (mut uris, mut hosts) = (Vec::new(), Vec::new());
@@ -125,7 +126,7 @@ impl Facts {
         })
     }
 
-    /// For people.
+    /// Formats the fields as text.
     pub fn lines(&self) -> Vec<String> {
         let mut lines = vec![field("subject", &self.subject), field("issuer", &self.issuer)];
         lines.extend(self.uris.iter().map(|uri| field("URI", uri)));
@@ -135,7 +136,7 @@ impl Facts {
         lines
     }
 
-    /// For scripts.
+    /// Formats the fields as JSON.
     pub fn to_json(&self) -> Value {
         json!({
             "subject": self.subject, "issuer": self.issuer, "uris": self.uris, "hosts": self.hosts,
@@ -145,7 +146,7 @@ impl Facts {
 }
 
 impl Requested {
-    /// Reads a file of one request.
+    /// Reads a file that contains exactly one certificate request.
     pub fn read(path: &Path) -> anyhow::Result<Self> {
         let key = match objects::<CertificateSigningRequestDer<'_>>(path)?.as_slice() {
             [only] => Self::of(only),

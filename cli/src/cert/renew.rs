@@ -49,7 +49,7 @@ impl Renew {
             true => pem::create_key(&next)?,
         };
         let Some(card) = holder.card.as_mut().filter(|_| self.new_key) else {
-            // The roster stays as it is, so the card is of no use to anybody.
+            // The roster does not change, so the enrolment file is not needed.
             holder.card = None;
             return holder.request(&key, &format!("Then: tally cert install {dir} CERT"));
         };

@@ -1,4 +1,4 @@
-//! The step in which persons decide.
+//! Demo step: approvers approve one request and reject another.
 
 use super::sign;
 use super::tour::{StepReport, Tour};
@@ -10,14 +10,16 @@ use tally_client::{Client, ClientError, Order, Refused, RequestState, SealedInte
 use tally_domain::approval::Verdict;
 use tally_domain::{Reason, RequestId};
 
-/// How long persons have in the tour.
+/// How long approvers have to decide in the demo.
 pub const VALID_MS: u64 = 60 * 60 * 1_000;
 
-/// Longest wait for the nodes to sign by themselves: they do at once, on a busy machine in seconds.
+/// Timeout for the nodes to sign an approved request on their own. They sign immediately, or within seconds on a busy
+/// machine.
 const SIGNED_MAX: Duration = Duration::from_secs(30);
 const LOOK: Duration = Duration::from_millis(50);
 
-/// 2500 USDC wait; alice alone is not enough, carol operates the client, bob is the second. 2600 are rejected.
+/// Sends a 2500 USDC transfer that needs two approvals, which come from alice and bob. The approval by carol is
+/// refused, because she operates the client. A 2600 USDC transfer is then rejected.
 pub async fn approved(tour: &Tour) -> StepReport {
     let (client, hot) = (tour.client()?, tour.hot()?);
     let order = |nonce, whole| -> anyhow::Result<Order> {
@@ -58,7 +60,7 @@ pub fn key(tour: &Tour, person: &str) -> PathBuf {
     tour.dir.join("client/people").join(format!("{person}.key"))
 }
 
-/// What is missing of a request that must wait.
+/// Checks that the request is pending approval, and returns which approvals are missing.
 pub async fn waits(client: &Client, intent: &SealedIntent) -> anyhow::Result<String> {
     let refused = refusal(client, intent).await?;
     ensure!(refused.reason == Reason::ApprovalsRequired, "refused for {}", refused.reason.as_str());

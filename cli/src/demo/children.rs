@@ -1,4 +1,4 @@
-//! Keys below a key: of Ed25519, and the outputs of a key for Taproot.
+//! Demo step: derived keys, for Ed25519 and for Taproot outputs.
 
 use super::tour::{StepReport, Tour, create};
 use crate::foreign;
@@ -33,7 +33,7 @@ pub async fn signed(tour: &Tour) -> StepReport {
     ])
 }
 
-/// Signs with the child, and gives the rule.
+/// Signs with the child key, and returns the rule that permitted it.
 async fn by_child(client: &Client, key: &KeyName, path: &DerivationPath, child: &[u8]) -> anyhow::Result<String> {
     ensure!(client.derive(key, path).await?.public_key == child, "the node derives another key at {path}");
     let order = Order::sign_message(key.clone(), b"two halves of a tiger".to_vec()).path(path.clone());

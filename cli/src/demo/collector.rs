@@ -1,4 +1,4 @@
-//! A collector of traces (OTLP over gRPC), as far as the tour needs one: it keeps what comes, as it came.
+//! A minimal trace collector (OTLP over gRPC) for the demo. It stores the raw bytes that it receives.
 
 use anyhow::{Context as _, ensure};
 use h2::server::{Builder, SendResponse};
@@ -8,20 +8,20 @@ use std::sync::{Arc, Mutex, PoisonError};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
-/// Most that is kept: many times what the spans of a tour take.
+/// Cap on stored bytes. It is many times the size of the demo's spans.
 const KEPT_MAX_BYTES: usize = 256 * 1024 * 1024;
 
-/// A message of gRPC that is empty: not compressed, no bytes. It is what a collector answers that took everything.
+/// An empty, uncompressed gRPC message. A collector sends this response when it has accepted all spans.
 const TAKEN: &[u8] = &[0; 5];
 
-/// The collector; it ends when it is dropped.
+/// The collector, which stops when dropped.
 pub struct Collector {
     endpoint: String,
     kept: Arc<Mutex<Kept>>,
     listening: JoinHandle<()>,
 }
 
-/// What has come so far.
+/// The bytes received so far.
 #[derive(Default)]
 struct Kept {
     bytes: Vec<u8>,
@@ -49,7 +49,7 @@ impl Collector {
         &self.endpoint
     }
 
-    /// Everything that has come.
+    /// Returns all bytes received so far.
     pub fn bytes(&self) -> anyhow::Result<Vec<u8>> {
         let kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
         ensure!(!kept.is_full, "there are more traces than {KEPT_MAX_BYTES} bytes");
@@ -72,7 +72,7 @@ async fn served(socket: TcpStream, kept: Arc<Mutex<Kept>>) -> Result<(), h2::Err
     Ok(())
 }
 
-/// Takes one export, whole: parts of two must not come between each other.
+/// Buffers a whole export before storing it, so that concurrent exports do not interleave.
 async fn taken(
     mut body: RecvStream,
     mut answer: SendResponse<&'static [u8]>,

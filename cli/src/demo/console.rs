@@ -10,7 +10,7 @@ use tally_domain::approval::Verdict;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-/// 1200 USDC have bob's approval, so that one more person has them signed.
+/// Leaves a 1200 USDC transfer pending with bob's approval, so that one more approval gets it signed.
 pub async fn left_waiting(tour: &Tour) -> StepReport {
     let client = tour.client()?;
     let order = Order::sign_evm(tour.hot()?.name.clone(), "eip155:1", sign::usdc_transfer(22, 1_200)?);

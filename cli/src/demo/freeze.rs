@@ -1,4 +1,4 @@
-//! The step with a key that is frozen.
+//! Demo step: freezing a key.
 
 use super::sign;
 use super::tour::{StepReport, Tour};
@@ -6,7 +6,7 @@ use anyhow::{Context as _, bail, ensure};
 use tally_client::{ClientError, Order};
 use tally_domain::{Reason, Scope};
 
-/// Frozen at one node, refused at another, lifted by a majority, signed with again.
+/// Freezes a key at one node and checks that another refuses to sign. Then unfreezes it by majority and signs again.
 pub async fn frozen(tour: &Tour) -> StepReport {
     let (client, hot) = (tour.client()?, tour.hot()?);
     let scope = Scope::Key(hot.name.clone());
@@ -29,7 +29,7 @@ pub async fn frozen(tour: &Tour) -> StepReport {
         frozen.told.acknowledged.len(),
         refused.reason.as_str()
     )];
-    // Only this key.
+    // Other keys are not affected.
     sign::message(tour).await?;
 
     let lifts = client.with_duplicates(&frozen.freeze).await?;

@@ -1,4 +1,4 @@
-//! The step with a key in an HSM.
+//! Demo step: signing with an HSM key.
 
 use super::tour::{StepReport, Tour};
 use crate::key;
@@ -11,10 +11,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use tally_client::{KeyBacking, KeyInfo, Order};
 use tally_domain::{HsmKeySpec, HsmScheme, KeyName, Purpose};
 
-/// How long the token is good for.
+/// The lifetime of the JWT.
 const VALID_SECONDS: u64 = 300;
 
-/// A JWT by a key in the HSM of one node, asked for at another.
+/// Signs a JWT with an HSM key, sending the request to a node other than the key's home node.
 pub async fn signed(tour: &Tour) -> StepReport {
     let client = tour.client()?;
     let home = client.node().await?.node;
@@ -29,7 +29,7 @@ pub async fn signed(tour: &Tour) -> StepReport {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).context("the clock is before 1970")?.as_secs();
     let claims = json!({ "iss": "tally-demo", "sub": "invoice-7", "iat": now, "exp": now + VALID_SECONDS });
     let input = format!("{}.{}", part(&head), part(&claims));
-    // Another node sends the client on to the home.
+    // The other node redirects the client to the home node.
     let intent = client.seal(Order::sign_message(key.name.clone(), input.clone().into_bytes()))?;
     let signed = client.rotated(1).sign(&intent).await?;
     let token = format!("{input}.{}", BASE64_URL_SAFE_NO_PAD.encode(&signed.signature));
@@ -43,12 +43,12 @@ pub async fn signed(tour: &Tour) -> StepReport {
     ])
 }
 
-/// A message for the key.
+/// Builds a request to sign a message with the key `jwt`.
 pub fn order(message: &[u8]) -> anyhow::Result<Order> {
     Ok(Order::sign_message(KeyName::parse("jwt")?, message.to_vec()))
 }
 
-/// What a token says, if the `jsonwebtoken` crate verifies it under the exported key.
+/// Returns the JWT's claims if the `jsonwebtoken` crate verifies it with the exported key.
 fn verified(key: &KeyInfo, token: &str) -> anyhow::Result<Value> {
     let public = key.to_public_key().context("the public key does not read")?;
     let jwk: Jwk = serde_json::from_value(key::jwk(key, &public))?;

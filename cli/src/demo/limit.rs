@@ -1,4 +1,4 @@
-//! The step with a limit that is reached.
+//! Demo step: reaching a velocity limit.
 
 use super::sign;
 use super::tour::{StepReport, Tour};
@@ -11,16 +11,16 @@ use tally_client::{Client, ClientError, Order};
 use tally_domain::Reason;
 use tokio::task::JoinSet;
 
-/// One small transfer: a whole number of them is the limit.
+/// The amount of one transfer. The limit is a multiple of it.
 const SMALL: u64 = 250;
 
-/// How many are asked for: half as many again as the limit allows.
+/// The number of transfers requested: 50% more than the limit allows.
 const ASKED: u64 = VENDOR_DAY / SMALL * 3 / 2;
 
-/// How often a caller tries one that lost against others.
+/// Maximum attempts for a request that conflicts with concurrent ones.
 const TRIES_MAX: usize = 20;
 
-/// Sends many requests at once through all leaders: the signed ones add up to exactly the limit.
+/// Sends concurrent requests through all leaders. The signed ones must add up to exactly the limit.
 pub async fn reached(tour: &Tour) -> StepReport {
     let (client, hot) = (tour.client()?, tour.hot()?);
     let mut callers = JoinSet::new();
@@ -50,7 +50,7 @@ pub async fn reached(tour: &Tour) -> StepReport {
     Ok(lines)
 }
 
-/// Nothing once it is signed, or the limit that has no room for it.
+/// Returns `None` once the request is signed, or the name of the limit that has too little budget left.
 async fn signed_or_full(client: &Client, order: Order) -> anyhow::Result<Option<String>> {
     let intent = client.seal(order)?;
     for _ in 0..TRIES_MAX {
@@ -62,7 +62,7 @@ async fn signed_or_full(client: &Client, order: Order) -> anyhow::Result<Option<
             Err(ClientError::Refused(refused)) if refused.reason == Reason::VelocityLimit => {
                 return Ok(Some(refused.metadata.get("limit").cloned().unwrap_or_default()));
             }
-            // Others had what this one wanted; they may not have got it in the end.
+            // Concurrent requests held the budget that this one needed, but they may not end up using it.
             Err(error) if error.is_transient() => {}
             Err(error) => return Err(error.into()),
         }

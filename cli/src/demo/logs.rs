@@ -1,4 +1,4 @@
-//! The step that takes the logs home.
+//! Demo step: exporting the audit logs and verifying them offline.
 
 use super::tour::{StepReport, Tour};
 use crate::audit::{self, Extent};
@@ -9,7 +9,7 @@ use tally_audit::export::{CHECKPOINT_FILE, ENTRIES_FILE};
 use tally_audit::verify::Report;
 use tally_domain::Reason;
 
-/// Exports, verifies, damages a copy, and expects that to be found.
+/// Exports and verifies the logs, then corrupts a copy and checks that verification detects it.
 pub async fn verified(tour: &Tour) -> StepReport {
     let client = tour.client()?;
     let (good, bad) = (tour.dir.join("logs"), tour.dir.join("logs-damaged"));
@@ -34,7 +34,7 @@ pub async fn verified(tour: &Tour) -> StepReport {
     Ok(lines)
 }
 
-/// Every refusal that any log has, once; the tour's denials must be among them.
+/// Lists the refused requests in all logs, without duplicates. The demo's denials must be among them.
 fn refusals(reports: &[Report]) -> anyhow::Result<Vec<String>> {
     let mut seen = std::collections::BTreeMap::new();
     for refusal in reports.iter().flat_map(|r| &r.refusals) {

@@ -1,4 +1,4 @@
-//! The step in which a machine is lost for good. It has a cluster of its own: three signers, and no vote to spare.
+//! Demo step: replacing a permanently lost machine. It uses a separate cluster with three signers and no spare voter.
 
 use super::tour::{StepReport, create};
 use super::{sign, token};
@@ -18,16 +18,16 @@ use tally_domain::key::change::{ShareChange, ShareOrder};
 use tally_domain::{Epoch, KeyName, NodeName, Purpose, Scheme};
 use tally_tokenization::pan::Form;
 
-/// Two of the three custodians of node-1's recovery key.
+/// The recovery shares of two of node-1's three custodians.
 const PARTS: &str = "--part custodians/node-1/part-1.txt --part custodians/node-1/part-3.txt";
 
-/// Longest wait for backups, which follow within two seconds.
+/// Timeout for backups, which are written within two seconds of a change.
 const BACKUP_MAX: Duration = Duration::from_secs(30);
 
-/// Longest wait for a node that has missed a switch of shares; it hears of it with the next greeting.
+/// Timeout for a node that missed an epoch change. The next heartbeat notifies it.
 const SWITCH_MAX: Duration = Duration::from_secs(30);
 
-/// Loses node-1, and brings back all that it had.
+/// Simulates the loss of node-1, then recovers everything that it held.
 pub async fn replaced(dir: &Path, tallyd: Option<&Path>) -> StepReport {
     Init { dir: dir.into(), nodes: SIGNERS, witnesses: 0, base_port: 0, tallyd: tallyd.map(Into::into) }.make()?;
     let (mut cluster, client) = (Cluster::open(dir, tallyd)?, profile::client(&dir.join(profile::DEFAULT))?);
@@ -71,7 +71,7 @@ pub async fn replaced(dir: &Path, tallyd: Option<&Path>) -> StepReport {
     Ok(lines)
 }
 
-/// Waits until the node's backups have all that it has now.
+/// Waits until the node's backups are up to date.
 async fn backed_up(home: &Client, domain: &KeyName) -> anyhow::Result<()> {
     let now = Some(home.backups().await?.time);
     let waiting = async {
@@ -87,7 +87,7 @@ async fn backed_up(home: &Client, domain: &KeyName) -> anyhow::Result<()> {
     tokio::time::timeout(BACKUP_MAX, waiting).await.context("node-1 does not finish its backups")?
 }
 
-/// Waits until every node has the key in this epoch: the leader answers without those that are slow.
+/// Waits until every node has the key in this epoch. The leader responds without waiting for slow nodes.
 async fn switched(client: &Client, key: &KeyName, to: Epoch) -> anyhow::Result<()> {
     let has_it = |key: KeyInfo| matches!(key.backing, KeyBacking::Threshold { epoch, .. } if epoch == to);
     let waiting = async {
@@ -100,7 +100,7 @@ async fn switched(client: &Client, key: &KeyName, to: Epoch) -> anyhow::Result<(
     tokio::time::timeout(SWITCH_MAX, waiting).await.context("a node does not switch to the new shares")
 }
 
-/// The three commands of the manual.
+/// Runs the three restore commands that the manual describes.
 fn restore(dir: &Path, tallyd: &Path, recover: &Path) -> anyhow::Result<()> {
     let asked = run(dir, tallyd, "--config node-1/node.toml --restore-request request.pem")?;
     let id = asked.split_whitespace().find(|word| hex::decode(word).is_ok_and(|id| id.len() == 32));
@@ -113,7 +113,7 @@ fn restore(dir: &Path, tallyd: &Path, recover: &Path) -> anyhow::Result<()> {
     run(dir, tallyd, "--config node-1/node.toml --restore node-1.grant").map(drop)
 }
 
-/// A leader is one of the two signers.
+/// Signs through the new machine. As the leader, it is one of the two signers.
 async fn signs(new: &Client, hot: &KeyInfo) -> anyhow::Result<String> {
     let intent = new.seal(Order::sign_evm(hot.name.clone(), "eip155:1", sign::usdc_transfer(0, 250)?))?;
     let sender = foreign::verify(intent.intent(), &new.sign(&intent).await?)?.sender;
@@ -121,7 +121,8 @@ async fn signs(new: &Client, hot: &KeyInfo) -> anyhow::Result<String> {
     Ok(format!("the new machine and one other sign for the same address, {}", sender.context("there is no sender")?))
 }
 
-/// Joins public shares from a log; the secret ones join exactly if these do.
+/// Checks that the lost share is useless by combining public shares from the audit log. Secret shares combine to the
+/// key if and only if their public shares do.
 async fn old_share_is_void(stayed: &Client, hot: &KeyInfo) -> anyhow::Result<String> {
     let mut shares = Vec::new();
     let take = |leaf: Vec<u8>| match Event::from_leaf(&leaf).map(|event| event.what) {

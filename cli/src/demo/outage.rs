@@ -1,4 +1,4 @@
-//! Steps with nodes and tokens that are away.
+//! Demo steps: node and HSM outages.
 
 use super::tour::{StepReport, Tour};
 use super::{jwt, sign};
@@ -7,13 +7,13 @@ use std::time::{Duration, Instant};
 use tally_client::{Client, ClientError, Order, RequestState};
 use tally_domain::Reason;
 
-/// How long a token that is back may take to be found again: the module is started anew when it is next tried.
+/// Timeout for a node to detect that its HSM is back. The PKCS#11 module is restarted on the next attempt.
 const TOKEN_BACK_MAX: Duration = Duration::from_secs(60);
 
-/// How often it is tried.
+/// The interval between attempts to use the HSM.
 const TOKEN_POLL: Duration = Duration::from_millis(100);
 
-/// Two of three are enough.
+/// Checks that two of the three signers are enough to sign.
 pub async fn one_down(tour: &mut Tour) -> StepReport {
     tour.cluster()?.0.stop(2).await?;
     let mut lines = vec!["node-3 is stopped".to_owned()];
@@ -21,7 +21,7 @@ pub async fn one_down(tour: &mut Tour) -> StepReport {
     Ok(lines)
 }
 
-/// One of three is not. The request stays open and completes when nodes are back.
+/// Checks that one signer alone cannot sign. The request stays open and completes when the other nodes return.
 pub async fn two_down(tour: &mut Tour) -> StepReport {
     tour.cluster()?.0.stop(1).await?;
     let client = tour.client()?.clone();
@@ -33,7 +33,7 @@ pub async fn two_down(tour: &mut Tour) -> StepReport {
         Err(other) => return Err(other).context("expected UNAVAILABLE SIGNERS"),
         Ok(_) => bail!("one node alone signed"),
     };
-    // The key has a limit: whether signers or voters are missed first, there are too few of both.
+    // The key has a velocity limit, so there are too few signers and too few voters. Either error may come first.
     let too_few = matches!(refused.reason, Reason::Signers | Reason::Voters);
     ensure!(too_few, "refused for {}", refused.reason.as_str());
     let mut lines = vec![format!(
@@ -64,7 +64,7 @@ pub async fn two_down(tour: &mut Tour) -> StepReport {
     Ok(lines)
 }
 
-/// Takes a token's files away for a while: calls that need it fail at once and say why, the others go on.
+/// Temporarily removes an HSM's files. Calls that need the HSM fail immediately with the reason, and others still work.
 pub async fn token_lost(tour: &mut Tour) -> StepReport {
     let (here, away) = (tour.dir.join("node-1/tokens"), tour.dir.join("node-1/tokens.away"));
     let client = tour.client()?.clone();
@@ -81,7 +81,7 @@ pub async fn token_lost(tour: &mut Tour) -> StepReport {
     Ok(lines)
 }
 
-/// What the key `jwt` answers while its token is away.
+/// Returns the error for signing with the key `jwt` while its HSM is unavailable.
 async fn jwt_refused(client: &Client) -> anyhow::Result<String> {
     let began = Instant::now();
     loop {
@@ -97,7 +97,7 @@ async fn jwt_refused(client: &Client) -> anyhow::Result<String> {
     }
 }
 
-/// Every node forgets what was in memory.
+/// Restarts every node, which discards all in-memory state.
 pub async fn restart(tour: &mut Tour) -> StepReport {
     let (cluster, client) = tour.cluster()?;
     cluster.stop_all().await?;

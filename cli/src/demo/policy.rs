@@ -10,7 +10,7 @@ use tally_client::{Client, ClientError, Order, signing_key};
 use tally_domain::{Edition, KeyName, Reason};
 use tally_policy::{SignedBundle, Trust, VALIDITY_MAX_MS, Validity};
 
-/// Large enough for the rule that this step adds, and signed before it.
+/// A message size that is permitted at first, and forbidden by the rule that this step adds.
 const LARGE: usize = 2_000;
 
 const FORBID: &str = r#"
@@ -18,7 +18,8 @@ const FORBID: &str = r#"
 forbid (principal, action == Action::"sign_message", resource) when { context.message.bytes > 1024 };
 "#;
 
-/// Tightened and denied at once; loosened, not permitted, vetoed.
+/// Shows that a restrictive change takes effect immediately, while a permissive change is time-locked and can be
+/// vetoed.
 pub async fn changed(tour: &Tour) -> StepReport {
     let client = tour.client()?;
     let large = || anyhow::Ok(Order::sign_message(KeyName::parse("fast")?, vec![b'x'; LARGE]));
@@ -48,7 +49,7 @@ pub async fn changed(tour: &Tour) -> StepReport {
     Ok(lines)
 }
 
-/// The rule or condition that denies.
+/// Expects a policy denial, and returns the rule that it names.
 async fn denied(client: &Client, order: Order) -> anyhow::Result<String> {
     match client.sign(&client.seal(order)?).await {
         Err(ClientError::Refused(refused)) if refused.reason == Reason::PolicyDenied => {
@@ -59,7 +60,7 @@ async fn denied(client: &Client, order: Order) -> anyhow::Result<String> {
     }
 }
 
-/// The active bundle with other rules, signed by two of the admins.
+/// Builds the next bundle by editing the active bundle's rules, and signs it as two of the admins.
 async fn next(
     tour: &Tour,
     client: &Client,

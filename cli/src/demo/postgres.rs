@@ -1,4 +1,4 @@
-//! A PostgreSQL server for the tour, on a free port of this machine and in a folder that goes with it.
+//! A PostgreSQL server for the demo, on a free local port and in a temporary directory.
 
 use crate::output::Usage;
 use anyhow::{Context as _, ensure};
@@ -48,7 +48,7 @@ fn run(command: &mut Command) -> anyhow::Result<()> {
 }
 
 impl Postgres {
-    /// Makes one and starts it.
+    /// Initializes a server and starts it.
     pub async fn start() -> anyhow::Result<Self> {
         let dir = tempfile::Builder::new().prefix("tally-postgres-").tempdir().context("cannot make a directory")?;
         let (data, file, mut password) = (dir.path().join("data"), dir.path().join("password"), [0; 16]);
@@ -80,7 +80,7 @@ impl Postgres {
         command
     }
 
-    /// Makes a database; gives its URL.
+    /// Creates a database and returns its URL.
     pub fn database(&self, name: &str) -> anyhow::Result<String> {
         run(self.client("createdb").arg(name))?;
         Ok(format!("postgresql://tally:{}@127.0.0.1:{}/{name}", self.password, self.port))
@@ -89,7 +89,7 @@ impl Postgres {
 
 impl Drop for Postgres {
     fn drop(&mut self) {
-        // An immediate shutdown; both fail only if it has gone already.
+        // Requests an immediate shutdown. Both calls fail only if the server has already exited.
         let _ = kill_process(Pid::from_child(&self.process), Signal::QUIT);
         let _ = self.process.wait();
     }

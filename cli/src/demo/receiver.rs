@@ -1,4 +1,4 @@
-//! A receiver of webhooks, as far as the tour needs one. It checks each with the library of Standard Webhooks.
+//! A minimal webhook receiver for the demo. It verifies each event with the Standard Webhooks library.
 
 use anyhow::Context as _;
 use base64::Engine as _;
@@ -19,13 +19,13 @@ use tokio::task::JoinHandle;
 /// Largest event.
 const BODY_MAX_BYTES: usize = 64 * 1024;
 
-/// Events that wait to be looked at; then the node waits.
+/// Capacity of the event queue. When it is full, the node has to wait.
 const WAITING_MAX: usize = 64;
 
-/// The receiver; it ends when it is dropped.
+/// The receiver, which stops when dropped.
 pub struct Receiver {
     pub url: String,
-    /// A fresh secret, as a sink's `secret_file` has it.
+    /// A fresh secret, in the format of a sink's `secret_file`.
     pub secret: String,
     /// The events whose signature has verified, in their order.
     pub events: mpsc::Receiver<Value>,

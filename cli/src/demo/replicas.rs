@@ -17,7 +17,7 @@ const OWNER_MAX: Duration = Duration::from_secs(60);
 
 const TICK: Duration = Duration::from_millis(100);
 
-/// What a replica logs when it has the lease.
+/// The message that a replica logs when it acquires the lease.
 const OWNS: &str = "this replica is the owner now";
 
 /// The database, and the first replica of node-1.
@@ -59,7 +59,7 @@ impl Replicas {
         Ok((this, format!("their journals are in PostgreSQL; node-1 has a second replica, its owner, at {address}")))
     }
 
-    /// `kill -9` of the owner, and the same request at node-1 until it is signed.
+    /// Kills the owner with `kill -9`, then retries one request at node-1 until it is signed.
     pub async fn kill_owner(&mut self, client: &Client) -> StepReport {
         let node = client.only(0).context("there is no node")?.once();
         let owner = async || anyhow::Ok(node.node().await?.replicas.context("node-1 has no replicas")?.owner);
@@ -82,7 +82,7 @@ impl Replicas {
     }
 }
 
-/// Writes `first.toml`: node-1 with another disk and other ports. Gives its address.
+/// Writes `first.toml`, a copy of node-1's configuration with its own data directory and ports. Returns its address.
 fn first_config(dir: &Path, roster_address: &str) -> anyhow::Result<String> {
     let address = format!("127.0.0.1:{}", crate::dev::ports::one()?);
     let text = std::fs::read_to_string(dir.join("node.toml"))?
@@ -95,7 +95,7 @@ fn first_config(dir: &Path, roster_address: &str) -> anyhow::Result<String> {
 
 impl Drop for Replicas {
     fn drop(&mut self) {
-        // Both fail only if it has gone already.
+        // Both calls fail only if the process has already exited.
         let _ = self.first.kill();
         let _ = self.first.wait();
     }

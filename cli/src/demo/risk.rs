@@ -1,4 +1,4 @@
-//! The step in which a risk engine's score decides, and a webhook is told.
+//! Demo step: a risk engine's score decides a request, and a webhook receives the events.
 
 use super::approve::refusal;
 use super::receiver::Receiver;
@@ -16,10 +16,10 @@ use tally_domain::source::SourceStatement;
 use tally_domain::{Purpose, Reason, Scheme};
 use tally_events::{Kind, notice};
 
-/// Longest wait for the next event: they leave within a tenth of a second, on a busy machine in a few.
+/// Timeout for the next event. Events are sent within a tenth of a second, or somewhat later on a busy machine.
 const EVENT_MAX: Duration = Duration::from_secs(30);
 
-/// What the webhook must be told of the three requests.
+/// The events that the webhook must receive for the three requests.
 const TOLD: [Kind; 7] =
     [Kind::Asked, Kind::Refused, Kind::Asked, Kind::Refused, Kind::Asked, Kind::Permitted, Kind::Signed];
 
@@ -45,7 +45,7 @@ pub async fn scored(tour: &mut Tour) -> StepReport {
     Ok(lines)
 }
 
-/// Gives what there is to tell, and the ids of the requests.
+/// Sends the three payments. Returns the report lines and the request IDs.
 async fn pay(tour: &Tour) -> anyhow::Result<(Vec<String>, Vec<String>)> {
     let client = tour.client()?.only(0).context("there is no node")?;
     let (key, _) = create(&client, "retail", Scheme::EcdsaSecp256k1, Purpose::Transaction).await?;
@@ -88,7 +88,7 @@ async fn pay(tour: &Tour) -> anyhow::Result<(Vec<String>, Vec<String>)> {
     Ok((lines, [unscored, risky, harmless].map(|intent| intent.request_id().to_string()).into()))
 }
 
-/// Takes all events of the tour so far, up to the last of these requests.
+/// Receives all of the demo's events so far, up to the last event of these requests.
 async fn arrived(receiver: &mut Receiver, requests: &[String]) -> StepReport {
     let (mut count, mut ours) = (0, Vec::new());
     while ours.len() < TOLD.len() {

@@ -1,4 +1,4 @@
-//! Where the tour looks for the card number once it is gone, and that it looks where something is.
+//! Searches traces, metrics and files for the deleted card number. Also checks that the searched data is really there.
 
 use super::collector::Collector;
 use super::token::CARD;
@@ -12,22 +12,22 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-/// What a node's log says before the address of its metrics.
+/// The text that precedes the metrics address in a node's log.
 const SHOWS_METRICS: &str = "shows metrics address=";
 
-/// The call by which the card got in, as traces name it.
+/// The span name of the call that submitted the card number.
 const TRACED: &str = "TokenService/Tokenize";
 
-/// The same as metrics count it.
+/// The metric label of the same call.
 const COUNTED: &str = "method=\"Tokenize\"";
 
-/// Longest wait for a page of metrics, which is made at once.
+/// Timeout for the metrics page, which a node serves immediately.
 const PAGE_MAX: Duration = Duration::from_secs(10);
 
 /// Longest wait for spans, which nodes send every five seconds.
 const SPANS_MAX: Duration = Duration::from_secs(30);
 
-/// Has every node of a directory, before it starts, show metrics and send its spans to a collector.
+/// Configures every node in a directory to serve metrics and export spans. Call this before the nodes start.
 pub fn watch(dir: &Path, collector: &Collector) -> anyhow::Result<()> {
     for node in nodes(dir)? {
         let path = node.join("node.toml");
@@ -51,7 +51,7 @@ pub async fn traced(collector: &Collector) -> anyhow::Result<()> {
     tokio::time::timeout(SPANS_MAX, waiting).await.context("the traces do not have the calls with the card")?
 }
 
-/// The last step: everything that the tour has left behind, after the nodes have sent their last spans and started anew.
+/// Searches everything that the demo has produced. Runs after the nodes have sent their last spans and restarted.
 pub async fn everything(tour: &Tour) -> StepReport {
     let traces = tour.collector()?.bytes()?;
     ensure!(holds(&traces, TRACED), "the traces do not have the calls with the card");
@@ -64,7 +64,7 @@ pub async fn everything(tour: &Tour) -> StepReport {
     Ok(vec![format!("{line} searched for the card number: 0 hits")])
 }
 
-/// How many pages of metrics were looked at, one for each node, and whether one of them has counted the card's call.
+/// Searches each node's metrics. Returns the number of pages, and whether any of them counted the `Tokenize` call.
 pub async fn metrics(dir: &Path) -> anyhow::Result<(usize, bool)> {
     let (nodes, mut counted) = (nodes(dir)?, false);
     for node in &nodes {
@@ -76,7 +76,7 @@ pub async fn metrics(dir: &Path) -> anyhow::Result<(usize, bool)> {
     Ok((nodes.len(), counted))
 }
 
-/// How many files there are; none of them has the card number.
+/// Checks that no file contains the card number, and returns the number of files searched.
 pub fn files(dir: &Path) -> anyhow::Result<usize> {
     let (mut dirs, mut files, mut hits) = (vec![dir.to_owned()], 0, Vec::new());
     while let Some(dir) = dirs.pop() {
@@ -86,7 +86,7 @@ pub fn files(dir: &Path) -> anyhow::Result<usize> {
                 dirs.push(path);
                 continue;
             }
-            // A file may go while it is looked for, as a write-ahead log does.
+            // A file, such as a write-ahead log, may disappear during the search.
             let Ok(content) = std::fs::read(&path) else { continue };
             files += 1;
             if holds(&content, CARD) {
@@ -98,7 +98,7 @@ pub fn files(dir: &Path) -> anyhow::Result<usize> {
     Ok(files)
 }
 
-/// What a node answers to `GET /metrics`, at the address that its log named last.
+/// Returns a node's response to `GET /metrics`, using the most recent address in its log.
 async fn page(node: &Path) -> anyhow::Result<Vec<u8>> {
     let log = std::fs::read_to_string(node.join(NODE_LOG)).context("cannot read a node's log")?;
     let address = log.lines().rev().find_map(|line| line.split_once(SHOWS_METRICS));

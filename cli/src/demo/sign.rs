@@ -1,4 +1,4 @@
-//! Steps that sign, or must not.
+//! Demo steps: permitted and denied signing requests.
 
 use super::tour::{Done, StepReport, Tour};
 use crate::dev::files::{USDC, USDC_UNIT, VENDOR};
@@ -27,7 +27,7 @@ pub async fn transfers(tour: &mut Tour) -> StepReport {
     Ok(lines)
 }
 
-/// A message with the other key.
+/// Signs a message with the key `fast`.
 pub async fn message(tour: &Tour) -> StepReport {
     let client = tour.client()?;
     let text = b"two halves of a tiger".to_vec();
@@ -42,7 +42,7 @@ pub async fn message(tour: &Tour) -> StepReport {
     ])
 }
 
-/// Over the rule's amount.
+/// Checks that a transfer above the rule's amount is denied.
 pub async fn too_much(tour: &Tour) -> StepReport {
     let refused = refusal(tour, usdc_transfer(2, 5_000)?).await?;
     ensure!(refused.reason == Reason::PolicyDenied, "denied for {}", refused.reason.as_str());
@@ -52,7 +52,7 @@ pub async fn too_much(tour: &Tour) -> StepReport {
     Ok(vec![format!("DENIED {}: rule {rule} needs {condition}", refused.reason.as_str())])
 }
 
-/// Call data that no decoder here knows.
+/// Checks that call data that the nodes cannot decode is denied.
 pub async fn unknown(tour: &Tour) -> StepReport {
     let refused = refusal(tour, to_usdc(3, hex::decode("deadbeef")?)?).await?;
     ensure!(refused.reason == Reason::TxOpaque, "denied for {}", refused.reason.as_str());
@@ -60,7 +60,7 @@ pub async fn unknown(tour: &Tour) -> StepReport {
     Ok(vec![format!("DENIED {}", refused.reason.as_str()), facts.join(", ")])
 }
 
-/// The same request elsewhere, and its id with other content.
+/// Repeats a request at every signer, then reuses its request ID with different content.
 pub async fn again(tour: &Tour) -> StepReport {
     let client = tour.client()?;
     let Some(done) = &tour.transfer else { bail!("there is no signed transfer") };
@@ -95,7 +95,7 @@ pub async fn one_transfer(tour: &Tour, nonce: u64) -> anyhow::Result<Vec<String>
     permitted(tour, "10 USDC to a vendor", &intent, &signed)
 }
 
-/// What to show of a permitted transfer, after checking it with libsecp256k1.
+/// Verifies a permitted transfer with libsecp256k1, and returns its report lines.
 pub fn permitted(tour: &Tour, what: &str, intent: &SealedIntent, signed: &Signed) -> anyhow::Result<Vec<String>> {
     let sender = foreign::verify(intent.intent(), signed)?.sender;
     ensure!(sender == tour.hot()?.evm_address, "libsecp256k1 recovers {sender:?}, which is not the key's address");
@@ -149,7 +149,7 @@ async fn refusal(tour: &Tour, payload: Vec<u8>) -> anyhow::Result<Refused> {
     refusal_of(tour.client()?, Order::sign_evm(tour.hot()?.name.clone(), "eip155:1", payload), None).await
 }
 
-/// Signs what must not be signed, and gives the refusal.
+/// Sends a request that must be refused, and returns the error.
 async fn refusal_of(client: &Client, order: Order, id: Option<RequestId>) -> anyhow::Result<Refused> {
     let intent = client.seal(match id {
         Some(id) => order.request_id(id),

@@ -1,4 +1,4 @@
-//! The step with a card.
+//! Demo step: card tokenization.
 
 use super::search;
 use super::tour::{StepReport, Tour};
@@ -12,10 +12,11 @@ use tally_tokenization::pan::Form;
 use tally_tokenization::spec::{Keeping, Mode};
 use tally_tokenization::{Call, DomainChange, DomainSpec, Format, RotatedKey};
 
-/// A test card of a network.
+/// A card network's test PAN.
 pub const CARD: &str = "4242424242424242";
 
-/// A card that is kept, found, shown, refused, carried over to another key, and shredded; and then is in no file.
+/// Tokenizes a card, searches for it, reveals it, and checks two refused reveals. Then rotates the data key, shreds the
+/// card, and checks that no file contains the PAN.
 pub async fn kept(tour: &Tour) -> StepReport {
     let dir = tour.dir.clone();
     let client = tour.client()?;

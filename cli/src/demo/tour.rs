@@ -1,4 +1,4 @@
-//! The steps of the tour and what they share.
+//! The steps of the demo and their shared state.
 
 use super::Store;
 use super::collector::Collector;
@@ -16,7 +16,7 @@ use std::time::Instant;
 use tally_client::{Client, KeyBacking, KeyInfo, Order, SealedIntent, Signed};
 use tally_domain::{DerivationPath, KeyName, KeySpec, Purpose, Scheme, Threshold};
 
-/// What a step has to tell, line by line; an error is an expectation that did not hold.
+/// The report lines of a step. An error means that an expectation did not hold.
 pub type StepReport = anyhow::Result<Vec<String>>;
 
 /// One step.
@@ -51,7 +51,7 @@ pub enum Step {
 }
 
 impl Step {
-    /// In order; each builds on those before.
+    /// All steps in order. Each builds on the earlier ones.
     pub const ALL: &[Self] = &[
         Self::Start,
         Self::Keys,
@@ -81,7 +81,7 @@ impl Step {
         Self::Console,
     ];
 
-    /// What it shows.
+    /// Describes what the step demonstrates.
     pub fn title(self) -> &'static str {
         match self {
             Self::Start => "three signers and two witnesses start, each with its own token, database and log",
@@ -120,13 +120,13 @@ impl Step {
     }
 }
 
-/// A transfer that was signed, to be asked for again.
+/// A signed transfer, stored so that later steps can repeat the request.
 pub struct Done {
     pub intent: SealedIntent,
     pub signed: Signed,
 }
 
-/// What the steps share.
+/// The state shared by all steps.
 pub struct Tour {
     pub dir: PathBuf,
     tallyd: Option<PathBuf>,
@@ -144,7 +144,7 @@ impl Tour {
         Self { dir, tallyd, running: None, store, replicas: None, collector: None, hot: None, transfer: None }
     }
 
-    /// Takes one step.
+    /// Runs one step.
     pub async fn take(&mut self, step: Step) -> StepReport {
         match step {
             Step::Start => self.start().await,
@@ -176,7 +176,7 @@ impl Tour {
         }
     }
 
-    /// Leaves the nodes running; gives what `hints` says about them.
+    /// Leaves the nodes running, and returns the output of `hints`.
     pub fn keep_running(self, hints: impl FnOnce(&Client) -> String) -> anyhow::Result<String> {
         let (cluster, client) = self.running.context("no node runs")?;
         cluster.release();
@@ -194,7 +194,7 @@ impl Tour {
         Ok((cluster, client))
     }
 
-    /// What takes the nodes' traces.
+    /// The collector that receives the nodes' traces.
     pub fn collector(&self) -> anyhow::Result<&Collector> {
         self.collector.as_ref().context("nobody takes traces")
     }
@@ -272,7 +272,7 @@ pub async fn create(
     Ok((key, line))
 }
 
-/// The child that a node derives is the child that the `bip32` crate derives from the extended public key alone.
+/// Checks that a node derives the same child key as the `bip32` crate does from the extended public key alone.
 async fn child_agrees(client: &Client, hot: &KeyInfo) -> anyhow::Result<String> {
     let path = DerivationPath::parse("m/0/7")?;
     let child = client.derive(&hot.name, &path).await?;

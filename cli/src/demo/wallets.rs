@@ -12,7 +12,7 @@ use tally_domain::approval::Verdict;
 use tally_domain::solana::SolanaTransaction;
 use tally_domain::{DerivationPath, Network, Purpose, Reason, Scheme};
 
-/// Two vendors are paid out of two coins; the same with the change sent elsewhere is refused.
+/// Pays two vendors from two UTXOs. The same transaction with its change sent elsewhere is refused.
 pub async fn bitcoin(tour: &Tour) -> StepReport {
     let client = tour.client()?;
     let (btc, _) = create(client, "btc", Scheme::EcdsaSecp256k1, Purpose::Transaction).await?;
@@ -40,7 +40,7 @@ pub async fn bitcoin(tour: &Tour) -> StepReport {
     ])
 }
 
-/// 2500 USDC wait under a durable nonce until two persons have approved.
+/// Sends a 2500 USDC transfer with a durable nonce. It stays pending until it has two approvals.
 pub async fn solana(tour: &Tour) -> StepReport {
     let client = tour.client()?;
     let (sol, _) = create(client, "sol", Scheme::Ed25519, Purpose::Transaction).await?;

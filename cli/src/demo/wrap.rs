@@ -1,14 +1,14 @@
-//! The step with a key that wraps others.
+//! Demo step: key wrapping with a KEK.
 
 use super::tour::{StepReport, Tour};
 use anyhow::{bail, ensure};
 use tally_client::{Client, ClientError, Order, Wrapped};
 use tally_domain::{EncryptionContext, KekChange, KekNumber, KeyName, NodeName, Reason};
 
-/// How long the first version is left: the least that nodes take.
+/// The destruction delay for the first version, in seconds. It is the minimum that nodes accept.
 const A_DAY: u32 = 24 * 3_600;
 
-/// A data key that is wrapped, wrapped anew after a rotation, and opened again; and what does not open.
+/// Wraps a data key, rewraps it after a rotation, and unwraps it. Unwrapping with the wrong context must fail.
 pub async fn opened(tour: &Tour) -> StepReport {
     let client = tour.client()?;
     let vault = KeyName::parse("vault")?;
@@ -17,7 +17,7 @@ pub async fn opened(tour: &Tour) -> StepReport {
     ensure!(made.kek.state == "active" && made.kek.home == home, "the KEK is {} at {}", made.kek.state, made.kek.home);
 
     let order = Order::generate_data_key(vault.clone(), context("7")?, 32, true);
-    // Another node sends the client on to the home.
+    // The other node redirects the client to the home node.
     let key = client.rotated(1).generate_data_key(&client.seal(order)?).await?;
     let Some(plaintext) = &key.plaintext else { bail!("the data key was not shown") };
     let rotated = changed(client, &vault, KekChange::Rotate).await?;

@@ -14,13 +14,13 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 use tally_client::Client;
 
-/// Longest wait until a node takes calls: it opens its token, its database and its log.
+/// Timeout for a node to accept calls. It first opens its HSM, its database and its log.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Longest wait until a node has stopped by itself; then it is killed.
+/// Timeout for a graceful stop, after which the node is killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How often a child is looked at.
+/// The polling interval for child processes.
 const TICK: Duration = Duration::from_millis(20);
 
 /// How much of a failed node's log is shown.
@@ -46,7 +46,7 @@ enum State {
     Running(Child),
 }
 
-/// The node program: as given, beside this program, or on the PATH.
+/// Locates `tallyd`: at the given path, next to this program, or on the PATH.
 pub fn find_tallyd(given: Option<&Path>) -> anyhow::Result<PathBuf> {
     programs::find("tallyd", "--tallyd", given)
 }
@@ -57,7 +57,7 @@ impl Cluster {
         Self::of_size(dir, tallyd, (1..).take_while(|i| dir.join(format!("node-{i}/node.toml")).exists()).count())
     }
 
-    /// The same with so many nodes, whether or not their folders are there.
+    /// Opens a cluster of `size` nodes, whether or not their directories exist.
     pub fn of_size(dir: &Path, tallyd: Option<&Path>, size: usize) -> anyhow::Result<Self> {
         let dir = std::path::absolute(dir).context("cannot tell the current directory")?;
         let names = (1..=size).map(|i| format!("node-{i}"));
@@ -88,7 +88,7 @@ impl Cluster {
         self.nodes.len()
     }
 
-    /// Starts a node. Its log goes to `tallyd.log` in its directory, after what is there.
+    /// Starts a node. Its output is appended to `tallyd.log` in its directory.
     pub fn start(&mut self, index: usize) -> anyhow::Result<()> {
         let node = self.nodes.get_mut(index).context("there is no such node")?;
         let dir = self.dir.join(&node.name);
@@ -100,7 +100,7 @@ impl Cluster {
             .stdin(Stdio::null())
             .stdout(log.try_clone().context("cannot share the log")?)
             .stderr(log)
-            // Ctrl-C is for this program, which then stops its nodes in order.
+            // Only this program should receive Ctrl-C. It then stops its nodes in order.
             .process_group(0)
             .spawn();
         let child = child.with_context(|| format!("cannot run {}", self.tallyd.display()))?;
@@ -108,7 +108,7 @@ impl Cluster {
         self.write_pids()
     }
 
-    /// Has a node read its certificates and sinks again.
+    /// Makes a node reload its certificates and sinks.
     pub fn reload(&self, index: usize) -> anyhow::Result<()> {
         let Some(State::Running(child)) = self.nodes.get(index).map(|node| &node.state) else {
             anyhow::bail!("the node does not run")
@@ -120,7 +120,7 @@ impl Cluster {
     pub async fn stop(&mut self, index: usize) -> anyhow::Result<()> {
         let node = self.nodes.get_mut(index).context("there is no such node")?;
         let State::Running(child) = &mut node.state else { return Ok(()) };
-        // Fails only if it has gone already.
+        // Fails only if the process has already exited.
         let _ = kill_process(Pid::from_child(child), Signal::TERM);
         let began = Instant::now();
         while child.try_wait().context("cannot wait for a node")?.is_none() {
@@ -148,8 +148,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until every node that runs takes calls and reaches every other one that runs. The client's endpoints are
-    /// the nodes in their order.
+    /// Waits until every running node accepts calls and reaches all other running nodes. The client's endpoints must be
+    /// in node order.
     pub async fn ready(&mut self, client: &Client) -> anyhow::Result<()> {
         let until = Instant::now() + START_TIMEOUT;
         let running = |(i, n): (usize, &Node)| matches!(n.state, State::Running(_)).then_some(i);
@@ -179,7 +179,7 @@ impl Cluster {
         }
     }
 
-    /// Nodes that have stopped by themselves since the last look.
+    /// Returns the nodes that have exited on their own since the last call.
     pub fn exited(&mut self) -> anyhow::Result<Vec<(String, ExitStatus)>> {
         let mut exited = Vec::new();
         for node in &mut self.nodes {

@@ -1,4 +1,4 @@
-//! The consoles of a development cluster: a page at each node, and passkeys that need no device.
+//! The consoles of a development cluster: one on each node, with passkeys that need no device.
 
 use super::files::PEOPLE;
 use crate::disk::make_dir;
@@ -10,16 +10,16 @@ use std::sync::Arc;
 use tally_domain::passkey::{Passkey, RelyingParty};
 use tally_policy::Enrolled;
 
-/// A node's page is so many ports above the node.
+/// The offset from a node's port to its console's port.
 pub const PORTS_ABOVE: u16 = 100;
 
-/// Browsers take `localhost` for secure without a certificate.
+/// Browsers treat `localhost` as a secure context without a certificate.
 const RP_ID: &str = "localhost";
 
 /// The private keys of the passkeys, below the cluster's directory.
 const TRIAL_KEYS: &str = "client/passkeys";
 
-/// Gives each node a console at its address, and each person a passkey; returns `console.toml`.
+/// Configures a console for each node and a passkey for each user. Returns the contents of `console.toml`.
 pub fn make(dir: &Path, addresses: &[String]) -> anyhow::Result<String> {
     let mut parts =
         vec![format!("# The nodes' pages, who signs there, and who sees what.\nrp_id = \"{RP_ID}\"\n\n[pages]\n")];
@@ -46,7 +46,7 @@ pub fn make(dir: &Path, addresses: &[String]) -> anyhow::Result<String> {
     Ok(parts.concat())
 }
 
-/// The address of the first node's page, if the cluster has one.
+/// Returns the URL of the first node's console, if it has one.
 pub fn first_page(dir: &Path) -> Option<String> {
     let config: toml::Table = std::fs::read_to_string(dir.join("node-1/node.toml")).ok()?.parse().ok()?;
     Some(format!("http://{}", config.get("console")?.get("listen")?.as_str()?.replace("127.0.0.1", RP_ID)))

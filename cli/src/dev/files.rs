@@ -11,18 +11,18 @@ pub use crate::disk::Mode;
 
 /// Name of the cluster.
 pub const CLUSTER: &str = "dev";
-/// Whose requests the client makes.
+/// The client's tenant.
 pub const TENANT: &str = "acme";
 /// The one client.
 pub const CLIENT: &str = "payouts-1";
 /// A vendor on the list: the second account of every local EVM node (Anvil, Hardhat).
 pub const VENDOR: &str = "0x70997970C51812dc3A010C7d01b50e0d17dc79C8";
-/// Another one.
+/// A second vendor on the list.
 pub const SECOND_VENDOR: &str = "0x3C44CdDdB6a900fa2b585dd299e03d12FA4293BC";
 /// USDC on Ethereum.
 pub const USDC: &str = "0xa0b86991c6218b36c1d19d4a2e9eb0ce3606eb48";
 
-/// Vendors on Bitcoin, from the vectors of BIP-173 and BIP-86: everybody has their keys.
+/// Vendors on Bitcoin, from the BIP-173 and BIP-86 test vectors. Their private keys are publicly known.
 pub const BITCOIN_VENDORS: [&str; 2] =
     ["bc1qw508d6qejxtdg4y5r3zarvary0c5xw7kv8f3t4", "bc1p5cyxnuxmeuwuvkwfem96lqzszd02n6xdcjrs20cac6yqjjwudpxqkedrcr"];
 /// A vendor on Solana: the first key of RFC 8032's vectors.
@@ -108,7 +108,7 @@ pub fn sources(key: &str) -> String {
     )
 }
 
-/// The limit that the tour takes all of, in whole units; see [`LIMITS`].
+/// The velocity limit that the demo exhausts, in whole units. See [`LIMITS`].
 pub const VENDOR_DAY: u64 = 5_000;
 
 /// `limits.toml`
@@ -144,10 +144,10 @@ FVen3X669xLzsi6N2V91DoiyzHzg1uAgqiT8jZ9nS96Z = Freight vendor
 /// `policy.cedar`
 pub const POLICY: &str = include_str!("policy.cedar");
 
-/// Who approves; the last one operates the client, and does not for what it asks.
+/// The approvers. The last one operates the client, and so cannot approve its requests.
 pub const PEOPLE: [&str; 3] = ["alice", "bob", "carol"];
 
-/// `groups.toml`, with the persons' public keys in the order of [`PEOPLE`].
+/// `groups.toml`, with the approvers' public keys in the order of [`PEOPLE`].
 pub fn groups(keys: &[String]) -> String {
     let mut text =
         String::from("# Who approves what rules with @approvals permit. Their keys are in client/people/.\n");
@@ -165,21 +165,21 @@ pub fn groups(keys: &[String]) -> String {
     text
 }
 
-/// A node as its files name it.
+/// The details of a node that go into the roster.
 pub struct NodeFacts {
     /// `node-1`
     pub name: String,
-    /// What it does.
+    /// Signer or witness.
     pub role: NodeRole,
     /// `127.0.0.1:7101`
     pub address: String,
     /// `ed25519:<hex>`
     pub identity: String,
-    /// Of its certificate.
+    /// The hash of the public key in the node's TLS certificate.
     pub spki_sha256: String,
 }
 
-/// Who signs bundles, any two of them.
+/// The admins. Any two of them can sign a bundle.
 pub const ADMINS: [&str; 3] = ["alice", "bob", "carol"];
 
 /// `roster.toml`; `admins` are the public keys of [`ADMINS`].
@@ -242,7 +242,7 @@ level = "info"
     )
 }
 
-/// What is added to `node.toml` once there is a policy.
+/// The section appended to `node.toml` once there is a policy.
 pub fn pinned(digest: &str, file: &str) -> String {
     format!("\n[policy]\npinned = \"sha256:{digest}\"\nbundle = \"{file}\"\n")
 }

@@ -19,13 +19,13 @@ use tally_domain::dsse::SigningKey;
 use tally_domain::roster::NodeRole;
 use tally_policy::{SignedBundle, VALIDITY_MAX_MS, Validity};
 
-/// Where a cluster listens unless told otherwise.
+/// The default port of the first node.
 pub const BASE_PORT: u16 = 7101;
 
-/// The smallest cluster in which any one node may be away.
+/// The smallest number of signers that tolerates one unreachable node.
 pub const SIGNERS: u8 = 3;
 
-/// With as many witnesses, one of three signers may be away where a limit applies, too: four of five voters agree.
+/// With two witnesses, velocity limits also tolerate one unreachable signer, because the quorum is four of five voters.
 pub const WITNESSES: u8 = 2;
 
 /// `tally dev init`
@@ -53,7 +53,7 @@ pub struct Init {
 }
 
 impl Init {
-    /// Runs it.
+    /// Runs the command.
     pub fn run(self) -> anyhow::Result<Shown> {
         let addresses = self.make()?;
         let dir = self.dir.display();
@@ -69,13 +69,13 @@ impl Init {
         Ok(Shown::done(lines.join("\n"), json!({ "dir": self.dir, "addresses": addresses, "profile": profile })))
     }
 
-    /// Makes all files; gives the nodes' addresses.
+    /// Creates all files, and returns the nodes' addresses.
     pub fn make(&self) -> anyhow::Result<Vec<String>> {
         let tallyd = cluster::find_tallyd(self.tallyd.as_deref())?;
         let module = softhsm::module()?;
         let dir = new_dir(&self.dir)?;
         let (addresses, pages) = self.addresses()?;
-        // It holds private keys, and may lie in someone's repository.
+        // The directory holds private keys, and may be inside a Git repository.
         files::write(&dir.join(".gitignore"), "*\n", Mode::Public)?;
         let authority = Authority::create(&dir, &files::CLUSTER.parse()?, DAYS_MAX)?;
         let (intent_key, client_spki) = client(&dir, &authority, &addresses)?;
@@ -104,7 +104,7 @@ impl Init {
         self.nodes.saturating_add(self.witnesses)
     }
 
-    /// Those of the nodes, and those of their consoles.
+    /// Returns the addresses of the nodes and of their consoles.
     fn addresses(&self) -> anyhow::Result<(Vec<String>, Vec<String>)> {
         let count = u16::from(self.all());
         let mut all: Vec<String> = if self.base_port == 0 {
@@ -119,7 +119,7 @@ impl Init {
     }
 }
 
-/// The directory as an absolute path, made if it is not there.
+/// Creates the directory if needed, checks that it is empty, and returns its absolute path.
 fn new_dir(dir: &Path) -> anyhow::Result<PathBuf> {
     let dir = std::path::absolute(dir).context("cannot tell the current directory")?;
     make_dir(&dir)?;
@@ -130,7 +130,7 @@ fn new_dir(dir: &Path) -> anyhow::Result<PathBuf> {
     Ok(dir)
 }
 
-/// The client's files; gives its public intent key and the hash of its certificate's key.
+/// Creates the client's files. Returns its public intent key and the hash of its TLS key.
 fn client(dir: &Path, authority: &Authority, addresses: &[String]) -> anyhow::Result<(String, String)> {
     let dir = dir.join("client");
     make_dir(&dir)?;
@@ -140,14 +140,14 @@ fn client(dir: &Path, authority: &Authority, addresses: &[String]) -> anyhow::Re
     Ok((intent_key.verifying_key().to_string(), spki_sha256))
 }
 
-/// A TLS key in `STEM.key` and its certificate in `STEM.pem`; gives the hash of the key.
+/// Creates a TLS key in `STEM.key` and its certificate in `STEM.pem`. Returns the hash of the key.
 fn certified(stem: &Path, authority: &Authority, subject: &Subject) -> anyhow::Result<String> {
     let key = pem::create_key(&stem.with_extension("key"))?;
     files::write(&stem.with_extension("pem"), &authority.certify(subject, &key, DAYS_MAX)?, Mode::Public)?;
     Ok(pem::spki_sha256(&key))
 }
 
-/// A new key for each of those who approve requests or sign bundles.
+/// Creates a key for each of the named approvers or admins.
 fn keys_of(dir: &Path, names: &[&str]) -> anyhow::Result<Vec<SigningKey>> {
     make_dir(dir)?;
     names.iter().map(|name| keyfile::create(&dir.join(format!("{name}.key")), Scheme::Ed25519)).collect()
@@ -157,7 +157,7 @@ fn public(keys: &[SigningKey]) -> Vec<String> {
     keys.iter().map(|key| key.verifying_key().to_string()).collect()
 }
 
-/// Packs the policy, has the first two admins sign it, and makes every node begin with it.
+/// Packs the policy, signs it as the first two admins, and pins it as every node's initial bundle.
 fn pin(dir: &Path, nodes: &[NodeFacts], admins: &[SigningKey]) -> anyhow::Result<()> {
     let not_before = now();
     let validity = Validity { not_before, not_after: not_before.plus(VALIDITY_MAX_MS) };
@@ -174,7 +174,7 @@ fn pin(dir: &Path, nodes: &[NodeFacts], admins: &[SigningKey]) -> anyhow::Result
     Ok(())
 }
 
-/// A node's files and token; gives the hash of its certificate's key.
+/// Creates a node's files and software HSM. Returns the hash of its TLS key.
 pub(super) fn node(
     dir: &Path,
     name: &str,
@@ -195,7 +195,7 @@ pub(super) fn node(
     Ok(spki_sha256)
 }
 
-/// Transfers to try: one that the policy permits, one that persons must approve, and one that it denies.
+/// Writes three sample transfers: one that is permitted, one that needs approval, and one that is denied.
 fn examples(dir: &Path) -> anyhow::Result<()> {
     make_dir(dir)?;
     for whole in [250, 2_500, 5_000] {

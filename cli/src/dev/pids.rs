@@ -14,12 +14,12 @@ use std::time::{Duration, Instant};
 /// `node-1 12345` on each line.
 const FILE: &str = "pids";
 
-/// Longest wait until a node has stopped by itself; then it is killed.
+/// Timeout for a graceful stop, after which the node is killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
 const TICK: Duration = Duration::from_millis(20);
 
-/// Notes which nodes run, beside those that another command has started; no file if none does.
+/// Records the running nodes, keeping those that another command started. Removes the file if none is running.
 pub fn write<'a>(dir: &Path, own: impl Iterator<Item = (&'a str, u32)>) -> anyhow::Result<()> {
     let others = running(dir).unwrap_or_default().into_iter();
     let mut all: BTreeMap<_, _> = others.map(|node| (node.name, node.pid.as_raw_nonzero().to_string())).collect();
@@ -106,17 +106,17 @@ async fn stop(node: &Running) -> anyhow::Result<()> {
 
 fn tell(node: &Running, signal: Signal) -> anyhow::Result<()> {
     match kill_process(node.pid, signal) {
-        // It has ended by itself in the meantime.
+        // The process has already exited.
         Err(rustix::io::Errno::SRCH) => Ok(()),
         told => told.with_context(|| format!("cannot stop {}", node.name)),
     }
 }
 
-/// Whether the process was started with this configuration: process ids are used again. One that has ended has no
-/// command line any more.
+/// Returns whether the process was started with this node's configuration, since process IDs are reused. A process that
+/// has exited has an empty command line.
 fn is_running(node: &Running) -> bool {
     let line = std::fs::read(format!("/proc/{}/cmdline", node.pid.as_raw_nonzero())).unwrap_or_default();
-    // The directory may be spelt otherwise now, as with `..`.
+    // The same directory may now be given by a different path, for example one with `..`.
     let real = node.config.canonicalize().ok();
     let is_config =
         |path: &Path| path == node.config || path.is_absolute() && real.is_some() && path.canonicalize().ok() == real;

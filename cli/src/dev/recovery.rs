@@ -1,11 +1,11 @@
-//! The recovery key and the medium of a node for development. Both lie outside the node's folder, and outlive it.
+//! The recovery key and backup directory of a development node. Both are outside the node's directory, and outlive it.
 
 use super::files::{self, Mode};
 use crate::disk::make_dir;
 use std::path::Path;
 use tally_recovery::{KeyBits, PrivateKey};
 
-/// Makes `backups/NODE`, and in `custodians/NODE` a short key that any two of three parts unlock.
+/// Creates `backups/NODE`, and a short recovery key in `custodians/NODE` that any two of three recovery shares unlock.
 pub fn prepare(cluster: &Path, node: &str) -> anyhow::Result<()> {
     let custodians = cluster.join("custodians").join(node);
     make_dir(&custodians)?;

@@ -1,5 +1,5 @@
-//! `tally dev replace`: destroys one node of a running development cluster, and plays the admins and operators who give its
-//! seat to a new machine.
+//! `tally dev replace`: destroys one node of a running development cluster, then acts as the admins and operators to
+//! assign its roster entry to a new machine.
 
 use super::cluster::Cluster;
 use super::files::{self, Mode};
@@ -22,7 +22,7 @@ use tally_domain::quorum::{Seat, survives_a_loss};
 use tally_domain::roster::RosterNode;
 use tally_policy::{SignedBundle, VALIDITY_MAX_MS, Validity};
 
-/// Longest wait for the votes, and for the new machine to learn: each takes a few seconds.
+/// Timeout for the votes, and for the new machine's state sync. Each takes a few seconds.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
 const TICK: Duration = Duration::from_millis(200);
@@ -44,7 +44,7 @@ pub struct Replace {
 }
 
 impl Replace {
-    /// Runs it.
+    /// Runs the command.
     pub async fn run(self, out: Out) -> anyhow::Result<Shown> {
         let (client, node) = (profile::client(&self.dir.join(profile::DEFAULT))?, &self.node);
         let mut cluster = Cluster::of_size(&self.dir, self.tallyd.as_deref(), client.endpoints().count())?;
@@ -79,7 +79,7 @@ pub struct Replacement {
 }
 
 impl Replacement {
-    /// Gathers all that it takes, before anything is deleted. The client's endpoints are the nodes in their order.
+    /// Checks all prerequisites before anything is deleted. The client's endpoints must be in node order.
     pub async fn check(cluster: &Cluster, client: &Client, node: &NodeName) -> anyhow::Result<Self> {
         let dir = cluster.dir();
         let unknown = || Usage(format!("the cluster has no {node}, only node-1 to node-{}", cluster.len()));
@@ -114,7 +114,7 @@ impl Replacement {
         Ok(this)
     }
 
-    /// Destroys the node, and has the others give its seat to a new machine, which does not run yet.
+    /// Destroys the node, and has the other nodes accept a new machine in its place. The new machine is not started.
     pub async fn seat(&self, cluster: &mut Cluster, say: &dyn Fn(&str)) -> anyhow::Result<()> {
         let (dir, name) = (cluster.dir().to_owned(), self.old.name.as_str());
         let (folder, version) = (dir.join(name), self.version);
@@ -145,14 +145,14 @@ impl Replacement {
             activate(client, &signed).await.with_context(|| format!("bundle {version} is not active at {other}"))?;
         }
         say(&format!("bundle {version} is active; the next one follows {name}/first.bundle"));
-        // A draft in the policy's directory is its author's.
+        // Do not overwrite a draft that someone is editing in the policy directory.
         if bundle::files(&dir.join("policy")).is_ok_and(|files| files == self.active.files) {
             nodes::save(&dir.join("policy"), &signed.files()?)?;
         }
         Ok(())
     }
 
-    /// Starts the new machine, and waits until it has learnt from the others.
+    /// Starts the new machine, and waits until its state sync completes.
     pub async fn start(&self, cluster: &mut Cluster, client: &Client) -> anyhow::Result<()> {
         cluster.start(self.index)?;
         cluster.ready(client).await?;

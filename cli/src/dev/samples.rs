@@ -1,5 +1,5 @@
-//! Transactions of Bitcoin and Solana for a key, as a wallet would build them, over coins and accounts that are made up: for
-//! the demo, for `tally bench`, and for trying (`tally dev samples`).
+//! Sample Bitcoin and Solana transactions for a key, built as a wallet would, from fictitious UTXOs and accounts. Used
+//! by the demo, `tally bench` and `tally dev samples`.
 
 use super::files::{BITCOIN_VENDORS, Mode, SOLANA_VENDOR, USDC_MINT, USDC_UNIT};
 use crate::key::wallet;
@@ -17,7 +17,7 @@ use tally_chains::bitcoin::{Account, AddressType, address};
 use tally_chains::{Wallet, solana};
 use tally_domain::{DerivationPath, Digest, KeyName, Network, Scheme};
 
-/// What each coin is worth: 0.05 BTC.
+/// The value of each UTXO: 0.05 BTC.
 const COIN: u64 = 5_000_000;
 
 /// The fee for each input and output, in satoshis: about 10 for a virtual byte.
@@ -39,7 +39,7 @@ pub struct Samples {
 }
 
 impl Samples {
-    /// Runs it.
+    /// Runs the command.
     pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<Shown> {
         let wallet = wallet(&profile.client()?.key(&self.key).await?, &DerivationPath::default())?;
         let files = if wallet.scheme == Scheme::Ed25519 {
@@ -69,7 +69,7 @@ fn script(address: &str) -> anyhow::Result<ScriptBuf> {
     Ok(address.parse::<Address<_>>()?.assume_checked().script_pubkey())
 }
 
-/// Pays both vendors out of so many coins. Another `number` has other coins.
+/// Builds a PSBT that pays both vendors from `coins` UTXOs. Each `number` yields different UTXOs.
 pub fn psbt(wallet: &Wallet, number: u64, coins: u32, paid: [u64; 2], change: Change) -> anyhow::Result<Vec<u8>> {
     let (kind, fingerprint) =
         (AddressType::usual(wallet.scheme), Account::new(wallet, Network::Bitcoin)?.fingerprint().parse()?);
@@ -137,11 +137,11 @@ pub fn usdc_transfer(wallet: &Wallet, whole: u64) -> anyhow::Result<Vec<u8>> {
     ] {
         accounts.push(solana::parse_address(program)?);
     }
-    // Each is its program, and its accounts and data behind their numbers.
+    // Each instruction is a program index, followed by its length-prefixed accounts and data.
     let advance_nonce = [7, 3, 1, 6, 0, 4, 4, 0, 0, 0];
     let create_if_missing = [9, 6, 0, 3, 4, 5, 7, 8, 1, 1];
     let transfer_checked = [&[8, 4, 2, 5, 3, 0, 10, 12][..], &(whole * USDC_UNIT).to_le_bytes(), &[6]].concat();
-    // One signer, and the last six of ten accounts are only read.
+    // There is one signer, and the last six of the ten accounts are read-only.
     let header = [1, 0, 6, 10];
     let parts = [
         &[1][..],

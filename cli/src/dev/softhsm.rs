@@ -28,7 +28,7 @@ pub fn module() -> anyhow::Result<PathBuf> {
     found.ok_or_else(|| Usage(MISSING.into()).into())
 }
 
-/// A new token.
+/// A newly initialized SoftHSM token.
 pub struct Token {
     /// Its serial number, which the module chose.
     pub serial: String,
@@ -36,7 +36,7 @@ pub struct Token {
     pub pin: Zeroizing<String>,
 }
 
-/// The configuration of a module whose tokens are in `tokens`.
+/// Returns a SoftHSM configuration that uses `tokens` as its storage directory.
 pub fn configuration(tokens: &Path) -> String {
     format!(
         "directories.tokendir = {}\nobjectstore.backend = file\nlog.level = ERROR\nslots.removable = false\n",
@@ -44,10 +44,11 @@ pub fn configuration(tokens: &Path) -> String {
     )
 }
 
-/// Initialises a token. Its security officer's PIN is forgotten: a development token is thrown away, not reset.
+/// Initializes a SoftHSM token. The security officer PIN is discarded, because a development HSM is deleted and never
+/// reset.
 pub fn init_token(conf: &Path, label: &str) -> anyhow::Result<Token> {
     let (so_pin, pin) = (random_pin()?, random_pin()?);
-    // The tool takes PINs as arguments only; for the moment that it runs, other users of this machine may see them.
+    // The tool accepts PINs only as arguments, so other local users can see them while it runs.
     let pins = ["--so-pin", so_pin.as_str(), "--pin", pin.as_str()];
     run(conf, &[&["--init-token", "--free", "--label", label], pins.as_slice()].concat())?;
     let shown = run(conf, &["--show-slots"])?;
@@ -73,7 +74,7 @@ fn run(conf: &Path, arguments: &[&str]) -> anyhow::Result<Output> {
     Ok(output)
 }
 
-/// The serial number in the slot whose token has this label.
+/// Returns the serial number of the SoftHSM token with this label.
 fn serial_of(slots: &str, label: &str) -> Option<String> {
     let mut serial = None;
     for line in slots.lines() {

@@ -13,7 +13,7 @@ use std::time::Duration;
 use tally_client::{Client, Exit};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// How often the nodes are looked at.
+/// The interval between checks for exited nodes.
 const TICK: Duration = Duration::from_millis(500);
 
 /// `tally dev up`
@@ -28,7 +28,7 @@ pub struct Up {
 }
 
 impl Up {
-    /// Runs it.
+    /// Runs the command.
     pub async fn run(self, out: Out) -> anyhow::Result<Shown> {
         let mut cluster = Cluster::open(&self.dir, self.tallyd.as_deref())?;
         pids::ensure_down(&self.dir)?;
@@ -47,7 +47,7 @@ impl Up {
         out.document(&json!({ "endpoints": endpoints, "dir": self.dir, "console": console::first_page(&self.dir) }));
         let exit = watch(&mut cluster, &mut stop, out).await?;
         cluster.stop_all().await?;
-        // `dev replace` may have started some.
+        // `dev replace` may have started nodes too.
         let _ = pids::down(&self.dir).await?;
         out.say("stopped");
         Ok(Shown::nothing(exit))
@@ -69,7 +69,7 @@ fn ensure_free(client: &Client) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Tells of nodes that stop, until all have or someone says so.
+/// Reports nodes that exit, until all have exited or a stop signal arrives.
 async fn watch(cluster: &mut Cluster, stop: &mut Stop, out: Out) -> anyhow::Result<Exit> {
     loop {
         tokio::select! {
@@ -85,20 +85,20 @@ async fn watch(cluster: &mut Cluster, stop: &mut Stop, out: Out) -> anyhow::Resu
     }
 }
 
-/// Ctrl-C and SIGTERM, heard from the moment that this is made.
+/// A listener for Ctrl-C and SIGTERM, active from the moment it is created.
 pub struct Stop {
     interrupt: Signal,
     terminate: Signal,
 }
 
 impl Stop {
-    /// Starts to listen; from now on neither ends the process by itself.
+    /// Starts listening. From then on, neither signal terminates the process by itself.
     pub fn listen() -> anyhow::Result<Self> {
         let listen = |kind| signal(kind).context("cannot wait for signals");
         Ok(Self { interrupt: listen(SignalKind::interrupt())?, terminate: listen(SignalKind::terminate())? })
     }
 
-    /// Ends when one has come.
+    /// Waits for either signal.
     pub async fn requested(&mut self) {
         tokio::select! {
             _ = self.interrupt.recv() => {}
@@ -110,13 +110,13 @@ impl Stop {
 /// Which keys a cluster has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Keys {
-    /// Perhaps none yet.
+    /// The cluster may have no keys yet.
     Unknown,
-    /// Those of the tour, whose logs are exported too.
+    /// The cluster has the demo's keys, and its logs have been exported.
     OfTheTour,
 }
 
-/// Where the nodes are and what to try.
+/// Returns the nodes' addresses and some commands to try.
 pub fn hints(dir: &Path, client: &Client, keys: Keys) -> String {
     let dir = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
     let at = |name: &str| quoted(&dir.join(name));

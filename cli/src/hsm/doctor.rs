@@ -1,4 +1,4 @@
-//! `tally hsm doctor`: examines a token before a node is given it.
+//! `tally hsm doctor`: tests an HSM before a node uses it.
 
 use crate::output::{Progress, Shown, field};
 use crate::programs;
@@ -54,7 +54,7 @@ pub struct Doctor {
     hsmd: Option<PathBuf>,
 }
 
-/// What `hsmd doctor` answers.
+/// The output of `hsmd doctor`.
 #[derive(Deserialize)]
 struct Report {
     findings: Vec<Finding>,
@@ -72,7 +72,7 @@ struct Finding {
 }
 
 impl Doctor {
-    /// Runs it.
+    /// Runs the command.
     pub async fn run(self) -> anyhow::Result<Shown> {
         let program = programs::find("hsmd", "--hsmd", self.hsmd.as_deref())?;
         let order = json!({
@@ -107,7 +107,7 @@ impl Doctor {
     }
 }
 
-/// Whether a node can run on the token, and with what missing.
+/// Summarizes whether a node can use the HSM, and which features it lacks.
 fn verdict(report: &Report) -> String {
     let lacking = |only_needed: bool| {
         let bad = report.findings.iter().filter(|finding| !is_good(finding) && (finding.needed || !only_needed));
@@ -149,7 +149,7 @@ async fn ask(program: &std::path::Path, order: &Value) -> std::io::Result<Output
     child.wait_with_output().await
 }
 
-/// A file that is there already is somebody's.
+/// Writes a new file, and never overwrites an existing one.
 fn write_new(path: &std::path::Path, text: &str) -> anyhow::Result<()> {
     let file = std::fs::OpenOptions::new().write(true).create_new(true).open(path);
     let written = file.and_then(|mut file| file.write_all(text.as_bytes()));

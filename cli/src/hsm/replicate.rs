@@ -1,11 +1,11 @@
-//! `tally hsm replicate`: gives the standby tokens the KEKs that they are to hold.
+//! `tally hsm replicate`: copies KEKs to standby HSMs.
 
 use crate::output::{Progress, Shown, Usage, field};
 use serde_json::{Value, json};
 use tally_client::{Client, ClientError, Exit, KekInfo, KekVersionInfo, Order};
 use tally_domain::{KekChange, KeyName};
 
-/// States of versions that have a key to give.
+/// The states in which a version has key material to replicate.
 const LIVING: [&str; 3] = ["enabled", "disabled", "pending-destruction"];
 
 /// Replicate KEKs to the standby HSM of their home node.
@@ -27,19 +27,19 @@ pub struct Replicate {
     dry_run: bool,
 }
 
-/// What became of a version.
+/// The result of replicating one version.
 enum Outcome {
-    /// On both tokens, with this check value.
+    /// The version is in both HSMs, with this check value.
     Replicated(String),
-    /// It would be tried.
+    /// The version would be replicated, but this is a dry run.
     Planned,
-    /// It has no form in which it could reach the standby.
+    /// The version cannot be transferred to the standby.
     PrimaryOnly,
     Failed(ClientError),
 }
 
 impl Replicate {
-    /// Runs it.
+    /// Runs the command.
     pub async fn run(self, client: &Client) -> anyhow::Result<Shown> {
         let keks = match &self.kek {
             Some(name) => vec![client.kek(name).await?],
@@ -75,7 +75,7 @@ fn living(kek: &KekInfo) -> impl Iterator<Item = (&KekInfo, &KekVersionInfo)> {
     kek.versions.iter().filter(|v| LIVING.contains(&v.state.as_str())).map(move |v| (kek, v))
 }
 
-/// Whether it is the one that the KEK wraps with.
+/// Returns whether this is the version that the KEK currently wraps with.
 fn wraps(kek: &KekInfo, version: &KekVersionInfo) -> bool {
     let newest = kek.versions.iter().rev().find(|v| v.state == "enabled");
     newest.is_some_and(|newest| newest.number == version.number)

@@ -1,4 +1,4 @@
-//! `tally hsm status`: one block a token.
+//! `tally hsm status`: prints one block for each HSM.
 
 use crate::node::{hsm_json, proven};
 use crate::output::{Shown, field};
@@ -6,7 +6,8 @@ use futures_util::future::join_all;
 use serde_json::{Value, json};
 use tally_client::{Client, ClientError, Exit, HsmInfo, NodeInfo};
 
-/// The node's identity is the primary's; the standby's key signs for nobody and shows only that the token is the same.
+/// The node's identity key is in the primary HSM. The standby's canary key carries no authority, and only shows that
+/// the HSM has not been swapped.
 const STANDBY_CANARY: &str = "a key of its own, which is not the node's identity,";
 
 pub async fn run(client: &Client) -> anyhow::Result<Shown> {

@@ -1,4 +1,4 @@
-//! `tally key address|addresses|xpub|descriptor`: where a key is paid, and what a watch-only wallet needs.
+//! `tally key address|addresses|xpub|descriptor`: a key's receiving addresses, and the data for a watch-only wallet.
 
 use crate::input;
 use crate::output::{Out, Shown, Usage, field};
@@ -11,7 +11,7 @@ use tally_client::{Client, KeyBacking, KeyInfo};
 use tally_domain::key::end::EndState;
 use tally_domain::{DerivationPath, Digest, KeyName, Network, Purpose, Scheme};
 
-/// Most addresses that one command prints: each takes a step of derivation, and a line.
+/// The maximum number of addresses per command. Each costs a derivation and a line of output.
 const COUNT_MAX: u32 = 100_000;
 
 /// Chains, by how they write addresses.
@@ -86,7 +86,7 @@ pub struct Addresses {
     kind: Type,
 }
 
-/// How the addresses of a key are written.
+/// The address format of a key.
 #[derive(Clone, Copy)]
 enum Form {
     Evm,
@@ -95,7 +95,7 @@ enum Form {
 }
 
 impl Form {
-    /// Refuses an address from which the key could not spend.
+    /// Selects the format. Fails if the key could not spend from such an address.
     fn of(key: &KeyInfo, scheme: Scheme, network: Option<Network>, kind: &Type) -> Result<Self, Usage> {
         let no = |why: String| Err(Usage(format!("key {} has no such address: {why}", key.name)));
         let main = network.map(Network::main);
@@ -153,7 +153,7 @@ impl Form {
     }
 }
 
-/// The public root of a key, with an account below it.
+/// Returns the key's public root, together with the account path.
 pub fn wallet(key: &KeyInfo, account: &DerivationPath) -> anyhow::Result<Wallet> {
     let no_chain =
         || Usage(format!("key {} has no address: no chain here has its scheme, {}", key.name, key.backing.scheme()));
@@ -174,7 +174,7 @@ pub fn wallet(key: &KeyInfo, account: &DerivationPath) -> anyhow::Result<Wallet>
 
 const ONE_ADDRESS: &str = "a key in an HSM has no children, and so one address: `tally key address` without --path";
 
-/// What somebody who hands out an address of this form should know.
+/// Prints the warnings that a user should see before sharing an address in this format.
 fn warn(key: &KeyInfo, form: Form, out: Out) {
     if key.network.is_none() && key.purpose == Purpose::Transaction && !matches!(form, Form::Evm) {
         out.note(&format!(
@@ -218,7 +218,7 @@ pub async fn one(
 }
 
 impl Addresses {
-    /// Runs it. Nodes are asked for the root alone.
+    /// Runs the command. Only the root key is fetched from the nodes.
     pub async fn run(self, client: &Client, out: Out) -> anyhow::Result<Shown> {
         let (key, account) = (client.key(&self.account.name).await?, &self.account.path);
         let wallet = wallet(&key, account)?;

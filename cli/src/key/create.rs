@@ -58,7 +58,7 @@ pub struct Create {
 }
 
 impl Create {
-    /// Runs it.
+    /// Runs the command.
     pub async fn run(self, client: &Client, kept: &Kept) -> anyhow::Result<Shown> {
         let order = match self.backing {
             Backing::Threshold => self.threshold_order(client).await?,
@@ -124,7 +124,7 @@ fn signers(node: &NodeInfo) -> anyhow::Result<u32> {
     Ok(u32::try_from(roles.filter(|role| *role == NodeRole::Signer).count())?)
 }
 
-/// What threshold keys of a scheme are mostly for.
+/// Returns the default purpose for a threshold key of this scheme.
 fn usual_purpose(scheme: Scheme) -> Purpose {
     match scheme {
         Scheme::EcdsaSecp256k1 => Purpose::Transaction,

@@ -1,4 +1,4 @@
-//! `tally key csr`: a certificate signing request (RFC 2986) that the key itself signs, as the message that it is.
+//! `tally key csr`: creates a certificate signing request (RFC 2986). The key signs it as an ordinary message.
 
 use crate::foreign;
 use crate::input;
@@ -43,7 +43,7 @@ pub struct Csr {
 }
 
 impl Csr {
-    /// Runs it.
+    /// Runs the command.
     pub async fn run(self, client: &Client, kept: &Kept) -> anyhow::Result<Shown> {
         let subject: Name = self.subject.parse().map_err(|_| {
             Usage(format!(

@@ -37,7 +37,7 @@ pub struct End {
 }
 
 impl End {
-    /// Runs it. Ends with 5 while a node has not done its part.
+    /// Runs the command. Exits with code 5 if any node has not completed the operation yet.
     pub async fn run(self, client: &Client, kept: &Kept, end: KeyEnd) -> anyhow::Result<Shown> {
         let Self { name, dry_run, yes, request_id, valid_for, note } = self;
         let order = match end {

@@ -16,7 +16,7 @@ pub enum Format {
     Jwk,
 }
 
-/// The key in that form.
+/// Exports the public key in the given format.
 pub fn export(key: &KeyInfo, format: Format) -> anyhow::Result<Shown> {
     if let KeyBacking::Kek { .. } = &key.backing {
         return Err(Usage(format!("{}: {}", key.name, Reason::KeyNotExportable.sentence())).into());
@@ -38,7 +38,7 @@ pub fn export(key: &KeyInfo, format: Format) -> anyhow::Result<Shown> {
     })
 }
 
-/// A JSON Web Key. It names an algorithm only where the key signs messages as that algorithm says.
+/// Builds a JSON Web Key. `alg` is set only if the key signs messages as that algorithm specifies.
 pub fn jwk(key: &KeyInfo, public: &PublicKey) -> Value {
     let text = |bytes: &[u8]| BASE64_URL_SAFE_NO_PAD.encode(bytes);
     let (curve, algorithm) = match public.scheme() {
@@ -52,7 +52,7 @@ pub fn jwk(key: &KeyInfo, public: &PublicKey) -> Value {
         Parts::Ed25519(x) => json!({ "kty": "OKP", "crv": curve, "x": text(&x) }),
         Parts::Rsa { n, e } => json!({ "kty": "RSA", "n": text(&n), "e": text(&e) }),
     };
-    // Threshold ECDSA puts messages under the prefix of EIP-191, which is no JOSE algorithm.
+    // Threshold ECDSA adds the EIP-191 prefix to messages, which matches no JOSE algorithm.
     let prefixed = key.backing.kind() == Backing::Threshold && public.scheme() == HsmScheme::EcdsaSecp256k1;
     if let Value::Object(members) = &mut jwk {
         members.insert("kid".into(), key.name.as_str().into());

@@ -1,4 +1,4 @@
-//! `tally key refresh`, `repair` and `reshare`: the plan, the new shares, the switch.
+//! `tally key refresh`, `repair` and `reshare`: shows the plan, creates new shares, and switches to them.
 
 use crate::input;
 use crate::intents::Kept;
@@ -57,7 +57,7 @@ struct Plan {
 }
 
 impl Shares {
-    /// Runs it.
+    /// Runs the command.
     pub async fn run(
         self,
         client: &Client,
@@ -105,7 +105,7 @@ impl Shares {
         let KeyBacking::Threshold { threshold, epoch, participants, .. } = client.key(&key).await?.backing else {
             return Err(Usage(format!("{key} is in one node's HSM and has no shares")).into());
         };
-        // An order that is sent again keeps its epoch, even if it has been carried out meanwhile.
+        // A retried request keeps its original epoch, even if it has completed in the meantime.
         let earlier = self.request_id.map(|id| kept.find(client, id)).transpose()?.flatten();
         let earlier = earlier.and_then(|sealed| ShareOrder::from_bytes(change.action(), &sealed.intent().content).ok());
         let before = Holders { threshold, nodes: participants };

@@ -1,4 +1,4 @@
-//! Keys for people and for scripts.
+//! Formats keys as text and as JSON.
 
 use crate::freeze;
 use crate::node::signers::SignerHealth;
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tally_client::{FreezeInfo, KeyBacking, KeyInfo};
 use tally_domain::Network;
 
-/// All of them, a line each.
+/// Lists keys, one per line.
 pub fn list(keys: &[KeyInfo]) -> Shown {
     let shape = |k: &KeyInfo| match &k.backing {
         KeyBacking::Threshold { threshold, .. } => format!("{} of {}", threshold.t(), threshold.n()),
@@ -37,7 +37,7 @@ pub fn list(keys: &[KeyInfo]) -> Shown {
     Shown::done(text, json!({ "keys": keys.iter().map(to_json).collect::<Vec<_>>() }))
 }
 
-/// One, with the freezes that stop it, and who can sign with it now.
+/// Shows one key, the freezes that cover it, and the nodes that can currently sign with it.
 pub fn one(k: &KeyInfo, freezes: &[FreezeInfo], signers: Option<&SignerHealth>) -> Shown {
     let stopping: Vec<_> = freezes.iter().filter(|f| f.scope.covers(&k.name)).collect();
     let mut lines = vec![record(k)];
@@ -51,7 +51,7 @@ pub fn one(k: &KeyInfo, freezes: &[FreezeInfo], signers: Option<&SignerHealth>) 
     Shown::done(lines.join("\n"), document)
 }
 
-/// One.
+/// Formats one key as text.
 pub fn record(k: &KeyInfo) -> String {
     let mut lines = vec![format!("key {}", k.name), field("scheme", k.backing.scheme())];
     match &k.backing {
@@ -87,13 +87,13 @@ pub fn record(k: &KeyInfo) -> String {
     }));
     let network = k.network.as_deref().map(|chain| (chain, Network::of_chain(chain)));
     lines.extend(network.map(|(chain, known)| field("network", known.map_or(chain, |known| known.name()))));
-    // A key of Bitcoin signs for no EVM chain, so that what is sent to that address would stay there.
+    // A Bitcoin key signs for no EVM chain, so funds sent to its EVM address would be stuck.
     let is_for_evm = network.is_none_or(|(_, known)| known.is_none());
     lines.extend(k.evm_address.as_ref().filter(|_| is_for_evm).map(|address| field("address", address)));
     lines.join("\n")
 }
 
-/// One, for scripts.
+/// Formats one key as JSON.
 pub fn to_json(k: &KeyInfo) -> Value {
     let mut document = json!({
         "name": k.name.as_str(), "backing": k.backing.kind().as_str(), "scheme": k.backing.scheme(),
@@ -120,10 +120,10 @@ fn is_backed_up(k: &KeyInfo) -> Option<bool> {
     k.not_backed_up_at.as_ref().map(Vec::is_empty)
 }
 
-/// Most characters of a public key on one line of a list.
+/// The maximum number of characters of a public key in a list.
 const SHORT_MAX: usize = 66;
 
-/// An RSA key does not fit a line.
+/// Truncates a long public key, because an RSA key does not fit on one line.
 fn short(public_key: &[u8]) -> String {
     let text = hex::encode(public_key);
     match text.char_indices().nth(SHORT_MAX) {

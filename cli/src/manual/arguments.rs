@@ -1,7 +1,7 @@
-//! What scripts rely on of a program's command line, as lines, compared with those of each release in `released/`.
+//! Lists the command line properties that scripts rely on, and compares them with each release in `released/`.
 //!
-//! A line has a command, an argument (none for the command itself) and a fact, with tabs between. `tallyd` has the same test, of its
-//! own arguments. `TALLY_RECORD=1` writes the lines of the newest release.
+//! Each line has three tab-separated fields: command, argument (empty for the command itself) and property. `tallyd`
+//! runs the same test on its own arguments. `TALLY_RECORD=1` writes the lines for the newest release.
 
 use clap::{Arg, ArgAction, Command};
 use std::collections::BTreeSet;
@@ -11,7 +11,7 @@ type Lines = BTreeSet<String>;
 /// The recorded releases, oldest first.
 const VERSIONS: &str = include_str!("../../../released/versions");
 
-/// Facts that a call must obey: more of them break calls that were right, fewer do not.
+/// Constraints on an invocation. Adding one can break valid invocations, but removing one cannot.
 const NEEDED: &str = "is needed";
 const NOT_WITH: &str = "not with ";
 
@@ -30,7 +30,7 @@ fn lines(command: &Command, path: &str, into: &mut Lines) {
     commands.for_each(|sub| lines(sub, &format!("{path} {}", sub.get_name()), into));
 }
 
-/// Whether clap has added the argument itself. `--version N` of a command is its own.
+/// Returns whether clap added the argument. A command's own `--version N` does not count.
 fn is_of_clap(argument: &Arg) -> bool {
     matches!(argument.get_action(), ArgAction::Help | ArgAction::HelpLong | ArgAction::HelpShort | ArgAction::Version)
 }
@@ -58,7 +58,8 @@ fn is_demand(line: &str) -> bool {
     line.rsplit('\t').next().is_some_and(|fact| fact == NEEDED || fact.starts_with(NOT_WITH))
 }
 
-/// Whether a demand that is new concerns calls that were right: a new command, or a new option, may demand what it likes.
+/// Returns whether a new constraint affects previously valid invocations. Constraints within a new command, and
+/// conflicts with a new option, do not.
 fn breaks(line: &str, then: &Lines) -> bool {
     let [command, argument, fact] = line.split('\t').collect::<Vec<_>>().try_into().unwrap();
     let had = |argument: &str| then.iter().any(|line| line.starts_with(&format!("{command}\t{argument}\t")));
@@ -68,14 +69,15 @@ fn breaks(line: &str, then: &Lines) -> bool {
     }
 }
 
-/// What of a release's command line is gone or demands more.
+/// Lists the parts of a release's command line that have been removed or further constrained.
 fn broken(then: &Lines, today: &Lines) -> Vec<String> {
     let gone = then.difference(today).filter(|line| !is_demand(line));
     let new = today.difference(then).filter(|line| is_demand(line) && breaks(line, then));
     gone.chain(new).map(|line| line.replace('\t', " ")).collect()
 }
 
-/// The version and the text of the file `name` of each release. With `TALLY_RECORD`, `today` becomes the newest one's first.
+/// Returns each release's version and the text of its file `name`. With `TALLY_RECORD`, first overwrites the newest
+/// release's file with `today`.
 pub fn recorded(name: &str, today: &str) -> Vec<(&'static str, String)> {
     let path = |version: &str| format!("{}/../released/{version}/{name}", env!("CARGO_MANIFEST_DIR"));
     if std::env::var_os("TALLY_RECORD").is_some() {

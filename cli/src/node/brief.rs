@@ -1,11 +1,11 @@
-//! A node in a line of `tally node status`, and below it only what an operator should look at.
+//! The short form of `tally node status`: one line per node, followed only by items that need attention.
 
 use super::{certificates, learning, replicas, sinks, suspicion};
 use crate::freeze;
 use crate::output::field;
 use tally_client::{ClientError, NodeInfo};
 
-/// The first line.
+/// Formats the overall verdict, which is the first line.
 pub fn verdict(up: usize, all: usize, troubles: usize) -> String {
     match troubles {
         0 => format!("WELL: {up} of {all} nodes answer"),

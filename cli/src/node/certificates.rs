@@ -1,4 +1,4 @@
-//! Warns of certificates that end soon: nodes refuse a caller whose certificate has expired.
+//! Warns about certificates that expire soon. Nodes reject a caller whose certificate has expired.
 
 use super::health::Answer;
 use crate::output::field;
@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use tally_client::{CertificateInfo, NodeInfo};
 use tally_domain::time::span_words;
 
-/// When an end is near: time enough to have a certificate renewed by hand.
+/// How long before expiry to warn. It leaves enough time for a manual renewal.
 const NEAR_MS: u64 = 30 * 24 * 60 * 60 * 1_000;
 
 fn of(node: &NodeInfo, certificate: &CertificateInfo) -> String {
@@ -20,7 +20,7 @@ fn of(node: &NodeInfo, certificate: &CertificateInfo) -> String {
     }
 }
 
-/// Those that have expired or will soon, a line each.
+/// Lists the certificates that have expired or expire soon, one per line.
 pub fn lines(node: &NodeInfo) -> Vec<String> {
     let near = node.certificates.iter().filter(|c| c.not_after <= node.time.plus(NEAR_MS));
     let line = |c: &CertificateInfo| {
@@ -33,7 +33,7 @@ pub fn lines(node: &NodeInfo) -> Vec<String> {
     near.map(|c| field("certificate", line(c))).collect()
 }
 
-/// Nodes and authorities whose certificate has expired. A client's keeps no node from its work.
+/// Lists expired node and CA certificates. An expired client certificate does not affect the nodes.
 pub fn expired(answers: &[Answer<'_>]) -> BTreeSet<String> {
     let nodes = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok());
     let over = nodes.flat_map(|node| {
@@ -43,7 +43,7 @@ pub fn expired(answers: &[Answer<'_>]) -> BTreeSet<String> {
     over.collect()
 }
 
-/// For scripts.
+/// Formats the certificates as JSON.
 pub fn to_json(node: &NodeInfo) -> Value {
     let one = |c: &CertificateInfo| json!({ "whose": c.whose, "name": c.name, "not_after_ms": c.not_after.0 });
     node.certificates.iter().map(one).collect()

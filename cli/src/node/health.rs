@@ -1,4 +1,4 @@
-//! What is not well with nodes: each in a sentence, so that `tally node status` says why it does not end with 0.
+//! Describes each health problem in a sentence, so that `tally node status` can explain a nonzero exit code.
 
 use super::certificates::expired;
 use super::signers::{SignerHealth, signer_health};
@@ -9,28 +9,28 @@ use tally_domain::roster::NodeRole;
 use tally_domain::time::{most_are_apart, offset_words, span_words};
 use tally_domain::{NodeName, UnixMillis};
 
-/// An endpoint, and what it answered.
+/// An endpoint and its response.
 pub type Answer<'a> = (&'a str, Result<NodeInfo, ClientError>);
 
-/// When the end of the active bundle is near: a week is time enough to pack the next one, have it signed, and wait out the
-/// longest usual delay.
+/// How long before the active bundle expires to warn. A week is enough to pack the next bundle, collect signatures, and
+/// wait out the longest usual time lock.
 const EXPIRY_NEAR_MS: u64 = 7 * 24 * 60 * 60 * 1_000;
 
-/// How long a bundle still is valid.
+/// The remaining validity of a bundle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Validity {
-    /// A directory that nobody has signed, which does not expire.
+    /// An unsigned policy directory, which does not expire.
     Endless,
-    /// For longer than [`EXPIRY_NEAR_MS`].
+    /// Valid for longer than [`EXPIRY_NEAR_MS`].
     Long(UnixMillis),
-    /// Not for long.
+    /// Expires soon. Holds the expiry time and the remaining milliseconds.
     Ending(UnixMillis, u64),
-    /// No more: nothing is signed.
+    /// Expired, so nothing is signed.
     Over(UnixMillis),
 }
 
 impl Validity {
-    /// That of a node's bundle, by the node's own clock.
+    /// Returns the validity of a node's bundle, by the node's own clock.
     pub fn of(node: &NodeInfo) -> Self {
         let Some(until) = node.bundle_not_after else { return Self::Endless };
         match until.0.checked_sub(node.time.0).filter(|left| *left > 0) {
@@ -40,12 +40,12 @@ impl Validity {
         }
     }
 
-    /// The words, if the end is near or past.
+    /// Returns a warning if the bundle has expired or expires soon.
     pub fn warning(self) -> Option<String> {
         matches!(self, Self::Ending(..) | Self::Over(_)).then(|| self.words())
     }
 
-    /// The same in words.
+    /// Describes the validity as text.
     pub fn words(self) -> String {
         match self {
             Self::Endless => "does not expire".into(),
@@ -58,7 +58,7 @@ impl Validity {
     }
 }
 
-/// What keeps nodes from doing their work, one sentence each; none if all is well.
+/// Lists the problems that keep nodes from working, one sentence each. Empty if the cluster is healthy.
 pub fn troubles(answers: &[Answer<'_>]) -> Vec<String> {
     let mut found = Vec::new();
     let mut bundles = BTreeSet::new();
@@ -103,7 +103,7 @@ pub fn troubles(answers: &[Answer<'_>]) -> Vec<String> {
     found
 }
 
-/// Nodes whose clock is further from the majority's than votes on limits allow, and how far.
+/// Returns the nodes whose clock offset from the majority is too large for votes on limits, with their offsets.
 pub fn clocks_off(answers: &[Answer<'_>]) -> BTreeMap<NodeName, i64> {
     let mut off = BTreeMap::new();
     for node in answers.iter().filter_map(|(_, answer)| answer.as_ref().ok()) {
@@ -120,21 +120,21 @@ pub fn clocks_off(answers: &[Answer<'_>]) -> BTreeMap<NodeName, i64> {
     off
 }
 
-/// Whether a clock that is so far away counts as wrong.
+/// Returns whether a clock offset exceeds the tolerance.
 pub fn is_off(offset_ms: i64) -> bool {
     offset_ms.unsigned_abs() > ISSUED_AT_TOLERANCE_MS
 }
 
-/// Who can vote where a limit applies, as the node sees it that sees most of them.
+/// The voters available for velocity limits, according to the node that can use the most of them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Votes {
     quorum: QuorumInfo,
-    /// Those that cannot vote now.
+    /// The nodes that cannot vote now.
     missing: Vec<NodeName>,
 }
 
 impl Votes {
-    /// By the signers that answer, who lead; nothing if none does.
+    /// Uses the views of the responding signers, because signers lead requests. `None` if no usable signer responds.
     pub fn of(answers: &[Answer<'_>]) -> Option<Self> {
         let answering = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok());
         let leaders =
@@ -159,7 +159,7 @@ impl Votes {
         !self.quorum.limits || self.present() >= self.quorum.votes
     }
 
-    /// How many must agree and how many can.
+    /// Describes how many votes are needed and how many are available.
     pub fn words(&self) -> String {
         let QuorumInfo { voters, votes, .. } = self.quorum;
         match (self.quorum.limits, voters.saturating_sub(votes)) {
@@ -207,12 +207,12 @@ mod tests {
         }
     }
 
-    /// A node among others with these clocks.
+    /// A node whose peers have these clock offsets.
     fn among(name: &str, others: &[(&str, i64)]) -> NodeInfo {
         NodeInfo { peers: others.iter().map(|(name, off)| peer(name, *off, true)).collect(), ..node(name) }
     }
 
-    /// One of five, some of which are away.
+    /// A node in a cluster of five, with `away` peers unreachable.
     fn without(away: usize) -> NodeInfo {
         let names = ["node-2", "node-3", "node-4", "node-5"];
         let peers = names.iter().enumerate().map(|(i, name)| peer(name, 0, i < names.len() - away));
@@ -240,7 +240,7 @@ mod tests {
         let mut no_limits = without(2);
         no_limits.quorum.limits = false;
         assert!(of_one(no_limits).is_empty());
-        // There, and no use: another bundle, fenced, a clock that is off.
+        // Peers that are reachable but cannot vote: with a different bundle, fenced, or with a wrong clock.
         let spoil: [fn(&mut PeerInfo); 3] = [
             |p| p.bundle_digest = Some(Digest::of(b"another")),
             |p| p.fenced = true,
@@ -251,7 +251,7 @@ mod tests {
             spoil(&mut one.peers[0]);
             assert!(of_one(one).iter().any(|t| t.contains("3 can vote: limited requests wait for node-2, node-5")));
         }
-        // A leader that sees enough is enough.
+        // It is sufficient for one leader to reach a quorum.
         assert!(troubles(&[("a", Ok(without(2))), ("b", Ok(without(0)))]).is_empty());
     }
 

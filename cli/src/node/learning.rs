@@ -1,11 +1,11 @@
-//! The hand-over to a new machine: who has told it how much.
+//! The progress of a new machine's state sync, for each sync source.
 
 use crate::output::field;
 use serde_json::{Value, json};
 use tally_client::{NodeInfo, TellerInfo};
 use tally_domain::Reason;
 
-/// For people.
+/// Formats the progress as text.
 pub fn lines(node: &NodeInfo) -> Vec<String> {
     let Some(learning) = &node.learning else { return Vec::new() };
     let head = format!("votes once {} nodes, all signers among them, have told what binds them", learning.needed);
@@ -27,7 +27,7 @@ fn state(teller: &TellerInfo) -> &str {
     }
 }
 
-/// Why the node does not vote, if it learns.
+/// Explains why the node does not vote yet, if it is in state sync.
 pub fn trouble(node: &NodeInfo) -> Option<String> {
     let learning = node.learning.as_ref()?;
     let open: Vec<_> = learning.tellers.iter().filter(|t| !t.done).map(|t| t.node.as_str()).collect();
@@ -41,7 +41,7 @@ pub fn trouble(node: &NodeInfo) -> Option<String> {
     Some(format!("{} is a new machine and does not vote yet: {why}", node.node))
 }
 
-/// For scripts; null unless the node learns.
+/// Formats the progress as JSON, or null if the node is not in state sync.
 pub fn to_json(node: &NodeInfo) -> Value {
     let teller = |t: &TellerInfo| {
         json!({

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use std::time::Duration;
 use tally_client::{FollowerInfo, NodeInfo};
 
-/// A follower reports every second; one that has not for so long is taken to be down.
+/// Followers report every second. One that has been silent this long is considered down.
 const SILENT_MAX: Duration = Duration::from_secs(10);
 
 fn can_take_over(follower: &FollowerInfo) -> bool {

@@ -1,5 +1,5 @@
-//! Who can sign with which key, from what all nodes that answer say together: each knows best of itself, and two sign together
-//! only if both would.
+//! Works out which nodes can sign with each key, by combining the status of all responding nodes. Each node is the
+//! authority on its own state. Two nodes can sign together only if each accepts the other.
 
 use super::health::Answer;
 use serde_json::{Value, json};
@@ -8,15 +8,15 @@ use tally_client::{KeySigner, KeySigners};
 use tally_domain::share::ShareState;
 use tally_domain::{KeyName, NodeName};
 
-/// Names of keys and signer sets that are shown to people on one line; scripts get all.
+/// The maximum number of key names or signer sets on one line of text. JSON output has all of them.
 const NAMES_MAX: usize = 6;
 
-/// One share-holder, in the eyes of all.
+/// The combined view of one node that holds a share.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Holder {
     node: NodeName,
     share: Option<ShareState>,
-    /// Why it cannot take part in anything with this key now.
+    /// The reason why the node cannot currently take part in any operation with this key.
     out: Option<&'static str>,
 }
 
@@ -25,7 +25,7 @@ impl Holder {
         self.share.is_some_and(ShareState::is_lost)
     }
 
-    /// What is to be said of it.
+    /// Describes the holder's problem, if it has one.
     fn words(&self) -> Option<String> {
         match (self.share, self.out) {
             (Some(share), _) if share.is_lost() => Some(format!("{} {}", self.node, share.words())),
@@ -36,7 +36,7 @@ impl Holder {
     }
 }
 
-/// Keys that the same can be said of.
+/// A group of keys with the same signer health.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SignerHealth {
     keys: Vec<KeyName>,
@@ -44,17 +44,17 @@ pub struct SignerHealth {
     frozen: bool,
     t: u32,
     holders: Vec<Holder>,
-    /// Sets of share-holders that can sign now, as bits by their place.
+    /// The sets of holders that can sign now, as bitmasks over `holders`.
     sets: Vec<u32>,
 }
 
-/// What each node that answered says of one key.
+/// Each responding node's report on one key.
 type Views<'a> = Vec<(&'a NodeName, &'a KeySigners)>;
 
-/// Where it is said: which node's answer, and which of its groups.
+/// The locations of those reports, as pairs of response index and key group index.
 type Places = Vec<(usize, usize)>;
 
-/// How all keys stand that the nodes name, the worst first.
+/// Returns the health of all keys that the nodes report, worst first.
 pub fn signer_health(answers: &[Answer<'_>]) -> Vec<SignerHealth> {
     let nodes: Vec<_> = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok()).collect();
     let mut said: BTreeMap<&KeyName, Places> = BTreeMap::new();
@@ -94,7 +94,7 @@ impl SignerHealth {
         let holders: Vec<_> = first.signers.iter().map(|signer| holder(&signer.node, views)).collect();
         let able = bits(&holders, |holder| !holder.has_lost() && holder.out.is_none());
         let together = |a: &Holder, b: &Holder| sees(views, a, b) && sees(views, b, a);
-        // Those that each of them works with, itself among them.
+        // For each holder, the holders that it can sign with, including itself.
         let partners: Vec<u32> =
             holders.iter().map(|a| bits(&holders, |b| a.node == b.node || together(a, b))).collect();
         let works = |set: &u32| {
@@ -106,19 +106,19 @@ impl SignerHealth {
         Some(Self { keys, frozen, t: first.t, holders, sets })
     }
 
-    /// Whether this is one of its keys.
+    /// Returns whether the group contains this key.
     pub fn is_of(&self, key: &KeyName) -> bool {
         self.keys.contains(key)
     }
 
-    /// Whether one more that fails stops it, though it was made to bear that.
+    /// Returns whether one more failure can stop signing, even though the key was created with spare shares.
     fn is_fragile(&self) -> bool {
         let needed = self.sets.iter().fold(u32::MAX, |all, set| all & set);
         let spare = self.holders.len() > usize::try_from(self.t).unwrap_or(usize::MAX);
         spare && needed != 0 && !self.sets.is_empty()
     }
 
-    /// Whether somebody has to do something about it.
+    /// Returns whether the keys are healthy and need no operator action.
     pub fn is_well(&self) -> bool {
         !self.sets.is_empty() && !self.is_fragile() && !self.holders.iter().any(Holder::has_lost)
     }
@@ -127,7 +127,7 @@ impl SignerHealth {
         self.holders.iter().filter(|holder| !holder.has_lost()).count()
     }
 
-    /// Who signs, what one more loss does, and why it is so.
+    /// Describes which nodes can sign, the effect of one more loss, and the causes.
     pub fn words(&self) -> String {
         let (t, left) = (self.t, self.left());
         let enough = usize::try_from(t).unwrap_or(usize::MAX);
@@ -180,7 +180,7 @@ impl SignerHealth {
         holders.filter(move |(i, _)| set >> i & 1 == 1).map(|(_, holder)| holder.node.as_str())
     }
 
-    /// The keys, and what is said of them.
+    /// Formats the key names and their health as one line.
     pub fn line(&self) -> String {
         let named: Vec<_> = self.keys.iter().take(NAMES_MAX).map(KeyName::as_str).collect();
         let more = match self.keys.len().saturating_sub(NAMES_MAX) {
@@ -191,7 +191,7 @@ impl SignerHealth {
         format!("{which} {}{more}: {}", named.join(", "), self.words())
     }
 
-    /// For scripts.
+    /// Formats the group as JSON.
     pub fn to_json(&self) -> Value {
         let holder = |holder: &Holder| json!({ "node": holder.node.as_str(), "share": holder.share.map(ShareState::as_str), "out": holder.out });
         json!({
@@ -206,7 +206,7 @@ fn bits(holders: &[Holder], is: impl Fn(&Holder) -> bool) -> u32 {
     holders.iter().enumerate().filter(|(_, holder)| is(holder)).fold(0, |all, (i, _)| all | 1 << i)
 }
 
-/// How many sets of `k` there are among `n`, at most 16.
+/// Returns the binomial coefficient. `n` is at most 16.
 fn choose(n: u32, k: u32) -> usize {
     (0..k).fold(1_usize, |sets, i| sets * n.saturating_sub(i) as usize / (i as usize + 1))
 }
@@ -215,7 +215,7 @@ fn of<'a>(view: &'a KeySigners, node: &NodeName) -> Option<&'a KeySigner> {
     view.signers.iter().find(|signer| signer.node == *node)
 }
 
-/// A share-holder by its own word, and by the others' where it does not answer.
+/// Builds a holder's state from its own report, or from its peers' reports if it did not respond.
 fn holder(node: &NodeName, views: &Views<'_>) -> Holder {
     let own = views.iter().find(|(by, _)| *by == node).and_then(|(_, view)| of(view, node));
     let others: Vec<_> = views.iter().filter(|(by, _)| *by != node).filter_map(|(_, view)| of(view, node)).collect();
@@ -228,11 +228,12 @@ fn holder(node: &NodeName, views: &Views<'_>) -> Holder {
         () if away => Some("is away"),
         () => None,
     };
-    // Of two words the worse one.
+    // If peers disagree about the share, use the worst state.
     Holder { node: node.clone(), share: own.and_then(|own| own.share).or_else(|| told.max()), out }
 }
 
-/// Whether `a` would sign with `b`, by its status. A node that has answered us is up, even if `a` has not heard of it.
+/// Returns whether `a` would sign with `b`, according to its status. A node that responded to us is up, even if `a`
+/// reports it as unreachable.
 fn sees(views: &Views<'_>, a: &Holder, b: &Holder) -> bool {
     let answers = |holder: &Holder| views.iter().find(|(by, _)| **by == holder.node);
     let view = answers(a).and_then(|(_, view)| of(view, &b.node));
@@ -250,7 +251,7 @@ mod tests {
 
     const NODES: [&str; 3] = ["node-1", "node-2", "node-3"];
 
-    /// What one node says of the key `hot`, 2 of 3: the share and what bars it, of each.
+    /// One node's report on the 2-of-3 key `hot`: each holder's share state, and the reason why it is excluded.
     fn says(by: &str, of: [(&str, &str); 3]) -> NodeInfo {
         let signer = |(name, (share, barred)): (&&str, (&str, &str))| KeySigner {
             node: NodeName::parse(name).unwrap(),

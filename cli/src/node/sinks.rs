@@ -1,4 +1,4 @@
-//! A node's sinks of events in `tally node status`.
+//! A node's event sinks in `tally node status`.
 
 use crate::output::field;
 use serde_json::{Value, json};
@@ -23,7 +23,7 @@ pub fn lines(node: &NodeInfo) -> Vec<String> {
     node.sinks.iter().map(line).collect()
 }
 
-/// A sink that fails is tried again by itself; one that is paused needs its operator.
+/// Lists paused sinks, which need an operator. Other failing sinks are retried automatically.
 pub fn troubles(node: &NodeInfo) -> impl Iterator<Item = String> {
     let paused = node.sinks.iter().filter(|sink| sink.paused);
     paused.map(|sink| format!("sink {} of {} is paused: mend it, and send the node SIGHUP", sink.name, node.node))

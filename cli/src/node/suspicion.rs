@@ -1,11 +1,11 @@
-//! What is held against a node's peers: its bans, those of others, and checks that were cut off.
+//! Signs of peer misbehavior: a node's own bans, bans reported by other nodes, and interrupted checks.
 
 use crate::output::field;
 use serde_json::{Map, Value, json};
 use tally_client::{InterruptedCheckInfo, NodeInfo};
 use tally_domain::ports::store::INTERRUPTIONS_MAX;
 
-/// For people.
+/// Formats the bans and interrupted checks as text.
 pub fn lines(node: &NodeInfo) -> Vec<String> {
     let bans = node.bans.iter().map(|b| field("BANNED", format!("{} for key {}: {}", b.node, b.key, b.what)));
     let heard = node.suspicions.heard_bans.iter();
@@ -35,7 +35,7 @@ pub fn troubles(node: &NodeInfo) -> Vec<String> {
     blocked.map(line).collect()
 }
 
-/// For scripts.
+/// Formats the bans and interrupted checks as JSON.
 pub fn to_json(node: &NodeInfo) -> Map<String, Value> {
     let bans = node
         .bans

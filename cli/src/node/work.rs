@@ -1,4 +1,4 @@
-//! What a node has to do, when its keys last signed, and how its last reload ended.
+//! A node's workload, the last signature time of each key, and the result of its last reload.
 
 use crate::output::field;
 use crate::words::utc;
@@ -6,10 +6,10 @@ use serde_json::{Value, json};
 use tally_client::{KeyUse, NodeInfo, PresignatureStock, WorkInfo};
 use tally_domain::UnixMillis;
 
-/// Keys that are shown to people; scripts get all that the node tells.
+/// The maximum number of keys in text output. JSON output has all that the node reports.
 const KEYS_MAX: usize = 12;
 
-/// Lines of a node's record.
+/// Formats the workload as text.
 pub fn lines(node: &NodeInfo) -> Vec<String> {
     let (work, now) = (&node.work, node.time);
     let WorkInfo { calls, queued, requests, .. } = work;
@@ -35,7 +35,7 @@ pub fn lines(node: &NodeInfo) -> Vec<String> {
     lines
 }
 
-/// The same for scripts.
+/// Formats the workload as JSON.
 pub fn to_json(node: &NodeInfo) -> Value {
     let (work, now) = (&node.work, node.time);
     let key = |key: &KeyUse| {
@@ -56,7 +56,7 @@ fn stock(node: &NodeInfo, key: &KeyUse) -> PresignatureStock {
     node.presignatures.get(&key.name).copied().unwrap_or_default()
 }
 
-/// In the largest unit of which there are two.
+/// Formats an age in the largest unit that yields a value of at least two.
 fn age(now: UnixMillis, then: UnixMillis) -> String {
     let seconds = now.0.saturating_sub(then.0) / 1_000;
     match seconds {

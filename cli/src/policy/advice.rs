@@ -1,9 +1,10 @@
-//! What a valid bundle may say by oversight.
+//! Warnings about likely mistakes in a valid bundle.
 
 use tally_policy::{Bundle, EXAMPLE, Effect, Files, Unmet};
 
-/// A warning for what the bundle can hardly mean, each permit that bounds no fee, each that reaches other tenants' things without saying so, each whose approvals nobody can give, each empty list, keys of persons and
-/// admins that everyone knows, and a policy that permits nothing.
+/// Returns the warnings for a bundle. A permit gets one if it does not cap the fee, implicitly affects other tenants,
+/// or requires approvals that cannot be obtained. Other warnings cover content that is probably unintended, empty
+/// lists, publicly known approver or admin keys, and a policy that permits nothing.
 pub fn warnings(bundle: &Bundle, files: &Files) -> Vec<String> {
     let text = |path: &str| files.get(path).map(|text| String::from_utf8_lossy(text)).unwrap_or_default();
     let policy = text("policy.cedar");
@@ -52,7 +53,7 @@ fn sweeping(rule: &str, action: &str) -> String {
     )
 }
 
-/// Which approvals nobody can give, for whose requests, and why.
+/// Explains which approvals cannot be obtained, for which client, and why.
 pub fn unmet(u: &Unmet) -> String {
     let (asked, group) = (u.asked.needed, &u.asked.group);
     let operators: Vec<_> = u.operators.iter().map(|person| person.as_str()).collect();
@@ -66,15 +67,15 @@ pub fn unmet(u: &Unmet) -> String {
     )
 }
 
-/// The public keys of the example's persons and admins.
+/// The public keys of the approvers and admins in the example bundle.
 fn example_keys() -> impl Iterator<Item = &'static str> {
     let of = |file: &'static str| EXAMPLE.into_iter().filter(move |(path, _)| *path == file).map(|(_, text)| text);
     let admins = of("roster.toml").filter_map(|text| Some(text.split_once("[[admin]]")?.1));
     of("groups.toml").chain(admins).flat_map(|text| text.split('"')).filter(|word| word.starts_with("ed25519:"))
 }
 
-/// The rules of a valid policy in their order, without comments and white space. Of strings only those that name an
-/// entity are left: what a description says bounds nothing.
+/// Returns the rules of a valid policy in order, without comments or whitespace. Strings are emptied unless they name
+/// an entity, so that a description is not mistaken for a condition.
 fn rules(policy: &str) -> Vec<String> {
     let (mut done, mut rule) = (Vec::new(), String::new());
     let mut rest = policy.chars().peekable();

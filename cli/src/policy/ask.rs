@@ -17,7 +17,7 @@ use tally_domain::time::parse_span;
 use tally_domain::{DerivationPath, KeyName, Reason};
 use tally_policy::{SignedBundle, VALIDITY_MAX_MS, Validity};
 
-/// What is shown of limits is what one node knows.
+/// A note that the limit figures reflect only one node's view.
 const LIMITS_AS: &str = "Limits are shown as the node that was asked remembers them: votes decide, and others may know of \
      more. Nothing is taken by asking.";
 
@@ -41,11 +41,11 @@ pub struct Simulate {
 }
 
 impl Simulate {
-    /// Runs it. Ends as signing would: with 3 where it is denied and 4 where persons would have to approve.
+    /// Runs the command. Like signing, it exits with code 3 for a denial, and with code 4 if approval is needed.
     pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<Shown> {
         let client = profile.client()?;
         let draft = self.draft.as_deref().map(envelope).transpose()?;
-        // Nodes say what is wrong with a draft.
+        // An invalid draft is left for the node to report.
         let hints = match draft.as_deref().and_then(|draft| read::of_bytes(draft, "").ok()) {
             Some(draft) => self.hints.under(&draft.bundle, &self.key),
             None => self.hints,
@@ -56,7 +56,7 @@ impl Simulate {
     }
 }
 
-/// What a node would decide: the exit code of the real request, the lines for people, and the JSON.
+/// Simulates a request. Returns the exit code that the real request would have, the text lines and the JSON.
 pub async fn simulated(
     client: &Client,
     intent: &SealedIntent,
@@ -73,7 +73,7 @@ pub async fn simulated(
     Ok((exit, lines, judgement::to_json(&judgement)))
 }
 
-/// A draft as nodes read it; a directory is packed, and signed by nobody.
+/// Encodes a draft for the nodes. A directory is packed without signatures.
 fn envelope(path: &Path) -> anyhow::Result<Vec<u8>> {
     if !path.is_dir() {
         return Ok(read::signed(path)?.to_bytes());

@@ -36,7 +36,7 @@ fn edition(edition: Edition) -> String {
     }
 }
 
-/// What is in a bundle, line by line.
+/// Summarizes the contents of a bundle as text lines.
 pub fn lines_of(bundle: &Bundle) -> Vec<String> {
     let summary = bundle.summary();
     let mut lines = vec![

@@ -9,7 +9,7 @@ use std::path::Path;
 use tally_domain::ClientId;
 use tally_policy::{Bundle, Change, Direction, changes, node_change, span_words, tightens_only};
 
-/// In place of a file: the bundle that a node has.
+/// The argument that selects a node's active bundle instead of a file.
 pub const ACTIVE: &str = "ACTIVE";
 
 pub async fn with_active(profile: &ProfileArg, new: &Path) -> anyhow::Result<Shown> {
@@ -26,7 +26,7 @@ pub fn run(old: &Path, new: &Path) -> anyhow::Result<Shown> {
     Ok(Shown::done(lines.join("\n"), json))
 }
 
-/// What changes, line by line and as JSON, and what that means.
+/// Describes the changes and when they take effect, as text lines and as JSON.
 pub fn between(old: &Bundle, new: &Bundle) -> (Vec<String>, Value) {
     let changes = changes(old, new);
     let at_once = tightens_only(&changes);
@@ -68,7 +68,7 @@ fn shown(change: &Change) -> Vec<String> {
     lines
 }
 
-/// Makes another admin's text safe to review: nothing in it moves the cursor or hides a part.
+/// Makes another admin's text safe to review, by replacing characters that move the cursor or hide text.
 fn printable(line: &str) -> String {
     let hides = |c: char| {
         c.is_control()
@@ -86,11 +86,11 @@ fn json_of(change: &Change) -> Value {
     })
 }
 
-/// How to have at once what can be had at once, where a draft waits as a whole.
+/// Advice on splitting a time-locked draft, so that its restrictive changes can take effect immediately.
 struct Split<'a> {
-    /// What a bundle of its own does at once; nothing where all or none of it could be.
+    /// The restrictive changes to propose in a separate bundle. Empty if all changes are restrictive, or none is.
     first: Vec<&'a Change>,
-    /// Clients that keep a power that protects until the wait is over.
+    /// The clients that keep the right to freeze or veto until the time lock elapses.
     armed: BTreeSet<&'a ClientId>,
 }
 
@@ -98,7 +98,8 @@ impl<'a> Split<'a> {
     fn of(changes: &'a [Change]) -> Self {
         let disarming = changes.iter().filter(|change| change.only_disarms());
         let waiting: BTreeSet<_> = disarming.flat_map(|change| &change.takes).map(|taken| &taken.client).collect();
-        // A rule that stops a client goes only with that client, which would otherwise get its rights back.
+        // A rule that blocks a client must be removed together with that client. Otherwise the client regains its
+        // rights.
         let alone = |change: &&Change| change.gone_with.as_ref().is_none_or(|client| !waiting.contains(client));
         let tighter = changes.iter().filter(|change| change.direction == Direction::Tighter);
         let first = if tighter.clone().count() < changes.len() { tighter.filter(alone).collect() } else { Vec::new() };
@@ -141,7 +142,7 @@ impl<'a> Split<'a> {
     }
 }
 
-/// Forbids a client all but protective actions. That tightens the policy for any client.
+/// Returns a rule that forbids a client everything except freeze and veto. This is a restrictive change for any client.
 fn stop(client: &ClientId) -> String {
     format!(
         "@id(\"stop-{client}\")\nforbid (principal == Client::\"{client}\", action, resource)\nunless {{ action in \

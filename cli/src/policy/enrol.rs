@@ -1,5 +1,5 @@
-//! `tally policy enrol`: puts cards and admins into a bundle's roster, and begins a cluster's first bundle. What the roster has
-//! stays as it is written, comments too.
+//! `tally policy enrol`: adds enrolment files and admins to a bundle's roster, or creates a cluster's first bundle. The
+//! existing roster text is preserved, including comments.
 
 use crate::card::{Card, Entry};
 use crate::output::{Shown, Usage, field};
@@ -118,7 +118,7 @@ impl Enrol {
         Ok(files.into_iter().map(|(name, text)| (name.into(), text.into())).collect())
     }
 
-    /// Adds a card to the roster's text; says what became of it.
+    /// Adds an enrolment file's entry to the roster text, and returns the outcome.
     fn add(&self, text: &mut String, card: &Card, is_first: bool) -> anyhow::Result<&'static str> {
         let roster = tally_policy::read_roster(text)?;
         anyhow::ensure!(
@@ -163,7 +163,7 @@ impl Enrol {
                 }
             },
         };
-        // A key that somebody else has is this card's fault, not the next one's.
+        // Validate now, so that a duplicate key is reported for this enrolment file and not the next.
         tally_policy::read_roster(text)?;
         Ok(outcome)
     }
@@ -188,7 +188,7 @@ impl Enrol {
 
 fn admin(text: &str) -> Result<(String, VerifyingKey), String> {
     let (name, given) = text.split_once('=').ok_or("write NAME=FILE.pub, or NAME= and the public key")?;
-    // Only by this ending: every other private Ed25519 key reads as a public one, and would be published.
+    // Require the `.pub` extension. Half of all Ed25519 private keys also parse as public keys, and would be published.
     let key = if keyfile::is_public(given.as_ref()) {
         input::text(given.as_ref()).map_err(|e| e.to_string())?
     } else {

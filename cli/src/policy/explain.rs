@@ -1,5 +1,5 @@
-//! `tally policy explain`: why each node decided about a request as it did, what persons said of it, how limits stood, and
-//! where it stands.
+//! `tally policy explain`: shows the reasons for each node's decision on a request, its approvals and rejections, the
+//! limit usage at the time, and its current state.
 
 use super::judgement::{When, charge, charge_json, fact_lines, to_json as judgement_json, why_lines};
 use super::read;
@@ -15,7 +15,7 @@ pub async fn run(profile: &ProfileArg, id: RequestId) -> anyhow::Result<Shown> {
     let client = profile.client()?;
     let mut told: Vec<(String, ExplainedInfo)> = Vec::new();
     let mut trouble = None;
-    // Each node decided by itself.
+    // Each node decided independently, so ask all of them.
     for one in (0..client.endpoints().count()).filter_map(|i| client.only(i)) {
         let name = one.endpoints().next().unwrap_or_default().to_owned();
         match one.once().explain(id).await {
@@ -50,15 +50,16 @@ fn shown(id: RequestId, told: &[(String, ExplainedInfo)], now: UnixMillis) -> Sh
     Shown::done(lines.join("\n"), document)
 }
 
-/// Which node's word says most: one that has the result, then one that knows of a rejection or a cancellation, then one that leads.
+/// Ranks outcomes, most informative first: a result, then a rejection or cancellation, then the states that a leader
+/// reports.
 fn rank(outcome: &OutcomeInfo) -> usize {
     let order = ["completed", "rejected", "cancelled", "expired", "approved", "awaiting-approval", "refused", "denied"];
     order.iter().position(|state| *state == outcome.state).unwrap_or(order.len())
 }
 
-/// Where a request stands, in words.
+/// Describes the state of a request.
 fn outcome_words(o: &OutcomeInfo, now: UnixMillis) -> String {
-    // A state that is a reason is said once.
+    // Omit the reason if it only repeats the state.
     let reason = o.reason.as_deref().filter(|reason| !reason.eq_ignore_ascii_case(&o.state));
     let reason = reason.map(|reason| format!(" {reason}")).unwrap_or_default();
     let limit = o.limit.as_deref().map(|limit| format!(", limit {limit} has no room")).unwrap_or_default();
@@ -106,7 +107,7 @@ fn decided_lines(d: &DecidedInfo, with_facts: bool) -> Vec<String> {
         None if with_facts => lines.push(field("facts", &d.summary)),
         None => {}
     }
-    // Where the log has no limits, the bundle of that time supplies them.
+    // If the log entry records no limits, take them from the bundle that was active then.
     let written = !d.limits.is_empty();
     let charges = if written { &d.limits } else { d.again.as_ref().map_or(&d.limits, |again| &again.charges) };
     lines.extend(charges.iter().map(|c| field("limit", charge(c, When::Then(d.time)))));
@@ -165,12 +166,12 @@ mod tests {
         assert_eq!(outcome_words(&outcome("expired", Some("EXPIRED")), now), "EXPIRED");
         let waits = outcome("awaiting-approval", Some("APPROVALS_REQUIRED"));
         assert_eq!(outcome_words(&waits, now), "AWAITING APPROVAL APPROVALS_REQUIRED");
-        // A node with the result knows more than one that still waits.
+        // A completed outcome outranks a pending one.
         let all = [waits, outcome("received", None), outcome("completed", None), full];
         assert_eq!(all.iter().min_by_key(|o| rank(o)).unwrap().state, "completed");
     }
 
-    /// Nodes that have not heard yet still lead it; a final state at one node is final for all.
+    /// Nodes that have not been notified yet still lead the request. A final state at one node is final for all.
     #[test]
     fn whoever_knows_of_a_rejection_or_a_cancellation_is_believed() {
         let told = |node: &str, state: &str, reason: Reason| {

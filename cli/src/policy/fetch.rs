@@ -1,4 +1,4 @@
-//! `tally policy fetch`: the active bundle and its files, for whoever writes the next one.
+//! `tally policy fetch`: downloads the active bundle and its files, as the basis for the next bundle.
 
 use super::{read, show};
 use crate::disk::{self, Mode};
@@ -37,7 +37,7 @@ impl Fetch {
             answers.iter().map(|(endpoint, answer)| field(endpoint, said(answer))).collect::<Vec<_>>().join("\n");
         let nodes: Vec<_> =
             answers.iter().map(|(endpoint, answer)| json!({ "endpoint": endpoint, "answer": said(answer) })).collect();
-        // Admins sign what they make of these files, so one node's word is not enough where more can be asked.
+        // Admins will edit and sign these files, so require a majority of endpoints instead of trusting one node.
         let good = || answers.iter().filter_map(|(_, answer)| answer.as_ref().ok());
         let agreed = good().find(|one| {
             2 * good().filter(|other| other.bundle.digest() == one.bundle.digest()).count() > answers.len()

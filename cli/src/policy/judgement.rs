@@ -1,4 +1,4 @@
-//! What a bundle says of a request, and what the request takes of limits, as they are printed.
+//! Formats a policy decision on a request, and the request's charges to velocity limits.
 
 use crate::output::field;
 use crate::words::{lasting, units};
@@ -7,16 +7,16 @@ use tally_client::{JudgementInfo, LimitChargeInfo, Stands};
 use tally_domain::{Reason, UnixMillis};
 use tally_policy::span_words;
 
-/// The moment that limits are shown of.
+/// The point in time that limit usage refers to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum When {
-    /// As they stand now.
+    /// The current usage.
     Now(UnixMillis),
-    /// As they stood.
+    /// The usage at an earlier time.
     Then(UnixMillis),
 }
 
-/// A judgement: verdict, bundle, and what led to it.
+/// Formats a decision: the verdict, the bundle and the reasons.
 pub fn lines(j: &JudgementInfo, when: When) -> Vec<String> {
     let reason = j.reason.as_deref().map(|r| format!(" {r}")).unwrap_or_default();
     let rules = if j.rules.is_empty() { String::new() } else { format!(" by rule {}", j.rules.join(", ")) };
@@ -24,7 +24,7 @@ pub fn lines(j: &JudgementInfo, when: When) -> Vec<String> {
         "needs-approval" => "NEED APPROVALS".to_owned(),
         verdict => verdict.to_uppercase(),
     };
-    // No rule was asked: give the same advice as a real request would get.
+    // No rule was evaluated, so show the same advice that a real request would get.
     let known = j.reason.as_deref().filter(|_| j.facts.is_empty()).and_then(Reason::parse);
     let sentence = known.map(|reason| format!(": {}", reason.sentence())).unwrap_or_default();
     let mut lines = vec![format!("WOULD {verdict}{reason}{rules}{sentence}")];
@@ -38,31 +38,31 @@ pub fn lines(j: &JudgementInfo, when: When) -> Vec<String> {
     lines
 }
 
-/// Limits are charged when it is signed, not while persons are asked.
+/// Limits are charged when the request is signed, not while it is pending approval.
 const WAITS_FOR_ROOM: &str = "persons can approve it now; it is signed once there is room, unless it expires before";
 
-/// Where a limit counts for others too, only who signs learns whether there is room.
+/// If a limit is shared with other tenants, only a real signing request reveals whether budget remains.
 const NOT_SHOWN: &str = "applies too, and is not looked at: what it counts is not your tenant's alone";
 
-/// What the node decoded.
+/// Formats the facts that the node decoded from the request.
 pub fn fact_lines(j: &JudgementInfo) -> Vec<String> {
     j.facts.lines().map(|line| field("facts", line.trim())).collect()
 }
 
-/// What led to it, without its limits.
+/// Formats the reasons for a decision, excluding limits.
 pub fn why_lines(j: &JudgementInfo) -> Vec<String> {
     let near = j.near_misses.iter().map(|(rule, condition)| field("near", format!("{rule}: {condition}")));
     let mut lines: Vec<_> = near.collect();
     lines.extend(j.missing.iter().map(|way| field("missing", way)));
     let asked: Vec<_> = j.approvers.iter().map(ToString::to_string).collect();
     lines.extend((!asked.is_empty()).then(|| field("asks", asked.join(", "))));
-    // Of what could not be read there are no facts, and what is wrong with it is called as when it is to be signed.
+    // Undecodable content has no facts. Its error is labeled `detail`, as it is for a real signing request.
     let name = if j.facts.is_empty() { "detail" } else { "error" };
     lines.extend(j.errors.iter().map(|e| field(name, e)));
     lines
 }
 
-/// What is taken of a line, and how the line stands for it.
+/// Describes a charge to a limit bucket, and the bucket's usage.
 pub fn charge(c: &LimitChargeInfo, when: When) -> String {
     let by: Vec<_> = c.by.iter().map(|(name, value)| format!("{name} {value}")).collect();
     let line = if by.is_empty() { c.limit.clone() } else { format!("{} for {}", c.limit, by.join(", ")) };
@@ -92,7 +92,7 @@ fn room(stands: &Stands, at: UnixMillis) -> String {
     }
 }
 
-/// The same for scripts. Numbers are in whole units.
+/// Formats a charge as JSON. Amounts are in whole units.
 pub fn charge_json(c: &LimitChargeInfo) -> Value {
     let of = |n| units(c.decimals, n);
     let by = c.by.iter().map(|(name, value)| (name.clone(), value.clone().into())).collect();
@@ -103,7 +103,7 @@ pub fn charge_json(c: &LimitChargeInfo) -> Value {
     })
 }
 
-/// A judgement for scripts.
+/// Formats a decision as JSON.
 pub fn to_json(j: &JudgementInfo) -> Value {
     let near: Vec<_> = j.near_misses.iter().map(|(rule, c)| json!({ "rule": rule, "condition": c })).collect();
     json!({

@@ -1,4 +1,4 @@
-//! `tally policy limits`: how much of each limit is taken, by what all nodes together remember.
+//! `tally policy limits`: the usage of each velocity limit, combined from the records of all nodes.
 
 use crate::output::{Shown, field};
 use crate::policy::read::now;
@@ -35,7 +35,7 @@ pub async fn run(client: &Client) -> anyhow::Result<Shown> {
     Ok(Shown::with_exit(exit, lines.join("\n"), document))
 }
 
-/// A limit that is for other tenants, or for several together, is shown to auditors alone.
+/// Explains an empty list. Only auditors see limits that belong to other tenants or span several tenants.
 fn none(bundle_has_limits: bool) -> &'static str {
     if bundle_has_limits {
         "this client is shown none of the bundle's limits: none is for its tenant alone"
@@ -44,7 +44,7 @@ fn none(bundle_has_limits: bool) -> &'static str {
     }
 }
 
-/// What is left of a limit for one value that it counts by, in whole units.
+/// Returns the remaining budget, in whole units, of the limit bucket for `value`.
 pub async fn left(client: &Client, id: &str, value: &str) -> anyhow::Result<String> {
     let asked = (0..client.endpoints().count()).filter_map(|index| client.only(index));
     let answers = join_all(asked.map(async |one| one.limits().await)).await;

@@ -11,7 +11,7 @@ use std::path::Path;
 use tally_client::{Client, ClientError, Code, Exit, NodeInfo, NotActive, Order, ProposalInfo, Proposed, Refused};
 use tally_domain::{NodeName, Reason, UnixMillis};
 
-/// The state of a bundle whose wait is over and that is not active yet.
+/// The state of a bundle that is no longer time-locked but not yet active.
 const READY: &str = "ready";
 
 /// `tally policy propose FILE`
@@ -27,8 +27,7 @@ pub async fn propose(profile: &ProfileArg, file: &Path) -> anyhow::Result<Shown>
     Ok(outcome(&proposed, &before, signed.header().validity.map(|validity| validity.not_after)))
 }
 
-/// What has become of a proposal; `before` has the bundles that were known before it. No node votes for it
-/// after `until`.
+/// Reports the outcome of a proposal. `before` lists the bundles known beforehand. No node votes for it after `until`.
 fn outcome(proposed: &Proposed, before: &[ProposalInfo], until: Option<UnixMillis>) -> Shown {
     let p = &proposed.proposal;
     let rivals = rivals(before, p);
@@ -52,7 +51,8 @@ fn outcome(proposed: &Proposed, before: &[ProposalInfo], until: Option<UnixMilli
     if p.state == "overtaken" {
         lines.push(field("what to do", "another bundle became active first; sign these changes again after that one"));
     }
-    // A vetoed or overtaken bundle never becomes active, even if proposed again. A loosening one is meant to wait.
+    // A vetoed or overtaken bundle never becomes active, even if proposed again. A time lock is expected for a
+    // permissive change, and counts as success.
     let exit = match p.state.as_str() {
         "active" | "waiting" => Exit::Done,
         READY => Exit::Unavailable,
@@ -79,7 +79,7 @@ fn outcome(proposed: &Proposed, before: &[ProposalInfo], until: Option<UnixMilli
     Shown::with_exit(exit, lines.join("\n"), document)
 }
 
-/// Bundles that could still become active and follow the same one as `p`: only one of them all ever does.
+/// Returns the pending bundles that have the same predecessor as `p`. At most one successor ever becomes active.
 fn rivals<'a>(known: &'a [ProposalInfo], p: &ProposalInfo) -> Vec<&'a ProposalInfo> {
     let is_open = |other: &ProposalInfo| matches!(other.state.as_str(), "waiting" | READY);
     known.iter().filter(|other| is_open(other) && other.name != p.name && other.previous == p.previous).collect()
@@ -100,7 +100,7 @@ fn overtaking(p: &ProposalInfo, rival: u64) -> Option<String> {
     }
 }
 
-/// What keeps a bundle that nothing waits for any more.
+/// Explains why a bundle that is no longer time-locked is not active.
 fn missing(not: &NotActive) -> String {
     match not.votes_needed {
         0 => not.reason.clone(),
@@ -135,7 +135,7 @@ pub async fn veto(profile: &ProfileArg, version: u64, note: &str) -> anyhow::Res
     Ok(Shown::done(lines.join("\n"), to_json(&vetoed.proposal)))
 }
 
-/// What a node answers to an activation of such a version.
+/// Builds the error that a node returns when asked to activate an unknown version.
 fn unknown(client: &Client, version: u64) -> ClientError {
     let metadata = std::iter::once(("version".to_owned(), version.to_string())).collect();
     let endpoint = client.endpoints().next().unwrap_or_default().to_owned();
@@ -182,7 +182,7 @@ pub async fn active(profile: &ProfileArg) -> anyhow::Result<Shown> {
     Ok(Shown::done(lines.join("\n"), json))
 }
 
-/// What each node that answers says of itself.
+/// Returns the status of each node that responds.
 async fn each(client: &Client) -> Vec<NodeInfo> {
     let mut nodes = Vec::new();
     for one in (0..client.endpoints().count()).filter_map(|i| client.only(i)) {
@@ -288,7 +288,7 @@ mod tests {
         let waiting = [of(2, 1, "waiting")];
         assert!(shown("active", &waiting).contains("overtakes        version 2, which waited"));
         assert!(shown("waiting", &waiting).contains("waits too        version 2: the first"));
-        // Proposed again, an active bundle overtakes none that follows it, nor what is vetoed.
+        // An active bundle that is proposed again overtakes neither its successors nor vetoed bundles.
         assert!(!shown("active", &[of(4, 3, "waiting"), of(2, 1, "vetoed")]).contains("which waited"));
     }
 }

@@ -1,4 +1,4 @@
-//! `tally policy nodes`: writes a change of nodes into a bundle's directory, and says what it takes.
+//! `tally policy nodes`: writes a membership change into a bundle's directory, and lists the steps that it requires.
 
 use super::diff;
 use crate::card::{Card, Entry};
@@ -112,7 +112,8 @@ impl Nodes {
     }
 }
 
-/// A machine that came by a change learns again on an empty store, from nodes that a rebuilt cluster may not have.
+/// Checks that every node of a rebuilt cluster will be able to vote. A machine that joined later repeats state sync on
+/// an empty store, and its sync sources may no longer exist.
 fn check_all_can_vote(roster: &Roster) -> Result<(), String> {
     let never_learns = |node: &&RosterNode| tellers(roster, &node.name).is_some_and(|quorum| quorum.spare().is_none());
     let stuck: Vec<_> = roster.nodes.iter().filter(never_learns).map(|node| node.name.as_str()).collect();
@@ -126,7 +127,7 @@ fn check_all_can_vote(roster: &Roster) -> Result<(), String> {
     ))
 }
 
-/// A card's entry in the next roster.
+/// Converts an enrolment file to an entry of the next roster.
 fn of_card(roster: &Roster, path: &Path) -> anyhow::Result<RosterNode> {
     let wrong = |why: String| Err(Usage(format!("{}: {why}", path.display())).into());
     let Card { cluster, entry: Entry::Node(new) } = Card::read(path)? else {
@@ -143,7 +144,7 @@ fn of_card(roster: &Roster, path: &Path) -> anyhow::Result<RosterNode> {
     Ok(node)
 }
 
-/// A bundle's files with another version and other nodes.
+/// Returns the bundle's files with a new version and node list.
 pub fn edited(
     mut files: Files,
     version: u64,
@@ -168,7 +169,7 @@ pub fn save(dir: &Path, files: &Files) -> anyhow::Result<()> {
     [HEADER, ROSTER].into_iter().try_for_each(|name| disk::replace(&dir.join(name), files.get(name).context(name)?))
 }
 
-/// Who must do what for a change of nodes, as lines and as JSON.
+/// Lists the votes and operator actions that a membership change needs, as text lines and as JSON.
 pub(super) fn plan(before: &Roster, after: &Roster, change: &Change) -> (Vec<String>, Value) {
     let listed = |names: &BTreeSet<NodeName>| names.iter().map(NodeName::as_str).collect::<Vec<_>>().join(", ");
     let quorum = staying(before, &change.gone);

@@ -1,6 +1,8 @@
-//! `tally policy check --prove`: proves properties for all possible requests, with Cedar's verified symbolic compiler and
-//! the solver cvc5. Membership of lists and groups is left open, so that what is proven holds for every list; limits are not
-//! looked at. Of people it is counted, without the solver, whether enough may approve.
+//! `tally policy check --prove`: proves properties for all possible requests, with Cedar's verified symbolic compiler
+//! and the solver cvc5.
+//!
+//! List and group membership is unconstrained, so the proofs hold for any list. Limits are not considered. A simple
+//! count, without the solver, checks that enough approvers are eligible.
 
 mod solver;
 
@@ -15,7 +17,8 @@ use std::str::FromStr as _;
 use tally_client::Exit;
 use tally_policy::{Bundle, Effect, Quorum, Rule};
 
-/// What no node's facts are. Forbidden on both sides of every comparison, so that examples are of this world.
+/// Facts that no node can produce. They are forbidden on both sides of every comparison, so that counterexamples are
+/// realistic.
 const IMPOSSIBLE: &str = r#"
 forbid (principal, action, resource)
 when { context.now.hour < 0 || context.now.hour > 23 || context.now.weekday < 1 || context.now.weekday > 7 };
@@ -44,7 +47,7 @@ pub async fn run(dir: &Path, against: Option<&Path>) -> anyhow::Result<Shown> {
     let mut findings = Vec::new();
     for rule in draft.rules_in_full() {
         if let Some(example) = prover.fails(&policy(rule)?).await? {
-            // Cedar alone would skip it; here it decides by failing.
+            // Plain Cedar would skip a failing rule. Here a failure denies the request, so the rule does decide.
             findings.push(Finding { what: "can fail", rule: rule.id.clone(), example: Some(example) });
         } else if never_decides(&mut prover, &draft, rule).await? {
             findings.push(Finding { what: "never decides", rule: rule.id.clone(), example: None });
@@ -73,8 +76,8 @@ struct Finding {
     example: Option<Example>,
 }
 
-/// Whether all else says the same without the rule: a permit whose every request another one permits that asks no more of
-/// anyone, or a forbid of what is not permitted or is forbidden anyway.
+/// Returns whether the rule is redundant. A permit is redundant if other permits cover all its requests without needing
+/// more approvals. A forbid is redundant if its requests are denied anyway.
 async fn never_decides(prover: &mut Prover, bundle: &Bundle, rule: &Rule) -> anyhow::Result<bool> {
     let example = match rule.effect {
         Effect::Permit => {
@@ -89,12 +92,12 @@ async fn never_decides(prover: &mut Prover, bundle: &Bundle, rule: &Rule) -> any
     Ok(example.is_none())
 }
 
-/// One permit beside all forbids.
+/// Returns one permit together with all forbids.
 fn alone(bundle: &Bundle, permit: &Rule) -> anyhow::Result<PolicySet> {
     set(bundle.rules_in_full().iter().filter(|rule| rule.effect == Effect::Forbid || rule.id == permit.id))
 }
 
-/// All forbids, and the permits that ask no more approvals than `permit`, but one.
+/// Returns all forbids, and the permits that need no more approvals than `permit`, except `but`.
 fn as_easy(bundle: &Bundle, permit: &Rule, but: Option<&Rule>) -> anyhow::Result<PolicySet> {
     let is_easy = |rule: &&Rule| {
         let permits = but.is_none_or(|but| but.id != rule.id) && asks_no_more(&rule.approvals, &permit.approvals);

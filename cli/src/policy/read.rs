@@ -25,7 +25,7 @@ pub fn any(path: &Path) -> anyhow::Result<Read> {
     of_bytes(&bytes, &path.display().to_string())
 }
 
-/// A signed bundle from its bytes, of which `name` says where they are from.
+/// Parses a signed bundle. `name` identifies its origin in error messages.
 pub fn of_bytes(bytes: &[u8], name: &str) -> anyhow::Result<Read> {
     let named = |e| anyhow::anyhow!("{name}: {e}");
     let signed = SignedBundle::from_bytes(bytes).map_err(named)?;

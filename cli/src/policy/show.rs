@@ -15,7 +15,7 @@ pub fn run(path: &Path, previous: Option<&Path>) -> anyhow::Result<Shown> {
     lines.extend(header_lines(header));
     let mut signatures = Value::Null;
     if let Some(signed) = &read.signed {
-        // Only the first bundle is signed by admins of its own.
+        // Only the first bundle is signed by its own admins. Later ones are signed by their predecessor's admins.
         let admins = match (&previous, header.previous) {
             (Some(previous), _) => Some(previous.bundle.admins()),
             (None, None) => Some(read.bundle.admins()),
@@ -40,7 +40,7 @@ pub fn run(path: &Path, previous: Option<&Path>) -> anyhow::Result<Shown> {
     Ok(Shown::done(lines.join("\n"), json))
 }
 
-/// Who has signed, as far as that can be told without the bundle before.
+/// Lists the admins who have signed. Without `admins`, reports that the signatures were not checked.
 fn signed_by(signed: &SignedBundle, admins: Option<&Admins>) -> anyhow::Result<(String, Value)> {
     let Some(admins) = admins else {
         let why = "not checked: --previous FILE names the bundle whose admins sign this one".to_owned();
@@ -52,7 +52,7 @@ fn signed_by(signed: &SignedBundle, admins: Option<&Admins>) -> anyhow::Result<(
     Ok((format!("{shown}; {} of {needed} needed", names.len()), json!({ "admins": names, "needed": needed })))
 }
 
-/// What a bundle says of itself, line by line.
+/// Formats a bundle's header as text lines.
 pub fn header_lines(header: &Header) -> Vec<String> {
     let mut lines = vec![field("cluster", &header.cluster)];
     if let Some(previous) = header.previous {
@@ -69,7 +69,7 @@ pub fn header_lines(header: &Header) -> Vec<String> {
     lines
 }
 
-/// The same as JSON.
+/// Formats a bundle's header as JSON.
 pub fn header_json(header: &Header, digest: &str) -> Value {
     json!({
         "digest": digest, "cluster": header.cluster, "version": header.version,

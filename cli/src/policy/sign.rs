@@ -15,7 +15,7 @@ use tally_policy::{Admins, Bundle, Files, SignedBundle, VALIDITY_MAX_MS, Validit
 
 const DAY_MS: u64 = 24 * 3_600_000;
 
-/// An admin's clock may be so far ahead of the nodes', which take no bundle before its time.
+/// How far an admin's clock may be ahead of the nodes'. Nodes reject a bundle before its validity begins.
 const AHEAD_MS: u64 = 5 * 60_000;
 
 /// `tally policy sign`
@@ -71,7 +71,8 @@ impl Sign {
         shown(&signed, admins, changes)
     }
 
-    /// What others have signed already, if it is of these files, or else a new envelope.
+    /// Returns the bundle that other admins have signed, which must match these files. Packs a new one if there is
+    /// none.
     fn packed(&self, files: &Files, previous: Option<&Bundle>) -> anyhow::Result<SignedBundle> {
         let existing = self.out.as_deref().filter(|out| out.exists());
         let Some(out) = existing else {
@@ -90,7 +91,8 @@ impl Sign {
     }
 }
 
-/// Refuses to sign passkeys into a cluster with nodes that cannot read them. Gives a warning if not all nodes say.
+/// Refuses to sign a bundle with passkeys if some nodes cannot read it. Returns a warning if a node's edition is
+/// unknown.
 async fn check_nodes(profile: &ProfileArg, bundle: &Bundle) -> anyhow::Result<Option<String>> {
     let mut said = Vec::new();
     if let Ok(client) = profile.client() {
@@ -105,7 +107,7 @@ async fn check_nodes(profile: &ProfileArg, bundle: &Bundle) -> anyhow::Result<Op
             .flat_map(|status| &status.peers)
             .filter(|peer| peer.node == *name)
             .find_map(|peer| peer.edition);
-        // A node of the first release shows itself by saying nothing of its peers' editions.
+        // A node of the first release is recognized by not reporting its peers' editions.
         let own = || said.iter().find(|status| status.node == *name)?.peers.iter().find(|peer| peer.reachable);
         told.or_else(|| own().map(|peer| peer.edition.map_or(Edition::One, |_| Edition::NEWEST).number()))
     };
@@ -126,7 +128,7 @@ async fn check_nodes(profile: &ProfileArg, bundle: &Bundle) -> anyhow::Result<Op
     }))
 }
 
-/// Signs, if the key is of an admin and the signatures that are there are good.
+/// Adds a signature. The key must belong to an admin, and the existing signatures must be valid.
 fn add(signed: &mut SignedBundle, key: &SigningKey, admins: &Admins, path: &Path) -> anyhow::Result<()> {
     signed.signers(admins)?;
     signed.sign(key);
@@ -138,7 +140,7 @@ fn add(signed: &mut SignedBundle, key: &SigningKey, admins: &Admins, path: &Path
     Ok(())
 }
 
-/// Whole or not at all: a reader never sees half of it.
+/// Writes the file atomically, so that a reader never sees a partial file.
 fn write(out: &Path, bytes: &[u8]) -> anyhow::Result<()> {
     let dir = out.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let mut file =

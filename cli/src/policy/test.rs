@@ -7,7 +7,7 @@ use std::path::Path;
 use tally_client::Exit;
 use tally_policy::{Case, CaseReport, Threshold, unnoticed};
 
-/// What to do where nothing is tried.
+/// The advice shown when a bundle has no test cases.
 const NO_CASES: &str = "\
 there are no cases, so that nothing was tried. Write some into tests/NAME.case.toml, such as
 
@@ -26,7 +26,7 @@ pub fn run(dir: &Path) -> anyhow::Result<Shown> {
     let cases = Case::load_all(&bundle, &files).map_err(named)?;
     let reports: Vec<_> = cases.iter().map(|case| case.run(&bundle)).collect();
     let failed = reports.iter().filter(|report| report.wrong.is_some()).count();
-    // A case that fails notices everything, and no case notices nothing.
+    // Varying thresholds needs passing cases. A failing case would flag every change, and an empty suite none.
     let missed = if failed == 0 && !cases.is_empty() { unnoticed(&files, &cases).map_err(named)? } else { Vec::new() };
     let mut lines: Vec<_> = reports.iter().map(line).collect();
     lines.extend(missed.iter().map(|t| field("not noticed", words(t))));

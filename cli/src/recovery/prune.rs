@@ -1,5 +1,5 @@
-//! `tally recovery prune`: the node says which files may go, and whoever can write to its medium destroys them. So no
-//! call over the network destroys a backup.
+//! `tally recovery prune`: the node lists its obsolete backups, and a user with write access to the backup directory
+//! destroys them. As a result, no network call can destroy a backup.
 
 mod homes;
 
@@ -29,7 +29,7 @@ pub struct Prune {
 }
 
 impl Prune {
-    /// Runs it. Every file is checked before the first is destroyed.
+    /// Runs the command. Every file is checked before the first is destroyed.
     pub async fn run(&self, client: &Client) -> anyhow::Result<Shown> {
         let node = &self.node;
         let mut told = status::ask(client).await.into_iter().filter_map(|(_, answer)| answer.ok());
@@ -55,7 +55,8 @@ impl Prune {
                     kept.push(json!({ "file": path, "why": why }));
                     continue;
                 }
-                // The name is a hash of what the file is about, so it also fits a copy from before a rewrite.
+                // The name is a hash of the file's subject, so it also matches a copy made before the file was
+                // rewritten.
                 let backup = medium.read(&old.file)?;
                 let is_it = backup.label.node == *node && backup.file_name() == old.file;
                 ensure!(is_it, "{path} is not the backup that {node} means; nothing was destroyed");
@@ -87,7 +88,8 @@ impl Prune {
     }
 }
 
-/// Whether this folder has the key's present epoch, or the key is destroyed. The node has judged by its own medium only.
+/// Returns whether this directory has the key's current epoch, or the key is destroyed. The node has checked only its
+/// own backup directory, not the copies.
 async fn is_replaced(
     client: &Client,
     told: &BackupsInfo,

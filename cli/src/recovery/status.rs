@@ -1,4 +1,4 @@
-//! `tally recovery status`: one block a node.
+//! `tally recovery status`: prints one block for each node.
 
 use crate::output::{Shown, field};
 use futures_util::future::join_all;
@@ -7,7 +7,7 @@ use tally_client::{BackupItem, BackupsInfo, Client, ClientError, Exit, OldBackup
 use tally_domain::UnixMillis;
 use tally_domain::time::span_words;
 
-/// Each endpoint with its answer.
+/// Requests the backup status from every endpoint.
 pub async fn ask(client: &Client) -> Vec<(String, Result<BackupsInfo, ClientError>)> {
     let asked = client.endpoints().enumerate().filter_map(|(i, endpoint)| Some((endpoint, client.only(i)?)));
     join_all(asked.map(async |(endpoint, one)| (endpoint.to_owned(), one.once().backups().await))).await

@@ -9,7 +9,7 @@ use tally_client::{Client, ClientError, Code, Indexed, RequestDetails, RequestFi
 use tally_domain::UnixMillis;
 use tally_domain::time::parse_span;
 
-/// Most requests of one page; the nodes' own limit.
+/// The maximum page size, which the nodes also enforce.
 const PAGE_MAX: u32 = 200;
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
@@ -59,7 +59,7 @@ pub fn since(text: &str) -> Result<UnixMillis, Usage> {
     ago.or_else(|| day(text)).or_else(|| UnixMillis::parse_utc(text)).ok_or_else(wrong)
 }
 
-/// Reads the first moment after a period.
+/// Parses the exclusive end of a period.
 pub fn until(text: &str) -> Result<UnixMillis, Usage> {
     day(text).map_or_else(|| since(text), |day| Ok(day.plus(DAY_MS)))
 }
@@ -68,7 +68,7 @@ fn day(text: &str) -> Option<UnixMillis> {
     UnixMillis::parse_utc(&format!("{text}T00:00:00Z"))
 }
 
-/// Asks until the node's index has all of its log.
+/// Repeats a query until the node has indexed its whole audit log.
 pub async fn indexed<T>(
     out: Out,
     ask: impl AsyncFn() -> Result<Indexed<T>, ClientError>,
@@ -108,7 +108,7 @@ impl List {
         while requests.len() < limit {
             let (found, next) = self.page(client, out, page.as_deref()).await?;
             requests.extend(found);
-            // A page token that leads nowhere must not keep us here.
+            // Stop if the page token does not advance, to avoid looping forever.
             if next.is_none() || next == page {
                 break;
             }
@@ -141,7 +141,7 @@ impl List {
                 }
                 Ok((answer.found, answer.next))
             }
-            // A node of the first release.
+            // Nodes of the first release do not implement search.
             Err(ClientError::Status { code: Code::Unimplemented, .. }) => {
                 let answer = client.requests(size, page).await?;
                 Ok((answer.requests.into_iter().map(|request| (request, None)).collect(), answer.next))

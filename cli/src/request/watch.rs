@@ -1,4 +1,4 @@
-//! `tally request watch`: which node is watched, and going on after it has been away.
+//! `tally request watch`: selects the node to watch, and resumes after it has been unreachable.
 
 use super::{line, to_json};
 use crate::output::{Out, Shown, Usage};
@@ -8,10 +8,10 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 use tally_client::{Client, ClientError, Exit, Watched};
 
-/// Pause before a node that is away is asked again.
+/// The delay before retrying an unreachable node.
 pub const AGAIN: Duration = Duration::from_secs(1);
 
-/// Goes on after the node has been away: its cursors hold.
+/// Watches a node. Cursors stay valid across outages, so the watch resumes when the node returns.
 pub async fn run(client: &Client, out: Out, mut from: String, count: Option<u64>) -> anyhow::Result<Shown> {
     let mut away = Away::new(out, true);
     let one = found(client, &from, &mut away).await?;
@@ -41,7 +41,7 @@ pub async fn run(client: &Client, out: Out, mut from: String, count: Option<u64>
     }
 }
 
-/// Says once for each time that a node is away that it is waited for.
+/// Prints one note per outage, saying that the command is waiting for the node.
 pub struct Away {
     out: Out,
     /// Whether to wait for a node at all.
@@ -65,20 +65,20 @@ impl Away {
     }
 }
 
-/// Who an endpoint says that it is.
+/// An endpoint and the node name that it reports.
 type Answer = (String, Result<String, ClientError>);
 
-/// Which endpoint a cursor is of, or what to do while none is.
+/// The result of matching a cursor to an endpoint.
 #[derive(Debug, PartialEq, Eq)]
 enum Which {
     At(usize),
-    /// It may be one of those that do not answer.
+    /// The cursor's node may be one of the endpoints that did not respond.
     Wait(String),
-    /// All have answered, and it is none of them.
+    /// The cursor is malformed, or all endpoints responded and none is its node.
     None(String),
 }
 
-/// A client of the node that the cursor names; without a cursor of the first that answers.
+/// Returns a client for the node that the cursor names or, without a cursor, for the first node that responds.
 pub async fn found(client: &Client, cursor: &str, away: &mut Away) -> anyhow::Result<Client> {
     loop {
         let endpoints: Vec<_> = client.endpoints().map(str::to_owned).collect();

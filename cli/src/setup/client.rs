@@ -53,7 +53,7 @@ pub struct Init {
 }
 
 impl Client {
-    /// Runs it.
+    /// Runs the command.
     pub fn run(self) -> anyhow::Result<Shown> {
         match self {
             Self::Init(init) => init.run(),

@@ -89,7 +89,7 @@ pub struct Init {
 }
 
 impl Setup {
-    /// Runs it.
+    /// Runs the command.
     pub fn run(self) -> anyhow::Result<Shown> {
         match self {
             Self::Init(init) => init.run(),
@@ -104,7 +104,7 @@ impl Init {
         let (dir, text) = (&self.machine.dir, self.config()?);
         super::prepare(dir, &[TLS_KEY, "node.csr"])?;
         disk::create(&dir.join(CONFIG), text, Mode::Public)?;
-        // The token is the likeliest to fail. Leave nothing in the way of the corrected command.
+        // The HSM step is the most likely to fail. Remove the configuration then, so that the command can be run again.
         let identity = self.machine.identity().inspect_err(|_| drop(std::fs::remove_file(dir.join(CONFIG))))?;
         pem::create_key(&dir.join(TLS_KEY))?;
         self.machine.card(identity)?;
@@ -128,7 +128,7 @@ impl Init {
         }
         let mut env = toml::Table::new();
         for (name, value) in &self.env {
-            // A path was typed from here, and the node would read it from its own directory.
+            // The path is relative to the current directory, but the node would resolve it against its own.
             let is_path = Path::new(value).exists();
             env.insert(name.clone(), if is_path { absolute(Path::new(value))? } else { value.as_str().into() });
         }
@@ -156,7 +156,7 @@ impl Machine {
     }
 }
 
-/// Has the node program make its identity key on the token, unless that has one.
+/// Runs `tallyd` to create the identity key in the HSM, unless it already exists.
 pub fn identity(tallyd: &Path, config: &Path) -> anyhow::Result<VerifyingKey> {
     #[derive(serde::Deserialize)]
     struct Answer {

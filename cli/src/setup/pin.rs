@@ -1,4 +1,4 @@
-//! `tally node pin`: the bundle that a node begins with, and from which it trusts all later ones (S-2.4).
+//! `tally node pin`: sets a node's initial bundle, which is the trust anchor for all later ones (S-2.4).
 
 use crate::card::{Card, Entry};
 use crate::cert::holder::{CARD, CONFIG, NodeToml, settings};
@@ -54,7 +54,7 @@ impl Pin {
             }
         }
         let (name, version, run) = (&config.name, bundle.version(), format!("tallyd --config {}", quoted(&file)));
-        // The package's node must not run as root, who sets it up.
+        // With the package, root sets up the node, but the node must not run as root.
         let start = match file.starts_with("/etc/tigertally") {
             true => {
                 "chown -R tally: /var/lib/tigertally && tallyd-admin --check-config && systemctl enable --now tallyd"

@@ -6,7 +6,7 @@ use std::path::Path;
 use tally_domain::signatures::{RawDigest, SIGNATURES_MAX};
 use tally_domain::{DerivationPath, Digest, text};
 
-/// Reads a digest in hex, with the Merkle root of its output's scripts behind it if there is one.
+/// Parses a hex digest, optionally followed by the Merkle root of its output's scripts.
 pub(super) fn one(text: &str) -> Result<RawDigest, String> {
     let wrong = || "a digest is 64 hex digits; with a Merkle root after it 128".to_owned();
     let digits = text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")).unwrap_or(text);
@@ -22,8 +22,8 @@ pub(super) fn read(path: &Path) -> anyhow::Result<Vec<RawDigest>> {
     Ok(list(&input::read(path)?).map_err(|why| Usage(format!("{}: {why}", path.display())))?)
 }
 
-/// Only empty lines, comments and the columns' names are skipped. Any other line may be a mistyped digest, and without
-/// it every later signature would be taken for its neighbour's.
+/// Skips only empty lines, comments and column headers. Any other line could be a mistyped digest, and skipping it
+/// would misalign all later signatures.
 fn list(file: &[u8]) -> Result<Vec<RawDigest>, String> {
     let text = text::read(file).map_err(|e| e.to_string())?.to_lowercase().replace("\r\n", "\n");
     let mut digests = Vec::new();

@@ -1,5 +1,5 @@
-//! PSBTs and transactions of Solana as wallets and people save them: binary, Base64, hex or Base58, alone, in lines, or in
-//! the JSON of a wallet's answer.
+//! Reads PSBTs and Solana transactions in binary, Base64, hex or Base58. The text may be on one line, wrapped, or
+//! inside a wallet's JSON response.
 
 use crate::input;
 use crate::output::Usage;
@@ -11,15 +11,16 @@ use tally_chains::bitcoin::PSBT_MAX_BYTES;
 use tally_chains::solana;
 use tally_domain::text;
 
-/// Largest file: the largest PSBT as hex in UTF-16, in lines.
+/// The maximum file size. It fits the largest PSBT as line-wrapped hex in UTF-16.
 const FILE_MAX_BYTES: u64 = 5 * PSBT_MAX_BYTES as u64;
 
-/// Most of a file that may hold a transaction of Solana, of 1,232 bytes: reading Base58 takes the square of its length.
+/// The maximum size of a file with a Solana transaction (at most 1,232 bytes). It is small because Base58 decoding
+/// takes quadratic time.
 const SOLANA_FILE_MAX_BYTES: u64 = 16 * 1024;
 
 const MAGIC: &[u8] = b"psbt\xff";
 
-/// The members under which wallets and RPC servers answer with a transaction.
+/// The JSON members in which wallets and RPC servers return a transaction.
 const MEMBERS: [&str; 6] = ["psbt", "transaction", "serializedTransaction", "base64", "message", "result"];
 
 /// Chat programs and links drop the padding.
@@ -38,7 +39,7 @@ pub enum Encoding {
 }
 
 impl Encoding {
-    /// The file for these bytes.
+    /// Encodes bytes as file content.
     pub fn write(self, bytes: &[u8]) -> Vec<u8> {
         let text = match self {
             Self::Binary => return bytes.to_vec(),
@@ -85,7 +86,7 @@ fn psbt_in(file: Vec<u8>) -> Result<(Vec<u8>, Encoding), String> {
     Ok((bytes, encoding))
 }
 
-/// What stands before the PSBT is a title; all that follows belongs to it.
+/// Text before the PSBT is treated as a title. Everything after its start must be part of it.
 fn psbt_in_text(words: &[String]) -> Result<(Vec<u8>, Encoding), String> {
     let begins = |word: &String| {
         let start = word.chars().take(12).collect::<String>().to_ascii_lowercase();
@@ -111,7 +112,7 @@ fn psbt_in_text(words: &[String]) -> Result<(Vec<u8>, Encoding), String> {
     Ok((bytes.ok_or(format!("the PSBT's {encoding:?} is cut off, or other text is within or behind it"))?, encoding))
 }
 
-/// Its bytes have no mark, so that the one reading counts that gives a transaction.
+/// A Solana transaction has no magic bytes, so this uses whichever decoding yields a well-formed transaction.
 fn solana_in(file: Vec<u8>) -> Result<(Vec<u8>, Encoding), String> {
     if solana::is_framed(&file) {
         return Ok((file, Encoding::Binary));
@@ -137,7 +138,7 @@ fn solana_in(file: Vec<u8>) -> Result<(Vec<u8>, Encoding), String> {
     read.ok_or_else(|| none.into())
 }
 
-/// The words of a text file, without quotes; of JSON the one text under a known member.
+/// Splits a text file into words, dropping quotes. For JSON, returns the string in a known member.
 fn words(file: &[u8]) -> Result<Vec<String>, String> {
     let text = text::read(file).map_err(|e| e.to_string())?;
     let looks_like_json = text.lines().any(|line| line.trim_start().starts_with('{'));

@@ -8,7 +8,7 @@ use tally_chains::iso20022::{FILE_MAX_BYTES, TRANSFERS_MAX};
 /// The end of a transfer's start tag and end tag, whatever its prefix.
 const TRANSFER: &str = "CdtTrfTxInf>";
 
-/// The file's bytes. No more is read than a request takes.
+/// Reads the file, stopping once it exceeds the size limit of a request.
 pub(super) fn read(path: &Path) -> anyhow::Result<Vec<u8>> {
     let file = input::read_start(path, FILE_MAX_BYTES as u64 + 1)?;
     if file.len() <= FILE_MAX_BYTES {
@@ -22,9 +22,9 @@ pub(super) fn read(path: &Path) -> anyhow::Result<Vec<u8>> {
     .into())
 }
 
-/// The whole transfers in the beginning of a file, less one that makes room for the end tags of the document.
+/// Counts the complete transfers at the start of a file, minus one to leave space for the document's end tags.
 fn transfers_that_fit(mut start: Vec<u8>) -> usize {
-    // Without its zeros, a tag in UTF-16 is one in ASCII.
+    // Removing the zero bytes turns a UTF-16 tag into ASCII.
     start.retain(|byte| *byte != 0);
     (String::from_utf8_lossy(&start).matches(TRANSFER).count() / 2).saturating_sub(1).min(TRANSFERS_MAX)
 }

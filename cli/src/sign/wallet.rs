@@ -1,4 +1,4 @@
-//! Orders for Bitcoin and Solana, and what is shown of their results.
+//! Builds Bitcoin and Solana signing requests, and formats their results.
 
 use super::encoded::{self, Encoding};
 use crate::input;
@@ -15,7 +15,7 @@ use tally_domain::solana::SolanaTransaction;
 use tally_domain::{DerivationPath, Intent, KeyName, Network, RequestId, WalletKind};
 use tally_policy::Bundle;
 
-/// After this time no blockhash is good any more: 150 blocks take 60 to 90 seconds.
+/// The age at which a blockhash has certainly expired. Its 150 blocks take 60 to 90 seconds.
 const BLOCKHASH_LIFE: Duration = Duration::from_secs(120);
 
 /// What a request for Bitcoin or Solana may add to its file.
@@ -54,12 +54,12 @@ fn solana_address(text: &str) -> Result<String, String> {
     solana::parse_address(text).map(|_| text.to_owned()).map_err(|e| e.to_string())
 }
 
-/// An order, and what was learned of its file.
+/// The request parameters, and details about the input file.
 pub struct Read {
     pub order: Order,
-    /// How the file was written; the answer is written alike.
+    /// The encoding of the input file, which is also used for the output.
     pub encoding: Encoding,
-    /// What the user should know.
+    /// Notes to show to the user.
     pub notes: Vec<String>,
 }
 
@@ -70,12 +70,12 @@ impl From<Order> for Read {
 }
 
 impl Hints {
-    /// Takes the key's network from this bundle, where the nodes would tell that of the active one.
+    /// Takes the key's network from a draft bundle. The nodes would report the network in the active bundle.
     pub fn under(self, draft: &Bundle, key: &KeyName) -> Self {
         Self { of_draft: Some(draft.network_of(key).and_then(Network::of_chain)), ..self }
     }
 
-    /// Refuses a network beside content of neither chain.
+    /// Rejects `--network` for content that is neither Bitcoin nor Solana.
     pub(super) fn check_unused(&self) -> Result<(), Usage> {
         self.network.map_or(Ok(()), |_| Err(Usage("--network is for Bitcoin and Solana alone; leave it out".into())))
     }
@@ -115,7 +115,7 @@ impl Hints {
         Ok(Read { order, encoding, notes })
     }
 
-    /// The PSBT, with the mark of a replacement if it is one.
+    /// Returns the PSBT, marked as a replacement if `--replaces` was given.
     async fn marked(&self, client: &Client, psbt: Vec<u8>) -> anyhow::Result<Vec<u8>> {
         let Some(id) = self.replaces else { return Ok(psbt) };
         match client.find_request(id).await?.state {
@@ -127,7 +127,7 @@ impl Hints {
     }
 }
 
-/// No node knows the chain, but a blockhash is older than the file that has it.
+/// Warns about blockhash expiry. Nodes cannot see the chain, but a blockhash is at least as old as its file.
 fn blockhash_note(file: &Path) -> String {
     match file.metadata().and_then(|file| file.modified()).ok().and_then(|written| written.elapsed().ok()) {
         Some(age) if age > BLOCKHASH_LIFE => {
@@ -137,7 +137,7 @@ fn blockhash_note(file: &Path) -> String {
     }
 }
 
-/// What a result has for other programs, by the names that they have for it.
+/// Returns the parts of a result that other programs consume, under the names that they use.
 fn parts(kind: WalletKind, signed: &Signed) -> Vec<(&'static str, String)> {
     let payload = BASE64_STANDARD.encode(&signed.signed_payload);
     let mut parts = match kind {
@@ -157,7 +157,7 @@ fn parts(kind: WalletKind, signed: &Signed) -> Vec<(&'static str, String)> {
     parts
 }
 
-/// The result for people. A payload that `is_saved` is left out.
+/// Formats the result as text. The payload is omitted if `is_saved` is set.
 pub fn lines(kind: WalletKind, signed: &Signed, is_saved: bool) -> Vec<String> {
     let count = signed.signatures.len().max(1);
     let state = if signed.transaction_id.is_some() { "ready to send" } else { "others have yet to sign" };
@@ -169,14 +169,14 @@ pub fn lines(kind: WalletKind, signed: &Signed, is_saved: bool) -> Vec<String> {
     lines
 }
 
-/// The members that it adds for scripts.
+/// Returns the additional members for JSON output.
 pub fn members(kind: WalletKind, signed: &Signed) -> impl Iterator<Item = (String, Value)> {
     let complete = (!kind.is_message()).then(|| ("complete", json!(signed.transaction_id.is_some())));
     let parts = parts(kind, signed).into_iter().map(|(name, value)| (name, Value::from(value)));
     parts.chain(complete).chain([("format", kind.as_str().into())]).map(|(name, value)| (name.to_owned(), value))
 }
 
-/// The address that a message proves.
+/// Returns the address whose control a signed message proves.
 pub(super) fn proven_address(kind: WalletKind, intent: &Intent, signed: &Signed) -> anyhow::Result<Option<String>> {
     let network = Network::of_chain(&intent.chain).context("the request names no network")?;
     let key = crate::foreign::made(signed).first().map(|made| made.bare_key()).unwrap_or_default();

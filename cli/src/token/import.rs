@@ -1,7 +1,9 @@
-//! `tally token import`: a file of card numbers, read twice. The first time nothing is sent: it is found out what the columns are
-//! ([`mod@survey`]). The second time line by line; what was answered is in the output file, whose last line tells where to go on, and
-//! the node notes how far it is, too. Of each message the lines that were refused are written first, so that whatever is missing
-//! after a crash comes after the output's last line, and is asked again.
+//! `tally token import`: tokenizes a file of card numbers in two passes. The first pass ([`mod@survey`]) identifies the
+//! columns and sends nothing. The second sends the file line by line.
+//!
+//! Results go to the output file, whose last line shows where to resume. The node also records its progress. For each
+//! message, rejected lines are written first. Anything missing after a crash therefore comes after the output's last
+//! line, and is sent again.
 
 mod answers;
 mod cells;
@@ -37,7 +39,7 @@ use tally_domain::{KeyName, Reason, RequestId, SecretBytes};
 use tally_tokenization::Call;
 use tally_tokenization::call::{Import as Source, ROWS_MAX};
 
-/// Messages on their way: one at the token, one at the disk, one on the wire.
+/// The maximum number of messages in flight: one at the HSM, one at the disk and one on the network.
 const AHEAD_MAX: usize = 3;
 
 /// `tally token import`
@@ -75,7 +77,7 @@ pub struct Import {
     dry_run: bool,
 }
 
-/// How it went.
+/// The result counters of an import.
 #[derive(Default)]
 struct Tally {
     tokens: u64,
@@ -84,7 +86,7 @@ struct Tally {
 }
 
 impl Import {
-    /// Runs it.
+    /// Runs the command.
     pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<Shown> {
         let shown = self.file.display().to_string();
         let file = File::open(&self.file).map_err(|e| Usage(format!("cannot read {shown}: {e}")))?;
@@ -124,7 +126,7 @@ impl Import {
         let heading = format!("import,{id}\n");
         let (mut out, from, _) = resumed(out_path, &heading, None)?;
         let (mut rejects, _, rejected_before) = resumed(rejects_path, &heading, Some(from))?;
-        // No more than are left: rules and limits are asked about as many.
+        // Declare no more rows than remain, because rules and limits are evaluated for this count.
         let left = survey.rows().min(survey.lines.saturating_sub(from));
         let rows_max = u32::try_from(left).unwrap_or(u32::MAX).max(1);
         if rows_max > ROWS_MAX {
@@ -163,7 +165,7 @@ impl Import {
 }
 
 impl Survey {
-    /// The columns of a table for scripts: place, from 1, name and meaning of each.
+    /// Formats the columns as JSON, each with its position (from 1), name and role.
     fn columns(&self) -> Value {
         let columns = self.reading.layout.iter().flat_map(|layout| layout.columns.iter().zip(1_u32..));
         let one = |(column, place): (&layout::Column, u32)| {
@@ -177,7 +179,7 @@ impl Survey {
         columns.map(one).collect()
     }
 
-    /// What was read as what, for people.
+    /// Describes how each column is interpreted, as text.
     fn column_lines(&self) -> Vec<String> {
         let Some(layout) = &self.reading.layout else { return Vec::new() };
         let of = |name: &str, role: Role| {
@@ -196,7 +198,7 @@ impl Survey {
             .collect()
     }
 
-    /// What a dry run shows.
+    /// Builds the output of a dry run.
     fn shown(&self, file: &str, asked: Option<&Asked>) -> Shown {
         let Found { first, wrong, named, .. } = &self.found;
         let mut text =
@@ -230,14 +232,14 @@ fn check_files(paths: [&Path; 3]) -> Result<(), Usage> {
     Ok(())
 }
 
-/// Lines of a message that is not answered yet.
+/// The line numbers of a message that has no response yet.
 #[derive(Default)]
 struct Message {
     sent: Vec<u64>,
     bad: Vec<(u64, Bad)>,
 }
 
-/// A card as it is sent. An invalid number is sent too, so that the node says what is wrong.
+/// Converts a card to a request row. An invalid number is sent too, so that the node reports the error.
 fn sent(card: Card, line: u64) -> CardRow {
     let number = match card.number {
         Number::Card(pan) => SecretBytes::new(pan.expose().to_vec()),
@@ -247,7 +249,7 @@ fn sent(card: Card, line: u64) -> CardRow {
     CardRow { number, subject: card.subject, line }
 }
 
-/// Reads, sends, and writes down what is answered.
+/// Reads the file, sends its rows, and writes the results.
 async fn all(
     stream: &mut CardStream,
     (mut file, survey, from, read): (&File, &Survey, u64, &AtomicU64),
@@ -279,7 +281,7 @@ async fn all(
                     Read::Bad(why) => message.bad.push((number, why)),
                 }
             }
-            // Why it does not go out is what comes next.
+            // If sending fails, reading from the stream reports the cause.
             ended |= !rows.is_empty() && stream.send(rows).await.is_err();
             waiting.push_back(message);
             if ended {
@@ -295,7 +297,8 @@ async fn all(
         let is_not_kept =
             |row: &Row<GivenToken>| matches!(&row.outcome, Err(no) if no.reason == Reason::SubjectNotKept);
         if from == 0 && tally.tokens + tally.rejected == 0 && answered.iter().any(is_not_kept) {
-            // Nothing is in them yet, and the same import with the option is another one. Such a domain gives a card the same token again.
+            // Reset the files. They hold no results yet, and a rerun with `--ignore-column` has a different import ID.
+            // Such a domain returns the same token for a card that is sent again.
             out.set_len(0).and_then(|()| rejects.set_len(0))?;
             return Err(domain::keeps_no_subject(&survey.reading).into());
         }
@@ -308,12 +311,12 @@ async fn all(
     Ok(())
 }
 
-/// What is written of a refused line, behind its number.
+/// Formats the part of a rejects entry that follows the line number.
 fn refused(reason: Reason, why: &str) -> String {
     format!("{},{}", reason.as_str(), quoted(why))
 }
 
-/// What goes into the two files of a message.
+/// Splits a message's results into the text for the output file and for the rejects file.
 fn to_output_and_rejects(message: Message, answered: Vec<Row<GivenToken>>, tally: &mut Tally) -> (String, String) {
     let mut good = String::new();
     let mut bad: Vec<(u64, String)> =
@@ -333,7 +336,7 @@ fn to_output_and_rejects(message: Message, answered: Vec<Row<GivenToken>>, tally
     (good, bad.into_iter().map(|(line, why)| format!("{line},{why}\n")).collect())
 }
 
-/// The same file into the same domain, read in the same way, is the same import.
+/// Derives the import ID from the domain, the file's digest and the column options.
 fn import_id(domain: &KeyName, source: &tally_domain::Digest, said: &ColumnOptions) -> anyhow::Result<RequestId> {
     let mut hash = tally_domain::digest::TaggedHash::new("tally/v1/token-import")
         .field(domain.as_str().as_bytes())

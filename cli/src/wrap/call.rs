@@ -102,7 +102,7 @@ pub struct Rewrap {
 }
 
 impl Generate {
-    /// Runs it.
+    /// Runs the command.
     pub async fn run(self, client: &Client, kept: &Kept, printed: Out) -> anyhow::Result<Shown> {
         let Self { common, bytes, out, plaintext_out } = self;
         if let Some(path) = &plaintext_out {
@@ -119,7 +119,7 @@ impl Generate {
         let order = Order::generate_data_key(common.name.clone(), common.context()?, bytes, shown).note(&common.note);
         let asked = kept.seal(client, order, common.request_id)?;
         let key = kept.settle(&asked, client.generate_data_key(&asked.intent).await)?;
-        // The wrapped key first: without it the other is no use.
+        // Write the wrapped key first, because the plaintext key is useless without it.
         written(out.as_deref(), &key.wrapped.blob)?;
         if let Some(path) = &plaintext_out {
             text::write_plaintext(path, key.plaintext.as_ref().context("the node did not show the data key")?)?;
@@ -129,7 +129,7 @@ impl Generate {
 }
 
 impl Seal {
-    /// Runs it.
+    /// Runs the command.
     pub async fn run(self, client: &Client, kept: &Kept) -> anyhow::Result<Shown> {
         let Self { common, input, out } = self;
         text::check_new(out.as_deref())?;
@@ -148,7 +148,7 @@ impl Seal {
 }
 
 impl Unwrap {
-    /// Runs it.
+    /// Runs the command.
     pub async fn run(self, client: &Client, kept: &Kept, printed: Out) -> anyhow::Result<Shown> {
         let Self { common, input, plaintext_out } = self;
         text::check_place(&plaintext_out, printed)?;
@@ -162,7 +162,7 @@ impl Unwrap {
 }
 
 impl Rewrap {
-    /// Runs it.
+    /// Runs the command.
     pub async fn run(self, client: &Client, kept: &Kept) -> anyhow::Result<Shown> {
         let Self { common, input, out, version } = self;
         text::check_new(out.as_deref())?;

@@ -76,7 +76,7 @@ pub struct Destroy {
 }
 
 impl Create {
-    /// Runs it.
+    /// Runs the command.
     pub async fn run(self, client: &Client, kept: &Kept) -> anyhow::Result<Shown> {
         let home = match self.home {
             Some(home) => home,
@@ -92,14 +92,14 @@ impl Create {
 }
 
 impl OfKek {
-    /// Runs it.
+    /// Runs the command.
     pub async fn run(self, client: &Client, kept: &Kept, change: KekChange) -> anyhow::Result<Shown> {
         changed(client, kept, self.name, self.request, change).await
     }
 }
 
 impl OfVersion {
-    /// Runs it.
+    /// Runs the command.
     pub async fn run(
         self,
         client: &Client,
@@ -111,7 +111,7 @@ impl OfVersion {
 }
 
 impl Destroy {
-    /// Runs it.
+    /// Runs the command.
     pub async fn run(self, client: &Client, kept: &Kept) -> anyhow::Result<Shown> {
         let Self { of: OfVersion { name, version, request }, after, dry_run, yes } = self;
         if dry_run {

@@ -1,4 +1,4 @@
-//! KEKs and what they did, for people and for scripts.
+//! Formats KEKs and the results of their operations, as text and as JSON.
 
 use super::text;
 use crate::output::{Shown, field};
@@ -8,7 +8,7 @@ use std::path::Path;
 use tally_client::{ChangedKek, CreatedKek, KekInfo, KekVersionInfo, SealedIntent, Unwrapped, Wrapped, WrappedBy};
 use tally_domain::{KeyName, UnixMillis};
 
-/// What was wrapped, where it was to go: into a file, alone onto standard output, or among the rest.
+/// Reports a wrap. The wrapped data is in a file, alone on standard output, or part of the report.
 pub fn sealed(
     kek: &KeyName,
     intent: &SealedIntent,
@@ -31,14 +31,14 @@ pub fn sealed(
     }
     let text = match (out, plaintext) {
         (Some(path), _) if text::is_stdout(path) => blob,
-        // The key itself has the standard output to itself.
+        // Standard output is reserved for the plaintext key.
         (_, Some(path)) if text::is_stdout(path) => String::new(),
         _ => lines.join("\n"),
     };
     Shown::done(text, document)
 }
 
-/// What was opened has gone where it was to go; nothing of it is shown.
+/// Reports an unwrap. The plaintext has already been written, and is not shown.
 pub fn opened(kek: &KeyName, intent: &SealedIntent, opened: &Unwrapped, out: &Path) -> Shown {
     let mut document = by(kek, intent, &opened.by);
     if let Value::Object(members) = &mut document {
@@ -69,14 +69,14 @@ pub fn changed(kek: &KeyName, intent: &SealedIntent, changed: &ChangedKek) -> Sh
         field("version", state(&changed.version)),
     ];
     let mut document = json!({ "kek": kek.as_str(), "version": version(&changed.version) });
-    // Not told in the answer to a change.
+    // The response to a change does not include the wrap count.
     if let Some(Value::Object(members)) = document.get_mut("version") {
         members.remove("wraps");
     }
     Shown::done(lines.join("\n"), with_verdict(document, intent, &changed.rule))
 }
 
-/// What would be destroyed, and when.
+/// Reports which version would be destroyed, and when.
 pub fn planned(kek: &KeyName, v: &KekVersionInfo, at: UnixMillis) -> Shown {
     let lines = [
         format!("would destroy version {} of {kek}", v.number),
@@ -88,12 +88,12 @@ pub fn planned(kek: &KeyName, v: &KekVersionInfo, at: UnixMillis) -> Shown {
     Shown::done(lines.join("\n"), document)
 }
 
-/// One.
+/// Shows one KEK.
 pub fn kek(k: &KekInfo) -> Shown {
     Shown::done(record(k), to_json(k))
 }
 
-/// All of them, a line each.
+/// Lists KEKs, one per line.
 pub fn list(keks: &[KekInfo]) -> Shown {
     let line = |k: &KekInfo| {
         let newest = k.versions.last().map(|v| format!("version {} {}", v.number, v.state));

@@ -1,4 +1,5 @@
-//! Wrapped data as one line of text that pipes, pastes and greps well; and secrets that go to a private file or nowhere.
+//! Encodes wrapped data as one line of text that is easy to pipe, paste and search. Plaintext is written only to a
+//! private file or, on request, to standard output.
 
 use crate::input;
 use crate::output::{Out, Usage};
@@ -8,7 +9,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 use tally_domain::SecretBytes;
 
-/// What wrapped data begins with as text.
+/// The prefix of wrapped data in text form.
 const PREFIX: &str = "tally-wrap:v1:";
 
 /// Wrapped data as text.
@@ -27,19 +28,20 @@ pub fn blob(path: &Path) -> anyhow::Result<Vec<u8>> {
     })
 }
 
-/// Reads what is to be wrapped, byte for byte.
+/// Reads the plaintext to wrap, byte for byte.
 pub fn plaintext(path: &Path) -> anyhow::Result<SecretBytes> {
     Ok(SecretBytes::new(input::read(path)?))
 }
 
-/// Writes wrapped data, which is no secret, to a new file: what was there may be the only form of another key.
+/// Writes wrapped data, which is not secret, to a new file. An existing file could be the only copy of another key.
 pub fn write_blob(path: &Path, blob: &[u8]) -> anyhow::Result<()> {
     let file = std::fs::OpenOptions::new().write(true).create_new(true).open(path);
     file.and_then(|mut f| writeln!(f, "{}", of_blob(blob)))
         .map_err(|e| anyhow::anyhow!("cannot write {}: {e}", path.display()))
 }
 
-/// Refuses a place for wrapped data before anything is asked for: a file that is there already, or one that cannot be.
+/// Checks the output path for wrapped data before any request is sent. The file must be new, and its directory must
+/// exist.
 pub fn check_new(path: Option<&Path>) -> Result<(), Usage> {
     let Some(path) = path.filter(|path| !is_stdout(path)) else { return Ok(()) };
     if path.exists() {
@@ -49,8 +51,8 @@ pub fn check_new(path: Option<&Path>) -> Result<(), Usage> {
     if dir.is_dir() { Ok(()) } else { Err(Usage(format!("there is no directory {}", dir.display()))) }
 }
 
-/// Refuses a place for a plaintext before anything is asked for: a file that is there already, or, beside a JSON document,
-/// standard output.
+/// Checks the output path for plaintext before any request is sent. Refuses an existing file, and standard output in
+/// JSON mode.
 pub fn check_place(path: &Path, printed: Out) -> Result<(), Usage> {
     if is_stdout(path) {
         let what = "a plaintext on standard output does not go with --json: give it a file";

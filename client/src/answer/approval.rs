@@ -1,11 +1,11 @@
-//! Requests that wait for persons to approve them, as one node describes them.
+//! Requests that are pending approval, as one node reports them.
 
 use super::BadField;
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::{ClientId, Digest, KeyName, NodeName, PersonName, RequestId, Tenant, UnixMillis};
 use tally_proto::v1;
 
-/// A request that waits for persons to approve it.
+/// A request that is pending approval.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PendingInfo {
     /// The node that describes it.
@@ -14,9 +14,9 @@ pub struct PendingInfo {
     pub tenant: Tenant,
     /// Its id.
     pub request_id: RequestId,
-    /// The client that asks.
+    /// The client that made the request.
     pub client: ClientId,
-    /// The key that it asks for.
+    /// The key that the request uses.
     pub key: KeyName,
     /// Digest of the intent.
     pub intent_digest: Digest,
@@ -24,53 +24,53 @@ pub struct PendingInfo {
     pub bundle: Digest,
     /// The request as the node decodes it, line by line; empty in lists.
     pub summary: String,
-    /// The digest of the summary, as the node says. Compute it again before you show the summary to a person.
+    /// The digest of the summary, as the node reports it. Recompute it before you show the summary to an approver.
     pub summary_digest: Digest,
     /// When the intent expires.
     pub expires_at: UnixMillis,
-    /// The node that leads once enough persons have approved.
+    /// The node that leads the request once it has enough approvals.
     pub owner: NodeName,
     /// How many nodes sign.
     pub signers: u32,
     /// `waiting`, `approved`, `rejected`, `denied`, `cancelled` or `expired`.
     pub state: String,
-    /// Why it is denied, or not signed yet though enough have approved.
+    /// The reason why the request is denied, or is approved but not signed yet.
     pub reason: Option<String>,
-    /// The limit that has no room, if the reason is `VELOCITY_LIMIT`.
+    /// The limit with too little remaining budget, if the reason is `VELOCITY_LIMIT`.
     pub limit: Option<String>,
-    /// From when that limit has room, as far as the node knows.
+    /// When that limit will have enough budget, as far as the node knows.
     pub room_at: Option<UnixMillis>,
-    /// The approvals that are missing. Every need has to be met; of each, one path is enough.
+    /// The missing approvals. Every requirement in the outer list must be met, and any one of its paths meets it.
     pub needs: Vec<Vec<PathInfo>>,
     /// Approvals that count at this moment, and rejections.
     pub said: Vec<SaidInfo>,
-    /// The persons who are asked, with their keys; empty in lists.
+    /// The eligible approvers, with their keys. Empty in lists.
     pub approvers: Vec<(PersonName, Vec<VerifyingKey>)>,
-    /// The persons who operate the client that asks, with their keys: they may not decide. Empty in lists.
+    /// The operators of the requesting client, with their keys. They may not decide on the request. Empty in lists.
     pub initiators: Vec<(PersonName, Vec<VerifyingKey>)>,
 }
 
-/// A rule that permits the request once these persons have approved it.
+/// A rule that permits the request once it has these approvals.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PathInfo {
     /// The rule.
     pub rule: String,
-    /// How many persons of which groups.
+    /// The number of approvers required from each group.
     pub needed: Vec<(String, u32)>,
-    /// How many of these persons are missing.
+    /// The number of approvals still missing from each group.
     pub missing: Vec<(String, u32)>,
 }
 
-/// The approval or rejection of a person.
+/// One approval or rejection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SaidInfo {
-    /// The person.
+    /// The approver.
     pub person: PersonName,
     /// `approved` or `rejected`.
     pub verdict: String,
-    /// When the node wrote it down.
+    /// When the node recorded it.
     pub at: UnixMillis,
-    /// The key of the person that signed it.
+    /// The key that the approver signed it with.
     pub key: Option<VerifyingKey>,
 }
 

@@ -11,36 +11,36 @@ use tally_proto::v1;
 pub struct ProposalInfo {
     /// Its version and digest.
     pub name: BundleName,
-    /// Digest of the one before it; none for the first.
+    /// The digest of the previous bundle. `None` for the first bundle.
     pub previous: Option<Digest>,
-    /// `active`, `replaced`, `waiting`, `ready`, `vetoed` or `overtaken`; later versions have more words.
+    /// `active`, `replaced`, `waiting` (time-locked), `ready`, `vetoed` or `overtaken`. Later versions may add states.
     pub state: String,
     /// When the node first saw it.
     pub first_seen: UnixMillis,
-    /// When the node votes for it; none for the first.
+    /// When the node will vote for it. `None` for the first bundle.
     pub due: Option<UnixMillis>,
-    /// When it became the active one there.
+    /// When it became active on this node.
     pub activated: Option<UnixMillis>,
-    /// Whether it only tightens the one before it.
+    /// Whether all its changes to the previous bundle are restrictive.
     pub tightens: bool,
     /// The nodes that have vetoed it.
     pub vetoed_by: Vec<NodeName>,
     /// The nodes whose votes have activated it.
     pub voted_by: Vec<NodeName>,
-    /// What it changes, while it waits.
+    /// The bundle's changes, listed while it is pending.
     pub changes: Vec<ChangeInfo>,
 }
 
 /// One change of a bundle.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ChangeInfo {
-    /// `tighter` or `looser`.
+    /// `tighter` (restrictive) or `looser` (permissive).
     pub direction: String,
     /// The file.
     pub file: String,
-    /// The rule, limit or list; empty where it is about the file.
+    /// The rule, limit or list. Empty if the change concerns the whole file.
     pub item: String,
-    /// What changed.
+    /// A description of the change.
     pub words: String,
 }
 
@@ -49,22 +49,22 @@ pub struct ChangeInfo {
 pub struct Proposed {
     /// The bundle and its state.
     pub proposal: ProposalInfo,
-    /// Which nodes have heard of it.
+    /// The nodes that have and have not acknowledged the proposal.
     pub told: Told,
-    /// Why the bundle is not active although nothing is left to wait for. The nodes go on with it by themselves.
+    /// Why the bundle is not active although no time lock remains. The nodes keep trying to activate it.
     pub not_active: Option<NotActive>,
 }
 
-/// Why a bundle that has nothing left to wait for is not active.
+/// The reason why a bundle with no remaining time lock is not active.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NotActive {
     /// The reason, such as `PARTICIPANTS`.
     pub reason: String,
-    /// Votes that the bundle needs; 0 where the reason is another.
+    /// The number of votes needed. 0 if missing votes are not the reason.
     pub votes_needed: u32,
-    /// Votes that it has; 0 where the reason is another.
+    /// The number of votes received. 0 if missing votes are not the reason.
     pub votes: u32,
-    /// For people: the nodes whose votes are missing, each with its reason.
+    /// The nodes whose votes are missing, each with its reason, as text for display.
     pub waits_for: Vec<String>,
 }
 
@@ -75,7 +75,7 @@ pub struct VetoedBundle {
     pub proposal: ProposalInfo,
     /// The rule that permitted the veto; `None` if the same intent had vetoed it before.
     pub rule: Option<String>,
-    /// Which nodes have heard of it.
+    /// The nodes that have and have not acknowledged the veto.
     pub told: Told,
 }
 

@@ -9,31 +9,31 @@ use tally_proto::v1;
 pub struct FreezeInfo {
     /// Its name.
     pub name: FreezeName,
-    /// What it stops.
+    /// The frozen scope: one key or the whole cluster.
     pub scope: Scope,
-    /// When it began, by the clock of the node that froze.
+    /// When it began, by the clock of the node that imposed it.
     pub time: UnixMillis,
     /// The intent that asked for it.
     pub intent_digest: Digest,
 }
 
-/// Which nodes have heard of a change, besides the node that answers.
+/// The delivery status of a change that the responding node announces to its peers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Told {
-    /// The nodes that have it on their disks.
+    /// The nodes that have stored it durably.
     pub acknowledged: Vec<NodeName>,
-    /// The nodes that have not confirmed it yet. They are told until they do.
+    /// The nodes that have not acknowledged it yet. It is resent until they do.
     pub waiting: Vec<NodeName>,
 }
 
-/// A freeze that was asked for.
+/// The result of a freeze request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Frozen {
     /// The freeze.
     pub freeze: FreezeInfo,
     /// The rule that permitted it; `None` if the same intent had frozen before.
     pub rule: Option<String>,
-    /// Which nodes have heard of it.
+    /// The nodes that have and have not acknowledged the freeze.
     pub told: Told,
 }
 
@@ -44,9 +44,9 @@ pub struct Unfrozen {
     pub lifted: Vec<FreezeName>,
     /// The rule that permitted it; `None` if the same intent had lifted them before.
     pub rule: Option<String>,
-    /// How many nodes have signed that they are lifted.
+    /// The number of nodes that signed the unfreeze vote.
     pub signers: usize,
-    /// Which nodes have heard of it.
+    /// The nodes that have and have not acknowledged the unfreeze.
     pub told: Told,
 }
 

@@ -1,4 +1,4 @@
-//! How policy bundles decide about requests: today's, earlier ones, and drafts.
+//! Policy decisions on requests, under the active bundle, earlier bundles or drafts.
 
 use super::bundle::name;
 use super::{BadField, some};
@@ -6,7 +6,7 @@ use tally_domain::activation::BundleName;
 use tally_domain::{Digest, PersonName, RequestId, Tenant, UnixMillis};
 use tally_proto::v1;
 
-/// How a bundle decides about a request. Only auditors are given what follows from `rules` on, except `uncounted`.
+/// A bundle's decision on a request. Only auditors receive the fields from `rules` onward, except `uncounted`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JudgementInfo {
     /// The bundle.
@@ -23,46 +23,46 @@ pub struct JudgementInfo {
     pub near_misses: Vec<(String, String)>,
     /// The approvals that are missing: a line for each rule that would permit the request with them.
     pub missing: Vec<String>,
-    /// The persons who are asked to approve.
+    /// The eligible approvers.
     pub approvers: Vec<PersonName>,
-    /// What the request takes of limits, and how much of them is taken now.
+    /// The request's charges to velocity limits, with their current usage.
     pub charges: Vec<LimitChargeInfo>,
     /// Rules that could not be evaluated, and facts that rules cannot express.
     pub errors: Vec<String>,
-    /// Limits that apply but are left out of the verdict, because they also count requests of other tenants. Not only
-    /// for auditors.
+    /// Limits that apply but are left out of the verdict, because they also count other tenants' requests. All clients
+    /// receive this field.
     pub uncounted: Vec<String>,
 }
 
-/// What a request takes of one line of a limit, in accounting units.
+/// A request's charge to one limit bucket, in accounting units.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LimitChargeInfo {
     /// The limit.
     pub limit: String,
-    /// The values that the line counts for.
+    /// The field values that identify the bucket.
     pub by: Vec<(String, String)>,
-    /// Decimals of a whole unit; none when movements and requests are counted.
+    /// The number of decimals in a whole unit. `None` if the limit counts movements and requests.
     pub decimals: Option<u8>,
-    /// What the request takes.
+    /// The amount that the request is charged.
     pub amount: u128,
-    /// The most that the line allows within the window.
+    /// The bucket's maximum within the window.
     pub max: u128,
     /// The window, in milliseconds.
     pub window_ms: u64,
-    /// How much of the line is or was taken; `None` if the node did not look.
+    /// The bucket's current or past usage. `None` if the node did not check it.
     pub stands: Option<Stands>,
 }
 
-/// How much of a line is taken, and whether a request fits.
+/// The usage of a limit bucket, and whether a request fits into it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Stands {
-    /// What other requests have taken.
+    /// The budget reserved by other requests.
     pub taken: u128,
-    /// What other requests have left.
+    /// The budget that remains after other requests.
     pub left: u128,
-    /// Whether there is no room for the request.
+    /// Whether the remaining budget is too small for the request.
     pub full: bool,
-    /// From when there is room, if nothing else is taken and as far as the node knows.
+    /// When the request will fit, if nothing else is reserved and as far as the node knows.
     pub room_at: Option<UnixMillis>,
 }
 
@@ -71,20 +71,20 @@ pub struct Stands {
 pub struct ExplainedInfo {
     /// Its decisions, in the order of its log.
     pub decisions: Vec<DecidedInfo>,
-    /// The approvals and rejections of persons, in the order in which the node heard of them.
+    /// The approvals and rejections, in the order in which the node received them.
     pub said: Vec<HeardInfo>,
-    /// The state of the request; `None` if only another node can tell.
+    /// The state of the request. `None` if only another node knows it.
     pub outcome: Option<OutcomeInfo>,
 }
 
 /// A decision in a node's log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DecidedInfo {
-    /// The index of its leaf in the log.
+    /// The index of its audit log entry.
     pub leaf: u64,
     /// When it was made.
     pub time: UnixMillis,
-    /// Who brought the intent: `client NAME` or `node NAME`.
+    /// The sender of the intent: `client NAME` or `node NAME`.
     pub from: String,
     /// The bundle that decided.
     pub bundle: Digest,
@@ -101,20 +101,20 @@ pub struct DecidedInfo {
     /// The same decision made again, under the bundle of that time and with the approvals of that time. `None` if the
     /// node no longer has that bundle.
     pub again: Option<JudgementInfo>,
-    /// How much was taken of the limits that the request counts against, as the node recorded it.
+    /// The usage of the limits that the request counts against, as the node recorded it.
     pub limits: Vec<LimitChargeInfo>,
 }
 
-/// The signed approval or rejection of a person.
+/// A signed approval or rejection that the node received.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HeardInfo {
-    /// The person.
+    /// The approver.
     pub person: PersonName,
     /// `approved` or `rejected`.
     pub verdict: String,
-    /// When the node wrote it down.
+    /// When the node recorded it.
     pub at: UnixMillis,
-    /// The index of the leaf that records it.
+    /// The index of the audit log entry that records it.
     pub leaf: u64,
     /// The bundle under which it was signed.
     pub bundle: Digest,
@@ -125,20 +125,20 @@ pub struct HeardInfo {
 /// The state of a request at a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OutcomeInfo {
-    /// `received`, `awaiting-approval`, `approved`, `refused`, `rejected`, `expired`, `denied` or `completed`; later versions
-    /// have more words.
+    /// `received`, `awaiting-approval`, `approved`, `refused`, `rejected`, `expired`, `denied` or `completed`. Later
+    /// versions may add states.
     pub state: String,
     /// Why it is refused, or not signed yet.
     pub reason: Option<String>,
-    /// The limit that has no room.
+    /// The limit with too little remaining budget.
     pub limit: Option<String>,
-    /// From when the limit has room.
+    /// When that limit will have enough budget.
     pub room_at: Option<UnixMillis>,
-    /// While it waits for persons, the approvals that are missing: a line for each rule that would permit it with them.
+    /// The missing approvals of a pending request: one line for each rule that would permit it with them.
     pub missing: Vec<String>,
 }
 
-/// A request that a draft bundle would decide otherwise.
+/// A request that a draft bundle would decide differently.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReplayedChange {
     /// When it was decided.
@@ -147,24 +147,24 @@ pub struct ReplayedChange {
     pub tenant: Tenant,
     /// Its id.
     pub request: RequestId,
-    /// What it does.
+    /// A summary of the request.
     pub summary: String,
-    /// Verdict and reason then.
+    /// The original verdict and reason.
     pub was: String,
-    /// The rule then.
+    /// The rule that originally decided.
     pub was_rule: String,
     /// Verdict and reason under the draft.
     pub now: String,
     /// The rule of the draft.
     pub now_rule: String,
-    /// Lines of the draft's limits that would have had no room.
+    /// The draft's limit buckets that would have had too little budget.
     pub limits: Vec<LimitChargeInfo>,
-    /// The approvals that the draft would have waited for: a line for each rule that would permit the request with
+    /// The approvals that the draft would have required: one line for each rule that would permit the request with
     /// them.
     pub missing: Vec<String>,
 }
 
-/// How many requests a draft bundle would decide as before, and how many otherwise.
+/// Counts of the requests that a draft bundle would decide the same way or differently.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ReplayCounts {
     /// Requests in the log.
@@ -179,7 +179,7 @@ pub struct ReplayCounts {
     pub otherwise: u64,
     /// Not decided again, because the node does not know their key or content.
     pub skipped: u64,
-    /// What the replay assumes, a sentence each.
+    /// The assumptions of the replay, one sentence each.
     pub assumes: Vec<String>,
 }
 

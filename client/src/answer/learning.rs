@@ -1,32 +1,33 @@
-//! How far a new machine has come with its hand-over.
+//! The progress of a new machine's state sync.
 
 use super::BadField;
 use tally_domain::NodeName;
 use tally_proto::v1;
 
-/// A new machine that does not vote yet.
+/// The state sync of a new machine, which does not vote until it completes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LearningInfo {
-    /// How many nodes must tell it all that binds them. Every signer among the tellers must.
+    /// The number of sync sources that must finish sending their state. Every source that is a signer must be among
+    /// them.
     pub needed: u32,
-    /// The nodes that may tell.
+    /// The nodes that can act as sync sources.
     pub tellers: Vec<TellerInfo>,
 }
 
-/// How much one node has told.
+/// The progress of one sync source.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TellerInfo {
     /// The node.
     pub node: NodeName,
-    /// Whether it has told all.
+    /// Whether it has sent all its data.
     pub done: bool,
-    /// Request ids so far.
+    /// The number of request IDs received so far.
     pub ids: u64,
-    /// Claims on limits so far.
+    /// The number of limit reservations received so far.
     pub claims: u64,
-    /// Names of keys so far.
+    /// The number of key names received so far.
     pub names: u64,
-    /// The reason's word, if the last call to it has failed.
+    /// The error code, if the last call to the source failed.
     pub trouble: Option<String>,
 }
 

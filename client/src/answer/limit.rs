@@ -1,14 +1,14 @@
-//! How much of each limit is taken.
+//! The usage of velocity limits.
 
 use super::BadField;
 use std::collections::BTreeMap;
 use tally_domain::{Digest, Interval, LimitId, LineId, NodeName, UnixMillis};
 use tally_proto::v1;
 
-/// How much of each limit is taken, as one node remembers it.
+/// The usage of each velocity limit, according to one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LimitsInfo {
-    /// Which node.
+    /// The reporting node.
     pub node: NodeName,
     /// Its clock.
     pub time: UnixMillis,
@@ -23,46 +23,46 @@ pub struct LimitsInfo {
 pub struct LimitInfo {
     /// Its id.
     pub id: LimitId,
-    /// The most that each of its lines allows within the window, in accounting units.
+    /// The maximum of each limit bucket within the window, in accounting units.
     pub max: u128,
-    /// Decimals of a whole unit; none when movements and requests are counted.
+    /// The number of decimals in a whole unit. `None` if the limit counts movements and requests.
     pub decimals: Option<u8>,
     /// The window, in milliseconds.
     pub window_ms: u64,
-    /// What it is for: fields of `limits.toml` and their values.
+    /// The scope of the limit: fields of `limits.toml` and their values.
     pub scope: Vec<(String, String)>,
-    /// The lines of which something is taken.
+    /// The limit buckets that have reservations.
     pub lines: Vec<LineInfo>,
 }
 
-/// One line of a limit: the count for one set of values.
+/// A limit bucket: the separately counted budget for one set of field values.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LineInfo {
     /// Its hash.
     pub line: LineId,
-    /// The values that it counts for.
+    /// The field values that identify the bucket.
     pub by: Vec<(String, String)>,
-    /// The units that are taken now, as ascending and disjoint intervals. The time says when the first part of an
-    /// interval comes free.
+    /// The reserved ranges, ascending and disjoint. Each has the time at which its first part is released.
     pub taken: Vec<(Interval, UnixMillis)>,
-    /// Whether more is taken than the node has listed.
+    /// Whether the node has more reserved ranges than it listed.
     pub more: bool,
 }
 
 impl LineInfo {
-    /// How many units are taken.
+    /// Returns the number of reserved units.
     pub fn used(&self) -> u128 {
         self.taken.iter().map(|(piece, _)| piece.units()).sum()
     }
 
-    /// When the first of the taken units comes free.
+    /// Returns when the first reserved unit is released.
     pub fn next_free(&self) -> Option<UnixMillis> {
         self.taken.iter().map(|(_, free)| *free).min()
     }
 }
 
-/// Combines what several nodes remember: a unit counts as taken if any of them would vote against taking it again. The
-/// result is never too small if a quorum was asked. It can be too large, because failed attempts have taken units too.
+/// Combines the reports of several nodes. A unit counts as reserved if any node would vote against reserving it again.
+/// The result is never too small if a quorum responded. It can be too large, because failed attempts also reserve
+/// units.
 pub fn together(answers: &[LimitsInfo]) -> Vec<LimitInfo> {
     let mut limits: Vec<LimitInfo> = Vec::new();
     for limit in answers.iter().flat_map(|answer| &answer.limits) {
@@ -87,7 +87,7 @@ pub fn together(answers: &[LimitsInfo]) -> Vec<LimitInfo> {
     limits
 }
 
-/// Merges intervals that overlap or touch. A merged one comes free in part when the first of its parts does.
+/// Merges intervals that overlap or touch. A merged interval gets the earliest release time of its parts.
 fn union(mut pieces: Vec<(Interval, UnixMillis)>) -> Vec<(Interval, UnixMillis)> {
     pieces.sort_unstable();
     let mut merged: Vec<(Interval, UnixMillis)> = Vec::new();

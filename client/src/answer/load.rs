@@ -13,7 +13,7 @@ pub struct KeyUse {
     pub name: KeyName,
     /// Its state, which says whether it signs.
     pub state: String,
-    /// When it last signed, as far as the node knows: since its start, or by the end of its log.
+    /// When the key last signed. The node knows only the signatures since its start and those near the end of its log.
     pub last_signature: Option<UnixMillis>,
 }
 
@@ -22,22 +22,22 @@ pub struct KeyUse {
 pub struct PresignatureStock {
     /// How many are ready.
     pub ready: u32,
-    /// How many it aims at, by the demand of late.
+    /// The target number, based on recent demand.
     pub wanted: u32,
 }
 
-/// What a node has to do, and how its last reload ended.
+/// A node's workload, and the result of its last reload.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct WorkInfo {
-    /// Its keys, those that signed last first.
+    /// Its keys, most recently used first.
     pub keys: Vec<KeyUse>,
-    /// Calls that are being answered, those that wait for room among them.
+    /// The number of calls in progress, including queued ones.
     pub calls: u32,
-    /// Calls that wait for room.
+    /// The number of calls that are queued for capacity.
     pub queued: u32,
     /// Requests that it leads or takes part in.
     pub requests: u32,
-    /// Its last reload, if there was one: when, and why the old files stay in use, if they do.
+    /// The time of the last reload, if any. If it failed, also the reason why the old files remain in use.
     pub reload: Option<(UnixMillis, Option<String>)>,
     /// How much time the stages of its sessions have taken since its start.
     pub stages: Vec<StageInfo>,

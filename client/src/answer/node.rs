@@ -28,7 +28,7 @@ pub struct NodeInfo {
     pub time: UnixMillis,
     /// When it started.
     pub started_at: UnixMillis,
-    /// Leaves in its log.
+    /// The number of entries in its audit log.
     pub log_size: u64,
     /// Sessions that are running.
     pub sessions: u32,
@@ -42,13 +42,13 @@ pub struct NodeInfo {
     pub bans: Vec<BanInfo>,
     /// Whether its peers have fenced it: it was restored from an older copy, and takes part in nothing.
     pub recovering: bool,
-    /// Set while it is a new machine that does not vote yet.
+    /// The state sync progress, while the node is a new machine that does not vote yet.
     pub learning: Option<LearningInfo>,
     /// Freezes in force there.
     pub freezes: Vec<FreezeInfo>,
-    /// Its sinks of events, for a client who sees all tenants.
+    /// Its event sinks. Reported only to a client that can see all tenants.
     pub sinks: Vec<super::SinkInfo>,
-    /// Its replicas, if its store is in PostgreSQL; for a client who sees all tenants.
+    /// Its replicas, if its store is in PostgreSQL. Reported only to a client that can see all tenants.
     pub replicas: Option<super::ReplicasInfo>,
     /// Its role in the cluster.
     pub role: NodeRole,
@@ -60,42 +60,43 @@ pub struct NodeInfo {
     pub presignatures: BTreeMap<KeyName, PresignatureStock>,
     /// Until when its policy bundle is valid; `None` for a directory, which does not expire.
     pub bundle_not_after: Option<UnixMillis>,
-    /// Who can sign with its threshold keys; empty if the node is of an older version.
+    /// The nodes that can sign with its threshold keys. Empty if the node runs an older version.
     pub key_signers: Vec<KeySigners>,
-    /// When its certificates end, those of its peers, and those of clients that are near their end.
+    /// The expiry times of its own certificates, its peers' certificates, and client certificates that expire soon.
     pub certificates: Vec<CertificateInfo>,
     /// Suspicions against its peers, besides its own bans.
     pub suspicions: Suspicions,
 }
 
-/// Suspicions against a node's peers. They ban nobody and are for people to look at.
+/// Signs of misbehavior by a node's peers. They cause no ban, and are meant for operators to review.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Suspicions {
     /// The bans that other nodes have reported.
     pub heard_bans: Vec<HeardBan>,
-    /// Checks of peers' messages that a crash has cut off.
+    /// Checks of peers' messages that a crash interrupted.
     pub interrupted_checks: Vec<InterruptedCheckInfo>,
 }
 
 /// A ban that another node has reported.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HeardBan {
-    /// The node that has banned.
+    /// The node that imposed the ban.
     pub by: NodeName,
-    /// For which key.
+    /// The key that the ban applies to.
     pub key: KeyName,
     /// The node that is banned.
     pub node: NodeName,
 }
 
-/// How often checks of a peer's messages were cut off. Power cuts do that too: only repetition with one peer is a sign.
+/// The interrupted checks of one peer's messages. Power failures also interrupt checks, so only repetition with the
+/// same peer is suspicious.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InterruptedCheckInfo {
     /// The key that the messages were about.
     pub key: KeyName,
-    /// Whose messages were checked.
+    /// The peer whose messages were being checked.
     pub node: NodeName,
-    /// How often, without 30 days between.
+    /// The number of interruptions with no 30-day gap between them.
     pub times: u32,
     /// When it was last noticed.
     pub last_at: UnixMillis,
@@ -104,9 +105,9 @@ pub struct InterruptedCheckInfo {
 /// How many voters must agree where a limit applies, by one node's bundle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct QuorumInfo {
-    /// All voters.
+    /// The total number of voters.
     pub voters: u32,
-    /// Those that must agree.
+    /// The number of votes needed.
     pub votes: u32,
     /// How many of them may be faulty while limits still hold.
     pub faulty: u32,
@@ -123,13 +124,13 @@ pub struct HsmInfo {
     pub module: String,
     /// Manufacturer and model.
     pub model: String,
-    /// Token label.
+    /// The label of the PKCS#11 token.
     pub label: String,
-    /// Token serial number.
+    /// The serial number of the PKCS#11 token.
     pub serial: String,
-    /// The token's hardware version.
+    /// The HSM's hardware version.
     pub hardware: String,
-    /// The token's firmware version.
+    /// The HSM's firmware version.
     pub firmware: String,
     /// The version of PKCS#11 that the module speaks.
     pub cryptoki: String,
@@ -141,11 +142,11 @@ pub struct HsmInfo {
     pub restarts: u32,
     /// Worker sessions open.
     pub sessions: u32,
-    /// What is wrong, if anything.
+    /// The current error, if any.
     pub error: Option<String>,
-    /// The capabilities of the token, in one line.
+    /// The capabilities of the HSM, in one line.
     pub capabilities: String,
-    /// Whether operations reach the token: `closed`, `open` or `half-open`.
+    /// The state of the circuit breaker in front of the HSM: `closed`, `open` or `half-open`.
     pub breaker: String,
     /// Operations that wait for a worker.
     pub queued: u32,
@@ -157,7 +158,7 @@ pub struct HsmInfo {
     pub proven_ms_ago: Option<u64>,
     /// How long its operations take.
     pub latencies: Vec<LatencyInfo>,
-    /// The node's other token, if it has one.
+    /// The node's standby HSM, if it has one.
     pub standby: Option<Box<HsmInfo>>,
 }
 
@@ -187,30 +188,31 @@ pub struct PeerInfo {
     pub incarnation: Incarnation,
     /// Its policy bundle, once it is known.
     pub bundle_digest: Option<Digest>,
-    /// Its clock minus the reporting node's, in milliseconds; `None` until that node has heard of it.
+    /// Its clock minus the reporting node's, in milliseconds. `None` until the two have been in contact.
     pub clock_offset_ms: Option<i64>,
     /// Whether the reporting node has fenced it, because it was restored from an older copy.
     pub fenced: bool,
-    /// Whether it is a new machine that does not vote yet.
+    /// Whether it is a new machine that is still in state sync, and does not vote yet.
     pub learning: bool,
-    /// The newest edition of bundles that it reads; `None` until the reporting node has heard of it.
+    /// The newest bundle edition that it supports. `None` until it has been in contact with the reporting node.
     pub edition: Option<u32>,
     /// Its role in the cluster.
     pub role: NodeRole,
-    /// When the reporting node last heard of it, by that node's clock; `None` if it has not since its own start.
+    /// The time of the last contact, by the reporting node's clock. `None` if there has been none since that node
+    /// started.
     pub last_heard: Option<UnixMillis>,
 }
 
 /// A durable ban.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BanInfo {
-    /// For which key.
+    /// The key that the ban applies to.
     pub key: KeyName,
-    /// For which generation of its shares.
+    /// The epoch of the key's shares.
     pub epoch: Epoch,
     /// The node that is banned.
     pub node: NodeName,
-    /// Which check failed.
+    /// The check that failed.
     pub what: String,
 }
 

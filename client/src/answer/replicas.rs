@@ -3,7 +3,7 @@
 use std::time::Duration;
 use tally_proto::v1;
 
-/// What the owner says.
+/// The status of the replicas, as the owner replica reports it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReplicasInfo {
     /// The owner's address.
@@ -12,9 +12,9 @@ pub struct ReplicasInfo {
     pub head: u64,
     /// Entries that this owner has appended.
     pub appends: u64,
-    /// Steps that followers have prepared for this owner.
+    /// The number of write batches that followers have prepared for this owner.
     pub steps_of_followers: u64,
-    /// The other replicas that were heard of within an hour.
+    /// The other replicas that have reported within the last hour.
     pub followers: Vec<FollowerInfo>,
     /// PostgreSQL's version.
     pub server_version: String,
@@ -22,7 +22,7 @@ pub struct ReplicasInfo {
     pub synchronous_commit: String,
     /// Its `synchronous_standby_names`.
     pub synchronous_standby_names: String,
-    /// A setting of it that the next start would refuse.
+    /// A database setting that would make the node refuse to start next time.
     pub refused_setting: Option<String>,
 }
 
@@ -33,7 +33,7 @@ pub struct FollowerInfo {
     pub address: String,
     /// Entries that its copy lacks.
     pub behind: u64,
-    /// Time since it last said so; it does every second.
+    /// The time since its last report. A follower reports every second.
     pub silent: Duration,
     /// Its program's version.
     pub version: String,

@@ -22,26 +22,27 @@ pub struct Signed {
     pub signature: Vec<u8>,
     /// ECDSA only: 0 or 1.
     pub recovery_id: u8,
-    /// The complete EVM transaction, ready to send; empty for messages. With a `format`, what that says.
+    /// The complete EVM transaction, ready to send. Empty for messages. If `format` is set, it describes the content.
     pub signed_payload: Vec<u8>,
-    /// The (derived) public key that the signature verifies under; of a key in an HSM its SubjectPublicKeyInfo.
+    /// The public key, possibly derived, that verifies the signature. For an HSM key, this is its SubjectPublicKeyInfo.
     pub public_key: Vec<u8>,
     /// The rule that permitted it.
     pub rule: String,
     /// The node whose HSM signed; none for a threshold key.
     pub home: Option<NodeName>,
-    /// The votes of all signers, which anyone with the roster can check. Without votes for a key in an HSM.
+    /// The quorum certificate: the votes of all signers, which anyone with the roster can verify. Empty for an HSM key.
     pub certificate: Certificate,
-    /// What was signed: a 32-byte digest for ECDSA, the message for Ed25519.
+    /// The signed bytes: a 32-byte digest for ECDSA, or the message for Ed25519.
     pub signed_bytes: Vec<u8>,
     /// All signatures in the order of the request, if it asks for a list of them; the fields above then have the first.
     pub signatures: Vec<ListedSignature>,
-    /// For Bitcoin and Solana, what `signed_payload` is: the PSBT or the transaction with our signatures, the witness of
-    /// BIP-322, or the off-chain message behind its signature. Lists of requests leave it out, and `final_transaction` too.
+    /// The type of `signed_payload` for Bitcoin and Solana: a PSBT or transaction with our signatures, a BIP-322
+    /// witness, or a signature followed by its off-chain message. Lists of requests omit the payload and
+    /// `final_transaction`.
     pub format: Option<WalletKind>,
-    /// Such a transaction, ready to send; empty while others have yet to sign.
+    /// The Bitcoin or Solana transaction, ready to send. Empty while other parties still have to sign.
     pub final_transaction: Vec<u8>,
-    /// Its id, as explorers write it.
+    /// The transaction ID, as block explorers display it.
     pub transaction_id: Option<String>,
 }
 
@@ -61,8 +62,9 @@ pub struct ListedSignature {
 }
 
 impl Signed {
-    /// The signature as contracts and the libraries of wallets take it, such as ethers' `verifyMessage`: r, s, and v, which is 27
-    /// or 28. Only of ECDSA over secp256k1; a transaction has it in [`Signed::signed_payload`].
+    /// Returns the signature as r, s and v (27 or 28), the format used by contracts and by wallet libraries such as
+    /// ethers' `verifyMessage`. Available only for ECDSA over secp256k1. A transaction's signature is in
+    /// [`Signed::signed_payload`] instead.
     pub fn ethereum_signature(&self) -> Option<[u8; 65]> {
         let whole = || ethereum_signature(&self.public_key, &self.signature, self.recovery_id.into());
         (self.signed_payload.is_empty() && self.format.is_none()).then(whole).flatten()
@@ -90,20 +92,20 @@ pub struct RequestInfo {
     pub received_at: UnixMillis,
     /// Last change.
     pub updated_at: UnixMillis,
-    /// The approvals and rejections of persons; empty in lists.
+    /// The approvals and rejections. Empty in lists.
     pub said: Vec<SaidInfo>,
 }
 
 /// The state of a request at one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RequestState {
-    /// The id of the request is taken; there is no result yet.
+    /// The request ID is recorded, but there is no result yet.
     Received,
-    /// The request waits until enough persons have approved it. Lists do not say what is missing.
+    /// The request is pending approval. Lists omit which approvals are missing.
     AwaitingApproval(Option<Box<PendingInfo>>),
-    /// Refused, with the reason's word. Not final: the same intent may be permitted later.
+    /// Refused, with the error code. Unless it was rejected or cancelled, the same intent may be permitted later.
     Refused(String),
-    /// Done; with the signature, if it was to sign.
+    /// Completed, with the signature if it was a signing request.
     Completed(Option<Box<Signed>>),
 }
 
@@ -117,7 +119,7 @@ impl RequestState {
         }
     }
 
-    /// How much the state tells: a node that has not led a request knows less of what holds it up.
+    /// Ranks how informative the state is. A node that has not led a request knows less about what blocks it.
     fn tells(&self) -> u8 {
         match self {
             Self::Received => 0,
@@ -131,8 +133,8 @@ impl RequestState {
 }
 
 impl RequestInfo {
-    /// Whether this says more than another node's report of the same request. A request that was taken up again after a
-    /// refusal is open, even if another node still reports the refusal.
+    /// Returns whether this report is more informative than another node's report of the same request. A request that
+    /// was retried after being refused is open, even if another node still reports it as refused.
     pub(crate) fn tells_more_than(&self, other: &Self) -> bool {
         let after = |a: &Self, b: &Self| a.updated_at > b.updated_at.plus(CLOCK_TOLERANCE_MS);
         match (&self.state, &other.state) {
@@ -247,7 +249,7 @@ mod tests {
     fn what_was_taken_up_again_after_a_refusal_tells_more_than_the_refusal() {
         let refused = |at| told(RequestState::Refused("VELOCITY_LIMIT".into()), at);
         let open = |at| told(RequestState::Received, at);
-        // A member's clock may be a second ahead of the leader's, who refused it last.
+        // A participant's clock may be a second ahead of that of the leader, which refused the request last.
         for (at, is_open) in [(1, false), (10_000, false), (11_000, false), (11_001, true)] {
             assert_eq!(open(at).tells_more_than(&refused(10_000)), is_open, "{at}");
             assert_eq!(refused(10_000).tells_more_than(&open(at)), !is_open, "{at}");

@@ -1,4 +1,4 @@
-//! Early warnings: which nodes can still sign with a key, and which certificates end.
+//! Early warnings: which nodes can still sign with a key, and which certificates are expiring.
 
 use super::BadField;
 use tally_domain::share::ShareState;
@@ -8,9 +8,9 @@ use tally_proto::v1;
 /// Threshold keys whose share-holders are in the same state, as one node sees them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeySigners {
-    /// Their names; not all if there are very many.
+    /// The key names. A very long list is truncated.
     pub keys: Vec<KeyName>,
-    /// How many there are.
+    /// The total number of keys in the group.
     pub count: u32,
     /// Signers needed.
     pub t: u32,
@@ -26,19 +26,19 @@ pub struct KeySigner {
     /// The state of its share, by its own report; `None` while that is not known. Nodes of older versions do not report
     /// it.
     pub share: Option<ShareState>,
-    /// Why the reporting node does not sign with it now: `away`, `fenced`, `banned` or `bundle`; later versions may
-    /// have more words.
+    /// Why the reporting node does not currently sign with it: `away` (unreachable), `fenced`, `banned` or `bundle`.
+    /// Later versions may add reasons.
     pub barred: Option<String>,
 }
 
-/// When a certificate ends.
+/// The expiry of a TLS certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CertificateInfo {
     /// `node`, `authority`, `peer` or `client`.
     pub whose: String,
     /// The peer's or client's name.
     pub name: Option<String>,
-    /// When it ends.
+    /// The expiry time.
     pub not_after: UnixMillis,
 }
 

@@ -1,4 +1,4 @@
-//! How a node's sinks of events fare.
+//! The status of a node's event sinks.
 
 use tally_domain::UnixMillis;
 use tally_proto::v1;
@@ -10,17 +10,17 @@ pub struct SinkInfo {
     pub name: String,
     /// `webhook`, `nats`, `slack` or `teams`.
     pub kind: String,
-    /// Where it goes on.
+    /// The position from which delivery continues.
     pub cursor: String,
-    /// Leaves of the log from there on.
+    /// The number of audit log entries from the cursor onward.
     pub behind_leaves: u64,
     /// The time of the first event that it has not acknowledged.
     pub oldest: Option<UnixMillis>,
-    /// Since when it has only failed, and why it last did.
+    /// The start of the current run of failures, and the latest error.
     pub failing: Option<(UnixMillis, String)>,
     /// When it is tried again.
     pub next_try: Option<UnixMillis>,
-    /// Whether it waits for its operator.
+    /// Whether delivery is paused until the operator intervenes.
     pub paused: bool,
 }
 

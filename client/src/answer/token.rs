@@ -1,4 +1,4 @@
-//! The answers of nodes about token domains. Card numbers are moved here, not copied, and are erased when dropped.
+//! Node responses about token domains. Card numbers are moved instead of copied, and are zeroized on drop.
 
 use super::{BadField, some};
 use tally_domain::token::Token;
@@ -12,20 +12,20 @@ pub struct DomainInfo {
     pub name: KeyName,
     /// The node whose HSM has its keys.
     pub home: NodeName,
-    /// `pending`, `active`, `suspended`, `deleted`, or `frozen` while a freeze stops it; `at its home` if only its home
-    /// knows.
+    /// `pending`, `active`, `suspended`, `deleted` or `frozen`. It is `at its home` if only the home node knows the
+    /// state.
     pub state: String,
-    /// The format of its tokens. Only its home fills in this field and those that follow.
+    /// The card token format. Only the home node fills in this field and the following ones.
     pub format: String,
     /// `random`, `per-domain` or `per-subject`.
     pub reuse: String,
     /// `strict`, `hybrid` or `one-way`.
     pub mode: String,
-    /// How often each token may be revealed, if that is counted.
+    /// How many times each card token may be revealed, if that is limited.
     pub uses: Option<u32>,
-    /// Seconds that a token lives, if it has an end.
+    /// The lifetime of a card token in seconds, if they expire.
     pub life_s: Option<u32>,
-    /// The card brands that it takes; all, if none is named.
+    /// The accepted card brands. An empty list accepts all brands.
     pub brands: Vec<String>,
     /// Its keys.
     pub keys: Vec<DomainKeyInfo>,
@@ -44,11 +44,11 @@ pub struct DomainKeyInfo {
     pub version: u32,
     /// `filling`, `current`, `previous` or `destroyed`.
     pub state: String,
-    /// Data keys, or tokens, that depend on it.
+    /// The number of data keys or card tokens that depend on it.
     pub dependents: u64,
     /// When it was made.
     pub made_at: UnixMillis,
-    /// Encryptions so far, of a data key.
+    /// For a data key, the number of encryptions so far.
     pub sealed: u64,
 }
 
@@ -57,22 +57,22 @@ pub struct DomainKeyInfo {
 pub struct RotationInfo {
     /// `data` or `index`.
     pub key: String,
-    /// The version that it leads to.
+    /// The target version.
     pub to_version: u32,
     /// `running`, `paused` or `finished`.
     pub state: String,
-    /// Tokens that are done.
+    /// The number of card tokens processed so far.
     pub done: u64,
     /// Whether the keys that it replaces are destroyed afterwards.
     pub shred: bool,
 }
 
-/// The node that did something, and the rule that permitted it.
+/// The node that performed an operation, and the rule that permitted it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DoneBy {
     /// The rule that permitted it.
     pub rule: String,
-    /// The node that did it.
+    /// The home node, which performed the operation.
     pub home: NodeName,
 }
 
@@ -83,7 +83,7 @@ pub struct Tokenized {
     pub token: Token,
     /// Whether it is new.
     pub created: bool,
-    /// The node that did it, and the rule.
+    /// The home node and the permitting rule.
     pub by: DoneBy,
 }
 
@@ -91,7 +91,7 @@ pub struct Tokenized {
 pub struct Revealed {
     /// Digits, with a `*` for each that is not shown.
     pub value: SecretBytes,
-    /// The node that did it, and the rule.
+    /// The home node and the permitting rule.
     pub by: DoneBy,
 }
 
@@ -100,7 +100,7 @@ pub struct Revealed {
 pub struct Found {
     /// The tokens.
     pub tokens: Vec<Token>,
-    /// The node that did it, and the rule.
+    /// The home node and the permitting rule.
     pub by: DoneBy,
 }
 
@@ -113,17 +113,17 @@ pub struct TokenInfo {
     pub state: String,
     /// The brand of the card. A shredded token has neither this nor what follows.
     pub brand: Option<String>,
-    /// First digits.
+    /// The bank identification number (BIN): the first digits of the PAN.
     pub bin: Option<String>,
-    /// Last digits.
+    /// The last four digits of the PAN.
     pub last4: Option<String>,
-    /// How many digits there are.
+    /// The length of the PAN.
     pub digits: u32,
-    /// Whose card it is.
+    /// The cardholder's identifier.
     pub subject: Option<String>,
     /// When it was made.
     pub made_at: UnixMillis,
-    /// From when it is expired.
+    /// The expiry time of the card token.
     pub expires_at: Option<UnixMillis>,
     /// Reveals that are left, if they are counted.
     pub uses_left: Option<u32>,
@@ -132,9 +132,10 @@ pub struct TokenInfo {
 /// Card numbers that were destroyed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Deleted {
-    /// How many; without those from before a crash, if the node went on with the request after one.
+    /// The number deleted. If the node resumed the request after a crash, those deleted before the crash are not
+    /// counted.
     pub deleted: u64,
-    /// The node that did it, and the rule.
+    /// The home node and the permitting rule.
     pub by: DoneBy,
 }
 

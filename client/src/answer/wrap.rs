@@ -1,5 +1,4 @@
-//! The answers of nodes about keys that wrap other keys. Plaintexts are moved here, not copied, and are erased when
-//! dropped.
+//! Node responses about key-encryption keys (KEKs). Plaintexts are moved instead of copied, and are zeroized on drop.
 
 use super::BadField;
 use tally_domain::wrap::{BLOB_MAX_BYTES, PLAINTEXT_MAX_BYTES};
@@ -9,20 +8,20 @@ use tally_proto::v1;
 /// Data that a KEK has wrapped.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Wrapped {
-    /// The wrapped data, for the KEK to open again. Opaque, and no secret.
+    /// The wrapped data, which the KEK can unwrap. It is opaque and not secret.
     pub blob: Vec<u8>,
-    /// The node that did it, the KEK's version and the rule.
+    /// The home node, the KEK version and the permitting rule.
     pub by: WrappedBy,
 }
 
-/// The node that has wrapped or opened something, the KEK's version and the rule.
+/// The node, KEK version and rule of a wrap or unwrap operation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WrappedBy {
-    /// The version of the KEK that did it.
+    /// The KEK version that was used.
     pub version: KekNumber,
     /// The rule that permitted it.
     pub rule: String,
-    /// The node whose HSM did it.
+    /// The node whose HSM performed the operation.
     pub home: NodeName,
 }
 
@@ -34,11 +33,11 @@ pub struct DataKey {
     pub plaintext: Option<SecretBytes>,
 }
 
-/// Data that a KEK has opened.
+/// Data that a KEK has unwrapped.
 pub struct Unwrapped {
     /// The data.
     pub plaintext: SecretBytes,
-    /// The node that did it, the KEK's version and the rule.
+    /// The home node, the KEK version and the permitting rule.
     pub by: WrappedBy,
 }
 
@@ -51,7 +50,7 @@ pub struct KekInfo {
     pub home: NodeName,
     /// `pending`, `active`, or `frozen` while a freeze stops it.
     pub state: String,
-    /// Its versions, by number. Only its home lists them.
+    /// Its versions, ordered by number. Only the home node lists them.
     pub versions: Vec<KekVersionInfo>,
 }
 
@@ -62,17 +61,17 @@ pub struct KekVersionInfo {
     pub number: KekNumber,
     /// `enabled`, `disabled`, `pending-destruction`, `destroying` or `destroyed`.
     pub state: String,
-    /// Its key's id on the token.
+    /// The ID of its key in the HSM.
     pub id: [u8; 16],
     /// The check value of its key, six hex digits.
     pub check_value: String,
     /// When it was made.
     pub made_at: UnixMillis,
-    /// When it will be destroyed, if it will.
+    /// The scheduled time of its destruction, if any.
     pub destroy_at: Option<UnixMillis>,
-    /// How many things it has wrapped.
+    /// The number of wrap operations with this version.
     pub wraps: u64,
-    /// Whether it can reach a standby token.
+    /// Whether it can be replicated to a standby HSM.
     pub replicable: bool,
 }
 
@@ -88,7 +87,7 @@ pub struct CreatedKek {
 /// A version that was changed or made, and the rule that permitted it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ChangedKek {
-    /// The version, as it was then.
+    /// The version's state at the time of the change.
     pub version: KekVersionInfo,
     /// The rule.
     pub rule: String,

@@ -1,4 +1,5 @@
-//! Examining a token that a user brings: what is found, what is left as it was, and modules that crash, hang and lie.
+//! Tests of the HSM doctor: its findings, that it leaves the HSM unchanged, and modules that crash, hang or return
+//! wrong results.
 
 use crate::world::{World, wait};
 use std::path::{Path, PathBuf};
@@ -39,7 +40,7 @@ fn of<'a>(report: &'a Report, check: &str) -> Vec<&'a Finding> {
     report.findings.iter().filter(|f| f.check == check).collect()
 }
 
-/// The objects that SoftHSM keeps, file by file. Its file of the token itself changes with every login.
+/// Returns SoftHSM's object files. `token.object` is excluded, because it changes with every login.
 fn stored(world: &World) -> Vec<(PathBuf, Vec<u8>)> {
     fn walk(dir: &Path, found: &mut Vec<(PathBuf, Vec<u8>)>) {
         for entry in std::fs::read_dir(dir).unwrap() {
@@ -73,7 +74,7 @@ fn a_good_token_is_found_good_its_keys_are_left_alone_and_the_file_can_be_used()
     assert_eq!(report.usable, Some(true), "{:#?}", report.findings);
     assert!(stored(&world) == before && before.len() == 3, "the token is not as it was");
 
-    // What is known of SoftHSM 2.6 (its issues 305, 690, 726), seen.
+    // The known quirks of SoftHSM 2.6 (its issues 305, 690, 726) are detected.
     for (check, verdict, words) in [
         ("info", Verdict::Ok, "firmware 2.6"),
         ("AES defaults", Verdict::Differs, "Sensitive(false)"),
@@ -142,7 +143,7 @@ fn a_module_that_crashes_is_a_finding_and_the_other_checks_are_made() {
     assert_eq!(of(&report, "ECDSA P-256")[0].verdict, Verdict::Ok);
     assert_eq!(of(&report, "stored keys")[0].verdict, Verdict::Ok);
     assert_eq!(report.usable, Some(false));
-    // What was not seen is as known of the kind, and said so.
+    // A capability that was not observed takes the known value for this kind of HSM, and is marked as such.
     assert!(report.capability.unwrap().contains("gcm_iv = \"caller\"   # not seen"));
 }
 
@@ -186,7 +187,7 @@ fn wrong_answers_and_errors_are_told_apart_from_refusals() {
         assert!(finding.verdict == verdict && finding.what.contains(words), "{fault}: {finding:?}");
         assert!(finding.todo.is_some(), "{fault}: nothing to do");
         assert_eq!(report.usable, Some(!finding.needed), "{fault}: {finding:?}");
-        // The next examination removes nothing that is not its own; what this one had to leave is removed by hand.
+        // The next run removes only its own objects. Any that this run left behind need manual removal.
         world.order("");
     }
 }
@@ -208,7 +209,7 @@ fn what_is_no_module_or_no_token_is_named() {
     let text = world.dir.path().join("text.so");
     std::fs::write(&text, "this is no library").unwrap();
     let absent = world.dir.path().join("absent.so");
-    // A library, and no PKCS#11 module: whatever this test is linked with.
+    // A shared library that is not a PKCS#11 module: the libc that this test is linked with.
     let maps = std::fs::read_to_string("/proc/self/maps").unwrap();
     let library = maps.lines().filter_map(|l| l.split_whitespace().last()).find(|p| p.contains("/libc.so")).unwrap();
     let dir = world.token.pin_file.parent().unwrap();

@@ -1,4 +1,4 @@
-//! Modules in processes of their own: what callers see of them, and what examining one finds.
+//! Tests of PKCS#11 modules in separate processes: the behavior that callers see, and the doctor's findings.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

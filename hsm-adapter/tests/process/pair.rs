@@ -1,4 +1,4 @@
-//! A node's two tokens, each behind a process of its own.
+//! A node's primary and standby HSMs, each in its own process.
 
 use crate::world::{World, until, wait};
 use rustix::process::{Pid, Signal, kill_process};
@@ -15,7 +15,7 @@ fn secret() -> SecretBytes {
     SecretBytes::new(b"data key".to_vec())
 }
 
-/// Another token beside the world's. Faults that are ordered are not for its process.
+/// Creates a second HSM next to the fixture's. Injected faults do not affect its process.
 fn other(world: &World) -> RemoteConfig {
     let token = SoftHsmToken::create(world.token.pin_file.parent().unwrap(), "node-1-standby").unwrap();
     let mut env = world.config.env.clone();
@@ -41,7 +41,7 @@ fn the_standby_wraps_while_the_process_of_the_primary_is_away() {
     assert_eq!(there, made.check_value);
     let wrapped = wait(pair.wrap(seal(1), secret())).unwrap();
 
-    // The primary's module crashes whenever it is asked; nobody who wraps is told.
+    // The primary's module crashes on every encryption and decryption, and callers do not notice.
     world.order("C_DecryptInit crash\nC_EncryptInit crash");
     for _ in 0..20 {
         assert_eq!(wait(pair.unwrap(seal(1), wrapped.clone())).unwrap().expose(), secret().expose());
@@ -70,14 +70,14 @@ fn tokens_that_are_one_or_no_pair_are_not_used_as_two() {
     provision_remote(&world.config).unwrap();
     let twice = TokenPair::connect_remote(world.config.clone(), world.config.clone()).err();
     assert!(matches!(&twice, Some(HsmError::Configuration { .. })), "{twice:?}");
-    // A standby that was never paired keeps the node from nothing but having one.
+    // A standby that was never paired is refused with a configuration error.
     let standby = other(&world);
     provision_remote(&standby).unwrap();
     let alone = TokenPair::connect_remote(world.config.clone(), standby).err();
     assert!(matches!(&alone, Some(HsmError::Configuration { what }) if what.contains("pair")), "{alone:?}");
 }
 
-/// SoftHSM reads one file of settings in a process, which names one directory of tokens.
+/// SoftHSM reads one configuration file per process, and that file names one storage directory.
 #[test]
 fn two_tokens_that_no_process_could_see_together_are_a_pair() {
     let world = World::new();

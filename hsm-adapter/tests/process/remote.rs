@@ -1,5 +1,5 @@
-//! The port on a token whose module has a process of its own: it works as in this process, and whatever becomes of the
-//! process, callers get a typed answer in time and another process takes its place.
+//! Tests the HSM port with the module in a separate process. It must behave as it does in-process. If the process
+//! fails, callers get a typed error in time, and a new process replaces it.
 
 use crate::world::{World, until, wait};
 use rustix::process::Signal;
@@ -17,7 +17,7 @@ fn secret(bytes: &[u8]) -> SecretBytes {
     SecretBytes::new(bytes.to_vec())
 }
 
-/// What callers may be told when the process ends under them.
+/// Returns whether this error is acceptable when the process dies during a call.
 fn excused(e: &HsmError) -> bool {
     matches!(e, HsmError::Device { .. } | HsmError::Down { .. } | HsmError::Deadline { .. })
 }
@@ -103,7 +103,7 @@ fn a_module_that_crashes_is_an_error_and_not_the_end() {
             _ => wait(hsm.create_sealing_key(SealingKeyId([n; 16]))).err(),
         };
         assert!(matches!(&crashed, Some(HsmError::Device { code, .. }) if code.contains("SIGABRT")), "{crashed:?}");
-        // As long as it crashes, also while connecting, it is down, and that is shown.
+        // While the module keeps crashing, including during connection, the status reports it as down.
         assert!(matches!(wait(hsm.sign_identity(vec![])), Err(HsmError::Down { .. })));
         let status = wait(hsm.status());
         assert!(status.fault.is_some() && status.breaker != BreakerState::Closed && status.process.is_none());
@@ -172,7 +172,7 @@ fn calls_beyond_what_a_stopped_process_takes_in_were_not_started() {
     let world = World::new();
     let hsm = world.provisioned();
     world.signal(&hsm, Signal::STOP);
-    // More than a socket holds.
+    // Send more than the socket buffer holds.
     let calls: Vec<_> = (0..12).map(|_| hsm.sign_identity(vec![7; 256 * 1024])).collect();
     let outcomes: Vec<_> = calls.into_iter().map(|c| wait(c).unwrap_err()).collect();
     let late =
@@ -189,7 +189,7 @@ fn a_module_that_hangs_gives_its_callers_back_and_is_replaced() {
     world.order("C_Sign hang");
     let late = wait(hsm.sign_identity(b"vote".to_vec()));
     assert_eq!(late, Err(HsmError::Deadline { operation: "signing", started: true }));
-    // The breaker's tries hang too, until no worker comes back.
+    // The circuit breaker's probes also hang, until no worker is left.
     until("the end of the process", || wait(hsm.status()).restarts > 0);
     world.order("");
     until("service", || signs(&hsm));
@@ -201,7 +201,7 @@ fn a_module_that_hangs_gives_its_callers_back_and_is_replaced() {
 fn s_4_5_a_wrong_pin_is_tried_once_whatever_becomes_of_the_process() {
     let world = World::new();
     let hsm = world.provisioned();
-    // Notes each login.
+    // A zero delay makes the fault module log each login.
     world.order("C_Login delay_ms=0");
     world.write_pin("not the pin");
     assert_eq!(RemoteHsm::connect(world.config.clone()).err(), Some(HsmError::PinRefused));
@@ -246,7 +246,7 @@ fn a_program_that_is_no_hsmd_is_an_error() {
     let world = World::new();
     for (script, words) in [
         ("exit 3", "exit status: 3"),
-        // A length that no frame has, and a frame with no known answer.
+        // An invalid frame length, and a frame with an unknown response.
         ("printf '\\377\\377\\377\\377' >&0; exec sleep 5", "has ended"),
         ("printf '\\012\\000\\000\\000\\001\\000\\000\\000\\000\\000\\000\\000zz' >&0; exec sleep 5", "has ended"),
     ] {

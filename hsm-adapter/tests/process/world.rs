@@ -1,4 +1,4 @@
-//! A SoftHSM token behind the faulting module, behind a process of its own.
+//! The test fixture: SoftHSM behind the fault injection module, in a separate process.
 
 use rustix::process::{Pid, Signal, kill_process};
 use std::os::unix::fs::PermissionsExt as _;
@@ -13,10 +13,10 @@ use tally_hsm_adapter::testing::SoftHsmToken;
 use tally_hsm_adapter::{Mode, PinSource, RemoteConfig, RemoteHsm, Role, provision_remote};
 use tempfile::TempDir;
 
-/// Longest that anything here takes on a loaded machine.
+/// The timeout for any wait here, sized for a loaded machine.
 const LONG: Duration = Duration::from_secs(60);
 
-/// Many times what an operation takes.
+/// The operation deadline, which is many times an operation's usual duration.
 const DEADLINE: Duration = Duration::from_millis(1_500);
 
 pub struct World {
@@ -67,20 +67,20 @@ impl World {
         self.connect()
     }
 
-    /// Orders faults in place of those before.
+    /// Replaces the fault injection rules.
     pub fn order(&self, rules: &str) {
         let next = self.dir.path().join("faults.next");
         std::fs::write(&next, rules).unwrap();
         std::fs::rename(next, self.dir.path().join("faults")).unwrap();
     }
 
-    /// How often a function was faulted.
+    /// Returns how many faults were injected into a function.
     pub fn count(&self, function: &str) -> usize {
         let log = std::fs::read_to_string(self.dir.path().join("faulted")).unwrap_or_default();
         log.lines().filter(|l| *l == function).count()
     }
 
-    /// To the process that serves.
+    /// Sends a signal to the current HSM process.
     pub fn signal(&self, hsm: &RemoteHsm, signal: Signal) {
         let process = wait(hsm.status()).process.unwrap();
         kill_process(Pid::from_raw(i32::try_from(process).unwrap()).unwrap(), signal).unwrap();
@@ -90,7 +90,7 @@ impl World {
         std::fs::write(&self.token.pin_file, format!("{pin}\n")).unwrap();
     }
 
-    /// A program in place of `hsmd`.
+    /// Writes a shell script to run in place of `hsmd`.
     pub fn script(&self, text: &str) -> PathBuf {
         let path = self.dir.path().join("program");
         std::fs::write(&path, format!("#!/bin/sh\n{text}\n")).unwrap();
@@ -107,7 +107,7 @@ impl Wake for Unpark {
     }
 }
 
-/// Waits for an answer, for ever.
+/// Blocks on a future, with no timeout.
 pub fn wait<T>(mut future: Pending<T>) -> T {
     let waker = Waker::from(Arc::new(Unpark(std::thread::current())));
     loop {

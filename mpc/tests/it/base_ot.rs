@@ -1,5 +1,6 @@
-//! What `dkls23-core` must not do again: up to 0.5 the base OT's point `h` was a hash times the generator. Both sides knew its
-//! discrete logarithm then, and the receiver could read both messages, which gives the other's share away.
+//! A regression test for `dkls23-core`. Up to 0.5, the base OT's point `h` was a hash times the generator, so both
+//! sides knew its discrete logarithm. The receiver could then read both messages, which reveals the other party's
+//! share.
 
 use dkls23_core::curve::GroupDigest as _;
 use dkls23_core::utilities::hashes::tagged_hash_as_scalar;
@@ -16,7 +17,7 @@ fn nobody_knows_the_discrete_logarithm_of_the_base_ots_point() {
     let hash = tagged_hash_as_scalar::<Secp256k1>(TAG_OT_BASE_H, &[&session, &receiver.seed]);
     assert_ne!(h, ProjectivePoint::GENERATOR * hash);
 
-    // It is what RFC 9380 hashes the session and the receiver's seed to, which leaves no logarithm to know.
+    // `h` is the RFC 9380 hash-to-curve of the session and the receiver's seed, so its logarithm is unknown.
     let length = |part: &[u8]| u64::try_from(part.len()).unwrap().to_be_bytes();
     let input = [&length(&session)[..], &session, &length(&receiver.seed), &receiver.seed].concat();
     let domain: [&[u8]; 2] = [TAG_OT_BASE_H, b"-with-secp256k1_XMD:SHA-256_SSWU_RO_"];

@@ -13,9 +13,9 @@ use tally_mpc::{Fault, derive, xpub};
 const MASTER: &str =
     "xpub661MyMwAqRbcFW31YEwpkMuc5THy2PSt5bDMsktWQcFF8syAmRUapSCGu8ED9W6oDMSgv6Zz8idoc4a6mr8BDzTJY47LJhkJ8UB7WEGuduB";
 
-/// Parent, step and child of every step in BIP-32's test vectors that needs no secret key: of vector 1 the chains m/0'/1,
-/// m/0'/1/2'/2 and m/0'/1/2'/2/1000000000, of vector 2 m/0, m/0/2147483647'/1 and m/0/2147483647'/1/2147483646'/2. Vectors 3
-/// and 4 have hardened steps alone.
+/// Parent, index and child of every non-hardened step in the BIP-32 test vectors. Vector 1 has m/0'/1, m/0'/1/2'/2 and
+/// m/0'/1/2'/2/1000000000. Vector 2 has m/0, m/0/2147483647'/1 and m/0/2147483647'/1/2147483646'/2. Vectors 3 and 4
+/// have only hardened steps.
 const BIP32: [(&str, u32, &str); 6] = [
     (
         "xpub68Gmy5EdvgibQVfPdqkBBCHxA5htiqg55crXYuXoQRKfDBFA1WEjWgP6LHhwBZeNK1VTsfTFUHCdrfp1bgwQ9xv5ski8PX9rL2dZXvgGDnw",
@@ -63,7 +63,7 @@ fn bip32_test_vectors() {
         assert_eq!(derived.public_key, child.to_bytes());
         assert_eq!(derived.chain_code.0, child.attrs().chain_code);
     }
-    // Two steps at once, and the text of a root.
+    // Two steps in one call, and the xpub encoding of a root key.
     let (from, to): (XPub, XPub) = (BIP32[1].0.parse().unwrap(), BIP32[2].2.parse().unwrap());
     let both = path("m/2/1000000000");
     let derived = derive(Scheme::EcdsaSecp256k1, &from.to_bytes(), &Digest(from.attrs().chain_code), &both).unwrap();
@@ -86,7 +86,7 @@ proptest! {
         let ours = derive(Scheme::EcdsaSecp256k1, &master.to_bytes(), &chain_code, &DerivationPath::new(steps).unwrap()).unwrap();
         prop_assert_eq!(&ours.public_key[..], &theirs.to_bytes()[..]);
         prop_assert_eq!(ours.chain_code.0, theirs.attrs().chain_code);
-        // The tweak is what separates the two secret keys.
+        // The tweak is the difference between the two secret keys.
         let sum = secp256k1::PublicKey::from_slice(&master.to_bytes()).unwrap();
         let tweaked = match secp256k1::Scalar::from_be_bytes(ours.tweak).unwrap() {
             secp256k1::Scalar::ZERO => sum,
@@ -121,7 +121,7 @@ fn only_good_points_have_children() {
     }
 }
 
-/// The child of an Ed25519 key as the documentation says it, by another curve library than the one that signs.
+/// Derives an Ed25519 child as documented, with a different curve library from the one that signs.
 fn ed25519_child(root: &[u8], chain_code: [u8; 32], steps: &[u32]) -> ([u8; 32], [u8; 32]) {
     let (mut key, mut chain) = (CompressedEdwardsY::from_slice(root).unwrap(), chain_code);
     for step in steps {
@@ -150,7 +150,7 @@ proptest! {
         let (key, chain) = ed25519_child(root.as_bytes(), chain, &steps);
         prop_assert_eq!(&ours.public_key[..], &key[..]);
         prop_assert_eq!(ours.chain_code.0, chain);
-        // The tweak is what separates the two secret scalars.
+        // The tweak is the difference between the two secret scalars.
         let tweak = Dalek::from_canonical_bytes(ours.tweak).unwrap();
         let sum = Dalek::from_bytes_mod_order(secret) + tweak;
         prop_assert_eq!(EdwardsPoint::mul_base(&sum).compress().to_bytes(), key);

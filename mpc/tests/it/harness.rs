@@ -1,4 +1,4 @@
-//! A cluster in one thread: machines, a queue, and a seeded scheduler that delivers in any order.
+//! A cluster in one thread: state machines, a message queue, and a seeded scheduler that delivers in any order.
 
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -53,7 +53,7 @@ pub fn context(
     }
 }
 
-/// A message under way.
+/// A message in transit.
 pub struct Letter {
     pub from: PartyIndex,
     pub to: PartyIndex,
@@ -61,7 +61,7 @@ pub struct Letter {
 }
 
 impl Letter {
-    /// The round it says it is of.
+    /// Returns the round number in the header.
     pub fn round(&self) -> u8 {
         self.bytes[1]
     }
@@ -78,7 +78,7 @@ impl Letter {
     }
 }
 
-/// A machine of either kind.
+/// A protocol state machine.
 pub trait Machine {
     type Output;
     fn message(&mut self, from: PartyIndex, bytes: &[u8]) -> Result<Progress<Self::Output>, Fault>;
@@ -91,7 +91,7 @@ impl Machine for Keygen {
     }
 }
 
-/// A signer in the offline part, with the share it signs with.
+/// A signer in the offline (presigning) phase, with its share.
 pub struct Signer<'a>(pub Offline, pub &'a KeyShare);
 
 impl Machine for Signer<'_> {
@@ -105,7 +105,7 @@ pub fn post(from: PartyIndex, outgoing: Vec<Outgoing>) -> impl Iterator<Item = L
     outgoing.into_iter().map(move |o| Letter { from, to: o.to, bytes: o.bytes })
 }
 
-/// Delivers everything in an order drawn from `seed`, after `tamper` has seen it. A party with a fault falls silent.
+/// Delivers all messages in an order derived from `seed`, passing each through `tamper`. A party stops after a fault.
 pub fn run<M: Machine>(
     mut machines: BTreeMap<PartyIndex, M>,
     mut queue: Vec<Letter>,
@@ -263,7 +263,7 @@ impl Key {
         all
     }
 
-    /// Every member's partial, and the signature that each member's combiner comes to: they must be the same.
+    /// Signs, and checks that all members combine the same signature. Returns it with each member's partial signature.
     pub fn sign(&self, members: &[u8], input: &SignInput, seed: u64) -> (Signature, BTreeMap<PartyIndex, Vec<u8>>) {
         let signers = self.signers(members);
         let mut combiners = BTreeMap::new();

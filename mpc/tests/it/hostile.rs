@@ -1,4 +1,4 @@
-//! Party 1 does not follow the protocol; what the others make of it.
+//! Tests how honest parties respond when party 1 deviates from the protocol.
 
 use crate::harness::{Key, Letter, Machine, Signer, key_2_of_3, party, rng, run, start_keygen};
 use std::collections::BTreeMap;
@@ -12,13 +12,13 @@ fn from_1(letter: &Letter, round: u8) -> bool {
     letter.from == party(1) && letter.round() == round
 }
 
-/// Faults of a key generation of two of `n`.
+/// Runs a 2-of-`n` key generation, and returns the faults.
 fn keygen(scheme: Scheme, n: u32, tamper: impl FnMut(&mut Letter)) -> BTreeMap<PartyIndex, Fault> {
     let (machines, queue) = start_keygen(scheme, Threshold::new(2, n).unwrap(), 31);
     run(machines, queue, 5, tamper).into_iter().filter_map(|(p, r)| Some((p, r.err()?))).collect()
 }
 
-/// Faults of signers 1 and 2 in the offline part.
+/// Runs the offline phase with signers 1 and 2, and returns the faults.
 fn offline(key: &Key, tamper: impl FnMut(&mut Letter)) -> BTreeMap<PartyIndex, Fault> {
     let (machines, queue) = key.start_offline(&key.signers(&[1, 2]), 41);
     run(machines, queue, 6, tamper).into_iter().filter_map(|(p, r)| Some((p, r.err()?))).collect()
@@ -63,7 +63,8 @@ fn s_3_14_bad_proofs_openings_and_shares_in_key_generation_name_the_cheater() {
     check(Scheme::Taproot, 2, &|l| l.flip_back(1), Cheat::SecretShare);
     // The seed of the base OT is last.
     check(Scheme::EcdsaSecp256k1, 3, &|l| l.flip_back(1), Cheat::Multiplication);
-    // After the echo, the point (length and 33 bytes), a length, and the first random commitment: its parity.
+    // Flip the parity of the first random commitment. It follows the echo, the point (length and 33 bytes) and a
+    // length.
     check(Scheme::EcdsaSecp256k1, 3, &|l| l.flip(32 + 34 + 1 + 1), Cheat::Proof);
 }
 
@@ -104,7 +105,7 @@ fn s_3_20_a_party_that_lies_about_its_index_is_refused() {
     let lie = |letter: &mut Letter, at: usize| letter.bytes[HEADER_BYTES + at] = 3;
     let other_party = |round| Fault::Violation { culprit: party(1), round, what: BadMessage::OtherParty };
     let key = key_2_of_3(Scheme::EcdsaSecp256k1);
-    // Sender, then receiver, first in the messages of both offline rounds.
+    // The messages of both offline rounds begin with the sender and the receiver.
     for (round, at) in [(1, 0), (1, 1), (2, 0), (2, 1)] {
         let faults = offline(&key, |letter| {
             if from_1(letter, round) {
@@ -122,7 +123,7 @@ fn s_3_20_a_party_that_lies_about_its_index_is_refused() {
     assert_eq!(faults.get(&party(2)), Some(&other_party(2)));
 }
 
-/// What signer 2 makes of one message in round 1 that signer 1 has changed.
+/// Returns the fault that signer 2 reports for a modified round 1 message from signer 1.
 fn second_opinion(key: &Key, change: impl FnOnce(&mut Vec<u8>)) -> Option<Fault> {
     let (mut machines, queue) = key.start_offline(&key.signers(&[1, 2]), 51);
     let mut bytes = queue.into_iter().find(|l| l.from == party(1)).unwrap().bytes;
@@ -215,7 +216,7 @@ fn s_3_20_a_message_passed_off_as_another_partys_is_refused() {
     let letter = queue.iter().find(|l| l.from == party(1) && l.to == party(2)).unwrap();
     let fault = machines.get_mut(&party(2)).unwrap().message(party(3), &letter.bytes, &mut rng(1)).err();
     assert_eq!(fault, Some(Fault::Violation { culprit: party(3), round: 1, what: BadMessage::OtherSession }));
-    // So is one that party 1 was sent itself.
+    // A message that party 1 addressed to another party is refused too.
     let letter = queue.iter().find(|l| l.from == party(1) && l.to == party(3)).unwrap();
     let (mut machines, _) = start_keygen(Scheme::Ed25519, Threshold::new(2, 3).unwrap(), 71);
     let fault = machines.get_mut(&party(2)).unwrap().message(party(1), &letter.bytes, &mut rng(1)).err();
@@ -232,7 +233,7 @@ fn duplicates_and_repeats_of_finished_rounds_end_the_session() {
     machine.message(first.from, &first.bytes, &mut rng(1)).unwrap();
     let fault = machine.message(first.from, &first.bytes, &mut rng(1)).err();
     assert_eq!(fault, Some(Fault::Violation { culprit: first.from, round: 1, what: BadMessage::Duplicate }));
-    // A failed machine stays failed, with nothing in it.
+    // A failed state machine stays failed, and holds no state.
     let fault = machine.message(second.from, &second.bytes, &mut rng(1)).err();
     assert_eq!((fault, machine.missing()), (Some(Fault::Caller { what: Misuse::Ended }), vec![]));
 
@@ -251,7 +252,7 @@ fn duplicates_and_repeats_of_finished_rounds_end_the_session() {
 fn a_second_early_message_is_a_duplicate() {
     let threshold = Threshold::new(2, 3).unwrap();
     let (mut machines, queue) = start_keygen(Scheme::Ed25519, threshold, 83);
-    // Party 1 hears everyone and goes on to round 2, while party 2 has heard nobody.
+    // Party 1 receives all messages and advances to round 2, while party 2 has received none.
     let mut early = Vec::new();
     for letter in queue.iter().filter(|l| l.to == party(1)) {
         let progress = Machine::message(machines.get_mut(&party(1)).unwrap(), letter.from, &letter.bytes).unwrap();

@@ -1,4 +1,5 @@
-//! The protocols through their public API: keys made, signatures checked by libraries that are not ours, and peers that lie.
+//! Tests the protocols through their public API: key generation, signatures verified by independent libraries, and
+//! malicious peers.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

@@ -51,7 +51,7 @@ fn reshare(key: &Key, (t, n): (u32, u32), dealers: &[(u8, u8)]) -> Key {
     Key { record: records.remove(0), shares }
 }
 
-/// Has `members` sign with `new`, and a foreign library verify under the child of `old`.
+/// Signs with the shares of `new`, and verifies under the child key of `old` with an independent library.
 fn signs_as(old: &Key, new: &Key, members: &[u8]) {
     let input = input(&[7; 32], "m/0/7");
     let (signature, child) = (new.sign(members, &input, 3).0, old.child(&input.path));
@@ -72,7 +72,7 @@ fn after_a_repair_every_pair_signs_for_the_same_addresses_and_no_old_share_joins
         let old = key_2_of_3(scheme);
         let new = reshare(&old, (2, 3), &ALL_DEAL[..2]);
         [[1, 2], [1, 3], [2, 3]].iter().for_each(|members| signs_as(&old, &new, members));
-        // A thief does not ask whether the shares are of one record.
+        // An attacker would not check that the shares belong to the same key record.
         let mut mixed = new.record.clone();
         mixed.public_shares[2] = old.record.public_shares[2].clone();
         let take = |key: &Key, i| BareShare::new(&mixed, party(i), &key.shares[&party(i)].bare().scalar()).unwrap();
@@ -125,7 +125,7 @@ fn a_dealer_is_named_for_a_wrong_term_another_constant_or_a_longer_polynomial() 
         let mut wrong = dealing(to, &ALL_DEAL);
         wrong.flip_back(16);
         assert_eq!(fault(wrong), Fault::Malicious { culprit, round: 1, what: Cheat::SecretShare });
-        // Sound in itself, but with the weight of another set of dealers.
+        // This dealing is self-consistent, but uses the weight for a different set of dealers.
         let other = dealing(to, &ALL_DEAL[..2]);
         assert_eq!(fault(other), Fault::Malicious { culprit, round: 1, what: Cheat::ConstantTerm });
         let longer = dealing(Threshold::new(3, 3).unwrap(), &ALL_DEAL);

@@ -1,5 +1,5 @@
-//! RFC 9591, appendix E.1, through our own API: the shares are read as stored shares, and the RFC's nonce randomness is
-//! what the generator that we are given yields.
+//! Runs the vector of RFC 9591, appendix E.1, through our API. The shares are loaded as stored shares, and a scripted
+//! generator supplies the RFC's nonce randomness.
 
 use crate::harness::{Signer, context, node, party, post, run};
 use curve25519_dalek::{EdwardsPoint, Scalar};
@@ -123,7 +123,7 @@ fn rfc_9591_vector() {
     let mut said: Vec<Vec<u8>> =
         sent.iter().map(|(_, bytes)| bytes.clone()).chain(partials.values().cloned()).collect();
     for p in [1, 3].map(party) {
-        // With the other one's partial, and with half of the own: what is said of it.
+        // Collect the error texts for the other signer's partial signature and for a truncated one.
         for wrong in [partials[&party(4 - p.get())].clone(), partials[&p][..40].to_vec()] {
             let mut altered = partials.clone();
             altered.insert(p, wrong);
@@ -134,7 +134,8 @@ fn rfc_9591_vector() {
     s_3_1_neither_nonces_nor_shares_leave(&sent, &said);
 }
 
-/// Nonces of section 4.1, whose commitments are what was sent: they, and the shares, are in nothing that leaves a signer.
+/// Recomputes the nonces (section 4.1) and matches them to the sent commitments. Then checks that no output of a signer
+/// contains a nonce or a share.
 fn s_3_1_neither_nonces_nor_shares_leave(sent: &[(PartyIndex, Vec<u8>)], said: &[Vec<u8>]) {
     let holds = |place: &[u8], bytes: &[u8]| place.windows(bytes.len()).any(|w| w == bytes);
     for (i, randomness) in RANDOMNESS {

@@ -153,7 +153,7 @@ fn combining_takes_exactly_the_signers_and_only_readable_partials() {
     assert_eq!(combiner.add(party(2), &[0; 5000]), violation(BadMessage::Oversized));
     let own = combiner.add(party(1), &all[&party(1)]);
     assert_eq!(own, Err(Fault::Violation { culprit: party(1), round: 2, what: BadMessage::Duplicate }));
-    // Refused ones leave the combiner as it was.
+    // Rejected partial signatures leave the combiner unchanged.
     assert!(combiner.add(party(2), good).unwrap().is_some());
 }
 
@@ -192,7 +192,7 @@ fn s_3_13_verification_is_strict() {
     assert!(!check(Signature::Ecdsa { r, s, recovery_id: 4 }, &[6; 32]));
     assert!(!check(Signature::Ecdsa { r, s: [0; 32], recovery_id }, &[6; 32]));
     assert!(!check(Signature::Ed25519([1; 64]), &[6; 32]));
-    // The mirror image with high s is valid mathematics and not accepted.
+    // The high-s form is mathematically valid, but is rejected.
     let low = secp256k1::SecretKey::from_byte_array(s).unwrap();
     let high = low.negate().secret_bytes();
     assert!(!check(Signature::Ecdsa { r, s: high, recovery_id: recovery_id ^ 1 }, &[6; 32]));

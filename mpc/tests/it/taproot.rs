@@ -222,7 +222,7 @@ fn s_3_13_every_pair_signs_for_outputs_with_and_without_scripts() {
             let (signature, partials) = key.sign(&members, &input, seed);
             odd += usize::from(foreign(&key, &input, &signature) == Parity::Odd);
             assert_eq!(combine(&partials, &key.record, &key.signers(&members), &input), Ok(signature));
-            // One that commits to other scripts is another output.
+            // A different Merkle root means a different output key.
             let other = SignInput { merkle_root: Some(Digest([0xEE; 32])), ..input };
             assert!(combine(&partials, &key.record, &key.signers(&members), &other).is_err());
         }

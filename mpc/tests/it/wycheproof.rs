@@ -1,4 +1,4 @@
-//! Wycheproof's verdicts, by the check that every node makes before it believes a finished signature.
+//! Runs the Wycheproof vectors against the verification that every node applies to a finished signature.
 
 use sha2::{Digest as _, Sha256};
 use tally_domain::Scheme;
@@ -6,10 +6,10 @@ use tally_mpc::{Signature, verify};
 use wycheproof::ecdsa::TestName;
 use wycheproof::{TestResult, ecdsa, eddsa};
 
-/// The greatest s that counts: half the order of the curve.
+/// The largest accepted s: half the order of the curve.
 const HALF: &str = "7fffffffffffffffffffffffffffffff5d576e7357a4501ddfe92f46681b20a0";
 
-/// How many of the recovery ids make it a signature.
+/// Returns the number of recovery IDs with which the signature verifies.
 fn ids(key: &[u8], message: &[u8], r: [u8; 32], s: [u8; 32]) -> usize {
     let digest = Sha256::digest(message);
     let signs = |id: &u8| verify(Scheme::EcdsaSecp256k1, key, &digest, &Signature::Ecdsa { r, s, recovery_id: *id });
@@ -20,7 +20,8 @@ fn compressed(point: &[u8]) -> Vec<u8> {
     secp256k1::PublicKey::from_slice(point).unwrap().serialize().to_vec()
 }
 
-/// r and s, 64 bytes. Wycheproof takes either s for valid; nodes take the low one, with the one recovery id that fits.
+/// Signatures as r and s in 64 bytes. Wycheproof accepts both high and low s. Nodes accept only low s, with the one
+/// matching recovery ID.
 #[test]
 fn ecdsa_gives_wycheproofs_verdicts() {
     let (mut low, mut high, mut invalid) = (0, 0, 0);
@@ -45,7 +46,7 @@ fn ecdsa_gives_wycheproofs_verdicts() {
     assert!(low > 10 && high > 10 && invalid > 10, "{low} {high} {invalid}");
 }
 
-/// The same in DER, where a high s is invalid: it is one more signature that nobody made.
+/// DER signatures, for which a high s is invalid: it would be a second signature that the signer never made.
 #[test]
 fn ecdsa_gives_wycheproofs_verdicts_on_malleability() {
     let (mut valid, mut invalid) = (0, 0);

@@ -1,5 +1,5 @@
-//! Approvals on real nodes: what waits is signed when enough persons have approved, whoever is there by then, and a rejection
-//! is final everywhere.
+//! Approvals on real nodes. A pending request is signed once it has enough approvals, by whichever nodes are available
+//! then. A rejection is final on every node.
 
 use crate::harness::cluster::Cluster;
 use crate::harness::orders::*;
@@ -54,7 +54,7 @@ async fn what_two_persons_approve_is_signed_without_the_client_and_given_to_it_l
     for i in 0..3 {
         holds(&cluster, i, id, 1).await;
     }
-    // The same request again, at any node, still waits.
+    // A retry at any node is still pending approval.
     for i in 0..3 {
         let refusal = cluster.at(i).sign(&intent).await.unwrap_err();
         assert_eq!(refusal.refused().unwrap().metadata["missing_1"], "minutes: 1 of treasury", "node {i}");
@@ -100,7 +100,7 @@ async fn a_rejection_is_final_at_every_node_and_after_a_restart() {
             let late = signed_by(&shown, "alice", Verdict::Approve);
             let again = statement(&shown, "alice", Verdict::Approve).sign(&key_of("alice-2"));
             assert_eq!(reason(cluster.at(i).submit_approval(&again).await), Reason::Rejected);
-            // The very same statement again changes nothing.
+            // Resubmitting the identical approval changes nothing.
             assert!(cluster.at(i).submit_approval(&late).await.is_ok_and(|p| p.state == "rejected"));
         }
         for i in 0..3 {
@@ -170,13 +170,13 @@ async fn a_large_transfer_and_a_key_in_an_hsm_wait_alike() {
     let id = intent.request_id();
     let shown = holds(&cluster, 0, id, 0).await;
     assert!(shown.summary.contains("250000 USDC") && shown.owner.as_str() == "node-3", "{shown:?}");
-    // bob and alice are both of the treasury: risk is still missing.
+    // alice, like bob, is in the treasury group, so an approval from the risk group is still missing.
     approves(&cluster.at(0), id, "alice").await.unwrap();
     assert_eq!(holds(&cluster, 2, id, 1).await.needs[0][0].missing, [("risk".to_owned(), 1)]);
     approves(&cluster.at(0), id, "dora").await.unwrap();
     let signed = done(&cluster, 1, id).await;
     assert_eq!(recovered(&signed), cold.public_key);
-    // What needs nobody is not held up by the rule for what does.
+    // The approval rule does not delay requests that need no approval.
     let small = Order::sign_evm(key("cold"), "eip155:1", usdc(1, 8, 1_000_000));
     assert_eq!(sign(&client, small).await.unwrap().rule, "payouts-small");
 
@@ -187,7 +187,7 @@ async fn a_large_transfer_and_a_key_in_an_hsm_wait_alike() {
     for i in 0..3 {
         assert_eq!(holds(&cluster, i, id, 0).await.owner.as_str(), "node-2");
     }
-    // Through nodes that do not hold the key.
+    // Approve through nodes that do not hold the key.
     approves(&cluster.at(0), id, "alice").await.unwrap();
     holds(&cluster, 2, id, 1).await;
     approves(&cluster.at(2), id, "bob").await.unwrap();
@@ -205,7 +205,7 @@ async fn an_owner_that_dies_after_the_last_approval_signs_when_it_is_back_and_ot
     let mut cluster = Cluster::start().await;
     let client = cluster.at(0);
     let board = create_board(&client).await;
-    // The last approval is on the owner's disk, and nobody else has heard of it.
+    // The owner crashes after storing the last approval, before any other node receives it.
     let id = asked(&client, minute("owner alone")).await.request_id();
     approves(&cluster.at(1), id, "alice").await.unwrap();
     let shown = holds(&cluster, 0, id, 1).await;
@@ -219,7 +219,7 @@ async fn an_owner_that_dies_after_the_last_approval_signs_when_it_is_back_and_ot
     cluster.serving(0).await;
     verified_ed25519(&board, b"owner alone", &done(&cluster, 2, id).await.signature);
 
-    // The owner is gone for good.
+    // The owner stays down until the others have signed.
     let id = asked(&client, minute("others")).await.request_id();
     holds(&cluster, 1, id, 0).await;
     holds(&cluster, 2, id, 0).await;
@@ -249,13 +249,13 @@ async fn s_3_3_a_node_killed_around_a_durable_step_of_an_approval_loses_nothing(
         cluster.serving(victim).await;
         cluster.at(0).sign(&intent).await.unwrap_err();
         if place.starts_with("said") {
-            // Told of it, or asked, the victim dies when it writes down what alice says.
+            // The victim crashes while recording alice's approval, whether it came from a peer or from the client.
             let _ = approves(&cluster.at(0), id, "alice").await;
         }
         cluster.died(victim).await;
         cluster.launch(victim, &[]);
         cluster.serving(victim).await;
-        // Whoever asked asks again, as they would.
+        // The callers retry, as real ones would.
         assert_eq!(reason(cluster.at(0).sign(&intent).await), Reason::ApprovalsRequired, "{place} {victim}");
         let shown = holds_any(&cluster, 1, id).await;
         cluster.at(0).submit_approval(&signed_by(&shown, "alice", Verdict::Approve)).await.unwrap();
@@ -278,14 +278,14 @@ async fn witnesses_vote_on_what_persons_approved_and_a_limit_holds_for_it_too() 
     for i in 0..5 {
         holds(&cluster, i, one, 0).await;
     }
-    // Through a witness, which holds no share and tells the others.
+    // Approve through a witness, which holds no share and forwards the approval.
     approves(&cluster.at(4), one, "alice").await.unwrap();
     holds(&cluster, 1, one, 1).await;
     approves(&cluster.at(1), one, "bob").await.unwrap();
     let signed = done(&cluster, 0, one).await;
     verified_ed25519(&board, b"one", &signed.signature);
 
-    // Approved all the same, and no unit is left: it waits on, and says why.
+    // The second request is approved, but the limit is exhausted. It stays pending, and reports the reason.
     let two = asked(&client, minute("two")).await;
     approves(&cluster.at(0), two.request_id(), "alice").await.unwrap();
     approves(&cluster.at(0), two.request_id(), "bob").await.unwrap();

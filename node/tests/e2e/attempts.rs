@@ -1,4 +1,4 @@
-//! Request ids: one intent each, one result each, from whichever node, however many ask at once.
+//! Each request ID has one intent and one result, on every node and under concurrent calls.
 
 use crate::harness::cluster::Cluster;
 use crate::harness::orders::*;
@@ -78,7 +78,7 @@ async fn a_node_that_missed_a_result_refuses_other_content_and_then_gives_the_re
     assert_eq!(reason(cluster.at(2).sign(&other).await), Reason::RequestIdConflict);
 }
 
-/// All nodes have another time than this machine, where the client is.
+/// The clocks of all nodes are offset from the client's clock.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_whose_clock_is_minutes_off_is_understood_or_told_by_how_much() {
     let mut cluster = Cluster::start().await;
@@ -99,7 +99,7 @@ async fn a_client_whose_clock_is_minutes_off_is_understood_or_told_by_how_much()
         let refusal = refusal.refused().unwrap();
         assert!([Reason::Expired, Reason::TooEarly].contains(&refusal.reason), "{refusal:?}");
         let clock = &refusal.metadata["clock"];
-        // The call itself takes a moment.
+        // The exact offset is not checked, because the call itself takes time.
         assert!(clock.starts_with("this machine's clock is ") && clock.contains(way), "{clock}");
         assert!(clock.contains(&format!("{}'s; set the clock", refusal.metadata["node"])), "{clock}");
     }

@@ -1,4 +1,4 @@
-//! Backups of shares on real nodes, from keys that have none to a wallet that imports them.
+//! Share backups on real nodes, from the first backup of existing keys to their export for a wallet.
 
 mod homes;
 mod offline;
@@ -44,7 +44,7 @@ async fn keys_get_backups_that_open_and_lead_out() {
     for i in 0..3 {
         cluster.stop(i);
         cluster.back_up(i);
-        // What a crash before the rename leaves, at a node that is the home of nothing.
+        // Simulate the file that a crash before the rename leaves, on a node that has no HSM keys.
         let leftover = cluster.file(&format!("{}/.share.hot.1.node.0.backup.partial", medium(i)));
         if i == 0 {
             cluster.launch(i, &[("TALLY_FAILPOINT", "backup.before")]);
@@ -102,7 +102,7 @@ async fn no_key_is_active_without_all_backups(cluster: &mut Cluster) {
     }
 }
 
-/// The third node takes the first one's key by mistake, and then one in a token.
+/// The third node is given the first node's recovery key by mistake, and then a recovery key in an HSM.
 async fn another_recovery_key(cluster: &mut Cluster) {
     let token = SoftHsmToken::create(&cluster.file("safe"), "safe").unwrap();
     let token = format!("--module {} --token safe --pin-file safe/pin", token.module.display());

@@ -1,4 +1,4 @@
-//! What is not an approval, and what no approval makes good. Each with its reason, at every node.
+//! Invalid approvals, and requests that no approval can permit. Nodes refuse each with a specific reason.
 
 use crate::harness::cluster::{Cluster, TENANT};
 use crate::harness::orders::*;
@@ -104,7 +104,7 @@ async fn s_2_2_13_only_what_a_person_who_is_asked_signs_of_just_this_counts() {
     assert_eq!(refused(&at, &other_type).await.0, ApprovalSignature);
     assert_eq!(at.summary(id).await.unwrap().said, [], "nothing of it counts");
 
-    // One person, two keys: at the same node, and at another.
+    // An approver with two keys counts once, at the same node and at another.
     at.submit_approval(&signed(&good("alice"), "alice")).await.unwrap();
     holds(&cluster, 0, id, 1).await;
     for i in [2, 0] {
@@ -113,7 +113,7 @@ async fn s_2_2_13_only_what_a_person_who_is_asked_signs_of_just_this_counts() {
         assert!(matches!(state, RequestState::AwaitingApproval(Some(p)) if p.said.len() == 1));
     }
     assert_eq!(at.summary(id).await.unwrap().needs[0][0].missing, [("treasury".to_owned(), 1)]);
-    // A rejection by those who are not asked is none.
+    // Rejections from ineligible approvers are refused.
     let no = |person: &str| statement(&shown, person, Verdict::Reject);
     assert_eq!(refused(&at, &signed(&no("dora"), "dora")).await.0, NotAnApprover);
     assert_eq!(refused(&at, &signed(&no("carol"), "carol")).await.0, ApprovalInitiator);
@@ -173,7 +173,7 @@ async fn s_2_2_13_no_leader_makes_more_of_approvals_than_they_are() {
         let state = cluster.at(1).request(id).await.unwrap().state;
         assert!(matches!(state, RequestState::AwaitingApproval(_)), "{what}: {state:?}");
     }
-    // Nor does it use up the numbers of attempts.
+    // A leader cannot exhaust the attempt numbers either.
     for attempt in [0, 1_000_001, u32::MAX] {
         let request = v1::ProposeSignRequest {
             session: vec![7; 16],
@@ -185,7 +185,7 @@ async fn s_2_2_13_no_leader_makes_more_of_approvals_than_they_are() {
         };
         assert_eq!(raw::typed(service.propose_sign(request).await).1, Reason::ParameterRange, "{attempt}");
     }
-    // What a peer tells is checked as what a client brings.
+    // Approvals from a peer are verified like those from a client.
     let told = |said: Vec<&Envelope>| v1::AnnounceApprovalRequest {
         intent: Some(wire(intent.envelope())),
         owner: "node-1".into(),
@@ -206,12 +206,12 @@ async fn what_needs_nobody_or_is_denied_does_not_wait_and_nothing_waits_for_long
     let client = cluster.at(0);
     create_board(&client).await;
     create_fast(&client).await;
-    // Policy asks nobody: a long life is refused as ever.
+    // The policy requires no approval here, so a long validity period is refused.
     let id = RequestId([77; 16]);
     let long = || say("long").request_id(id);
     assert_eq!(reason(sign(&client, long().valid_for(HOUR)).await), Reason::ValidityTooLong);
     assert_eq!(client.request(id).await.unwrap().state, RequestState::Refused("VALIDITY_TOO_LONG".into()));
-    // Its id is free for a shorter one, and then taken.
+    // The request ID can be reused with a shorter validity, and is then bound to that intent.
     let short = client.seal(long()).unwrap();
     client.sign(&short).await.unwrap();
     assert_eq!(client.request(id).await.unwrap().intent_digest, content_digest(short.envelope()));
@@ -220,12 +220,12 @@ async fn what_needs_nobody_or_is_denied_does_not_wait_and_nothing_waits_for_long
     for more in [25 * HOUR, u64::MAX] {
         assert_eq!(reason(sign(&client, minute("too long").valid_for(more)).await), Reason::ValidityTooLong);
     }
-    // A client without the right is denied, whoever would approve.
+    // An unauthorized client is denied, regardless of approvals.
     let reader = cluster.client("reader");
     let denied = reader.seal(minute("not yours")).unwrap();
     assert_eq!(reason(reader.sign(&denied).await), Reason::PolicyDenied);
     assert_eq!(reason(client.summary(denied.request_id()).await), Reason::NotWaiting);
-    // A permitted one never waited.
+    // A request that is permitted outright is never pending.
     let intent = client.seal(say("short")).unwrap();
     client.sign(&intent).await.unwrap();
     assert_eq!(reason(client.summary(intent.request_id()).await), Reason::NotWaiting);
@@ -237,7 +237,7 @@ async fn what_needs_nobody_or_is_denied_does_not_wait_and_nothing_waits_for_long
         .list_pending(v1::ListPendingRequest { tenant: "other".into(), ended: true })
         .await;
     assert_eq!(raw::typed(elsewhere), (Code::PermissionDenied, Reason::Acl));
-    // What waits expires.
+    // Pending requests expire.
     let brief = asked(&client, minute("brief").valid_for(LONG_S * 1_000)).await;
     let taken_back = asked(&client, minute("taken back").valid_for(LONG_S * 1_000)).await;
     client.cancel_request(taken_back.request_id()).await.unwrap();

@@ -1,4 +1,4 @@
-//! What is no freeze and no lift, and who may not say so.
+//! Invalid and unauthorized freeze and unfreeze requests.
 
 use crate::freezes::{announce, freeze, lift_of, of_key, statements};
 use crate::harness::cluster::Cluster;
@@ -16,7 +16,7 @@ async fn what_is_no_freeze_and_no_lift_is_refused_with_its_reason() {
     let client = cluster.at(0);
     create_fast(&client).await;
     assert_eq!(reason(freeze(&client, &of_key("nobody")).await), Reason::KeyNotFound);
-    // Intents for something else, at either door.
+    // Intents for a different action, sent to both calls.
     let said = client.seal(say("no freeze")).unwrap();
     assert_eq!(reason(client.freeze(&said).await), Reason::Malformed);
     assert_eq!(reason(client.unfreeze(&said).await), Reason::Malformed);
@@ -55,7 +55,7 @@ async fn what_is_no_freeze_and_no_lift_is_refused_with_its_reason() {
     let mut peer = PeerServiceClient::new(raw::as_client(&cluster, 1).await);
     let by_client = peer.announce_freeze(v1::AnnounceFreezeRequest { freeze: Some(statement), unfreeze: vec![] }).await;
     assert_eq!(raw::typed(by_client).1, Reason::UnknownNode);
-    // One node's word is no majority; a peer gives its own only under the client's intent and policy.
+    // One node's vote is not a majority. A peer votes only for a client's intent that the policy permits.
     let mut peer = PeerServiceClient::new(raw::as_node(&cluster, 1, 2).await);
     let lift = lift_of(&client, &of_key("fast"), &[&frozen]);
     let proposal = v1::ProposeUnfreezeRequest { intent: Some(raw::signed(&cluster, lift.intent())) };

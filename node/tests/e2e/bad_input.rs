@@ -1,4 +1,4 @@
-//! Bad input: each kind has a typed answer, and nothing is signed.
+//! Each kind of bad input gets a typed error, and nothing is signed.
 
 use crate::harness::certs::Authority;
 use crate::harness::cluster::{CLUSTER, Cluster, TENANT};
@@ -112,13 +112,13 @@ async fn intents_that_must_be_refused_are_refused_with_their_reason() {
         assert_eq!(typed(outcome), (code, reason), "{intent:?}");
     }
 
-    // In no group: denied by policy, under its own certificate.
+    // A client in no group, using its own certificate, is denied by the policy.
     let reader = raw::connect(&cluster, 0, &cluster.clients["reader"].tls).await.unwrap();
     let intent = Intent { client: ClientId::parse("reader").unwrap(), ..transaction(20, good.clone()) };
     let denied = typed(raw::sign(reader.clone(), raw::signed(&cluster, &intent)).await);
     assert_eq!(denied, (Code::PermissionDenied, Reason::PolicyDenied));
 
-    // A refused id is not free for another intent.
+    // The ID of a refused request cannot be reused for another intent.
     let reused = raw::sign(channel.clone(), raw::signed(&cluster, &transaction(18, good))).await;
     assert_eq!(typed(reused), (Code::AlreadyExists, Reason::RequestIdConflict));
 }
@@ -141,7 +141,7 @@ async fn a_stolen_certificate_or_a_tampered_intent_signs_nothing() {
     let captured = raw::signed(&cluster, &message(2));
     assert_eq!(typed(raw::sign(reader, captured).await), unauthenticated(Reason::UnknownClient));
 
-    // A certificate of our authority that the roster does not know; and one of the right name with another key.
+    // Certificates from our CA: one with a name that is not in the roster, and one with the right name but another key.
     for name in ["nobody", "payouts-1"] {
         let unknown = cluster.authority.issue(&format!("spiffe://{CLUSTER}/client/{name}"));
         let channel = raw::connect(&cluster, 0, &unknown).await.unwrap();
@@ -149,11 +149,12 @@ async fn a_stolen_certificate_or_a_tampered_intent_signs_nothing() {
         assert_eq!(typed(outcome), unauthenticated(Reason::UnknownClient), "{name}");
     }
 
-    // A certificate of another authority does not get as far as a call.
+    // A certificate from another CA is rejected before any call is handled.
     let foreign = Authority::new().issue(&format!("spiffe://{CLUSTER}/client/payouts-1"));
     let refused = match raw::connect(&cluster, 0, &foreign).await {
         Err(_) => true,
-        // With TLS 1.3 a client learns of the refusal at its first call. An error with a reason would be the node's answer.
+        // With TLS 1.3, a client sees the rejection at its first call. An error with a reason would mean that the node
+        // handled the call.
         Ok(channel) => {
             let status = raw::sign(channel, raw::signed(&cluster, &message(4))).await.unwrap_err();
             status.get_details_error_info().is_none()
@@ -161,7 +162,8 @@ async fn a_stolen_certificate_or_a_tampered_intent_signs_nothing() {
     };
     assert!(refused, "TLS must refuse another authority's certificate");
 
-    // Every byte of the signed payload and of the signature flipped; a client that does not exist; no client.
+    // Flip a bit in each byte of the payload and of the signature. Then change the payload type, and remove the
+    // signature.
     let good = raw::signed(&cluster, &message(5));
     for i in 0..good.payload.len() {
         let mut bad = good.clone();
@@ -180,7 +182,7 @@ async fn a_stolen_certificate_or_a_tampered_intent_signs_nothing() {
     no_signature.signatures.clear();
     assert_eq!(typed(raw::sign(channel.clone(), no_signature).await).1, Reason::IntentSignature);
 
-    // Replayed, it gives what it gave, to the byte; no second signature is made.
+    // A replay returns a byte-identical response, and no second signature is made.
     let first = raw::sign(channel.clone(), good.clone()).await.unwrap();
     let second = raw::sign(channel, good).await.unwrap();
     assert_eq!(first.encode_to_vec(), second.encode_to_vec());
@@ -205,7 +207,7 @@ async fn bodies_that_are_malformed_or_too_large_have_a_typed_answer() {
     let garbled = grpc.unary(tonic::Request::new(Garbled { intent: 7 }), path, codec).await;
     assert_eq!(typed(garbled), (Code::InvalidArgument, Reason::Malformed));
 
-    // Signed, but with a field that nobody knows; not protobuf at all; no intent.
+    // A signed intent with an unknown field, a payload that is not protobuf, and a missing intent.
     let mut unknown = message(1).to_bytes();
     unknown.extend_from_slice(&[0x98, 0x06, 0x01]);
     for payload in [unknown, b"not protobuf".to_vec()] {

@@ -1,4 +1,5 @@
-//! A peer that fails a check is banned for the key at once, in all open sessions, even if the ban cannot be written.
+//! A peer that fails a check is banned for the key immediately, in all open sessions, even if the ban cannot be
+//! written.
 
 use crate::harness::cluster::{Cluster, tallyd};
 use crate::harness::orders::*;
@@ -52,7 +53,7 @@ impl Pair {
     }
 }
 
-/// Asks node `i` for one signature for each nonce, all at once. Each task returns whether its request was signed.
+/// Sends node `i` one concurrent signing request for each nonce. Each task returns whether its request was signed.
 pub fn ask(cluster: &Cluster, i: usize, nonces: Range<u64>) -> JoinSet<bool> {
     let call = |nonce| {
         let client = cluster.at(i);
@@ -61,7 +62,7 @@ pub fn ask(cluster: &Cluster, i: usize, nonces: Range<u64>) -> JoinSet<bool> {
     nonces.map(call).collect()
 }
 
-/// Session messages that a node has taken.
+/// Returns the number of session messages that a node has received.
 fn taken(cluster: &Cluster, i: usize) -> f64 {
     let numbers = watch::shown(cluster, i);
     let of = |line: &str| line.starts_with("tally_calls_total{method=\"Deliver\"");
@@ -78,7 +79,7 @@ async fn s_3_15_one_failed_check_ends_all_that_is_open_with_the_peer_and_is_not_
     let are_open = async || (0..2).all(|i| watch::number(&pair.cluster, i, "tally_sessions") >= 16.0);
     wait_until("both nodes have 16 sessions open", are_open).await;
 
-    // The disk does not take the ban, and it holds all the same.
+    // The ban cannot be written to disk, but is still enforced.
     std::fs::write(&pair.full, "ban").unwrap();
     std::fs::write(&pair.cheat, "offline").unwrap();
     std::fs::write(&pair.silent, "").unwrap();
@@ -92,7 +93,8 @@ async fn s_3_15_one_failed_check_ends_all_that_is_open_with_the_peer_and_is_not_
     let bans = pair.status(0).await.bans;
     assert!(bans.len() == 1 && bans[0].node.as_str() == "node-2" && bans[0].key == key("hot"), "{bans:?}");
 
-    // It is written as soon as that can be, and outlives a restart. Others are told, and ban nobody for it.
+    // The ban is written as soon as possible, and survives a restart. Other nodes are notified, but impose no ban of
+    // their own.
     let written = pair.cluster.hold(0, "ban.after");
     std::fs::remove_file(&pair.full).unwrap();
     std::fs::remove_file(&pair.cheat).unwrap();

@@ -1,5 +1,5 @@
-//! What is secret stays where it is: shares, the key that they make together, nonces, PINs, private keys and data keys are in
-//! no log, metric, trace, error or database of a node, as bytes, in hex or in base64 (S-3.1, S-4.5).
+//! Checks that secrets do not leak (S-3.1, S-4.5). Shares, the combined key, nonces, PINs, private keys and data keys
+//! must not appear in any log, metric, trace, error or database of a node, as bytes, hex or Base64.
 
 use crate::harness::cards::{CANARY, hybrid, make_domain, spec, tokenize};
 use crate::harness::cluster::Cluster;
@@ -23,7 +23,7 @@ use tally_domain::ports::store::Store as _;
 use tally_hsm_adapter::testing::PIN;
 use tally_hsm_adapter::{PinSource, RemoteConfig, RemoteHsm, Role};
 
-/// A node's share of a key, out of its stopped node's store and token.
+/// Reads a key share from a stopped node's store, and decrypts it with that node's HSM.
 async fn share(cluster: &Cluster, i: usize, name: &str, secrets: &mut Secrets) -> (KeyRecord, Vec<u8>) {
     let node = &cluster.nodes[i];
     let store = tally_store::SqliteStore::open(&node.dir.join("data/tally.db")).unwrap();
@@ -69,7 +69,7 @@ fn secret_of(share: &[u8], public: &[u8]) -> Scalar {
     found.expect("the share holds its secret")
 }
 
-/// Plants all shares, the key that they make, which no node ever has, and the nonce of a signature.
+/// Adds secrets to search for: all shares, the combined key (which no node ever has), and the nonce of a signature.
 async fn plant_keys(cluster: &Cluster, signed: &Signed, secrets: &mut Secrets) {
     let mut shares = Vec::new();
     for i in 0..3 {
@@ -106,10 +106,10 @@ async fn s_3_1_no_secret_is_in_a_log_metric_trace_error_or_database() {
     let mut cluster = Cluster::prepare(3);
     cluster.production_timings();
     (0..3).for_each(|i| watch(&cluster, i, &endpoint));
-    // A node with the intent key of a client in it.
+    // Give one node a client's intent key.
     json_rpc::provide(&cluster, 0, 1, "{ key = \"hot\" }");
     for node in &cluster.nodes {
-        // As much as the nodes' own code ever says.
+        // Enable the most verbose logging for the nodes' own code.
         let file = node.dir.join("node.toml");
         let text = std::fs::read_to_string(&file).unwrap();
         let level = ["node", "signer", "mpc", "store", "hsm_adapter", "policy", "chains", "domain", "audit"];
@@ -146,7 +146,7 @@ async fn s_3_1_no_secret_is_in_a_log_metric_trace_error_or_database() {
         let limits = cluster.proc_file(i, "limits").unwrap();
         let core = limits.lines().find(|line| line.starts_with("Max core file size")).unwrap();
         assert_eq!(core.split_whitespace().nth(4), Some("0"), "{core}");
-        // The last spans are sent at the end.
+        // A node sends its last spans when it stops.
         cluster.stop(i);
     }
     places.push(("a trace".into(), collector.bytes()));
@@ -158,7 +158,7 @@ async fn s_3_1_no_secret_is_in_a_log_metric_trace_error_or_database() {
         let pem = node.tls.key.lines().filter(|line| !line.starts_with('-')).collect::<String>();
         secrets.plant(&base64::engine::general_purpose::STANDARD.decode(pem).unwrap());
     }
-    // Its bytes are all the same, so that it is no window.
+    // All its bytes are equal, so it is searched for as text instead of by byte windows.
     let intent_key = String::from_utf8(cluster.clients["payouts-1"].seed.to_vec()).unwrap();
     secrets.plant_text("an intent key", &intent_key);
     let sought = |what: &str| places.iter().filter(|(name, place)| name.contains(what) && place.len() > 500).count();
@@ -172,7 +172,8 @@ async fn s_3_1_no_secret_is_in_a_log_metric_trace_error_or_database() {
     }
 }
 
-/// The search finds what a database keeps and what a span carries, put there by the engine and by the exporter's own protocol.
+/// A positive control: the search must find a secret written to a row through the database engine, or to a span through
+/// the exporter's protocol.
 async fn leaks_would_be_found(cluster: &Cluster, collector: &Collector, secrets: &Secrets) {
     let (at, secret) = (cluster.dir.path().join("leaking.db"), secrets.sample());
     std::fs::copy(cluster.nodes[0].dir.join("data/tally.db"), &at).unwrap();
@@ -193,7 +194,7 @@ async fn leaks_would_be_found(cluster: &Cluster, collector: &Collector, secrets:
     assert!(secrets.found_in(span).is_some(), "a secret in a span would not be found");
 }
 
-/// What a process has in its memory, as far as nothing else than it has it; nothing if its memory is closed to whoever asks.
+/// Returns the private writable memory of a process, or `None` if the caller may not read it.
 fn memory(process: u32) -> Option<Vec<u8>> {
     let maps = std::fs::read_to_string(format!("/proc/{process}/maps")).ok()?;
     let memory = std::fs::File::open(format!("/proc/{process}/mem")).ok()?;
@@ -212,7 +213,7 @@ fn memory(process: u32) -> Option<Vec<u8>> {
 async fn s_3_1_neither_a_node_nor_its_tokens_process_leaves_a_core_when_it_crashes() {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     use std::os::unix::process::ExitStatusExt as _;
-    // As generous as a system can be to those who crash.
+    // Allow the largest core dumps that the system permits.
     let maximum = getrlimit(Resource::Core).maximum;
     setrlimit(Resource::Core, Rlimit { current: maximum, maximum }).unwrap();
     let mut cluster = Cluster::start().await;
@@ -230,13 +231,13 @@ async fn s_3_1_neither_a_node_nor_its_tokens_process_leaves_a_core_when_it_crash
     let seen = memory(cluster.pid(0));
     let ended = cluster.abort(0);
     assert_eq!((ended.signal(), ended.core_dumped()), (Some(6), false), "{ended:?}");
-    // There was something to lose: what a core would have held.
+    // Confirm that the share was in memory, so a core dump would have exposed it.
     let mut secrets = Secrets::default();
     let (_, plain) = share(&cluster, 0, "fast", &mut secrets).await;
     secrets.plant(&plain);
     match seen {
         Some(memory) => assert!(secrets.holds(&memory), "the share is not in {} bytes of memory", memory.len()),
-        // Only root looks into the memory of a process that is not dumpable.
+        // Only root can read the memory of a process that is not dumpable.
         None => assert!(!rustix::process::geteuid().is_root()),
     }
 }

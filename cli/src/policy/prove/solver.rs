@@ -1,4 +1,4 @@
-//! The solver, asked about each kind of request in turn.
+//! Queries the solver for each kind of request in turn.
 
 use crate::output::Usage;
 use anyhow::{Context as _, bail};
@@ -7,10 +7,10 @@ use cedar_policy_symcc::solver::LocalSolver;
 use cedar_policy_symcc::{CedarSymCompiler, CompiledPolicy, CompiledPolicySet, Env};
 use tally_policy::Bundle;
 
-/// Longest time of one question. Those about rules as people write them take milliseconds.
+/// The time limit for one query. Queries about typical rules take milliseconds.
 const QUESTION: &str = "--tlimit-per=20000";
 
-/// A request that shows what was asked for, in words.
+/// A counterexample request, as text.
 pub struct Example {
     pub lines: Vec<String>,
 }
@@ -31,7 +31,7 @@ impl Prover {
         Ok(Self { schema, compiler: CedarSymCompiler::new(solver).context("cannot talk to cvc5")? })
     }
 
-    /// A request on which the policy ends in an error.
+    /// Finds a request for which the policy fails to evaluate.
     pub async fn fails(&mut self, policy: &Policy) -> anyhow::Result<Option<Example>> {
         for env in self.requests() {
             let compiled = CompiledPolicy::compile(policy, &env, &self.schema)?;
@@ -43,7 +43,7 @@ impl Prover {
         Ok(None)
     }
 
-    /// A request that `new` permits and `old` does not.
+    /// Finds a request that `new` permits and `old` does not.
     pub async fn permits_more(&mut self, new: &PolicySet, old: &PolicySet) -> anyhow::Result<Option<Example>> {
         for env in self.requests() {
             let new_compiled = CompiledPolicySet::compile(new, &env, &self.schema)?;
@@ -66,7 +66,7 @@ impl Prover {
     }
 }
 
-/// Who, what, with which facts; of the entities those that are in something.
+/// Describes a counterexample: its principal, action, resource and context, and the entities that have ancestors.
 fn example(env: &Env) -> Example {
     let request = &env.request;
     let shown = |uid: Option<&cedar_policy::EntityUid>| uid.map(ToString::to_string).unwrap_or_default();

@@ -1,5 +1,5 @@
-//! Whether one folder can do without an old file of a KEK, a domain or a resident key. The node has judged by its own
-//! medium only, and in a copy the old file may be the only one.
+//! Decides whether a directory still needs an old backup of a KEK, token domain or HSM key. The node has checked only
+//! its own backup directory. In a copy, the old file may be the only backup.
 
 use std::collections::{BTreeMap, BTreeSet};
 use tally_client::{BackupsInfo, Client};
@@ -8,26 +8,27 @@ use tally_medium::Medium;
 use tally_recovery::home::{self, Machine, Manifest};
 use tally_recovery::{Backup, Kind, Label};
 
-/// Looks at a folder that changes. A home that takes cards replaces files every second, and each look after the first reads
-/// only the new ones, so one of the first few sees a whole backup.
+/// The maximum number of scans of a changing directory. A home node that is tokenizing cards replaces files every
+/// second. Later scans read only new files, so one of the first few sees a complete backup.
 const LOOKS_MAX: usize = 8;
 
-/// What a folder has of the backup of the present machine under its present recovery key.
+/// A directory's HSM key backups from the current machine, under its current recovery key.
 #[derive(Default)]
 pub struct Homes {
     /// The names of the files that were read.
     seen: BTreeSet<String>,
-    /// Of those that the node calls old: under the present recovery key these are of former machines.
+    /// The labels of the files that the node reports as old. Under the current recovery key, these come from former
+    /// machines.
     former: Vec<Label>,
     manifests: Vec<(Machine, Manifest)>,
     keys: BTreeMap<Digest, Backup>,
     pages: BTreeSet<Digest>,
-    /// The keys of which all files are there, each with the time of the manifest.
+    /// The keys whose backup is complete, each with the time of the manifest.
     whole: BTreeMap<KeyName, UnixMillis>,
 }
 
 impl Homes {
-    /// Reads the folder. Files that do not read count as missing.
+    /// Reads the directory. Unreadable files count as missing.
     pub fn read(medium: &Medium, told: &BackupsInfo) -> anyhow::Result<Self> {
         let mut homes = Self::default();
         for _ in 0..LOOKS_MAX {
@@ -61,7 +62,8 @@ impl Homes {
         Ok(())
     }
 
-    /// Notes the whole keys of the present machine's manifest; tells whether another look could add nothing.
+    /// Records which keys in the current machine's manifest have a complete backup. Returns true if another scan cannot
+    /// add anything.
     fn note_whole(&mut self) -> bool {
         let present = self.manifests.iter().filter(|(machine, _)| !self.former.iter().any(|old| machine.claims(old)));
         let Some((_, manifest)) = present.max_by_key(|(_, manifest)| manifest.made) else { return true };
@@ -73,7 +75,7 @@ impl Homes {
         manifest.keys.keys().all(|name| self.whole.contains_key(name))
     }
 
-    /// Whether each key that needs `old` has a later whole backup here, or has ended.
+    /// Returns whether every key that depends on `old` has a later complete backup here, or is retired or destroyed.
     pub async fn replace(&self, client: &Client, old: &Backup) -> bool {
         let names: Option<Vec<KeyName>> = match old.label.kind {
             Kind::Home => Manifest::open(old).ok().map(|(_, manifest)| manifest.keys.into_keys().collect()),

@@ -1,5 +1,5 @@
-//! The two files that an import writes: tokens, and what was refused. Each begins with the import that it is of, and its last line
-//! tells how far it is.
+//! The two files that an import writes: card tokens and rejected lines. In each, the first line identifies the import,
+//! and the last line shows its progress.
 
 use crate::output::Usage;
 use anyhow::Context as _;
@@ -9,15 +9,15 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 use zeroize::Zeroizing;
 
-/// Text as one cell of CSV, which no spreadsheet takes for a formula.
+/// Quotes text as a CSV cell, and prevents spreadsheets from treating it as a formula.
 pub fn quoted(text: &str) -> String {
     let text: String = text.chars().map(|c| if c.is_control() { ' ' } else { c }).collect();
     let guard = if text.starts_with(['=', '+', '-', '@']) { "'" } else { "" };
     format!("\"{guard}{}\"", text.replace('"', "\"\""))
 }
 
-/// Opens a file to write on, which begins with the import that it is of; tells the number of the last line that it is about,
-/// and how many there are. A line that was not finished goes, and so does what is about lines after `last`.
+/// Opens a result file that begins with `heading`, to append to it. Returns the file, the last input line that it
+/// covers, and its number of entries. Removes an incomplete final line, and all entries for input lines after `last`.
 pub fn resumed(path: &Path, heading: &str, last: Option<u64>) -> anyhow::Result<(File, u64, u64)> {
     let shown = path.display();
     let mut file = OpenOptions::new()
@@ -29,11 +29,12 @@ pub fn resumed(path: &Path, heading: &str, last: Option<u64>) -> anyhow::Result<
         .open(path)
         .with_context(|| format!("cannot write {shown}"))?;
     let mut text = Zeroizing::new(String::new());
-    // A file that is not ours may hold cards: neither change nor show it.
+    // An unrelated file may contain card numbers, so neither change it nor show its content.
     let others = || Usage(format!("{shown} is not of an import of this very file into this domain; give a new file"));
     file.read_to_string(&mut text).map_err(|_| others())?;
     let Some(lines) = text.strip_prefix(heading) else {
-        // Nothing was answered of an import that was refused at once, and the next one may read the file in another way.
+        // An import that failed immediately leaves only a heading. The next import may reuse the file with other
+        // options.
         let is_only_begun =
             text.starts_with("import,") && text.len() == heading.len() && text.find('\n') == Some(text.len() - 1);
         if !heading.starts_with(text.as_str()) && !is_only_begun {

@@ -1,4 +1,4 @@
-//! Cells of a line, without what spreadsheets put around them, and what the text in one looks like.
+//! Splits a line into cells, strips spreadsheet quoting, and classifies the content of a cell.
 
 use super::names::plain;
 use tally_domain::SecretBytes;
@@ -6,7 +6,7 @@ use tally_tokenization::Pan;
 use tally_tokenization::pan::{BadPan, DIGITS_MIN, is_between};
 use zeroize::Zeroizing;
 
-/// What stands between columns, in exports of the usual programs.
+/// The column separators in common exports.
 pub const SEPARATORS: [char; 4] = [',', ';', '\t', '|'];
 
 /// Significant digits that spreadsheets keep of a number; those after them become 0 (Microsoft's specifications of Excel,
@@ -16,49 +16,50 @@ const SPREADSHEET_DIGITS: usize = 15;
 /// From here on a double does not hold every whole number (IEEE 754): 2^53.
 const EXACT_BELOW: u64 = 1 << 53;
 
-/// Digits from which a cell was meant as a card number, if hardly anything else is in it: two are missing from the shortest.
+/// The minimum number of digits for a mostly numeric cell to count as an intended card number. It is two fewer than in
+/// the shortest PAN.
 const MEANT_DIGITS: usize = DIGITS_MIN as usize - 2;
 
-/// Other characters in such a cell: letters that look like digits.
+/// The maximum number of other characters in such a cell, to allow for letters that resemble digits.
 const MEANT_OTHERS_MAX: usize = 2;
 
-/// Digits that stay in a masked card number, and fewest signs in place of the others.
+/// The minimum number of visible digits in a masked card number, and also of mask characters.
 const MASKED_PART: usize = 4;
 
-/// Groups of three digits behind the first, in the shortest card number.
+/// The number of three-digit groups after the first group, in the shortest card number.
 const THOUSANDS_MIN: usize = 3;
 
 /// A cell in the column of card numbers.
 pub enum Number {
-    /// A card number. Its digits are sent, which every release of a node reads.
+    /// A valid card number. Only its digits are sent, which nodes of every release accept.
     Card(Pan),
-    /// A program has taken it for a quantity, and digits are lost.
+    /// A program treated the number as a numeric value, and digits were lost.
     Shortened,
-    /// It is none, for this reason. The node says so itself.
+    /// Not a valid card number, for this reason. It is still sent, and the node reports the error.
     Not(SecretBytes, BadPan),
 }
 
-/// What a cell looks like that is taken for a customer's number because of its place alone.
+/// The apparent content of a cell that is assumed to be a customer number only because of its position.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Look {
-    /// Up to four digits: card verification codes are so, where a spreadsheet has cut zeros off.
+    /// Up to four digits, like a card verification code whose leading zeros a spreadsheet may have removed.
     Code,
-    /// When a card ends.
+    /// An expiry date.
     Expiry,
-    /// Who issues it.
+    /// A card brand.
     Brand,
-    /// That there is nothing.
+    /// An empty cell, or a placeholder such as `null`.
     Nothing,
     /// Anything else.
     Other,
 }
 
-/// The cells of a line, as they are. A separator within quotes is text.
+/// Splits a line into raw cells. A separator inside quotes is text.
 pub fn split(line: &str, separator: char) -> Vec<&str> {
     let (mut cells, mut from, mut is_quoted, mut inside, mut fresh) = (Vec::new(), 0, false, false, true);
     for (at, c) in line.char_indices() {
         match c {
-            // A quote that is doubled closes and opens.
+            // A doubled quote closes the quoting and reopens it.
             '"' if is_quoted || fresh => (is_quoted, inside) = (true, !inside),
             c if c == separator && !inside => {
                 cells.push(line.get(from..at).unwrap_or_default());
@@ -82,8 +83,8 @@ fn is_blank(c: char) -> bool {
     c.is_whitespace() || (is_between(c) && !matches!(c, '-' | '\u{2010}'..='\u{2015}' | '\u{2212}'))
 }
 
-/// The text of a cell, without quotes, and without what makes a spreadsheet keep a number's digits: `="4111…"`, `'4111…`.
-/// `None` if a quote is left over: no cell that the import uses has one.
+/// Returns the text of a cell, without quotes or the spreadsheet escapes that preserve digits: `="4111…"`, `'4111…`.
+/// Returns `None` if a quote remains, because no cell that the import uses contains one.
 pub fn text(cell: &str) -> Option<&str> {
     let cell = cell.trim_matches(is_blank);
     let mut text = match cell.strip_prefix('"') {
@@ -114,8 +115,8 @@ pub fn number(text: &str) -> Number {
     }
 }
 
-/// The digits of a number that is written with those of East Asian keyboards, or in thousands (4,111,111,111,111,111) by a program
-/// that takes it for a quantity; nothing if it is neither.
+/// Normalizes a number written with full-width digits or thousands separators (4,111,111,111,111,111). Returns `None`
+/// if it has neither.
 fn rewritten(text: &str) -> Option<Zeroizing<String>> {
     let mut digits = Zeroizing::new(String::with_capacity(text.len()));
     if text.contains(|c| matches!(c, '\u{ff10}'..='\u{ff19}')) {
@@ -146,7 +147,7 @@ fn plain_number(text: &str) -> Number {
             _ => Number::Shortened,
         };
     }
-    // Tables with gaps are kept as fractions by some programs: 4111111111111111.0.
+    // Some programs store columns with missing values as floats: 4111111111111111.0.
     if let Some((whole, zeros)) = text.split_once(['.', ','])
         && !zeros.is_empty()
         && zeros.bytes().all(|b| b == b'0')
@@ -162,7 +163,8 @@ fn plain_number(text: &str) -> Number {
     if bad == BadPan::Luhn && is_cut(text) { Number::Shortened } else { Number::Not(bare(text), bad) }
 }
 
-/// Without what may stand between digits, if nothing else is there: nodes of the last release know fewer of these characters.
+/// Strips the separators from text that is otherwise all digits. Nodes of the last release accept fewer separator
+/// characters.
 fn bare(text: &str) -> SecretBytes {
     let is_number = text.chars().all(|c| c.is_ascii_digit() || is_between(c));
     let mut kept = Vec::with_capacity(text.len());
@@ -173,7 +175,8 @@ fn bare(text: &str) -> SecretBytes {
     SecretBytes::new(kept)
 }
 
-/// The digits of such as 4.111111111111111E+15, which has all of them: programs that keep a double write it so.
+/// Recovers the digits from scientific notation that has lost none, such as 4.111111111111111E+15. Programs write
+/// doubles this way.
 fn unshortened(text: &str) -> Option<Zeroizing<String>> {
     let (digits, power) = text.split_once(['e', 'E'])?;
     let (whole, part) = digits.split_once(['.', ','])?;
@@ -183,7 +186,8 @@ fn unshortened(text: &str) -> Option<Zeroizing<String>> {
     (is_whole && is_exact && all.len() > SPREADSHEET_DIGITS).then_some(all)
 }
 
-/// Whether a customer's number was written as a quantity: 1.23E+17. One such as 12E5 may be a code.
+/// Returns whether a customer number is in scientific notation, such as 1.23E+17. A value such as 12E5 could be a real
+/// identifier.
 pub fn is_quantity(text: &str) -> bool {
     is_power_of_ten(text) && text.contains(['+', '.', ','])
 }
@@ -196,7 +200,8 @@ pub fn is_masked(text: &str) -> bool {
         && text.bytes().filter(u8::is_ascii_digit).count() >= MASKED_PART
 }
 
-/// Whether a program has written that there is no customer. Kept, it would be one customer with the cards of many people.
+/// Returns whether the text is a placeholder for a missing customer. Storing it would put many people's cards under one
+/// subject.
 pub fn is_nobody(text: &str) -> bool {
     const NOBODY: [&str; 12] =
         ["na", "null", "none", "nil", "nan", "nat", "undefined", "unknown", "true", "false", "blank", "empty"];
@@ -210,29 +215,31 @@ pub fn is_cut(text: &str) -> bool {
     rest.peek().is_some() && rest.all(|digit| digit == b'0')
 }
 
-/// Whether a number with a right check digit may be a cut one: where several digits are lost, it is right by chance for one in ten.
-/// Where one is, it never is.
+/// Returns whether a number with a valid check digit could still be truncated. If several digits are lost, the check
+/// passes by chance one time in ten. If one digit is lost, it never passes.
 pub fn is_doubtful(pan: &Pan) -> bool {
     usize::from(pan.digits()) > SPREADSHEET_DIGITS + 1 && std::str::from_utf8(pan.expose()).is_ok_and(is_cut)
 }
 
-/// Whether it is such as 4.11111E+15.
+/// Returns whether the text is in scientific notation, such as 4.11111E+15.
 fn is_power_of_ten(text: &str) -> bool {
     let Some((digits, power)) = text.split_once(['e', 'E']) else { return false };
     let all = |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
     all(&digits.replacen(['.', ','], "", 1)) && all(power.strip_prefix('+').unwrap_or(power))
 }
 
-/// Whether a cell was meant as a card number, mistyped or not. It tells a table from what stands above it.
+/// Returns whether a cell was intended as a card number, even if mistyped. This distinguishes a table from the text
+/// above it.
 pub fn is_meant_as_number(cell: &str) -> bool {
     let Some(text) = text(cell) else { return false };
     let (mut digits, mut others) = (0, 0);
-    // A space of an older encoding is told of as what it is, not left out with a title.
+    // Ignore undecodable characters, so that a space in a legacy encoding is reported as an encoding error instead of
+    // making the line a title.
     for c in text.chars().filter(|c| !is_between(*c) && *c != char::REPLACEMENT_CHARACTER) {
         match c {
             '0'..='9' => digits += 1,
             c if c.is_alphabetic() => others += 1,
-            // Dates and times have these.
+            // Punctuation suggests a date or a time.
             _ => others += MEANT_OTHERS_MAX + 1,
         }
     }
@@ -241,7 +248,7 @@ pub fn is_meant_as_number(cell: &str) -> bool {
         || !matches!(number(text), Number::Not(_, why) if why != BadPan::Behind)
 }
 
-/// What a cell looks like.
+/// Classifies the content of a cell.
 pub fn look(text: &str) -> Look {
     const MONTHS: [&str; 12] = ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
     const BRANDS: [&str; 20] = [

@@ -1,9 +1,9 @@
-//! The options that name columns, and messages about columns, each with the option that helps.
+//! The options that select columns, and error messages about columns that suggest the right option.
 
 use super::names::{self, Role, plain};
 use crate::output::Usage;
 
-/// Longest name that is repeated in a message.
+/// The maximum length of a name that a message echoes.
 const SHOWN_MAX: usize = 40;
 
 /// The columns that the user has named, by heading or, from 1, by place.
@@ -25,7 +25,7 @@ pub struct ColumnOptions {
 }
 
 impl ColumnOptions {
-    /// All that is said, each behind what it is said of.
+    /// Returns all column options, as pairs of role and column.
     pub fn all(&self) -> impl Iterator<Item = (&'static str, &str)> {
         let number = self.number_column.iter().map(|name| ("number", name.as_str()));
         let subject = self.subject_column.iter().map(|name| ("subject", name.as_str()));
@@ -50,13 +50,13 @@ impl ColumnOptions {
         }
     }
 
-    /// What is in a second column that has no name.
+    /// Returns the role of a second column that has no heading.
     pub fn role_of_second(&self) -> Role {
         if self.role("", Some(1)) == Role::Ignored { Role::Ignored } else { Role::Subject }
     }
 }
 
-/// A name as a message repeats it; nothing if it may be something else than a name.
+/// Returns the name if a message can safely echo it, or `None` if it might be data.
 pub fn shown(name: &str) -> Option<&str> {
     let fits = !name.is_empty() && name.chars().count() <= SHOWN_MAX;
     let is_name = name.chars().filter(char::is_ascii_digit).count() < 3
@@ -64,7 +64,7 @@ pub fn shown(name: &str) -> Option<&str> {
     (fits && is_name).then_some(name)
 }
 
-/// A name as a message tells of it.
+/// Describes a column or JSON member for a message.
 pub fn label(name: &str, place: Option<usize>) -> String {
     match (shown(name), place) {
         (Some(name), Some(place)) => format!("column {} (`{name}`)", place + 1),
@@ -74,7 +74,7 @@ pub fn label(name: &str, place: Option<usize>) -> String {
     }
 }
 
-/// An option with a column, as a shell takes it.
+/// Formats a column option, quoted for the shell.
 pub fn option(option: &str, name: &str, place: Option<usize>) -> String {
     let bare = |name: &str| name.chars().all(|c| c.is_alphanumeric() || "._-".contains(c)) && !name.starts_with('-');
     let value = match (shown(name), place) {
@@ -91,7 +91,8 @@ pub fn in_line(number: u64, Usage(why): Usage) -> Usage {
     Usage(format!("line {number}: {why}"))
 }
 
-/// Why headings are refused of which none is known for card numbers; `holder` is the column that has them.
+/// Builds the error for headings with no recognized card number column. `holder` is the column that appears to contain
+/// them.
 pub fn no_number(holder: Option<(&str, Option<usize>)>) -> Usage {
     let way = match holder {
         Some((name, place)) => {
@@ -102,7 +103,7 @@ pub fn no_number(holder: Option<(&str, Option<usize>)>) -> Usage {
     Usage(format!("no heading is one known for card numbers, {way}"))
 }
 
-/// Why a file with secrets is refused.
+/// Builds the error for a file with verification codes, PINs or track data.
 pub fn secret(name: &str, place: Option<usize>) -> Usage {
     Usage(format!(
         "{} is named as a verification code, a PIN or a track, which nobody may keep once a payment is authorised: take it out \
@@ -111,7 +112,7 @@ pub fn secret(name: &str, place: Option<usize>) -> Usage {
     ))
 }
 
-/// Why a file with the names of persons is refused.
+/// Builds the error for a subject column that contains personal names.
 pub fn persons(name: &str, place: Option<usize>) -> Usage {
     Usage(format!(
         "{} has names, and no customers' numbers, which would be kept as they are: leave it out with {}. If they are no names, say {}",
@@ -121,7 +122,7 @@ pub fn persons(name: &str, place: Option<usize>) -> Usage {
     ))
 }
 
-/// Why a file with something unknown is refused, and how it is read all the same.
+/// Builds the error for unrecognized columns, with the options that make the file importable.
 pub fn unknown(names: &[(&str, Option<usize>)]) -> Usage {
     let all = |of: &dyn Fn(&str, Option<usize>) -> String, between: &str| {
         names.iter().map(|(name, place)| of(name, *place)).collect::<Vec<_>>().join(between)

@@ -1,4 +1,5 @@
-//! Whether the token domain keeps whose a card is. A dry run asks for the domain; an import learns it from the first answers.
+//! Checks whether the token domain stores subjects. A dry run queries the domain, while an import finds out from the
+//! first responses.
 
 use super::columns::option;
 use super::rows::Reading;
@@ -9,11 +10,11 @@ use tally_client::{ClientError, Exit};
 use tally_domain::KeyName;
 use tally_domain::token::Reuse;
 
-/// What a dry run learns of the domain.
+/// The result of a dry run's domain query.
 pub struct Asked {
-    /// For people.
+    /// The text to display.
     pub told: String,
-    /// Whether a node has said what the domain keeps.
+    /// Whether a node reported the domain's settings.
     pub is_checked: bool,
 }
 
@@ -23,17 +24,17 @@ impl Asked {
     }
 }
 
-/// Asks for the domain. A dry run also works where there is no profile, and while no node answers.
+/// Queries the domain. A dry run also works without a profile, or while no node responds.
 ///
 /// # Errors
-/// [`Usage`] if the domain does not keep the subjects of the file, and [`ClientError`] if a node refuses to tell of it.
+/// [`Usage`] if the file has subjects and the domain does not store them. [`ClientError`] if a node refuses the query.
 pub async fn ask(domain: &KeyName, profile: &ProfileArg, survey: &Survey) -> anyhow::Result<Asked> {
     let client = match profile.client() {
         Ok(client) => client,
         Err(error) => return Ok(Asked::not_checked(domain, &error)),
     };
     match client.domain(domain).await {
-        // Only its home knows what it keeps.
+        // Only the home node knows the domain's settings.
         Ok(told) if told.reuse.is_empty() => {
             Ok(Asked::not_checked(domain, &format!("its home, {}, does not answer", told.home)))
         }
@@ -46,7 +47,7 @@ pub async fn ask(domain: &KeyName, profile: &ProfileArg, survey: &Survey) -> any
     }
 }
 
-/// Why a file with subjects is refused, and how it is imported all the same.
+/// Builds the error for subjects that the domain does not store, with the ways to import the file anyway.
 pub fn keeps_no_subject(reading: &Reading) -> Usage {
     let (name, place) = reading.subject();
     Usage(format!(

@@ -1,6 +1,8 @@
-//! What is in which column. Headings decide by their names; without any, places do, where nothing is left to guess. What is
-//! neither a card number nor a customer's number is refused until the user says that it is to be left out: taken for a customer's
-//! number, a verification code would be kept in clear.
+//! Determines the role of each column. Headings decide if there are any. Otherwise positions decide, but only if they
+//! are unambiguous.
+//!
+//! A column that is neither a card number nor a customer number is refused until the user excludes it. A verification
+//! code that was mistaken for a customer number would be stored in plaintext.
 
 use super::cells::{self, SEPARATORS};
 use super::columns::{ColumnOptions, in_line, label, no_number, option, secret, shown, unknown};
@@ -13,25 +15,25 @@ use zeroize::Zeroizing;
 pub struct Column {
     /// Its heading; empty without one.
     pub name: String,
-    /// What is in it.
+    /// The kind of content in the column.
     pub role: Role,
 }
 
 /// How the lines of a table are read.
 #[derive(Debug, Clone)]
 pub struct Layout {
-    /// What stands between columns; nothing while no line has had more than one.
+    /// The column separator. `None` until a line with several columns is seen.
     pub separator: Option<char>,
-    /// From the first.
+    /// The columns, from left to right.
     pub columns: Vec<Column>,
     /// The first line of the table.
     pub first: u64,
-    /// Whether the second column has customers' numbers only because it is the second.
+    /// Whether the second column is assumed to hold customer numbers only because of its position.
     pub by_place: bool,
 }
 
 impl Layout {
-    /// Of the names in a line of headings; `below` has the cells of the first card, if it was seen already.
+    /// Builds the layout from a line of headings. `below` has the cells of the first card, if it has been read.
     fn of_headings(
         said: &ColumnOptions,
         (cells, below): (&[&str], &[&str]),
@@ -80,7 +82,7 @@ impl Layout {
         if !unnamed.is_empty() {
             return Err(unknown(&unnamed));
         }
-        // The one heading `pan` says nothing of a second column.
+        // A single heading such as `pan` does not describe a second column.
         let by_place = columns.len() == 1 && said.subject_column.is_none();
         if by_place {
             columns.push(Column { name: String::new(), role: said.role_of_second() });
@@ -91,7 +93,7 @@ impl Layout {
         Ok(Self { separator, columns, first, by_place })
     }
 
-    /// Of a first line that is a card already.
+    /// Builds the layout of a table without headings, from its first card.
     fn of_places(said: &ColumnOptions, cells: &[&str], separator: Option<char>, first: u64) -> Result<Self, Usage> {
         if let Some((_, name)) = said.all().find(|(_, name)| name.trim().parse::<usize>().is_err()) {
             let name = shown(name).unwrap_or("a column");
@@ -137,12 +139,12 @@ impl Layout {
         Ok(Self { separator, columns, first, by_place })
     }
 
-    /// Whether names say what its columns are.
+    /// Returns whether the columns have headings.
     pub fn has_headings(&self) -> bool {
         self.columns.iter().any(|column| !column.name.is_empty())
     }
 
-    /// The place of the column with that role.
+    /// Returns the index of the column with this role.
     pub fn place(&self, role: Role) -> Option<usize> {
         self.columns.iter().position(|column| column.role == role)
     }
@@ -152,7 +154,7 @@ impl Layout {
         cells::split(line, self.separator.unwrap_or(','))
     }
 
-    /// Learns what stands between columns from the first line that has several; whether this one told it.
+    /// Detects the separator from the first line with several columns. Returns whether this line determined it.
     pub fn settle(&mut self, line: &str) -> bool {
         if self.separator.is_some() {
             return false;
@@ -164,10 +166,10 @@ impl Layout {
         self.separator.is_some()
     }
 
-    /// Whether a line within the table has its headings once more, as files have that were put together.
+    /// Returns whether a line repeats the table's headings, as happens in concatenated files.
     ///
     /// # Errors
-    /// [`Usage`] if they are others than those above, or name what nobody may keep.
+    /// [`Usage`] if the headings differ from the earlier ones, or name data that must not be stored.
     pub fn is_heading(&self, said: &ColumnOptions, cells: &[&str]) -> Result<bool, Usage> {
         let names: Vec<&str> = cells.iter().map(|cell| cells::text(cell).unwrap_or_default()).collect();
         let secrets = names.iter().enumerate().find(|(_, name)| said.role(name, None) == Role::Secret);
@@ -177,7 +179,7 @@ impl Layout {
         let same = self.columns.iter().zip(&names).all(|(column, name)| plain(&column.name) == plain(name))
             && names.iter().skip(self.columns.len()).all(|name| name.is_empty());
         let was_by_place = self.by_place && names == ["pan", "subject"];
-        // Of a column that is known by its cards or its place, only the same heading is one.
+        // If the card column was identified by content or position, only an identical heading is recognized.
         let heading = self.place(Role::Number).and_then(|place| names.get(place));
         if same && heading.is_some_and(|name| !plain(name).is_empty()) {
             return Ok(true);
@@ -193,7 +195,8 @@ impl Layout {
     }
 }
 
-/// Takes a column that is only called `Karte` for that of the card numbers, if no other is and it has one.
+/// Treats a column with an ambiguous heading such as `Karte` as the card number column, if it contains a card number
+/// and no other column has that role.
 fn settle_card(columns: &mut [Column], has_card: &dyn Fn(usize) -> bool) {
     if columns.iter().any(|column| column.role == Role::Number) {
         return;
@@ -206,25 +209,26 @@ fn settle_card(columns: &mut [Column], has_card: &dyn Fn(usize) -> bool) {
     }
 }
 
-/// What stands above a table, until its headings or its first card is found.
+/// Scans the lines above a table, until its headings or its first card are found.
 pub struct Top<'a> {
     said: &'a ColumnOptions,
-    /// What a first line `sep=;` says, as spreadsheets read it.
+    /// The separator declared by a `sep=;` line, which is a spreadsheet convention.
     separator: Option<char>,
-    /// The last line with several columns, which may have headings that are not known, and its number.
+    /// The number and text of the last line with several columns. It may contain unrecognized headings.
     above: Option<(u64, Zeroizing<String>)>,
 }
 
 impl<'a> Top<'a> {
-    /// Before the first line.
+    /// Starts before the first line.
     pub fn new(said: &'a ColumnOptions) -> Self {
         Self { said, separator: None, above: None }
     }
 
-    /// Looks at the next line; gives the layout once it is known. The line itself is part of the table if it is `first`.
+    /// Examines the next line, and returns the layout once it is known. The line is part of the table if its number is
+    /// `first`.
     ///
     /// # Errors
-    /// [`Usage`], with the line that it is about, if it is not clear what the columns are.
+    /// [`Usage`], with the line number, if the columns are ambiguous.
     pub fn look(&mut self, number: u64, line: &str) -> Result<Option<Layout>, Usage> {
         let text = cells::text(line).unwrap_or_default();
         if let Some(said) = text.strip_prefix("sep=").or_else(|| line.trim_end().strip_prefix("sep=")) {
@@ -232,7 +236,7 @@ impl<'a> Top<'a> {
             return Ok(None);
         }
         let separators = self.separator.map_or(SEPARATORS.to_vec(), |separator| vec![separator]);
-        // The separator that makes most columns of a line in which one of them is what is looked for.
+        // Among the separators that yield a wanted cell, pick the one that produces the most columns.
         let best = |line: &'_ str, wanted: &dyn Fn(&str) -> bool| {
             let found =
                 separators.iter().filter(|separator| cells::split(line, **separator).iter().any(|cell| wanted(cell)));

@@ -1,5 +1,5 @@
-//! The lines of a file as people's programs save it, read as a stream: memory does not grow with the file. The encoding is what
-//! the byte-order mark says; a line ends with LF, CRLF, or CR alone.
+//! Streams the lines of a text file in constant memory. The byte-order mark determines the encoding. Lines end with LF,
+//! CRLF or CR.
 
 use super::cells::{SEPARATORS, is_meant_as_number};
 use super::object::Object;
@@ -13,35 +13,35 @@ use tally_domain::Digest;
 use tally_domain::text::NotText;
 use zeroize::Zeroizing;
 
-/// Longest line: a card number, a subject and what is written around them.
+/// The maximum line length: enough for a card number, a subject and the text around them.
 pub const LINE_MAX_BYTES: usize = 4_096;
 
-/// How much is read at a time. All of it is erased in the end, so that more would cost small files time.
+/// The read buffer size. The whole buffer is zeroized at the end, so a larger one would slow down small files.
 const BLOCK_BYTES: usize = 8 * 1024;
 
-/// What most lines fit in. A longer one moves to a larger place, and leaves no copy behind.
+/// The initial line capacity. A longer line moves to a larger buffer, and the old one is zeroized.
 const LINE_USUAL_BYTES: usize = 256;
 
-/// Most lines that one row goes over, where a cell in quotes has several (an address, or a heading), or a JSON object has a line for
-/// each member.
+/// The maximum number of lines in one row. A quoted cell, such as an address or heading, can span lines, and so can a
+/// JSON object.
 const ROW_LINES_MAX: usize = 32;
 
-/// How characters are written.
+/// The character encoding of a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Encoding {
-    /// With or without a mark.
+    /// UTF-8, with or without a byte-order mark.
     Utf8,
-    /// Whether the low byte comes first.
+    /// UTF-16. The flag is set for little-endian.
     Utf16(bool),
-    /// The same.
+    /// UTF-32. The flag is set for little-endian.
     Utf32(bool),
 }
 
-/// A line, from 1.
+/// One line of the file.
 pub struct Line {
-    /// Which.
+    /// The line number, from 1.
     pub number: u64,
-    /// Without its end; nothing if it is longer than [`LINE_MAX_BYTES`].
+    /// The text without its line ending. `None` if it is longer than [`LINE_MAX_BYTES`].
     pub text: Option<Zeroizing<String>>,
 }
 
@@ -50,12 +50,12 @@ pub struct Lines<R> {
     source: R,
     encoding: Option<Encoding>,
     block: Zeroizing<Vec<u8>>,
-    /// How many bytes at the block's beginning are of a character whose others come with the next one.
+    /// The number of bytes at the start of the block that belong to an incomplete character from the previous read.
     kept: usize,
     text: Zeroizing<Vec<u8>>,
     at: usize,
     after_return: bool,
-    /// Lines that were looked at ahead of their turn.
+    /// Lines that have been read ahead.
     waiting: VecDeque<Line>,
     number: u64,
     read: u64,
@@ -63,7 +63,7 @@ pub struct Lines<R> {
 }
 
 impl Encoding {
-    /// For people.
+    /// Returns the display name.
     pub fn name(self) -> &'static str {
         match self {
             Self::Utf8 => "UTF-8",
@@ -72,10 +72,10 @@ impl Encoding {
         }
     }
 
-    /// What a file's first bytes say, and how many of them say it.
+    /// Returns the encoding that the byte-order mark indicates, and the mark's length.
     fn marked(start: &[u8]) -> (Self, usize) {
         match start {
-            // The mark of UTF-32 begins as that of UTF-16 does.
+            // Check UTF-32 first, because its mark starts with that of UTF-16.
             [0xff, 0xfe, 0, 0, ..] => (Self::Utf32(true), 4),
             [0, 0, 0xfe, 0xff, ..] => (Self::Utf32(false), 4),
             [0xff, 0xfe, ..] => (Self::Utf16(true), 2),
@@ -86,7 +86,7 @@ impl Encoding {
     }
 }
 
-/// Files of other programs that are taken for text, by their first bytes.
+/// Recognizes unsupported file formats by their first bytes, and returns advice.
 fn no_text(start: &[u8]) -> Option<String> {
     let said = match start {
         [b'P', b'K', 3, 4, ..] | [0xd0, 0xcf, 0x11, 0xe0, ..] => {
@@ -101,7 +101,7 @@ fn no_text(start: &[u8]) -> Option<String> {
     Some(said.into())
 }
 
-/// Whether a JSON object is not closed, or a quote is without its other one. One within text is doubled.
+/// Returns whether a JSON object or a quoted cell is still open. Quotes inside a cell are doubled.
 fn is_open(text: &str) -> bool {
     match object_in(text) {
         Some(object) => object_length(object).is_none(),
@@ -109,7 +109,7 @@ fn is_open(text: &str) -> bool {
     }
 }
 
-/// Whether lines that were put together are one row. Two quotes too many, with cards between them, make none.
+/// Returns whether joined lines form one row. Two stray quotes with several cards between them do not.
 fn is_row(text: &str) -> bool {
     if let Some(object) = object_in(text) {
         return serde_json::from_str::<Object>(object).is_ok();
@@ -147,20 +147,21 @@ impl<R: Read> Lines<R> {
         self.number
     }
 
-    /// What the file's mark says; UTF-8 without one.
+    /// Returns the encoding that the byte-order mark indicates, or UTF-8 if there is none.
     pub fn encoding(&self) -> Encoding {
         self.encoding.unwrap_or(Encoding::Utf8)
     }
 
-    /// The digest of all bytes that were read: at the end, of the file.
+    /// Returns the digest of all bytes read. At the end of the file, this is the file's digest.
     pub fn digest(self) -> Digest {
         Digest(self.hash.finalize().into())
     }
 
-    /// The next line, with those that a cell in quotes (RFC 4180, section 2, rule 6) or a JSON object goes on in; nothing at the end.
+    /// Returns the next line, joined with any continuation lines of a quoted cell (RFC 4180, section 2, rule 6) or a
+    /// JSON object. Returns `None` at the end.
     ///
     /// # Errors
-    /// [`Usage`] if the file is no text; errors of the disk.
+    /// [`Usage`] if the file is not text, or an I/O error.
     pub fn next(&mut self) -> anyhow::Result<Option<Line>> {
         let Some(first) = self.ahead(0)? else { return Ok(None) };
         let Some(text) = first.text.as_deref().filter(|text| is_open(text)) else {
@@ -187,7 +188,7 @@ impl<R: Read> Lines<R> {
         Ok(self.waiting.pop_front())
     }
 
-    /// A line that waits, read if it is not there yet.
+    /// Peeks at the line `at` positions ahead, reading it if necessary.
     fn ahead(&mut self, at: usize) -> anyhow::Result<Option<&Line>> {
         while self.waiting.len() <= at {
             let Some(line) = self.read_line()? else { return Ok(None) };
@@ -231,12 +232,12 @@ impl<R: Read> Lines<R> {
 
     fn line(&mut self, bytes: &[u8], long: bool) -> Line {
         self.number += 1;
-        // Invalid UTF-8 is marked, and matters only in a column that is read.
+        // Invalid UTF-8 becomes U+FFFD, which matters only in a column that is imported.
         let text = (!long).then(|| Zeroizing::new(String::from_utf8_lossy(bytes).into_owned()));
         Line { number: self.number, text }
     }
 
-    /// Reads the next block as UTF-8; whether there was one.
+    /// Reads the next block and converts it to UTF-8. Returns false at the end of the file.
     fn fill(&mut self) -> anyhow::Result<bool> {
         let mut got = self.kept;
         while let Some(free) = self.block.get_mut(got..).filter(|free| !free.is_empty()) {
@@ -282,11 +283,11 @@ impl<R: Read> Lines<R> {
     }
 }
 
-/// Adds whole characters to a text; how many bytes they had.
+/// Appends the complete characters to `text`, and returns the number of input bytes consumed.
 fn utf16(bytes: &[u8], low_first: bool, last: bool, text: &mut Vec<u8>) -> usize {
     let unit = |pair: &[u8; 2]| if low_first { u16::from_le_bytes(*pair) } else { u16::from_be_bytes(*pair) };
     let mut pairs = bytes.as_chunks::<2>().0;
-    // The first half of a character waits for its other half.
+    // Hold back a high surrogate until the next block.
     if let Some((half, before)) = pairs.split_last()
         && !last
         && matches!(unit(half), 0xd800..=0xdbff)

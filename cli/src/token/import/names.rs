@@ -1,23 +1,23 @@
-//! What the columns of people's exports are called.
+//! The column headings that are common in exports.
 
-/// What is in a column.
+/// The kind of content in a column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
     /// Card numbers.
     Number,
-    /// Whose they are, as a customer's number.
+    /// Customer numbers that identify the cardholders.
     Subject,
-    /// What nobody may keep once a payment is authorised, encrypted or not: card verification codes, PINs and the contents of
-    /// tracks (PCI DSS 4.0.1, requirement 3.3.1).
+    /// Data that must not be stored after authorization, even encrypted: card verification codes, PINs and track data
+    /// (PCI DSS 4.0.1, requirement 3.3.1).
     Secret,
-    /// What the user leaves out.
+    /// A column that the user excluded.
     Ignored,
-    /// Something else, or something that could be taken for two things.
+    /// An unrecognized or ambiguous column.
     Unknown,
 }
 
-/// Names of card numbers, as [`plain`] makes them: English, Germanic languages, French, Spanish, Portuguese, Italian, Slavic languages,
-/// Turkish, Chinese, Japanese, Korean.
+/// Headings for card numbers, normalized by [`plain`]: English, Germanic languages, French, Spanish, Portuguese,
+/// Italian, Slavic languages, Turkish, Chinese, Japanese, Korean.
 const NUMBERS: &str = "\
     pan card paymentcard bankcard debitcard fullpan cardpan number cardnumber cardno cardnr cardnum ccnumber ccno ccnum ccnr creditcard creditcardnumber \
     creditcardno creditcardnum debitcardnumber debitcardno paymentcardnumber bankcardnumber primaryaccountnumber \
@@ -31,7 +31,7 @@ const NUMBERS: &str = "\
     numerodellacarta numerodellacartadicredito ncarta \
     numerkarty nrkarty cislokarty kartnumarasi kartno номеркарты номеркартки 卡号 卡號 银行卡号 信用卡号 カード番号 クレジットカード番号 카드번호";
 
-/// Words for a card, which exports also put above brands: the column's content decides.
+/// Words for "card", which exports also use for brand columns. The column's content decides.
 const CARDS: &str = "karte carte tarjeta cartao carta kaart kort kortti karta kart карта картка";
 
 /// Names that mean a customer's number, or a person's name: the column's content decides.
@@ -48,12 +48,12 @@ const SUBJECTS: &str = "\
     numerodocliente codicecliente numeroklienta numerklienta nrklienta idklienta cislozakaznika musterino \
     musterinumarasi номерклиента 客户编号 客户号 顧客番号 고객번호";
 
-/// Words that, alone or among others, mean what nobody may keep.
+/// Words that indicate data that must not be stored, whether alone or within a heading.
 const SECRET_WORDS: &str = "\
     cid csc cvn cvn2 cav cav2 cve cve2 cvd cvd2 pin pins pvv pinblock pincode track tracks track1 track2 track3 \
     trackdata kpn";
 
-/// What is nowhere in the name of anything else.
+/// Substrings that occur only in the headings of such data.
 const SECRET_PARTS: &str = "\
     cvv cvc cardpin pinblock track1 track2 track3 trackdata magstripe magneticstripe magnetstreifen securitycode \
     cardsecurity verificationcode verificationvalue verificationnumber cardvalidation cardidentification \
@@ -62,16 +62,16 @@ const SECRET_PARTS: &str = "\
     codicedisicurezza codicesicurezza beveiligingscode sikkerhedskode sikkerhetskode sakerhetskod turvakoodi \
     kodbezpieczenstwa bezpecnostnikod guvenlikkodu кодбезопасности 安全码 セキュリティコード 보안코드";
 
-/// With one of these words a name means how a check of it went, which may be kept.
+/// Words showing that a column holds the result of a check on such data, which may be stored.
 const OUTCOMES: &str = "\
     check checked result status response match matched provided present indicator";
 
-/// Words that begin a row of sums, as [`plain`] makes them.
+/// Words that begin a totals row, normalized by [`plain`].
 const TOTALS: &str = "\
     total totals grandtotal subtotal sum count records rows cards summe gesamt gesamtsumme anzahl insgesamt totaal \
     aantal totale totaux somme nombre suma soma somma razem celkem totalt summa yhteensa toplam итого всего 合计 合計 합계";
 
-/// A name without what people write in different ways: case, accents, spaces and punctuation.
+/// Normalizes a name by lowercasing it and removing accents, spaces and punctuation.
 pub fn plain(name: &str) -> String {
     name.chars().flat_map(char::to_lowercase).map(unaccented).filter(|c| c.is_alphanumeric()).collect()
 }
@@ -100,7 +100,7 @@ fn is_in(list: &str, word: &str) -> bool {
     list.split_ascii_whitespace().any(|known| known == word)
 }
 
-/// The words of a name, also of one such as `cvvCode` or `card_pin`.
+/// Splits a name into words, including names such as `cvvCode` or `card_pin`.
 fn words(name: &str) -> Vec<String> {
     let (mut words, mut before) = (vec![String::new()], ' ');
     for c in name.chars() {
@@ -116,7 +116,7 @@ fn words(name: &str) -> Vec<String> {
     words
 }
 
-/// What a column of that name has.
+/// Returns the role that a heading implies.
 pub fn role(name: &str) -> Role {
     match name {
         // A shortcut for the names that a large file repeats in every line.
@@ -148,7 +148,7 @@ pub fn may_be_persons(name: &str) -> bool {
     is_in(PERSONS, &plain(name))
 }
 
-/// Whether a cell begins a row of sums.
+/// Returns whether a cell begins a totals row.
 pub fn is_total(cell: &str) -> bool {
     let first = cell.split(|c: char| !c.is_alphanumeric()).find(|word| !word.is_empty());
     first.is_some_and(|word| is_in(TOTALS, &plain(word))) || is_in(TOTALS, &plain(cell))

@@ -1,14 +1,14 @@
-//! A JSON object with all its members, of which none is dropped without a word. Text is erased when it is dropped.
+//! A JSON object that keeps every member, so that none is lost silently. String values are zeroized on drop.
 
 use serde::de::{IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use std::fmt;
 use zeroize::Zeroizing;
 
-/// Its members, in their order; a name may come twice.
+/// The members in order, including duplicates.
 pub struct Object(pub Vec<(String, Value)>);
 
-/// What a member has.
+/// The value of a member.
 pub enum Value {
     /// Text.
     Text(Zeroizing<String>),

@@ -1,4 +1,4 @@
-//! A card out of a line: a row of a table, or a JSON object.
+//! Parses a card from one line, which is a table row or a JSON object.
 
 use super::cells::{self, Look, Number};
 use super::columns::{self, ColumnOptions};
@@ -10,39 +10,39 @@ use tally_domain::{Reason, Subject};
 use tally_tokenization::pan::BadPan;
 use tally_tokenization::plain::holds_card;
 
-/// What is read of a line.
+/// The result of parsing a line.
 pub enum Read {
-    /// It is empty.
+    /// The line is empty.
     Nothing,
-    /// It has no card: headings, a title, a sum.
+    /// The line has headings, a title or totals instead of a card.
     LeftOut,
     /// A card, which the node may refuse.
     Card(Card),
-    /// It is not sent, for this reason.
+    /// The line is not sent, for this reason.
     Bad(Bad),
 }
 
-/// A card as the file has it.
+/// A card as it appears in the file.
 pub struct Card {
     /// Its number.
     pub number: Number,
-    /// Whose it is.
+    /// The cardholder's identifier.
     pub subject: Option<Subject>,
 }
 
 /// Why a line is not sent. The message never repeats the line's content.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Bad {
-    /// Longer than any card with what is written around it.
+    /// The line exceeds the maximum length.
     #[error("the line is too long: each has one card; `jq -c '.[]'` writes a JSON list so")]
     Long,
-    /// JSON that is something else.
+    /// The line is not a JSON object of the expected form.
     #[error("not a JSON object with `pan`, and perhaps a plain `subject`, as text")]
     Json,
-    /// A member that is no text. Many programs keep numbers as doubles, which lose digits.
+    /// A member is not a string. Many programs store numbers as doubles, which lose digits.
     #[error("{name} is no text: write it in quotes, as text")]
     Member {
-        /// Its name, as messages tell of it.
+        /// The member's name, formatted for messages.
         name: String,
     },
     /// Two members that are both the card number, or both the subject.
@@ -51,49 +51,49 @@ pub enum Bad {
          other out with --ignore-column"
     )]
     Twice,
-    /// Above cards that have no headings, with digits in it: it may be one that was damaged.
+    /// A line with digits above a table without headings. It could be a damaged card.
     #[error("there is no card number in the line")]
     NoCard,
-    /// A quote is left over.
+    /// A quote is unmatched.
     #[error("a quote without its other one; neither column needs quotes")]
     Quote,
-    /// A character of another encoding, in a column that is read.
+    /// An imported column has a character in another encoding.
     #[error("a character is not UTF-8: save the file as UTF-8")]
     Encoding,
-    /// Not what a subject may be.
+    /// The subject is not valid.
     #[error("the {} column is no subject: it has up to 64 letters, digits, `.`, `_` and `-`", ordinal(*place))]
     Subject {
-        /// Which column, from 0.
+        /// The column index, from 0.
         place: usize,
-        /// What it looks like.
+        /// The apparent content of the cell.
         look: Look,
     },
-    /// It is a card number, which is not kept in clear.
+    /// The subject is a card number, which must not be stored in plaintext.
     #[error("the subject is a card number: give a customer's number")]
     SubjectCard,
-    /// A program has taken it for a quantity, and another one writes the same customer otherwise.
+    /// The subject was formatted as a float, so it would not match the same customer in other programs.
     #[error(
         "the subject ends in .0, as programs write a quantity: format the column as text, or name it with --subject-column if it is so"
     )]
     SubjectFraction,
-    /// A program has taken it for a quantity, and digits are lost.
+    /// The subject was treated as a numeric value, and digits were lost.
     #[error(
         "the subject has lost its last digits, as a spreadsheet keeps 15: format the column as text and export it again"
     )]
     SubjectShortened,
-    /// A program has written that there is none.
+    /// The subject is a placeholder such as `NULL`.
     #[error("the subject says that there is no customer: leave it empty")]
     Nobody,
-    /// Most digits are not in the file.
+    /// The card number is masked.
     #[error("the card number is masked: export the whole numbers")]
     Masked,
-    /// Something is where the table has no column.
+    /// There is data in a column that the table does not define.
     #[error("there is something in column {}, which has no heading", place + 1)]
     Unnamed {
-        /// Which column, from 0.
+        /// The column index, from 0.
         place: usize,
     },
-    /// Digits are lost.
+    /// The card number has lost digits.
     #[error(
         "the card number has lost its last digits: a spreadsheet keeps 15; format the column as text and export it again"
     )]
@@ -101,7 +101,8 @@ pub enum Bad {
 }
 
 impl Bad {
-    /// The word for it in the file of refused lines: the node's, where it would refuse the line itself.
+    /// Returns the error code for the rejects file. It matches the node's code where the node would also refuse the
+    /// line.
     pub fn reason(&self) -> Reason {
         match self {
             Self::Shortened | Self::Masked => Reason::CardInvalid,
@@ -118,13 +119,14 @@ fn ordinal(place: usize) -> String {
 
 /// How a file is read.
 pub struct Reading {
-    /// What the user says of it.
+    /// The user's column options.
     pub said: ColumnOptions,
     /// The table, if there is one.
     pub layout: Option<Layout>,
     /// The first line with a JSON object, if there is one.
     pub objects: Option<u64>,
-    /// Whether a spreadsheet has cut numbers, so that longer ones are wrong also where their check digit happens to be right.
+    /// Whether a spreadsheet has truncated numbers in this file. If so, long numbers that look truncated are rejected
+    /// even with a valid check digit.
     pub is_cut: bool,
 }
 
@@ -132,7 +134,7 @@ impl Reading {
     /// Reads a line.
     ///
     /// # Errors
-    /// [`Usage`] if the line shows that the whole file is not to be read.
+    /// [`Usage`] if the line shows that the whole file must be refused.
     pub fn line(&self, number: u64, line: Option<&str>) -> Result<Read, Usage> {
         let Some(line) = line else { return Ok(Read::Bad(Bad::Long)) };
         if let Some(object) = object_in(line) {
@@ -143,7 +145,7 @@ impl Reading {
             Some(layout) if number >= layout.first => self.row(layout, line),
             Some(layout) if number + 1 == layout.first && layout.has_headings() => Ok(Read::LeftOut),
             _ if self.objects.is_some_and(|first| number > first) => Ok(Read::Bad(Bad::Json)),
-            // Titles have dates; a card that is damaged must not be taken for one.
+            // Titles can contain dates, but a damaged card must not be skipped as a title.
             layout
                 if line.contains(|c: char| c.is_ascii_digit())
                     && !layout.as_ref().is_some_and(Layout::has_headings) =>
@@ -154,7 +156,7 @@ impl Reading {
         }
     }
 
-    /// The name and place of the column with subjects, for messages; JSON has the usual name.
+    /// Returns the name and index of the subject column, for messages. For JSON, the name is `subject`.
     pub fn subject(&self) -> (&str, Option<usize>) {
         let column = self.layout.as_ref().and_then(|layout| {
             let place = layout.place(Role::Subject)?;
@@ -211,7 +213,7 @@ impl Reading {
         Ok(self.card(read, subject))
     }
 
-    /// Why a text is no customer's number, though it may look like one.
+    /// Returns the reason, if any, why plausible text is not a customer number.
     fn no_subject(&self, text: &str, (name, place): (&str, Option<usize>)) -> Result<Option<Bad>, Usage> {
         let is_said = self.said.subject_column.is_some();
         match text {
@@ -295,7 +297,7 @@ impl Reading {
     }
 }
 
-/// Reads a card number; a file with verification codes behind them is refused as one that has them in a column.
+/// Parses a card number. A trailing verification code causes the whole file to be refused, as a column of codes does.
 fn read_number(text: &str) -> Result<Number, Usage> {
     match cells::number(text) {
         Number::Not(_, why @ BadPan::Behind) => Err(Usage(why.to_string())),
@@ -303,7 +305,7 @@ fn read_number(text: &str) -> Result<Number, Usage> {
     }
 }
 
-/// The JSON object of a line, without what stands around it in a list that has one on each line.
+/// Returns the JSON object on a line, without the brackets and commas of an enclosing array.
 pub fn object_in(line: &str) -> Option<&str> {
     let text = line.trim_matches(|c: char| c.is_whitespace() || c == '\u{feff}');
     let text = text.strip_prefix('[').map_or(text, str::trim_start);
@@ -311,7 +313,7 @@ pub fn object_in(line: &str) -> Option<&str> {
     text.starts_with('{').then(|| text.trim_end_matches([',', ']', ' ', '\t']))
 }
 
-/// Whether nothing is in a line, or only what begins or ends a list, or a table in Markdown.
+/// Returns whether a line is empty, apart from array brackets or Markdown code fences.
 fn is_blank(line: &str) -> bool {
     line.chars().all(|c| c.is_whitespace() || matches!(c, '\u{feff}' | '[' | ']' | '`'))
 }

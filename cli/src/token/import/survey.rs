@@ -13,65 +13,69 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tally_domain::Digest;
 use tally_tokenization::pan::{Form, Shown};
 
-/// Of so many second cells that look like something else, one may look like a customer's number. Files have slips.
+/// An unnamed second column is refused if it has fewer than one plausible customer number per this many suspicious
+/// cells. This allows for typos in a column of other data.
 const SLIP_IN: u64 = 20;
 
-/// Digits that spreadsheets keep of a number.
+/// The number of significant digits that spreadsheets keep.
 const SPREADSHEET_DIGITS: usize = 15;
 
-/// Lines that a dry run names.
+/// The maximum number of lines that a dry run lists.
 const NAMED_MAX: usize = 10;
 
-/// What is known of a file.
+/// The result of the first pass over a file.
 pub struct Survey {
-    /// How it is read.
+    /// The settings for parsing the file.
     pub reading: Reading,
     /// The digest of its bytes.
     pub digest: Digest,
-    /// How it is written.
+    /// The character encoding.
     pub encoding: Encoding,
     /// How many lines it has.
     pub lines: u64,
-    /// What is in them.
+    /// Statistics about the lines.
     pub found: Found,
-    /// Whether it was seen only within the table what stands between columns, so that lines before it were counted otherwise.
+    /// Whether the separator was detected only inside the table, so that earlier lines may have been counted
+    /// differently.
     pub settled_late: bool,
 }
 
-/// What is in a file's lines.
+/// Statistics about a file's lines.
 #[derive(Default)]
 pub struct Found {
-    /// Cards that are sent.
+    /// The number of rows that will be sent.
     pub cards: u64,
-    /// The first that is one: its line, and what may be shown of it.
+    /// The line number and masked PAN of the first valid card.
     pub first: Option<(u64, String)>,
-    /// Lines that will be refused.
+    /// The number of lines that will be rejected.
     pub wrong: u64,
-    /// The first of them, and why.
+    /// The first rejected lines, with the reasons.
     pub named: Vec<(u64, String)>,
     /// The first lines without a card: headings, titles, sums.
     pub left_out: Vec<u64>,
-    /// Cards that are sent, though they are none.
+    /// The number of rows that will be sent although their card number is invalid.
     not: u64,
     subjects: u64,
-    /// Numbers that have lost digits, and the first line with one.
+    /// The count of truncated card numbers, and the first line with one.
     cut: u64,
     first_cut: Option<u64>,
-    /// Numbers that may have.
+    /// The count of card numbers that may be truncated.
     doubtful: u64,
     looks: Looks,
-    /// Lines whose subject says that there is none.
+    /// Lines whose subject is a placeholder such as `NULL`.
     nobody: Lost,
-    /// Subjects that have lost digits, those that are as long, and whether it is certain of one.
+    /// Subjects that look truncated, the count of all subjects long enough to be, and whether one truncation is
+    /// certain.
     customers: Lost,
     long_subjects: u64,
     is_certain: bool,
-    /// Lines with digits above the table, which are titles if it has headings, and the first of them.
+    /// The count of lines with digits above the table, and the first few of them. They are titles if the table has
+    /// headings.
     above: u64,
     first_above: Vec<u64>,
 }
 
-/// Lines of one fault.
+/// The lines that have one kind of error.
 #[derive(Default)]
 struct Lost {
     first: Option<u64>,
@@ -95,7 +99,7 @@ impl Lost {
     }
 }
 
-/// What second cells look like that are taken for customers' numbers because of their place.
+/// Counts, by apparent content, of the second-column cells that are assumed to be customer numbers.
 #[derive(Default)]
 struct Looks {
     codes: u64,
@@ -115,7 +119,7 @@ impl Looks {
         }
     }
 
-    /// What they are more likely than customers' numbers.
+    /// Fails if the cells look like verification codes, dates or brands instead of customer numbers.
     fn doubt(&self) -> Result<(), Usage> {
         let Self { codes, expiries, brands, others } = *self;
         if others * SLIP_IN >= (codes + expiries + brands).max(1) {
@@ -139,19 +143,19 @@ impl Looks {
 }
 
 impl Survey {
-    /// Most cards that are sent.
+    /// Returns an upper bound on the number of rows that will be sent.
     pub fn rows(&self) -> u64 {
         if self.settled_late { self.lines } else { self.found.cards }
     }
 }
 
 impl Found {
-    /// Cards that are ones.
+    /// Returns the number of valid cards.
     pub fn good(&self) -> u64 {
         self.cards - self.not
     }
 
-    /// Whether it says of any card whose it is.
+    /// Returns whether any card has a subject.
     pub fn has_subjects(&self) -> bool {
         self.subjects > 0
     }
@@ -214,7 +218,8 @@ impl Found {
         }
     }
 
-    /// Numbers that end in 0 by chance stand among others that do not.
+    /// Counts long numeric subjects and those that end in zeros. If the zeros are a coincidence, other subjects will
+    /// not have them.
     fn count_subject(&mut self, number: u64, subject: &str) {
         if subject.len() > SPREADSHEET_DIGITS && subject.bytes().all(|b| b.is_ascii_digit()) {
             self.long_subjects += 1;
@@ -225,7 +230,7 @@ impl Found {
         }
     }
 
-    /// Whether the column of subjects says whose the cards are.
+    /// Checks that the subject column really identifies cardholders.
     fn check_subjects(&self, reading: &Reading) -> Result<(), Usage> {
         let (name, place) = reading.subject();
         if let Some(lines) = self.nobody.to_text() {
@@ -254,7 +259,7 @@ impl Found {
         }
     }
 
-    /// Whether it is a file to import; if numbers were cut in it, those that may have been do not count.
+    /// Checks that the file can be imported. If it has truncated numbers, possibly truncated ones are rejected too.
     fn checked(mut self, reading: &Reading) -> Result<Self, Usage> {
         self.looks.doubt()?;
         self.check_subjects(reading)?;
@@ -293,7 +298,7 @@ impl Found {
 /// Reads a file to its end.
 ///
 /// # Errors
-/// [`Usage`] if it is not to be imported, with the reason and the way out.
+/// [`Usage`] if the file must not be imported, with the reason and the remedy.
 pub fn survey(source: impl io::Read, said: &ColumnOptions, read: &AtomicU64) -> anyhow::Result<Survey> {
     let (mut lines, mut top, mut found) = (Lines::new(source), Top::new(said), Found::default());
     let mut settled_late = false;

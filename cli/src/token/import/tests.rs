@@ -1,16 +1,16 @@
-//! Files that anybody may have written.
+//! Tests of the import parser on arbitrary user files.
 
 use super::rows::Read;
 use super::*;
 use tally_fuzz::{Budget, Target, Verdict, play};
 
-/// A card that is sent: its line, what is sent, and whose it is.
+/// A row that is sent: its line number, card number and subject.
 type Sent = (u64, String, Option<String>);
 
-/// A line that is not, and why.
+/// A line that is not sent, with the reason.
 type Kept = (u64, String);
 
-/// What is sent of a file, and what is not; or why nothing of it is.
+/// Returns the sent and rejected lines of a file, or the reason why the whole file is refused.
 fn read_as(file: &[u8], said: &ColumnOptions) -> Result<(Vec<Sent>, Vec<Kept>), String> {
     let survey = survey(file, said, &AtomicU64::new(0)).map_err(|error| error.to_string())?;
     let (mut lines, mut cards, mut bad) = (Lines::new(file), Vec::new(), Vec::new());
@@ -39,8 +39,8 @@ fn file(bytes: &[u8]) -> Verdict {
         Err(why) => Verdict::said(why.split("--").next().unwrap_or_default()),
         Ok((cards, bad)) => {
             for (_, number, _) in &cards {
-                // Nothing is made up: what is sent stands in the file, in this order. A cell of several lines has LF for each
-                // line's end, whichever the file has.
+                // The bytes sent must appear in the file, in the same order. LF is exempt, because a multi-line cell
+                // uses it whatever the file's line endings are.
                 let mut rest = bytes.iter();
                 let is_there = |c: u8| bytes.contains(&b'\\') || rest.any(|b| *b == c);
                 assert!(number.bytes().filter(|c| c.is_ascii() && *c != b'\n').all(is_there), "not in the file");
@@ -102,7 +102,7 @@ fn of_names(number: Option<&str>, subject: Option<&str>, ignore: &[&str]) -> Col
     }
 }
 
-/// The subjects of a file with [`VISA`] alone.
+/// Returns the subjects of a file whose only card number is [`VISA`].
 fn visa(file: &[u8]) -> Vec<Option<String>> {
     let (cards, bad) = read_as(file, &ColumnOptions::default()).unwrap_or_else(|why| panic!("{why}: {file:?}"));
     assert!(bad.is_empty() && cards.iter().all(|(_, digits, _)| digits == VISA), "{cards:?} {bad:?}");
@@ -356,7 +356,8 @@ fn digits_that_a_spreadsheet_has_cut_are_told_of_once() {
         let why = read_as(text.as_bytes(), &ColumnOptions::default()).unwrap_err();
         assert!(why.contains("spreadsheet keeps 15") && why.contains("as text"), "{why}");
     }
-    // One among others is one line's matter. The long one passes the check by chance, and is not to be trusted.
+    // A truncated number among valid ones does not refuse the whole file. The long number passes the Luhn check by
+    // chance, and must not be trusted.
     let text = format!("{VISA}\n{OTHER}\n4.11111E+15\n{VISA}\n5000000000000020000\n");
     let (cards, bad) = read_as(text.as_bytes(), &ColumnOptions::default()).unwrap();
     assert_eq!((cards.len(), bad.len()), (3, 2), "{bad:?}");
@@ -415,7 +416,7 @@ fn a_line_that_is_no_card_stops_no_other() {
     let words = ["a quote", "a quote", "a quote", "column 3", "the second column is no subject"];
     assert_eq!(bad.len(), words.len(), "{bad:?}");
     assert!(bad.iter().zip(words).all(|((_, why), word)| why.contains(word)), "{bad:?}");
-    // The node says itself why it is none.
+    // The invalid number is sent, so that the node reports the error.
     assert_eq!(cards.iter().map(|(line, ..)| *line).collect::<Vec<_>>(), [7, 8, 10]);
 }
 

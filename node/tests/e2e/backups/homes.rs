@@ -1,4 +1,4 @@
-//! What is at home at the first node, through crashes, pruning and the loss of the recovery key.
+//! The first node's HSM key backups, through crashes, pruning and the loss of the recovery key.
 
 use super::rebuild::serve;
 use super::start;
@@ -14,7 +14,7 @@ use tally_domain::{HsmScheme, KekChange, KekNumber, Purpose};
 use tally_tokenization::DomainChange;
 use tally_tokenization::spec::Keeping;
 
-/// What a client has.
+/// The wrapped data and card token that a client holds.
 pub struct Kept {
     blob: Vec<u8>,
     token: Token,
@@ -39,7 +39,8 @@ fn prune(cluster: &Cluster, code: i32, folder: &str) -> String {
     cluster.printed(code, &format!("tally recovery prune {folder} --node node-1 --yes"))
 }
 
-/// Wherever the node dies in a round, the medium has a whole backup: the one before, until the manifest is written.
+/// Wherever the node crashes during a backup, the directory still has a complete one. That is the previous backup until
+/// the manifest is written.
 pub async fn fill_through_crashes(cluster: &mut Cluster) -> Kept {
     let client = cluster.at(0);
     make_domain(&client, &spec("cards", hybrid())).await.unwrap();
@@ -48,7 +49,7 @@ pub async fn fill_through_crashes(cluster: &mut Cluster) -> Kept {
     let blob = wrap(&client, "vault", b"kept").await.unwrap().blob;
     cluster.stop(0);
     start(cluster, 0, &[("TALLY_FAILPOINT", "backup-page.after")]).await;
-    // The answer may be lost with the node.
+    // The node may crash before it responds.
     drop(tokenize(&cluster.at(0), "cards", &nth_card(1)).await);
     let verify = format!("tally backup verify {} {}", cluster.backup_files(0, "home.")[0], parts(0));
     let dies_with = async |cluster: &mut Cluster, rows: u32, place: &str| {
@@ -70,7 +71,7 @@ pub async fn fill_through_crashes(cluster: &mut Cluster) -> Kept {
     Kept { blob, token }
 }
 
-/// `offsite` is from before the restore, and gets the new machine's files one kind after the other.
+/// The `offsite` copy predates the restore, and receives the new machine's files one kind at a time.
 pub async fn a_copy_keeps_what_nothing_there_replaces(cluster: &Cluster) {
     cluster.backups_are(0, all_may_go).await;
     let count = || std::fs::read_dir(cluster.file("offsite")).unwrap().count();
@@ -111,7 +112,7 @@ pub async fn the_recovery_key_is_lost(cluster: &mut Cluster, kept: &mut Kept) {
     }
     cluster.backups_are(0, |backups| backups.missing_count == 4).await;
 
-    // The drill fails for these four, and the old shares may go all the same.
+    // The drill fails for these four keys, but the old share backups can still be pruned.
     let drill = format!("tally recovery drill medium-1 {}", parts(0));
     assert!(cluster.printed(1, &drill).contains("FAILED: 4 of"));
     let only_shares_go = |b: &BackupsInfo| {
@@ -132,13 +133,14 @@ pub async fn the_recovery_key_is_lost(cluster: &mut Cluster, kept: &mut Kept) {
     cluster.printed(0, "tally key retire seal --yes");
     destroyed(&client, "vault", 1).await;
     cluster.backups_are(0, |backups| backups.missing_count == 0).await;
-    // A drill reads the medium at rest, and the answer to this change waits for all that came before.
+    // The drill needs a backup directory that is not changing. The response to this rotation waits for all earlier
+    // backups.
     rotate(cluster).await;
     cluster.stop(0);
     cluster.printed(0, &drill);
     serve(cluster, &[0]).await;
     cluster.backups_are(0, all_may_go).await;
-    // Under the new recovery key this copy has all files, but the keys in them are still under the lost one.
+    // This copy has all files for the new recovery key, but the keys inside them are still wrapped under the lost one.
     assert!(prune(cluster, 1, "unmended").contains("up to date"));
     prune(cluster, 0, "medium-1");
     cluster.backups_are(0, |backups| backups.old_count == 0 && backups.missing_count == 0).await;

@@ -1,4 +1,4 @@
-//! `tally backup verify` and `tally recovery drill`, with what custodians and media get wrong.
+//! Tests `tally backup verify` and `tally recovery drill` with custodian mistakes and damaged backup directories.
 
 use crate::harness::cluster::Cluster;
 use crate::harness::custody::parts;
@@ -35,7 +35,7 @@ pub fn verify(cluster: &Cluster) {
 pub async fn drill(cluster: &Cluster) {
     let ended =
         |how: &'static str| move |backups: &BackupsInfo| backups.drill.as_ref().is_some_and(|drill| drill.0 == how);
-    // Stopped while it waits for a custodian.
+    // Kill a drill while it waits for a custodian.
     let mut waiting = cluster.command_line("tally recovery drill medium-1 --part /dev/stdin");
     let mut waiting = waiting.stdin(std::process::Stdio::piped()).spawn().unwrap();
     cluster.backups_are(0, ended("unfinished")).await;
@@ -43,7 +43,7 @@ pub async fn drill(cluster: &Cluster) {
     waiting.wait().unwrap();
     assert!(cluster.printed(1, "tally recovery status").contains("stopped half-way"));
 
-    // A file that only opening can tell from a good one.
+    // A bad backup that only decryption can distinguish from a good one.
     let file = cluster.file(&cluster.backup_files(0, "share.fast")[0]);
     let (real, key) =
         (tally_medium::read_backup(&file).unwrap(), tally_medium::read_key(&cluster.file("node-1.pem")).unwrap());
@@ -65,12 +65,12 @@ pub async fn drill(cluster: &Cluster) {
     assert_eq!(number(cluster, 0, "tally_drill_failed"), 1.0);
     assert_eq!(number(cluster, 0, "tally_drill_passed_timestamp_seconds"), 0.0);
 
-    // A receipt that does not read is no better than that.
+    // An unreadable drill receipt also counts as a failed drill.
     std::fs::write(cluster.file("medium-1/drill.json"), "{").unwrap();
     let told = cluster.backups_are(0, |backups| backups.faults.iter().any(|fault| fault.contains("drill.json"))).await;
     assert!(ended("failed")(&told), "{told:?}");
 
-    // The parts open nothing of a copy that has no key's file, or only its public half.
+    // The recovery shares cannot decrypt a copy that lacks the recovery key file, or has only its public half.
     cluster.copy_backups(0, "keyless", "recovery-key");
     let pem = key.to_pem();
     for beside in [None, pem.split("-----BEGIN TALLY").next()] {
@@ -88,7 +88,7 @@ pub async fn drill(cluster: &Cluster) {
         assert_eq!(cluster.file("keyless/drill.json").metadata().unwrap().permissions().mode() & 0o777, 0o644);
     }
 
-    // On its own medium the node writes it again.
+    // In its own backup directory, the node rewrites the bad file.
     std::fs::write(&file, wrong.to_text()).unwrap();
     cluster
         .backups_are(0, |backups| backups.items.iter().any(|item| item.name == "fast" && item.made > Some(real.made)))

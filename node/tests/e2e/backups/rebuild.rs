@@ -40,7 +40,7 @@ async fn keys_outlive_all_machines() {
     let repair = ShareOrder { from: Epoch(2), change: ShareChange::Repair([home(2)].into()) };
     let intent = client.seal(Order::change_shares(key("fast"), &repair)).unwrap();
     assert_eq!(reason(cluster.at(0).change_shares(&intent).await), Reason::RepairNeeded);
-    // What a node has not restored is all that is left of it.
+    // Pruning must keep backups that the node has not restored, because they are the only copies.
     cluster.backups_are(1, |backups| backups.old_count > 0).await;
     cluster.answer(0, "tally recovery prune medium-2 --node node-2 --yes");
 
@@ -68,7 +68,7 @@ async fn keys_outlive_all_machines() {
         for name in ["hot", "fast"] {
             cluster.printed(0, &format!("tally key refresh {name}"));
         }
-        // The certificates follow in the background, and a restore without one takes the epoch before.
+        // Quorum certificates are backed up in the background. Without one, a restore uses the previous epoch.
         cluster.shares_are_backed_up().await;
         assert_eq!(recovered(&sign(&cluster.at(i), pay(7, 1)).await.unwrap()), hot);
         verified_ed25519(&fast, b"again", &sign(&cluster.at(i), say("again")).await.unwrap().signature);
@@ -76,7 +76,8 @@ async fn keys_outlive_all_machines() {
     restore_and_refresh(cluster, refreshed_keys_sign).await;
 }
 
-/// All are lost again, now with a KEK and cards, and then one. Whoever is lost restores, so a refresh is enough.
+/// Loses all machines again, now with a KEK and cards, and then a single machine. Every lost node restores its shares,
+/// so a refresh is enough.
 async fn restore_and_refresh(cluster: &mut Cluster, refreshed_keys_sign: impl AsyncFn(&Cluster, usize)) {
     let mut kept = homes::fill_through_crashes(cluster).await;
     let second = new_machines(cluster);
@@ -91,7 +92,7 @@ async fn restore_and_refresh(cluster: &mut Cluster, refreshed_keys_sign: impl As
     homes::a_copy_keeps_what_nothing_there_replaces(cluster).await;
     homes::the_recovery_key_is_lost(cluster, &mut kept).await;
 
-    // One node is lost, and of its medium a copy is left that lacks the last change.
+    // One node is lost. The surviving copy of its backup directory lacks the last change.
     cluster.copy_backups(0, "older", "drill.json");
     homes::rotate(cluster).await;
     cluster.seat_machine(0, "signer", &second).await;
@@ -106,7 +107,7 @@ async fn restore_and_refresh(cluster: &mut Cluster, refreshed_keys_sign: impl As
     kept.is_there(cluster).await;
 }
 
-/// Destroys all machines, and founds the cluster again on new ones, which do not run yet.
+/// Destroys all machines and bootstraps the cluster on new ones, without starting them.
 fn new_machines(cluster: &mut Cluster) -> admins::Signed {
     let machines = [0, 1, 2].map(|i| cluster.new_machine(i, "signer"));
     let roster = std::fs::read_to_string(cluster.file("policy/roster.toml")).unwrap();
@@ -134,7 +135,7 @@ pub async fn serve(cluster: &mut Cluster, stopped: &[usize]) {
 
 /// Leaves in `stale` the first node's files without its latest share of `fast`.
 async fn backups_grow_old(cluster: &Cluster) {
-    // Certificates are written in the background, and none for an epoch that has been replaced meanwhile.
+    // Quorum certificates are written in the background, and are skipped for an epoch that has already been replaced.
     for (i, name) in (0..3).flat_map(|i| ["hot", "fast", "gone"].map(|name| (i, name))) {
         let certificate = format!("certificate.{name}.1.");
         until(cluster, i, &certificate, async |_| cluster.backup_files(i, &certificate).pop()).await;
@@ -156,12 +157,12 @@ async fn backups_grow_old(cluster: &Cluster) {
     cluster.copy_backups(1, "early", ".fast.2");
     assert!(cluster.printed(1, "tally recovery prune stale --node node-1 --yes").contains("up to date"));
     assert!(cluster.printed(1, "tally recovery prune medium-1 --node node-2").contains("no backup of node-2"));
-    // While another holder has no backup of the new epoch, only the destroyed key's may go.
+    // While another holder has no backup of the new epoch, only the destroyed key's backup can be pruned.
     for (from, to, count) in [("medium-3", "unplugged", 1), ("unplugged", "medium-3", 2)] {
         std::fs::rename(cluster.file(from), cluster.file(to)).unwrap();
         cluster.backups_are(0, may_go(count)).await;
     }
-    // The same while nobody can tell how the last drill has ended.
+    // The same applies while the outcome of the last drill is unknown.
     std::fs::write(cluster.file("medium-1/drill.json"), "").unwrap();
     cluster.backups_are(0, may_go(1)).await;
     std::fs::remove_file(cluster.file("medium-1/drill.json")).unwrap();

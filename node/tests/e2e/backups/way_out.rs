@@ -1,4 +1,4 @@
-//! t backups become a key that other libraries sign with; t - 1 become nothing.
+//! Key export: t backups yield a key that other libraries can use, and t - 1 yield nothing.
 
 use crate::harness::cluster::Cluster;
 use crate::harness::custody::parts;
@@ -47,7 +47,7 @@ pub async fn all_schemes(cluster: &Cluster) {
     }
 }
 
-/// The key from two other backups, by the manual's script.
+/// Reconstructs the key from a different pair of backups, with the script in the manual.
 fn by_the_manual(cluster: &Cluster, name: &str) -> String {
     let script = FORMAT.split("```python\n").nth(1).unwrap().split("```").next().unwrap();
     let share = |i: usize| {
