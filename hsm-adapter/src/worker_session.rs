@@ -30,11 +30,11 @@ use tally_domain::SecretBytes;
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::ports::hsm::HsmError;
 
-/// Signed to learn whether the token has the identity key and works. No envelope begins like this.
+/// Test message, signed to check that the HSM works and has the identity key. No envelope has this prefix.
 const PROBE: &[u8] = b"tally/v1/identity-probe";
 
-/// How often an operation is begun again on a new session. All sessions may be lost together, and again while they are
-/// being opened.
+/// Maximum number of retries on a new session. All sessions may be lost together, and lost again while they are being
+/// reopened.
 const RETRIES_MAX: u32 = 2;
 
 /// How long a worker waits for the gate in order to close its session.
@@ -47,20 +47,21 @@ pub enum Try {
     Again,
 }
 
-/// The state that all workers of one token share.
+/// The state that all workers of one HSM share.
 pub struct SharedState {
     pub token: &'static Token,
     pub pin: SecretBytes,
-    /// The operator's profile of the token's capabilities, or else the built-in profile of its model.
+    /// The operator's profile of the HSM's capabilities, or else the built-in profile of its model.
     pub profile: Profile,
-    /// The identity key, known once connected. If the token lacks it later, it is not the same token any more.
+    /// The identity key, known once connected. If the key is missing later, this is no longer the same HSM.
     pub identity: OnceLock<VerifyingKey>,
     pub capabilities: OnceLock<Capabilities>,
     pub role: Role,
     /// Whether the node has a recovery key.
     pub recoverable: bool,
     pub ivs: Ivs,
-    /// Counts the orders to forget all data keys. Each session compares it with its own count before it uses one.
+    /// Counts the requests to discard all unwrapped data keys. Each session compares it with its own count before it
+    /// uses a data key.
     pub forgotten: AtomicU64,
 }
 
@@ -80,7 +81,8 @@ impl WorkerSession {
         Self { id, shared, turn: Turn::new("nothing", Duration::ZERO), session: None, strict: RefCell::default() }
     }
 
-    /// Runs an operation. Repeats it on a new session if the session, login or a handle was lost, while there is time.
+    /// Runs an operation. Retries on a new session if the session, login or a handle was lost and the deadline has not
+    /// passed.
     pub fn run<T>(&mut self, turn: &Turn, work: impl Fn(&Self, Try) -> Result<T, Fault>) -> Result<T, Fault> {
         self.turn = *turn;
         let _inside = self.shared.token.module.gate.enter(turn.due).ok_or_else(|| turn.late())?;
@@ -106,7 +108,7 @@ impl WorkerSession {
         }
     }
 
-    /// Makes a key. Fails if the token has it already, unless our own first try may have made it.
+    /// Creates a key. Fails if the HSM already has it, unless our own first attempt may have created it.
     pub fn make(&self, key: Key, attempt: Try) -> Result<(), Fault> {
         {
             let _changing = self.changing()?;
@@ -117,7 +119,7 @@ impl WorkerSession {
                     self.must_be_ours(key)?;
                     self.in_time()?;
                     let made = generate(self.session()?, key, self.rules());
-                    // Only the reply may have been lost.
+                    // The call may have succeeded, with only its reply lost.
                     made.or_else(|fault| match self.find(key) {
                         Ok(Some(_)) => Ok(()),
                         Ok(None) | Err(_) => Err(fault),
@@ -128,12 +130,12 @@ impl WorkerSession {
         self.prove(key)
     }
 
-    /// Makes the identity key if there is none.
+    /// Creates the identity key if there is none.
     pub fn ensure_identity(&self) -> Result<(), Fault> {
         self.make(Key::Identity, Try::Again)
     }
 
-    /// Destroys a key. Fails if the token does not have it, unless our own first try may have destroyed it.
+    /// Destroys a key. Fails if the HSM does not have it, unless our own first attempt may have destroyed it.
     pub fn destroy(&self, key: Key, attempt: Try) -> Result<(), Fault> {
         let _changing = self.changing()?;
         self.shared.token.forget(key);
@@ -141,7 +143,7 @@ impl WorkerSession {
         self.in_time()?;
         match found {
             Some(handle) => self.session()?.destroy_object(handle).map_err(Fault::from).or_else(|fault| {
-                // Only the reply may have been lost.
+                // The call may have succeeded, with only its reply lost.
                 match self.find(key) {
                     Ok(None) if is_not_found(&self.absent(key)) => Ok(()),
                     _ => Err(fault),
@@ -154,8 +156,8 @@ impl WorkerSession {
         }
     }
 
-    /// Runs `work` with the handle of a key. The handle is read and used under one hold: once its key is destroyed, it
-    /// may come to mean another key.
+    /// Runs `work` with the handle of a key. The lock is held from lookup to use, because the handle of a destroyed key
+    /// may be reused for another key.
     pub fn with_key<T>(&self, key: Key, work: impl Fn(&Session, ObjectHandle) -> Result<T, Fault>) -> Result<T, Fault> {
         let opened = self.session.as_ref().ok_or_else(no_session)?;
         {
@@ -171,13 +173,13 @@ impl WorkerSession {
         work(self.session()?, found)
     }
 
-    /// The handle of a key, if the token has it. Fails if the key's attributes are wrong. Called under the hold for
-    /// changing objects.
+    /// Returns the handle of a key, if the HSM has it. Fails if the key's attributes are wrong. The caller must hold
+    /// the exclusive object lock.
     pub fn find(&self, key: Key) -> Result<Option<ObjectHandle>, Fault> {
         keys::find(self.session()?, key, self.rules())
     }
 
-    /// The public half of the identity key, once it has verified a signature of the private half.
+    /// Returns the public identity key, after checking that it verifies a signature by the private key.
     pub fn identity(&self) -> Result<VerifyingKey, Fault> {
         let public = {
             let _changing = self.changing()?;
@@ -189,8 +191,8 @@ impl WorkerSession {
         self.sign(&public, PROBE).map(|_| public)
     }
 
-    /// Fails unless the token signs with the identity key here and now (the canary). Label and serial number prove
-    /// nothing: a token that was re-initialised keeps them.
+    /// Health check (the canary): fails unless the HSM can sign with the identity key. The label and serial number
+    /// prove nothing, because a re-initialised HSM keeps them.
     pub fn probe(&self) -> Result<(), Fault> {
         match self.shared.identity.get() {
             Some(identity) => self.sign(identity, PROBE).map(|_| ()),
@@ -198,7 +200,7 @@ impl WorkerSession {
         }
     }
 
-    /// Signs with the identity key. A signature that does not verify is not given out.
+    /// Signs with the identity key. The signature is verified before it is returned.
     pub fn sign(&self, identity: &VerifyingKey, message: &[u8]) -> Result<Vec<u8>, Fault> {
         let signature = self.with_key(Key::Identity, |session, key| identity::sign(session, key, identity, message))?;
         match identity.verify(message, &signature) {
@@ -207,22 +209,22 @@ impl WorkerSession {
         }
     }
 
-    /// Whether the caller or this token makes the IVs of AES-GCM.
+    /// Whether the caller or this HSM generates the AES-GCM IVs.
     pub fn gcm_iv(&self) -> GcmIv {
         self.shared.capabilities.get().map_or(GcmIv::Caller, |c| c.probed.gcm_iv)
     }
 
-    /// The operator's profile, or the built-in one of the token's model.
+    /// The operator's profile, or the built-in profile of the HSM model.
     pub fn profile(&self) -> &Profile {
         &self.shared.profile
     }
 
-    /// Which attributes this token takes.
+    /// The attribute templates that this HSM accepts.
     pub fn templates(&self) -> Templates {
         self.shared.profile.templates
     }
 
-    /// What decides the attributes of this token's keys.
+    /// The settings that determine the attributes of this HSM's keys.
     pub fn rules(&self) -> Rules {
         Rules { role: self.role(), recoverable: self.shared.recoverable, templates: self.templates() }
     }
@@ -246,15 +248,15 @@ impl WorkerSession {
         session.ok_or_else(no_session)
     }
 
-    /// Gives up the session, so that the next operation begins with a new one.
+    /// Closes the session, so that the next operation opens a new one.
     pub fn begin_anew(&mut self, turn: &Turn) -> Result<(), Fault> {
         let _inside = self.shared.token.module.gate.enter(turn.due).ok_or_else(|| turn.late())?;
         self.lose_session();
         Ok(())
     }
 
-    /// Starts the module anew, if the token's profile allows that and nobody else is inside the module. Returns whether
-    /// it did.
+    /// Restarts the module, if the HSM's profile allows it and no other thread is inside the module. Returns whether it
+    /// restarted.
     pub fn restart(&mut self, turn: &Turn) -> Result<bool, Fault> {
         if !self.shared.capabilities.get().is_some_and(|c| c.profile.restart) {
             return Ok(false);
@@ -266,7 +268,7 @@ impl WorkerSession {
         module.restart(self.shared.token, &inside, turn)
     }
 
-    /// Takes the exclusive hold under which objects are found, made or destroyed.
+    /// Takes the exclusive object lock, which is required to find, create or destroy objects.
     pub fn changing(&self) -> Result<Hold, Fault> {
         self.shared.token.module.gate.changing(self.id, self.turn.due).ok_or_else(|| self.turn.late())
     }
@@ -275,13 +277,13 @@ impl WorkerSession {
         self.shared.token.module.gate.using(self.id, self.turn.due).ok_or_else(|| self.turn.late())
     }
 
-    /// Fails after the deadline: the caller has been told that the outcome is unknown, so nothing may change on the
-    /// token.
+    /// Fails after the deadline. By then the caller has been told that the outcome is unknown, so the HSM must not be
+    /// modified.
     fn in_time(&self) -> Result<(), Fault> {
         if Instant::now() < self.turn.due { Ok(()) } else { Err(self.turn.late()) }
     }
 
-    /// Opens a session if there is none, and checks that the token signs.
+    /// Opens a session if there is none, and checks that the HSM can sign.
     fn ready(&mut self) -> Result<(), Fault> {
         if self.session().is_ok() {
             return Ok(());
@@ -292,14 +294,14 @@ impl WorkerSession {
     }
 
     fn lose_session(&mut self) {
-        // Unwrapped data keys end with their session.
+        // Unwrapped data keys are destroyed with their session.
         self.strict.take();
         if let Some(session) = self.session.take() {
             session.close(self.shared.token.module);
         }
     }
 
-    /// Settles an unclear error: if the token cannot sign on a new session either, the token is broken.
+    /// Classifies an ambiguous error. It is a device fault if the HSM cannot sign on a new session either.
     fn weigh(&mut self, fault: Fault) -> Fault {
         if !matches!(fault.class, Class::Doubt | Class::Unknown) {
             return fault;
@@ -312,7 +314,7 @@ impl WorkerSession {
         }
     }
 
-    /// Tries a new key on a session of its own, before anything depends on the key.
+    /// Tests a new key on a separate session, before anything depends on the key.
     fn prove(&self, key: Key) -> Result<(), Fault> {
         let fresh = self.shared.token.open_session()?;
         let proven = fresh.get(self.shared.token.module).ok_or_else(no_session);
@@ -324,7 +326,8 @@ impl WorkerSession {
                 Key::Sealing(_) | Key::Kek(_) if !seal::probe(self, session, found, key)? => {
                     Err(Fault::broken("C_GenerateKey", "a key that does not open what it sealed"))
                 }
-                // Key pairs need no proof here: their makers verify a signature with the public half afterwards.
+                // Key pairs need no test here. The code that creates them verifies a signature with the public key
+                // afterwards.
                 Key::Vault(which) => self.prove_vault(session, which, found),
                 Key::Sealing(_) | Key::Kek(_) | Key::Transfer | Key::Signing(..) | Key::Identity => Ok(()),
             }
@@ -333,7 +336,8 @@ impl WorkerSession {
         proven
     }
 
-    /// Refuses a token without the identity key: it is not ours any more, and a key made on it would be lost.
+    /// Rejects an HSM without the identity key. It no longer belongs to this node, and a key created on it would be
+    /// lost.
     fn must_be_ours(&self, key: Key) -> Result<(), Fault> {
         self.must_be_logged_in()?;
         if key != Key::Identity && self.find(Key::Identity)?.is_none() {
@@ -342,8 +346,8 @@ impl WorkerSession {
         Ok(())
     }
 
-    /// Why a key was not found: it does not exist, the login is lost, or the token is empty. Called under the hold for
-    /// changing objects.
+    /// Determines why a key was not found: it does not exist, the login is lost, or the HSM is empty. The caller must
+    /// hold the exclusive object lock.
     fn absent(&self, key: Key) -> Fault {
         let identity = self.must_be_logged_in().and_then(|()| self.find(Key::Identity));
         match identity {
@@ -364,7 +368,7 @@ impl WorkerSession {
 
 impl Drop for WorkerSession {
     fn drop(&mut self) {
-        // If the gate stays closed, the module hangs or is being started anew: leave the session to it.
+        // If the gate stays closed, the module is hung or restarting. Leave the session for the module to clean up.
         let inside = self.shared.token.module.gate.enter(Instant::now() + CLOSE_MAX);
         if inside.is_some() {
             self.lose_session();
@@ -384,7 +388,8 @@ fn empty() -> Fault {
     Fault::broken("C_FindObjects", "an empty token")
 }
 
-/// Counts the token as broken, whatever its error, once no retry has got a session that signs.
+/// Reclassifies a session error or ambiguous error as a device fault once all retries have failed to get a session that
+/// can sign.
 fn unusable(fault: Fault, left: u32) -> Fault {
     match fault.class {
         Class::Session | Class::Doubt | Class::Unknown if left == 0 => Fault { class: Class::Device, ..fault },
@@ -392,7 +397,7 @@ fn unusable(fault: Fault, left: u32) -> Fault {
     }
 }
 
-/// Marks a deadline missed on the second try as started: the first try may have changed the token.
+/// Marks an operation that timed out on a retry as started, because the first attempt may have modified the HSM.
 fn outcome_of(mut fault: Fault, attempt: Try) -> Fault {
     if let HsmError::Deadline { started, .. } = &mut fault.error {
         *started |= attempt == Try::Again;

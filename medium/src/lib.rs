@@ -1,8 +1,7 @@
-//! The folder in which a node's backups lie, for the node, the offline program and the command line alike.
+//! Access to a node's backup directory, shared by the node, the offline recovery tool and the CLI.
 //!
-//! Does: writes a file whole or not at all and reads it back from the device; lists, reads and destroys files. Every
-//! call blocks.
-//! Does not: make the folder, which would hide that a disk is not mounted; nor open a backup.
+//! Does: writes files atomically and reads them back from the device; lists, reads and destroys files. Every call
+//! blocks. Does not: decrypt backups, or create the directory, which would hide an unmounted disk.
 
 use rustix::fs::{Advice, OFlags};
 use std::collections::BTreeMap;
@@ -33,22 +32,22 @@ fn failed(doing: &'static str, path: &Path) -> impl Fn(io::Error) -> MediumError
     move |error| MediumError::Io { doing, path: path.to_owned(), error }
 }
 
-/// A file's length and time of change: while they stay, it need not be read again.
+/// A file's length and modification time. The file need not be read again while they are unchanged.
 pub type Stamp = Option<(u64, SystemTime)>;
 
-/// One node's folder of backups.
+/// One node's backup directory.
 #[derive(Debug, Clone)]
 pub struct Medium {
     dir: PathBuf,
 }
 
 impl Medium {
-    /// The medium at `dir`; nothing is read yet.
+    /// Refers to the backup directory at `dir`, without reading it.
     pub fn at(dir: &Path) -> Self {
         Self { dir: dir.to_owned() }
     }
 
-    /// The folder.
+    /// The path of the directory.
     pub fn dir(&self) -> &Path {
         &self.dir
     }
@@ -56,7 +55,7 @@ impl Medium {
     /// The names of all backups, each with its stamp.
     ///
     /// # Errors
-    /// When the folder does not read, or has too many.
+    /// When the directory cannot be read or has too many backups.
     pub fn list(&self) -> Result<BTreeMap<String, Stamp>, MediumError> {
         let mut files = BTreeMap::new();
         for entry in std::fs::read_dir(&self.dir).map_err(failed("list", &self.dir))? {
@@ -78,26 +77,26 @@ impl Medium {
         Some((metadata.len(), metadata.modified().ok()?))
     }
 
-    /// One backup.
+    /// Reads one backup.
     ///
     /// # Errors
-    /// When it does not read or is damaged.
+    /// When the file is unreadable or corrupt.
     pub fn read(&self, file: &str) -> Result<Backup, MediumError> {
         read_backup(&self.dir.join(file))
     }
 
-    /// The medium's copy of a recovery key's file.
+    /// Reads the backup directory's copy of a recovery key file.
     ///
     /// # Errors
-    /// When it does not read or is damaged.
+    /// When the file is unreadable or corrupt.
     pub fn recovery_key(&self, id: Digest) -> Result<RecoveryKey, MediumError> {
         read_key(&self.dir.join(RecoveryKey::file_name(id)))
     }
 
-    /// The receipt of the last drill; `None` if there was none.
+    /// Reads the receipt of the last recovery drill. Returns `None` if there was no drill.
     ///
     /// # Errors
-    /// When it is there, and does not read or is damaged.
+    /// When the file exists but is unreadable or corrupt.
     pub fn receipt(&self) -> Result<Option<Receipt>, MediumError> {
         match parsed(&self.dir.join(RECEIPT_FILE), RECEIPT_MAX_BYTES, Receipt::parse) {
             Err(MediumError::Io { error, .. }) if error.kind() == ErrorKind::NotFound => Ok(None),
@@ -113,7 +112,8 @@ impl Medium {
         self.put(&backup.file_name(), backup.to_text().as_bytes())
     }
 
-    /// Writes a file durably, for its owner alone. It takes its name, and replaces an earlier one, only after it has read back.
+    /// Writes a file durably, accessible only to its owner. The file is read back before it is renamed into place,
+    /// replacing any earlier version.
     ///
     /// # Errors
     /// [`MediumError`].
@@ -131,7 +131,7 @@ impl Medium {
 
     fn put_as(&self, file: &str, bytes: &[u8], mode: u32) -> Result<(), MediumError> {
         let (path, partial) = (self.dir.join(file), self.dir.join(format!(".{file}.partial")));
-        // Left by a crash, if it is there; making it anew fails if it stays.
+        // Remove any partial file left by a crash. If the removal fails, the creation below fails too.
         let _ = std::fs::remove_file(&partial);
         create(&partial, bytes, mode).map_err(failed("write", &path))?;
         if read(&partial, bytes.len())? != bytes {
@@ -148,7 +148,7 @@ impl Medium {
         let (path, hidden) = (self.dir.join(file), format!(".{file}.partial"));
         match std::fs::rename(&path, self.dir.join(&hidden)) {
             Err(error) if error.kind() != ErrorKind::NotFound => Err(failed("destroy", &path)(error)),
-            // A snapshot by hard links (`cp -al`) shares the blocks, and must stay whole.
+            // A hard-link snapshot (`cp -al`) shares the blocks, so they must not be overwritten.
             _ if self.dir.join(&hidden).metadata().is_ok_and(|file| file.nlink() > 1) => {
                 std::fs::remove_file(self.dir.join(&hidden)).map_err(failed("destroy", &path))
             }
@@ -156,7 +156,7 @@ impl Medium {
         }
     }
 
-    /// Destroys what crashes have left of backups that were being written or discarded. Nobody may write one meanwhile.
+    /// Destroys partial backups left by a crash during a write or discard. No backup may be written concurrently.
     ///
     /// # Errors
     /// [`MediumError::Io`].
@@ -170,8 +170,8 @@ impl Medium {
         Ok(())
     }
 
-    /// Overwrites a file and removes it; one that is not there is destroyed already. Flash memory and snapshots may
-    /// keep the old blocks.
+    /// Overwrites a file and removes it. A missing file counts as destroyed. Flash memory and snapshots may keep the
+    /// old blocks.
     ///
     /// # Errors
     /// [`MediumError::Io`].
@@ -192,18 +192,18 @@ impl Medium {
     }
 }
 
-/// A backup, wherever it lies.
+/// Reads a backup from any path.
 ///
 /// # Errors
-/// When it does not read or is damaged.
+/// When the file is unreadable or corrupt.
 pub fn read_backup(path: &Path) -> Result<Backup, MediumError> {
     parsed(path, FILE_MAX_BYTES, Backup::parse)
 }
 
-/// A recovery key's file, wherever it lies.
+/// Reads a recovery key file from any path.
 ///
 /// # Errors
-/// When it does not read or is damaged.
+/// When the file is unreadable or corrupt.
 pub fn read_key(path: &Path) -> Result<RecoveryKey, MediumError> {
     parsed(path, KEY_FILE_MAX_BYTES, RecoveryKey::parse)
 }
@@ -215,12 +215,12 @@ fn parsed<T>(path: &Path, most: usize, parse: fn(&[u8]) -> Result<T, RecoveryErr
 /// A file's bytes, from the device and not from the kernel's cache where the file system allows that.
 ///
 /// # Errors
-/// When it does not read, or has more than `most`.
+/// When the file is unreadable or longer than `most` bytes.
 pub fn read(path: &Path, most: usize) -> Result<Vec<u8>, MediumError> {
     let file = File::open(path).map_err(failed("read", path))?;
     // A pipe has no cache to drop.
     let _ = rustix::fs::fadvise(&file, 0, None, Advice::DontNeed);
-    // All the room at once: the file may be a secret, and a vector that grows leaves copies.
+    // Allocate the full capacity up front. The file may be secret, and a growing vector leaves copies in memory.
     let length = file.metadata().ok().and_then(|metadata| usize::try_from(metadata.len()).ok());
     let mut bytes = Vec::with_capacity(length.unwrap_or_default().min(most) + 1);
     file.take(most as u64 + 1).read_to_end(&mut bytes).map_err(failed("read", path))?;
@@ -230,7 +230,7 @@ pub fn read(path: &Path, most: usize) -> Result<Vec<u8>, MediumError> {
     Ok(bytes)
 }
 
-/// Writes a new file durably, for its owner alone.
+/// Writes a new file durably, accessible only to its owner.
 ///
 /// # Errors
 /// When it is there already, or cannot be written.
@@ -242,7 +242,7 @@ fn create(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
     let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(path)?;
     // The umask may have taken bits away. FAT has no modes, and may refuse.
     let _ = file.set_permissions(Permissions::from_mode(mode));
-    // Half a file would pass for a whole one.
+    // Remove the file on failure, or a partial file would be mistaken for a complete one.
     file.write_all(bytes).and_then(|()| file.sync_all()).inspect_err(|_| drop(std::fs::remove_file(path)))
 }
 

@@ -1,4 +1,5 @@
-//! A share as 32 bytes, without the state that signing needs: what a backup holds, and what a dealer needs in a reshare.
+//! A share as 32 bytes, without the state that signing needs. Backups store this form, and a dealer needs it in a
+//! reshare.
 
 use crate::fault::{Fault, Misuse};
 use crate::frost::{Ed25519, Suite, Taproot};
@@ -9,10 +10,11 @@ use tally_domain::key::KeyRecord;
 use tally_domain::{PartyIndex, Scheme, SecretBytes};
 use zeroize::Zeroizing;
 
-/// First byte of a stored bare share; that of a [`KeyShare`] is its version.
+/// First byte of a stored bare share. A stored [`KeyShare`] starts with its version instead.
 const MARK: u8 = 0x81;
 
-/// One party's value of a key's polynomial. It signs nothing until a [`Reshare`](crate::Reshare) has made new shares of it.
+/// One party's evaluation of a key's polynomial. It cannot sign until a [`Reshare`](crate::Reshare) has derived new
+/// shares from it.
 pub struct BareShare {
     me: PartyIndex,
     public: KeyPublic,
@@ -48,7 +50,7 @@ impl BareShare {
         Ok(Self { me, public, scalar: SecretBytes::new(scalar.to_vec()) })
     }
 
-    /// Reads what [`Self::to_bytes`] or [`KeyShare::to_bytes`] gave.
+    /// Parses the output of [`Self::to_bytes`] or [`KeyShare::to_bytes`].
     ///
     /// # Errors
     /// As [`Self::new`].
@@ -59,12 +61,12 @@ impl BareShare {
         }
     }
 
-    /// The share as bytes to be sealed. [`KeyShare::from_bytes`] refuses them.
+    /// Serializes the share for encryption. [`KeyShare::from_bytes`] rejects this format.
     pub fn to_bytes(&self) -> SecretBytes {
         SecretBytes::new([&[MARK], self.scalar.expose()].concat())
     }
 
-    /// Whose share it is.
+    /// The party that holds the share.
     pub fn party(&self) -> PartyIndex {
         self.me
     }
@@ -79,11 +81,11 @@ impl BareShare {
     }
 }
 
-/// Computes the private scalar of the record's public key, encoded as shares are. Only the offline way out may call it: no
-/// node ever has two shares.
+/// Reconstructs the private scalar of the record's public key, encoded like a share. Only offline key recovery may call
+/// this, because no node ever has two shares.
 ///
 /// # Errors
-/// [`Misuse::OtherKey`] for a share of another key or epoch; [`Misuse::Count`] for fewer than t, or one twice.
+/// [`Misuse::OtherKey`] for a share of another key or epoch; [`Misuse::Count`] for fewer than t shares, or a duplicate.
 pub fn join(record: &KeyRecord, shares: &[BareShare]) -> Result<SecretBytes, Fault> {
     if !shares.iter().all(|share| share.is_of(record)) {
         return Err(Fault::caller(Misuse::OtherKey));

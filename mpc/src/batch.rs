@@ -1,7 +1,8 @@
-//! Several signatures in one session. Each has a presignature of its own; one binding covers all in their order, and
-//! one message carries all partials, so a signer releases all of them or none.
+//! Several signatures in one session. Each has its own presignature, and one binding covers all of them in order. One
+//! message carries all partial signatures, so a signer releases all or none.
 //!
-//! A batch of one is that one signature, byte for byte: the same session id, messages, binding and partial.
+//! A batch of one is byte-identical to a single signature, with the same session ID, messages, binding and partial
+//! signature.
 
 mod offline;
 
@@ -14,12 +15,12 @@ use tally_domain::digest::TaggedHash;
 use tally_domain::key::KeyRecord;
 use tally_domain::{Digest, PartyIndex, Scheme, SignerSet};
 
-/// One [`Presignature`] for each signature of a batch, in order. Like them it is used by value and then gone.
+/// One [`Presignature`] for each signature of a batch, in order. It is consumed on use, like a single presignature.
 pub struct Presignatures(pub(crate) Vec<Presignature>);
 
 impl Presignatures {
-    /// What votes bind to the digest of the batch (S-3.4). Both hash their lists in order, which ties presignature i to
-    /// input i.
+    /// The hash that votes bind to the digest of the batch (S-3.4). Both hash their lists in order, which ties
+    /// presignature i to input i.
     pub fn binding(&self) -> Digest {
         if let [only] = self.0.as_slice() {
             return only.binding();
@@ -60,8 +61,8 @@ pub struct BatchCombiner {
 }
 
 impl BatchCombiner {
-    /// Takes the partials that the channel says are from `from`. Gives all signatures when these were the last ones
-    /// missing and every signature has verified.
+    /// Adds the partial signatures of `from`, as identified by the channel. Returns all signatures once no partial is
+    /// missing and every signature has been verified.
     ///
     /// # Errors
     /// As [`Combiner::add`]; the batch cannot be completed afterwards.
@@ -72,7 +73,7 @@ impl BatchCombiner {
     }
 }
 
-/// Puts the stored partials of a batch together; see [`online::combine`].
+/// Combines the stored partial signatures of a batch; see [`online::combine`].
 ///
 /// # Errors
 /// As [`online::combine`].
@@ -96,7 +97,7 @@ fn split_partials(scheme: Scheme, from: PartyIndex, bytes: &[u8], count: usize) 
     parts.ok_or(Fault::Violation { culprit: from, round: online::round(scheme), what: BadMessage::Malformed })
 }
 
-/// Appends a part to a message, behind its length in two bytes.
+/// Appends a part to a message, with a two-byte length prefix.
 fn append(message: &mut Vec<u8>, part: &[u8]) -> Result<(), Fault> {
     let length = u16::try_from(part.len()).map_err(|_| Fault::Bug { what: "length of a part" })?;
     message.extend(length.to_be_bytes());

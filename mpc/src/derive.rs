@@ -1,5 +1,6 @@
-//! Child keys, non-hardened: from public data alone, the same at every node. Over secp256k1 they are those of BIP-32; for
-//! Ed25519 of the same shape; for Taproot the child of BIP-32 is the internal key of an output (BIP-86), whose key signs.
+//! Non-hardened child key derivation. It uses only public data, so every node gets the same result. secp256k1 follows
+//! BIP-32, and Ed25519 uses an analogous construction. For Taproot, the BIP-32 child is the internal key of an output
+//! (BIP-86), and the output key signs.
 
 mod ed25519;
 mod secp256k1;
@@ -18,17 +19,18 @@ pub struct Derived {
     /// The key that signatures verify under. ECDSA: 33 bytes compressed. Ed25519: 32 bytes. Taproot: the output key of
     /// BIP-341, 32 bytes, x only.
     pub public_key: Vec<u8>,
-    /// What is added to the root's secret key to get the child's, as the curve writes scalars (secp256k1 big-endian, Ed25519
-    /// little-endian); zero for the root itself. What BIP-341 adds to the child comes on top.
+    /// The scalar added to the root's secret key to get the child's (secp256k1 big-endian, Ed25519 little-endian). Zero
+    /// for the root itself. It does not include the BIP-341 tweak.
     pub tweak: [u8; 32],
     /// The child's chain code.
     pub chain_code: Digest,
-    /// Taproot: the scripts that the output commits to; without any, only the key spends it.
+    /// Taproot: the Merkle root of the scripts that the output commits to. Without one, only the key can spend the
+    /// output.
     pub merkle_root: Option<Digest>,
 }
 
 impl Derived {
-    /// Whether nothing is added to the root.
+    /// Whether the tweak is zero.
     pub(crate) fn is_root(&self) -> bool {
         self.tweak == [0; 32]
     }
@@ -42,10 +44,10 @@ pub fn derive(scheme: Scheme, public_key: &[u8], chain_code: &Digest, path: &Der
     derive_output(scheme, public_key, chain_code, path, None)
 }
 
-/// The same, for an output that commits to scripts.
+/// Derives the key at `path` for an output that may commit to scripts.
 ///
 /// # Errors
-/// As [`derive`]; [`Misuse::Scripts`] when there is a root and the key is not for Taproot.
+/// As [`derive`]; [`Misuse::Scripts`] when a Merkle root is given for a non-Taproot key.
 pub fn derive_output(
     scheme: Scheme,
     public_key: &[u8],
@@ -71,7 +73,7 @@ pub fn derive_output(
     Ok(Derived { public_key, tweak, chain_code, merkle_root })
 }
 
-/// What a step of BIP-32 hashes: the tweak is made of the left half, the right half is the child's chain code.
+/// Computes the HMAC of one BIP-32 step. The left half yields the tweak, and the right half is the child's chain code.
 fn halves(chain_code: &Digest, parent: &[u8], step: u32) -> Result<([u8; 32], Digest), Fault> {
     let mut mac = Hmac::<Sha512>::new_from_slice(chain_code.as_bytes()).map_err(|_| Fault::Bug { what: "HMAC key" })?;
     mac.update(parent);

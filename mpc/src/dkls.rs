@@ -1,10 +1,10 @@
-//! Between `dkls23-core` and us: party indices, and what its aborts mean.
+//! Adapter for `dkls23-core`: converts party indices and classifies its aborts.
 
 use crate::fault::{BadMessage, Cheat, Disagreement, Fault};
 use dkls23_core::protocols::{Abort, AbortKind, AbortReason, PartiesMessage, PartyIndex as LibraryIndex};
 use tally_domain::PartyIndex;
 
-/// Our index as the library's.
+/// Converts a party index to the library's type.
 pub(crate) fn index(party: PartyIndex) -> Result<LibraryIndex, Fault> {
     LibraryIndex::new(party.get()).map_err(|_| Fault::Bug { what: "party index zero" })
 }
@@ -15,8 +15,9 @@ pub(crate) fn check_parties(named: &PartiesMessage, from: PartyIndex, to: PartyI
     if as_named { Ok(()) } else { Err(BadMessage::OtherParty) }
 }
 
-/// Whose fault an abort is. The library's ban is always ours. What it calls recoverable but names a counterparty for is a
-/// proof or opening that came straight from that party, after the session was seen to be the same: S-3.14 says malicious.
+/// Attributes an abort to a party. A ban by the library is always a ban here. Some aborts that the library calls
+/// recoverable also name a counterparty. These concern a proof or opening received directly from that party, after the
+/// sessions were confirmed to match, so S-3.14 treats them as malicious.
 pub(crate) fn fault(abort: &Abort, me: PartyIndex, round: u8) -> Fault {
     let blame = |party: LibraryIndex, what| match PartyIndex::new(party.as_u8()) {
         Ok(culprit) if culprit != me => Fault::Malicious { culprit, round, what },
@@ -39,7 +40,7 @@ pub(crate) fn fault(abort: &Abort, me: PartyIndex, round: u8) -> Fault {
         AbortReason::PolynomialInconsistency | AbortReason::TrivialPublicKey | AbortReason::TrivialKeyShare => {
             mismatch(Disagreement::PublicKey)
         }
-        // Lengths, indices, order and our own state were checked before: what is left is a mistake of ours.
+        // Lengths, indices, order and our own state were checked earlier, so any other abort is our bug.
         _ => Fault::Bug { what: "an abort of the library that our checks exclude" },
     }
 }

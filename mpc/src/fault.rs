@@ -1,63 +1,66 @@
-//! What goes wrong, split by whose fault it is. The class decides what the caller does; the rest is for the log.
+//! Protocol errors, classified by who is responsible. The class determines the caller's response, and the details are
+//! for the log.
 
 use tally_domain::PartyIndex;
 
 /// Why a protocol step failed. Every fault but [`Fault::Caller`] ends the session: start a new one with fresh nonces (S-3.18).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
-    /// The caller passed what does not fit. The machine is as it was before the call.
+    /// The caller passed invalid arguments. The state machine is unchanged.
     #[error("the call does not fit the session: {what:?}")]
     Caller {
-        /// What does not fit.
+        /// The kind of misuse.
         what: Misuse,
     },
-    /// A check that no honest party can fail did fail. The caller bans `culprit` for the key, durably, before anything
-    /// observable leaves the node (S-3.14, S-3.15): a failed OT check leaks about our long-lived OT secrets.
+    /// A check failed that no honest party can fail. The caller must durably ban `culprit` for the key before anything
+    /// observable leaves the node (S-3.14, S-3.15). A failed oblivious transfer (OT) check leaks information about our
+    /// long-lived OT secrets.
     #[error("party {culprit} cheated in round {round}: {what:?}")]
     Malicious {
-        /// Who cheated.
+        /// The malicious party.
         culprit: PartyIndex,
-        /// Round in which it showed.
+        /// The round in which it was detected.
         round: u8,
         /// The check that failed.
         what: Cheat,
     },
-    /// The library crashed while it checked messages, which tells their senders as much as a check that fails (S-3.16). The
-    /// caller bans a `culprit` as for [`Fault::Malicious`].
+    /// The library panicked while checking messages, which reveals as much to their senders as a failed check (S-3.16).
+    /// The caller bans a `culprit` as for [`Fault::Malicious`].
     #[error("the check of round {round} crashed")]
     Crashed {
-        /// The one whose messages were checked. With several senders it cannot be told whose message it was.
+        /// The party whose messages were being checked. `None` with several senders, because the panic cannot be
+        /// attributed.
         culprit: Option<PartyIndex>,
-        /// Round in which it showed.
+        /// The round in which it was detected.
         round: u8,
     },
-    /// A message is not one of the protocol at this point. No ban: nothing secret was used in noticing it.
+    /// A message is invalid at this point in the protocol. There is no ban, because detecting it used no secret.
     #[error("party {culprit} broke the protocol in round {round}: {what:?}")]
     Violation {
-        /// Who sent it.
+        /// The sender.
         culprit: PartyIndex,
-        /// Round in which we were.
+        /// This node's round at the time.
         round: u8,
-        /// What is wrong with it.
+        /// The defect in the message.
         what: BadMessage,
     },
-    /// The parties disagree, and it cannot be told who is wrong. A new session may succeed.
+    /// The parties disagree, and the fault cannot be attributed. A new session may succeed.
     #[error("the parties disagree in round {round}: {what:?}")]
     Mismatch {
-        /// Round in which it showed.
+        /// The round in which it was detected.
         round: u8,
-        /// What they disagree on.
+        /// The subject of the disagreement.
         what: Disagreement,
     },
-    /// Ours.
+    /// An internal error in this crate.
     #[error("the protocol code is wrong: {what}")]
     Bug {
-        /// Where.
+        /// A short description that locates the error.
         what: &'static str,
     },
 }
 
-/// What a caller did wrong.
+/// A mistake by the caller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Misuse {
@@ -67,7 +70,7 @@ pub enum Misuse {
     NotASigner,
     /// The machine is done or has failed.
     Ended,
-    /// Another share, key or signer set than the session began with.
+    /// The share, key or signer set differs from the one the session started with.
     OtherKey,
     /// The stored share does not decode or is not consistent in itself.
     BadShare,
@@ -79,70 +82,72 @@ pub enum Misuse {
     Scripts,
     /// ECDSA and Taproot keys sign exactly 32 bytes.
     DigestLength,
-    /// The partials are not those of exactly S.
+    /// The partial signatures are not from exactly the signer set S.
     NotAllOfS,
-    /// A batch is empty or too large, or has not one presignature for each input; fewer than t distinct shares.
+    /// A batch is empty, is too large, or does not have one presignature per input. Also used for fewer than t distinct
+    /// shares.
     Count,
 }
 
-/// A check that only a cheater fails.
+/// A check that only a malicious party can fail.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Cheat {
-    /// OT extension or multiplication check: the one that leaks, for which DKLs23 demands a permanent ban.
+    /// An OT extension or multiplication check failed. This failure leaks information, so DKLs23 requires a permanent
+    /// ban.
     Multiplication,
     /// A proof of knowledge does not verify.
     Proof,
-    /// What was revealed is not what was committed to.
+    /// A revealed value does not match its commitment.
     Opening,
     /// A secret share is not on the committed polynomial.
     SecretShare,
-    /// A dealer shares something else than its share of the key's present epoch.
+    /// A dealer shared a value other than its share of the key's current epoch.
     ConstantTerm,
     /// A partial signature does not verify under the party's public share.
     Partial,
 }
 
-/// What is wrong with a message.
+/// A defect in a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum BadMessage {
     /// Longer than the protocol's messages can be.
     Oversized,
-    /// Not canonical, trailing bytes, a vector of a wrong length, or a point or scalar that is none.
+    /// A non-canonical encoding, trailing bytes, a vector of the wrong length, or an invalid point or scalar.
     Malformed,
     /// Another version of the format.
     Version,
     /// For a round that is over or too far ahead.
     OutOfTurn,
-    /// A second one of the same round.
+    /// A second message from the same sender in one round.
     Duplicate,
     /// Made for another session, sender or receiver.
     OtherSession,
-    /// Names a sender or receiver inside that the channel contradicts.
+    /// The sender or receiver named in the message does not match the channel.
     OtherParty,
     /// A seed is not the one that was committed to.
     Opening,
 }
 
-/// What the parties do not agree on.
+/// The subject of a disagreement between parties.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Disagreement {
-    /// What was broadcast in the round before: someone sent two versions, and it cannot be told who.
+    /// The previous round's broadcasts. A party sent two versions and cannot be identified.
     Broadcast,
-    /// What the session is about.
+    /// The session parameters.
     Session,
-    /// The public key: the shares are not of one polynomial.
+    /// The public key: the shares do not lie on one polynomial.
     PublicKey,
-    /// What is being signed or the one-time material it is signed with.
+    /// The message being signed, or the one-time material used to sign it.
     Input,
     /// The combined signature does not verify and no single part can be blamed.
     Signature,
 }
 
 impl Fault {
-    /// Whom the caller bans for this key, durably, before it answers anyone (S-3.15).
+    /// The party that the caller must durably ban for this key before it replies to anyone (S-3.15).
     pub fn bans(&self) -> Option<PartyIndex> {
         match self {
             Self::Malicious { culprit, .. } => Some(*culprit),
@@ -151,7 +156,7 @@ impl Fault {
         }
     }
 
-    /// Whose fault it is, banned or not: a retry leaves this party out if it can (S-3.18).
+    /// The party at fault, whether banned or not. A retry excludes it if possible (S-3.18).
     pub fn culprit(&self) -> Option<PartyIndex> {
         match self {
             Self::Malicious { culprit, .. } | Self::Violation { culprit, .. } => Some(*culprit),

@@ -1,4 +1,4 @@
-//! Between the FROST libraries and us: the two suites, identifiers, randomness, children of keys, and what errors mean.
+//! Adapter for the FROST libraries: the two ciphersuites, identifiers, randomness, child keys and error classification.
 
 use crate::derive::Derived;
 use crate::fault::{Cheat, Disagreement, Fault, Misuse};
@@ -16,7 +16,7 @@ use tally_domain::{PartyIndex, Scheme};
 pub(crate) use frost_ed25519::Ed25519Sha512 as Ed25519;
 pub(crate) use frost_secp256k1_tr::Secp256K1Sha256TR as Taproot;
 
-/// A suite of FROST, and what differs between the two beyond group and hash.
+/// A FROST ciphersuite, with the behaviour that differs between the two beyond group and hash.
 pub(crate) trait Suite: Ciphersuite {
     const SCHEME: Scheme;
 
@@ -25,9 +25,9 @@ pub(crate) trait Suite: Ciphersuite {
     fn known(known: Known<Self>) -> AnyKnown;
     fn signature(bytes: [u8; 64]) -> Signature;
 
-    /// From a child's share of the key to a share of what signs for it.
+    /// Converts a share of a child key to a share of the key that actually signs.
     fn signing(child: KeyPackage<Self>, derived: &Derived) -> KeyPackage<Self>;
-    /// The same for what all know.
+    /// The same conversion for the public key and public shares.
     fn signing_public(child: PublicKeyPackage<Self>, derived: &Derived) -> PublicKeyPackage<Self>;
 }
 
@@ -89,15 +89,15 @@ impl Suite for Taproot {
     }
 }
 
-/// Our index as the library's: the x-coordinate of the share.
+/// Converts a party index to the library's identifier, the x-coordinate of the share.
 pub(crate) fn identifier<C: Ciphersuite>(party: PartyIndex) -> Result<Identifier<C>, Fault> {
     Identifier::try_from(u16::from(party.get())).map_err(|_| Fault::Bug { what: "party index zero" })
 }
 
-/// This node's share of what signs for a child: the tweak is added to every share, and so to what they are shares of.
+/// Returns this node's share of a child's signing key. Adding the tweak to every share adds it to the shared secret.
 ///
-/// The child may be chosen when the nonces are known, which presignatures of ECDSA would not bear: FROST hashes the key
-/// into its binding factors, and EdDSA and BIP-340 into the challenge.
+/// The child may be chosen after the nonces are known, which would be unsafe for ECDSA presignatures. It is safe here
+/// because FROST hashes the key into its binding factors, and EdDSA and BIP-340 hash it into the challenge.
 pub(crate) fn signing_share<C: Suite>(root: &KeyPackage<C>, derived: &Derived) -> Result<KeyPackage<C>, Fault> {
     if derived.is_root() {
         return Ok(C::signing(root.clone(), derived));
@@ -135,7 +135,7 @@ fn scalar<C: Ciphersuite>(derived: &Derived) -> Result<Scalar<C>, Fault> {
     <<C::Group as Group>::Field>::deserialize(&bytes).map_err(|_| Fault::Bug { what: "tweak not below the order" })
 }
 
-/// What all know of a key, in the library's form.
+/// Converts the public key and public shares to the library's type.
 pub(crate) fn public_keys<C: Suite>(key: &crate::share::KeyPublic) -> Result<PublicKeyPackage<C>, Fault> {
     let bad = |_| Fault::caller(Misuse::BadPublicKey);
     let mut shares = BTreeMap::new();
@@ -147,7 +147,7 @@ pub(crate) fn public_keys<C: Suite>(key: &crate::share::KeyPublic) -> Result<Pub
     Ok(PublicKeyPackage::new(shares, verifying_key, Some(u16::from(key.threshold.t()))))
 }
 
-/// Whose fault an error is. A culprit is named only by checks that nobody fails by accident.
+/// Attributes an error to a party. Only checks that cannot fail by accident name a culprit.
 pub(crate) fn fault<C: Ciphersuite>(error: &Error<C>, round: u8, otherwise: Disagreement) -> Fault {
     let what = match error {
         Error::InvalidProofOfKnowledge { .. } => Cheat::Proof,
@@ -164,7 +164,7 @@ pub(crate) fn fault<C: Ciphersuite>(error: &Error<C>, round: u8, otherwise: Disa
     }
 }
 
-/// The caller's generator in the shape of the older `rand_core` that the library speaks.
+/// Adapts the caller's random generator to the older `rand_core` that the library uses.
 pub(crate) struct OldRng<'a, R: ?Sized>(pub(crate) &'a mut R);
 
 impl<R: CryptoRng + ?Sized> rand_core_06::RngCore for OldRng<'_, R> {

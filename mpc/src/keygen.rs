@@ -1,5 +1,5 @@
-//! Key generation by all n share-holders. Succeeds only as a proposal: the key exists when all n have signed its record
-//! (S-3.24), which is what makes the transcript and every public share agreed.
+//! Key generation by all n share-holders. The result is only a proposal. The key exists once all n have signed its
+//! record (S-3.24), which establishes agreement on the transcript and every public share.
 
 pub(crate) mod dkls;
 mod frost;
@@ -14,18 +14,18 @@ use rand_core::CryptoRng;
 use tally_domain::digest::TaggedHash;
 use tally_domain::{Digest, PartyIndex, Scheme, Threshold};
 
-/// One node's part in making a key.
+/// One node's state machine for key generation.
 pub struct Keygen(Machine<Round>);
 
-/// What a node has when key generation is over.
+/// One node's result of key generation.
 pub struct KeygenOutput {
-    /// This node's share: to be sealed and made durable before the record is signed.
+    /// This node's share. It must be encrypted and stored durably before the record is signed.
     pub share: KeyShare,
     /// The root of the tree of keys. secp256k1: 33 bytes compressed, for Taproot too. Ed25519: 32 bytes.
     pub public_key: Vec<u8>,
     /// Each party's public share, in the order of the index.
     pub public_shares: Vec<Vec<u8>>,
-    /// BIP-32 chain code, made by all.
+    /// The BIP-32 chain code, generated jointly.
     pub chain_code: Digest,
     /// Hash over all that was broadcast, and the result.
     pub transcript: Digest,
@@ -43,7 +43,7 @@ enum Round {
 }
 
 impl Keygen {
-    /// Begins as party `me` of the 1 to n of `threshold`; gives the messages of round 1.
+    /// Starts as party `me`, between 1 and the n of `threshold`. Returns the messages of round 1.
     ///
     /// # Errors
     /// [`Misuse::NotASigner`] when `me` is above n.
@@ -80,8 +80,8 @@ impl Keygen {
         Ok((Self(machine), outgoing))
     }
 
-    /// Takes a message that the channel says is from `from`. Neither protocol draws randomness after its first round from
-    /// `_rng`; it is asked for so that one that does can take this place.
+    /// Handles a message from `from`, as identified by the channel. Neither protocol draws from `_rng` after its first
+    /// round. The parameter allows a replacement protocol to do so.
     ///
     /// # Errors
     /// [`Fault`]. All but [`Fault::Caller`] end the machine.
@@ -99,7 +99,7 @@ impl Keygen {
         self.0.round()
     }
 
-    /// Whose message of this round is missing. Empty when the machine is done or has failed.
+    /// The parties whose message for this round is missing. Empty when the machine is done or has failed.
     pub fn missing(&self) -> Vec<PartyIndex> {
         self.0.missing()
     }
@@ -122,15 +122,15 @@ impl Round {
     }
 }
 
-/// Hash over what every party broadcast in a round, as received. Each party sends its own to all others in the next round;
-/// two that differ mean that someone sent two versions (S-3.17, S-3.24).
+/// Hashes every party's broadcast in a round, as received. Each party sends its hash to all others in the next round.
+/// Differing hashes mean that a party sent two versions (S-3.17, S-3.24).
 pub(crate) fn echo<'a>(seat: &Seat, round: u8, broadcasts: impl IntoIterator<Item = (PartyIndex, &'a [u8])>) -> Digest {
     let start = TaggedHash::new("tally/v1/echo").field(seat.session.as_bytes()).number(u64::from(round));
     let add = |hash: TaggedHash, (from, bytes): (PartyIndex, &[u8])| hash.number(u64::from(from.get())).field(bytes);
     broadcasts.into_iter().fold(start, add).finish()
 }
 
-/// Hash over the whole of key generation: what was broadcast, and what came of it.
+/// Hashes the whole key generation: the broadcasts and the result.
 fn transcript(seat: &Seat, broadcasts: &[Digest], share: &KeyShare, chain_code: &Digest) -> Digest {
     let public = share.public();
     let mut hash = TaggedHash::new("tally/v1/keygen-transcript")

@@ -1,21 +1,23 @@
-//! Threshold protocols as machines without I/O: an event in, actions out; bytes in, bytes out.
+//! Threshold protocols as state machines without I/O. They consume events and produce actions, with messages as bytes.
 //!
-//! Does: key generation, resharing and signing by t of n nodes, for ECDSA over secp256k1 (DKLs23, ePrint 2023/765), Ed25519 (FROST,
-//! RFC 9591) and Taproot (FROST with the challenge of BIP-340 and the tweak of BIP-341); presignatures that are used once and
-//! re-randomised (Groth-Shoup, ePrint 2021/1330); non-hardened derivation, over secp256k1 that of BIP-32; verification of
-//! every signature before it is given out; names the culprit of a failed check where the scheme can.
+//! Does: key generation, resharing and signing by t of n nodes, for ECDSA over secp256k1 (DKLs23, ePrint 2023/765),
+//! Ed25519 (FROST, RFC 9591) and Taproot (FROST with the challenge of BIP-340 and the tweak of BIP-341). Presignatures
+//! are single-use and re-randomised (Groth-Shoup, ePrint 2021/1330). Derivation is non-hardened, and follows BIP-32
+//! over secp256k1. Every signature is verified before it is returned. A failed check names the culprit where the scheme
+//! allows.
 //!
-//! Does not: send, store, wait or read a clock. It keeps no record of bans ([`Fault::bans`] says whom, the caller makes it
-//! durable before anything observable, S-3.15), and does not decide who votes or when a partial is released.
-//! It contains panics of the library where that checks peers' messages ([`Fault::Crashed`]), and no others.
+//! Does not: send, store, wait or read a clock. It does not record bans: [`Fault::bans`] names the party, and the
+//! caller stores the ban durably before any observable action (S-3.15). It does not decide who votes or when a partial
+//! signature is released. It catches library panics only while peers' messages are being checked ([`Fault::Crashed`]).
 //!
-//! The sender of a message is an argument, taken from the authenticated channel (S-3.20); no message is believed about who
-//! sent it. Every message carries a hash of the session, round, sender and receiver (S-3.19). Messages are secret: they
-//! belong in an encrypted channel between exactly two nodes.
+//! The sender of a message is an argument, taken from the authenticated channel (S-3.20). A sender named inside a
+//! message is never trusted. Every message carries a hash of the session, round, sender and receiver (S-3.19). Messages
+//! are secret and must use an encrypted channel between exactly two nodes.
 //!
-//! One exception to purity: `dkls23-core` draws its randomness from the thread-local generator of `rand`, seeded by the
-//! operating system, and offers no way to pass one in. The caller seeds it anew before each call, on the same thread: in a
-//! virtual machine that is put back it would else draw the same nonces again. What callers pass is used by FROST only.
+//! There is one exception to purity. `dkls23-core` draws its randomness from the thread-local generator of `rand`,
+//! seeded by the operating system, and does not accept another generator. The caller reseeds it before each call, on
+//! the same thread. Otherwise a virtual machine restored from a snapshot would repeat its nonces. Only FROST uses the
+//! generator that callers pass.
 
 pub mod bare;
 pub mod batch;

@@ -1,4 +1,5 @@
-//! What all machines share: whose turn it is, what has come, what came early, and when a round is complete.
+//! Round handling shared by all state machines: tracks expected senders, buffers current and early messages, and
+//! detects when a round is complete.
 
 use crate::fault::{BadMessage, Fault, Misuse};
 use crate::session::SessionId;
@@ -9,16 +10,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::PartyIndex;
 use zeroize::Zeroizing;
 
-/// A message to one party. The bytes may hold secrets for that party: they belong in the encrypted channel to it and
-/// nowhere else, so there is no `Debug`.
+/// A message to one party. It may contain secrets and must go only to that party's encrypted channel, so there is no
+/// `Debug`.
 pub struct Outgoing {
-    /// Who gets it.
+    /// The receiver.
     pub to: PartyIndex,
-    /// What to send.
+    /// The encoded message.
     pub bytes: Vec<u8>,
 }
 
-/// What a message led to.
+/// The result of handling a message.
 pub enum Progress<T> {
     /// Send these (there may be none) and wait.
     Wait(Vec<Outgoing>),
@@ -26,12 +27,12 @@ pub enum Progress<T> {
     Done(Vec<Outgoing>, T),
 }
 
-/// Who we are in which session.
+/// A session, and this node's position in it.
 pub(crate) struct Seat {
     pub(crate) kind: Kind,
     pub(crate) session: SessionId,
     pub(crate) me: PartyIndex,
-    /// Everyone else.
+    /// The other parties.
     pub(crate) peers: BTreeSet<PartyIndex>,
 }
 
@@ -67,12 +68,12 @@ pub(crate) struct Bodies {
 }
 
 impl Bodies {
-    /// Each body as received, in the order of the sender.
+    /// Each body as received, ordered by sender.
     pub(crate) fn raw(&self) -> impl Iterator<Item = (PartyIndex, &[u8])> {
         self.by_sender.iter().map(|(from, body)| (*from, body.as_slice()))
     }
 
-    /// Decodes every body and checks it; the first bad one names its sender.
+    /// Decodes and checks every body. The error names the sender of the first invalid one.
     pub(crate) fn decode<T: Serialize + DeserializeOwned>(
         &self,
         check: impl Fn(PartyIndex, &T) -> Result<(), BadMessage>,
@@ -89,23 +90,23 @@ impl Bodies {
     }
 }
 
-/// What a round leads to.
+/// The result of a round.
 pub(crate) enum Step<S, T> {
     /// The next round.
     Next(S, Messages),
-    /// The end.
+    /// The protocol's output.
     Done(T),
 }
 
-/// A protocol in some round. It ends at the first fault: its state is gone and zeroed.
+/// A running protocol. The first fault aborts it, and its state is dropped and zeroed.
 pub(crate) struct Machine<S> {
     seat: Seat,
-    /// Parties that send in round 1 alone, and get nothing.
+    /// Parties that send only in round 1 and receive nothing.
     guests: BTreeSet<PartyIndex>,
     round: u8,
     state: Option<S>,
     now: BTreeMap<PartyIndex, Zeroizing<Vec<u8>>>,
-    /// At most one message a sender, of the next round only: a faster peer can be no further ahead than that.
+    /// Buffered messages for the next round, at most one per sender. A faster peer cannot be further ahead than that.
     early: BTreeMap<PartyIndex, Zeroizing<Vec<u8>>>,
 }
 
@@ -117,7 +118,7 @@ impl<S> Machine<S> {
         (Self { seat, guests, round: 1, state: Some(state), now, early }, outgoing)
     }
 
-    /// Has round 1 wait for these parties too.
+    /// Makes round 1 wait for these parties too.
     pub(crate) fn with_guests(self, guests: BTreeSet<PartyIndex>) -> Self {
         Self { guests, ..self }
     }
@@ -131,7 +132,7 @@ impl<S> Machine<S> {
         self.round
     }
 
-    /// Whose message of this round is missing.
+    /// The parties whose message for this round is missing.
     pub(crate) fn missing(&self) -> Vec<PartyIndex> {
         let waiting = self.state.is_some();
         self.senders().filter(|p| waiting && !self.now.contains_key(p)).collect()
@@ -148,7 +149,7 @@ impl<S> Machine<S> {
         if !self.senders().any(|sender| sender == from) {
             return Err(Fault::caller(Misuse::NotAMember(from)));
         }
-        // Taken before anything can fail: a fault leaves nothing behind to go on with.
+        // Take the state before anything can fail, so that the protocol cannot continue after a fault.
         let mut state = self.state.take().ok_or(Fault::caller(Misuse::Ended))?;
         self.accept(from, bytes).map_err(|what| Fault::Violation { culprit: from, round: self.round, what })?;
         let mut outgoing = Vec::new();

@@ -15,7 +15,7 @@ use tally_domain::digest::TaggedHash;
 use tally_domain::{Digest, PartyIndex, Scheme, SignerSet};
 use zeroize::ZeroizeOnDrop;
 
-/// One signer's part in making a presignature with exactly the members of S.
+/// One signer's state machine for generating a presignature with exactly the signer set S.
 pub struct Offline {
     machine: Machine<Round>,
     signers: SignerSet,
@@ -23,8 +23,8 @@ pub struct Offline {
     me: PartyIndex,
 }
 
-/// One-time material for one signature by exactly S. It is used by value and then gone: no `Clone`, `Debug` or
-/// `Serialize`, zeroed when dropped, in memory only (S-3.1). A second signature from it would give the key away.
+/// One-time material for one signature by exactly the signer set S. A second signature from it would reveal the key. So
+/// it is consumed on use, has no `Clone`, `Debug` or `Serialize`, is zeroed on drop, and exists only in memory (S-3.1).
 pub struct Presignature {
     pub(crate) me: PartyIndex,
     pub(crate) key: Vec<u8>,
@@ -33,7 +33,8 @@ pub struct Presignature {
     pub(crate) material: Material,
 }
 
-// Both kinds of material are; all else in it is public. They are boxed, so that moving leaves no copies on the stack.
+// Both kinds of material are zeroed on drop, and the other fields are public. The material is boxed, so that a move
+// leaves no copies on the stack.
 impl ZeroizeOnDrop for Presignature {}
 
 pub(crate) enum Material {
@@ -51,7 +52,7 @@ enum Round {
 }
 
 impl Offline {
-    /// Begins with the other members of `signers`; gives the messages of round 1.
+    /// Starts the protocol with the other members of `signers`. Returns the messages of round 1.
     ///
     /// # Errors
     /// [`Misuse::NotASigner`] when the share's party is not in `signers`; [`Misuse::OtherKey`] when the set does not fit the key.
@@ -91,11 +92,11 @@ impl Offline {
         Ok((Self { machine, signers: signers.clone(), key: share.public_key().to_vec(), me }, outgoing))
     }
 
-    /// Takes a message that the channel says is from `from`; `share` is the one that the session began with. Neither
-    /// protocol draws randomness after its first round from `_rng`; it is asked for so that one that does can take this place.
+    /// Handles a message from `from`, as identified by the channel. `share` must be the one the session started with.
+    /// Neither protocol draws from `_rng` after its first round. The parameter allows a replacement protocol to do so.
     ///
-    /// A DKLs23 message can complete a round and so run a check whose failure, crash included, tells the sender something:
-    /// the caller notes durably that a check is pending before this call (S-3.16).
+    /// A DKLs23 message can complete a round and trigger a check. A failure or crash in that check leaks information to
+    /// the sender. So before this call, the caller must durably record that a check is pending (S-3.16).
     ///
     /// # Errors
     /// [`Fault`]. All but [`Fault::Caller`] end the machine.
@@ -136,20 +137,20 @@ impl Offline {
         self.machine.round()
     }
 
-    /// Whose message of this round is missing. Empty when the machine is done or has failed.
+    /// The parties whose message for this round is missing. Empty when the machine is done or has failed.
     pub fn missing(&self) -> Vec<PartyIndex> {
         self.machine.missing()
     }
 }
 
 impl Presignature {
-    /// What votes bind to a digest (S-3.4): hash of R or of the commitment list, with S and the session id. Every signer
-    /// computes it from its own state; members whose presignatures do not belong together have different ones.
+    /// The hash that votes bind to a digest (S-3.4). It covers R or the commitment list, S and the session ID. Every
+    /// signer computes it from its own state, so mismatched presignatures have different bindings.
     pub fn binding(&self) -> Digest {
         self.binding
     }
 
-    /// Who signs with it.
+    /// The signer set S.
     pub fn signers(&self) -> &SignerSet {
         &self.signers
     }

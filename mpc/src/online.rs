@@ -1,5 +1,5 @@
-//! The one online message: partial signatures, and putting them together. A partial says all that combining needs, so any
-//! node can combine stored ones after a crash.
+//! The single online round: computing and combining partial signatures ("partials"). A partial contains everything that
+//! combining needs, so any node can combine stored partials after a crash.
 
 mod dkls;
 pub(crate) mod frost;
@@ -23,7 +23,7 @@ pub const PARTIAL_MAX_BYTES: usize = 2 * 1024;
 /// First byte of a partial.
 const VERSION: u8 = 1;
 
-/// What is signed, fixed by the certificate.
+/// The input to a signature, fixed by the quorum certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SignInput {
     /// Ed25519: the message. ECDSA and Taproot: its 32-byte digest.
@@ -32,16 +32,17 @@ pub struct SignInput {
     pub path: DerivationPath,
     /// Taproot: the scripts that the output commits to, if any.
     pub merkle_root: Option<Digest>,
-    /// Public, and not known to anyone before the digest was fixed: hash of the session's greetings, say (S-3.11). Whoever
-    /// could choose it knowing R could forge. A [`Presigned`](crate::Presigned) brings such entropy itself.
+    /// Public entropy that nobody knew before the digest was fixed, such as the hash of the session's handshake
+    /// messages (S-3.11). A party that could choose it after seeing R could forge signatures. A
+    /// [`Presigned`](crate::Presigned) supplies such entropy itself.
     pub entropy: Digest,
 }
 
-/// Computes this node's partial signature. The presignature is gone afterwards, whatever comes of it.
+/// Computes this node's partial signature. Consumes the presignature, even on failure.
 ///
 /// # Security
-/// The caller has a certificate that binds [`Presignature::binding`] to this input, and writes the bytes down, durably,
-/// before they leave (S-3.3).
+/// The caller must hold a quorum certificate that binds [`Presignature::binding`] to this input, and must store the
+/// bytes durably before sending them (S-3.3).
 ///
 /// # Errors
 /// [`Fault::Caller`] when share, presignature and input do not belong together.
@@ -79,10 +80,10 @@ pub struct Combiner {
 }
 
 impl Combiner {
-    /// Takes a partial that the channel says is from `from`; gives the signature when it was the last one missing.
+    /// Adds a partial from `from`, as identified by the channel. Returns the signature once all partials are present.
     ///
     /// # Errors
-    /// [`Fault`], as [`combine`]; a partial that cannot be read or came before is refused and the others stay.
+    /// [`Fault`], as [`combine`]. A malformed or duplicate partial is rejected, and the others are kept.
     pub fn add(&mut self, from: PartyIndex, bytes: &[u8]) -> Result<Option<Signature>, Fault> {
         if !self.task.signers.contains(from) {
             return Err(Fault::caller(Misuse::NotAMember(from)));
@@ -99,16 +100,16 @@ impl Combiner {
         }
     }
 
-    /// Whose partial is missing.
+    /// The parties whose partial is missing.
     pub fn missing(&self) -> Vec<PartyIndex> {
         self.task.signers.iter().filter(|p| !self.partials.contains_key(p)).collect()
     }
 }
 
-/// Puts partials together from public data, and verifies the result under the derived key.
+/// Combines partials using only public data, and verifies the result under the derived key.
 ///
-/// Each partial must be known to come from its party (over the channel, or with that party's statement): FROST names the
-/// party whose partial does not verify, and the caller bans it.
+/// Each partial must be authenticated, by the channel or by its party's signed message. This matters because FROST
+/// names the party whose partial does not verify, and the caller bans it.
 ///
 /// # Errors
 /// [`Misuse::NotAllOfS`] when partials are missing or too many; [`Fault::Violation`] for one that cannot be read;
@@ -134,20 +135,22 @@ pub(crate) fn round(scheme: Scheme) -> u8 {
     }
 }
 
-/// What a member has read already of what is in every partial: a point costs a multiplication to read.
+/// Data common to all partials that this signer has already decoded. It is cached because decoding a point costs a
+/// scalar multiplication.
 pub(crate) enum Known {
     Nothing,
     Ed25519(Box<frost::Known<Ed25519>>),
     Taproot(Box<frost::Known<Taproot>>),
 }
 
-/// What is to be signed, by whom, with which key: all public.
+/// The input, signers and key of one signature. All are public.
 pub(crate) struct Task {
     key: KeyPublic,
     signers: SignerSet,
     input: SignInput,
     derived: Derived,
-    /// Hash of all that; in every partial, so that one made for something else is told from a bad one.
+    /// Hash of the fields above. Every partial includes it, to distinguish a partial for another task from an invalid
+    /// one.
     context: Digest,
 }
 
@@ -185,7 +188,7 @@ impl Task {
         Fault::Mismatch { round: self.round(), what }
     }
 
-    /// Whether a partial can be read at all.
+    /// Checks that a partial is well-formed.
     fn check_form(&self, from: PartyIndex, bytes: &[u8], known: &Known) -> Result<(), Fault> {
         match (self.key.scheme, known) {
             (Scheme::EcdsaSecp256k1, _) => self.read::<dkls::Partial>(from, bytes).map(drop),
@@ -200,7 +203,7 @@ impl Task {
         Ok(crate::wire::encode(&(VERSION, self.key.scheme.number()))?.to_vec())
     }
 
-    /// A partial: version, scheme, and what the scheme has to say.
+    /// Encodes a partial: version, scheme and the scheme-specific body.
     fn seal(&self, body: &[u8]) -> Result<Vec<u8>, Fault> {
         Ok([&self.header()?, body].concat())
     }

@@ -1,9 +1,10 @@
 //! Presignatures that are made before anybody asks for a signature.
 //!
-//! Whoever knows R before choosing the digest or the path can forge ECDSA signatures (RUSTSEC-2025-0127), unless R is
-//! shifted by a value that nobody knew until that choice was made (Groth and Shoup, ePrint 2021/1330). So each member
-//! commits to a [`Seed`] with the presignature, and opens it only when it has given the presignature to one request.
-//! One honest seed makes the shift unpredictable, and the last member to open has no choice left.
+//! An attacker who knows R before choosing the digest or path can forge ECDSA signatures (RUSTSEC-2025-0127). To
+//! prevent this, R is shifted by a value that nobody knows until that choice is made (Groth and Shoup, ePrint
+//! 2021/1330). Each member commits to a [`Seed`] with the presignature, and reveals it only after assigning the
+//! presignature to one request. One honest seed makes the shift unpredictable, and the last member to reveal cannot
+//! influence it.
 //!
 //! FROST needs no shift, because its binding factors hash the message (RFC 9591, section 4.4). It takes the same steps.
 
@@ -24,14 +25,14 @@ pub type Opening = [u8; 32];
 pub struct Seed(Box<Zeroizing<Opening>>);
 
 impl Seed {
-    /// Draws one.
+    /// Generates a random seed.
     pub fn draw<R: CryptoRng + ?Sized>(rng: &mut R) -> Self {
         let mut seed = Box::new(Zeroizing::new([0; 32]));
         rng.fill_bytes(seed.as_mut_slice());
         Self(seed)
     }
 
-    /// What the other members get of `party`'s seed.
+    /// The commitment to `party`'s seed, which is sent to the other members.
     pub fn commitment(&self, party: PartyIndex) -> Digest {
         commitment(party, &self.0)
     }
@@ -47,7 +48,7 @@ pub struct Presigned {
     presignature: Presignature,
     scheme: Scheme,
     seed: Seed,
-    /// Of all signers, in the order of their index.
+    /// The seed commitments of all signers, in index order.
     commitments: Vec<Digest>,
 }
 
@@ -79,7 +80,7 @@ impl Presigned {
         presignatures.into_iter().zip(seeds).enumerate().map(one).collect::<Option<_>>().ok_or(misfit)
     }
 
-    /// What votes bind to a digest, as [`Presignature::binding`]; it covers the commitments too.
+    /// The hash that votes bind to a digest, as [`Presignature::binding`]. It also covers the seed commitments.
     pub fn binding(&self) -> Digest {
         self.presignature.binding
     }
@@ -87,12 +88,12 @@ impl Presigned {
     /// This member's seed.
     ///
     /// # Security
-    /// The caller has fixed the one request that this presignature may serve, and drops it if that comes to nothing.
+    /// The caller must have assigned this presignature to one request, and must drop it if that request fails.
     pub fn opening(&self) -> Opening {
         **self.seed.0
     }
 
-    /// Checks every signer's opening against its commitment, and gives the presignature that they re-randomise.
+    /// Checks every signer's opening against its commitment, and returns the presignature that they re-randomise.
     ///
     /// # Errors
     /// [`BadMessage::Opening`] of the first signer whose opening is wrong; [`Misuse::NotAllOfS`].
@@ -148,7 +149,7 @@ mod tests {
         assert!(one.0 != other.0 && one.1 != other.1);
     }
 
-    /// The largest is one of FROST with eight signers, the most for which pools are kept.
+    /// The largest case is FROST with eight signers, the maximum for which pools are kept.
     #[test]
     fn a_presignature_takes_4_kib_at_most() {
         use crate::frost::{Ed25519, Taproot};

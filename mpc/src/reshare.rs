@@ -25,18 +25,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::key::KeyRecord;
 use tally_domain::{PartyIndex, Scheme, Threshold};
 
-/// Who deals to whom. In the session the new holders have their new indices 1 to n, and dealers that leave have higher ones.
+/// The dealers and receivers of a reshare. In the session, the new holders use their new indices 1 to n, and departing
+/// dealers use higher ones.
 #[derive(Debug, Clone)]
 pub struct ResharePlan {
     /// The record of the shares that are dealt.
     pub from: KeyRecord,
     /// The new threshold.
     pub to: Threshold,
-    /// At least t of the old holders: for each one's index in the session, its index in `from`.
+    /// At least t of the old holders. Maps each one's session index to its index in `from`.
     pub dealers: BTreeMap<PartyIndex, PartyIndex>,
 }
 
-/// A new holder's part in making new shares.
+/// A new holder's state machine for a reshare.
 pub struct Reshare {
     plan: ResharePlan,
     machine: Machine<Round>,
@@ -50,11 +51,12 @@ enum Round {
 }
 
 impl Reshare {
-    /// Begins as party `me` of the session, with its old share if it deals; gives the messages of round 1. A party that gets
-    /// no new share has no machine: it sends these and is done.
+    /// Starts as party `me` of the session, with its old share if it is a dealer. Returns the messages of round 1. A
+    /// party that gets no new share only sends these, and has no state machine.
     ///
     /// # Errors
-    /// [`Misuse::Count`] for too few dealers; [`Misuse::OtherKey`] when `share` is not what the plan has this party deal.
+    /// [`Misuse::Count`] for too few dealers; [`Misuse::OtherKey`] when `share` is not the one that the plan expects
+    /// from this party.
     pub fn start<R: CryptoRng + ?Sized>(
         plan: ResharePlan,
         me: PartyIndex,
@@ -85,7 +87,7 @@ impl Reshare {
         Ok((holds.then(|| Self { plan, machine: machine.with_guests(leaving) }), outgoing))
     }
 
-    /// Takes a message that the channel says is from `from`.
+    /// Handles a message from `from`, as identified by the channel.
     ///
     /// # Errors
     /// [`Fault`]. All but [`Fault::Caller`] end the machine. No check uses the old OT state, so none calls for a ban.
@@ -93,7 +95,7 @@ impl Reshare {
         self.machine.message(from, bytes, |seat, round, bodies| round.step(&self.plan, seat, &bodies))
     }
 
-    /// Whose message of this round is missing.
+    /// The parties whose message for this round is missing.
     pub fn missing(&self) -> Vec<PartyIndex> {
         self.machine.missing()
     }

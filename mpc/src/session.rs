@@ -1,5 +1,5 @@
-//! What a session is bound to. Everything that must not differ between the parties goes into one hash (S-3.19), so a
-//! message, vote or presignature of one session is worth nothing in another.
+//! Session binding. Everything that the parties must agree on goes into one hash (S-3.19), so a message, vote or
+//! presignature is valid in only one session.
 
 use std::collections::BTreeMap;
 use tally_domain::digest::TaggedHash;
@@ -11,7 +11,7 @@ use tally_domain::{
 /// Version of both protocols, hashed into every session id. Nodes of different versions never share a session.
 const PROTOCOL_VERSION: u64 = 1;
 
-/// What a session does.
+/// The protocol that a session runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Protocol {
     /// Makes a key.
@@ -38,7 +38,7 @@ impl Protocol {
 /// Everything that a session is bound to. Each node fills it in from what it knows itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SessionContext {
-    /// What the session does.
+    /// The protocol that the session runs.
     pub protocol: Protocol,
     /// The key's scheme.
     pub scheme: Scheme,
@@ -48,28 +48,28 @@ pub struct SessionContext {
     pub key: KeyName,
     /// Generation of the key's shares.
     pub epoch: Epoch,
-    /// Signers and share-holders of the key.
+    /// The number of signers (t) and share-holders (n) of the key.
     pub threshold: Threshold,
-    /// Who takes part: all n for key generation, S for signing, in the order of the index.
+    /// The participants in index order: all n for key generation, the signer set S for signing.
     pub parties: Vec<(PartyIndex, NodeName)>,
-    /// Whose request it is.
+    /// The tenant that owns the request.
     pub tenant: Tenant,
     /// The request.
     pub request: RequestId,
-    /// Which try at it.
+    /// The attempt number of the request.
     pub attempt: Attempt,
     /// Key generation: digest of the intent. Signing: the digest to sign.
     pub digest: Digest,
     /// Derivation path of the signing key; the root for key generation.
     pub path: DerivationPath,
-    /// The policy bundle that all decided under.
+    /// The policy bundle under which all parties decided.
     pub bundle: Digest,
     /// One fresh nonce of each party, so that the id cannot repeat while one party is honest.
     pub nonces: BTreeMap<PartyIndex, [u8; 32]>,
 }
 
 impl SessionContext {
-    /// The hash over all of it.
+    /// Hashes all fields into the session ID.
     pub fn id(&self) -> SessionId {
         let mut hash = TaggedHash::new("tally/v1/session")
             .number(PROTOCOL_VERSION)
@@ -104,7 +104,7 @@ impl SessionContext {
 pub struct SessionId(Digest);
 
 impl SessionId {
-    /// The hash itself: what votes carry.
+    /// The underlying hash, as carried in votes.
     pub fn digest(&self) -> Digest {
         self.0
     }

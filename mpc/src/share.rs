@@ -28,12 +28,12 @@ pub struct KeyShare {
 pub(crate) enum Secret {
     /// Polynomial share, zero-share seeds and pairwise OT state; 50 KB for each other party.
     Dkls(Box<Party<Secp256k1>>),
-    /// Polynomial share, as the next one is.
+    /// Polynomial share. The same holds for `Taproot`.
     Ed25519(Box<FrostShare<Ed25519>>),
     Taproot(Box<FrostShare<Taproot>>),
 }
 
-/// A share of FROST, and beside it what all know of the key, read once: each point of it costs a multiplication to read.
+/// A FROST share, with the key's public data cached. Decoding each point costs a scalar multiplication.
 pub(crate) struct FrostShare<C: Suite> {
     package: KeyPackage<C>,
     public: OnceLock<PublicKeyPackage<C>>,
@@ -48,7 +48,7 @@ impl<C: Suite> FrostShare<C> {
         &self.package
     }
 
-    /// What all know of the key that this is a share of.
+    /// The public key and public shares, decoded on first use.
     pub(crate) fn public(&self, key: &KeyPublic) -> Result<&PublicKeyPackage<C>, Fault> {
         match self.public.get() {
             Some(public) => Ok(public),
@@ -57,7 +57,7 @@ impl<C: Suite> FrostShare<C> {
     }
 }
 
-/// What all nodes know about a key, as far as signing needs it.
+/// The public data of a key that signing needs.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct KeyPublic {
     pub(crate) scheme: Scheme,
@@ -93,13 +93,13 @@ impl KeyPublic {
 }
 
 impl KeyShare {
-    /// A share that has just been made or read; refuses one that is not consistent in itself.
+    /// Builds a newly generated or decoded share. Rejects one that is internally inconsistent.
     pub(crate) fn new(me: PartyIndex, public: KeyPublic, secret: Secret) -> Result<Self, Fault> {
         let share = Self { me, public, secret };
         if share.is_consistent() { Ok(share) } else { Err(Fault::caller(Misuse::BadShare)) }
     }
 
-    /// Whose share it is.
+    /// The party that holds the share.
     pub fn party(&self) -> PartyIndex {
         self.me
     }
@@ -109,7 +109,7 @@ impl KeyShare {
         self.public.scheme
     }
 
-    /// Signers and share-holders of the key.
+    /// The number of signers (t) and share-holders (n) of the key.
     pub fn threshold(&self) -> Threshold {
         self.public.threshold
     }
@@ -119,19 +119,20 @@ impl KeyShare {
         &self.public.public_key
     }
 
-    /// Whether this is the share that the record says party `me` holds: the secret times the generator is that party's
-    /// public share, and all else is the same (S-4.1). Checked whenever a share is unsealed, before it is used.
+    /// Whether this is the share that the record assigns to party `me`. The secret times the generator must equal that
+    /// party's public share, and all other fields must match (S-4.1). Checked whenever a share is decrypted, before
+    /// use.
     #[must_use]
     pub fn matches(&self, record: &KeyRecord, me: PartyIndex) -> bool {
         let chain_code = match &self.secret {
             Secret::Dkls(party) => Digest(*party.chain_code()) == record.chain_code,
-            // FROST knows of none: it lives in the record alone, which all have signed.
+            // A FROST share has no chain code. It is stored only in the record, which all holders have signed.
             Secret::Ed25519(_) | Secret::Taproot(_) => true,
         };
         self.me == me && self.public == KeyPublic::of_record(record) && chain_code && self.is_consistent()
     }
 
-    /// The share as bytes to be sealed: version, scheme, public part, secret part.
+    /// Serializes the share for encryption: version, scheme, public part, secret part.
     ///
     /// # Errors
     /// [`Fault::Bug`] when the library cannot encode its own data.
@@ -152,7 +153,7 @@ impl KeyShare {
         Ok(SecretBytes::new(std::mem::take(&mut *bytes)))
     }
 
-    /// Reads a share back. The bytes come out of the HSM's seal, so that anything but a share means tampering or a bug.
+    /// Deserializes a share. The HSM has decrypted these bytes, so an invalid share means tampering or a bug.
     ///
     /// # Errors
     /// [`Misuse::BadShare`].
@@ -215,14 +216,15 @@ fn read<S: Serialize + DeserializeOwned>(
     Some((stored, secret(inner)))
 }
 
-/// Whether the library's package is that party's of the key.
+/// Whether the library's package belongs to this party and key.
 fn is_of<C: Suite>(package: &KeyPackage<C>, me: PartyIndex, threshold: Threshold, public_key: &[u8]) -> bool {
     let same_key = package.verifying_key().serialize().is_ok_and(|key| key == *public_key);
     let same_party = frost::identifier(me).is_ok_and(|id| id == *package.identifier());
     same_key && same_party && *package.min_signers() == u16::from(threshold.t())
 }
 
-/// Whether the library's party is whole: it takes its own state on trust and panics or blames peers where it is not.
+/// Whether the library's party state is complete. The library trusts its own state, and panics or blames peers if it is
+/// incomplete.
 fn is_complete(party: &Party<Secp256k1>, me: PartyIndex, threshold: Threshold, public_key: &[u8]) -> bool {
     let Ok(key) = PublicKey::from_affine(party.pk) else { return false };
     let others: Vec<u8> = threshold.parties().filter(|p| *p != me).map(PartyIndex::get).collect();

@@ -57,7 +57,7 @@ pub(crate) fn lagrange<C: Suite>(
 pub(crate) struct Polynomial<C: Suite>(Vec<SecretScalar<C>>);
 
 impl<C: Suite> Polynomial<C> {
-    /// A random one of which `t` values give `constant`.
+    /// Generates a random polynomial whose `constant` term can be recovered from `t` evaluations.
     pub(crate) fn random<R: CryptoRng + ?Sized>(constant: SecretScalar<C>, t: u8, rng: &mut R) -> Self {
         let rest = (1..t).map(|_| secret(Field::<C>::random(&mut OldRng(&mut *rng))));
         Self(std::iter::once(constant).chain(rest).collect())

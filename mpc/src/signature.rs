@@ -1,4 +1,4 @@
-//! Finished signatures and the check that every node makes before it believes one.
+//! Finished signatures, and the verification that every node performs before accepting one.
 
 use k256::ecdsa::{RecoveryId, Signature as EcdsaSignature, VerifyingKey};
 use tally_domain::Scheme;
@@ -37,9 +37,9 @@ impl Signature {
     }
 }
 
-/// Whether `signature` is one of `message` under `public_key`, which is the derived key where there is a path. ECDSA: the
-/// message is the 32-byte digest, s must be low and the recovery id must lead back to the key (S-3.13). Taproot: 32 bytes,
-/// under the output key.
+/// Verifies `signature` over `message` under `public_key`, which is the derived key if there is a path. For ECDSA, the
+/// message is the 32-byte digest, s must be low, and the recovery ID must recover the key (S-3.13). For Taproot, the
+/// message is 32 bytes and the key is the output key.
 #[must_use]
 pub fn verify(scheme: Scheme, public_key: &[u8], message: &[u8], signature: &Signature) -> bool {
     match (scheme, signature) {
@@ -61,7 +61,8 @@ fn verify_ecdsa(public_key: &[u8], digest: &[u8], r: &[u8; 32], s: &[u8; 32], re
     let signature = EcdsaSignature::from_scalars(*r, *s).ok()?;
     let id = RecoveryId::from_byte(recovery_id)?;
     let low = signature.normalize_s() == signature;
-    // Recovery solves the equation of verification, sR = zG + rQ, for Q (SEC 1, 4.1.6). If that is the key, it holds.
+    // Recovery solves the verification equation sR = zG + rQ for Q (SEC 1, 4.1.6). If Q is the key, the signature is
+    // valid.
     let recovered = VerifyingKey::recover_from_prehash(digest, &signature, id).ok()?;
     Some(low && recovered == key)
 }

@@ -8,7 +8,8 @@ use tally_domain::digest::TaggedHash;
 use tally_domain::{Digest, PartyIndex};
 use zeroize::Zeroizing;
 
-/// Largest message of any protocol here; what peer links must let through (key generation of DKLs23 needs 150 KiB a pair).
+/// Maximum message size of any protocol here, which peer links must allow. DKLs23 key generation needs 150 KiB per
+/// pair.
 pub const MESSAGE_MAX_BYTES: usize = 256 * 1024;
 /// Version, round and binding in front of the body.
 pub const HEADER_BYTES: usize = 2 + 32;
@@ -37,7 +38,7 @@ impl Kind {
         }
     }
 
-    /// Longest message: what the largest honest one takes, rounded up to a power of two.
+    /// Maximum message size: the largest honest message, rounded up to a power of two.
     fn message_max_bytes(self) -> usize {
         match self {
             // 256 proofs of the base OT, about 520 bytes each.
@@ -63,7 +64,7 @@ impl Kind {
     }
 }
 
-/// Where a message belongs: `sid ‖ round ‖ from ‖ to` of S-3.19.
+/// The context that a message is bound to: `sid ‖ round ‖ from ‖ to` of S-3.19.
 #[derive(Clone, Copy)]
 pub(crate) struct Address {
     pub(crate) kind: Kind,
@@ -83,7 +84,7 @@ impl Address {
             .finish()
     }
 
-    /// The message with `body` for this address.
+    /// Prefixes `body` with the header for this address.
     pub(crate) fn seal(&self, body: &[u8]) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(HEADER_BYTES + body.len());
         bytes.extend_from_slice(&[VERSION, self.round]);
@@ -93,7 +94,7 @@ impl Address {
     }
 }
 
-/// Reads the round, before anything else is believed.
+/// Reads the round number, before anything else in the message is trusted.
 pub(crate) fn round_of(kind: Kind, bytes: &[u8]) -> Result<u8, BadMessage> {
     if bytes.len() > kind.message_max_bytes() {
         return Err(BadMessage::Oversized);
@@ -133,7 +134,7 @@ pub(crate) fn encode<T: Serialize + ?Sized>(value: &T) -> Result<Zeroizing<Vec<u
 /// Decodes the one canonical encoding of a value: no trailing bytes, no longer form of a number or point (S-3.21).
 pub(crate) fn decode<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     let (value, rest) = postcard::take_from_bytes::<T>(bytes).ok()?;
-    // An encoding that does not fit is longer, and so another.
+    // A re-encoding that does not fit is longer than the input, so it cannot be equal.
     let mut room = Zeroizing::new(vec![0; bytes.len()]);
     let canonical = postcard::to_slice(&value, &mut room).ok()?;
     (rest.is_empty() && canonical == bytes).then_some(value)

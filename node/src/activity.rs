@@ -1,4 +1,5 @@
-//! Keeps the index of the log (docs/operate/search-and-reports.md), and takes clients' word on what became of signatures.
+//! Maintains the search index of the audit log (docs/operate/search-and-reports.md), and records the outcomes that
+//! clients report for their signatures.
 //!
 //! A node where nobody searches pays nothing for the index: it follows the log only for a while after a search.
 
@@ -24,26 +25,26 @@ use tokio::sync::Semaphore;
 /// The index, in the data directory.
 const FILE: &str = "activity.db";
 
-/// How long the index follows the log after a question: over a weekend, for those who look every working day.
+/// How long the index follows the log after a query. It spans a weekend, for users who search every working day.
 const FOLLOW_MS: u64 = 4 * 24 * 60 * 60 * 1_000;
 
-/// In the background it works so long, and then leaves the index to questions and the processor to signatures. Near the
-/// log's end it rests longer, and so reads many leaves at once.
+/// Background indexing runs this long, then yields the index to queries and the CPU to signing. Near the end of the log
+/// it pauses longer, so that it reads entries in large batches.
 const TURN: Duration = Duration::from_millis(200);
 const REST: Duration = Duration::from_secs(5);
 
-/// Questions that are answered or wait; each holds a thread.
+/// Limits the running and queued queries, each of which occupies a thread.
 static QUESTIONS: Semaphore = Semaphore::const_new(8);
 
-/// An answer of the index.
+/// The result of an index query.
 pub struct Indexed<T> {
     /// The answer.
     pub found: T,
-    /// Leaves of the log that the index did not have.
+    /// The number of audit log entries not yet indexed.
     pub behind: u64,
 }
 
-/// Brings the index up to date as far as time allows, and asks it.
+/// Updates the index as far as time allows, then runs the query.
 ///
 /// # Errors
 /// `OVERLOADED`, `STORAGE`, `TAMPERED`; `PARAMETER_RANGE` for a filter that is not valid.
@@ -90,7 +91,7 @@ pub async fn maintain(node: Arc<Node>) {
     loop {
         let (of, mut pause) = (node.clone(), REST);
         if now().minus(FOLLOW_MS).0 < node.activity.asked_at.load(Ordering::Relaxed) {
-            // The next question meets the same fault, and tells it.
+            // Errors are ignored here. The next query hits the same error and reports it.
             let turn = tokio::task::spawn_blocking(move || follow(&of, TURN, |_, behind| Ok(behind))).await;
             pause = if matches!(turn, Ok(Ok(1..))) { TURN } else { REST };
         }
@@ -98,7 +99,7 @@ pub async fn maintain(node: Arc<Node>) {
     }
 }
 
-/// A report of the log up to a checkpoint that is signed now; none while the index is behind.
+/// Builds a report of the audit log up to a freshly signed checkpoint. Returns no report while the index lags.
 ///
 /// # Errors
 /// As [`ask`]; `HSM`.
@@ -135,7 +136,7 @@ pub async fn note_outcome(Call { node, client, envelope }: Call) -> Result<(), R
     } else if row.claim.action != Action::Sign || !matches!(row.state, RequestState::Completed(_)) {
         Err(range("this node has no signature of the request"))
     } else if said.at > now().plus(CLOCK_TOLERANCE_MS) {
-        // It would count as the latest for too long.
+        // A future-dated outcome would count as the latest for too long.
         Err(Reason::ClockSkew.into())
     } else if holds_card(said.transaction.as_bytes()) {
         Err(Refusal::new(Reason::CardInText).with("field", "transaction"))

@@ -67,7 +67,7 @@ pub const NAMES: [&str; 14] = [
     "tally.v1.ReplicaService",
 ];
 
-/// The client that calls, as the roster of the active bundle has it.
+/// Looks up the calling client in the roster of the active bundle.
 fn client<T>(node: &Node, request: &Request<T>) -> Result<RosterClient, Status> {
     caller::client(request, node.bundle().roster()).cloned().map_err(|r| reply::status(&r))
 }

@@ -1,6 +1,6 @@
-//! Requests that wait for approvals: writes them down, checks the approvals and rejections that persons have signed,
-//! and decides again with these. `sign/approved.rs` signs a request when it has enough approvals. Card numbers are
-//! revealed, and keys ended, only when the client repeats its request.
+//! Requests that are pending approval. Stores them, verifies approvers' signed approvals and rejections, and
+//! re-evaluates the policy with those. `sign/approved.rs` signs a request once it has enough approvals. Card numbers
+//! are revealed, and keys retired or destroyed, only when the client repeats its request.
 
 pub mod cancel;
 mod gossip;
@@ -30,11 +30,11 @@ use tally_signer::key_end::EndKey;
 use tally_signer::shares::ChangeShares;
 use tally_signer::tokens::TokenSubject;
 
-/// Most requests that wait at a node. People answer some dozens a day, and see all of them in a list. Tenants share
-/// these places.
+/// Maximum pending requests per node, shared between tenants. Approvers handle a few dozen a day and see all of them in
+/// one list.
 pub const WAITING_MAX: usize = 1_000;
 
-/// A decoded request that can wait.
+/// A decoded request of a kind that can require approval.
 pub enum DecodedRequest {
     /// To sign with a threshold key.
     Threshold(Box<Subject>),
@@ -42,14 +42,14 @@ pub enum DecodedRequest {
     Hsm(Box<HsmSubject>),
     /// To reveal cards of some node's token domain.
     Tokens(Box<TokenSubject>),
-    /// To retire or destroy a key, with the votes that this takes.
+    /// To retire or destroy a key, with the number of votes required.
     KeyEnd(Box<Opened>, EndKey, u32),
-    /// To make new shares of a key, with the votes that this takes.
+    /// To create new shares of a key, with the number of votes required.
     Shares(Box<Opened>, Box<ChangeShares>, u32),
 }
 
 impl DecodedRequest {
-    /// The request in the form in which policy decides it.
+    /// The request as input to policy evaluation.
     pub fn question(&self) -> Question<'_> {
         match self {
             Self::Threshold(subject) => Question::new(subject.opened(), subject.facts()),
@@ -70,7 +70,7 @@ impl DecodedRequest {
         }
     }
 
-    /// How many nodes it takes to carry it out.
+    /// The number of nodes required to execute the request.
     pub fn signers(&self) -> u32 {
         match self {
             Self::Threshold(subject) => subject.record().threshold.t().into(),
@@ -80,7 +80,8 @@ impl DecodedRequest {
     }
 }
 
-/// Decodes a request that can wait. A node without a share asks `whom` for the key's certificate.
+/// Decodes a request that can require approval. A node without a share fetches the key's quorum certificate from
+/// `whom`.
 ///
 /// # Errors
 /// As [`admit::subject`].
@@ -115,10 +116,10 @@ pub async fn decode(node: &Arc<Node>, opened: Opened, whom: &NodeName) -> Result
     Ok(DecodedRequest::Threshold(Box::new(admit::subject(opened, key)?)))
 }
 
-/// Opens and decodes a stored request that waits for approvals.
+/// Verifies and decodes a stored request that is pending approval.
 ///
 /// # Errors
-/// `TAMPERED` when a stored row does not read; as [`decode`].
+/// `TAMPERED` when a stored row cannot be decoded; as [`decode`].
 pub async fn decode_row(node: &Arc<Node>, row: &WaitingRow) -> Result<DecodedRequest, Refusal> {
     let envelope = Envelope::decode(row.intent.as_slice()).map_err(|_| Reason::Tampered)?;
     let opened = request::content::open_with_content(node, envelope, &Origin::Peer(row.owner.clone())).await?;
@@ -157,7 +158,7 @@ pub async fn decide_with_approvals<T>(
     decide(opened.clone().with_approvals(read.question().valid_approvals(&node.bundle(), &rows, now())))
 }
 
-/// Writes down why this node does not sign for a client. A request that lacks approvals waits for them from here on.
+/// Logs why this node does not sign a client's request. A request that lacks approvals becomes pending.
 pub async fn wait_or_refuse(node: &Arc<Node>, opened: &Opened, origin: Origin, refusal: Refusal) -> Refusal {
     match refusal.reason {
         Reason::ApprovalsRequired => wait(node, opened, origin, refusal).await,
@@ -165,7 +166,7 @@ pub async fn wait_or_refuse(node: &Arc<Node>, opened: &Opened, origin: Origin, r
     }
 }
 
-/// Checks that a request is still open: no person has rejected it, and its client has not cancelled it.
+/// Checks that a request is still open: no approver has rejected it, and its client has not cancelled it.
 ///
 /// # Errors
 /// `REJECTED`, `CANCELLED`; `STORAGE`, `TAMPERED`.
@@ -174,7 +175,7 @@ pub fn check_open(node: &Node, tenant: &Tenant, request: RequestId, rows: &[Appr
     cancel::check_not_cancelled(node, tenant, request)
 }
 
-/// Makes a client's request wait for approvals, and tells every node; gives the refusal for the client.
+/// Stores a client's request as pending approval and announces it to every node. Returns the error for the client.
 async fn wait(node: &Arc<Node>, opened: &Opened, origin: Origin, missing: Refusal) -> Refusal {
     match begin(node, opened, origin.clone(), &missing).await {
         Ok(name) => {
@@ -200,8 +201,8 @@ async fn begin(node: &Arc<Node>, opened: &Opened, origin: Origin, missing: &Refu
     Ok(name)
 }
 
-/// Writes down that a request waits, unless that was done under the active bundle already; gives whether it is news.
-/// The caller must hold the guard of [`learning`](crate::node::approvals::Approvals::learning).
+/// Stores a request as pending, unless it already is under the active bundle. Returns whether it was newly stored. The
+/// caller must hold the guard of [`learning`](crate::node::approvals::Approvals::learning).
 async fn store_waiting(
     node: &Arc<Node>,
     read: &DecodedRequest,
@@ -229,7 +230,7 @@ async fn store_waiting(
     Ok(news)
 }
 
-/// Whether this node knows a request because of its approvals: it waits for some, has some, or was cancelled.
+/// Whether this node knows a request through the approval workflow: it is pending, has approvals, or was cancelled.
 pub fn is_known(node: &Node, row: &RequestRow) -> bool {
     let (tenant, request) = (&row.claim.tenant, row.claim.request);
     let waits = waiting(node, tenant, request).is_ok_and(|row| row.is_some());
@@ -237,7 +238,7 @@ pub fn is_known(node: &Node, row: &RequestRow) -> bool {
     waits || has_approvals() || cancel::check_not_cancelled(node, tenant, request).is_err()
 }
 
-/// The stored row of a request, if it waits for approvals here.
+/// The stored row of a request, if it is pending approval here.
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
@@ -245,12 +246,12 @@ pub fn waiting(node: &Node, tenant: &Tenant, request: RequestId) -> Result<Optio
     Ok(node.store.waiting(tenant, &request)?)
 }
 
-/// Whether a waiting request has expired. It stays in the store a little longer, for nodes whose clocks are behind.
+/// Whether a pending request has expired. It stays in the store a little longer, for nodes whose clocks are behind.
 fn is_past(row: &WaitingRow, now: UnixMillis) -> bool {
     now >= row.expires_at
 }
 
-/// A request that waits for approvals here, or why it does not.
+/// Returns a request that is pending approval here, or the reason it is not pending.
 ///
 /// # Errors
 /// `REQUEST_NOT_FOUND`, `REJECTED`, `CANCELLED`, `EXPIRED`, `NOT_WAITING`.
@@ -267,11 +268,11 @@ pub fn find_waiting(node: &Node, tenant: &Tenant, request: RequestId) -> Result<
     })
 }
 
-/// Takes a signed approval or rejection, which any client of the tenant may bring. Gives the request, which may now
-/// have enough approvals.
+/// Accepts a signed approval or rejection from any client of the tenant. Returns the request, which may now have enough
+/// approvals.
 ///
 /// # Errors
-/// A [`Refusal`] that names the statement's fault.
+/// A [`Refusal`] that says why the approval or rejection is invalid.
 pub async fn submit(node: &Arc<Node>, tenant: &Tenant, envelope: Envelope) -> Result<WaitingRow, Refusal> {
     let malformed = |_| Refusal::new(Reason::Malformed).with("field", "approval");
     let (claimed_tenant, request) = Approval::claimed_request(&envelope).map_err(malformed)?;
@@ -292,10 +293,10 @@ pub async fn submit(node: &Arc<Node>, tenant: &Tenant, envelope: Envelope) -> Re
     Ok(row)
 }
 
-/// Checks and writes down a signed approval or rejection, unless this node has it already; gives whether it is news.
+/// Verifies and stores a signed approval or rejection, unless this node already has it. Returns whether it is new.
 async fn learn_approval(node: &Arc<Node>, row: &WaitingRow, envelope: &Envelope) -> Result<bool, Refusal> {
     let has_it = |known: &[ApprovalRow]| known.iter().filter_map(envelope_of).any(|e| e == *envelope);
-    // Every peer announces every statement, and the request may be large: look before decoding it, too.
+    // Check for a duplicate before decoding too. Every peer announces every approval, and the request may be large.
     if has_it(&stored_approvals(node, &row.tenant, row.request)?) {
         return Ok(false);
     }
@@ -314,7 +315,7 @@ async fn learn_approval(node: &Arc<Node>, row: &WaitingRow, envelope: &Envelope)
     request::aside_for_row(node, row, learn).await
 }
 
-/// Logs the refusal of an approval or rejection.
+/// Logs why an approval or rejection was not accepted.
 async fn log_refused(node: &Arc<Node>, request: RequestId, refusal: Refusal) -> Refusal {
     tracing::info!(reason = refusal.reason.as_str(), facts = ?refusal.to_metadata(), "an approval is refused");
     let what = What::SessionFailed {
@@ -329,8 +330,8 @@ async fn log_refused(node: &Arc<Node>, request: RequestId, refusal: Refusal) -> 
     }
 }
 
-/// Writes down the approvals that the leader has sent and under which this node permits the request, so that they are
-/// in its log before its vote.
+/// Stores the leader-supplied approvals under which this node permits the request, so that they precede its vote in the
+/// audit log.
 ///
 /// # Errors
 /// `REJECTED`; `STORAGE`.

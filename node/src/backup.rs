@@ -1,4 +1,4 @@
-//! Backs up to the node's recovery key and medium, and tells what is backed up.
+//! Writes backups, encrypted to the node's recovery key, into its backup directory, and reports their status.
 
 mod old;
 pub mod peers;
@@ -22,10 +22,11 @@ use tally_mpc::BareShare;
 use tally_recovery::{Backup, Draft, Kind, share};
 use tokio::time::Instant;
 
-/// Longest wait for the medium. A file takes milliseconds, and a network file system can hang for ever.
+/// Timeout for the backup directory. A file normally takes milliseconds, but a network file system can hang
+/// indefinitely.
 const MEDIUM_MAX: Duration = Duration::from_secs(30);
 
-/// Encrypts a draft to the recovery key, writes it to the medium and reads it back.
+/// Encrypts a draft to the recovery key, writes it to the backup directory and reads it back.
 ///
 /// # Errors
 /// `BACKUP_FAILED`; the node's own log has the cause.
@@ -44,10 +45,10 @@ pub async fn discard(node: &Arc<Node>, file: String) -> anyhow::Result<()> {
     on_medium(node, move |node, target| Ok(target.medium.discard(&file).map(|()| scan::note(node, &file, None))?)).await
 }
 
-/// Runs `work`, which blocks, while nothing else of this node uses the medium.
+/// Runs the blocking `work` while no other task of this node uses the backup directory.
 ///
 /// # Errors
-/// Those of `work`; when there is no medium, or it does not answer.
+/// Those of `work`; when no backup directory is configured, or it times out.
 pub async fn on_medium<T: Send + 'static>(
     node: &Arc<Node>,
     work: impl FnOnce(&Node, &Target) -> anyhow::Result<T> + Send + 'static,
@@ -76,8 +77,9 @@ fn write(node: &Node, target: &Target, draft: Draft) -> anyhow::Result<Stored> {
     Ok(stored)
 }
 
-/// Backs a share up and logs the file's digest; does nothing without `[recovery]`. A node calls this before it signs the
-/// record, and a record counts only with the signatures of all its nodes: so no key is active with a backup missing.
+/// Backs up a share and logs the file's digest. Does nothing without `[recovery]`. A node calls this before it signs
+/// the key record, and a record is valid only when all its nodes have signed. So no key becomes active with a backup
+/// missing.
 ///
 /// # Errors
 /// `BACKUP_FAILED`, `STORAGE`.
@@ -90,8 +92,8 @@ pub async fn share(node: &Arc<Node>, record: &KeyRecord, share: &BareShare) -> R
     commit(node, Step { writes: Vec::new(), leaves: vec![node.leaf(what)] }).await
 }
 
-/// Keeps the medium complete until the runtime ends: for keys that are older than the recovery key, for certificates,
-/// and for files that were lost or have decayed.
+/// Writes missing backups until the runtime stops. This covers keys older than the recovery key, quorum certificates,
+/// and lost or corrupt files.
 pub async fn maintain(node: Arc<Node>) {
     let Some(target) = node.backups.target() else { return };
     let (mut scanner, mut retried) = (scan::Scanner::default(), Instant::now());
@@ -120,8 +122,8 @@ fn has(node: &Node, kind: Kind, record: &KeyRecord) -> bool {
     node.backups.find(&share::label(kind, record, node.name())).is_some()
 }
 
-/// Writes what the medium lacks of one key. A node without a share writes the certificate too: it shows that the
-/// node's earlier backups are of an older epoch.
+/// Writes the missing backups of one key. A node without a share also writes the quorum certificate, which shows that
+/// its earlier backups are from an older epoch.
 async fn complete(node: &Arc<Node>, record: &KeyRecord) -> Result<(), Refusal> {
     let certify = |kind, bytes: Vec<u8>| store(node, share::certificate_draft(kind, record, node.name(), &bytes));
     if let Some(ended) = node.key_ends.get(&record.name) {

@@ -1,4 +1,4 @@
-//! Starts a node: opens its store, policy bundle and token, and certifies a new boot key. `serve` then runs the node.
+//! Starts a node: opens its store, policy bundle and HSM, and certifies a new boot key. `serve` then runs the node.
 
 mod at_rest;
 mod bundle_dir;
@@ -79,11 +79,11 @@ use tally_signer::hand_over;
 use tally_signer::presign::Pool;
 use tally_store::SqliteStore;
 
-/// Checks all that must hold before the node serves, and builds its state. Also gives the older part of the log, which
-/// is checked while the node serves. `owned` is the store of a replica that has taken over.
+/// Runs the startup checks and builds the node's state. Also returns the older part of the audit log, which is verified
+/// while the node serves. `owned` is the store of a replica that has taken over.
 ///
 /// # Errors
-/// A sentence for the operator.
+/// An error message for the operator.
 pub async fn boot(config: Config, owned: Option<Writable>) -> anyhow::Result<(Arc<Node>, Tls, Unread)> {
     let backups = Backups::new(&config)?;
     let writable = match owned {
@@ -106,7 +106,7 @@ pub async fn boot(config: Config, owned: Option<Writable>) -> anyhow::Result<(Ar
             bundle.version()
         );
     }
-    // Start all the same: the clock may be wrong, and a reload can replace a certificate.
+    // Start even if the check fails. The clock may be wrong, and a reload can replace a certificate.
     if let Err(fault) = tls.check(&roster, &own) {
         tracing::error!(fault = format!("{fault:#}"), "peers and clients will refuse this node");
     }
@@ -129,8 +129,8 @@ pub async fn boot(config: Config, owned: Option<Writable>) -> anyhow::Result<(Ar
     Ok((Arc::new(node), tls, unread))
 }
 
-/// The node as a follower has it. It has no peers, and a boot key that nobody has certified: it only labels leaves with the
-/// owner's start.
+/// Builds the node state for a follower replica. It has no peers. Its boot key is uncertified, and serves only to label
+/// audit log entries with the owner's incarnation.
 fn follower(
     config: Config,
     replica: &Replica,
@@ -153,7 +153,7 @@ fn follower(
     load(config, parts)
 }
 
-/// What a node has that is not read from its store.
+/// The parts of a node that are not loaded from its store.
 struct Parts {
     store: Arc<SqliteStore>,
     replication: Replication,
@@ -167,7 +167,7 @@ struct Parts {
     metrics: Arc<Metrics>,
 }
 
-/// Reads what a node keeps in memory.
+/// Loads the node's in-memory state from the store.
 fn load(config: Config, parts: Parts) -> anyhow::Result<Node> {
     let Parts { store, replication, hsm, tls, bundle, boot, earlier_starts, peers, backups, metrics } = parts;
     let (vaults, sinks) = (Vaults::new(store.clone()), Sinks::new(store.clone()));
@@ -234,14 +234,14 @@ fn uncertified(config: &Config, incarnation: Incarnation) -> Uncertified {
     Uncertified::new(config.cluster.clone(), config.name.clone(), incarnation, &seed)
 }
 
-/// The stored starts and signatures of a node.
+/// The stored boot history and signed messages of a node.
 fn kept(store: &dyn Store, node: &NodeName) -> anyhow::Result<Kept> {
     let kept = store.peer_kept(node)?.map_or(Ok(Kept::default()), |bytes| Kept::decode(bytes.as_slice()));
     kept.with_context(|| format!("what is kept of {node} does not read: the store is damaged"))
 }
 
-/// Begins this node's next incarnation, with a fresh boot key that its identity key certifies. Also gives the last
-/// starts before it. `begin` is written in the same step.
+/// Starts this node's next incarnation, with a fresh boot key certified by its identity key. Also returns the most
+/// recent earlier starts. `begin` goes into the same write batch.
 async fn incarnate(
     config: &Config,
     store: &dyn Store,

@@ -20,8 +20,7 @@ use tally_domain::ports::store::{BundleRow, VetoRow};
 use tally_domain::{Digest, Reason, Refusal};
 use tally_policy::{Bundle, SignedBundle, Trust};
 
-/// Largest signed bundle that a node accepts: it fits whole into a leaf of the log, and has room for some lists of
-/// 10,000 entries.
+/// Maximum size of a signed bundle. It fits into one audit log entry, and allows several lists of 10,000 entries.
 pub const BUNDLE_MAX_BYTES: usize = 960 * 1024;
 
 /// A bundle's state at this node.
@@ -31,13 +30,13 @@ pub enum BundleState {
     Active,
     /// The bundle was active, and another has replaced it.
     Replaced,
-    /// The bundle must wait before nodes may vote for it.
+    /// The bundle is time-locked, so nodes may not vote for it yet.
     Waiting,
-    /// The wait is over: this node votes for the bundle.
+    /// No time lock remains, so this node may vote for the bundle.
     Ready,
     /// A node has vetoed it.
     Vetoed,
-    /// Another bundle has replaced the one that this bundle was to follow.
+    /// Another bundle has replaced this bundle's predecessor.
     Overtaken,
 }
 
@@ -71,13 +70,13 @@ impl BundleState {
 }
 
 impl KnownBundle {
-    /// The part of the bundle's state that peers are told.
+    /// The part of the bundle's state that is announced to peers.
     pub fn announced_state(&self) -> AnnouncedState {
         AnnouncedState { digest: self.row.bundle.digest, vetoes: self.vetoes.len() }
     }
 }
 
-/// All bundles that this node knows, by number.
+/// All bundles that this node knows, ordered by version.
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
@@ -97,8 +96,8 @@ pub fn all(node: &Node) -> Result<Vec<KnownBundle>, Refusal> {
 fn state_of(node: &Node, row: &BundleRow, vetoes: &[VetoRow], active: &Bundle) -> BundleState {
     // An activation is on the disk a moment before it is in memory.
     let is_being_activated = row.activated.is_some() && row.bundle.version > active.version();
-    // A stolen machine must not veto its own removal. Only a change of nodes neither tightens nor waits; that it unseats this
-    // very machine is checked with the vote.
+    // A stolen machine must not veto its own removal. A membership change is the only kind that is neither restrictive
+    // nor time-locked. The vote checks that it removes this particular machine.
     let changes_nodes = !row.tightens && row.due == row.first_seen;
     let counts = |veto: &VetoRow| !changes_nodes || consents::check_gone(node, active.roster(), &veto.by).is_err();
     if row.bundle.digest == active.digest() || is_being_activated {
@@ -142,7 +141,7 @@ pub fn bytes(node: &Node, digest: &Digest) -> Result<Vec<u8>, Refusal> {
     bytes.ok_or_else(|| Refusal::new(Reason::BundleNotFound).with("digest", digest.to_string()))
 }
 
-/// Opens a stored bundle again. Its signatures are not checked: they were when the bundle came.
+/// Loads a stored bundle. Skips the signature check, which was done when the bundle was received.
 ///
 /// # Errors
 /// `BUNDLE_NOT_FOUND`, `STORAGE`, `TAMPERED`.

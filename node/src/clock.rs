@@ -1,4 +1,4 @@
-//! The node's clock: the machine's, which tests may shift.
+//! The node's clock: system time, plus an offset that tests can set.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 use tally_domain::UnixMillis;

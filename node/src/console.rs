@@ -1,7 +1,7 @@
-//! The console: a page at which persons approve, look up and report (docs/operate/console.md).
+//! The console: a web application for approvals, search and reports (docs/operate/console.md).
 //!
-//! A log-in only reads. Whatever changes something is a statement that the page builds and a passkey signs, and is
-//! checked by each node as that of any key is.
+//! A login grants only read access. Every change is a message that the browser builds and a passkey signs. Each node
+//! verifies it like a message signed by any other key.
 
 mod answer;
 mod drafts;

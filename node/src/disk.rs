@@ -1,5 +1,5 @@
-//! The only way to write to the store. Every step passes here, so that metrics, caches and the faults that tests inject
-//! see all of them.
+//! The only path for writing to the store. Every write batch (`Step`) passes through here, so that metrics, caches and
+//! fault injection see all of them.
 
 pub mod failpoint;
 
@@ -14,15 +14,15 @@ use tally_domain::ports::store::{Step, Store, StoreError, Write};
 use tally_domain::restored::LastLeaf;
 use tally_domain::{Reason, Refusal};
 
-/// Why a step was not written.
+/// The reason a write batch was not committed.
 #[derive(Debug)]
 pub enum CommitError {
-    /// The step has a vote, a claim or a release, and this node was restored from an older copy: it may have forgotten
-    /// earlier ones.
+    /// The batch contains a vote, a reservation or a release, but this node was restored from an older copy and may
+    /// have lost earlier ones.
     Recovering,
-    /// This replica follows, and the owner has not said that it took the step.
+    /// This replica is a follower, and the owner did not confirm the batch.
     NotTaken,
-    /// The store has refused the step.
+    /// The store rejected the batch.
     Store(StoreError),
 }
 
@@ -44,10 +44,10 @@ impl From<CommitError> for Refusal {
     }
 }
 
-/// Makes a step durable.
+/// Commits a write batch durably.
 ///
 /// # Errors
-/// A refusal for the caller; what the operator needs is in this node's own log.
+/// An error for the caller. The details for the operator are in this node's own log.
 pub async fn commit(node: &Node, step: Step) -> Result<(), Refusal> {
     Ok(write(node, step).await?)
 }
@@ -88,8 +88,8 @@ pub async fn write(node: &Node, mut step: Step) -> Result<(), CommitError> {
     Ok(())
 }
 
-/// Makes a step durable past a node's metrics and caches: during its start, to renew its lease, or when an operator
-/// changes a stopped one.
+/// Commits a write batch, bypassing the node's metrics and caches. Used during startup, for lease renewal, and for
+/// operator changes to a stopped node.
 ///
 /// # Errors
 /// [`StoreError`].

@@ -1,7 +1,7 @@
-//! Sends the log's events to the sinks of the configuration (docs/integrate/events.md).
+//! Sends audit log events to the configured sinks (docs/integrate/events.md).
 //!
-//! Nothing of the node waits for a sink. Each has a thread of low priority and reads the log on a connection of the store
-//! that requests do not use; a sink that is away for a week is a position that stands still.
+//! The node never waits for a sink. Each sink has a low-priority thread, and reads the log over a store connection that
+//! requests do not use. If a sink is unreachable for a week, its cursor simply does not advance.
 
 mod http;
 mod log;
@@ -22,19 +22,19 @@ use std::sync::Arc;
 use tally_domain::Refusal;
 use tally_events::Position;
 
-/// Starts the sinks of a node that starts. One that does not fit the node's log or roster is paused: a cursor that was left
-/// in the file must not keep a restored node from signing.
+/// Starts the sinks at node startup. A sink whose settings do not match the node's log or roster is paused, because a
+/// stale cursor in the configuration must not stop a restored node from signing.
 ///
 /// # Errors
-/// A sentence for the operator, when a file or setting is not valid.
+/// An error message for the operator, when a file or setting is invalid.
 pub async fn start(node: &Arc<Node>) -> anyhow::Result<()> {
     launch(node, prepare(node, node.config.sinks.clone()).await?).await
 }
 
-/// Stops the sinks that run, and starts these. If anything is wrong with one, nothing changes.
+/// Replaces the running sinks with these. If any of them is invalid, nothing changes.
 ///
 /// # Errors
-/// A sentence for the operator.
+/// An error message for the operator.
 pub async fn reload(node: &Arc<Node>, sinks: Vec<Sink>) -> anyhow::Result<()> {
     let all = prepare(node, sinks).await?;
     if let Some((settings, Err(unfit))) = all.iter().find(|(_, place)| place.is_err()) {
@@ -44,7 +44,7 @@ pub async fn reload(node: &Arc<Node>, sinks: Vec<Sink>) -> anyhow::Result<()> {
     launch(node, all).await
 }
 
-/// Where a sink moves to, if its `since` is new; or why it does not fit this node.
+/// A sink's new log position if its `since` has changed, or the reason its settings do not match this node.
 type Place = Result<Option<Position>, String>;
 
 async fn prepare(node: &Arc<Node>, sinks: Vec<Sink>) -> anyhow::Result<Vec<(Settings, Place)>> {
@@ -73,10 +73,10 @@ async fn launch(node: &Arc<Node>, all: Vec<(Settings, Place)>) -> anyhow::Result
     Ok(())
 }
 
-/// Stops all sinks. Each writes down how far it has come; a delivery that is under way is cut off, and is repeated.
+/// Stops all sinks. Each stores its position. A delivery in progress is aborted and repeated later.
 pub async fn stop(node: &Node) {
     let all = node.sinks.take();
     all.iter().for_each(|sink| _ = sink.stop.send_replace(true));
-    // A thread that has panicked has said so in the log.
+    // A thread's panic has already been logged.
     let _ = tokio::task::spawn_blocking(|| all.into_iter().for_each(|sink| drop(sink.thread.join()))).await;
 }

@@ -1,5 +1,5 @@
-//! Freezes keys for clients, and lifts freezes. One node freezes alone and at once. Lifting takes a majority of nodes,
-//! each of which decides by itself.
+//! Freezes and unfreezes keys for clients. A single node can freeze immediately. Unfreezing requires a majority of
+//! nodes, each of which decides independently.
 
 pub mod gossip;
 
@@ -23,8 +23,7 @@ use tally_signer::admit::Opened;
 use tally_signer::freeze::{Frozen, admit_freeze, admit_unfreeze, lift_step};
 use tally_signer::request::Started;
 
-/// Freezes a key, or everything, for a client. If this intent was already carried out here, gives the same freeze
-/// again.
+/// Freezes a key or the whole cluster for a client. If this intent was already executed here, returns the same freeze.
 ///
 /// # Errors
 /// A [`Refusal`].
@@ -70,8 +69,9 @@ impl Work for Freeze {
         started: Started<Self::Ask>,
         running: &Running,
     ) -> Result<Self::Answer, Refusal> {
-        // After a failover two nodes carry out one request, and the common id shows that. A node never answers with another
-        // node's freeze instead: a malicious node could have given different freezes of one name to its peers.
+        // After a failover, two nodes execute the same request, and the shared ID shows that. A node never returns
+        // another node's freeze instead, because a malicious node could have sent its peers different freezes under one
+        // name.
         let (rule, id) = (started.rule().to_owned(), FreezeId::of_intent(&started.opened().digest()));
         let frozen = started.freeze(id, &node.boot, now());
         // A restored node may have forgotten the request, and must not report a lifted freeze as being in force.
@@ -96,7 +96,7 @@ fn check_room(node: &Node, tenant: &Tenant, scope: &Scope) -> Result<(), Refusal
     Err(Refusal::new(Reason::Overloaded).with("detail", detail))
 }
 
-/// Lifts freezes for a client. If this intent was already carried out here, gives the same certificate again.
+/// Lifts freezes for a client. If this intent was already executed here, returns the same quorum certificate.
 ///
 /// # Errors
 /// A [`Refusal`]; `PARTICIPANTS` when fewer than a majority of nodes permit it.
@@ -123,7 +123,7 @@ impl Work for Lift {
 
     const TIME_MAX: Duration = life::UNLIMITED;
 
-    /// Learns whose the frozen key is: a witness forgets that when it restarts.
+    /// Fetches the frozen key's record to find its tenant. A witness loses that record when it restarts.
     async fn prepare<'a>(node: &'a Arc<Node>, intent: &Intent) -> Turn<'a> {
         if node.freezes.known().in_force().any(|frozen| frozen.freeze.scope.key() == Some(&intent.key)) {
             request::learn_key(node, &intent.key).await;
@@ -162,8 +162,7 @@ impl Work for Lift {
     }
 }
 
-/// Answers a node that leads the lifting of freezes: with this node's signed statement, if this node's policy permits
-/// the lifting.
+/// Answers the leader of an unfreeze request with this node's signed vote, if its policy permits the unfreeze.
 ///
 /// # Errors
 /// A [`Refusal`].
@@ -178,7 +177,7 @@ pub async fn propose_unfreeze(
     Ok(v1::ProposeUnfreezeResponse { statement: Some(wire::statement_out(&statement)) })
 }
 
-/// Signs this node's statement for lifting freezes. It is on the disk before it is returned.
+/// Signs this node's unfreeze vote. The vote is durable before it is returned.
 async fn sign_lift(node: &Node, started: &Started<UnfreezeSpec>) -> Result<Statement, Refusal> {
     let (statement, step) = started.sign_statement(&node.boot, now());
     commit(node, step).await?;

@@ -1,5 +1,6 @@
-//! Backs up what has its home at this node: KEKs, token domains with their cards, and signing keys of the token. `make`
-//! gives new keys a copy, `keeper` writes the files, `status` says what is safe. Without `[recovery]` nothing waits.
+//! Backs up the keys for which this is the home node: KEKs, token domains with their cards, and HSM signing keys.
+//! `make` creates keys with a wrapped backup copy, `keeper` writes the files, and `status` reports what is backed up.
+//! Without `[recovery]`, no request waits for a backup.
 
 mod keeper;
 pub mod make;
@@ -16,14 +17,15 @@ use tally_domain::ports::store::home_backup::BackupWrite;
 use tally_domain::ports::store::{Step, Write};
 use tally_domain::{KeyName, Reason, Refusal};
 
-/// Longest wait of a request for its backup, which takes three small files. Below the ten seconds of a call for cards.
+/// How long a request waits for its backup, which takes three small files. This is below the ten-second limit of a card
+/// call.
 const WAIT_MAX: Duration = Duration::from_secs(8);
 
-/// Waits until the medium has all that the store has of a key. A change that a restore must not undo is answered only
+/// Waits until a key's backup is up to date with the store. A change that a restore must not undo is acknowledged only
 /// after this.
 ///
 /// # Errors
-/// `BACKUP_FAILED`. The change stands, and the same request succeeds once the medium works.
+/// `BACKUP_FAILED`. The change stays in effect, and a retry succeeds once the backup directory works.
 pub async fn saved(node: &Node, key: &KeyName) -> Result<(), Refusal> {
     if node.backups.target().is_none() {
         return Ok(());
@@ -34,7 +36,7 @@ pub async fn saved(node: &Node, key: &KeyName) -> Result<(), Refusal> {
     }
 }
 
-/// Waits until the backup of a new version of a KEK is read back: nothing may be wrapped with it before.
+/// Waits until the backup of a new KEK version has been read back. The version must not wrap anything before that.
 ///
 /// # Errors
 /// `BACKUP_FAILED`, `STORAGE`.
@@ -46,7 +48,7 @@ pub async fn proven(node: &Node, kek: &KeyName, version: KekId) -> Result<(), Re
     Ok(())
 }
 
-/// Refuses early what would only be half done without the medium.
+/// Fails early if the backup directory is unusable, so that an operation is not left half done.
 ///
 /// # Errors
 /// `BACKUP_FAILED`.

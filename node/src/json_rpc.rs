@@ -1,6 +1,5 @@
-//! The JSON-RPC endpoint for EVM libraries. Their calls become intents of one client, whose intent key the operator has
-//! given to the endpoint, and are handled like every client's. Nothing is decided here that the nodes would not decide
-//! again.
+//! The JSON-RPC endpoint for EVM libraries. It turns their calls into intents of one client, whose intent key the
+//! operator configures. These are handled like any other intents, and the nodes do not rely on any decision made here.
 
 mod account;
 mod ask;
@@ -37,17 +36,18 @@ use tokio::task::JoinHandle;
 use tokio_stream::StreamExt as _;
 use tonic::transport::server::Connected as _;
 
-/// Bodies that are worked on at once: as many as a node has sessions. Others are refused, to be sent again later.
+/// Maximum request bodies processed concurrently, equal to a node's session limit. Further requests are rejected and
+/// can be retried.
 const BODIES_MAX: u32 = 64;
 
-/// Longest wait for the whole head of a request, and so for the next request on a connection that is kept.
+/// Timeout for a request's headers, which also limits the idle time of a keep-alive connection.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Headers of a request, and bytes that a connection buffers: libraries send a dozen short ones.
+/// Maximum headers per request, and buffer size per connection. Libraries send about a dozen short headers.
 const HEADERS_MAX: usize = 64;
 const BUFFER_MAX_BYTES: usize = 16 * 1024;
 
-/// Longest wait at a stop for calls that are being answered: as long as a signature may take.
+/// How long shutdown waits for calls in progress: the longest that a signature may take.
 const DRAIN_MAX: Duration = Duration::from_secs(20);
 
 /// The endpoint of one node.
@@ -59,16 +59,16 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
-    /// Reads the key and takes the address; `None` if the configuration has no endpoint.
+    /// Reads the intent key and binds the listener. Returns `None` if no endpoint is configured.
     ///
     /// # Errors
-    /// A sentence for the operator.
+    /// An error message for the operator.
     pub async fn open(node: &Arc<Node>) -> anyhow::Result<Option<(Arc<Self>, TcpListener)>> {
         let Some(config) = node.config.rpc.clone() else { return Ok(None) };
         let key = key::read(&config.intent_key)?;
         let known = node.bundle().roster().client(&config.client).map(|c| c.intent_key == key.verifying_key());
         if known != Some(true) {
-            // Another bundle may name it; until then every call is refused with the reason.
+            // A later bundle may add the key. Until then, every call is rejected with the reason.
             tracing::warn!(client = %config.client, "the roster does not name the key of [rpc] `intent_key` as this client's");
         }
         let listener = TcpListener::bind(config.listen)
@@ -103,7 +103,7 @@ impl Endpoint {
         }
     }
 
-    /// Accepts nothing more, and waits for the calls that are being answered.
+    /// Stops accepting connections, and waits for calls in progress.
     pub async fn stop(&self, serving: &JoinHandle<()>) {
         serving.abort();
         let _ = tokio::time::timeout(DRAIN_MAX, self.bodies.acquire_many(BODIES_MAX)).await;

@@ -1,5 +1,5 @@
-//! Makes the real module behave as vendors' documents say of their devices. No such device was run; where a document names
-//! no return code, the code is the standard's nearest.
+//! Makes the real module emulate HSMs as their vendors document them. The emulation was not checked against real
+//! devices. Where a document names no return code, the closest standard code is used.
 //!
 //! | | `luna-7-fips` | `cloudhsm-5` |
 //! |---|---|---|
@@ -10,8 +10,8 @@
 //! | templates | no secret key by value (assumed); unwrapping needs `CKA_VALUE_LEN` | no `CKA_PRIVATE = false`, `CKA_SIGN_RECOVER` or `CKA_ALLOWED_MECHANISMS` |
 //! | `CKM_AES_KEY_WRAP` | | none |
 //!
-//! Every function here stands for the PKCS#11 function of its name, and is as safe as that: its pointers are the host's,
-//! valid as the standard demands. `table` calls them one at a time.
+//! Each function here implements the PKCS#11 function of the same name and has the same safety contract. Its pointers
+//! come from the host, and must be valid as the standard requires. `table` calls them one at a time.
 
 /// Calls the real module, and returns from the caller unless that succeeds.
 macro_rules! real {
@@ -32,7 +32,7 @@ use std::sync::{Mutex, PoisonError};
 
 static SESSIONS: Mutex<BTreeMap<CK_SESSION_HANDLE, Session>> = Mutex::new(BTreeMap::new());
 
-/// A device to behave as.
+/// A device to emulate.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Device {
     /// Thales Luna 7 in FIPS mode, before firmware 7.9.3.
@@ -43,8 +43,8 @@ pub enum Device {
 
 #[derive(Default)]
 struct Session {
-    /// The real handles, in the order in which the session met them. Each session counts from one, so that a handle of
-    /// another session means another object or none.
+    /// The real handles, in the order that the session first saw them. Each session numbers them from one, so another
+    /// session's handle refers to a different object or to none.
     objects: Vec<CK_OBJECT_HANDLE>,
     /// The IV to append to the encryption that has begun.
     appended: Vec<u8>,
@@ -99,12 +99,12 @@ fn in_session<T>(session: CK_SESSION_HANDLE, work: impl FnOnce(&mut Session) -> 
     work(SESSIONS.lock().unwrap_or_else(PoisonError::into_inner).entry(session).or_default())
 }
 
-/// The real handle for one of this session.
+/// Translates a session handle to the real handle.
 fn inward(session: CK_SESSION_HANDLE, handle: CK_OBJECT_HANDLE) -> CK_OBJECT_HANDLE {
     in_session(session, |s| s.objects.get((handle as usize).wrapping_sub(1)).copied()).unwrap_or(CK_INVALID_HANDLE)
 }
 
-/// Turns a real handle into one of this session.
+/// Translates a real handle to a session handle.
 fn outward(session: CK_SESSION_HANDLE, handle: &mut CK_OBJECT_HANDLE) {
     in_session(session, |s| {
         let index = s.objects.iter().position(|known| known == handle).unwrap_or_else(|| {

@@ -1,17 +1,20 @@
-//! A PKCS#11 module for tests: it loads the real module named by `P11FAULT_MODULE`, passes every call on to it, and does
-//! to some of them what the file named by `P11FAULT_FILE` orders. The file is read again whenever it changes:
+//! A fault-injecting PKCS#11 module for tests. It loads the real module named by `P11FAULT_MODULE` and forwards every
+//! call to it. The rules file named by `P11FAULT_FILE` selects the faults, and is reread whenever it changes:
 //!
 //! ```text
 //! FUNCTION|* [rv=0x30] [delay_ms=50] [hang] [count=N] [skip=N] [close_all=SLOT] [after] [flip] [crash]
 //! device luna-7-fips|cloudhsm-5
 //! ```
 //!
-//! `rv` is returned in place of making the call; with `after` the call is made first (its reply is lost). `hang` lasts until
-//! the file changes, then the call is made. `close_all` really closes all sessions of the slot first. `flip` flips a bit of
-//! what the call gave out, the last byte's if it is data; calls that give out nothing, such as queries for a length, do not
-//! count. `crash` ends the process, as a module with a bug does. `skip` lets the first N calls pass, `count` orders the fault for N calls. The first rule that applies is the one
-//! that is followed. A line that does not read makes every call fail with [`UNREADABLE`]. With `P11FAULT_LOG`, the name of
-//! each function that was faulted is appended there. A line `device` makes the real module behave as that device (`device`).
+//! `rv` is returned instead of making the call. With `after`, the call is made first, which simulates a lost reply.
+//! `hang` blocks until the file changes, then makes the call. `close_all` first closes all real sessions of the slot.
+//! `flip` flips a bit of the output, in the last byte if it is data, and ignores calls without output such as length
+//! queries. `crash` aborts the process, as a buggy module would. `skip` lets the first N calls pass, and `count` limits
+//! the fault to N calls.
+//!
+//! The first matching rule applies. A line that cannot be parsed makes every call fail with [`UNREADABLE`]. If
+//! `P11FAULT_LOG` names a file, the name of each faulted function is appended to it. A `device` line makes the real
+//! module emulate that device (see the `device` module).
 //!
 //! Does: PKCS#11 2.40, as `C_GetFunctionList` gives it. Does not: belong in any program that is not a test.
 #![expect(

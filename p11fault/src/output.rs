@@ -1,26 +1,26 @@
-//! What a call gives out, as far as a bit of it can be flipped.
+//! Locates a call's output, so that a bit of it can be flipped.
 
 use cryptoki_sys::{CK_ATTRIBUTE, CK_BYTE, CK_OBJECT_HANDLE, CK_ULONG, CK_UNAVAILABLE_INFORMATION};
 
 /// Where a call's output will be, in the caller's memory.
 #[derive(Clone, Copy)]
 pub enum Output {
-    /// None that would be data.
+    /// No output to corrupt.
     Nothing,
-    /// Bytes, with their number in another place.
+    /// A byte buffer, and a pointer to its length.
     Bytes(*mut CK_BYTE, *mut CK_ULONG),
-    /// So many bytes.
+    /// A byte buffer of the given length.
     Fixed(*mut CK_BYTE, CK_ULONG),
     /// One object handle.
     Handle(*mut CK_OBJECT_HANDLE),
-    /// Object handles, with their number in another place.
+    /// Object handles, and a pointer to their count.
     Handles(*mut CK_OBJECT_HANDLE, *mut CK_ULONG),
-    /// The values of so many attributes.
+    /// An attribute array of the given length.
     Attributes(*mut CK_ATTRIBUTE, CK_ULONG),
 }
 
 impl Output {
-    /// Whether the caller takes data, and does not only ask how much there is.
+    /// Whether the caller receives data, as opposed to only querying its length.
     pub fn is_given(self) -> bool {
         match self {
             Self::Nothing => false,
@@ -66,7 +66,7 @@ unsafe fn last(at: *mut CK_BYTE, n: CK_ULONG) -> *mut CK_BYTE {
     }
 }
 
-/// The first attribute's value that has a place and a length.
+/// The first attribute value with a non-null pointer and a valid, non-zero length.
 unsafe fn first_value(list: *mut CK_ATTRIBUTE, n: CK_ULONG) -> Option<*mut CK_BYTE> {
     let n = usize::try_from(n).ok().filter(|_| !list.is_null())?;
     // SAFETY: `list` has `n` attributes by the contract of `C_GetAttributeValue`, which the caller has just used.

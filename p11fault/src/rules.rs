@@ -1,4 +1,4 @@
-//! The file of rules: reading it, and finding the one that applies to a call.
+//! Parses the rules file and finds the rule that applies to a call.
 
 use crate::device::Device;
 use cryptoki_sys::{CK_RV, CK_SLOT_ID};
@@ -9,15 +9,16 @@ use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-/// What every call returns while the file of rules does not read: a vendor's code that no module here gives.
+/// The return code of every call while the rules file is invalid. It is a vendor-defined code that no module here
+/// returns.
 pub const UNREADABLE: CK_RV = 0x8000_0bad;
 
-/// How often a call that hangs looks whether it is released.
+/// How often a hanging call checks whether it has been released.
 const RELEASE_EVERY: Duration = Duration::from_millis(5);
 
 static RULES: Mutex<Rules> = Mutex::new(Rules { version: None, device: None, list: Ok(Vec::new()) });
 
-/// What is to be done to one call.
+/// The fault to inject into one call.
 #[derive(Clone, Copy, Default, Debug, PartialEq, Eq)]
 pub struct Fault {
     pub rv: Option<CK_RV>,
@@ -29,7 +30,7 @@ pub struct Fault {
     pub crash: bool,
 }
 
-/// A file as it was: inode, size, time of change. `None` for one that is not there.
+/// A file's inode, size and modification time. `None` if the file does not exist.
 pub type Version = Option<(u64, u64, i64, i64)>;
 
 struct Rules {
@@ -47,8 +48,7 @@ struct Rule {
     count: Option<u64>,
 }
 
-/// The fault ordered for this call, if any, and by which version of the file. `gives` is whether the call gives
-/// something out.
+/// Returns the fault for this call, if any, and the version of the rules file. `gives` is whether the call has output.
 pub fn fault_for(function: &str, gives: bool) -> Option<(Fault, Version)> {
     let mut rules = RULES.lock().unwrap_or_else(PoisonError::into_inner);
     let now = version();
@@ -71,7 +71,7 @@ pub fn device() -> Option<Device> {
     RULES.lock().unwrap_or_else(PoisonError::into_inner).device
 }
 
-/// Blocks for as long as the file is the one that ordered it.
+/// Blocks until the rules file differs from the version that requested the hang.
 pub fn hang(ordered_by: Version) {
     while version() == ordered_by {
         std::thread::sleep(RELEASE_EVERY);
@@ -87,7 +87,7 @@ fn version() -> Version {
     Some((m.ino(), m.size(), m.mtime(), m.mtime_nsec()))
 }
 
-/// Appends to the log; without one, or where it cannot be written, nobody reads it.
+/// Appends to the fault log, if there is one. Write errors are ignored.
 fn note(function: &str) {
     let Some(path) = std::env::var_os("P11FAULT_LOG") else { return };
     if let Ok(mut log) = fs::OpenOptions::new().create(true).append(true).open(path) {
@@ -96,7 +96,7 @@ fn note(function: &str) {
 }
 
 impl Rule {
-    /// Counts a call that the rule is about; the fault if it is this call's turn.
+    /// Counts a matching call. Returns the fault if `skip` and `count` select this call.
     fn apply(&mut self, function: &str, gives: bool) -> Option<Fault> {
         if self.function.as_deref().is_some_and(|f| f != function) || (self.fault.flip && !gives) {
             return None;

@@ -1,4 +1,4 @@
-//! The functions of PKCS#11 2.40: each one as the caller sees it, and the real module's behind it.
+//! The PKCS#11 2.40 function table. Each entry wraps the real module's function.
 
 use crate::output::Output::{self, Attributes, Bytes, Fixed, Handle, Handles, Nothing};
 use crate::rules;
@@ -10,9 +10,9 @@ use std::sync::{Mutex, OnceLock, PoisonError};
 static REAL: OnceLock<Option<Real>> = OnceLock::new();
 static TABLE: OnceLock<Table> = OnceLock::new();
 
-/// Held during each call of the real module. Faults bring about what no adapter does: sessions are closed, and calls that
-/// come late change keys, while other threads are inside. SoftHSM 2 frees what those still work with (its issue 573), and
-/// the process dies.
+/// Held during each call into the real module. Injected faults cause races that no adapter does: sessions close and
+/// delayed calls modify keys while other threads are in the module. SoftHSM 2 then frees memory that those threads
+/// still use (its issue 573), and the process crashes.
 static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 
 struct Real {
@@ -45,7 +45,7 @@ pub fn real() -> Option<&'static CK_FUNCTION_LIST> {
     REAL.get_or_init(load).as_ref().map(|real| &real.functions)
 }
 
-/// The functions that calls go on to: the real module's, or those of the device that the rules name.
+/// The functions that calls are forwarded to: the real module's, or those of the emulated device.
 fn behind() -> Option<CK_FUNCTION_LIST> {
     real().map(|real| if rules::device().is_some() { crate::device::over(real) } else { *real })
 }
@@ -63,7 +63,7 @@ fn load() -> Option<Real> {
     }
 }
 
-/// Makes a call, or what the rules order in place of it.
+/// Makes a call, applying any fault that the rules specify.
 ///
 /// # Safety
 /// `output` belongs to `call`, which may be made once.

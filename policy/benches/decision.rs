@@ -1,5 +1,6 @@
-//! What a decision costs with 100 rules and lists of 10,000 entries: alone, and as a node comes to it, with the client's
-//! signature and its own decoding before and what is charged after. The target is 300 microseconds at the median.
+//! Benchmarks a policy decision with 100 rules and lists of 10,000 entries. Measures rule evaluation alone, and a
+//! node's full path with signature verification, decoding and limit charges. The target is a median of 300
+//! microseconds.
 #![allow(missing_docs, clippy::unwrap_used, clippy::indexing_slicing, reason = "a bench fails loudly")]
 
 use criterion::{Criterion, criterion_group, criterion_main};
@@ -29,8 +30,9 @@ fn address(i: usize) -> String {
     format!("0x{i:040x}")
 }
 
-/// All rules are for the client, the action and the key of the request, and no two permits have the same conditions, so that
-/// each is looked at. Of what asks nobody only the last permit is for more than a few units; every tenth asks people.
+/// Builds a policy in which every rule must be evaluated. All rules match the request's client, action and key, and no
+/// two permits have the same conditions. Every tenth rule requires approvals. Of the other permits, only the last
+/// allows more than a few units.
 fn policy() -> String {
     let mut policy = String::new();
     for i in 1..=RULES {
@@ -65,7 +67,7 @@ fn bundle() -> Bundle {
     Bundle::load(&files).unwrap()
 }
 
-/// A client's request as it comes in, and what people say about it.
+/// A client's request as received, with its approvals.
 struct Incoming {
     envelope: Envelope,
     approvals: Vec<Envelope>,
@@ -110,7 +112,7 @@ fn incoming(units: u128) -> Incoming {
     Incoming { envelope: client().seal(PAYLOAD_TYPE, intent.to_bytes()), approvals: vec![] }
 }
 
-/// What a node decodes of a request that its client has signed.
+/// A signed request after verification and decoding.
 struct Read {
     intent: Intent,
     digest: Digest,
@@ -163,7 +165,7 @@ impl Read {
     }
 }
 
-/// Everything from the bytes on.
+/// The full decision path, starting from the raw request.
 fn whole(bundle: &Bundle, incoming: &Incoming) -> Decision {
     let read = Read::new(incoming);
     let approvals = match incoming.approvals.as_slice() {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
 use tally_domain::ports::hsm::HsmError;
 
-/// Most names of operations that are kept. We have some fifty; more are not ours.
+/// Maximum number of interned operation names. This crate uses about fifty, so any beyond the limit are not ours.
 const NAMES_MAX: usize = 200;
 
 static NAMES: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
@@ -59,7 +59,7 @@ impl From<WireError> for HsmError {
     }
 }
 
-/// Keeps a name for as long as the program runs: [`HsmError`] holds only names that are `'static`.
+/// Interns a name for the lifetime of the process, because [`HsmError`] holds only `'static` names.
 pub fn name(given: &str) -> &'static str {
     let mut names = NAMES.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some(known) = names.get(given) {

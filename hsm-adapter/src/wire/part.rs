@@ -1,4 +1,4 @@
-//! The messages that make two tokens a pair, or compare them. Keys are wrapped; nothing here is secret.
+//! The messages that pair or compare two HSMs. Keys are wrapped, so nothing here is secret.
 
 use super::{Answer, Bytes, Carried};
 use crate::iv::IV_BYTES;
@@ -7,7 +7,7 @@ use crate::worker_session::Proof;
 use serde::{Deserialize, Serialize};
 use tally_domain::dsse::VerifyingKey;
 
-/// A request to one of the two tokens, for a method of [`crate::pairing::Partner`].
+/// A request to one of the two HSMs, for a method of [`crate::pairing::Partner`].
 #[derive(Serialize, Deserialize)]
 #[serde(bound(deserialize = "'de: 'a"))]
 pub enum Part<'a> {

@@ -4,8 +4,8 @@ use super::fault::{WireError, name};
 use serde::{Deserialize, Serialize};
 use tally_domain::ports::hsm::{BreakerState, HsmStatus, Isolation, Latency, PinState};
 
-/// [`HsmStatus`], field by field. Without a standby: a process has one token, and a status inside a status could go on
-/// without end.
+/// [`HsmStatus`], field by field. The standby is omitted: a process serves one HSM, and a nested status would allow
+/// unbounded recursion.
 #[derive(Serialize, Deserialize)]
 pub struct WireStatus {
     module: String,

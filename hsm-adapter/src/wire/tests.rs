@@ -43,7 +43,7 @@ fn a_body_has_one_meaning_and_nothing_after_it() {
         assert_eq!(outcome::<Vec<u8>>(&whole[..cut]), Err(Malformed));
     }
     assert_eq!(outcome::<Vec<u8>>(&[whole.as_slice(), &[0]].concat()), Err(Malformed));
-    // An answer to another question.
+    // A response of the wrong type for the request.
     assert_eq!(outcome::<()>(&whole), Err(Malformed));
     assert_eq!(outcome::<Vec<u8>>(&answer_of(&())), Err(Malformed));
     assert!(outcome::<()>(&[0xff; 16]).is_err());

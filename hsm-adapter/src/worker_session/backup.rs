@@ -1,5 +1,6 @@
-//! Keys with a copy for the recovery key. The token generates such a key in a session, wraps it, and stores what that
-//! very copy unwraps to. So the copy is proven, and the stored key cannot be extracted.
+//! Keys with a backup under the recovery key. The HSM generates such a key as a session object and wraps it under a
+//! temporary AES key, the carrier. It then stores the result of unwrapping that same backup. This proves that the
+//! backup works, and the stored key is not extractable.
 
 use super::WorkerSession;
 use super::transfer::{RSA_EXPONENT, oaep};
@@ -15,18 +16,20 @@ use std::cell::RefCell;
 use tally_domain::ports::hsm::{HomeKey, HsmError, Installed, KeyCheckValue, ObjectId, Recoverable};
 use tally_domain::{HsmScheme, PublicKey, SecretBytes};
 
-/// Size of the RSA key through which a carrier enters a token, because devices in FIPS mode import no clear key. Its
-/// ciphertext stays in the process that has the carrier anyway, so the smallest size that they all make will do.
+/// Size of the RSA key used to import a carrier key, because HSMs in FIPS mode do not import plaintext keys. The
+/// ciphertext stays in the process that already has the carrier, so the smallest size that all HSMs support is enough.
 const IMPORT_RSA_BITS: u64 = 2048;
 
-/// `CKA_ID` of a pair that lives until it is wrapped. With the id of the stored key, that one would be found twice.
+/// `CKA_ID` of a temporary key pair that exists only until it is wrapped. If it had the stored key's ID, a search would
+/// find two keys.
 const PASSING_ID: ObjectId = ObjectId(*b"tally-to-be-kept");
 
-/// Objects of the session that end with the operation.
+/// Temporary session objects, destroyed when the operation ends.
 type Passing = Vec<ObjectHandle>;
 
 impl WorkerSession {
-    /// Makes a key and its copy. `kept` holds the copy from try to try: a try may store the key and lose the reply.
+    /// Creates a key and its backup. `kept` preserves the backup across retries, because an attempt may store the key
+    /// and lose the reply.
     pub fn make_recoverable(
         &self,
         home_key: HomeKey,
@@ -56,7 +59,7 @@ impl WorkerSession {
         Ok(made)
     }
 
-    /// Stores the key of a copy, unless the token has it.
+    /// Restores a key from its backup, unless the HSM already has it.
     pub fn restore(&self, home_key: HomeKey, carrier: &SecretBytes, wrapped: &[u8]) -> Result<Installed, Fault> {
         let key = Key::from(home_key);
         let transfer = self.with_passing(key, |passing| {
@@ -69,7 +72,7 @@ impl WorkerSession {
         Ok(Installed { check_value: self.proven(key)?, transfer })
     }
 
-    /// Runs `work` under the hold for changing objects, and destroys its passing objects whatever the outcome.
+    /// Runs `work` under the exclusive object lock, and destroys its temporary objects whatever the outcome.
     fn with_passing<T>(&self, key: Key, work: impl FnOnce(&mut Passing) -> Result<T, Fault>) -> Result<T, Fault> {
         if self.role() == Role::Standby || !self.rules().recoverable {
             return Err(configuration("only the primary token of a node with `[recovery]` has backups".into()).into());
@@ -81,7 +84,8 @@ impl WorkerSession {
         self.must_be_ours(key)?;
         let (session, mut passing) = (self.session()?, Passing::new());
         let outcome = work(&mut passing);
-        // An extractable key must not stay. A lost session is closed, which ends its objects too.
+        // An extractable key must not be left behind. Reporting the session as lost closes it, which also destroys its
+        // objects.
         let left = |_| Fault::session("C_DestroyObject", "a key that is left in the session");
         passing.into_iter().try_for_each(|object| session.destroy_object(object)).map_err(left)?;
         outcome
@@ -93,7 +97,7 @@ impl WorkerSession {
         Ok(self.session()?.generate_key(&Mechanism::AesKeyGen, &template).inspect(|key| passing.push(*key))?)
     }
 
-    /// Generates a key in the session; gives it under the carrier, and its public half if it has one.
+    /// Generates a session key. Returns it wrapped under the carrier, with its public key if it has one.
     fn generate_wrapped(
         &self,
         passing: &mut Passing,
@@ -122,8 +126,8 @@ impl WorkerSession {
         Ok((wrapped, Some(resident::public_half(session, PASSING_ID, scheme)?)))
     }
 
-    /// PKCS #8 comes in any length, so it needs the padding of RFC 5649. A token without `CKM_AES_KEY_WRAP`
-    /// (AWS CloudHSM) wraps secret keys by its padded mechanism too.
+    /// Chooses the wrapping mechanism. A PKCS #8 key can have any length, so it needs the padding of RFC 5649. An HSM
+    /// without `CKM_AES_KEY_WRAP` (AWS CloudHSM) uses its padded mechanism for secret keys too.
     fn wrapping(&self, key: Key) -> Result<Mechanism<'static>, Fault> {
         let padded = self.profile().kwp_mechanism.map(|number| Mechanism::VendorDefined(without_parameters(number)));
         if let Key::Signing(_, scheme) = key {
@@ -139,7 +143,7 @@ impl WorkerSession {
         keep(self.session()?, key, stored, self.rules())
     }
 
-    /// The key under the transfer key, if a standby is to get it.
+    /// Returns the key wrapped under the transfer key, if a standby HSM needs a copy.
     fn for_standby(
         &self,
         passing: &mut Passing,
@@ -177,7 +181,7 @@ impl WorkerSession {
         Ok(session.unwrap_key(&oaep, private, &encrypted, &template).inspect(|key| passing.push(*key))?)
     }
 
-    /// Tries a stored key; gives the check value of a KEK.
+    /// Tests a stored key. Returns its check value if it is a KEK.
     fn proven(&self, key: Key) -> Result<Option<KeyCheckValue>, Fault> {
         self.prove(key)?;
         matches!(key, Key::Kek(_)).then(|| seal::check_value(self, key)).transpose()
@@ -194,7 +198,7 @@ impl From<HomeKey> for Key {
     }
 }
 
-/// Template of an AES key of the session that may be wrapped. If it `carries`, it wraps and unwraps another.
+/// Template for an extractable AES session key. If `carries` is set, it can wrap and unwrap other keys.
 fn passing_secret(carries: bool) -> Vec<Attribute> {
     vec![
         Attribute::Class(ObjectClass::SECRET_KEY),

@@ -1,4 +1,4 @@
-//! KEKs: makes them, takes over those of the primary token, and wraps data under them.
+//! Creates KEKs, imports those of the primary HSM, and wraps data under them.
 
 use super::{Try, WorkerSession};
 use crate::config::{Role, configuration};
@@ -10,8 +10,7 @@ use tally_domain::SecretBytes;
 use tally_domain::ports::hsm::{DataKey, HsmError, KekId, KekMade, KeyCheckValue, Seal};
 
 impl WorkerSession {
-    /// Makes a KEK. `transfer` keeps the wrapped KEK from try to try, so that a retry finishes the key that the first
-    /// try began.
+    /// Creates a KEK. `transfer` preserves the wrapped KEK across attempts, so that a retry completes the same key.
     pub fn make_kek(&self, id: KekId, attempt: Try, transfer: &OnceLock<Vec<u8>>) -> Result<KekMade, Fault> {
         let key = Key::Kek(id);
         match self.role() {
@@ -22,8 +21,8 @@ impl WorkerSession {
         Ok(KekMade { check_value: seal::check_value(self, key)?, transfer: transfer.get().cloned() })
     }
 
-    /// Makes a key that the standby can be given too: generates it in the session, wraps it into `transfer`, and
-    /// unwraps it onto the token.
+    /// Creates a key that can be copied to the standby. Generates it in the session, wraps it into `transfer`, and
+    /// unwraps it as a persistent object.
     pub(super) fn make_to_be_shared(&self, key: Key, transfer: &OnceLock<Vec<u8>>) -> Result<(), Fault> {
         {
             let _changing = self.changing()?;
@@ -36,7 +35,7 @@ impl WorkerSession {
                     let blob = transfer.get_or_init(|| fresh);
                     self.in_time()?;
                     self.unwrap_own(key, blob).map_err(|fault| match fault.class {
-                        // This token has just wrapped the blob itself, so the token is at fault and not the data.
+                        // This HSM has just wrapped the blob itself, so the fault is in the HSM and not in the data.
                         Class::Input => Fault::broken("C_WrapKey", "a key that does not unwrap"),
                         _ => fault,
                     })?;
@@ -46,13 +45,13 @@ impl WorkerSession {
         self.prove(key)
     }
 
-    /// Takes over a KEK that the primary made, unless the token has it already.
+    /// Imports a KEK that the primary created, unless this HSM already has it.
     pub fn take_kek(&self, id: KekId, transfer: &[u8]) -> Result<KeyCheckValue, Fault> {
         self.take(Key::Kek(id), transfer)?;
         seal::check_value(self, Key::Kek(id))
     }
 
-    /// Takes over a key that the primary made, unless the token has it already.
+    /// Imports a key that the primary created, unless this HSM already has it.
     pub(super) fn take(&self, key: Key, transfer: &[u8]) -> Result<(), Fault> {
         if self.role() != Role::Standby {
             let what = "no key can be given to this token: it is not the standby of a node with two".into();
@@ -74,7 +73,7 @@ impl WorkerSession {
             Err(fault) if fault.class == Class::Doubt => {}
             outcome => return outcome,
         }
-        // Either the data or the token is bad. If another key can be transferred and this one fails again, it is the
+        // Either the data or the HSM is faulty. If another key can be transferred and this one fails again, it is the
         // data (S-4.2).
         self.must_transfer()?;
         self.unwrap_own(key, transfer).map_err(|fault| match fault.class {
@@ -83,7 +82,7 @@ impl WorkerSession {
         })
     }
 
-    /// Draws a data key in the token and wraps it.
+    /// Generates a random data key in the HSM and wraps it.
     pub fn make_data_key(&self, bytes: usize, under: &Seal) -> Result<DataKey, Fault> {
         let mut drawn = vec![0; bytes];
         let outcome = {
@@ -100,7 +99,7 @@ impl WorkerSession {
         seal::seal(self, Key::Kek(under.kek), &under.aad, plaintext.expose())
     }
 
-    /// Decrypts what [`WorkerSession::wrap`] gave.
+    /// Decrypts the output of [`WorkerSession::wrap`].
     pub fn unwrap(&self, under: &Seal, sealed: &[u8]) -> Result<SecretBytes, Fault> {
         seal::open(self, Key::Kek(under.kek), &under.aad, sealed)
     }

@@ -1,4 +1,4 @@
-//! Signing keys of clients: makes them, signs with them, and destroys them.
+//! Creates, uses and destroys clients' HSM signing keys.
 
 use super::{Try, WorkerSession};
 use crate::fault::Fault;
@@ -7,12 +7,12 @@ use crate::resident;
 use tally_domain::ports::hsm::{HsmError, ObjectId};
 use tally_domain::{Digest, HsmScheme, PublicKey, spki};
 
-/// Signed with a new key to learn whether its halves fit. No client's message begins like this.
+/// Test message, signed with a new key pair to check that its keys match. No client message has this prefix.
 const PROBE: &[u8] = b"tally/v1/signing-probe";
 
 impl WorkerSession {
-    /// Makes a key, or finds the one that an earlier try has made. Returns its public half once that has verified a
-    /// signature of the private half.
+    /// Creates a key, or finds the one that an earlier attempt created. Returns the public key, after checking that it
+    /// verifies a signature by the private key.
     pub fn ensure_signing(&self, id: ObjectId, scheme: HsmScheme) -> Result<PublicKey, Fault> {
         self.must_offer(scheme)?;
         self.make(Key::Signing(id, scheme), Try::Again)?;
@@ -30,7 +30,7 @@ impl WorkerSession {
         Ok(())
     }
 
-    /// Fails unless the public key verifies a signature of the token's key.
+    /// Fails unless the public key verifies a signature by the key in the HSM.
     pub(super) fn must_sign_for(&self, id: ObjectId, public: &PublicKey) -> Result<(), Fault> {
         let scheme = public.scheme();
         let probe = match scheme {
@@ -41,7 +41,7 @@ impl WorkerSession {
         public.verify(&probe, &signature).map_err(|_| wrong())
     }
 
-    /// Destroys what is left of a key, the private half first.
+    /// Destroys the remaining objects of a key pair, the private key first.
     pub fn destroy_signing(&self, id: ObjectId, scheme: HsmScheme) -> Result<(), Fault> {
         self.destroy(Key::Signing(id, scheme), Try::Again)?;
         let _changing = self.changing()?;
@@ -49,7 +49,7 @@ impl WorkerSession {
         resident::public_halves(session, id)?.into_iter().try_for_each(|half| Ok(session.destroy_object(half)?))
     }
 
-    /// Signs. An ECDSA signature has two valid values of s, and a token may give either; this returns the lower one.
+    /// Signs. An ECDSA signature has two valid values of s, and an HSM may produce either. This returns the lower one.
     pub fn sign_with(&self, id: ObjectId, scheme: HsmScheme, to_sign: &[u8]) -> Result<Vec<u8>, Fault> {
         let signature = self
             .with_key(Key::Signing(id, scheme), |session, handle| resident::sign(session, handle, scheme, to_sign))?;

@@ -1,5 +1,5 @@
-//! The transfer key, which the two tokens of a node share, and the copying of keys under it. No key passes through this
-//! process in the clear: each is generated in a token, and leaves it wrapped (AES-KW, RFC 3394).
+//! The transfer key, which the two HSMs of a node share, and the copying of keys under it. No key passes through this
+//! process in plaintext. Each is generated in an HSM and exported wrapped (AES-KW, RFC 3394).
 
 use super::WorkerSession;
 use crate::config::{Role, configuration};
@@ -16,35 +16,35 @@ use tally_domain::ports::hsm::HsmError;
 /// A 256-bit key under AES-KW.
 const WRAPPED_BYTES: usize = 40;
 
-/// Strength of AES-128 (NIST SP 800-57), for a key that lives for seconds; no token is known that refuses it.
+/// Matches the strength of AES-128 (NIST SP 800-57), for a key that exists for seconds. No known HSM rejects this size.
 const RSA_BITS: u64 = 3072;
 
 /// 65537.
 pub(super) const RSA_EXPONENT: [u8; 3] = [1, 0, 1];
 
-/// Sealed to show that two tokens hold one transfer key. Not secret.
+/// Test plaintext, encrypted to prove that two HSMs hold the same transfer key. Not secret.
 const PROOF: &[u8] = b"tally/v1/transfer-proof";
 
-/// A temporary RSA key, under which one token receives the transfer key.
+/// A temporary RSA key, under which one HSM receives the transfer key.
 pub struct Transport {
     private: ObjectHandle,
-    /// The public half.
+    /// The modulus of the public key.
     pub modulus: Vec<u8>,
 }
 
-/// Proof that a token has the transfer key: a fresh key wrapped under it, and a known text that the fresh key has
-/// sealed.
+/// Proof that an HSM has the transfer key: a fresh key wrapped under it, and a known plaintext encrypted with the fresh
+/// key.
 pub struct Proof {
     /// The fresh key, wrapped.
     pub wrapped: Vec<u8>,
     /// The IV.
     pub iv: [u8; IV_BYTES],
-    /// The sealed text.
+    /// The ciphertext.
     pub sealed: Vec<u8>,
 }
 
 impl WorkerSession {
-    /// Refuses a primary or standby that has no transfer key. Called under the hold for changing objects.
+    /// Rejects a primary or standby that has no transfer key. The caller must hold the exclusive object lock.
     pub fn must_be_paired(&self) -> Result<(), Fault> {
         if self.role() == Role::Only || self.find(Key::Transfer)?.is_some() {
             return Ok(());
@@ -56,13 +56,13 @@ impl WorkerSession {
         .into())
     }
 
-    /// Whether the token has the transfer key.
+    /// Whether the HSM has the transfer key.
     pub fn is_paired(&self) -> Result<bool, Fault> {
         let _changing = self.changing()?;
         Ok(self.find(Key::Transfer)?.is_some())
     }
 
-    /// Makes a pair of RSA keys that ends with this session.
+    /// Generates an RSA key pair that does not outlive this session.
     pub fn transport(&self) -> Result<Transport, Fault> {
         let _changing = self.changing()?;
         let session = self.session()?;
@@ -84,7 +84,7 @@ impl WorkerSession {
         }
     }
 
-    /// Template of the private half of an RSA key that only unwraps, and ends with this session.
+    /// Template for an RSA private key that can only unwrap and does not outlive this session.
     pub(super) fn unwrapping_half(&self) -> Vec<Attribute> {
         self.templates().fit([
             Attribute::Token(false),
@@ -107,7 +107,7 @@ impl WorkerSession {
         Ok([one?, other?])
     }
 
-    /// Unwraps the transfer key with `transport`, and stores it on the token.
+    /// Unwraps the transfer key with `transport`, and stores it in the HSM.
     pub fn take_transfer_key(&self, transport: &Transport, wrapped: &[u8]) -> Result<(), Fault> {
         let _changing = self.changing()?;
         // An earlier try may have stored it and lost only the reply.
@@ -119,8 +119,8 @@ impl WorkerSession {
         Ok(self.session()?.destroy_object(transport.private)?)
     }
 
-    /// Makes a proof that only a token with the same transfer key can open. The transfer key may only wrap, so a fresh
-    /// key seals the text.
+    /// Creates a proof that only an HSM with the same transfer key can decrypt. The transfer key may only wrap keys, so
+    /// a fresh key encrypts the text.
     pub fn transfer_proof(&self) -> Result<Proof, Fault> {
         let _changing = self.changing()?;
         let (session, key) = (self.session()?, self.generate_wrappable_key(&[Attribute::Encrypt(true)])?);
@@ -131,9 +131,9 @@ impl WorkerSession {
         Ok(Proof { wrapped: wrapped?, iv, sealed: sealed? })
     }
 
-    /// Refuses a token that cannot open the other token's proof.
+    /// Fails if this HSM cannot decrypt the other HSM's proof.
     pub fn must_open(&self, proof: &Proof) -> Result<(), Fault> {
-        // A proof has an IV of zeros exactly where the caller makes IVs.
+        // A proof has an all-zero IV if and only if its HSM uses caller-supplied IVs.
         if (proof.iv == [0; IV_BYTES]) != (self.gcm_iv() == GcmIv::Caller) {
             let what = "only one of the node's two tokens makes the IVs of AES-GCM by itself, so that their KEKs cannot be \
                         compared: use two tokens in the same mode";
@@ -155,7 +155,7 @@ impl WorkerSession {
         }
     }
 
-    /// Fails if the transfer key does not wrap and unwrap here and now.
+    /// Checks that the transfer key can currently wrap and unwrap.
     pub fn must_transfer(&self) -> Result<(), Fault> {
         let key = self.generate_wrappable_key(&[Attribute::Encrypt(false)])?;
         let wrapped = self.wrapped_under_transfer(key);
@@ -172,7 +172,7 @@ impl WorkerSession {
         wrapped
     }
 
-    /// Unwraps a key and stores it on this token for good.
+    /// Unwraps a key and stores it permanently in this HSM.
     pub fn unwrap_own(&self, key: Key, wrapped: &[u8]) -> Result<(), Fault> {
         if wrapped.len() != WRAPPED_BYTES {
             return Err(HsmError::Integrity.into());
@@ -180,7 +180,7 @@ impl WorkerSession {
         let unwrapped = self.unwrap_as(key, &Mechanism::AesKeyWrap, self.transfer_key()?, wrapped);
         match unwrapped {
             Ok(unwrapped) => keep(self.session()?, key, unwrapped, self.rules()),
-            // Only the reply may have been lost.
+            // The call may have succeeded, with only its reply lost.
             Err(fault) => match self.find(key) {
                 Ok(Some(_)) => Ok(()),
                 Ok(None) | Err(_) => Err(fault),
@@ -192,7 +192,7 @@ impl WorkerSession {
         self.find(Key::Transfer)?.ok_or_else(|| self.absent(Key::Transfer))
     }
 
-    /// Generates a key of this session that may be wrapped. `usage` is the one other thing that it may do, if any.
+    /// Generates an extractable session key. `usage` sets its only other permitted use, if any.
     fn generate_wrappable_key(&self, usage: &[Attribute]) -> Result<ObjectHandle, Fault> {
         let template = [
             Attribute::Token(false),
@@ -248,7 +248,7 @@ impl WorkerSession {
         Ok(self.session()?.unwrap_key(&Mechanism::AesKeyWrap, self.transfer_key()?, wrapped, &template)?)
     }
 
-    /// Unwraps a key. The template states every attribute, because the defaults of tokens differ.
+    /// Unwraps a key. The template states every attribute, because defaults differ between HSMs.
     pub(super) fn unwrap_as(
         &self,
         key: Key,
@@ -267,8 +267,8 @@ impl WorkerSession {
     }
 }
 
-/// SHA-1 is all that every token can do here, and here it is not weak: OAEP needs of its hash no resistance to collisions
-/// (RFC 8017, appendix B.1).
+/// The OAEP parameters. SHA-1 is the only hash that every HSM supports here. It is safe because OAEP does not need
+/// collision resistance (RFC 8017, appendix B.1).
 pub fn oaep() -> PkcsOaepParams<'static> {
     PkcsOaepParams::new(MechanismType::SHA1, PkcsMgfType::MGF1_SHA1, PkcsOaepSource::empty())
 }

@@ -1,5 +1,5 @@
-//! Keys of token domains. Each session unwraps the data keys of strict domains for itself, as keys that cannot leave
-//! it, and keeps them until all are to be forgotten or the session ends.
+//! Keys of token domains. Each session unwraps its own non-extractable copies of the data keys of strict domains. It
+//! caches them until all data keys are discarded or the session ends.
 
 use super::{Try, WorkerSession};
 use crate::config::{Role, configuration};
@@ -20,19 +20,20 @@ use tally_domain::ports::hsm::{
 };
 use tally_domain::token::Fingerprint;
 
-/// The label of every unwrapped data key, by which those of all sessions are found and destroyed.
+/// The label of every unwrapped data key, used to find and destroy them across all sessions.
 const STRICT_LABEL: &str = "tally-strict";
 
-/// Data keys that one session keeps: a network HSM has room for some hundred session objects.
+/// Maximum number of data keys cached per session. A network HSM can hold a few hundred session objects.
 const STRICT_KEYS_MAX: usize = 32;
 
 /// A 256-bit key under AES-KW.
 const WRAPPED_BYTES: usize = 40;
 
-/// Test input, sealed or authenticated to check that a key works. Not secret.
+/// Test input, encrypted or authenticated to check that a key works. Not secret.
 const PROBE: &[u8] = b"tally/v1/vault-probe";
 
-/// The data keys that a session has unwrapped since the last order to forget all of them, which `forgotten` counts.
+/// The data keys that a session has unwrapped since the last request to discard them all. `forgotten` counts those
+/// requests.
 #[derive(Default)]
 pub struct StrictKeys {
     forgotten: u64,
@@ -40,7 +41,7 @@ pub struct StrictKeys {
 }
 
 impl WorkerSession {
-    /// Makes a key of a token domain. `transfer` keeps the wrapped key from try to try, as for KEKs.
+    /// Creates a key of a token domain. `transfer` preserves the wrapped key across retries, as for KEKs.
     pub fn make_vault_key(
         &self,
         key: VaultKey,
@@ -62,12 +63,13 @@ impl WorkerSession {
         Ok(transfer.get().cloned())
     }
 
-    /// Takes over a key that the primary made.
+    /// Imports a key that the primary HSM created.
     pub fn take_vault_key(&self, key: VaultKey, transfer: &[u8]) -> Result<(), Fault> {
         self.take(Key::Vault(key), transfer)
     }
 
-    /// Destroys a key of a token domain. Before a KEK-W goes, all unwrapped data keys go.
+    /// Destroys a key of a token domain. For a KEK-W (the key that wraps data keys), first destroys all unwrapped data
+    /// keys.
     pub fn destroy_vault_key(&self, key: VaultKey) -> Result<(), Fault> {
         if matches!(key, VaultKey::Wrapping(_)) {
             self.forget_strict_keys()?;
@@ -114,8 +116,8 @@ impl WorkerSession {
     /// Destroys every data key that any session has unwrapped.
     pub fn forget_strict_keys(&self) -> Result<(), Fault> {
         let _changing = self.changing()?;
-        // Every use of a data key checks this count first. So no session uses an old handle, which may mean another key
-        // by then.
+        // Every use of a data key checks this counter first. So no session uses a stale handle, which may refer to
+        // another key by then.
         self.shared.forgotten.fetch_add(1, Ordering::SeqCst);
         let session = self.session()?;
         let ours = [Attribute::Class(ObjectClass::SECRET_KEY), Attribute::Token(false), label()];
@@ -125,7 +127,7 @@ impl WorkerSession {
         Ok(())
     }
 
-    /// Tries a new key on another session than the one that made it.
+    /// Tests a new key on a different session from the one that created it.
     pub(super) fn prove_vault(&self, session: &Session, key: VaultKey, handle: ObjectHandle) -> Result<(), Fault> {
         match key {
             VaultKey::Index(_) => {
@@ -144,7 +146,7 @@ impl WorkerSession {
         Ok(session.destroy_object(back)?)
     }
 
-    /// Runs `work` with a data key, as [`WorkerSession::with_key`] does with a key that is stored on the token.
+    /// Runs `work` with a data key, as [`WorkerSession::with_key`] does with a persistent key.
     fn with_strict<T>(
         &self,
         key: &StrictKey,
@@ -167,7 +169,8 @@ impl WorkerSession {
         work(self.session()?, self.strict_handle(key).ok_or_else(gone)?)
     }
 
-    /// The handle of a data key, if this session has unwrapped it since the last order to forget. Called under a hold.
+    /// Returns the handle of a data key, if this session has unwrapped it since the keys were last discarded. The
+    /// caller must hold the object lock in either mode.
     fn strict_handle(&self, key: &StrictKey) -> Option<ObjectHandle> {
         let mut strict = self.strict.borrow_mut();
         let forgotten = self.shared.forgotten.load(Ordering::SeqCst);
@@ -177,7 +180,7 @@ impl WorkerSession {
         strict.handles.get(&(key.kek, key.wrapped.clone())).copied()
     }
 
-    /// Destroys the session's data keys if there are too many. Called under the hold for changing objects.
+    /// Destroys the session's data keys if there are too many. The caller must hold the exclusive object lock.
     fn make_room(&self) -> Result<(), Fault> {
         let mut strict = self.strict.borrow_mut();
         if strict.handles.len() >= STRICT_KEYS_MAX {
@@ -188,7 +191,7 @@ impl WorkerSession {
         Ok(())
     }
 
-    /// Unwraps a data key into this session. Called under the hold for changing objects.
+    /// Unwraps a data key into this session. The caller must hold the exclusive object lock.
     fn unwrapped(&self, key: &StrictKey, template: &[Attribute]) -> Result<ObjectHandle, Fault> {
         if key.wrapped.len() != WRAPPED_BYTES {
             return Err(HsmError::Integrity.into());
@@ -196,7 +199,7 @@ impl WorkerSession {
         let (kek, template) = (self.wrapping_key(key.kek)?, self.template(template));
         let unwrap = || Ok(self.session()?.unwrap_key(&Mechanism::AesKeyWrap, kek, &key.wrapped, &template)?);
         match unwrap() {
-            // Either the data or the token is bad. If the KEK-W works for another key and fails here again, it is the
+            // Either the data or the HSM is faulty. If the KEK-W works for another key and fails here again, it is the
             // data (S-4.2).
             Err(Fault { class: Class::Doubt, .. }) => {
                 self.prove_wrapping(self.session()?, kek)?;
@@ -209,7 +212,7 @@ impl WorkerSession {
         }
     }
 
-    /// Wraps a key of this session and destroys the original. Called under the hold for changing objects.
+    /// Wraps a session key and destroys the original. The caller must hold the exclusive object lock.
     fn wrapped_under(&self, kek: KekId, key: ObjectHandle) -> Result<Vec<u8>, Fault> {
         let session = self.session()?;
         let kek = self.wrapping_key(kek);
@@ -263,7 +266,7 @@ impl WorkerSession {
         match open() {
             Ok(plaintext) => Ok(Some(plaintext)),
             Err(e) if e.class == Class::Input => Ok(None),
-            // Either the data or the token is bad, as with any blob. If the key works for other data, it is this data
+            // Either the data or the HSM is faulty, as with any blob. If the key works for other data, it is this data
             // (S-4.2).
             Err(e) if e.class == Class::Doubt => {
                 self.sealed_row(session, handle, PROBE, PROBE)?;

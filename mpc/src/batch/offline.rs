@@ -1,6 +1,6 @@
-//! Makes the presignatures of a batch, group after group. The machines of a group run in lockstep, and one message
-//! carries a round of all of them: the group's number, then a part for each. So a batch keeps to the size and number of
-//! messages in flight that links and inboxes allow for one signature.
+//! Generates the presignatures of a batch, one group at a time. The state machines of a group run in lockstep. One
+//! message carries a round for all of them: the group number, then one part per machine. A batch therefore stays within
+//! the message size and in-flight count that links and inboxes allow for one signature.
 
 use super::{Presignatures, append, split};
 use crate::fault::{BadMessage, Fault, Misuse};
@@ -11,25 +11,25 @@ use tally_domain::signatures::SIGNATURES_MAX;
 use tally_domain::{PartyIndex, Scheme, SignerSet};
 use zeroize::Zeroizing;
 
-/// Presignatures of DKLs23 in a group: its second round takes 55 KB of [`MESSAGE_MAX_BYTES`] for each. FROST takes 100
-/// bytes, so all of its presignatures are one group.
+/// Number of DKLs23 presignatures per group. In round 2, each takes 55 KB of [`MESSAGE_MAX_BYTES`]. FROST takes 100
+/// bytes each, so all its presignatures form one group.
 const DKLS_GROUP: usize = 4;
 
-/// One signer's part in making `count` presignatures with exactly the members of S.
+/// One signer's state machine for generating `count` presignatures with exactly the signer set S.
 pub struct BatchOffline {
     session: SessionId,
     signers: SignerSet,
     count: usize,
     group: u8,
-    /// The machines of the present group; none after the end or a fault.
+    /// The state machines of the current group. Empty after completion or a fault.
     running: Vec<Offline>,
     made: Vec<Presignature>,
-    /// First messages of the next group: a faster peer can be no further ahead.
+    /// Buffered first messages of the next group. A faster peer cannot be further ahead than that.
     early: BTreeMap<PartyIndex, Zeroizing<Vec<u8>>>,
 }
 
 impl BatchOffline {
-    /// Begins with the other members of `signers`; gives the first messages.
+    /// Starts the protocol with the other members of `signers`. Returns the first messages.
     ///
     /// # Errors
     /// As [`Offline::start`]; [`Misuse::Count`].
@@ -49,8 +49,8 @@ impl BatchOffline {
         Ok((this, outgoing))
     }
 
-    /// Takes a message that the channel says is from `from`; see [`Offline::message`]. The first failed check ends all
-    /// machines, so a cheater learns no more from a batch than from one signature.
+    /// Handles a message from `from`, as identified by the channel; see [`Offline::message`]. The first failed check
+    /// aborts all machines, so a malicious party learns no more from a batch than from one signature.
     ///
     /// # Errors
     /// [`Fault`]. All but [`Fault::Caller`] end the batch.
@@ -75,7 +75,7 @@ impl BatchOffline {
         }
     }
 
-    /// Whose message of this round is missing. Empty when the batch is done or has failed.
+    /// The parties whose message for this round is missing. Empty when the batch is done or has failed.
     pub fn missing(&self) -> Vec<PartyIndex> {
         self.running.first().map_or_else(Vec::new, Offline::missing)
     }
@@ -125,7 +125,8 @@ impl BatchOffline {
         Ok(outgoing)
     }
 
-    /// The parts of a message for the present group; `None` if the message is kept for the next one.
+    /// Splits a message for the current group into parts. Returns `None` if the message was buffered for the next
+    /// group.
     fn accept<'a>(&mut self, from: PartyIndex, bytes: &'a [u8]) -> Result<Option<Vec<&'a [u8]>>, BadMessage> {
         if self.count == 1 {
             return Ok(Some(vec![bytes]));
@@ -148,7 +149,8 @@ impl BatchOffline {
         }
     }
 
-    /// Joins what the machines send. In lockstep, each sends to the same receivers in the same order.
+    /// Merges the machines' outgoing messages. They run in lockstep, so each sends to the same receivers in the same
+    /// order.
     fn merge(&self, of_machines: Vec<Vec<Outgoing>>) -> Result<Vec<Outgoing>, Fault> {
         if self.count == 1 {
             return Ok(of_machines.into_iter().flatten().collect());

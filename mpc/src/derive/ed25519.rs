@@ -1,6 +1,6 @@
-//! Children of Ed25519 keys, in the shape of BIP-32's: each step hashes the parent's 32 bytes and its index under the chain
-//! code, and adds the left half, read as RFC 8032 reads scalars and reduced, to the key. There is no standard for it: SLIP-10
-//! and BIP32-Ed25519 start from a seed that no machine has here.
+//! Ed25519 child derivation, modelled on BIP-32. Each step hashes the parent's 32 bytes and the index under the chain
+//! code. The left half is read as an RFC 8032 scalar, reduced, and added to the key. No standard applies: SLIP-10 and
+//! BIP32-Ed25519 start from a seed, which no node has.
 
 use super::halves;
 use crate::fault::{Fault, Misuse};
@@ -11,10 +11,10 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use tally_domain::{DerivationPath, Digest};
 
-/// Most roots that are remembered, 200 bytes each. When there are more, the memory is cleared.
+/// Maximum number of cached root keys, at 200 bytes each. The cache is cleared when it overflows.
 const ROOTS_MAX: usize = 1_024;
 
-/// The points of roots that have passed the checks. These cost a multiplication, and one signature derives several times.
+/// Cache of validated root points. Validation costs a scalar multiplication, and one signature derives several times.
 static ROOTS: Mutex<BTreeMap<Vec<u8>, VerifyingKey<Ed25519>>> = Mutex::new(BTreeMap::new());
 
 /// Refuses the identity, points with torsion and non-canonical encodings.
@@ -32,7 +32,7 @@ fn read_root(bytes: &[u8]) -> Result<VerifyingKey<Ed25519>, Fault> {
     Ok(root)
 }
 
-/// The child at `path`, what is added to the root's secret scalar, little-endian, and the child's chain code.
+/// Returns the child key at `path`, the tweak to the root's secret scalar (little-endian), and the child's chain code.
 pub(super) fn child(
     public_key: &[u8],
     chain_code: &Digest,

@@ -9,7 +9,7 @@ use k256::{AffinePoint, FieldBytes, ProjectivePoint, PublicKey, Scalar};
 use sha2::{Digest as _, Sha256};
 use tally_domain::{DerivationPath, Digest};
 
-/// The child at `path`, what is added to the root's secret key, big-endian, and the child's chain code.
+/// Returns the child key at `path`, the tweak to the root's secret key (big-endian), and the child's chain code.
 pub(super) fn child(
     public_key: &[u8],
     chain_code: &Digest,
@@ -29,7 +29,7 @@ pub(super) fn child(
     Ok((key, tweak.to_repr().into(), chain))
 }
 
-/// The root key as a BIP-32 `xpub`, depth 0: whoever has it can compute every address, and nothing else.
+/// Encodes the root key as a BIP-32 `xpub` of depth 0. Its holder can compute every address, and nothing else.
 ///
 /// # Errors
 /// [`Misuse::BadPublicKey`] when the key is not secp256k1.
@@ -44,7 +44,7 @@ pub fn xpub(public_key: &[u8], chain_code: &Digest) -> Result<String, Fault> {
     Ok(bip32::XPub::new(key.into(), attrs).to_string(bip32::Prefix::XPUB))
 }
 
-/// The output key that BIP-341 makes of an internal key: `Q = P + int(hash_TapTweak(P || root)) G`.
+/// Computes the BIP-341 output key of an internal key: `Q = P + int(hash_TapTweak(P || root)) G`.
 ///
 /// # Errors
 /// [`Misuse::BadPublicKey`] when no point has that x; [`Misuse::NoSuchChild`] with a probability below 2^-127.

@@ -1,11 +1,12 @@
 //! DKLs23 key generation (ePrint 2023/602, protocol 9.1) with the OT set-up of every pair.
 //!
-//! Round 1: the receiver's fragment of the polynomial. Round 2: commitments to the proof of the public share and to the
-//! chain code, the same to all, and to the pair's zero-share seed. Round 3: echo of round 2, what was committed to, and the
-//! pair's OT set-up. The library keeps commitment and proof in one struct; the proof leaves only in round 3.
+//! Round 1 sends the receiver's fragment of the polynomial. Round 2 broadcasts commitments to the proof of the public
+//! share and to the chain code, and sends a commitment to the pair's zero-share seed. Round 3 sends an echo of round 2,
+//! the committed values, and the pair's OT set-up. The library keeps commitment and proof in one struct, but the proof
+//! is sent only in round 3.
 //!
-//! What round 3 reveals is not echoed: round 2's commitments, which are, leave each party one thing to reveal, and all n
-//! sign the transcript.
+//! The values revealed in round 3 need no echo. The echoed commitments of round 2 bind each party to one value, and all
+//! n sign the transcript.
 
 use super::{KeygenOutput, echo, output};
 use crate::derive;
@@ -58,7 +59,7 @@ pub(crate) struct Reveals {
     echo: Digest,
 }
 
-/// The key that a reshare must come to.
+/// The existing key that a reshare must reproduce.
 pub(crate) struct Existing {
     pub(crate) public: KeyPublic,
     pub(crate) chain_code: Digest,
@@ -66,7 +67,7 @@ pub(crate) struct Existing {
     pub(crate) commitments: Digest,
 }
 
-/// What every party broadcasts in round 2.
+/// The commitments that every party broadcasts in round 2.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 struct Committed {
     proof: [u8; 32],
@@ -98,7 +99,8 @@ fn scalar(bytes: &[u8; 32]) -> Option<Scalar> {
     Scalar::from_repr(FieldBytes::from(*bytes)).into()
 }
 
-/// Begins with round 2, with the share that a reshare has dealt. The library only adds the fragments up, so one will do.
+/// Starts at round 2, with the share dealt by a reshare. The library only sums the fragments, so a single one is
+/// enough.
 pub(crate) fn start_with_share(
     seat: &Seat,
     threshold: Threshold,
@@ -177,7 +179,8 @@ impl Reveals {
         existing: Option<&Existing>,
     ) -> Result<KeygenOutput, Fault> {
         let received = bodies.decode(|from, reveal: &Reveal| reveal.check(from, seat.me))?;
-        // Before any check that could fail for another reason: an equivocator must not make honest parties blame each other.
+        // Check the echo before anything that could fail for another reason. An equivocating party must not make honest
+        // parties blame each other.
         if received.values().any(|reveal| reveal.echo != self.echo.0) {
             return Err(Fault::Mismatch { round: 3, what: Disagreement::Broadcast });
         }
@@ -224,7 +227,7 @@ impl Reveals {
         Ok(output(seat, &broadcasts, share, chain_code))
     }
 
-    /// Hash over what all have revealed to all.
+    /// Hashes the values that each party revealed to all others.
     fn revealed(&self, seat: &Seat, received: &BTreeMap<PartyIndex, Reveal>) -> Result<Digest, Fault> {
         let (chain_code, salt) = (&self.mine.aux_chain_code, &self.mine.cc_salt);
         let mine = (&self.proof.proof, chain_code, salt);
@@ -234,7 +237,7 @@ impl Reveals {
 }
 
 impl Reveal {
-    /// Lengths and indices, before the library sees them (S-3.21).
+    /// Validates lengths and indices before the library sees them (S-3.21).
     fn check(&self, from: PartyIndex, me: PartyIndex) -> Result<(), BadMessage> {
         dkls::check_parties(&self.zero.parties, from, me)?;
         dkls::check_parties(&self.mul.parties, from, me)?;
@@ -260,7 +263,7 @@ fn echo_of<T: Serialize>(seat: &Seat, round: u8, broadcasts: &BTreeMap<PartyInde
     Ok(echo(seat, round, encoded.iter().map(|(party, bytes)| (*party, bytes.as_slice()))))
 }
 
-/// A party at infinity would have share zero; the whole set is refused.
+/// Encodes a point. A public share at infinity would mean a zero share, so the whole set is rejected.
 fn point_bytes(point: &AffinePoint) -> Result<Vec<u8>, Fault> {
     let key = PublicKey::from_affine(*point);
     key.map(|key| derive::encode(&key)).map_err(|_| Fault::Mismatch { round: 3, what: Disagreement::PublicKey })

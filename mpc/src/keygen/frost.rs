@@ -116,8 +116,8 @@ impl<C: Suite> Shares<C> {
     }
 }
 
-/// The chain code: a hash over the entropy of all. The last to speak could search for one it likes, which gains nothing:
-/// a chain code is no secret, it only must not be another key's.
+/// Computes the chain code as a hash of every party's entropy. The last sender could bias it, but gains nothing. A
+/// chain code is not secret, and only has to differ from those of other keys.
 fn chain_code<C: Suite>(seat: &Seat, received: &BTreeMap<PartyIndex, Commitment<C>>, mine: &Commitment<C>) -> Digest {
     let all: BTreeMap<_, _> = received.iter().map(|(from, c)| (*from, c)).chain([(seat.me, mine)]).collect();
     let start = TaggedHash::new("tally/v1/chain-code").field(seat.session.as_bytes());

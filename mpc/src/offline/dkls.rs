@@ -1,6 +1,7 @@
-//! DKLs23 signing (ePrint 2023/765, protocol 3.6) up to the point where the message enters. The digest is used in phase 3
-//! only, as `w = H(m)*phi + r*v`; run with the digest zero it gives `r*v`, and so v. The library's own check that all sign
-//! the same message is void then; the certificate, which binds the presignature to one digest, takes its place (S-3.4).
+//! The message-independent part of DKLs23 signing (ePrint 2023/765, protocol 3.6). Only phase 3 uses the digest, as `w
+//! = H(m)*phi + r*v`. With a zero digest this yields `r*v`, and hence v. The library's check that all parties sign the
+//! same message then has no effect. The quorum certificate replaces it by binding the presignature to one digest
+//! (S-3.4).
 //!
 //! Round 1: commitment to the instance point, and the OT extension. Round 2: its opening and the products' shares. All of it
 //! is pairwise. A party that shows different instance points to different peers passes each pair's checks, but leaves them
@@ -116,8 +117,9 @@ impl Products {
     }
 }
 
-/// Runs the library where it checks messages of peers, and contains a crash: only here does one say something about our
-/// long-lived OT secrets, and only to those whose messages these are. What the library had is gone with it.
+/// Runs the library's check of peer messages and catches a panic. Only here does a panic leak information about our
+/// long-lived OT secrets, and only to the senders of these messages. The state passed to the library is dropped with
+/// the panic.
 fn checked<T>(
     me: PartyIndex,
     senders: &BTreeSet<PartyIndex>,
@@ -131,7 +133,8 @@ fn checked<T>(
     outcome.map_err(|abort| dkls::fault(&abort, me, round))
 }
 
-/// Lengths and indices, before the library sees them (S-3.21): a wrong length is noticed without any secret and bans nobody.
+/// Validates lengths and indices before the library sees them (S-3.21). Detecting a wrong length uses no secret, so it
+/// causes no ban.
 fn check_products(m: &TransmitPhase2to3<Secp256k1>, from: PartyIndex, me: PartyIndex) -> Result<(), BadMessage> {
     dkls::check_parties(&m.parties, from, me)?;
     let MulDataToReceiver { vector_of_tau, verify_u, gamma_sender, .. } = &m.mul_transmit;

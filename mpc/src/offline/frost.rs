@@ -17,11 +17,11 @@ pub(crate) struct Commitments<C: Suite> {
     nonces: SigningNonces<C>,
 }
 
-/// Nonces that nobody has used, and the commitments of exactly S, our own as it left us among them.
+/// Unused nonces, and the commitments of exactly the signer set S, including our own as it was sent.
 pub(crate) struct Material<C: Suite> {
     /// Zeroed when dropped.
     pub(crate) nonces: SigningNonces<C>,
-    /// No map, which takes room for eleven: pools hold thousands of these.
+    /// A vector, because a map allocates space for eleven entries and pools hold thousands of these.
     list: Vec<(PartyIndex, Commitment<C>)>,
 }
 
@@ -80,7 +80,7 @@ impl<C: Suite> Commitment<C> {
 }
 
 impl<C: Suite> CommitmentList<C> {
-    /// Index and two points for each signer: what the binding hashes.
+    /// Encodes the index and two points of each signer, as input to the binding hash.
     fn to_bytes(&self) -> Result<Vec<u8>, Fault> {
         self.0.iter().try_fold(Vec::new(), |mut bytes, (party, commitment)| {
             bytes.push(party.get());
@@ -89,7 +89,7 @@ impl<C: Suite> CommitmentList<C> {
         })
     }
 
-    /// The library's form.
+    /// Converts the list to the library's type.
     pub(crate) fn read(&self) -> Result<BTreeMap<Identifier<C>, SigningCommitments<C>>, Fault> {
         let entry = |(party, c): (&PartyIndex, &Commitment<C>)| {
             Ok((frost::identifier(*party)?, SigningCommitments::new(c.hiding, c.binding)))

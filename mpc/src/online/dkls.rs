@@ -1,8 +1,8 @@
 //! The online round of DKLs23 with a re-randomised presignature (ePrint 2021/1330): `R' = R + delta*G`, `u' = u + delta*phi`,
 //! `v' = v + tweak*phi`, `w' = m*phi + x(R')*v'`, and `s = sum(w') / sum(u')`.
 //!
-//! Without delta, presignatures with additive derivation admit a cube-root attack (RUSTSEC-2025-0127), and one with a chosen
-//! digest a forgery. Re-randomising does not make a second use safe: nothing does.
+//! Without delta, presignatures allow a cube-root attack when combined with additive derivation (RUSTSEC-2025-0127),
+//! and a forgery when the digest is chosen. Reusing a presignature is never safe, even with re-randomisation.
 
 use super::Task;
 use crate::fault::{Disagreement, Fault, Misuse};
@@ -66,8 +66,9 @@ pub(super) fn combine(task: &Task, partials: &BTreeMap<PartyIndex, Vec<u8>>) -> 
     Ok(Signature::Ecdsa { r: r.into(), s: s.to_repr().into(), recovery_id })
 }
 
-/// The shift of R: fixed by everything that the signature is about, and by entropy that came after it (S-3.11). Every
-/// signer computes it itself. Combining does without it, so a node that never saw the seeds can combine stored partials.
+/// Computes the shift of R from all inputs of the signature, and from entropy revealed after they were fixed (S-3.11).
+/// Every signer computes it independently. Combining does not need it, so a node that never saw the seeds can combine
+/// stored partials.
 fn delta(material: &Material, task: &Task, binding: &Digest) -> Scalar {
     let hash = TaggedHash::new("tally/v1/rerandomise")
         .field(binding.as_bytes())

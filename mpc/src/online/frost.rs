@@ -13,15 +13,15 @@ use frost_core::round2::{self, SignatureShare};
 use std::collections::BTreeMap;
 use tally_domain::PartyIndex;
 
-/// A signature share and the commitment list that it was made with: `context ‖ list ‖ share`. The list stays as it came,
-/// because those of all partials are the same bytes.
+/// A signature share and the commitment list it was computed with: `context ‖ list ‖ share`. The list stays encoded,
+/// because it has the same bytes in all partials.
 struct Partial<'a> {
     context: &'a [u8; 32],
     list: &'a [u8],
     share: &'a [u8; 32],
 }
 
-/// The commitment list that this member signed with, and the key: what others' partials should be made with.
+/// The commitment list and key that this signer used. The other partials are expected to use the same.
 pub(crate) struct Known<C: Suite> {
     list: CommitmentList<C>,
     encoded: Vec<u8>,
@@ -49,7 +49,7 @@ pub(super) fn partial<C: Suite>(
     task: &Task,
 ) -> Result<(Vec<u8>, AnyKnown), Fault> {
     let package = frost::signing_share(secret.package(), &task.derived)?;
-    // The library checks that our own commitments are in the list as they left us.
+    // The library checks that the list contains our own commitments unchanged.
     let list = material.list();
     let signing = SigningPackage::new(list.read()?, &task.input.message);
     let share = round2::sign(&signing, &material.nonces, &package)
@@ -83,7 +83,8 @@ pub(super) fn combine<C: Suite>(
     let (from, first) = partials.iter().next().ok_or(Fault::caller(Misuse::NotAllOfS))?;
     let same = |p: &Partial<'_>| *p.context == task.context.0 && p.list == first.list;
     if !partials.values().all(same) {
-        // Whoever made a partial for another input or list lies, but so may whoever made this one: nobody is blamed.
+        // A partial was made for another input or list. The first partial may be the dishonest one, so nobody is
+        // blamed.
         return Err(task.mismatch(Disagreement::Input));
     }
     let (list, keys) = match known {

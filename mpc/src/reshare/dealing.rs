@@ -20,13 +20,13 @@ use zeroize::ZeroizeOnDrop;
 /// A dealer's message to one holder.
 #[derive(Serialize, Deserialize, ZeroizeOnDrop)]
 pub(super) struct Dealing {
-    /// The same for all holders.
+    /// The commitment to the polynomial, identical for all holders.
     commitment: Vec<Vec<u8>>,
     /// The polynomial's value at the holder.
     term: Vec<u8>,
 }
 
-/// A holder's new share, and what all know of the new shares.
+/// A holder's new share, and the public data of the new shares.
 pub(super) struct Dealt {
     pub(super) share: SecretBytes,
     pub(super) public: KeyPublic,

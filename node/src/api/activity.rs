@@ -1,4 +1,4 @@
-//! Calls of clients that search, export and report, and say what became of a signature.
+//! Client RPCs for search, export, reports, and reporting the outcome of a signature.
 
 use super::serve::{Effort, serve, span};
 use super::service::service;
@@ -15,7 +15,7 @@ use tally_proto::v1;
 use tally_proto::v1::activity_service_server::{ActivityService, ActivityServiceServer};
 use tonic::{Request, Response, Status};
 
-/// Payments of a request in a list; an export has all.
+/// Maximum number of payments shown per request in a list. An export includes all of them.
 const PAYMENTS_LISTED: u32 = 10;
 
 /// One node's service.
@@ -95,7 +95,7 @@ impl Activities {
     }
 }
 
-/// A page of the store's requests. It is given without details if the index fails: a list must work on a full disk.
+/// Returns a page of stored requests. Details are omitted if the index fails, because listing must work on a full disk.
 async fn listed(
     node: &Arc<Node>,
     client: &RosterClient,

@@ -1,5 +1,5 @@
-//! Calls about requests that wait for approvals. Any client of the tenant may make them, also for a person: what counts
-//! is the person's signature, not who brings it.
+//! RPCs for requests that are pending approval. Any client of the tenant may call them, also on behalf of an approver.
+//! Authority comes from the approver's signature, not from the client that submits it.
 
 use super::serve::{Effort, serve, span};
 use super::service::service;

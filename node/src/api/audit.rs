@@ -15,11 +15,11 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-/// Leaves read from the store at once; and most bytes of one message of the stream.
+/// The number of audit log entries per store read, and the maximum size of one stream message.
 const READ_BATCH: u32 = 256;
 const MESSAGE_MAX_BYTES: usize = 1024 * 1024;
 
-/// Messages that wait for a slow reader.
+/// The number of messages buffered for a slow reader.
 const READ_AHEAD: usize = 2;
 
 /// The log of one node.
@@ -71,7 +71,8 @@ impl Audit {
                     return;
                 }
                 next += count;
-                // Few large leaves fit into a message, and the rest of a batch is read again.
+                // Adapt the batch size. Only a few large entries fit into a message, and the rest of a batch must be
+                // read again.
                 at_once = 2 * count;
             }
         });
@@ -97,7 +98,7 @@ impl Audit {
     }
 }
 
-/// Leaves from `first`, before `end`, as many as fit into one message.
+/// Reads as many audit log entries of `first..end` as fit into one message.
 fn read(node: &Node, first: u64, end: u64) -> Result<v1::ReadEntriesResponse, Status> {
     let limit = u32::try_from(end - first).unwrap_or(READ_BATCH).min(READ_BATCH);
     let leaves = node.store.leaves(first, limit).map_err(|e| status(&e.into()))?;

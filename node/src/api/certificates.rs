@@ -6,10 +6,10 @@ use tally_domain::UnixMillis;
 use tally_domain::roster::RosterClient;
 use tally_proto::v1;
 
-/// How long before its end a client's certificate is reported: time enough for those who renew by hand.
+/// How long before expiry a client certificate is reported. This leaves time for manual renewal.
 const NEAR_MS: u64 = 30 * 24 * 60 * 60 * 1_000;
 
-/// The certificate ends that a caller is shown: those of all nodes, and those near of its own tenant's clients.
+/// The certificate expiry times visible to a caller: those of all nodes, and upcoming ones of its own tenant's clients.
 pub fn ends(node: &Node, visibility: &Visibility) -> Vec<v1::CertificateEnd> {
     let end = |whose: &str, name: String, at: UnixMillis| v1::CertificateEnd {
         whose: whose.into(),
@@ -36,7 +36,7 @@ fn clients(node: &Node) -> Vec<(RosterClient, UnixMillis)> {
     node.connections.certificates.first_ends(|caller| caller.client_then(bundle.roster()).cloned())
 }
 
-/// For metrics: the first end of each kind of certificate; `None` if no connection has shown one.
+/// The earliest expiry of each kind of certificate, for metrics. `None` if no connection has presented one.
 pub fn first_ends(node: &Node) -> [(&'static str, Option<UnixMillis>); 4] {
     let own = node.tls.ends();
     [

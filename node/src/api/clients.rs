@@ -1,4 +1,4 @@
-//! Calls of clients about signatures, keys and the node's state.
+//! Client RPCs for signing, keys and node status.
 
 use super::serve::{Effort, retrying, serve, span};
 use super::service::service;
@@ -265,7 +265,7 @@ impl Clients {
         let visibility = visibility(&self.0, &request)?;
         let sees = |name: &str| KeyName::parse(name).map_or(visibility.all(), |key| visibility.key(&self.0, &key));
         let mut backups = backup::status::of(&self.0, sees);
-        // Faults name files, and files name other tenants' keys.
+        // Fault messages contain file names, which would reveal other tenants' key names.
         if !visibility.all() && !backups.faults.is_empty() {
             backups.faults = vec!["the medium has a fault; auditors are told which".into()];
         }
@@ -368,7 +368,8 @@ fn held(node: &Node, visibility: &Visibility, name: &str) -> Result<crate::node:
     node.keys.get(&name).filter(|held| visibility.owned_by(Some(&held.record.tenant))).ok_or_else(unknown)
 }
 
-/// The caller, for a stream that checks it against each later roster, too. It must be a client now.
+/// Returns the caller, for a stream that rechecks it against every later roster. It must be a client in the current
+/// roster.
 fn caller_of<T>(node: &Node, request: &Request<T>) -> Result<Caller, Status> {
     client(node, request)?;
     request.extensions().get::<Caller>().cloned().ok_or_else(|| refused(Reason::UnknownClient))

@@ -1,4 +1,4 @@
-//! The handler of `ContentService`: takes the pieces of a client's detached content.
+//! The handler of `ContentService`, which receives a client's detached content in chunks.
 
 use super::client;
 use super::service::service;
@@ -15,7 +15,7 @@ use tally_proto::v1;
 use tally_proto::v1::content_service_server::{ContentService, ContentServiceServer};
 use tonic::{Request, Response, Status};
 
-/// A piece, and the three small fields beside it.
+/// The size of one chunk, plus the three small fields sent with it.
 const MESSAGE_MAX_BYTES: usize = UPLOAD_PIECE_BYTES + 128;
 
 /// The service's state.

@@ -1,4 +1,4 @@
-//! Events for auditors, as a stream from a place in the log; and how the sinks fare.
+//! Streams events to auditors from a position in the audit log, and reports the status of the event sinks.
 
 use crate::events::{check_tenants, position, reader};
 use crate::net::caller::Caller;
@@ -16,16 +16,16 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
-/// Streams at one node: each reads the whole log as it grows.
+/// Limits concurrent streams per node, because each reads the whole log as it grows.
 static READERS: Semaphore = Semaphore::const_new(16);
 
 /// Pause before a log that has not grown is read again.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Events in one message, of at most 64 KiB each: half of what gRPC's libraries take by default.
+/// Maximum events per message. At up to 64 KiB each, they fill half the default message limit of gRPC libraries.
 const MESSAGE_EVENTS: usize = 32;
 
-/// Messages that wait for a slow reader. Beyond these the log is not read on.
+/// The number of messages buffered for a slow reader. Reading pauses when the buffer is full.
 const READ_AHEAD: usize = 8;
 
 /// The stream that a reader gets.
@@ -51,7 +51,7 @@ pub fn read(node: Arc<Node>, caller: Caller, asked: &v1::ReadEventsRequest) -> R
     let (out, stream) = mpsc::channel(READ_AHEAD);
     tokio::spawn(async move {
         let outcome = tokio::select! {
-            // Not a clean end, which would say that the log has no more.
+            // End with an error. A clean end would imply that the log has no more events.
             () = stop_signal() => Err(Status::unavailable("the node stops")),
             () = out.closed() => Ok(()),
             outcome = tell(&node, &caller, filter, from, end, &out) => outcome.map_err(|refusal| status(&refusal)),
@@ -74,7 +74,7 @@ async fn tell(
 ) -> Result<(), Refusal> {
     let send = async |events: &[CloudEvent], next: Position| {
         let events = events.iter().map(|event| event.body.clone()).collect();
-        // Room for one more stays free, for an error. `read` notices a reader that has gone.
+        // Keep one slot free for an error. `read` detects a disconnected reader.
         if let Some(room) = out.reserve_many(2).await.ok().and_then(|mut room| room.next()) {
             room.send(Ok(v1::ReadEventsResponse { events, cursor: next.cursor(node.name()) }));
         }
@@ -97,7 +97,7 @@ async fn tell(
     Ok(())
 }
 
-/// How the node's sinks fare.
+/// The status of the node's event sinks.
 pub fn sinks(node: &Node) -> Vec<v1::SinkStatus> {
     let size = node.store.log_size().unwrap_or_default();
     let one = |Progress { name, kind, next, oldest, trouble }| v1::SinkStatus {

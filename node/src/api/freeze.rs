@@ -1,4 +1,4 @@
-//! Calls of clients to freeze, to have freezes lifted, and to list those in force.
+//! Client RPCs to freeze, unfreeze and list active freezes.
 
 use super::serve::{Effort, retrying, serve, span};
 use super::service::service;

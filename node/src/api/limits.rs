@@ -1,4 +1,5 @@
-//! Reports how much of each limit is taken, as this node remembers it. For information only: votes enforce limits.
+//! Reports the usage of each velocity limit, as recorded by this node. This is informational, because votes enforce the
+//! limits.
 
 use super::service::service;
 use super::visibility::{owner_of, visibility};
@@ -13,10 +14,11 @@ use tally_proto::v1;
 use tally_proto::v1::limit_service_server::{LimitService, LimitServiceServer};
 use tonic::{Request, Response, Status};
 
-/// Most lines that are shown; a limit that counts by destination can have any number.
+/// Maximum number of limit buckets shown. A limit that counts by destination can have any number.
 const LINES_MAX: u32 = 256;
 
-/// Most pieces of a line that are shown: with all lines a few megabytes at the very most, and usually one piece or two.
+/// Maximum number of reserved ranges shown per bucket. This bounds the response to a few megabytes. A bucket usually
+/// has one or two.
 const TAKEN_MAX: usize = 512;
 
 /// One node's service.
@@ -93,12 +95,12 @@ fn line(named: &NamedLine, memory: &LineMemory, shown: &LimitShown, now: UnixMil
     }
 }
 
-/// The pieces of a line that a claim issued now cannot have, and when each comes free. Neighbours are merged into one
-/// piece that comes free when the first of them does: a line in heavy use would otherwise have thousands.
+/// Returns the ranges of a limit bucket that are unavailable to a new reservation, and when each becomes free. Adjacent
+/// ranges are merged and report the earliest of their times, because a busy bucket would otherwise have thousands.
 fn taken(memory: &LineMemory, window_ms: u64, now: UnixMillis) -> Vec<(Interval, UnixMillis)> {
     let free_at = |last: UnixMillis| last.plus(horizon_ms(window_ms));
     let live = memory.voted().filter(|v| free_at(v.last) > now);
-    // A piece that the same claimant has claimed again stays taken until the last of its claims on it is free.
+    // A range that the same holder has reserved again stays unavailable until its last reservation expires.
     let last = |v: &Voted, piece: Interval| {
         let again = memory.own(&v.by).filter(|own| own.intervals.iter().any(|i| i.overlaps(piece)));
         again.map(|own| own.last).max().unwrap_or(v.last)

@@ -9,7 +9,7 @@ use tally_domain::{KeyName, UnixMillis};
 use tally_proto::v1;
 use tally_signer::presign::Stock;
 
-/// Most keys that are reported: an operator looks at the first ones, and a message has a largest size.
+/// Maximum number of keys reported. Operators look at the first ones, and the message size is limited.
 const KEYS_MAX: usize = 256;
 
 /// The keys that a caller is shown, and when each last signed, the latest first.
@@ -53,7 +53,8 @@ pub fn stages(node: &Node) -> Vec<v1::StageTime> {
     all.map(one).collect()
 }
 
-/// How the last reload ended. The reason for a refusal names files of the node's machine, so not every caller is told.
+/// The result of the last reload. A failure reason names files on the node's machine, so it is hidden from some
+/// callers.
 pub fn reload(last: Reloaded, visibility: &Visibility) -> v1::Reload {
     let fault = if visibility.all() { last.fault } else { last.fault.map(|_| FOR_ITS_OPERATOR.into()) };
     v1::Reload { at_ms: last.at.0, fault: fault.unwrap_or_default() }
@@ -62,8 +63,8 @@ pub fn reload(last: Reloaded, visibility: &Visibility) -> v1::Reload {
 /// Replaces a text about the node's machine for clients that must not see it.
 const FOR_ITS_OPERATOR: &str = "refused; the node's own log and clients of the group `auditors` are told why";
 
-/// The state of a node's HSM token. Every client may know whether it works, and how fast. What it is, where it is on
-/// the node's machine and how its PIN stands is only for those who run the node.
+/// The status of the node's HSM. Every client may see its health and latency. Only those who run the node see its
+/// identity, its location on the machine and its PIN state.
 pub fn token(status: v1::HsmStatus, visibility: &Visibility) -> v1::HsmStatus {
     if visibility.all() {
         return status;

@@ -20,10 +20,10 @@ use tally_signer::presign::Stock;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Mutex, Semaphore};
 
-/// Collectors at once. There is one, or two during a change.
+/// Maximum concurrent collectors. Normally there is one, or two during a changeover.
 const CONNECTIONS_MAX: usize = 8;
 
-/// Longest connection: it is closed after one answer.
+/// Maximum lifetime of a connection. It is closed after one response.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The HSM's state is read at most this often, however often collectors ask.
@@ -51,7 +51,7 @@ pub async fn serve(node: Arc<Node>, listener: TcpListener) {
             tokio::time::sleep(Duration::from_millis(50)).await;
             continue;
         };
-        // Without room the connection is closed.
+        // Close the connection if the limit is reached.
         let Ok(place) = room.clone().try_acquire_owned() else { continue };
         let page = page.clone();
         tokio::spawn(async move {
@@ -90,7 +90,7 @@ impl Page {
         response
     }
 
-    /// Sets what never changes, and creates series before their first event.
+    /// Sets the constant metrics, and creates series before their first event.
     fn once(&self) {
         let metrics = &self.node.metrics;
         metrics.set(&names::BUILD, &[env!("CARGO_PKG_VERSION")], 1.0);
@@ -115,7 +115,7 @@ impl Page {
         }
     }
 
-    /// A sink that a reload has taken away is left at 0, so that no alert goes on for it.
+    /// Updates the sink gauges. A sink removed by a reload stays at 0, so that its alerts stop firing.
     fn read_sinks(&self) {
         let (sinks, metrics) = (super::events::sinks(&self.node), &self.node.metrics);
         let mut shown = self.sinks.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
@@ -161,7 +161,7 @@ impl Page {
         if let Ok(waiting) = node.store.all_waiting() {
             set(&names::WAITING, number(waiting.len()));
         }
-        // Of several keys the worst counts: one power cut interrupts checks with all of them.
+        // Report the maximum over all keys, because one power cut interrupts the checks for all of them.
         let interrupted = sign::pending_checks::interrupted(node);
         for peer in node.peers.by_reachability() {
             let times = interrupted.iter().filter(|check| check.peer == peer).map(|check| check.times).max();

@@ -1,4 +1,4 @@
-//! Calls of other nodes. The sender is the node that its TLS certificate names.
+//! Peer RPCs. The sender is identified by its TLS certificate.
 
 use super::serve::answer;
 use super::service::service;
@@ -43,13 +43,13 @@ fn partner<T>(node: &Node, request: &Request<T>) -> Result<NodeName, Status> {
     standing.map(|()| from).map_err(|r| status(&r))
 }
 
-/// As [`partner`], for a call about a request, in which a machine that still learns takes no part.
+/// As [`partner`], for a call about a request. Also fails while this node is in state sync.
 fn leader<T>(node: &Node, request: &Request<T>) -> Result<NodeName, Status> {
     let from = partner(node, request)?;
     node.learning.check_over().map(|()| from).map_err(|r| status(&r))
 }
 
-/// Keeps the leaf that comes with a result, and begins to check and store the result.
+/// Records the peer's log position that accompanies a result, and starts verifying and storing the result.
 fn keep_result(
     node: &Arc<Node>,
     request: Request<v1::CompleteRequest>,
@@ -58,7 +58,7 @@ fn keep_result(
     let (node, mut request) = (node.clone(), request.into_inner());
     node.fences.keep_leaf(&from, request.leaf.take().map(wire::statement_in));
     let work = async move {
-        // The answer to `HandResult` leaves first: the leader's client waits for it.
+        // Let the response to `HandResult` go out first, because the leader's client is waiting for it.
         tokio::task::yield_now().await;
         request::store_result(&node, from, request).await.map(|()| v1::CompleteResponse {})
     };
@@ -110,7 +110,7 @@ impl Peer {
         let from = leader(&self.0, &request)?;
         let span = tracing::info_span!("join_sign", leader = %from, request = field::Empty);
         let node = self.0.clone();
-        // In a task of its own: what has been written down is finished even if the leader hangs up.
+        // Run in a separate task, so that work already persisted is completed even if the leader disconnects.
         let work = async move { sign::join::propose_sign(&node, from, request.into_inner()).await };
         answer(tokio::spawn(deadline::propagate(work.instrument(span)))).await
     }
@@ -181,7 +181,7 @@ impl Peer {
         &self,
         request: Request<v1::AnnounceFreezeRequest>,
     ) -> Result<Response<v1::AnnounceFreezeResponse>, Status> {
-        // A fenced node may announce freezes, too: whatever stops work is believed.
+        // A fenced node may announce freezes too, because a freeze can only stop work.
         let from = peer(&self.0, &request)?;
         let node = self.0.clone();
         let work = async move {
@@ -200,7 +200,8 @@ impl Peer {
         Ok(Response::new(freeze::gossip::page(&self.0, request.get_ref().skip)))
     }
 
-    // Not named `Fetch...`: those calls are answered before a starting node has heard whether it was restored.
+    // Serves a page of state sync. It is not named `Fetch...`, because those calls are served before a starting node
+    // knows whether it was restored.
     async fn hand_over(&self, request: Request<v1::HandOverRequest>) -> Result<Response<v1::HandOverResponse>, Status> {
         let (from, node) = (partner(&self.0, &request)?, self.0.clone());
         answer(tokio::task::spawn_blocking(move || peers::hand_over::page(&node, &from, request.get_ref()))).await

@@ -1,4 +1,4 @@
-//! Calls of clients about the policy bundle.
+//! Client RPCs for the policy bundle.
 
 use super::requests::is_reported_here;
 use super::serve::{Effort, answer, retrying, serve, span};
@@ -33,14 +33,14 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 use tracing::Instrument as _;
 
-/// Most bytes of a request: a bundle, and an intent beside it. A bundle that is a little too large still fits, and gets
-/// a refusal that says so.
+/// Maximum request size: a bundle plus an intent. A slightly oversized bundle still fits, so that it gets a specific
+/// error.
 const MESSAGE_MAX_BYTES: usize = BUNDLE_MAX_BYTES + 256 * 1024;
 
 /// How many changes a replay may be ahead of its reader.
 const STREAMED_AHEAD: usize = 16;
 
-/// Explanations at once; others wait. Each may decode a large file from the log.
+/// Maximum concurrent explanations. Others wait, because each may decode a large file from the log.
 const EXPLANATIONS_MAX: usize = 4;
 
 /// One node's service for its policy.
@@ -147,7 +147,7 @@ impl Policies {
         if is_large {
             return aside_if(&self.node, true, async { work() }).await.map(Response::new).map_err(|r| status(&r));
         }
-        // Loading a draft is work for a thread of its own.
+        // Loading a draft is expensive, so it runs on a blocking thread.
         answer(tokio::task::spawn_blocking(work)).await
     }
 
@@ -187,7 +187,7 @@ impl Policies {
         tokio::task::spawn_blocking(move || {
             let replayed = bundle::judge::draft(&node, &asked.draft)
                 .and_then(|draft| replay(&node, &draft, UnixMillis(asked.since_ms), &caller, &out));
-            // This comes before the reader hears that the replay is over, and may ask for the next.
+            // Release the permit before sending the final message, because the reader may then start another replay.
             drop(only);
             let last = match replayed {
                 Ok(counts) => Ok(v1::ReplayResponse { part: Some(Part::Counts(counts)) }),

@@ -1,4 +1,4 @@
-//! What an owner does for its followers, and tells of them.
+//! The owner replica's side of replication: commits write batches for its followers and reports their status.
 
 use super::refused;
 use super::service::service;
@@ -22,7 +22,7 @@ use tally_proto::v1::replica_service_server::{ReplicaService, ReplicaServiceServ
 use tally_store::replica::SCHEMA;
 use tonic::{Request, Response, Status};
 
-/// How far a follower's clock may be from the owner's: by that much it may misjudge an expiry.
+/// Maximum clock skew between a follower and the owner. A follower may misjudge an expiry by this much.
 const CLOCKS_APART_MAX_MS: u64 = 2_000;
 
 /// One node's service.
@@ -49,13 +49,14 @@ impl Replicas {
         let sealed = request.into_inner().sealed;
         let context = answer_context(&sealed);
         let bytes = key.open(STEPS, sealed).ok_or_else(|| refused(Reason::UnknownNode))?;
-        // A field of another release would be dropped silently.
+        // Compare lengths, because decoding silently drops unknown fields from another release.
         let batch = Batch::decode(&bytes[..]).ok().filter(|batch| batch.encoded_len() == bytes.len());
         let fits = |batch: &Batch| {
             batch.version == env!("CARGO_PKG_VERSION") && batch.time_ms.abs_diff(now().0) <= CLOCKS_APART_MAX_MS
         };
         let batch = batch.filter(fits).ok_or_else(|| refused(Reason::Malformed))?;
-        // In a task of its own: each request stays taken until its step is written, also if the follower hangs up.
+        // Run in a separate task, so that each request stays locked until its write batch is committed, even if the
+        // follower disconnects.
         let taken =
             tokio::spawn(async move { join_all(batch.steps.into_iter().map(|step| commit(&node, step))).await });
         let taken = taken.await.map_err(|_| refused(Reason::Bug))?.iter().map(|taken| taken.is_some().into()).collect();
@@ -65,8 +66,8 @@ impl Replicas {
     }
 }
 
-/// Writes a step if this node would have decided the same: by the same keys, freezes and bundle, for a request that
-/// nobody else works on and that has no result.
+/// Commits a follower's write batch if the owner would have made the same decision. The keys, freezes and bundle must
+/// be the same. The request must have no result and must not be in progress elsewhere.
 async fn commit(node: &Node, prepared: PreparedStep) -> Option<()> {
     let Replication::Owner { ownership, steps_of_followers } = &node.replication else { return None };
     let (tenant, request) = prepared.request()?;

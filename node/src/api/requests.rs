@@ -10,30 +10,32 @@ use tally_domain::ports::store::{RequestRow, RequestState};
 use tally_domain::{ClientId, KeyName, Purpose, Reason, Refusal, RequestId, Tenant, WalletKind};
 use tally_proto::v1;
 
-/// Requests on one page: by default, and at most.
+/// The default and maximum number of requests per page.
 const PAGE_DEFAULT: u32 = 50;
 const PAGE_MAX: u32 = 200;
 
-/// Most bytes of results on a page, well below the 4 MiB that gRPC's clients take: a list of signatures has up to 90 KB.
+/// Maximum bytes of results per page, well below the 4 MiB that gRPC clients accept. A list of signatures takes up to
+/// 90 KB.
 pub const PAGE_MAX_BYTES: usize = 3 * 1024 * 1024;
 
-/// Whether this node reports a request. Work that another node does alone is reported there: this node has at most
-/// voted on it, and never hears how it ended.
+/// Whether this node reports a request. A request that another node executes alone is reported there. This node has at
+/// most voted on it, and never receives the outcome.
 pub fn is_reported_here(node: &Node, row: &RequestRow) -> bool {
-    // Only the tenant's own keys count: a request that names another tenant's is refused here, as one that names none.
+    // Only the tenant's own keys count. A request for another tenant's key is rejected here, like one for an unknown
+    // key.
     let home = node.hsm_keys.of(&row.claim.tenant, &row.claim.key).map(|held| held.record.home.clone());
-    // A key's end is the work of all nodes, wherever the key is.
+    // All nodes take part in retiring or destroying a key, wherever it is stored.
     let home = home.filter(|_| KeyEnd::of(row.claim.action).is_none());
     matches!(row.state, RequestState::Completed(_)) || home.is_none_or(|home| home == *node.name())
 }
 
-/// A request as a client of its tenant sees it. The signature of a message can be a credential, as that of a JWT is, so
-/// only the client that asked gets it. A signature that moves value is for the whole tenant, whose other services may
-/// be the ones that send it.
+/// Returns a request as a client of its tenant may see it. A message signature can be a credential (a JWT, for
+/// example), so only the requesting client gets it. A signature that moves value is visible to the whole tenant,
+/// because another of its services may submit it.
 pub fn shown_to(client: &ClientId, node: &Node, row: RequestRow) -> v1::Request {
     let (is_own, moves_value) = (row.claim.client == *client, moves_value(node, &row.claim.key));
     let mut request = wire::request_out(row);
-    // A node that does not know the key still knows a transaction by its signed payload.
+    // A node that does not know the key can still recognise a transaction by its signed payload.
     let is_for_all = |signed: &v1::SignResponse| match WalletKind::parse(&signed.format) {
         Some(kind) => !kind.is_message(),
         None => moves_value || !signed.signed_payload.is_empty(),

@@ -1,4 +1,4 @@
-//! The one wrapper of handlers whose message has a signed statement.
+//! The common wrapper for handlers whose request contains a signed message.
 
 use super::{client, refused};
 use crate::bundle::gossip::retry_on_new_bundle;
@@ -18,17 +18,18 @@ use tracing::{Instrument as _, Span};
 /// How hard a node tries to carry a call out.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Effort {
-    /// It begins nothing new once the caller's deadline has passed.
+    /// Starts no new work after the caller's deadline.
     WhileAwaited,
-    /// It finishes without the caller, because other nodes must hear of the outcome.
+    /// Runs to completion even without the caller, because other nodes must receive the outcome.
     ToTheEnd,
-    /// It finishes, and accepts the call although it is fenced: its state may be old, but stopping needs no newer one.
+    /// Runs to completion, and accepts the call even on a fenced node. Its state may be stale, but stopping work does
+    /// not need current state.
     EvenIfFenced,
 }
 
-/// A message with a signed statement.
+/// A request that contains a signed message.
 pub trait Signed {
-    /// Takes the statement out.
+    /// Removes and returns the signed message.
     fn take_envelope(&mut self) -> Option<v1::Envelope>;
 }
 
@@ -59,7 +60,7 @@ macro_rules! span {
 }
 pub(super) use span;
 
-/// Identifies the caller, and does `work` in a task of its own: a client that hangs up does not stop it halfway. `work`
+/// Identifies the caller and runs `work` in a separate task, so that a client disconnect does not interrupt it. `work`
 /// also gets the rest of the message.
 pub async fn serve<M: Signed, T: Send + 'static, W: Future<Output = Result<T, Refusal>> + Send + 'static>(
     node: &Arc<Node>,
@@ -84,7 +85,7 @@ pub async fn serve<M: Signed, T: Send + 'static, W: Future<Output = Result<T, Re
     answer(tokio::spawn(work)).await
 }
 
-/// Does `work`, and again if another bundle has become active meanwhile.
+/// Runs `work`, and retries if another bundle became active meanwhile.
 pub async fn retrying<T, W: Future<Output = Result<T, Refusal>>>(
     call: Call,
     work: impl Fn(Call) -> W,
@@ -92,7 +93,7 @@ pub async fn retrying<T, W: Future<Output = Result<T, Refusal>>>(
     retry_on_new_bundle(&call.node, || work(call.clone())).await
 }
 
-/// The answer of a task.
+/// Awaits a task and converts its result to a gRPC response.
 pub async fn answer<T>(task: JoinHandle<Result<T, Refusal>>) -> Result<Response<T>, Status> {
     task.await.map_err(|_| refused(Reason::Bug))?.map(Response::new).map_err(|r| status(&r))
 }

@@ -1,4 +1,4 @@
-//! Signs single intents, and many over one stream, each as if it had come alone.
+//! Signs single intents and streams of intents. Each streamed intent is handled like a separate call.
 
 use super::refused;
 use crate::bundle::gossip::retry_on_new_bundle;
@@ -22,10 +22,11 @@ use tonic::{Status, Streaming};
 use tonic_types::StatusExt as _;
 use tracing::{Instrument as _, field};
 
-/// Intents of one stream in work at once: a quarter of a node's sessions, so that a batch leaves room for others.
+/// Maximum concurrent intents per stream. It is a quarter of a node's sessions, so that a batch leaves capacity for
+/// other callers.
 const AT_ONCE_MAX: usize = 16;
 
-/// One signature, led here in a task of its own: a client that hangs up does not stop a session halfway.
+/// Leads one signing request in a separate task, so that a client disconnect does not interrupt the session.
 pub async fn sign_one(
     node: &Arc<Node>,
     caller: ClientId,
@@ -81,7 +82,7 @@ pub fn sign_stream(node: Arc<Node>, caller: Caller, mut intents: Streaming<v1::B
 }
 
 async fn answer(node: Arc<Node>, caller: Caller, index: u64, intent: Option<v1::Envelope>) -> v1::BatchSignResponse {
-    // The roster of this moment: a stream outlives a bundle.
+    // Use the current roster, because a stream can outlive a bundle.
     let client = caller.client(node.bundle().roster()).map(|c| c.id.clone());
     let signed = match client {
         Some(client) => sign_in_slot(&node, &caller, client, intent).await,
@@ -94,7 +95,7 @@ async fn answer(node: Arc<Node>, caller: Caller, index: u64, intent: Option<v1::
     v1::BatchSignResponse { index, outcome: Some(outcome) }
 }
 
-/// Signs one intent in a slot of its own, as if it had come alone: a stream is no way around the queue.
+/// Signs one intent in its own slot, like a separate call, so that a stream cannot bypass the queue.
 async fn sign_in_slot(
     node: &Arc<Node>,
     caller: &Caller,

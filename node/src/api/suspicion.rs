@@ -1,4 +1,4 @@
-//! Reports what a node holds against its peers, to callers that may see the keys that it is about.
+//! Reports bans and interrupted checks of peers, to callers that may see the affected keys.
 
 use super::visibility::Visibility;
 use crate::node::Node;

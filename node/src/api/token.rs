@@ -1,4 +1,5 @@
-//! `TokenService`. A card number is moved out of the message that brought it at once, and into the answer last.
+//! `TokenService`. A card number (PAN) is moved out of its request immediately, and put into a response as the last
+//! step.
 
 use super::serve::{Effort, Signed, decoded, serve, span, with_secret};
 use super::service::service;
@@ -35,13 +36,13 @@ use tonic::{Request, Response, Status, Streaming};
 /// Largest message: an intent, or 256 rows of at most 256 bytes.
 const MESSAGE_MAX_BYTES: usize = 2 * ENVELOPE_MAX_BYTES;
 
-/// Answers that may wait for a client that does not read them.
+/// The number of responses buffered for a client that is not reading.
 const ANSWERS_MAX: usize = 4;
 
-/// Messages of one stream that the HSM works on while the one before is being stored.
+/// The number of messages per stream that the HSM processes while the previous one is being stored.
 const AHEAD_MAX: usize = 2;
 
-/// The state that is shown for a domain with another home: this node only knows that it exists.
+/// The state shown for a token domain with another home node. This node knows only that the domain exists.
 const AT_ITS_HOME: &str = "at its home";
 
 /// One node's service.
@@ -55,7 +56,7 @@ pub fn service(node: Arc<Node>) -> TokenServiceServer<Tokens> {
 type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 impl Tokens {
-    /// Opens a stream of rows, whose first message has the intent; gives the stream for the others.
+    /// Opens a stream of rows whose first message carries the intent. Returns the batch and the remaining stream.
     async fn open<M>(
         &self,
         request: Request<Streaming<M>>,
@@ -72,7 +73,7 @@ impl Tokens {
         Ok((batch, inbound))
     }
 
-    /// Makes a single call; `beside` takes the data that travels beside the intent out of the message.
+    /// Handles a unary call. `beside` extracts the data that accompanies the intent.
     async fn call<M: Signed>(
         &self,
         request: Request<M>,
@@ -83,7 +84,7 @@ impl Tokens {
         serve(&self.0, request, span!("token", action), Effort::WhileAwaited, work).await.map(Response::into_inner)
     }
 
-    /// A domain as clients see it, with its keys if this node is its home.
+    /// A token domain as clients see it. Includes its keys if this is its home node.
     fn domain_out(&self, held: &HsmHeld) -> Result<v1::TokenDomain, Status> {
         let node = &self.0;
         let mut out = v1::TokenDomain {
@@ -317,7 +318,7 @@ async fn tokenize_all(
                 match message? {
                     Some(message) => {
                         let first = batch.count(message.cards.len()).map_err(|r| status(&r))?;
-                        // This begins at once, while the message before is being stored.
+                        // This starts immediately, while the previous message is being stored.
                         ahead.push_back(tokio::spawn(batch.prepare(node, first, message.cards)));
                     }
                     None => ended = true,

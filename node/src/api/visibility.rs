@@ -1,4 +1,4 @@
-//! Decides what a caller may see: things of its own tenant. Clients of the group `auditors` may see everything.
+//! Restricts a caller's view to the data of its own tenant. Clients of the group `auditors` may see everything.
 
 use super::client;
 use crate::node::Node;
@@ -16,19 +16,20 @@ use tonic::{Request, Status};
 /// Fields of a limit that tie it to a tenant.
 const TIES: [&str; 3] = ["key", "domain", "client"];
 
-/// What one caller may see.
+/// The read access of one caller.
 pub struct Visibility {
     tenant: Option<Tenant>,
     auditor: bool,
-    /// Whether the cluster has no other tenant's clients: then things without a known owner are this tenant's.
+    /// Whether all clients of the cluster belong to this tenant. If so, data without a known owner counts as this
+    /// tenant's.
     alone: bool,
 }
 
 impl Visibility {
-    /// Everything.
+    /// Unrestricted visibility.
     pub const WHOLE: Self = Self { tenant: None, auditor: true, alone: false };
 
-    /// What a client of the roster may see.
+    /// The visibility of a client in the roster.
     pub fn of(client: &RosterClient, roster: &Roster) -> Self {
         let alone = roster.clients.iter().all(|other| other.tenant == client.tenant);
         Self { tenant: Some(client.tenant.clone()), auditor: is_auditor(client), alone }
@@ -44,7 +45,7 @@ impl Visibility {
         self.owned_by(owner(node, key).as_ref())
     }
 
-    /// The freezes in force that the caller may see: those of everything, and those of its keys.
+    /// The active freezes that the caller may see: cluster-wide ones, and those of its keys.
     pub fn freezes(&self, node: &Node) -> Vec<v1::Freeze> {
         let known = node.freezes.known();
         let shown = known.in_force().filter(|frozen| match &frozen.freeze.scope {
@@ -54,7 +55,7 @@ impl Visibility {
         shown.map(wire::freeze_out).collect()
     }
 
-    /// Whether the caller may see a limit. One that counts tenants together tells each what the others have done.
+    /// Whether the caller may see a limit. A limit shared between tenants would reveal their activity to each other.
     pub fn limit(&self, shown: &LimitShown, owner: impl Fn(&str, &str) -> Option<Tenant>) -> bool {
         let scope = shown.scope.iter().map(|(field, value)| (*field, value.as_str()));
         match self.ties(scope, owner) {
@@ -63,7 +64,7 @@ impl Visibility {
         }
     }
 
-    /// Whether the caller may see a line of a limit that it may see.
+    /// Whether the caller may see a given bucket of a visible limit.
     pub fn line(
         &self,
         shown: &LimitShown,
@@ -75,8 +76,8 @@ impl Visibility {
         self.ties(scope.chain(by), owner).unwrap_or_else(|| self.all())
     }
 
-    /// Whether the caller may see the usage of a line that some bundle charges, which may be the caller's own draft.
-    /// The active bundle decides whose the line is. If it does not have the line, the usage is that of an earlier,
+    /// Whether the caller may see the usage of a limit bucket charged by any bundle, including the caller's own draft.
+    /// The active bundle determines the bucket's owner. If it has no such bucket, the usage belongs to an earlier,
     /// unknown owner.
     pub fn charged(&self, node: &Node, named: &NamedLine) -> bool {
         let of_it = |shown: &LimitShown| {
@@ -89,7 +90,7 @@ impl Visibility {
         }
     }
 
-    /// Whether the caller may see what belongs to no single tenant, and is not for everybody.
+    /// Whether the caller may see restricted data that belongs to no single tenant.
     pub fn all(&self) -> bool {
         self.owned_by(None)
     }
@@ -105,12 +106,12 @@ impl Visibility {
     }
 }
 
-/// What the caller of a request may see.
+/// The visibility of a request's caller.
 pub fn visibility<T>(node: &Node, request: &Request<T>) -> Result<Visibility, Status> {
     Ok(Visibility::of(&client(node, request)?, node.bundle().roster()))
 }
 
-/// The tenant that owns what a field of a limit names.
+/// The tenant that owns the client, key or domain named by a limit's field.
 pub fn owner_of(node: &Node, field: &str, value: &str) -> Option<Tenant> {
     match field {
         "client" => {
@@ -141,7 +142,7 @@ mod tests {
         }
     }
 
-    /// `hot` and `payouts-1` are acme's, `cold` and `mallory-1` evilco's, and nobody knows of others.
+    /// acme owns `hot` and `payouts-1`, and evilco owns `cold` and `mallory-1`. Other names are unknown.
     fn owner(_: &str, value: &str) -> Option<Tenant> {
         match value {
             "hot" | "payouts-1" => Tenant::parse("acme").ok(),

@@ -18,7 +18,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
-/// Watchers at one node: each reads the whole log as it grows. Tenants share them.
+/// Maximum watchers per node, shared between tenants. Each reads the whole log as it grows.
 const WATCHERS_MAX: usize = 64;
 
 /// The tenants of the present watchers, one entry for each watcher.
@@ -49,10 +49,10 @@ impl Drop for WatcherSlot {
 /// Pause before a log that has not grown is read again: too short for a person to notice.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Leaves read at once.
+/// The number of audit log entries per read.
 const LEAVES_MAX: u32 = 256;
 
-/// Messages that wait for a slow watcher. Beyond these the log is not read on, so that memory does not fill.
+/// The number of messages buffered for a slow watcher. Reading pauses when the buffer is full, which bounds memory use.
 const TOLD_AHEAD: usize = 2;
 
 /// The stream that a watcher gets.
@@ -81,7 +81,8 @@ fn begin(node: &Node, cursor: &str) -> Result<u64, Refusal> {
     })
 }
 
-/// The leaf that a cursor of this node points at; without a cursor, the next one that is written.
+/// Returns the audit log index that a cursor of this node points at. An empty cursor means the next entry to be
+/// written.
 pub fn parse_cursor(node: &str, cursor: &str, size: u64) -> Option<u64> {
     if cursor.is_empty() {
         return Some(size);
@@ -90,8 +91,8 @@ pub fn parse_cursor(node: &str, cursor: &str, size: u64) -> Option<u64> {
     at.parse().ok().filter(|at| *at <= size)
 }
 
-/// Each request once, with the last leaf about it, in the order of those leaves. A client that continues after one of
-/// them has had all before it, and gets all after it.
+/// Keeps only the last audit log entry of each request, in log order. A client that resumes after one of them has seen
+/// all earlier ones and receives all later ones.
 fn last_of_each(named: Vec<(u64, RequestId)>) -> Vec<(u64, RequestId)> {
     let last: HashMap<RequestId, u64> = named.iter().map(|(at, id)| (*id, *at)).collect();
     named.into_iter().filter(|(at, id)| last.get(id) == Some(at)).collect()
@@ -101,7 +102,7 @@ struct Watcher {
     node: Arc<Node>,
     caller: Caller,
     tenant: Tenant,
-    /// The first leaf that has not been read.
+    /// The index of the first unread audit log entry.
     next: u64,
     out: mpsc::Sender<Result<v1::WatchRequestsResponse, Status>>,
     _slot: WatcherSlot,
@@ -138,9 +139,9 @@ impl Watcher {
         }
     }
 
-    /// Sends the requests that the next leaves are about, and returns the number of leaves.
+    /// Sends the requests that the next audit log entries refer to. Returns the number of entries read.
     async fn batch(&mut self) -> Result<usize, Refusal> {
-        // The roster of this moment: a stream outlives a bundle.
+        // Use the current roster, because a stream can outlive a bundle.
         let bundle = self.node.bundle();
         let client = self.caller.client(bundle.roster()).filter(|client| client.tenant == self.tenant);
         let client = client.ok_or_else(|| self.caller.stranger(Reason::UnknownClient))?.id.clone();

@@ -1,4 +1,4 @@
-//! `KeyWrapService`. A plaintext is moved out of the message that brought it at once, and into the answer last.
+//! `KeyWrapService`. A plaintext is moved out of its request immediately, and put into a response as the last step.
 
 use super::serve::{Effort, Signed, decoded, serve, span, with_secret};
 use super::service::service;
@@ -20,7 +20,7 @@ use tally_signer::hsm_sign::must_be_home;
 use tally_signer::wrap::AttachedData;
 use tonic::{Request, Response, Status};
 
-/// Largest message: an intent and wrapped data, which is larger than any plaintext, and what frames them.
+/// Maximum message size: an intent, wrapped data (larger than any plaintext), and framing.
 const MESSAGE_MAX_BYTES: usize = ENVELOPE_MAX_BYTES + BLOB_MAX_BYTES + 256;
 
 /// One node's service.
@@ -32,7 +32,7 @@ pub fn service(node: Arc<Node>) -> KeyWrapServiceServer<Wrapping> {
 }
 
 impl Wrapping {
-    /// Makes one of the four calls; `attached` takes the data that travels beside the intent out of the message.
+    /// Handles one of the four data calls. `attached` extracts the data that accompanies the intent.
     async fn call<M: Signed>(
         &self,
         request: Request<M>,
@@ -119,7 +119,7 @@ impl Wrapping {
 }
 
 impl Wrapping {
-    /// A KEK as clients see it, with its versions if this node is its home.
+    /// A KEK as clients see it. Includes its versions if this is its home node.
     fn kek_out(&self, held: &HsmHeld) -> Result<v1::Kek, Status> {
         let versions = if held.record.home == *self.0.name() {
             self.0.store.kek_versions(Some(&held.record.name)).map_err(|e| status(&e.into()))?

@@ -1,7 +1,7 @@
-//! Cancels requests. A signature needs the released parts of t nodes, so it becomes impossible once n - t + 1 nodes
-//! have promised in writing, before they released anything for it, that they never will. For a key in an HSM and for a
-//! token domain, the promise of its home node is enough. A key's end needs the promises of so many nodes that no
-//! majority is left, even if the faulty ones among them vote all the same.
+//! Cancels requests. A signature needs partial signatures from t nodes. It becomes impossible once n - t + 1 nodes that
+//! have released nothing for it have durably promised never to do so. For an HSM key or a token domain, the home node's
+//! promise is enough. Cancelling a key's retirement or destruction needs enough promises that no majority remains, even
+//! if faulty nodes break theirs.
 
 use crate::disk::{CommitError, write};
 use crate::node::approvals::RequestName;
@@ -28,7 +28,7 @@ use tally_proto::v1;
 enum CancelAnswer {
     /// The node promises never to release anything for the request.
     Never,
-    /// The node had released its part before the cancellation came.
+    /// The node had released its part of the result before the cancellation arrived.
     Released,
     /// The node has the request's result.
     Done(Vec<u8>),
@@ -37,15 +37,15 @@ enum CancelAnswer {
 /// Cancels a client's own request here and at as many nodes as needed. Repeating the call is harmless.
 ///
 /// # Errors
-/// `ALREADY_SIGNED`, `IN_DOUBT` when too few nodes have answered yet; a [`Refusal`] that names the cancellation's
-/// fault.
+/// `ALREADY_SIGNED`; `IN_DOUBT` when too few nodes have answered yet; a [`Refusal`] that says why the cancellation is
+/// invalid.
 pub async fn cancel(node: &Arc<Node>, caller: &ClientId, envelope: Envelope) -> Result<RequestName, Refusal> {
     let asked = open(node, &envelope)?;
     if asked.client != *caller {
         return Err(Reason::Acl.into());
     }
     tracing::Span::current().record("request", asked.request_id.to_string());
-    // Before anything is written down: this refuses another tenant's key.
+    // This rejects another tenant's key, so it must run before anything is stored.
     let (deciders, needed) = deciders(node, &asked).await?;
     let own = learn(node, &envelope, &asked).await?;
     let name = (asked.tenant.clone(), asked.request_id);
@@ -75,8 +75,8 @@ struct AnswerCounts {
     released: usize,
 }
 
-/// Decides whether the cancellation has worked. Once the result exists, the numbers of releases and promises mean
-/// nothing, and the refusal leaves them out.
+/// Decides whether the cancellation succeeded. Once the result exists, the counts of releases and promises are
+/// irrelevant, so the error omits them.
 fn outcome(done: bool, counts: AnswerCounts) -> Result<(), Refusal> {
     let AnswerCounts { deciders, needed, never, released } = counts;
     let with_counts = |reason| {
@@ -92,7 +92,7 @@ fn outcome(done: bool, counts: AnswerCounts) -> Result<(), Refusal> {
     if never < needed { Err(with_counts(Reason::InDoubt)) } else { Ok(()) }
 }
 
-/// Writes down a cancellation that another node has sent, and answers it.
+/// Stores a cancellation received from a peer, and answers it.
 ///
 /// # Errors
 /// A [`Refusal`] when the cancellation is not valid.
@@ -106,7 +106,7 @@ pub async fn on_cancellation(node: &Arc<Node>, envelope: &Envelope) -> Result<v1
     })
 }
 
-/// The message that tells other nodes of a request's cancellation, if it was cancelled.
+/// The message that announces a request's cancellation to peers, if it was cancelled.
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
@@ -132,7 +132,7 @@ fn tells(envelope: &Envelope) -> v1::AnnounceApprovalRequest {
     v1::AnnounceApprovalRequest { cancelled: Some(wire::envelope_out(envelope)), ..Default::default() }
 }
 
-/// Opens a cancellation. It must be signed by a client of the roster, for the client's own tenant and this cluster.
+/// Verifies a cancellation. It must be signed by a client in the roster, for the client's own tenant and this cluster.
 fn open(node: &Node, envelope: &Envelope) -> Result<Cancellation, Refusal> {
     let bundle = node.bundle();
     let roster = bundle.roster();
@@ -153,8 +153,8 @@ fn open(node: &Node, envelope: &Envelope) -> Result<Cancellation, Refusal> {
     Ok(asked)
 }
 
-/// Writes down a cancellation, unless the request is completed, and gives this node's answer. A promise holds for ever:
-/// the store accepts no vote and no release after the cancellation.
+/// Stores a cancellation unless the request is completed, and returns this node's answer. The promise is permanent: the
+/// store accepts no vote or release after the cancellation.
 async fn learn(node: &Arc<Node>, envelope: &Envelope, asked: &Cancellation) -> Result<CancelAnswer, Refusal> {
     let (tenant, request) = (&asked.tenant, asked.request_id);
     let _learning = node.approvals.learning().await;
@@ -176,7 +176,7 @@ async fn learn(node: &Arc<Node>, envelope: &Envelope, asked: &Cancellation) -> R
     }
     let attempts = node.store.attempts(tenant, &request)?;
     let released = attempts.iter().any(|attempt| matches!(attempt.state, AttemptState::Released { .. }));
-    // The machine that had this seat before may have released its part.
+    // The machine that previously ran this node may have released its part of the result.
     let told = node.store.bound_request((tenant, &request))?.is_some_and(|bound| bound.may_be_signed());
     Ok(if released || told { CancelAnswer::Released } else { CancelAnswer::Never })
 }
@@ -211,12 +211,12 @@ async fn deciders(node: &Arc<Node>, asked: &Cancellation) -> Result<(Vec<NodeNam
     };
     let all: Vec<_> = bundle.roster().nodes.iter().map(|n| n.name.clone()).collect();
     let honest = all.len().saturating_sub(votes) + 1;
-    // A faulty node may promise, and vote all the same.
+    // A faulty node may promise and still vote.
     let needed = honest + usize::from(bundle.roster().tolerance.faulty);
     Ok((all, needed))
 }
 
-/// The deciders of a key's use.
+/// As `deciders`, for a request that uses a key.
 async fn key_holders(node: &Arc<Node>, asked: &Cancellation) -> Result<(Vec<NodeName>, usize), Refusal> {
     if let Some(held) = node.hsm_keys.get(&asked.key) {
         let own = held.record.tenant == asked.tenant;
@@ -227,7 +227,7 @@ async fn key_holders(node: &Arc<Node>, asked: &Cancellation) -> Result<(Vec<Node
             if record.tenant != asked.tenant {
                 break;
             }
-            // The promises must meet every signer set, also of the holders before a reshare.
+            // The promising nodes must intersect every signer set, including those of the holders before a reshare.
             let former = node.epochs.former_holders(&asked.key, asked.request_id, &*node.store)?;
             let holders: BTreeSet<_> =
                 former.iter().chain([&*record]).flat_map(|one| one.participants.clone()).collect();
@@ -268,7 +268,7 @@ async fn collect_answers(
     all
 }
 
-/// Checks and keeps a result that a peer has sent for a request that waits here.
+/// Verifies and stores a peer's result for a request that is pending here.
 async fn adopt(node: &Arc<Node>, name: &RequestName, peer: NodeName, result: Vec<u8>) {
     let Ok(Some(row)) = node.store.waiting(&name.0, &name.1) else { return };
     let Ok(intent) = Envelope::decode(row.intent.as_slice()) else { return };

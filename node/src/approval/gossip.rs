@@ -1,5 +1,5 @@
-//! Spreads waiting requests, approvals, rejections and cancellations among nodes: each node that has one tells every
-//! other, until all have it on their disks.
+//! Gossips pending requests, approvals, rejections and cancellations. Each node that has one sends it to every other
+//! node, until all have stored it durably.
 
 use super::{DecodedRequest, decode, learn_approval, store_waiting, stored_approvals, waiting};
 use crate::approval::cancel;
@@ -21,30 +21,31 @@ use tally_proto::v1;
 use tally_signer::admit::{self, Opened};
 use tally_signer::lead::Audience;
 
-/// Most statements in one message: one approval and one rejection of each of as many persons as count.
+/// Maximum approvals and rejections per message: one of each for the maximum number of approvers.
 const SAID_MAX: usize = 2 * tally_policy::APPROVALS_MAX;
 
-/// Tells every other node of a request, and of all others whose latest state it does not have.
+/// Announces a request to every peer, with any other requests whose latest state the peer lacks.
 pub async fn tell_all(node: &Arc<Node>, name: &RequestName) {
     let tellings = node.peers.by_reachability().into_iter().map(|peer| {
         let node = node.clone();
         tokio::spawn(async move { tell(&node, &peer).await })
     });
-    // Unfinished tasks go on in the background.
+    // Unfinished tasks continue in the background.
     if tokio::time::timeout(timings().approval_gossip, join_all(tellings)).await.is_err() {
         tracing::info!(request = %name.1, "not every node has heard of it yet");
     }
 }
 
-/// Tells other nodes of a result, in the background; each checks it for itself.
+/// Sends a result to other nodes in the background. Each verifies it independently.
 pub fn tell_result(node: &Arc<Node>, to: Audience, opened: &Opened, bytes: &[u8]) {
     tell_each(node, peers_in(node, to), &result_out(node, opened, bytes));
 }
 
-/// As [`tell_result`] to the signers, and waits until `member` has the message, or is away.
+/// As [`tell_result`] to the signers, but waits until `member` has received the message or is unreachable.
 pub async fn hand_result(node: &Arc<Node>, member: &NodeName, opened: &Opened, bytes: &[u8]) {
     let (node, member, request) = (node.clone(), member.clone(), result_out(node, opened, bytes));
-    // In a task of its own, so that all are told even if the client has gone. The others come after the one who is waited for.
+    // Run in a separate task, so that all signers get the result even if the client disconnects. `member` goes first,
+    // because the caller waits for it.
     let telling = tokio::spawn(async move {
         let handed = request.clone();
         let is_handed = node.peers.ask(&member, |mut p| async move { p.hand_result(handed).await }).await.is_ok();
@@ -52,7 +53,7 @@ pub async fn hand_result(node: &Arc<Node>, member: &NodeName, opened: &Opened, b
         others.retain(|peer| !is_handed || *peer != member);
         tell_each(&node, others, &request);
     });
-    // The result is on this node's disk, and is the client's whatever has become of the task.
+    // The result is already durable on this node, so the client gets it even if the task fails.
     drop(telling.await);
 }
 
@@ -78,7 +79,7 @@ fn tell_each(node: &Arc<Node>, peers: Vec<NodeName>, request: &v1::CompleteReque
     }
 }
 
-/// Tells each reachable peer of the requests whose latest state it does not have.
+/// Sends each reachable peer the requests whose latest state it lacks.
 pub fn spread(node: &Arc<Node>) {
     for peer in node.peers.by_reachability().into_iter().filter(|peer| node.peers.status(peer).reachable) {
         let node = node.clone();
@@ -86,7 +87,7 @@ pub fn spread(node: &Arc<Node>) {
     }
 }
 
-/// Tells one peer of the requests whose latest state it does not have; stops when the peer cannot be reached.
+/// Sends one peer the requests whose latest state it lacks. Stops if the peer is unreachable.
 async fn tell(node: &Arc<Node>, peer: &NodeName) {
     for (name, version) in node.approvals.unannounced_to(peer) {
         let Ok(Some(request)) = announcement(node, &name) else { continue };
@@ -110,7 +111,7 @@ async fn tell(node: &Arc<Node>, peer: &NodeName) {
     }
 }
 
-/// The client's signed intent of a request that waits here.
+/// The client's signed intent for a request that is pending here.
 fn intent_of(node: &Node, name: &RequestName) -> Option<v1::Envelope> {
     let row = waiting(node, &name.0, name.1).ok()??;
     Envelope::decode(row.intent.as_slice()).ok().map(|intent| wire::envelope_out(&intent))
@@ -134,11 +135,11 @@ fn announcement(node: &Node, name: &RequestName) -> Result<Option<v1::AnnounceAp
     }))
 }
 
-/// Handles a peer's announcement of a waiting request: writes down what is valid, or answers with the request's result.
-/// Also gives the request if there is news, because it may now have enough approvals.
+/// Handles a peer's announcement of a pending request. Stores the valid parts, or answers with the request's result.
+/// Also returns the request if anything was new, because it may now have enough approvals.
 ///
 /// # Errors
-/// A [`Refusal`] when this node would not have the request wait.
+/// A [`Refusal`] when this node does not accept the request as pending.
 pub async fn on_announcement(
     node: &Arc<Node>,
     from: NodeName,
@@ -156,9 +157,9 @@ pub async fn on_announcement(
     tracing::Span::current().record("request", intent.request_id.to_string());
     admit::check_sign_times(intent, now())?;
     if let Some(result) = request::stored_result(node, &opened)? {
-        // Only the domain's home knows the result of a request about cards.
+        // Only the token domain's home node knows the result of a card request.
         let others = node.hsm_keys.get(&intent.key).is_some_and(|k| k.is_domain() && k.record.home != *node.name());
-        // The peer learns of a key's end, and of new shares, from the certificate.
+        // The peer learns of a key's retirement, destruction or new shares from the quorum certificate.
         let is_certified = KeyEnd::of(intent.action).is_some() || ShareChange::ACTIONS.contains(&intent.action);
         let result = if others || is_certified { Vec::new() } else { result };
         return Ok((v1::AnnounceApprovalResponse { result, never: false }, None));
@@ -169,7 +170,8 @@ pub async fn on_announcement(
         let read = decode(node, opened.clone(), &from).await?;
         taken(node, &read, &from, owner.as_ref().unwrap_or(&from)).await
     };
-    // A witness that has restarted learns the key here, from a peer that is up; the request's owner may be away.
+    // A restarted witness fetches the key here from the announcing peer, because the request's owner may be
+    // unreachable.
     let has_key = node.keys.get(&intent.key).is_some() || node.hsm_keys.get(&intent.key).is_some();
     let is_known = has_key && waiting(node, &name.0, name.1)?.is_some();
     let mut news = !is_known && request::aside(node, intent, take).await?;
@@ -179,21 +181,22 @@ pub async fn on_announcement(
         let envelope = wire::envelope_in(Some(envelope))?;
         match learn_approval(node, &row, &envelope).await {
             Ok(learnt) => news |= learnt,
-            // The statement may be valid at the peer, whose clock or bundle may differ.
+            // Only a storage error fails the call. An approval refused here may be valid at the peer, whose clock or
+            // bundle may differ.
             Err(refusal) if refusal.reason == Reason::Storage => return Err(refusal),
             Err(refusal) => tracing::debug!(reason = refusal.reason.as_str(), "a statement is not taken"),
         }
     }
     if news {
         node.approvals.changed(&name);
-        // The peer may crash before it has told every node.
+        // Forward it, because the peer may crash before it has reached every node.
         spread(node);
     }
     Ok((held, news.then_some(row)))
 }
 
-/// Makes a peer's request wait here, if this node's own decision is that it needs approvals; gives whether that is
-/// news.
+/// Stores a peer's request as pending, if this node's own policy decision requires approvals. Returns whether it is
+/// new.
 async fn taken(node: &Arc<Node>, read: &DecodedRequest, from: &NodeName, owner: &NodeName) -> Result<bool, Refusal> {
     let intent = read.opened().intent();
     let _learning = node.approvals.learning().await;

@@ -1,4 +1,4 @@
-//! Encodes waiting requests for clients and for the persons who approve them.
+//! Encodes pending requests for clients and approvers.
 
 use super::{DecodedRequest, decode_row, stored_approvals};
 use crate::node::approvals::WhyNot;
@@ -15,7 +15,7 @@ use tally_signer::approval::ApprovalState;
 /// State of a request that has enough approvals.
 const APPROVED: &str = "approved";
 
-/// One waiting request in full.
+/// One pending request in full.
 ///
 /// # Errors
 /// A [`Refusal`] when this node cannot decode it.
@@ -32,8 +32,8 @@ async fn view_with(
     aside_for_row(node, row, async { Ok(pending_out(node, row, &decode_row(node, row).await?, approvals)) }).await
 }
 
-/// The tenant's waiting requests, without the summaries that persons approve. Leaves out requests that this node cannot
-/// decode now.
+/// Lists the tenant's pending requests, without the summaries that approvers sign. Omits requests that this node cannot
+/// currently decode.
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
@@ -57,8 +57,8 @@ pub async fn list_waiting(node: &Arc<Node>, tenant: &Tenant) -> Result<Vec<v1::P
     Ok(all)
 }
 
-/// The tenant's requests whose time for approvals is over, as expired, rejected or cancelled. Nobody can decide about
-/// them any more.
+/// Lists the tenant's requests whose approval period is over, as expired, rejected or cancelled. They can no longer be
+/// approved or rejected.
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
@@ -99,7 +99,7 @@ pub fn list_ended(node: &Node, tenant: &Tenant) -> Result<Vec<v1::PendingRequest
     Ok(all)
 }
 
-/// Adds a request's approvals and rejections and, while it waits, the missing approvals.
+/// Adds a request's approvals and rejections. For a pending request, also adds the missing approvals.
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
@@ -114,7 +114,7 @@ pub async fn with_approvals(
     if let Some(row) = super::waiting(node, tenant, id)?
         && super::check_open(node, tenant, id, &rows).is_ok()
     {
-        // It may take peers to decode it.
+        // Decoding may need peers, so only the owner replica can continue.
         node.check_owner()?;
         let pending = view(node, &row).await.ok();
         // An approved request may be being signed at this moment.
@@ -139,7 +139,7 @@ fn expired(request: &mut v1::Request) {
     request.reason = Reason::Expired.as_str().into();
 }
 
-/// A request as lists show it: that it waits for approvals, but not for which.
+/// A request as lists show it: marked as pending, without the details of the missing approvals.
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`.

@@ -1,5 +1,6 @@
-//! Which backups of shares are old, and which of those may go. Any t of one epoch give the key for ever, so a refresh
-//! protects only once they are gone; but they go only when the key can be restored without them.
+//! Identifies obsolete share backups, and which of them may be destroyed. Any t shares of one epoch can always
+//! reconstruct the key, so a refresh protects it only once they are gone. They may be destroyed only when the key can
+//! be restored without them.
 
 use super::peers::lacking;
 use crate::node::Node;
@@ -11,7 +12,7 @@ use tally_domain::key::{KeyRecord, KeyState};
 use tally_domain::ports::store::EpochState;
 use tally_recovery::{Kind, share};
 
-/// The old backups of shares on this node's medium.
+/// The obsolete share backups in this node's backup directory.
 pub(super) fn shares(node: &Node) -> Vec<Old> {
     let files = node.backups.files();
     let of_kind = |kind| files.iter().filter(move |stored| stored.label.kind == kind);
@@ -23,9 +24,9 @@ pub(super) fn shares(node: &Node) -> Vec<Old> {
     of_kind(Kind::Share).filter_map(old).collect()
 }
 
-/// Why a file is old, and why it must stay; `None` if it is not old.
+/// Returns why a file is obsolete, and any reason to keep it. Returns `None` if it is not obsolete.
 fn judge(node: &Node, stored: &Stored, record: &KeyRecord, certified: bool) -> Option<(&'static str, Option<String>)> {
-    // A creation that was tried again has made another key under the same request.
+    // A retried key creation generates a different key under the same request ID.
     let is_ours = |now: &KeyRecord| {
         now.public_key == record.public_key
             || (!certified && (&now.tenant, now.request_id) == (&record.tenant, record.request_id))
@@ -60,13 +61,13 @@ fn judge(node: &Node, stored: &Stored, record: &KeyRecord, certified: bool) -> O
     Some((why, keep))
 }
 
-/// Whether the node keeps the share of `record` for a change, or cannot tell.
+/// Whether the node still stores the share of `record` for a share change. Also true if the store cannot be read.
 fn is_open(node: &Node, record: &KeyRecord) -> bool {
     let rows = node.store.key_epochs(&record.name).ok();
     rows.is_none_or(|rows| rows.iter().any(|row| row.record == *record && row.state != EpochState::Discarded))
 }
 
-/// Whether a drill has opened this node's backup of `record`, if it holds a share.
+/// Whether a recovery drill has decrypted this node's backup of `record`. Also true if the node holds no share.
 fn is_proven(node: &Node, record: &KeyRecord) -> bool {
     let Some(stored) = node.backups.find(&share::label(Kind::Share, record, node.name())) else {
         return record.party(node.name()).is_none();

@@ -1,4 +1,4 @@
-//! Which nodes have backed up a key's shares. It travels with the lists of shares, and is each node's own word.
+//! Tracks which nodes have backed up a key's shares. Each node reports this itself, along with its list of shares.
 
 use super::has;
 use crate::node::Node;
@@ -27,7 +27,7 @@ pub fn word(node: &Node, record: &KeyRecord) -> &'static str {
     }
 }
 
-/// A peer's report before its first page: it has backed up none of `keys`.
+/// The initial report for a peer, before its first page arrives. It marks none of `keys` as backed up.
 pub fn expect(keys: &[Held]) -> PeerBackups {
     let keys = keys.iter().map(|held| ((held.record.name.to_string(), held.record.epoch.0), Has::Nothing));
     PeerBackups { recovery_key: None, keys: keys.collect() }
@@ -52,14 +52,15 @@ pub(super) fn lacking(node: &Node, record: &KeyRecord, wanted: Has) -> Vec<Strin
     let known = node.backups.known();
     let has = |holder: &NodeName| match known.peers.get(holder) {
         _ if holder == node.name() => own,
-        // The key is newer than the report, and a node with a recovery key signs no record before its backup.
+        // A key missing from the report is newer than it. Its share is backed up, because a node with a recovery key
+        // writes the backup before it signs the record.
         Some(peer) if peer.recovery_key.is_some() => peer.keys.get(&key).copied().unwrap_or(Has::Share),
         _ => Has::Nothing,
     };
     record.participants.iter().filter(|holder| has(holder) < wanted).map(ToString::to_string).collect()
 }
 
-/// The peers that have this node's recovery key.
+/// The peers that use the same recovery key as this node.
 pub(super) fn with_same_key(node: &Node) -> Vec<String> {
     let (own, bundle, known) = (node.backups.key_id(), node.bundle(), node.backups.known());
     let same = known.peers.iter().filter(|(_, peer)| own.is_some() && peer.recovery_key == own);

@@ -1,4 +1,4 @@
-//! Reads the medium, so that the node calls backed up only what is there now.
+//! Scans the backup directory, so that the node reports only backups that currently exist.
 
 use super::MEDIUM_MAX;
 use crate::node::Node;
@@ -11,7 +11,8 @@ use tally_medium::{Medium, Stamp};
 use tally_recovery::drill::{Outcome, RECEIPT_FILE, Receipt};
 use tally_recovery::{Kind, RecoveryKey};
 
-/// How often files are read again although they seem unchanged: decay changes no stamp, and takes months.
+/// How often apparently unchanged files are reread. Bit rot changes neither length nor modification time, and takes
+/// months.
 const READ_ALL: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Remembers when all files were last read.
@@ -21,7 +22,7 @@ pub(super) struct Scanner {
 }
 
 impl Scanner {
-    /// Brings the node's list of files up to date; gives whether the medium works.
+    /// Updates the node's list of files. Returns whether the backup directory is usable.
     pub(super) async fn run(&mut self, node: &Arc<Node>, target: &Arc<Target>) -> bool {
         let all = self.read_all.is_none_or(|last| last.elapsed() >= READ_ALL);
         if all {
@@ -49,10 +50,11 @@ impl Scanner {
     }
 }
 
-/// Checks the medium, and puts the recovery key's file on it: the custodians' parts open nothing without that file.
+/// Checks the backup directory and copies the recovery key file into it. The custodians' recovery shares cannot decrypt
+/// anything without that file.
 pub(super) fn prepare(node: &Node, Target { medium, key }: &Target) -> anyhow::Result<()> {
     node.config.recovery.iter().try_for_each(|recovery| recovery.check_medium(&node.config))?;
-    // A configured public half alone must not replace a copy that has the locked private half.
+    // A configured public-only key must not replace a copy that includes the encrypted private key.
     let serves = |copy: RecoveryKey| copy == *key || (copy.id() == key.id() && key.parts_needed().is_none());
     if !medium.recovery_key(key.id()).is_ok_and(serves) {
         medium.put(&RecoveryKey::file_name(key.id()), key.to_pem().as_bytes())?;
@@ -63,12 +65,13 @@ pub(super) fn prepare(node: &Node, Target { medium, key }: &Target) -> anyhow::R
 fn scan(node: &Node, target: &Target, all: bool) -> anyhow::Result<()> {
     let busy = node.backups.busy.blocking_lock();
     prepare(node, target)?;
-    // No list shows a leftover, so it would outlive pruning. A medium that comes back has missed the first scan.
+    // Partial files appear in no list, so pruning would miss them. Also clear them after a fault, because the directory
+    // may have missed the first scan.
     if all || node.backups.known().fault.is_some() {
         target.medium.clear_leftovers()?;
     }
     drop(busy);
-    // Before the files, of which none may seem free to go while a failed drill is not known yet.
+    // Read the drill receipt first, so that no file looks safe to destroy while a failed drill is still unknown.
     note_drill(node, &target.medium, all);
     let listed = target.medium.list()?;
     let due: BTreeSet<String> = {
@@ -87,7 +90,7 @@ fn scan(node: &Node, target: &Target, all: bool) -> anyhow::Result<()> {
 fn note_drill(node: &Node, medium: &Medium, all: bool) {
     let stamp = medium.stamp(RECEIPT_FILE);
     let known = node.backups.known();
-    // Mending a file's mode changes no stamp.
+    // Always reread after a fault, because fixing a file's permissions does not change its stamp.
     if !all && stamp.is_some() && stamp == known.drill.0 && known.drill_fault.is_none() {
         return;
     }
@@ -115,7 +118,7 @@ fn read(node: &Node, target: &Target, file: &str) -> Result<Stored, String> {
         return Err(format!("{file} was written as {}: give it that name, or take it away", backup.file_name()));
     }
     let stored = Stored::of(file.to_owned(), &backup);
-    // Anybody can make a file with a good checksum.
+    // Compare with the known digest, because anyone can create a file with a valid checksum.
     if stored.record.is_some() && node.backups.file(file).is_some_and(|known| known.digest != stored.digest) {
         tracing::error!(file, "somebody has replaced a backup");
         return Err(format!("{file} was replaced by somebody else: find out who writes to the medium"));
@@ -130,7 +133,8 @@ fn read(node: &Node, target: &Target, file: &str) -> Result<Stored, String> {
     Ok(stored)
 }
 
-/// Notes what a file holds now, or that it is gone. Peers ask again if that is news about a threshold key.
+/// Records a file's current content, or its removal. If that changes the backups of a threshold key, peers fetch this
+/// node's list again.
 pub(super) fn note(node: &Node, file: &str, found: Option<(Stamp, Result<Stored, String>)>) {
     let of_key = |(_, stored): &(Stamp, Result<Stored, String>)| stored.as_ref().is_ok_and(|s| s.record.is_some());
     let is = found.as_ref().is_some_and(of_key);

@@ -1,4 +1,4 @@
-//! Tells clients and collectors what is backed up.
+//! Reports backup status to clients and metrics collectors.
 
 use super::{old, peers};
 use crate::node::backups::{Has, Item, Old, State};
@@ -8,10 +8,10 @@ use tally_domain::key::{KeyRecord, KeyState};
 use tally_proto::v1;
 use tally_recovery::{Kind, share};
 
-/// Most entries of each list in one answer: an operator looks at the first ones, and a message has a largest size.
+/// Maximum entries per list in one response. Operators look at the first ones, and the message size is limited.
 const LISTED_MAX: usize = 200;
 
-/// Says of an active key whether it is backed up. Of a key in an HSM only its home knows.
+/// Sets the backup status of an active key. For an HSM key, only the home node knows it.
 pub fn mark(node: &Node, key: &mut v1::Key) {
     let Some(name) = KeyName::parse(&key.name).ok().filter(|name| node.key_ends.get(name).is_none()) else { return };
     key.not_backed_up_at = match node.keys.get(&name) {
@@ -27,7 +27,7 @@ pub fn mark(node: &Node, key: &mut v1::Key) {
     key.backup = if key.not_backed_up_at.is_empty() { "backed-up" } else { "not-backed-up" }.into();
 }
 
-/// This node's backups, as far as `sees` permits the keys' names.
+/// This node's backups, limited to the key names that `sees` accepts.
 pub fn of(node: &Node, sees: impl Fn(&str) -> bool) -> v1::GetBackupsResponse {
     let (mut items, mut old) = (shares(node), old::shares(node));
     for (kind, (more, older)) in &node.backups.known().reported {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use tally_policy::Bundle;
 
-/// Most files of a bundle, and most bytes of one: more is not a bundle but the wrong directory.
+/// Maximum number of files in a bundle, and maximum size of each. Exceeding them indicates the wrong directory.
 const BUNDLE_FILES_MAX: usize = 1_000;
 const BUNDLE_FILE_MAX_BYTES: u64 = 4 * 1024 * 1024;
 

@@ -1,7 +1,7 @@
 //! `tallyd --check-config`: reports every fault of a configuration that can be found without starting the node, each
 //! with its remedy.
 //!
-//! The check does not log in to the token, which counts wrong PINs. `tally hsm doctor` tries the PIN.
+//! The check does not log in to the HSM, which counts wrong PINs. `tally hsm doctor` tests the PIN.
 
 use crate::boot::first_bundle;
 use crate::boot::token;
@@ -150,15 +150,16 @@ fn module(what: &str, path: &Path) -> anyhow::Result<()> {
 /// Entry function of a PKCS#11 module (PKCS#11, 5.2).
 const ENTRY: &[u8] = b"C_GetFunctionList";
 
-/// Checks that SoftHSM's configuration file exists: without it SoftHSM silently uses the system's tokens. The variables
-/// of other modules are not known.
+/// Checks that SoftHSM's configuration file exists. Without it, SoftHSM silently uses the system-wide PKCS#11 tokens.
+/// The environment variables of other modules are unknown.
 fn softhsm(section: &str, env: &BTreeMap<String, PathBuf>) -> anyhow::Result<()> {
     let Some(file) = env.get("SOFTHSM2_CONF") else { return Ok(()) };
     file_is_there(&format!("{section} `env`"), file, "put SoftHSM's configuration there, or correct `SOFTHSM2_CONF`")
 }
 
 fn pin(section: &str, source: &anyhow::Result<PinSource>) -> anyhow::Result<()> {
-    // A descriptor can be read once, and a credential is there only when systemd starts the node.
+    // Only a PIN file is checked. A file descriptor can be read just once, and a credential exists only when systemd
+    // starts the node.
     let Ok(source @ PinSource::File(_)) = source else { return Ok(()) };
     let read = source.read().map(drop);
     read.map_err(|error| {

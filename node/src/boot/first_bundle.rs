@@ -1,5 +1,5 @@
-//! Chooses the policy bundle with which a node starts: the one that was active when it stopped; at its first start the
-//! one that its configuration pins (S-2.4); or a directory, in development.
+//! Chooses the policy bundle that a node starts with. Normally this is the bundle that was active when it stopped. The
+//! first start uses the bundle pinned in the configuration (S-2.4). Development mode can use a directory.
 
 use crate::boot::load_bundle;
 use crate::bundle::BUNDLE_MAX_BYTES;
@@ -24,7 +24,7 @@ pub struct First {
 /// Finds the bundle with which the node starts.
 ///
 /// # Errors
-/// A sentence for the operator.
+/// An error message for the operator.
 pub fn find(config: &Config, store: &dyn Store) -> anyhow::Result<First> {
     let kept = store.bundles()?;
     check_words(config)?;
@@ -60,7 +60,7 @@ pub fn find(config: &Config, store: &dyn Store) -> anyhow::Result<First> {
 /// have expired since.
 ///
 /// # Errors
-/// A sentence for the operator.
+/// An error message for the operator.
 pub fn configured(config: &Config) -> anyhow::Result<Bundle> {
     check_words(config)?;
     match (&config.policy, &config.bundle_dir) {
@@ -82,7 +82,7 @@ pub fn has_run(config: &Config) -> bool {
 /// This node's entry in a bundle's roster.
 ///
 /// # Errors
-/// A sentence for the operator.
+/// An error message for the operator.
 pub fn own<'a>(config: &Config, bundle: &'a Bundle) -> anyhow::Result<&'a RosterNode> {
     let (roster, name) = (bundle.roster(), &config.name);
     roster.node(name).with_context(|| {
@@ -98,7 +98,7 @@ pub fn own<'a>(config: &Config, bundle: &'a Bundle) -> anyhow::Result<&'a Roster
 /// Checks that the bundle is for this node's cluster.
 ///
 /// # Errors
-/// A sentence for the operator.
+/// An error message for the operator.
 pub fn same_cluster(config: &Config, bundle: &Bundle) -> anyhow::Result<()> {
     let (theirs, ours) = (&bundle.roster().cluster, &config.cluster);
     if theirs != ours {
@@ -129,7 +129,7 @@ fn check_words(config: &Config) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Opens the bundle that was active when the node stopped. Its signatures were checked when it came.
+/// Loads the bundle that was active when the node stopped. Its signatures were verified when it was received.
 fn reopened(store: &dyn Store) -> anyhow::Result<First> {
     let active = store.active_bundle()?.context("the store has policy bundles, and none is active")?;
     let bytes = store.bundle(&active.digest)?.context("the store does not have the active policy bundle")?;
@@ -139,7 +139,7 @@ fn reopened(store: &dyn Store) -> anyhow::Result<First> {
     Ok(First { bundle, begin: None })
 }
 
-/// Warns if the configured file has a bundle that this node does not know: only the first start takes it from there.
+/// Warns if the configured file holds a bundle unknown to this node, because only the first start uses that file.
 fn warn_of_unused(policy: &Policy, kept: &[BundleRow], active: Digest) {
     // The file may be gone by now.
     let Ok((signed, _)) = read_signed(policy) else { return };
@@ -159,7 +159,7 @@ fn pinned(policy: &Policy) -> anyhow::Result<First> {
     Ok(First { bundle, begin: Some((Write::Bundle(begin), Some(envelope))) })
 }
 
-/// Reads the configured file; gives the bundle, of which nothing is checked, and the file's content.
+/// Reads the configured file. Returns the unverified bundle and the file's bytes.
 fn read_signed(policy: &Policy) -> anyhow::Result<(SignedBundle, Vec<u8>)> {
     let path = policy.bundle.display();
     let file = std::fs::File::open(&policy.bundle).with_context(|| {
@@ -175,7 +175,7 @@ fn read_signed(policy: &Policy) -> anyhow::Result<(SignedBundle, Vec<u8>)> {
     Ok((signed, envelope))
 }
 
-/// Reads the pinned bundle's file; gives the opened bundle and the file's content.
+/// Reads the pinned bundle's file. Returns the verified bundle and the file's bytes.
 fn read_pinned(policy: &Policy, trust: Trust<'_>) -> anyhow::Result<(Bundle, Vec<u8>)> {
     let path = policy.bundle.display();
     let (signed, envelope) = read_signed(policy)?;

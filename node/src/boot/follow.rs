@@ -1,5 +1,5 @@
-//! A replica until it becomes the owner: it keeps its copy up to date, passes connections on to the owner, and does what
-//! it can of the calls at its direct address.
+//! Runs a replica as a follower until it becomes the owner. A follower keeps its copy of the store up to date and
+//! relays connections to the owner. At its direct address, it handles calls itself where it can.
 
 mod direct;
 mod rounds;
@@ -22,7 +22,7 @@ use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
 
-/// Pause before a database that does not answer at the start is asked again.
+/// The retry interval for a database that is unreachable at startup.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
 
 /// Where the other replicas reach an owner.
@@ -35,7 +35,7 @@ struct Listeners {
 }
 
 impl Listeners {
-    /// What listens on this machine only is not offered to replicas on others.
+    /// Builds the advertised addresses. Loopback listeners are not advertised to replicas on other machines.
     fn of(config: &Config, section: &config::Store) -> Self {
         let host = section.host();
         let is_local =
@@ -52,17 +52,18 @@ impl Listeners {
     }
 }
 
-/// Follows until this replica is the owner; gives nothing if `stop` comes first. A reload meanwhile changes `config`.
+/// Follows until this replica becomes the owner. Returns `None` if `stop` completes first. A reload in the meantime
+/// updates `config`.
 ///
 /// # Errors
-/// A sentence for the operator.
+/// An error message for the operator.
 pub async fn until_owner(
     config: &mut Config,
     section: &config::Store,
     stop: &mut BoxFuture<'static, ()>,
 ) -> anyhow::Result<Option<Writable>> {
     let mut hangups = signal(SignalKind::hangup()).context("cannot listen for SIGHUP")?;
-    // Ended processes of the token from before this program started itself again.
+    // Reap exited HSM processes left from before this program re-executed itself.
     while let Ok(Some(_)) = rustix::process::wait(rustix::process::WaitOptions::NOHANG) {}
     let (tls, hsm) = (Tls::load(&config.tls)?, token::connect(config).context("cannot use the token")?);
     let replica = tokio::select! {
@@ -71,7 +72,7 @@ pub async fn until_owner(
     };
     let own = Listeners::of(config, section);
     let follower = Follower::new(replica.clone(), serde_json::to_vec(&own).context("cannot write the addresses")?);
-    // Before the first round: a replica that cannot listen must not become the owner.
+    // Bind before the first round, because a replica that cannot listen must not become the owner.
     let (grpc, direct) = (bind(config.listen).await?, bind_if(section.direct_listen).await?);
     let rpc = bind_if(config.rpc.as_ref().map(|rpc| rpc.listen)).await?;
     let console = bind_if(config.console.as_ref().map(|console| console.listen)).await?;
@@ -94,13 +95,13 @@ pub async fn until_owner(
             owned = &mut owned => break owned.context("the thread that follows has crashed")??,
         }
     };
-    // The node listens at the same addresses.
+    // Release the listeners, because the node will bind the same addresses.
     serving.shutdown().await;
     tracing::info!("this replica is the owner now");
     Ok(Some(Writable::owned(ownership, hsm)))
 }
 
-/// Waits for a database that does not answer. Any other fault ends the start.
+/// Opens the replica, retrying while the database is unreachable. Any other error aborts startup.
 async fn reach(config: &Config, section: &config::Store, hsm: &dyn Hsm) -> anyhow::Result<Arc<Replica>> {
     let (file, mut said) = (store::file(config)?, String::new());
     loop {
@@ -122,10 +123,10 @@ fn reload(config: &mut Config, replica: &Replica, tls: &Tls) -> anyhow::Result<(
     Ok(())
 }
 
-/// Listens.
+/// Binds a TCP listener.
 ///
 /// # Errors
-/// A sentence for the operator.
+/// An error message for the operator.
 pub async fn bind(address: SocketAddr) -> anyhow::Result<TcpListener> {
     TcpListener::bind(address).await.with_context(|| format!("cannot listen on {address}"))
 }

@@ -1,6 +1,7 @@
-//! Checks that the log still matches its last signed checkpoint: no leaf is removed or changed. The last leaves, which
-//! are all leaves on most nodes, are read before the node serves. The others are read while it does, and the node stops
-//! when one of them was changed. Reading the log of millions of requests takes minutes, and no decision depends on it.
+//! Verifies the audit log against its last signed checkpoint, to detect removed or modified entries (Merkle leaves).
+//! The newest entries, which on most nodes are all of them, are verified before the node serves. The rest are verified
+//! in the background, and a mismatch stops the node. This is because a log of millions of requests takes minutes to
+//! read, and no decision depends on it.
 
 use crate::config::Config;
 use crate::node::Node;
@@ -16,14 +17,14 @@ use tally_domain::Digest;
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::ports::store::{Store, StoreError};
 
-/// Leaves read before the node serves, at most: a second of reading, and some 50,000 requests.
+/// Maximum entries verified before the node serves: about one second of reading, or 50,000 requests.
 const FIRST_MAX: u64 = 1 << 18;
 
-/// Leaves read at once: the store's other readers wait for less than a millisecond.
+/// Entries per read. This blocks the store's other readers for less than a millisecond.
 const READ_BATCH: u32 = 128;
 
-/// After each batch, the check pauses for so many times as long as the batch took. It so uses at most a twentieth of a
-/// core.
+/// After each batch, the check pauses for this multiple of the batch's duration. It therefore uses at most a twentieth
+/// of a core.
 const REST: u32 = 20;
 
 /// How long to wait before reading again from a store that cannot be read.
@@ -39,15 +40,16 @@ pub struct Unread {
     subtrees: Vec<Subtree>,
 }
 
-/// Checks that the log is at least as long as its checkpoint says, and that its last leaves match it.
+/// Checks that the log is at least as long as its checkpoint says, and that its newest entries match it.
 ///
 /// # Errors
-/// A sentence for the operator; the node must not start on a log that somebody has touched.
+/// An error message for the operator. The node must not start with a tampered log.
 pub fn begin(store: &dyn Store, config: &Config, identity: &VerifyingKey) -> anyhow::Result<Unread> {
     let (size, mark) = (store.log_size()?, config.data_dir.join(MARK));
     let origin = origin(&config.cluster, &config.name);
     let Some(row) = store.checkpoint()? else {
-        // The first checkpoint follows the first start; only a crash right between them leaves starts without one.
+        // The first checkpoint follows the first start. Only a crash between the two leaves boot entries without a
+        // checkpoint.
         return match store.leaves(0, READ_BATCH)?.iter().all(|l| is_of_start(l)) && size <= u64::from(READ_BATCH) {
             true => Ok(Unread { signed: 0, mark, subtrees: Vec::new() }),
             false => bail!("the log has {size} leaves but no checkpoint: somebody has removed it"),
@@ -76,10 +78,10 @@ pub fn begin(store: &dyn Store, config: &Config, identity: &VerifyingKey) -> any
     Ok(Unread { signed: signed.size, mark, subtrees: rest })
 }
 
-/// Reads the whole log, and checks it against its checkpoint; gives its size and root.
+/// Verifies the whole log against its checkpoint. Returns its size and root hash.
 ///
 /// # Errors
-/// A sentence for the operator.
+/// An error message for the operator.
 pub fn whole(store: &dyn Store, config: &Config, identity: &VerifyingKey) -> anyhow::Result<(u64, Digest)> {
     let (origin, size) = (origin(&config.cluster, &config.name), store.log_size()?);
     let signed = store.checkpoint()?.map(|row| Checkpoint::open(&row.note, &origin, &origin, identity)).transpose();
@@ -107,7 +109,7 @@ impl Unread {
     /// Checks the older part of the log, slowly.
     ///
     /// # Errors
-    /// A sentence for the operator; the node must stop.
+    /// An error message for the operator. The node must stop.
     pub async fn read(self, node: Arc<Node>) -> anyhow::Result<()> {
         if self.subtrees.is_empty() {
             return Ok(());
@@ -143,7 +145,7 @@ fn changed(signed: u64) -> String {
     format!("the first {signed} leaves of the log are not those that were signed: somebody has changed them")
 }
 
-/// Whether a start writes such a leaf; the first one also writes the pinned bundle.
+/// Whether this entry is written at startup: a boot event, or the pinned bundle at the first start.
 fn is_of_start(leaf: &[u8]) -> bool {
     Event::from_leaf(leaf).is_ok_and(|e| matches!(e.what, What::Boot { .. } | What::Bundle(BundleEvent::Began { .. })))
 }
@@ -172,7 +174,7 @@ impl Reading {
         (left > 0).then(|| (from, u32::try_from(left).unwrap_or(READ_BATCH).min(READ_BATCH)))
     }
 
-    /// Takes the next leaves; gives `false` if there are none, or if the complete subtree does not have the signed
+    /// Adds the next leaves. Returns `false` if there are none, or if the completed subtree does not have the signed
     /// hash.
     fn take(&mut self, leaves: &[Vec<u8>]) -> bool {
         leaves.iter().for_each(|leaf| self.read.append(leaf_hash(leaf)));

@@ -1,4 +1,4 @@
-//! Keeps key shares out of swap areas: on the disk they may exist only sealed.
+//! Keeps key shares out of swap, because they may be on disk only in encrypted form.
 
 use crate::config::{Config, Mode};
 use anyhow::bail;
@@ -27,7 +27,7 @@ pub fn keep_in_memory(config: &Config) -> anyhow::Result<()> {
     }
 }
 
-/// Locks the memory of this process if it may. Gives why shares could still be swapped, or none if they cannot.
+/// Locks this process's memory if permitted. Returns why shares could still be swapped, or `None` if they cannot.
 pub fn would_be_swapped() -> Option<&'static str> {
     (!memory::lock_all() && swap_is_on()).then_some(SWAPPED)
 }

@@ -1,4 +1,5 @@
-//! `tallyd --store-to`: moves a stopped node's store to PostgreSQL or back, and says how it is known that nothing was lost.
+//! `tallyd --store-to`: moves a stopped node's store to PostgreSQL or back, and reports the checks that show nothing
+//! was lost.
 
 use super::store::{self, blocking};
 use super::{first_bundle, log_check, token};
@@ -20,18 +21,18 @@ pub enum Destination {
     Sqlite,
 }
 
-/// What a move has done.
+/// The result of a move.
 pub struct Moved {
     to: Destination,
     dry_run: bool,
-    /// With the log's size and root.
+    /// The verification result, including the audit log's size and root hash.
     proof: Option<Proof<(u64, Digest)>>,
 }
 
 /// Moves the store; with `dry_run` only checks that it could.
 ///
 /// # Errors
-/// A sentence for the operator.
+/// An error message for the operator.
 pub async fn move_store(config: &Config, to: Destination, dry_run: bool) -> anyhow::Result<Moved> {
     let section = config
         .store
@@ -61,7 +62,7 @@ pub async fn move_store(config: &Config, to: Destination, dry_run: bool) -> anyh
 }
 
 impl Moved {
-    /// For people.
+    /// The human-readable report.
     pub fn text(&self) -> String {
         let mut text = String::new();
         // Writing to a String cannot fail.
@@ -87,7 +88,7 @@ impl Moved {
         }
     }
 
-    /// For scripts.
+    /// The JSON report, for scripts.
     pub fn to_json(&self) -> serde_json::Value {
         let tables = self.proof.iter().flat_map(|proof| &proof.tables);
         let tables: Vec<_> =

@@ -1,5 +1,5 @@
-//! `SIGHUP` reloads the files of `[tls]`, and the sinks of the configuration. Invalid files change nothing of their
-//! part, and the fault is reported until a reload succeeds.
+//! `SIGHUP` reloads the `[tls]` files and the configured event sinks. If either is invalid, its previous settings stay
+//! in use. The error is reported until a reload succeeds.
 
 use crate::boot::load_bundle;
 use crate::config::Config;
@@ -23,9 +23,9 @@ pub async fn on_hangup(node: Arc<Node>, tls: Tls) {
     while told.recv().await.is_some() {
         let sinks = reload_sinks(&node).await;
         let (of, tls) = (node.clone(), tls.clone());
-        // No other roster becomes active meanwhile.
+        // The lock prevents a roster change during the reload.
         let _learning = node.bundles.learning().await;
-        // Reading files blocks, so it runs on a thread for that. If it panics, the hook says so in the log.
+        // File reads block, so use a blocking thread. The panic hook logs any panic.
         let _ = tokio::task::spawn_blocking(move || reload(&of, &tls, sinks)).await;
     }
 }
@@ -48,7 +48,8 @@ fn reload(node: &Node, tls: &Tls, sinks: anyhow::Result<()>) {
     node.reload.note(Reloaded { at: now(), fault });
 }
 
-/// With a new key the links are made anew, because peers refuse the old ones once a bundle drops the old key.
+/// Reloads TLS, and reconnects to peers if the key changed. Peers reject the old connections once a bundle drops the
+/// old key.
 fn reload_tls(node: &Node, tls: &Tls) -> anyhow::Result<()> {
     let (bundle, before) = (node.bundle(), tls.spki_sha256()?);
     tls.reload(bundle.roster(), node.name())?;

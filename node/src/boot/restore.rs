@@ -1,5 +1,5 @@
-//! Puts backups into a stopped node. The recovery key stays offline: the node makes a key for this one restore, and the
-//! custodians encrypt a grant to it.
+//! Restores backups into a stopped node. The recovery key stays offline. The node generates a key for this one restore,
+//! and the custodians encrypt a grant to that key.
 
 mod shares;
 
@@ -19,37 +19,38 @@ use tally_domain::ports::hsm::{Hsm, SealingKeyId};
 use tally_medium::Medium;
 use tally_recovery::{Grant, KEY_FILE_MAX_BYTES, KeyBits, Label, PrivateKey};
 
-/// The file in the data directory with the request's private key, sealed by the token.
+/// The file in the data directory that holds the restore request's private key, encrypted by the HSM.
 const REQUEST_FILE: &str = "restore-request.sealed";
 
-/// The token's key that seals it. Those of shares are hashes, so none has this id.
+/// The ID of the sealing key in the HSM that encrypts that file. The sealing keys of shares use hashes as IDs, so they
+/// cannot collide with it.
 const SEALING_KEY: SealingKeyId = SealingKeyId(*b"tally/v1/restore");
 
 /// A restore under way.
 struct Restoring {
     /// The node, which does not serve.
     node: Arc<Node>,
-    /// Where the backups are.
+    /// The backup directory.
     medium: Medium,
-    /// Those of this cluster, whichever node wrote them.
+    /// The backups of this cluster, whichever node wrote them.
     files: Vec<Stored>,
-    /// Opens this node's.
+    /// The grant that decrypts this node's backups.
     grant: Grant,
 }
 
-/// What a restore has done.
+/// The result of a restore.
 #[derive(Debug, Default)]
 pub struct Restored {
-    /// A sentence for each key that is back or needs nothing.
+    /// A message for each key that was restored or needed no action.
     pub done: Vec<String>,
-    /// A sentence for each that is not. One does not hold the others back.
+    /// A message for each key that could not be restored. One failure does not block the other keys.
     pub failed: Vec<String>,
 }
 
-/// Writes the public half of this node's restore request to `out`, and gives its id. An open request stays the same.
+/// Writes the public key of this node's restore request to `out`, and returns its ID. Reuses an open request.
 ///
 /// # Errors
-/// A sentence for the operator.
+/// An error message for the operator.
 pub async fn request_restore(config: &Config, out: &Path) -> anyhow::Result<Digest> {
     // Fails while the node runs.
     let store = Writable::open(config).await?;
@@ -67,11 +68,11 @@ pub async fn request_restore(config: &Config, out: &Path) -> anyhow::Result<Dige
     Ok(key.public().id())
 }
 
-/// Restores what `grant` opens on the configured medium, or on `from`. It may be run again after a crash or a failure;
-/// after a success the request's key is destroyed, and the grant with it.
+/// Restores the backups that `grant` decrypts, from the configured backup directory or from `from`. It can be rerun
+/// after a crash or failure. On success the request's key is destroyed, which makes the grant unusable.
 ///
 /// # Errors
-/// A sentence for the operator.
+/// An error message for the operator.
 pub async fn restore(config: Config, grant: &Path, from: Option<&Path>, older: bool) -> anyhow::Result<Restored> {
     let from = from.or(config.recovery.as_ref().map(|recovery| recovery.medium.as_path()));
     let medium = Medium::at(from.context("the configuration has no [recovery]: name the medium with --restore-from")?);

@@ -53,29 +53,29 @@ use tonic::body::Body;
 use tonic::transport::Server;
 use tower::util::MapRequestLayer;
 
-/// Streams on one connection. tonic's default would lift hyper's own limit.
+/// Maximum streams per connection. tonic's default would remove hyper's own limit.
 const STREAMS_MAX: u32 = 100;
 
 /// How many bytes a caller may send on one connection before the node reads them: one message between nodes. More would
 /// let callers take up memory.
 const WINDOW_BYTES: u32 = 256 * 1024;
 
-/// Largest headers of one call. Those of our own clients have a few hundred bytes.
+/// Maximum header size per call. Our own clients send a few hundred bytes.
 const HEADERS_MAX_BYTES: u32 = 16 * 1024;
 
-/// Most streams that a caller may open and reset before the node handles them (CVE-2023-44487); then its connection
-/// ends.
+/// Maximum streams that a caller may open and reset before the node handles them (CVE-2023-44487). Beyond that, the
+/// connection is closed.
 const RESETS_MAX: usize = 20;
 
-/// How often an owner looks whether it still is one.
+/// How often the owner replica checks that it still holds the lease.
 const LOOK_AT_LEASE: Duration = Duration::from_millis(50);
 
-/// Runs a node until it is told to stop. A replica follows first, and ends when it loses the lease.
+/// Runs a node until it is told to stop. A replica starts as a follower, and returns if it later loses the lease.
 ///
 /// # Errors
-/// A sentence for the operator.
+/// An error message for the operator.
 pub async fn run(mut config: Config) -> anyhow::Result<()> {
-    // One for follower and node: a signal between the two must not be lost.
+    // The follower and the node share one signal listener, so that no signal is lost during a takeover.
     let mut stop = stop_signal().boxed();
     let Some(section) = config.store.clone() else { return serve(config, None, stop).await };
     let Some(owned) = follow::until_owner(&mut config, &section, &mut stop).await? else { return Ok(()) };
@@ -86,9 +86,9 @@ pub async fn run(mut config: Config) -> anyhow::Result<()> {
         lost = lost(&ownership) => Err(lost.into()),
     };
     ownership.release();
-    // Dropping it would wait for a database that hangs, while callers wait here; the process ends anyway.
+    // Dropping it could block on a hung database while callers wait here. The process is exiting anyway.
     std::mem::forget(ownership);
-    // A node that was told to stop does not start again, also if its lease has run out meanwhile.
+    // A node that was told to stop does not restart, even if its lease expired meanwhile.
     ended.or_else(|error| if must_start_again(&error) && stop.now_or_never().is_some() { Ok(()) } else { Err(error) })
 }
 
@@ -101,7 +101,7 @@ async fn lost(ownership: &Ownership) -> ReplicaError {
     }
 }
 
-/// Renews the lease by an empty step, so that it runs out if the runtime, the writer or the disk hangs.
+/// Renews the lease with an empty write batch, so that it expires if the runtime, the writer or the disk hangs.
 async fn keep_lease(node: Arc<Node>) {
     let Some(ownership) = node.replication.ownership() else { return };
     ownership.serves();
@@ -169,7 +169,7 @@ async fn serve(config: Config, owned: Option<Writable>, stop: BoxFuture<'static,
     let server = tokio::spawn(server);
     hear_first(&node).await;
     console::serve(&node).await?;
-    // Health checks wait at the gate too, and must find their answers when it opens.
+    // Health checks wait at the gate too, so their status must be set before it opens.
     api::health::report(&node, &health).await;
     open.send_replace(true);
     tracing::info!(node = %node.name(), address = %node.config.listen, incarnation = node.boot.incarnation.0,
@@ -201,7 +201,7 @@ async fn serve(config: Config, owned: Option<Writable>, stop: BoxFuture<'static,
     if log.is_finished() { log.await.context("the check of the log crashed")? } else { Ok(()) }
 }
 
-/// Runs the hand-over of a new machine, and then reports the services that waited for it as serving.
+/// Runs a new machine's state sync, then marks the services that depend on it as serving.
 async fn learn(node: Arc<Node>, health: tonic_health::server::HealthReporter) {
     peers::hand_over::learn(node.clone()).await;
     api::health::report(&node, &health).await;
@@ -220,7 +220,7 @@ async fn read_log(node: Arc<Node>, unread: Unread) -> anyhow::Result<()> {
 
 /// Asks peers for what this node may have missed, before it serves.
 async fn hear_first(node: &Arc<Node>) {
-    // Peers may know that this node was restored from an older copy, and which freezes were made while it was away.
+    // Peers may know that this node was restored from an older copy, and which freezes were imposed while it was down.
     let peers = node.peers.by_reachability();
     futures_util::future::join_all(peers.iter().map(|peer| async {
         peers::greet(node, peer).await;

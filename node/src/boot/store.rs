@@ -12,24 +12,26 @@ use tally_replica::{
 };
 use tally_store::{Options, SqliteStore};
 
-/// The token's key that seals the journal's. Those of shares are hashes, so none has this id.
+/// The ID of the sealing key in the HSM that encrypts the journal key. The sealing keys of shares use hashes as IDs, so
+/// they cannot collide with it.
 const SEALING_KEY: SealingKeyId = SealingKeyId(*b"tally/v1/journal");
 
-/// A store that takes steps.
+/// A store that accepts write batches.
 pub struct Writable {
     /// The store.
     pub store: Arc<SqliteStore>,
     /// The lease, if the node has replicas.
     pub ownership: Option<Arc<Ownership>>,
-    /// The token, if it was needed to get this far. A PIN from a descriptor can be read only once.
+    /// The HSM connection, if opening the store needed one. It is kept because a PIN from a file descriptor can be read
+    /// only once.
     hsm: Option<Arc<dyn Hsm>>,
 }
 
 impl Writable {
-    /// Opens the store of a node that does not run, on any of its replicas.
+    /// Opens the store of a node. None of its replicas may be running it.
     ///
     /// # Errors
-    /// A sentence for the operator.
+    /// An error message for the operator.
     pub async fn open(config: &Config) -> anyhow::Result<Self> {
         let Some(section) = &config.store else {
             return Ok(Self { store: file(config)?, ownership: None, hsm: None });
@@ -44,16 +46,16 @@ impl Writable {
         Self { store: ownership.replica().store.clone(), ownership: Some(Arc::new(ownership)), hsm: Some(hsm) }
     }
 
-    /// The node's token.
+    /// Returns the node's HSM, connecting if necessary.
     ///
     /// # Errors
-    /// A sentence for the operator.
+    /// An error message for the operator.
     pub fn token(&self, config: &Config) -> anyhow::Result<Arc<dyn Hsm>> {
         self.hsm.clone().map_or_else(|| token::connect(config).context("cannot use the token"), Ok)
     }
 }
 
-/// Opens the file in the data directory; as a replica's if the node has `[store]`.
+/// Opens the database file in the data directory, in replica mode if the node has `[store]`.
 pub fn file(config: &Config) -> anyhow::Result<Arc<SqliteStore>> {
     std::fs::DirBuilder::new()
         .recursive(true)
@@ -67,7 +69,7 @@ pub fn file(config: &Config) -> anyhow::Result<Arc<SqliteStore>> {
     Ok(Arc::new(store))
 }
 
-/// Reads the files of `[store]`. Connects to nobody.
+/// Reads the files named in `[store]`. Opens no connection.
 pub fn settings(config: &Config, section: &config::Store) -> anyhow::Result<Settings> {
     let tls = section.ca.as_deref().map(|ca| trusting(Some(ca))).transpose().context("[store]")?;
     let durability = Durability { commit: section.synchronous_commit, standby: section.synchronous_standby };
@@ -81,8 +83,8 @@ pub fn settings(config: &Config, section: &config::Store) -> anyhow::Result<Sett
     })
 }
 
-/// Has the token open the journal's key. So a replica whose token is not the node's knows it at its start, not when it
-/// has to take over.
+/// Builds the replica, decrypting the journal key with the HSM. A replica with the wrong HSM therefore fails at
+/// startup, not at takeover.
 pub async fn replica(settings: Settings, store: Arc<SqliteStore>, hsm: &dyn Hsm) -> anyhow::Result<Arc<Replica>> {
     let (sealed, settings) = blocking(move || settings.sealed_key().map(|sealed| (sealed, settings))).await??;
     let key = hsm.open(SEALING_KEY, settings.node.clone().into_bytes(), sealed.clone()).await.context(
@@ -92,7 +94,7 @@ pub async fn replica(settings: Settings, store: Arc<SqliteStore>, hsm: &dyn Hsm)
     Ok(Arc::new(Replica { settings, store, key: Arc::new(JournalKey::new(&key, sealed)) }))
 }
 
-/// A key for a new journal, which the token has sealed and opened again.
+/// Generates a key for a new journal, and checks that the HSM can encrypt and decrypt it.
 pub async fn new_key(settings: &Settings, hsm: &dyn Hsm) -> anyhow::Result<Arc<JournalKey>> {
     token::create_sealing_key(hsm, SEALING_KEY).await?;
     let node = || settings.node.clone().into_bytes();
@@ -100,12 +102,12 @@ pub async fn new_key(settings: &Settings, hsm: &dyn Hsm) -> anyhow::Result<Arc<J
     Ok(Arc::new(JournalKey::new(&hsm.open(SEALING_KEY, node(), sealed.clone()).await?, sealed)))
 }
 
-/// Does what waits for the database, on a thread for that.
+/// Runs database work on a blocking thread.
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> anyhow::Result<T> {
     tokio::task::spawn_blocking(work).await.context("the work on the database has crashed")
 }
 
-/// Whether the node has ended for a reason that a new start mends: it then follows whoever is the owner.
+/// Whether a restart fixes the error that stopped the node. The restarted replica follows the current owner.
 pub fn must_start_again(error: &anyhow::Error) -> bool {
     matches!(error.downcast_ref(), Some(ReplicaError::Lost(_) | ReplicaError::OtherKey))
 }

@@ -1,5 +1,5 @@
-//! Connects to the node's PKCS#11 tokens: one, or a primary and its standby. Each module runs in the node's own
-//! process, or in a separate one.
+//! Connects to the node's HSMs (PKCS#11 tokens): either one, or a primary and its standby. Each module runs in the
+//! node's process or in a separate one.
 
 use crate::config::{Config, Isolation, LogFormat, Mode};
 use anyhow::Context as _;
@@ -10,10 +10,10 @@ use tally_domain::dsse::VerifyingKey;
 use tally_domain::ports::hsm::{Hsm, HsmError, SealingKeyId};
 use tally_hsm_adapter::{PinSource, Pkcs11Hsm, Profile, RemoteConfig, RemoteHsm, Role, TokenPair};
 
-/// Makes the identity key on the token, if there is none, and gives its public half. Two tokens become a pair.
+/// Creates the identity key in the HSM if there is none, and returns its public key. If there are two HSMs, pairs them.
 ///
 /// # Errors
-/// When a module, token or PIN is not as configured.
+/// When a module, HSM or PIN does not match the configuration.
 pub fn init_identity(config: &Config) -> anyhow::Result<VerifyingKey> {
     let (primary, standby) = tokens(config)?;
     Ok(match (config.hsm.isolation, standby) {
@@ -26,7 +26,7 @@ pub fn init_identity(config: &Config) -> anyhow::Result<VerifyingKey> {
     })
 }
 
-/// Connects to the token, or to both.
+/// Connects to the HSM, or to both the primary and the standby.
 pub fn connect(config: &Config) -> anyhow::Result<Arc<dyn Hsm>> {
     let (primary, standby) = tokens(config)?;
     Ok(match (config.hsm.isolation, standby) {
@@ -39,7 +39,7 @@ pub fn connect(config: &Config) -> anyhow::Result<Arc<dyn Hsm>> {
     })
 }
 
-/// The configuration of one token. `TokenPair` gives two tokens their roles.
+/// The configuration of one HSM. `TokenPair` assigns the primary and standby roles.
 struct Token<'a> {
     config: &'a Config,
     env: &'a BTreeMap<String, PathBuf>,
@@ -120,7 +120,7 @@ fn mode(config: &Config) -> tally_hsm_adapter::Mode {
     }
 }
 
-/// Reads a token's capability file, if one is configured.
+/// Reads an HSM's capability file, if one is configured.
 pub fn profile(path: Option<&Path>) -> anyhow::Result<Option<Profile>> {
     let Some(path) = path else { return Ok(None) };
     let shown = path.display();
@@ -129,7 +129,7 @@ pub fn profile(path: Option<&Path>) -> anyhow::Result<Option<Profile>> {
     Profile::parse(&text).with_context(|| format!("the capability file {shown} is not valid")).map(Some)
 }
 
-/// Makes a sealing key, unless an earlier try has.
+/// Creates a sealing key, unless an earlier attempt already did.
 pub async fn create_sealing_key(hsm: &dyn Hsm, id: SealingKeyId) -> Result<(), HsmError> {
     match hsm.create_sealing_key(id).await {
         Err(HsmError::KeyExists { .. }) => Ok(()),

@@ -1,5 +1,5 @@
-//! The operator's consent to changes of nodes: given with `tallyd --accept-node`, asked for before a vote, used up by
-//! the activation.
+//! The operator's consent to membership changes. It is given with `tallyd --accept-node`, required before a vote, and
+//! consumed by the activation.
 
 use crate::config::Config;
 use crate::node::{Node, consent};
@@ -8,19 +8,19 @@ use tally_domain::quorum::{Consent, Seat, consents};
 use tally_domain::roster::Roster;
 use tally_domain::{NodeName, Reason, Refusal};
 
-/// Ends the text of a consent that holds although the old machine answers.
+/// Suffix of a consent that applies even if the old machine is still reachable.
 const EVEN_IF_ALIVE: &str = " --even-if-alive";
 
 fn seat_subject(node: &NodeName) -> String {
     format!("node {node}")
 }
 
-/// Where the consent is kept that the latest one on a subject has displaced; see [`check`].
+/// The name under which a subject's previous consent is stored once a newer one displaces it; see [`check`].
 fn displaced(subject: &str) -> String {
     format!("displaced {subject}")
 }
 
-/// What the operator has accepted on a subject.
+/// The text of the operator's consent on a subject.
 fn accepted(config: &Config, subject: &str) -> Option<String> {
     consent::given(config, subject).map(|text| text.trim_end_matches(EVEN_IF_ALIVE).to_owned())
 }
@@ -32,10 +32,10 @@ fn subject_and_text(what: &Consent) -> (String, String) {
     }
 }
 
-/// Records the operator's consent to a change of nodes; gives a sentence that says so. The node may be running.
+/// Records the operator's consent to a membership change, and returns a confirmation message. The node may be running.
 ///
 /// # Errors
-/// A sentence for the operator.
+/// An error message for the operator.
 pub fn accept_change(config: &Config, what: &Consent, even_if_alive: bool) -> anyhow::Result<String> {
     let (subject, text) = subject_and_text(what);
     if let Some(earlier) = accepted(config, &subject).filter(|earlier| *earlier != text) {
@@ -50,10 +50,10 @@ pub fn accept_change(config: &Config, what: &Consent, even_if_alive: bool) -> an
     ))
 }
 
-/// Takes a consent back; gives a sentence that says so.
+/// Withdraws a consent, and returns a confirmation message.
 ///
 /// # Errors
-/// A sentence for the operator.
+/// An error message for the operator.
 pub fn withdraw_change(config: &Config, what: &Consent) -> anyhow::Result<String> {
     let (subject, _) = subject_and_text(what);
     consent::withdraw(config, &displaced(&subject))?;
@@ -61,10 +61,11 @@ pub fn withdraw_change(config: &Config, what: &Consent) -> anyhow::Result<String
     Ok(format!("withdrawn for {subject}; a vote that the node has already given stays"))
 }
 
-/// Checks that the operator has confirmed all of a change.
+/// Checks that the operator has consented to every part of a change.
 ///
-/// A node may be lost after the first vote for its own new address, role or TLS key. Declaring it gone displaces the
-/// consent to that. So for the nodes that stay and are `lost_since`, the displaced consent counts too.
+/// A node may be lost after voting has begun on its new address, role or TLS key. Declaring it gone then displaces the
+/// consent to that change. So the displaced consent also counts for nodes that stay in the roster and are in
+/// `lost_since`.
 ///
 /// # Errors
 /// `NODE_NOT_ACCEPTED`.
@@ -83,7 +84,8 @@ pub fn check(node: &Node, before: &Roster, after: &Roster, lost_since: &BTreeSet
     Ok(())
 }
 
-/// Checks that the operator has declared a peer's machine gone. That it must not answer guards against slips only.
+/// Checks that the operator has declared a peer's machine gone. Without `--even-if-alive` the machine must also be
+/// unreachable, which only guards against operator mistakes.
 ///
 /// # Errors
 /// `NODE_NOT_ACCEPTED`, `NODE_ALIVE`.
@@ -105,12 +107,13 @@ pub fn gone(node: &Node, roster: &Roster) -> BTreeSet<NodeName> {
     roster.nodes.iter().map(|n| n.name.clone()).filter(|peer| check_gone(node, roster, peer).is_ok()).collect()
 }
 
-/// Removes the consents to a change that a quorum has certified, so that they serve no second one.
+/// Removes the consents to a change that a quorum has certified, so that they cannot be reused.
 pub fn use_up(node: &Node, before: &Roster, after: &Roster) {
     for what in consents(before, after) {
         let (subject, wanted) = subject_and_text(&what);
         let earlier = displaced(&subject);
-        // The word that a machine is gone, given after the consent to a change that keeps it, is for the next change.
+        // Keep a declaration that a machine is gone if it followed the consent to a change that retains the machine. It
+        // applies to the next change.
         let is_for_the_next = accepted(&node.config, &earlier) == Some(wanted)
             && matches!(&what, Consent::Seat(seat) if !seat.unseats(before) && check_gone(node, before, &seat.node).is_ok());
         for used in std::iter::once(earlier).chain((!is_for_the_next).then_some(subject)) {

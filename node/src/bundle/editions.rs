@@ -1,6 +1,6 @@
-//! Checks that every node can read a bundle's edition. A node that cannot would refuse the bundle when a quorum has
-//! activated it, and could take part in nothing any more. So no node votes for a bundle before all nodes are known to
-//! read it.
+//! Checks that every node supports a bundle's edition. A node that does not would reject the bundle after a quorum
+//! activated it, and could no longer take part in anything. So no node votes for a bundle until all nodes are known to
+//! support it.
 
 use crate::node::Node;
 use std::collections::BTreeSet;
@@ -23,8 +23,8 @@ pub fn check(node: &Node, active: &Bundle, next: &Bundle, gone: &BTreeSet<NodeNa
     refusal(next.edition(), said).map_or(Ok(()), Err)
 }
 
-/// Refuses to change nodes, or to count some out, while a node that stays may be of the first release, which reads
-/// neither. The bundle's edition does not matter, so a cluster that has lost a node need not raise it first.
+/// Refuses to change membership or exclude nodes from a quorum while a remaining node may run the first release, which
+/// supports neither. The bundle's edition need not be raised first, so this works in a cluster that has lost a node.
 ///
 /// # Errors
 /// `BUNDLE_EDITION`, which names the nodes.
@@ -37,15 +37,15 @@ pub fn check_staying(node: &Node, active: &Bundle, gone: &BTreeSet<NodeName>) ->
     refusal(Edition::Two, others.map(|name| (name, node.peers.status(name).edition))).map_or(Ok(()), Err)
 }
 
-/// Whether the nodes that may be newer than the first release make a quorum. Nodes of the first release do not count
-/// the loss of a right as tightening, and vote for such a bundle only after the wait. If this node voted before them
-/// without a quorum, its vote would only keep every other bundle from following the active one until then.
+/// Whether the nodes that may be newer than the first release form a quorum. The first release does not treat the
+/// removal of a right as a restrictive change, and votes only after the time lock. An early vote without a quorum would
+/// only block every other successor of the active bundle until then.
 pub fn quorum_is_newer(node: &Node, active: &Bundle) -> bool {
     let names = active.roster().nodes.iter().map(|n| &n.name);
     enough(&newer(names.map(|name| (name, node.peers.status(name).edition))), active.roster())
 }
 
-/// The nodes that are not known to be of the first release. One that has not reported its edition may be newer.
+/// The nodes not known to run the first release. A node that has not reported its edition may be newer.
 fn newer<'a>(said: impl Iterator<Item = (&'a NodeName, Option<u32>)>) -> BTreeSet<NodeName> {
     said.filter(|(_, reads)| *reads != Some(Edition::One.number())).map(|(name, _)| name.clone()).collect()
 }

@@ -1,5 +1,5 @@
-//! Spreads policy bundles among nodes. A node that sees a new bundle tells every other, which fetches and checks it by
-//! itself. A node that was away asks which bundles became active before it takes part in anything.
+//! Gossips policy bundles. A node announces a new bundle to every peer, which fetches and verifies it independently. A
+//! node that was unreachable fetches the activations it missed before it takes part in anything.
 
 use crate::bundle;
 use crate::bundle::propose;
@@ -18,23 +18,23 @@ use tally_domain::boot::Statement;
 use tally_domain::{Digest, NodeName, Reason, Refusal};
 use tally_proto::v1;
 
-/// Bytes of a bundle in one message between nodes: half of the message's limit.
+/// The chunk size for sending a bundle between nodes: half the message limit.
 const PIECE_BYTES: usize = 128 * 1024;
 
-/// Activations in one answer: their certificates are some KiB each.
+/// Maximum activations per response. Each quorum certificate takes a few KiB.
 const ACTIVATIONS_MAX: usize = 8;
 
-/// Most answers that one peer is asked for when this node catches up: enough for some hundred versions, more than a
-/// year of weekly ones.
+/// Maximum responses fetched from one peer while catching up. This covers a few hundred versions, more than a year of
+/// weekly updates.
 const ROUNDS_MAX: usize = 32;
 
-/// How often an operation is tried again that ran into a change of bundles, and the pause in which nodes catch up: an
-/// activation takes milliseconds at each of them.
+/// The number of retries for an operation that hit a bundle change, and the pause that lets nodes catch up. An
+/// activation takes milliseconds on each node.
 const RETRIES_MAX: usize = 3;
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// Tells every other node of a bundle, its vetoes and its activation; gives which nodes have acknowledged it, and which
-/// have not yet.
+/// Announces a bundle, its vetoes and its activation to every peer. Returns which peers have and have not acknowledged
+/// it.
 ///
 /// # Errors
 /// `BUNDLE_NOT_FOUND`, `STORAGE`.
@@ -46,7 +46,7 @@ pub async fn tell_all(node: &Arc<Node>, name: BundleName) -> Result<v1::Told, Re
     Ok(v1::Told { acknowledged: has.iter().map(ToString::to_string).collect(), waiting })
 }
 
-/// Tells every other node of a bundle, and gives the answers of those that have taken it.
+/// Announces a bundle to every peer, and returns the answers of those that accepted it.
 ///
 /// # Errors
 /// `BUNDLE_NOT_FOUND`, `STORAGE`.
@@ -58,7 +58,7 @@ pub(super) async fn ask_all(
     let known = Arc::new(bundle::find(node, name)?.ok_or(Reason::BundleNotFound)?);
     let tellings = node.peers.by_reachability().into_iter().map(|peer| {
         let (node, known, question) = (node.clone(), known.clone(), question.clone());
-        // A task of its own goes on after the time-out.
+        // Spawn a task, so that the call continues after the timeout.
         let work = tokio::spawn(async move { (peer.clone(), tell(&node, &known, &peer, &question).await) });
         tokio::time::timeout(timings().bundle_gossip, work)
     });
@@ -95,8 +95,8 @@ fn certificate(known: &KnownBundle) -> Result<Option<BundleCertificate>, Refusal
     known.row.activated.as_ref().map(decode).transpose().map_err(|_| Reason::Tampered.into())
 }
 
-/// Handles a peer's message about a bundle: fetches the bundle if it is new, notes its vetoes, and activates it, or
-/// votes for it if its wait is over.
+/// Handles a peer's announcement of a bundle. Fetches the bundle if it is new and records its vetoes. Then activates
+/// it, or votes for it if no time lock remains.
 ///
 /// # Errors
 /// As [`propose::learn`]; `PROTOCOL_VIOLATION`.
@@ -142,7 +142,7 @@ pub async fn on_announcement(
         return Ok(v1::TellBundleResponse::default());
     }
     if news {
-        // The peer may crash before it has told every node.
+        // Forward it, because the peer may crash before it has reached every node.
         spread(node);
     }
     let without = request.without.iter().map(|name| NodeName::parse(name).map_err(|_| bad()));
@@ -177,7 +177,7 @@ async fn fetch(node: &Arc<Node>, peer: &NodeName, digest: Digest) -> Result<Vec<
     Err(Refusal::new(Reason::ProtocolViolation).with("round", "bundle"))
 }
 
-/// A piece of a bundle that this node keeps.
+/// Returns a chunk of a stored bundle.
 ///
 /// # Errors
 /// `BUNDLE_NOT_FOUND`, `STORAGE`.
@@ -227,7 +227,7 @@ pub async fn catch_up(node: &Arc<Node>, peer: &NodeName) {
     }
 }
 
-/// Activates the bundles of one answer; gives whether the peer has no more.
+/// Activates the bundles in one response. Returns whether the peer has no more.
 async fn caught_up(node: &Arc<Node>, peer: &NodeName) -> Result<bool, Refusal> {
     let request = v1::FetchActivationsRequest { after: node.bundle().digest().0.to_vec() };
     let answer = node.peers.call(peer, |mut p| async move { p.fetch_activations(request).await }).await?;
@@ -251,14 +251,14 @@ pub async fn catch_up_with_all(node: &Arc<Node>) {
     }
 }
 
-/// Tells reachable peers of the open and vetoed bundles that they have not acknowledged since this start. Collects
-/// votes for those whose wait is over.
+/// Sends reachable peers the open and vetoed bundles that they have not acknowledged since this node started. Collects
+/// votes for bundles with no time lock remaining.
 pub fn spread(node: &Arc<Node>) {
     let known = match bundle::all(node) {
         Ok(known) => known,
         Err(refusal) => return tracing::warn!(%refusal, "bundles are not told"),
     };
-    // A veto matters only until another bundle has followed, and a machine that came later could not check it.
+    // A veto matters only until another bundle becomes active. A machine that joined later could not verify it.
     let active = node.bundle().digest();
     let is_vetoed = |k: &KnownBundle| k.state == BundleState::Vetoed && k.row.previous == Some(active);
     for known in known.into_iter().filter(|k| k.state.is_open() || is_vetoed(k)) {
@@ -285,7 +285,7 @@ pub fn spread(node: &Arc<Node>) {
 /// bundle no longer counts.
 ///
 /// # Errors
-/// Those of the operation; `BUNDLE_MISMATCH` when nodes go on holding different bundles.
+/// Those of the operation; `BUNDLE_MISMATCH` when the nodes' bundles still differ.
 pub async fn retry_on_new_bundle<T, Doing>(node: &Arc<Node>, doing: impl Fn() -> Doing) -> Result<T, Refusal>
 where
     Doing: Future<Output = Result<T, Refusal>>,

@@ -1,5 +1,5 @@
-//! Simulates a bundle's decision about a request: before the request is made, afterwards, or under a draft bundle. Uses
-//! up no request id and no room within limits.
+//! Simulates a policy decision before a request is made, afterwards, or under a draft bundle. Consumes no request ID
+//! and no limit budget.
 
 use crate::bundle;
 use crate::bundle::propose::refusal;
@@ -50,12 +50,11 @@ fn of_cluster(named: &ClusterId, own: &ClusterId) -> Result<(), Refusal> {
     Err(Refusal::new(Reason::ParameterRange).with("detail", detail))
 }
 
-/// Simulates the decision about an intent, with the usage of limits as this node knows it. Counts only the lines that
-/// `is_shown` permits: otherwise a caller could measure the usage of a hidden line by asking whether a certain amount
-/// would still fit.
+/// Simulates the decision on an intent, using this node's view of limit usage. Counts only the limit buckets that
+/// `is_shown` permits. Otherwise a caller could measure a hidden bucket's usage by testing which amounts still fit.
 ///
 /// # Errors
-/// `MALFORMED` when it is none, `PARAMETER_RANGE` when it cannot be simulated.
+/// `MALFORMED` for an invalid intent, `PARAMETER_RANGE` when it cannot be simulated.
 pub fn simulated(
     node: &Node,
     intent: &Intent,
@@ -90,15 +89,15 @@ pub fn simulated(
     }
 }
 
-/// The refusal's details as a real request would get them, with the fault in the content first.
+/// The error details that a real request would get, with the content error first.
 fn refusal_details(refused: &Refusal) -> Vec<String> {
     let (detail, others): (Vec<_>, Vec<_>) = refused.to_metadata().into_iter().partition(|(name, _)| *name == "detail");
     let others = others.into_iter().map(|(name, value)| format!("{name}: {value}"));
     detail.into_iter().map(|(_, detail)| detail).chain(others).collect()
 }
 
-/// Refuses what a freeze would stop, in the order of a real request: the use of a key before the rules decide, the
-/// creation of a key after a permit.
+/// Checks freezes in the same order as a real request: before policy evaluation for the use of a key, and after a
+/// permit for key creation.
 fn check_freezes(node: &Node, intent: &Intent, judged: Option<&Judged>) -> Result<(), Refusal> {
     let known = node.freezes.known();
     match intent.action {
@@ -133,7 +132,8 @@ pub fn judged(
     node.with_key(&intent.key, |key| judge(intent, key, people, bundle, now))
 }
 
-/// Encodes a decision for a client. With the usage of limits in `usage`, a permit that finds no room becomes a denial.
+/// Encodes a decision for a client. If `usage` is given, a permit that exceeds a limit's remaining budget becomes a
+/// denial.
 pub fn judgement_out(bundle: &Bundle, judged: &Judged, usage: Option<&[LineStood]>, sight: Sight) -> v1::Judgement {
     let (mut verdict, mut reason) = codes(&judged.decision);
     let full = usage.is_some_and(|lines| lines.iter().any(|line| line.room_at.is_some()));
@@ -161,7 +161,7 @@ pub fn judgement_out(bundle: &Bundle, judged: &Judged, usage: Option<&[LineStood
     out
 }
 
-/// Encodes the usage of limits, as it is or was.
+/// Encodes current or past limit usage.
 pub fn lines_out(bundle: Option<&Bundle>, named: &[NamedLine], usage: &[LineStood]) -> Vec<v1::LimitCharge> {
     let one = |usage: &LineStood| {
         let LineStood { limit, line, max, window_ms, amount, .. } = usage.clone();
@@ -176,7 +176,7 @@ pub fn lines_out(bundle: Option<&Bundle>, named: &[NamedLine], usage: &[LineStoo
     usage.iter().map(one).collect()
 }
 
-/// Encodes a request's charge on a line.
+/// Encodes a request's charge on a limit bucket.
 pub fn charge_out(bundle: Option<&Bundle>, named: &[NamedLine], charge: &Charge) -> v1::LimitCharge {
     let limits = bundle.map(Bundle::limits_shown).unwrap_or_default();
     let decimals = limits.into_iter().find(|limit| limit.id == charge.limit).and_then(|limit| limit.decimals);
@@ -228,7 +228,7 @@ fn add_rules(out: &mut v1::Judgement, judged: &Judged) {
     }
 }
 
-/// Faults in the request's own content, which every caller may see; or that no rule matches it.
+/// The denial details that every caller may see: errors in the request's own content, or that no rule matches it.
 fn of_content(denied: &Denied) -> Vec<String> {
     let Denied { reason, action, forbidden_by, near_misses, errors, why_opaque, no_text, payment, .. } = denied;
     let nothing = forbidden_by.is_empty() && near_misses.is_empty() && errors.is_empty();

@@ -1,5 +1,5 @@
-//! Bundles that change nodes: what this node checks beyond the rules of `tally_domain::quorum`, and how its links and its
-//! memory of peers follow the new roster while it runs.
+//! Bundles that change cluster membership. Adds local checks to the rules of `tally_domain::quorum`, and updates the
+//! running node's connections and peer state to the new roster.
 
 use crate::bundle::{consents, editions, propose};
 use crate::disk::commit;
@@ -15,18 +15,18 @@ use tally_domain::roster::Roster;
 use tally_domain::{Digest, KeyName, NodeName, Reason, Refusal};
 use tally_policy::{Bundle, node_change};
 
-/// Most keys that a refusal names: gRPC takes 8 KiB of metadata.
+/// Maximum keys named in an error, because gRPC allows 8 KiB of metadata.
 const KEYS_NAMED: usize = 20;
 
-/// How a bundle changes the nodes.
+/// Returns the membership change that a bundle makes.
 ///
 /// # Errors
-/// `BUNDLE_ROSTER` if it may not.
+/// `BUNDLE_ROSTER` if the change is not allowed.
 pub fn change(active: &Bundle, next: &Bundle) -> Result<Change, Refusal> {
     node_change(active, next).map_err(|e| propose::refusal(&e))
 }
 
-/// `BUNDLE_ROSTER` with a text for people.
+/// `BUNDLE_ROSTER` with a human-readable detail.
 pub fn refused(detail: impl Into<String>) -> Refusal {
     Refusal::new(Reason::BundleRoster).with("detail", detail)
 }
@@ -61,8 +61,8 @@ pub fn check(
     Err(Refusal::new(Reason::NodeHoldsKeys).with("detail", detail))
 }
 
-/// Keys in use that lose their home or their threshold, and that the bundle does not give up. A replaced node loses
-/// none: it keeps its name, and gets its keys back by repair or from backups.
+/// Returns the active keys that would lose their home node or fall below their threshold, unless the bundle declares
+/// them lost. Replacing a node loses no keys: it keeps its name, and recovers them by repair or from backups.
 fn lost_keys(node: &Node, before: &Roster, after: &Roster) -> Vec<KeyName> {
     let leaves = |home: &NodeName| before.node(home).is_some() && after.node(home).is_none();
     let homeless = node.hsm_keys.all().into_iter().filter(|h| h.state() == KeyState::Active && leaves(&h.record.home));
@@ -83,8 +83,8 @@ fn lost_keys(node: &Node, before: &Roster, after: &Roster) -> Vec<KeyName> {
     all.filter(|key| node.key_ends.get(key).is_none() && !given_up(key)).collect()
 }
 
-/// Commits the `step` that activates a bundle with other nodes. The same step forgets the starts and logs of the
-/// machines that go, or their successors would be fenced for showing less.
+/// Commits the write batch `step`, which activates a bundle with a membership change. The same batch discards the boot
+/// history and log positions of departing machines. Otherwise their replacements would look rolled back and be fenced.
 ///
 /// # Errors
 /// `BUNDLE_ROSTER`, `STORAGE`.
@@ -95,9 +95,11 @@ pub async fn activate(node: &Node, next: Arc<Bundle>, change: &Change, mut step:
     }
     let active = node.bundle();
     let channels = Peers::dial(node.name(), next.roster(), &node.tls).map_err(|error| refused(error.to_string()))?;
-    // Before the commit, or a crash would leave them for a second change. A certificate needs none.
+    // Consume the consents before the commit, or a crash would leave them available for a second change. Activation by
+    // quorum certificate needs no consent.
     consents::use_up(node, active.roster(), next.roster());
-    // Held until the new roster is in force, so that no late greeting of an old machine is stored after this step.
+    // Hold these locks until the new roster is active, so that no late heartbeat from an old machine is stored after
+    // this write batch.
     let mut greetings = Vec::new();
     for peer in &change.gone {
         greetings.push(node.peers.last_greeting(peer)?.lock_owned().await);

@@ -1,5 +1,5 @@
-//! Proposes and activates bundles for clients. Also holds each node's own steps: write down a proposed bundle,
-//! and make it active once a quorum has voted.
+//! Proposes and activates bundles for clients. Also contains each node's local steps: storing a proposed bundle, and
+//! activating it once a quorum has voted.
 
 use crate::bundle;
 use crate::bundle::editions;
@@ -20,10 +20,10 @@ use tally_policy::{Bundle, OpenError, SignedBundle, Trust, changes, tightened_fo
 use tally_proto::v1;
 use tally_signer::veto::Vetoed;
 
-/// Longest description of a bundle's fault: it goes into an error's metadata, of which gRPC accepts 8 KiB.
+/// Maximum length of a bundle error description. It goes into error metadata, which gRPC limits to 8 KiB.
 const DETAIL_MAX_CHARS: usize = 1_000;
 
-/// Sends a bundle to all nodes, and activates it if it need not wait.
+/// Sends a bundle to all nodes, and activates it if it is not time-locked.
 ///
 /// # Errors
 /// A [`Refusal`].
@@ -59,7 +59,7 @@ pub async fn activate(node: &Arc<Node>, version: u64) -> Result<v1::ActivateResp
     Ok(v1::ActivateResponse { proposal: Some(proposal(node, known.row.bundle)?) })
 }
 
-/// Writes down a new bundle that may follow the active one, and from when this node votes for it.
+/// Stores a valid successor of the active bundle, with the earliest time at which this node votes for it.
 ///
 /// # Errors
 /// `OVERSIZED`, `BUNDLE_INVALID`, `BUNDLE_SIGNATURES`, `BUNDLE_EXPIRED`, `BUNDLE_FORKED`, `BUNDLE_DOWNGRADE`, `BUNDLE_CHAIN`,
@@ -68,8 +68,8 @@ pub async fn learn(node: &Arc<Node>, bytes: &[u8]) -> Result<BundleName, Refusal
     store_proposal(node, bytes, false).await
 }
 
-/// Like [`learn`]. A bundle that a client has `proposed` is refused while some node cannot read its edition; one that a
-/// peer has sent is written down, but gets no vote until then.
+/// Like [`learn`]. While any node does not support the bundle's edition, a bundle `proposed` by a client is rejected.
+/// One from a peer is stored, but gets no vote until all nodes support it.
 async fn store_proposal(node: &Arc<Node>, bytes: &[u8], proposed: bool) -> Result<BundleName, Refusal> {
     if bytes.len() > BUNDLE_MAX_BYTES {
         return Err(Refusal::new(Reason::Oversized).with("limit", BUNDLE_MAX_BYTES.to_string()));
@@ -98,7 +98,7 @@ async fn store_proposal(node: &Arc<Node>, bytes: &[u8], proposed: bool) -> Resul
     let changes = changes(&active, &opened);
     let tightens = tightens_only(&changes) && (tightened_for_0_1(&changes) || editions::quorum_is_newer(node, &active));
     let at = now();
-    // A change of nodes waits for the operators instead.
+    // A membership change needs the operators' consent instead of a time lock.
     let due = if tightens || !change.is_empty() { at } else { at.plus(delay_ms(node, &active)) };
     let (envelope, previous) = (bytes.to_vec(), active.digest());
     let leaf = node.leaf(What::Bundle(BundleEvent::Seen { envelope: envelope.clone(), tightens }));
@@ -112,8 +112,8 @@ async fn store_proposal(node: &Arc<Node>, bytes: &[u8], proposed: bool) -> Resul
     }
 }
 
-/// How long a bundle that loosens rules waits at this node. Only a development configuration can shorten the active
-/// bundle's delay.
+/// The time lock for a permissive change on this node. Only a development configuration can shorten the active bundle's
+/// delay.
 fn delay_ms(node: &Node, active: &Bundle) -> u64 {
     let most = node.config.policy.as_ref().and_then(|policy| policy.delay_max.as_ref());
     let delay = active.header().loosening_delay_ms;
@@ -155,11 +155,11 @@ async fn note_fork(node: &Arc<Node>, bytes: &[u8], name: BundleName, refusal: Re
     }
 }
 
-/// Makes a bundle active by the certificate of a quorum's votes; gives whether that is news.
+/// Activates a bundle on the basis of a quorum certificate. Returns whether it was newly activated.
 ///
 /// # Errors
-/// `PROTOCOL_VIOLATION` when the certificate or the bundle is not valid, `BUNDLE_CHAIN` when the bundle follows another
-/// than the active one, `STORAGE`.
+/// `PROTOCOL_VIOLATION` when the certificate or the bundle is invalid; `BUNDLE_CHAIN` when the bundle's predecessor is
+/// not the active one; `STORAGE`.
 pub async fn activate_certified(
     node: &Arc<Node>,
     bytes: &[u8],
@@ -168,7 +168,7 @@ pub async fn activate_certified(
     let bad = || Refusal::new(Reason::ProtocolViolation).with("round", "bundle");
     let _learning = node.bundles.learning().await;
     let active = node.bundle();
-    // The certificate of a bundle that is active already may be of voters that it has changed.
+    // Try earlier rosters too. An already active bundle may have replaced the voters that certified it.
     let vote = active.roster().open_past(|then| certificate.open(then)).map_err(|_| bad())?;
     let (name, previous) = (vote.bundle, active.digest());
     if bundle::find(node, name)?.is_some_and(|known| known.row.activated.is_some() || known.row.previous.is_none()) {
@@ -202,7 +202,7 @@ pub async fn activate_certified(
         commit(node, step).await?;
         node.bundles.swap(next);
     } else {
-        // In a task of its own: disk and memory must agree even if the caller hangs up.
+        // Run in a separate task, because disk and memory must agree even if the caller disconnects.
         let node = node.clone();
         let work = tokio::spawn(async move { nodes::activate(&node, next, &change, step).await });
         work.await.map_err(|_| Reason::Bug)??;
@@ -211,7 +211,7 @@ pub async fn activate_certified(
     Ok(true)
 }
 
-/// Writes down a veto that any node of the roster has signed, whichever peer has sent it; gives whether it is news.
+/// Stores a veto signed by any node in the roster, whichever peer sent it. Returns whether it is new.
 ///
 /// # Errors
 /// `PROTOCOL_VIOLATION`, `STORAGE`.
@@ -241,7 +241,7 @@ pub fn proposal(node: &Node, name: BundleName) -> Result<v1::Proposal, Refusal> 
     Ok(bundle::encode::proposal_out(node, &known))
 }
 
-/// The refusal for a bundle that cannot be opened.
+/// The error for a bundle that fails to load or verify.
 pub fn refusal(e: &OpenError) -> Refusal {
     let reason = match e {
         OpenError::Oversized { .. } => Reason::Oversized,

@@ -1,4 +1,4 @@
-//! Vetoes bundles for clients. One node vetoes alone and at once, and then tells the others.
+//! Vetoes bundles for clients. A single node vetoes immediately, and then announces the veto to its peers.
 
 use crate::bundle::propose::proposal;
 use crate::bundle::{self, BundleState, gossip};
@@ -59,9 +59,9 @@ impl Work for Veto {
     }
 }
 
-/// Checks that a client may veto a bundle. The node must know the bundle, or a typing error could pass for a veto, and
-/// the bundle must not be active or replaced yet. A client cannot veto a bundle that only takes powers from that
-/// client: its keys may be stolen.
+/// Checks that a client may veto a bundle. The node must know the bundle, or a typo could look like a successful veto.
+/// The bundle must not be active or replaced yet. A client cannot veto a bundle that only removes its own rights,
+/// because its keys may have been stolen.
 fn check_may_veto(node: &Node, name: BundleName, client: &ClientId) -> Result<(), Refusal> {
     match bundle::of_version(node, name.version)? {
         known if known.row.bundle != name => Err(Reason::BundleNotFound.into()),

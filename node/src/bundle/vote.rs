@@ -1,8 +1,9 @@
-//! Votes for bundles: this node's one vote for what follows the active bundle, and the collection of a quorum's.
+//! Voting on bundles. Casts this node's single vote for the successor of the active bundle, and collects a quorum of
+//! votes.
 //!
-//! A vote is for ever, so a bundle that gets some votes and never enough blocks all others. Two things keep changes of
-//! nodes from that. Nobody votes for one until enough nodes are willing. And a bundle that waits for a lost node can be
-//! certified without it, once the operators have declared it gone.
+//! A vote is permanent, so a bundle that gets some votes but never a quorum blocks all others. Two rules protect
+//! membership changes from this. First, no node votes for one until enough nodes are willing. Second, a bundle that is
+//! waiting for a lost node can be certified without it, once the operators have declared it gone.
 
 use crate::bundle::{self, BundleState, KnownBundle, consents, editions, gossip, nodes, propose};
 use crate::disk::commit;
@@ -19,39 +20,39 @@ use tally_domain::reason::Cause;
 use tally_domain::{NodeName, Quorum, Reason, Refusal};
 use tally_policy::{Bundle, SignedBundle};
 
-/// Separates the nodes in the text `waits_for` of a refusal.
+/// Separates the nodes in an error's `waits_for` text.
 pub const BETWEEN_NODES: &str = " | ";
 
-/// Longest text about one missing vote: those of two dozen nodes fit into 8 KiB of metadata.
+/// Maximum length of the text for one missing vote, so that two dozen nodes fit into 8 KiB of metadata.
 const DETAIL_MAX_CHARS: usize = 160;
 
-/// How far a change of nodes has come. Other bundles get a vote at any stage.
+/// The voting stage of a membership change. Other bundles get a vote at any stage.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Stage {
     /// Nodes only say whether they would vote.
     #[default]
     Asking,
-    /// Enough are willing, and the collector gives the first vote unless it has seen a later change meanwhile.
+    /// Enough nodes are willing. The collecting node casts the first vote, unless it has since seen a later change.
     First,
     /// A node that is asked to vote checks for itself that enough are willing. Later changes no longer matter.
     Confirming,
-    /// The collector has voted.
+    /// The collecting node has voted.
     Voting,
 }
 
-/// What a node is asked about a bundle.
+/// A request for a node's vote on a bundle, or for its willingness to vote.
 #[derive(Debug, Clone, Default)]
 pub struct Question {
-    /// How far it has come.
+    /// The voting stage.
     pub stage: Stage,
-    /// Nodes to make the quorum without, beside those that the bundle replaces or removes.
+    /// Nodes to exclude from the quorum, in addition to those that the bundle replaces or removes.
     pub without: BTreeSet<NodeName>,
 }
 
-/// A node's vote; `None` if it is willing and was not asked to vote yet; or why it is not.
+/// A node's vote, `None` if it is willing but has not been asked to vote yet, or the reason it is unwilling.
 pub type Answer = Result<Option<Statement>, Refusal>;
 
-/// Votes for a bundle whose wait is over. The vote is on the disk before it is returned.
+/// Votes for a bundle with no time lock remaining. The vote is durable before it is returned.
 ///
 /// # Errors
 /// `BUNDLE_NOT_FOUND`, `BUNDLE_WAITS`, `BUNDLE_VETOED`, `BUNDLE_SETTLED`, `BUNDLE_EDITION`, `NODE_NOT_ACCEPTED`,
@@ -78,11 +79,11 @@ pub async fn answer(node: &Arc<Node>, name: BundleName, question: &Question) -> 
     }
     let vote = BundleVote { cluster: node.boot.cluster.clone(), previous: active.digest(), bundle: name, without };
     let statement = vote.sign(node.boot.key(), node.boot.cert());
-    // The disk has the choice of the bundle, which is the same whoever is counted out.
+    // The choice of bundle is already durable, and does not depend on which nodes are excluded.
     if known.row.vote.is_some() {
         return Ok(Some(statement));
     }
-    // Check again: the active bundle or the time may have changed since the bundle was written down.
+    // Check again, because the active bundle or the time may have changed since the bundle was stored.
     next.check_time(now()).map_err(|e| propose::refusal(&e))?;
     editions::check(node, &active, &next, &vote.without)?;
     if known.vetoes.iter().any(|veto| !change.gone.contains(&veto.by)) {
@@ -134,7 +135,8 @@ fn check_willing(
         return Err(nodes::refused("this machine is to lose its seat, and has no vote in that"));
     }
     node.check_not_fenced()?;
-    // A machine that still learns does not count as one that stays and knows, and might lose its tellers.
+    // A machine still in state sync does not count as a remaining node with full state. The change could also remove
+    // its sync sources.
     node.learning.check_over()?;
     nodes::check(node, active, next, change, without)?;
     let lost_since = match stage {
@@ -145,8 +147,8 @@ fn check_willing(
     change.gone.iter().try_for_each(|peer| consents::check_gone(node, active.roster(), peer))
 }
 
-/// Of two changes of nodes the one with the higher number wins, unless the other has a vote already. So all nodes choose
-/// alike, and admins correct a change by signing another.
+/// Of two competing membership changes, the higher version wins unless the other already has a vote. So all nodes
+/// choose alike, and admins can correct a change by signing another.
 async fn check_rivals(node: &Arc<Node>, name: BundleName, active: &Arc<Bundle>, stage: Stage) -> Result<(), Refusal> {
     for rival in bundle::all(node)?.iter().filter(|known| known.row.previous == Some(active.digest())) {
         let version = rival.row.bundle.version;
@@ -185,7 +187,8 @@ async fn collected(node: &Arc<Node>, name: BundleName) -> Result<(), Refusal> {
     }
     let change = Change::between(active.roster(), successor(node, name, &active).await?.roster());
     if !change.is_empty() && known.row.vote.is_none() {
-        // Nobody is counted out for the first vote. Until then the bundle blocks nothing, and admins can sign a better one.
+        // Exclude no further nodes for the first vote. Until then the bundle blocks nothing, and admins can sign a
+        // better one.
         poll(node, name, &Question::default()).await?;
     }
     let declared_gone = &change.gone | &consents::gone(node, active.roster());
@@ -201,14 +204,15 @@ async fn collected(node: &Arc<Node>, name: BundleName) -> Result<(), Refusal> {
     gossip::tell_all(node, name).await.map(drop)
 }
 
-/// Answers a peer. Its word that enough nodes are willing is not believed: it could waste this node's vote.
+/// Answers a peer. Verifies its claim that enough nodes are willing, because a false claim could waste this node's
+/// vote.
 ///
 /// # Errors
 /// As [`answer`]; `PARTICIPANTS`.
 pub async fn answer_peer(node: &Arc<Node>, name: BundleName, question: &Question) -> Answer {
     if question.stage == Stage::Voting {
         let confirming = Question { stage: Stage::Confirming, ..question.clone() };
-        // This also checks that the operator has declared gone whom the peer counts out.
+        // This also checks that the operator has declared gone every node that the peer excludes.
         if let Some(vote) = answer(node, name, &confirming).await? {
             return Ok(Some(vote));
         }
@@ -217,7 +221,7 @@ pub async fn answer_peer(node: &Arc<Node>, name: BundleName, question: &Question
     answer(node, name, question).await
 }
 
-/// Checks that a quorum is willing to vote for a change of nodes, and every node that the change cannot do without.
+/// Checks that a quorum, and every node that a membership change depends on, is willing to vote for it.
 async fn poll(node: &Arc<Node>, name: BundleName, question: &Question) -> Result<(), Refusal> {
     let active = node.bundle();
     let next = successor(node, name, &active).await?;
@@ -225,7 +229,8 @@ async fn poll(node: &Arc<Node>, name: BundleName, question: &Question) -> Result
     let mut answers = gossip::ask_all(node, name, question).await?;
     answers.insert(node.name().clone(), answer(node, name, question).await);
     enough(&staying(before, &(&Change::between(before, after).gone | &question.without)), &answers)?;
-    // The collector has spent its vote. A new machine that waits for a lost teller is better than the end of the chain.
+    // Count lost nodes as willing, because the collecting node has already spent its vote. A new machine that waits for
+    // a lost sync source is better than a permanently blocked bundle chain.
     answers.extend(question.without.iter().map(|lost| (lost.clone(), Ok(None))));
     enough(&indispensable(before, after), &answers)
 }
@@ -260,7 +265,7 @@ fn enough(quorum: &Quorum, answers: &BTreeMap<NodeName, Answer>) -> Result<(), R
         None => Some(format!("{voter}: does not answer")),
         Some(Err(refusal)) => {
             let detail = refusal.metadata.get("detail").map(|detail| format!(", {detail}")).unwrap_or_default();
-            // A peer's text goes to an admin's terminal.
+            // Sanitise the peer's text, because it is shown in an admin's terminal.
             let shown = detail.chars().filter(|c| matches!(c, ' '..='z')).take(DETAIL_MAX_CHARS);
             Some(format!("{voter}: {}{}", refusal.reason.as_str(), shown.collect::<String>()))
         }

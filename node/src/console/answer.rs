@@ -1,4 +1,4 @@
-//! What calls of the page carry, and what they are answered with: JSON, with bytes in Base64 for URLs.
+//! The request and response format of the console API: JSON, with bytes in URL-safe Base64.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -12,23 +12,23 @@ use tally_domain::{Reason, Refusal};
 /// The outcome of a call.
 pub type Answer = Result<Value, Fault>;
 
-/// Why a call has no answer.
+/// The reason a call failed.
 #[derive(Debug)]
 pub enum Fault {
     /// The node refuses, as it would over gRPC.
     Refused(Refusal),
     /// Nobody is logged in.
     LoggedOut,
-    /// The active bundle has no such passkey, or not for this.
+    /// The passkey is not in the active bundle, or is not authorised for this call.
     UnknownPasskey,
-    /// The passkey's answer does not count.
+    /// The passkey's assertion is invalid.
     Passkey(BadAssertion),
-    /// The page is of another version.
+    /// The call is unknown, because the browser has loaded a different version of the console.
     NoSuchCall,
 }
 
 impl Fault {
-    /// Status and body.
+    /// The HTTP status and JSON body.
     pub fn shown(&self) -> (StatusCode, Value) {
         let (status, reason, sentence) = match self {
             Self::Refused(refusal) => {
@@ -54,7 +54,7 @@ impl Fault {
         (status, json!({ "reason": reason, "sentence": sentence, "facts": {} }))
     }
 
-    /// A value that the person must correct.
+    /// An error for a value that the user must correct.
     pub fn range(detail: impl ToString) -> Self {
         Self::Refused(Refusal::new(Reason::ParameterRange).with("detail", detail.to_string()))
     }
@@ -72,17 +72,17 @@ impl From<Reason> for Fault {
     }
 }
 
-/// Reads a call's body. The error does not repeat it.
+/// Parses a call's body. The error does not echo the input.
 pub fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, Fault> {
     serde_json::from_slice(body).map_err(|_| Refusal::malformed("body").into())
 }
 
-/// Runs work that takes a processor for long on a thread for that.
+/// Runs CPU-intensive work on a blocking thread.
 pub async fn aside<T: Send + 'static>(work: impl FnOnce() -> Result<T, Fault> + Send + 'static) -> Result<T, Fault> {
     tokio::task::spawn_blocking(work).await.map_err(|_| Reason::Bug)?
 }
 
-/// Bytes in a call.
+/// Bytes in a request, decoded from URL-safe Base64.
 pub struct Bytes(pub Vec<u8>);
 
 impl<'de> Deserialize<'de> for Bytes {
@@ -91,7 +91,7 @@ impl<'de> Deserialize<'de> for Bytes {
     }
 }
 
-/// Bytes in an answer.
+/// Encodes bytes for a response.
 pub fn text(bytes: &[u8]) -> String {
     URL_SAFE_NO_PAD.encode(bytes)
 }

@@ -1,5 +1,5 @@
-//! Drafts of the next bundle: edited, tried, and signed by admins. One that has a signature is kept as the file that
-//! `tally policy sign` writes, so page and terminal can take turns.
+//! Editing, testing and admin signing of draft bundles. A signed draft is stored in the format that `tally policy sign`
+//! writes, so admins can mix the console and the CLI.
 
 use super::answer::{Answer, Bytes, Fault, aside, text};
 use super::rules::{Texts, texts};
@@ -22,18 +22,20 @@ use tally_policy::{
 };
 use tokio::sync::Mutex;
 
-/// Where signed drafts are, in the data directory, and how many: they go when their predecessor does.
+/// The subdirectory of the data directory for signed drafts, and their maximum number. Drafts become obsolete when
+/// their predecessor is replaced.
 const FOLDER: &str = "drafts";
 const DRAFTS_MAX: usize = 32;
 
-/// A draft is valid from so long ago, for nodes whose clocks are behind.
+/// A draft's validity is backdated by this much, for nodes whose clocks are behind.
 const EARLY_MS: u64 = 5 * 60 * 1_000;
 
 /// How far back a replay goes, and how many of its changes are shown.
 const REPLAYED_MS: u64 = 30 * 24 * 60 * 60 * 1_000;
 const CHANGES_SHOWN: usize = 200;
 
-/// One signature at a time, so that none is lost; and one replay, because each reads a month of the log.
+/// Signing is serialised so that no signature is lost. Only one replay runs at a time, because each reads a month of
+/// the log.
 static SIGNING: Mutex<()> = Mutex::const_new(());
 static REPLAYING: Mutex<()> = Mutex::const_new(());
 
@@ -41,7 +43,7 @@ static REPLAYING: Mutex<()> = Mutex::const_new(());
 #[derive(Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Source {
-    /// From the page, with one more change by a form.
+    /// Files from the browser, with an optional edit from a form.
     Files(Texts, Option<Edit>),
     /// From this node's folder, by its digest.
     Kept(String),
@@ -55,7 +57,7 @@ pub struct Draft {
     file: Bytes,
 }
 
-/// An admin's touch over a draft.
+/// An admin's passkey assertions over a draft.
 #[derive(Deserialize)]
 pub struct Signing {
     file: Bytes,
@@ -82,13 +84,13 @@ fn kept(node: &Node, active: &Bundle) -> Vec<SignedBundle> {
     files.filter_map(live).collect()
 }
 
-/// The drafts that wait for admins.
+/// The drafts that still need admin signatures.
 pub fn listed(node: &Node, active: &Bundle) -> Vec<Value> {
     let shown = |signed: &SignedBundle| {
         let by = signed.signers(active.admins()).unwrap_or_default();
         json!({ "digest": signed.digest().to_string(), "version": signed.header().version, "signed_by": by })
     };
-    // Another node may have had the last signature.
+    // The final signature may have been added at another node, so skip drafts that are already proposed.
     let proposed = bundle::all(node).unwrap_or_default();
     let is_draft = |signed: &&SignedBundle| proposed.iter().all(|known| known.row.bundle.digest != signed.digest());
     kept(node, active).iter().filter(is_draft).map(shown).collect()
@@ -109,7 +111,8 @@ fn open(signed: &SignedBundle, active: &Bundle) -> Result<Bundle, Fault> {
     Ok(signed.open(Trust::Reopened(signed.digest()), now()).map_err(|error| propose::refusal(&error))?)
 }
 
-/// Checks a draft, and says what it changes. Files that do not load come back with the fault, so that nothing is lost.
+/// Validates a draft and describes its changes. Files that fail to load are returned with the error, so that no edits
+/// are lost.
 pub async fn check(node: &Arc<Node>, visitor: Visitor, source: Source) -> Answer {
     visitor.opens(Screen::Rules)?;
     let node = node.clone();
@@ -148,7 +151,7 @@ fn described(node: &Node, active: &Bundle, signed: &SignedBundle) -> Answer {
     let changes = all.iter().map(
         |c| json!({ "looser": c.direction == Direction::Looser, "file": c.file, "item": c.item, "words": c.words }),
     );
-    // A case names its own time, so it is run on the files alone, as by `tally policy test`: they never run out.
+    // A test case sets its own time. So it runs on the bare files, which never expire, as in `tally policy test`.
     let before = SignedBundle::from_bytes(&bundle::bytes(node, &active.digest())?).map_err(|_| Reason::Tampered)?;
     let before = before.files().map_err(Fault::range)?;
     let (before, after) = (Bundle::load(&before).map_err(Fault::range)?, Bundle::load(&files).map_err(Fault::range)?);
@@ -172,7 +175,7 @@ fn described(node: &Node, active: &Bundle, signed: &SignedBundle) -> Answer {
     Ok(json!({ "files": texts(signed)?, "checked": checked }))
 }
 
-/// Decides the last 30 days' requests under a draft. Of the changed ones it lists those that the person may see.
+/// Replays the last 30 days of requests under a draft. Lists the changed decisions that the user may see.
 pub async fn replay(node: &Arc<Node>, visitor: Visitor, Draft { file }: Draft) -> Answer {
     visitor.opens(Screen::Rules)?;
     let (only, node) = (REPLAYING.try_lock().map_err(|_| Reason::Overloaded)?, node.clone());
@@ -192,7 +195,7 @@ pub async fn replay(node: &Arc<Node>, visitor: Visitor, Draft { file }: Draft) -
     .await
 }
 
-/// Adds an admin's signature and keeps the draft; proposes it once enough admins have signed.
+/// Adds an admin's signature and stores the draft. Proposes it once enough admins have signed.
 pub async fn sign(node: &Arc<Node>, visitor: Visitor, Signing { file, touch }: Signing) -> Answer {
     node.check_not_fenced()?;
     let (_one, of) = (SIGNING.lock().await, node.clone());
@@ -205,7 +208,7 @@ pub async fn sign(node: &Arc<Node>, visitor: Visitor, Signing { file, touch }: S
             .flat_map(SignedBundle::signatures)
             .collect::<Vec<_>>()
         {
-            // Of two signatures of one passkey the longer has more pages.
+            // Of two signatures by one passkey, the longer has assertions from more consoles.
             if !signed
                 .signatures()
                 .iter()
@@ -234,7 +237,7 @@ pub async fn sign(node: &Arc<Node>, visitor: Visitor, Signing { file, touch }: S
     Ok(answer)
 }
 
-/// Adds a touch to what the same passkey has signed at other pages.
+/// Merges new assertions with those that the same passkey made at other nodes' consoles.
 fn add(signed: &mut SignedBundle, visitor: &Visitor, touch: &Touch) -> Result<(), Fault> {
     let enrolled = Some(touch.own_passkey(visitor)?).filter(|enrolled| enrolled.admin).ok_or(Fault::UnknownPasskey)?;
     let (key_id, digest) = (enrolled.passkey.to_string(), signed.digest());

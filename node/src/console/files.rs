@@ -1,4 +1,4 @@
-//! The page's files, which are part of the program. `console/page` is compiled from `console/src`.
+//! The console's static files, embedded in the binary. `console/page` is compiled from `console/src`.
 
 macro_rules! page {
     ($($path:literal),+) => {

@@ -1,4 +1,4 @@
-//! HTTP around the console: who may call, how much, and what browsers are told to forbid.
+//! The console's HTTP layer: access checks, size and concurrency limits, and security headers.
 
 use super::answer::{Answer, Fault, read};
 use super::files::file;
@@ -17,17 +17,19 @@ use tally_domain::Reason;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
-/// Largest body of anybody, and of a person who is logged in: the largest bundle twice over, for its escapes.
+/// Maximum body size for anonymous and for logged-in users. The latter fits the largest bundle twice, to allow for
+/// escaping.
 const STRANGER_MAX_BYTES: usize = 16 * 1024;
 const BODY_MAX_BYTES: usize = 4 * 1024 * 1024;
 
-/// Longest wait for a body: a bundle from a phone.
+/// Timeout for reading a body, long enough to upload a bundle from a phone.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Calls of persons at once. A page makes one or two.
+/// Limits concurrent calls by logged-in users. One browser page makes one or two.
 static CALLS: Semaphore = Semaphore::const_new(16);
 
-/// On every answer. No script or style but the page's files, no text that becomes HTML, no frame around it.
+/// Security headers for every response. They allow only the console's own scripts and styles, and forbid framing and
+/// parsing strings as HTML.
 const GUARDS: [(&str, &str); 6] = [
     (
         "content-security-policy",
@@ -41,11 +43,11 @@ const GUARDS: [(&str, &str); 6] = [
     ("cross-origin-resource-policy", "same-origin"),
 ];
 
-/// This page as browsers know it.
+/// This console's identity as browsers see it.
 pub struct Place {
     /// Its origin.
     pub origin: String,
-    /// The domain that passkeys are for.
+    /// The WebAuthn relying party ID: the domain that passkeys are bound to.
     pub rp_id: String,
 }
 
@@ -65,16 +67,16 @@ pub async fn answer(console: Arc<Console>, request: Request<Incoming>) -> Reply 
             |(kind, content)| reply(StatusCode::OK, kind, content),
         );
     };
-    // The nodes of one domain are one site, so a cookie's `SameSite` does not keep their pages apart.
+    // Nodes under one domain count as one site, so a cookie's `SameSite` does not isolate their consoles.
     let is_own = field(&head, "sec-fetch-site") == "same-origin" && field(&head, "origin") == place.origin;
     if head.method != Method::POST || !is_own || field(&head, "content-type") != "application/json" {
         return plain(StatusCode::FORBIDDEN, "only this node's own page calls here; programs use gRPC".into());
     }
     let (is_secure, node) = (place.origin.starts_with("https:"), console.node.clone());
-    // Browsers do not keep the cookies of one host's ports apart, and not all take `Secure` from localhost.
+    // Browsers share cookies between the ports of a host, and not all accept `Secure` from localhost.
     let cookie = format!("{}tally-{}=", if is_secure { "__Host-" } else { "" }, node.name());
     let token = field(&head, "cookie").split(';').find_map(|part| part.trim().strip_prefix(&cookie));
-    // What the page asks by itself does not keep a session alive.
+    // Automatic background requests do not keep a session alive.
     let is_active = field(&head, "tally-idle").is_empty();
     let visitor = token.and_then(|token| console.sessions.visitor(token, node.bundle(), now(), is_active));
     let most = if visitor.is_some() { BODY_MAX_BYTES } else { STRANGER_MAX_BYTES };
@@ -105,7 +107,7 @@ pub async fn answer(console: Arc<Console>, request: Request<Incoming>) -> Reply 
         (_, None) => json(Err(Fault::LoggedOut)),
         (_, Some(visitor)) => {
             let Ok(slot) = CALLS.try_acquire() else { return json(Err(Reason::Overloaded.into())) };
-            // In a task of its own: a browser that hangs up does not stop it halfway.
+            // Run in a separate task, so that a browser disconnect does not interrupt the call.
             let work = async move { call(&console, visitor, &name, &body).await };
             let work = tokio::spawn(deadline::run_until(Instant::now() + deadline::CALL_MAX, Arc::new(slot), work));
             json(work.await.unwrap_or_else(|_| Err(Reason::Bug.into())))
@@ -113,8 +115,8 @@ pub async fn answer(console: Arc<Console>, request: Request<Incoming>) -> Reply 
     }
 }
 
-/// The page that a `Host` names, or what to tell the visitor. Another name is never served: a site could have made its
-/// own name mean this machine.
+/// Returns the console identity for a `Host` header, or a message for the visitor. Other names are never served,
+/// because a site could point its own name at this machine (DNS rebinding).
 fn place(node: &Node, host: &str) -> Result<Place, String> {
     let bundle = node.bundle();
     if let Some(party) = bundle.console().map(|console| &console.party)

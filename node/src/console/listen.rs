@@ -1,5 +1,5 @@
-//! Accepts browsers. They have no certificates, so their connections are counted apart from those of nodes and clients,
-//! and can keep out none of these.
+//! Accepts browser connections. Browsers have no client certificates, so they have a separate connection limit and
+//! cannot crowd out nodes or clients.
 
 use super::sessions::Sessions;
 use super::{Console, http};
@@ -23,10 +23,11 @@ use tokio::task::AbortHandle;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
-/// Connections at once; a browser makes six. The oldest gives way to a new one, so that idle ones keep nobody out.
+/// Maximum concurrent connections. A browser opens six. At the limit the oldest is closed, so that idle connections
+/// cannot lock anyone out.
 const CONNECTIONS_MAX: usize = 256;
 
-/// Longest wait for a handshake, and for the head of the next request.
+/// Timeout for the TLS handshake, and for the headers of the next request.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Bytes that a connection buffers; other programs on the same domain may add large cookies.
@@ -41,7 +42,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// Checks the files of the configuration.
 ///
 /// # Errors
-/// A sentence for the operator.
+/// An error message for the operator.
 pub fn check(config: &config::Console) -> anyhow::Result<()> {
     tls(config).map(drop)
 }
@@ -49,7 +50,7 @@ pub fn check(config: &config::Console) -> anyhow::Result<()> {
 /// Serves the console until the node stops, if that is configured.
 ///
 /// # Errors
-/// A sentence for the operator.
+/// An error message for the operator.
 pub async fn serve(node: &Arc<Node>) -> anyhow::Result<()> {
     let Some(config) = node.config.console.clone() else { return Ok(()) };
     let mut acceptor = (tls(&config)?, Instant::now());

@@ -1,4 +1,4 @@
-//! Searches, CSV and reports, of what a person may see.
+//! Search, CSV export and reports, limited to what the console user may see.
 
 use super::answer::Answer;
 use super::sessions::Visitor;
@@ -10,20 +10,20 @@ use std::sync::Arc;
 use tally_activity::{Entry, Filter, Language, Period, Scope};
 use tally_domain::UnixMillis;
 
-/// Requests on a page, and the payments that each shows.
+/// The number of requests per page, and of payments shown per request.
 const PAGE: u32 = 50;
 const PAYMENTS_LISTED: u32 = 1;
 
-/// A search, or a part of its CSV.
+/// A request for one page of a search or of its CSV export.
 #[derive(Deserialize)]
 pub struct Search {
     filter: Filter,
-    /// `next` of the answer before; empty at first.
+    /// The `next` value of the previous response. Empty for the first page.
     after: String,
     language: Language,
 }
 
-/// A report.
+/// The parameters of a report.
 #[derive(Deserialize)]
 pub struct Wanted {
     since: u64,

@@ -1,4 +1,4 @@
-//! How the nodes are, as this one sees them; and the two ways to stop something, a freeze and a veto.
+//! Cluster status as this node sees it, and the two emergency stops: freeze and veto.
 
 use super::answer::Answer;
 use super::rules::proposals;
@@ -17,7 +17,7 @@ use tally_proto::v1;
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
 
-/// How far ahead ends are shown.
+/// How far ahead expiry and due dates are shown.
 const MONTH_MS: u64 = 31 * DAY_MS;
 
 /// A drill is due a year after the last one that passed.
@@ -34,7 +34,7 @@ pub async fn status(node: &Arc<Node>, visitor: &Visitor) -> Answer {
             .filter_map(|id| visitor.bundle.roster().client(id))
             .any(|client| client.tenant == *tenant)
     };
-    // The tenant of a key whose name the person may know.
+    // Returns a key's tenant, if the user may see the key's name.
     let known = |name: &str| {
         let key = KeyName::parse(name).ok()?;
         owner(node, &key).filter(|tenant| operates(tenant) || visitor.sight.views(tenant, &key))
@@ -76,7 +76,7 @@ pub async fn status(node: &Arc<Node>, visitor: &Visitor) -> Answer {
         "freezes": freezes.collect::<Vec<_>>(),
         "troubles": troubles.iter().filter(|(_, holds)| *holds).map(|(what, _)| what).collect::<Vec<_>>(),
         "ends": ends.iter().map(|(at, what, name)| json!({ "at": at, "what": what, "name": name })).collect::<Vec<_>>(),
-        // Whoever may veto must see what.
+        // A user who may veto must be able to see the proposals.
         "proposals": if visitor.sight.clients.is_empty() { Vec::<Value>::new() } else { proposals(node)? },
     }))
 }
@@ -100,7 +100,7 @@ fn state(peer: &v1::Peer, own: &v1::GetStatusResponse) -> &'static str {
     }
 }
 
-/// Freezes or vetoes, in the name of a client that the person operates, and as that client's rules permit.
+/// Freezes or vetoes on behalf of a client that the user operates, subject to that client's rules.
 pub async fn stop(node: &Arc<Node>, visitor: &Visitor, signed: Signed) -> Answer {
     let envelope = signed.envelope(visitor, PAYLOAD_TYPE)?;
     let Intent { client, action, .. } = Intent::read_unverified(&envelope).map_err(Refusal::from)?;

@@ -1,4 +1,4 @@
-//! The active bundle for the page, and the bundles that wait to follow it.
+//! The console's view of the active bundle and its proposed successors.
 
 use super::answer::{Answer, Fault, text};
 use super::drafts;
@@ -10,10 +10,10 @@ use std::collections::BTreeMap;
 use tally_domain::Reason;
 use tally_policy::{Bundle, Effect, Screen, SignedBundle};
 
-/// Entries of a list that are shown in words; its file has all.
+/// Maximum list entries in the readable summary. The list's file has all of them.
 const PAYEES_SHOWN: usize = 500;
 
-/// Files as the page has them.
+/// Bundle files as the browser handles them: text by path.
 pub type Texts = BTreeMap<String, String>;
 
 /// The files of a bundle.
@@ -29,7 +29,7 @@ pub fn active(node: &Node, visitor: &Visitor) -> Answer {
     visitor.opens(Screen::Rules)?;
     let bundle = &visitor.bundle;
     let validity = bundle.header().validity;
-    // A directory, as in development, is followed by no bundle.
+    // A development bundle loaded from a directory cannot have a successor.
     let bytes = validity.map(|_| bundle::bytes(node, &bundle.digest())).transpose()?;
     let signed = bytes.map(|bytes| SignedBundle::from_bytes(&bytes).map_err(|_| Reason::Tampered)).transpose()?;
     Ok(json!({

@@ -1,4 +1,4 @@
-//! Who is logged in. Sessions are in memory only, and end with the passkey's place in the active bundle.
+//! Console login sessions. They exist only in memory, and are valid only while their passkey is in the active bundle.
 
 use super::Console;
 use super::answer::{Fault, text};
@@ -17,34 +17,35 @@ use tally_domain::{Digest, NodeName, PersonName, Reason, UnixMillis};
 use tally_policy::{Bundle, Screen, Sight};
 use zeroize::Zeroizing;
 
-/// DSSE payload type of a log-in, whose payload is a challenge of this node. Its signature is good for nothing else.
+/// DSSE payload type of a login, whose payload is a challenge from this node. Its signature is valid for no other
+/// purpose.
 const LOGIN_TYPE: &str = "application/vnd.tally.login.v1+text";
 
-/// A session lasts a working day, and ends when its person has done nothing for half an hour.
+/// A session lasts a working day, and ends after half an hour of inactivity.
 pub const SESSION_MS: u64 = 8 * 60 * 60 * 1_000;
 const IDLE_MS: u64 = 30 * 60 * 1_000;
 
 /// How long a challenge may be answered: time to fetch a key from a drawer.
 const CHALLENGE_MS: u64 = 5 * 60 * 1_000;
 
-/// Sessions of one person; one more ends the oldest.
+/// Maximum sessions per user. A further login ends the oldest.
 const SESSIONS_MAX: usize = 8;
 
-/// Log-ins of one person within a challenge's time, all of which are remembered.
+/// Maximum logins per user within a challenge's lifetime. Each one is kept in memory.
 const LOGINS_MAX: usize = 64;
 
 /// The sessions of a node.
 pub struct Sessions {
-    /// Marks challenges as this start's own, so that strangers make it remember nothing.
+    /// Authenticates the challenges issued since this start, so that anonymous visitors create no server-side state.
     key: hmac::Key,
     state: Mutex<State>,
 }
 
 #[derive(Default)]
 struct State {
-    /// By the hash of the token.
+    /// Open sessions, keyed by the hash of the session token.
     open: HashMap<Digest, Session>,
-    /// Challenges that were answered, by whom, and when they were made.
+    /// Used challenges, each with its user and issue time.
     answered: HashMap<String, (PersonName, UnixMillis)>,
 }
 
@@ -55,11 +56,11 @@ struct Session {
     active: UnixMillis,
 }
 
-/// A person who is logged in, under the bundle that was active when the call came.
+/// A logged-in console user, with the bundle that was active when the call arrived.
 pub struct Visitor {
-    /// The person.
+    /// The user's name.
     pub person: PersonName,
-    /// What the person may see.
+    /// The user's read permissions.
     pub sight: Sight,
     /// The bundle.
     pub bundle: Arc<Bundle>,
@@ -75,7 +76,7 @@ pub struct Login {
 }
 
 impl Visitor {
-    /// Refuses a screen that the person may not open.
+    /// Fails if the user may not open this screen.
     pub fn opens(&self, screen: Screen) -> Result<(), Fault> {
         if self.sight.opens(screen) { Ok(()) } else { Err(Reason::Acl.into()) }
     }
@@ -107,7 +108,7 @@ impl Sessions {
         format!("{body}.{}", hex::encode(hmac::sign(&self.key, body.as_bytes())))
     }
 
-    /// When this start has made a challenge, if it has.
+    /// Returns a challenge's issue time, if this node issued it since it started.
     fn made(&self, challenge: &str) -> Option<UnixMillis> {
         let (body, mark) = challenge.rsplit_once('.')?;
         let mark = hex::decode(mark).ok().filter(|bytes| hex::encode(bytes) == mark)?;
@@ -115,7 +116,7 @@ impl Sessions {
         body.split('.').next()?.parse().ok().map(UnixMillis)
     }
 
-    /// Logs the holder of a passkey in at this node's own page; gives the session's token.
+    /// Logs in the holder of a passkey at this node's own console. Returns the session token.
     pub fn begin(
         &self,
         bundle: &Bundle,
@@ -150,7 +151,7 @@ impl Sessions {
         Ok(token)
     }
 
-    /// The person of a token, while the session lasts and the bundle has its passkey.
+    /// Returns the user of a session token, if the session is live and its passkey is still in the bundle.
     pub fn visitor(&self, token: &str, bundle: Arc<Bundle>, at: UnixMillis, is_active: bool) -> Option<Visitor> {
         let (id, mut state) = (Digest::of(token.as_bytes()), self.state());
         let session = state.open.get_mut(&id).filter(|session| session.is_live(at))?;
@@ -167,7 +168,8 @@ impl Sessions {
     }
 }
 
-/// What the page needs first. A stranger learns the node's name, and no person's.
+/// The console's initial data. An anonymous visitor learns the node's name, but no user names except those with trial
+/// keys.
 pub fn hello(console: &Console, place: &Place, visitor: Option<&Visitor>) -> Value {
     let (node, bundle) = (&console.node, console.node.bundle());
     let passkeys = || bundle.console().into_iter().flat_map(|console| &console.passkeys);

@@ -1,4 +1,5 @@
-//! Puts what a browser has got from a passkey into the form that nodes check. Also new passkeys, and those of a trial.
+//! Converts a browser's WebAuthn assertions into the form that nodes verify. Also handles new passkeys, and simulated
+//! passkeys for trials.
 
 use super::answer::{Answer, Bytes, Fault, text};
 use super::http::Place;
@@ -15,15 +16,15 @@ use tally_domain::passkey::{
 };
 use tally_policy::{Bundle, Enrolled};
 
-/// One passkey's answers to one challenge, at one page or several.
+/// One passkey's WebAuthn assertions for one challenge, from one or more consoles.
 #[derive(Deserialize)]
 pub struct Touch {
     credential: Bytes,
-    /// Each the authenticator's data, the client's data and the signature.
+    /// Each holds the authenticator data, the client data and the signature.
     assertions: Vec<[Bytes; 3]>,
 }
 
-/// Statements that the page has built, and the touch over them.
+/// Messages built by the browser, with the passkey assertions that sign them.
 #[derive(Deserialize)]
 pub struct Signed {
     payloads: Vec<Bytes>,
@@ -31,13 +32,13 @@ pub struct Signed {
 }
 
 impl Touch {
-    /// The passkey that it names.
+    /// Looks up the enrolled passkey by credential ID.
     pub fn passkey<'a>(&self, bundle: &'a Bundle) -> Result<&'a Enrolled, Fault> {
         let mut all = bundle.console().into_iter().flat_map(|console| &console.passkeys);
         all.find(|enrolled| enrolled.passkey.id == self.credential.0).ok_or(Fault::UnknownPasskey)
     }
 
-    /// The same, if it is the visitor's own.
+    /// Looks up the enrolled passkey, which must belong to the visitor.
     pub fn own_passkey<'a>(&self, visitor: &'a Visitor) -> Result<&'a Enrolled, Fault> {
         Some(self.passkey(&visitor.bundle)?)
             .filter(|enrolled| enrolled.person == visitor.person)
@@ -56,7 +57,8 @@ impl Touch {
 }
 
 impl Signed {
-    /// The envelopes. Whoever takes one checks it again; this check only says precisely what is wrong with a touch.
+    /// Builds the signed envelopes. Their consumers verify them again, so the check here only provides a precise error
+    /// for a bad assertion.
     pub fn envelopes(self, visitor: &Visitor, payload_type: &str) -> Result<Vec<Envelope>, Fault> {
         if !(1..=LIST_MAX).contains(&self.payloads.len()) {
             return Err(Fault::Passkey(BadAssertion::Form));
@@ -74,7 +76,7 @@ impl Signed {
         Ok(all)
     }
 
-    /// The envelope of a statement that is signed alone.
+    /// Builds the envelope of a message that is signed on its own.
     pub fn envelope(self, visitor: &Visitor, payload_type: &str) -> Result<Envelope, Fault> {
         self.envelopes(visitor, payload_type)?.pop().ok_or(Fault::Passkey(BadAssertion::Form))
     }
@@ -91,7 +93,8 @@ pub struct New {
     key: Bytes,
 }
 
-/// The entry and the words that a person gives the admins. Nothing is kept: only a bundle enrols.
+/// Returns the bundle entry and the verification words that a user gives to the admins. Nothing is stored, because only
+/// a bundle can enrol a passkey.
 pub fn enrol(place: &Place, new: New) -> Answer {
     let person = PersonName::parse(new.person.trim()).map_err(Fault::range)?;
     let key = CredentialKey::from_spki(&new.key.0)
@@ -102,14 +105,14 @@ pub fn enrol(place: &Place, new: New) -> Answer {
     Ok(json!({ "entry": enrolled.entry(), "words": enrolled.words() }))
 }
 
-/// What a visitor without a device asks the node to sign.
+/// A request for a simulated passkey signature, from a visitor without an authenticator.
 #[derive(Deserialize)]
 pub struct Trial {
     person: PersonName,
     challenge: Bytes,
 }
 
-/// The private key of a passkey, if this is a node for development that has it.
+/// The private key of a trial passkey, if this is a development node that has it.
 pub fn trial_key(node: &Node, enrolled: &Enrolled) -> Option<SigningKey> {
     let folder = node.config.console.as_ref()?.trial_keys.as_ref()?;
     let key = SigningKey::from_line(&zeroize::Zeroizing::new(
@@ -118,7 +121,7 @@ pub fn trial_key(node: &Node, enrolled: &Enrolled) -> Option<SigningKey> {
     (enrolled.passkey.key.as_file_key() == Some(&key.verifying_key())).then_some(key)
 }
 
-/// Signs as a device would.
+/// Signs a challenge as an authenticator would.
 pub fn trial(node: &Node, place: &Place, asked: &Trial) -> Answer {
     let bundle = node.bundle();
     let mut own =

@@ -1,4 +1,4 @@
-//! Requests that wait for a person: what the page shows of them, and what the person signs.
+//! Shows requests that are pending approval, and accepts the user's signed decisions.
 
 use super::answer::{Answer, Fault};
 use super::drafts;
@@ -22,10 +22,10 @@ use tally_domain::ports::store::WaitingRow;
 use tally_domain::{Approval, Digest, Intent, Reason, Refusal, RequestId, Tenant};
 use tally_proto::v1;
 
-/// Longest text that the list shows, and so lets a person approve with others: some twenty payments.
+/// Maximum approval text that the list shows in full, which bulk approval requires. It fits about twenty payments.
 const LISTED_MAX_BYTES: usize = 4 * 1024;
 
-/// Payments that a story shows; the CSV has all.
+/// Maximum payments shown with a request's history. The CSV export has all of them.
 const PAYMENTS_SHOWN: u32 = 200;
 
 /// Names a request.
@@ -35,7 +35,7 @@ pub struct Name {
     id: String,
 }
 
-/// The requests that ask the person and are not decided yet; those that expire first come first.
+/// Lists the undecided requests for which the user is an approver, earliest expiry first.
 pub async fn list(node: &Arc<Node>, visitor: &Visitor) -> Answer {
     let mut all = Vec::new();
     for row in node.store.all_waiting().map_err(Refusal::from)? {
@@ -59,15 +59,15 @@ pub async fn list(node: &Arc<Node>, visitor: &Visitor) -> Answer {
         };
         names.iter().map(of).collect::<Result<Vec<_>, _>>()
     });
-    // A person can decide without advice, and is told that there is none.
+    // An approver can decide without advice, and is told that there is none.
     let mut advice = advice.await.map(|indexed| indexed.found).unwrap_or_default().into_iter();
     let all = all.into_iter().map(|(row, pending)| shown(node, visitor, &row, pending, json!(advice.next().flatten())));
     let drafts = if visitor.sight.admin { drafts::listed(node, &visitor.bundle) } else { Vec::new() };
     Ok(json!({ "requests": all.collect::<Vec<_>>(), "drafts": drafts }))
 }
 
-/// One request with its story and, while it waits, with all that a decision needs. One that the person may not see is
-/// not found.
+/// Returns a request with its history and, while it is pending, everything needed to decide on it. A request that the
+/// user may not see is reported as not found.
 pub async fn one(node: &Arc<Node>, visitor: &Visitor, Name { tenant, id }: Name) -> Answer {
     let id = RequestId::from_hex(&id).ok_or(Reason::RequestNotFound)?;
     let pending = match approval::find_waiting(node, &tenant, id) {
@@ -99,7 +99,8 @@ fn asks(pending: &v1::PendingRequest, visitor: &Visitor) -> bool {
     pending.approvers.iter().any(|approver| approver.person == visitor.person.as_str())
 }
 
-/// Without the digest of the text: the page computes that from what it shows.
+/// Encodes a pending request. Omits the digest of the approval text, which the browser computes from the text it
+/// displays.
 fn shown(node: &Node, visitor: &Visitor, row: &WaitingRow, pending: v1::PendingRequest, advice: Value) -> Value {
     let intent =
         Envelope::decode(row.intent.as_slice()).ok().and_then(|envelope| Intent::read_unverified(&envelope).ok());
@@ -119,7 +120,7 @@ fn shown(node: &Node, visitor: &Visitor, row: &WaitingRow, pending: v1::PendingR
         "tenant": pending.tenant, "id": row.request.to_string(), "client": pending.client, "key": pending.key,
         "action": intent.map(|intent| intent.action.number()), "intent": hex::encode(&pending.intent_digest),
         "bundle": hex::encode(&pending.bundle_digest), "text": pending.summary, "expires": pending.expires_at_ms,
-        // None where the text is cut.
+        // `None` if the text was truncated.
         "words": Digest::from_slice(&pending.summary_digest).map(|digest| words(&digest)),
         "state": pending.state, "reason": pending.reason, "needs": needs, "approved": approved,
         "asked": pending.approvers.iter().map(|approver| &approver.person).collect::<Vec<_>>(),
@@ -130,7 +131,7 @@ fn shown(node: &Node, visitor: &Visitor, row: &WaitingRow, pending: v1::PendingR
     })
 }
 
-/// Takes approvals, or one rejection. Gives for each why it is refused, or nothing: one fault stops no other.
+/// Accepts approvals, or one rejection. Returns an error or null for each, so one failure does not stop the others.
 pub async fn say(node: &Arc<Node>, visitor: &Visitor, signed: Signed) -> Answer {
     node.check_takes_part()?;
     let mut faults = Vec::new();
@@ -147,7 +148,7 @@ pub async fn say(node: &Arc<Node>, visitor: &Visitor, signed: Signed) -> Answer 
     Ok(json!({ "faults": faults }))
 }
 
-/// Takes back a request of a client that the person operates.
+/// Cancels a request of a client that the user operates.
 pub async fn cancel(node: &Arc<Node>, visitor: &Visitor, signed: Signed) -> Answer {
     node.check_takes_part()?;
     let envelope = signed.envelope(visitor, CANCELLATION_TYPE)?;

@@ -1,6 +1,6 @@
-//! Faults that tests inject into a debug build: kill this process (SIGKILL) just before or just after a step is
-//! durable, pause there, report a full disk, fall silent in a session, or send a false message. A release build has
-//! none of them.
+//! Fault injection for debug builds. Tests can kill (SIGKILL) or pause the process just before or after a write batch
+//! becomes durable. They can also simulate a full disk, silence a session, or corrupt a message. Release builds have
+//! none of this.
 
 use tally_domain::KekState;
 use tally_domain::ports::store::home_backup::BackupWrite;
@@ -10,26 +10,26 @@ use tally_domain::ports::store::{
 };
 use tally_recovery::Kind;
 
-/// Before or after the step is durable.
+/// Before or after the write batch is durable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Moment {
-    /// Nothing of the step is on the disk.
+    /// No part of the batch is on disk.
     Before,
-    /// The step is on the disk, and nobody has been told.
+    /// The batch is on disk, but has not been acknowledged.
     After,
 }
 
-/// The name by which tests refer to a kind of step.
+/// The name by which tests refer to a kind of write batch.
 #[derive(Debug, Clone, Copy)]
 pub struct Failpoint(
     #[cfg_attr(not(debug_assertions), expect(dead_code, reason = "only debug builds have failpoints"))] &'static str,
 );
 
 impl Failpoint {
-    /// The write of a backup, which goes to the medium and is no step.
+    /// The write of a backup file, which goes to the backup directory and is not a write batch.
     pub const BACKUP: Self = Self("backup");
 
-    /// The same write, by what the file is to a manifest: `backup-page`, `backup-key` or `backup-manifest`.
+    /// A backup write, named by the file's role in a manifest: `backup-page`, `backup-key` or `backup-manifest`.
     pub fn of_backup(kind: Kind) -> Self {
         Self(match kind {
             Kind::Cards => "backup-page",
@@ -71,13 +71,13 @@ impl Failpoint {
             Write::Bundle(write) => bundle(write),
             _ => None,
         });
-        // A signer's vote has claims beside it; the vote of a node outside S has claims only.
+        // A signer's batch has a vote and reservations. A node outside the signer set writes only reservations.
         let concurs = || step.writes.iter().any(|w| matches!(w, Write::Claim { .. }));
         Self(name.unwrap_or(if concurs() { "concur" } else { "" }))
     }
 
-    /// Kills this process if `TALLY_FAILPOINT` names this step and moment, such as `release.before`, or while
-    /// the file that `TALLY_FAILPOINT_FILE` names does.
+    /// Kills this process if this failpoint and moment, such as `release.before`, is named by `TALLY_FAILPOINT` or
+    /// listed in the file at `TALLY_FAILPOINT_FILE`.
     #[cfg(debug_assertions)]
     pub fn pass(self, moment: Moment) {
         let here = self.at(moment);
@@ -95,8 +95,8 @@ impl Failpoint {
     #[cfg(not(debug_assertions))]
     pub fn pass(self, _: Moment) {}
 
-    /// Pauses the write while the file that `TALLY_HOLD` names contains this step and moment. The node tells the test
-    /// that it is paused by creating the file `<step>.<moment>.reached` beside that one.
+    /// Pauses the write while the file at `TALLY_HOLD` lists this failpoint and moment. The node signals the pause by
+    /// creating `<step>.<moment>.reached` in the same directory.
     #[cfg(debug_assertions)]
     pub async fn pause(self, moment: Moment) {
         /// Short enough not to slow down a test that pauses many writes.
@@ -123,7 +123,7 @@ impl Failpoint {
         }
     }
 
-    /// Reports a full disk while the file that `TALLY_DISK_FULL` names contains this step's name, or `*` for all steps.
+    /// Reports a full disk while the file at `TALLY_DISK_FULL` lists this failpoint, or `*` for all write batches.
     ///
     /// # Errors
     /// The store's error for a full disk.
@@ -142,8 +142,7 @@ impl Failpoint {
     }
 }
 
-/// Whether the node sends nothing in this stage of a session: while the file that `TALLY_SILENT` names contains the
-/// stage's name.
+/// Whether the node must send nothing in this session stage. True while the file at `TALLY_SILENT` lists the stage.
 #[cfg(debug_assertions)]
 pub fn falls_silent(stage: &str) -> bool {
     words("TALLY_SILENT").iter().any(|word| word == stage)
@@ -155,8 +154,8 @@ pub fn falls_silent(_: &str) -> bool {
     false
 }
 
-/// Flips the last bit of an outgoing message, which can then be read but is not valid, while the file that
-/// `TALLY_CHEAT` names contains the name of this stage of the session.
+/// Flips the last bit of an outgoing message while the file at `TALLY_CHEAT` lists this session stage. The message
+/// still parses, but is invalid.
 #[cfg(debug_assertions)]
 pub fn cheats(stage: &str, message: &mut [u8]) {
     if words("TALLY_CHEAT").iter().any(|word| word == stage) {

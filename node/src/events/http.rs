@@ -1,7 +1,7 @@
-//! Webhooks and chats: one `POST` for each event, each after the answer to the one before.
+//! Webhook and chat sinks. Sends one `POST` per event, each after the previous response.
 //!
-//! The name is resolved once for a connection, every address is checked, and the connection goes to one of those very
-//! addresses. No redirect is followed and no proxy is used. Of an answer only the status and `Retry-After` are read.
+//! The host name is resolved once per connection. Every address is checked, and the connection uses one of the checked
+//! addresses. Redirects and proxies are not used. Only the status and `Retry-After` of a response are interpreted.
 
 use super::publisher::{ANSWER_MAX, Failure};
 use super::reach::Reach;
@@ -26,17 +26,17 @@ use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
 use zeroize::Zeroizing;
 
-/// Most of an answer that is read to keep its connection, and how long that may take. Nobody is shown it.
+/// Size and time limits for draining a response body so that the connection can be reused. The body is discarded.
 const BODY_MAX_BYTES: usize = 4 * 1024;
 const BODY_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// Longest wait for one of a name's addresses, so that the next is still tried.
+/// The connect timeout per address, which leaves time to try the next one.
 const CONNECT_MAX: Duration = Duration::from_secs(4);
 
-/// Time between two messages to a chat: Slack takes one a second, Teams four.
+/// The interval between chat messages. Slack accepts one per second, and Teams four.
 const CHAT_PAUSE: Duration = Duration::from_secs(1);
 
-/// What is sent for an event.
+/// The payload format of an event.
 pub(super) enum Format {
     Webhook(Secrets),
     Slack { details: bool },
@@ -48,14 +48,14 @@ pub(super) struct HttpSink {
     host: String,
     port: u16,
     authority: String,
-    /// With the query. Of a chat this is the credential.
+    /// The path and query. For a chat sink, this is the credential.
     path: Zeroizing<String>,
     tls: Option<TlsConnector>,
     reach: Reach,
     format: Format,
 }
 
-/// A connection to it, made when it is needed.
+/// A connection to an endpoint, opened on demand.
 pub(super) struct HttpLink<'a> {
     sink: &'a HttpSink,
     open: Option<SendRequest<Full<Bytes>>>,
@@ -138,7 +138,7 @@ async fn speak(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
 ) -> anyhow::Result<SendRequest<Full<Bytes>>> {
     let (sender, connection) = handshake(TokioIo::new(stream)).await.context("no HTTP")?;
-    // Its faults reach the sender.
+    // Connection errors are reported through the sender.
     tokio::spawn(connection);
     Ok(sender)
 }
@@ -163,7 +163,7 @@ impl HttpLink<'_> {
     }
 
     async fn post(&mut self, event: &CloudEvent) -> anyhow::Result<(StatusCode, HeaderMap)> {
-        // A server may close an idle connection at any moment, which is no fault.
+        // A server may close an idle connection at any time, so retry on a new one.
         if let Some(open) = self.open.take()
             && let Ok(answer) = self.exchange(open, event).await
         {

@@ -1,4 +1,4 @@
-//! This node's log, keys and bundles, as the reader of events needs them.
+//! Gives the event reader access to this node's audit log, keys and bundles.
 
 use crate::bundle;
 use crate::bundle::judge::judged;
@@ -17,14 +17,14 @@ use tally_policy::{Bundle, Decision, Need};
 use tally_signer::judge::{self, ApprovalInput};
 use tally_signer::result::SignResult;
 
-/// Former bundles that a reader keeps open: that of a request which has waited, and the one after it. Opening one takes
-/// tens of milliseconds.
+/// The number of former bundles that a reader caches, such as that of a pending request and its successor. Loading one
+/// takes tens of milliseconds.
 const BUNDLES_KEPT: usize = 4;
 
 /// The log of one node.
 pub struct NodeLog {
     node: Arc<Node>,
-    /// `None` for one that the node does not have: a directory of before its last start.
+    /// Cached bundles. `None` marks one that the node does not have: a directory bundle from before its last start.
     bundles: Vec<(Digest, Option<Arc<Bundle>>)>,
     /// When each bundle became active, as of the bundle with this digest.
     activations: Option<(Digest, Vec<(UnixMillis, Digest)>)>,
@@ -36,7 +36,7 @@ pub fn reader(node: &Arc<Node>, filter: Filter) -> Reader<NodeLog> {
     Reader::new(log, node.boot.cluster.clone(), filter)
 }
 
-/// The place in this node's log.
+/// Resolves `since` to a position in this node's audit log.
 ///
 /// # Errors
 /// `PARAMETER_RANGE` for a cursor that this node cannot have given; `STORAGE`, `TAMPERED`.
@@ -53,7 +53,7 @@ pub fn position(node: &Node, since: &Since) -> Result<Position, Refusal> {
     Err(Refusal::new(Reason::ParameterRange).with("detail", detail))
 }
 
-/// Refuses a filter with a tenant that the node has never heard of: with such a slip a ledger would get no payment.
+/// Rejects a filter that names an unknown tenant. With such a typo, a ledger would receive no payments.
 ///
 /// # Errors
 /// `PARAMETER_RANGE`, `STORAGE`.
@@ -72,7 +72,7 @@ impl NodeLog {
     fn active_at(&mut self, at: UnixMillis, active: Digest) -> Result<Digest, Refusal> {
         if self.activations.as_ref().is_none_or(|(as_of, _)| *as_of != active) {
             let rows = self.node.store.bundles()?.into_iter();
-            // The first bundle has no certificate.
+            // The first bundle has no quorum certificate.
             let first = |row: &tally_domain::ports::store::BundleRow| row.previous.is_none().then_some(UnixMillis(0));
             let all =
                 rows.filter_map(|row| Some((first(&row).or(row.activated.map(|(_, at)| at))?, row.bundle.digest)));
@@ -83,7 +83,7 @@ impl NodeLog {
     }
 }
 
-/// Passes on a fault of the store. Any other refusal says that there is nothing to tell.
+/// Propagates store errors. Any other error means there is nothing to report, and becomes `None`.
 fn unless_broken<T>(outcome: Result<T, Refusal>) -> Result<Option<T>, Refusal> {
     match outcome {
         Err(refusal) if matches!(refusal.reason, Reason::Storage | Reason::Tampered) => Err(refusal),

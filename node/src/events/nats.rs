@@ -15,10 +15,10 @@ use tally_events::{Audience, CONTENT_TYPE, CloudEvent};
 use tokio::time::timeout;
 use zeroize::Zeroizing;
 
-/// How subjects begin where the configuration does not say.
+/// The default subject prefix.
 const SUBJECT: &str = "tally.events";
 
-/// In a subject, the place of the tenant where an event has none.
+/// The placeholder in a subject for an event without a tenant.
 const NO_TENANT: &str = "_";
 
 /// The servers of one cluster of NATS.
@@ -35,7 +35,7 @@ enum Login {
     Password(String, Zeroizing<String>),
 }
 
-/// One connection to them.
+/// One connection to the NATS cluster.
 pub(super) struct NatsLink<'a> {
     sink: &'a NatsSink,
     client: Client,
@@ -80,8 +80,8 @@ impl NatsSink {
         })
     }
 
-    /// The library would connect again by itself and go on sending, so that later events overtake those that were lost
-    /// with the connection. Here it never does: the publisher begins anew at the first event without an acknowledgement.
+    /// Connects with automatic reconnection disabled. If the library reconnected and kept sending, later events would
+    /// overtake those lost with the connection. Instead, the publisher restarts at the first unacknowledged event.
     pub(super) async fn link(&self) -> Result<NatsLink<'_>, Failure> {
         let was_connected = Arc::new(AtomicBool::new(false));
         let flag = was_connected.clone();
@@ -103,7 +103,8 @@ impl NatsSink {
     }
 }
 
-/// The tenant's place in a subject. NATS gives rights by subject, so no two tenants share one: no name has a `%`.
+/// The tenant's segment of a subject. NATS grants permissions by subject, so it must be unique per tenant. The escaping
+/// is unambiguous because no tenant name contains `%`.
 fn token(audience: &Audience) -> String {
     match audience {
         Audience::Tenant(tenant) if tenant.as_str() == NO_TENANT => "%5F".into(),

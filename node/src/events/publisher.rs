@@ -1,4 +1,4 @@
-//! One sink's thread: reads a page of the log, delivers its events in order, and writes down how far it has come.
+//! One sink's thread. Reads a page of the audit log, delivers its events in order, and stores its position.
 //!
 //! The position moves only on acknowledgements and reaches the disk later, so a crash repeats events and loses none.
 
@@ -22,34 +22,34 @@ use tally_signer::approval::check_not_rejected;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-/// Longest wait for a sink's answer: the least that Standard Webhooks recommends.
+/// Timeout for a sink's response: the minimum that Standard Webhooks recommends.
 pub(super) const ANSWER_MAX: Duration = Duration::from_secs(15);
 
-/// Pause before a log that has not grown is read again: nobody notices it, and events of a busy node leave in batches.
+/// The polling interval for new log entries. The delay is unnoticeable, and lets a busy node send events in batches.
 const POLL: Duration = Duration::from_millis(100);
 
-/// How often the position is written while it moves. A crash repeats the events of so long.
+/// How often a changing position is stored. A crash repeats the events of this interval.
 const SAVE_EVERY: Duration = Duration::from_secs(1);
 
-/// A sink that gives way reads its next page when the log has grown by two thirds of one, so it still gains on a node
-/// that is never idle; or after a second.
+/// A yielding sink reads its next page after one second, or once the log has grown by two thirds of a page. So it
+/// catches up even on a node that is never idle.
 const GROWTH_MAX: u64 = PAGE_LEAVES as u64 * 2 / 3;
 const GIVE_WAY_MAX: Duration = Duration::from_secs(1);
 const LOOK: Duration = Duration::from_millis(10);
 
-/// An idle connection is given up before a firewall forgets it without a word.
+/// An idle connection is closed before a firewall can silently drop it.
 const IDLE_MAX: Duration = Duration::from_secs(30);
 
-/// Added to the thread's niceness: beside a thread that signs it gets a tenth of a core (sched(7)).
+/// Added to the thread's niceness. Competing with a signing thread, it gets a tenth of a core (sched(7)).
 const NICER: i32 = 10;
 
 /// Why an event was not delivered.
 pub(super) struct Failure {
-    /// For the operator.
+    /// An error message for the operator.
     pub(super) fault: String,
     /// How long the receiver has asked to wait.
     pub(super) wait: Duration,
-    /// Whether no further try can help.
+    /// Whether the failure is permanent.
     pub(super) is_gone: bool,
 }
 
@@ -74,13 +74,13 @@ pub(super) struct Publisher {
     node: Arc<Node>,
     reader: Reader<NodeLog>,
     row: SinkRow,
-    /// The row that is on the disk, and since when.
+    /// The last stored row, and the time of the last attempt to store one.
     saved: (SinkRow, Instant),
     progress: watch::Sender<Progress>,
 }
 
 impl Publisher {
-    /// Starts the thread. A new sink, or one whose `since` has changed, has its place on the disk before that.
+    /// Starts the thread. First stores the position of a new sink, or of one whose `since` has changed.
     pub(super) async fn start(node: Arc<Node>, settings: Settings, place: Place) -> anyhow::Result<Running> {
         let Settings { name, kind, filter, since_text, target, .. } = settings;
         let outbox = &node.sinks.outbox;
@@ -112,9 +112,10 @@ impl Publisher {
         Ok(Running { progress: told, stop, thread: thread.context("cannot start a thread")? })
     }
 
-    /// Each connection has a runtime of its own, so that nothing of it goes on sending when it is given up.
+    /// Runs the sink. Each connection has its own runtime, so that none of its tasks keeps sending after it is
+    /// abandoned.
     fn run(mut self, target: &Target, mut failure: Option<Failure>, mut stopped: watch::Receiver<bool>) {
-        // Where that is not allowed, the sink runs as all other work.
+        // If this is not permitted, the sink runs at normal priority.
         let _ = rustix::process::nice(NICER);
         while !*stopped.borrow() && stopped.has_changed().is_ok() {
             let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else {
@@ -174,8 +175,8 @@ impl Publisher {
         }
     }
 
-    /// Between two pages of a backlog, waits while the node works on requests. A low priority is not enough: the
-    /// kernel's share of a delivery, and a receiver on the same machine, have none.
+    /// Yields to in-flight requests between two pages of a backlog. A low thread priority is not enough, because it
+    /// does not apply to the kernel's part of a delivery or to a receiver on the same machine.
     async fn give_way(&self) -> Result<(), Refusal> {
         tokio::task::yield_now().await;
         let (end, until) = (|| self.node.sinks.outbox.log_end(), Instant::now() + GIVE_WAY_MAX);
@@ -205,7 +206,8 @@ impl Publisher {
         }
     }
 
-    /// Persons are not called to a request that no longer waits, after an outage or in a replay.
+    /// Whether an event is still relevant to a chat. After an outage or in a replay, approvers are not notified of
+    /// requests that are no longer pending.
     fn is_news(&self, event: &CloudEvent) -> bool {
         let Some((tenant, request)) = event.waiting_request() else { return true };
         let waits =
@@ -226,7 +228,7 @@ impl Publisher {
         self.progress.send_modify(|progress| (progress.trouble, progress.oldest) = (None, oldest));
     }
 
-    /// Waits until the next try, which a dead sink never has.
+    /// Waits until the next attempt, or indefinitely if the sink has failed permanently.
     async fn rest(&mut self, Failure { fault, wait, is_gone }: Failure) {
         let (at, sink) = (now(), self.row.name.clone());
         let since = *self.row.failing_since.get_or_insert(at);
@@ -239,7 +241,7 @@ impl Publisher {
         self.node.metrics.count(&SINK_FAILURES, &[sink.as_str()]);
         self.save().await;
         self.progress.send_modify(|progress| {
-            // Where the log cannot be read, no event says how far behind the sink is.
+            // If the log cannot be read, no event shows the sink's lag, so use the time of the first failure.
             progress.oldest.get_or_insert(since);
             progress.trouble = Some(Trouble { since, fault, next_try });
         });
@@ -264,7 +266,7 @@ impl Publisher {
         }
     }
 
-    /// While the disk takes nothing the sink goes on, and repeats more after a crash.
+    /// Stores the position. If the write fails, the sink continues and repeats more events after a crash.
     async fn save(&mut self) {
         if self.saved.0 != self.row {
             self.saved.1 = Instant::now();

@@ -1,5 +1,5 @@
-//! Which addresses a webhook may be at. An operator names the URL, but others say what its name resolves to, and a node
-//! stands inside a network that outsiders must not reach through it.
+//! Restricts webhook addresses, to prevent server-side request forgery. The operator chooses the URL, but others
+//! control what its name resolves to. Outsiders must not reach the node's internal network that way.
 
 use anyhow::{Context as _, ensure};
 use ipnet::IpNet;
@@ -13,7 +13,7 @@ const fn v6(a: u16, b: u16, bits: u8) -> IpNet {
     IpNet::new_assert(IpAddr::V6(Ipv6Addr::new(a, b, 0, 0, 0, 0, 0, 0)), bits)
 }
 
-/// What is not on the internet, by IANA's registries of special-purpose addresses, and multicast.
+/// Non-public ranges: IANA's special-purpose address registries, and multicast.
 const SPECIAL: [IpNet; 19] = [
     v4(0, 0, 0, 8),
     v4(10, 0, 0, 8),
@@ -36,13 +36,13 @@ const SPECIAL: [IpNet; 19] = [
     v6(0x3fff, 0, 20),
 ];
 
-/// All of IPv6 that is on the internet is in here.
+/// The range that contains all public IPv6 addresses.
 const GLOBAL: IpNet = v6(0x2000, 0, 3);
 
-/// Addresses of IPv4 behind a translator (RFC 6052).
+/// IPv4 addresses behind a NAT64 translator (RFC 6052).
 const NAT64: IpNet = v6(0x64, 0xff9b, 96);
 
-/// The addresses that one sink may be at.
+/// The addresses that one sink may connect to.
 pub(super) struct Reach {
     allowed: Vec<IpNet>,
     /// Without TLS, only the networks that the operator has named are safe.
@@ -59,7 +59,7 @@ impl Reach {
         Ok(Self { allowed: allow.iter().map(network).collect::<Result<_, _>>()?, has_tls })
     }
 
-    /// Refuses an address, and names the setting that would allow it.
+    /// Rejects a forbidden address, naming the setting that would allow it.
     pub(super) fn check(&self, address: IpAddr) -> anyhow::Result<()> {
         let address = unwrapped(address);
         if self.allowed.iter().any(|network| network.contains(&address)) {
@@ -77,7 +77,7 @@ impl Reach {
     }
 }
 
-/// The address of IPv4 that one of IPv6 stands for.
+/// Extracts the IPv4 address from a NAT64 or IPv4-mapped IPv6 address.
 fn unwrapped(address: IpAddr) -> IpAddr {
     match address {
         IpAddr::V6(whole) if NAT64.contains(&address) => {

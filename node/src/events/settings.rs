@@ -1,4 +1,4 @@
-//! A sink's configuration with its files read and checked. Nothing here connects to anybody.
+//! A sink's configuration, with its files read and validated. This module opens no connections.
 
 use super::http::{Format, HttpSink};
 use super::nats::NatsSink;
@@ -39,7 +39,7 @@ pub(super) enum Target {
 /// Checks a sink without starting it.
 ///
 /// # Errors
-/// A sentence for the operator.
+/// An error message for the operator.
 pub fn check(sink: &Sink, node: &NodeName) -> anyhow::Result<()> {
     Settings::read(sink, node).map(drop)
 }
@@ -85,7 +85,8 @@ fn target(sink: &Sink) -> anyhow::Result<Target> {
     HttpSink::new(sink, &url, format).map(Target::Http)
 }
 
-/// The text of a file that only its owner may read, as editors save it and without space around it.
+/// Reads a secret from a file that only its owner may read. Accepts text as editors save it, and trims surrounding
+/// whitespace.
 pub fn secret(file: &Path, field: &str) -> anyhow::Result<Zeroizing<String>> {
     let shown = file.display();
     let unreadable = || format!("`{field}`: cannot read {shown}");
@@ -96,7 +97,7 @@ pub fn secret(file: &Path, field: &str) -> anyhow::Result<Zeroizing<String>> {
     let mut bytes = Zeroizing::new(Vec::with_capacity(SECRET_MAX_BYTES + 1));
     opened.take(SECRET_MAX_BYTES as u64 + 1).read_to_end(&mut bytes).with_context(unreadable)?;
     ensure!(bytes.len() <= SECRET_MAX_BYTES, "`{field}`: {shown} is too large for a secret; correct the path");
-    // The error would quote a byte.
+    // The original error would quote a byte of the secret.
     let text =
         tally_domain::text::read(&bytes).map_err(|_| anyhow!("`{field}`: {shown} is no text; save it as UTF-8"))?;
     ensure!(!text.trim().is_empty(), "`{field}`: {shown} is empty");

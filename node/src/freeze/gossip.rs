@@ -1,5 +1,5 @@
-//! Spreads freezes and their liftings among nodes: each node that has one tells every other, until all have it on their
-//! disks. A node that was away asks for them before it serves.
+//! Gossips freezes and unfreezes. Each node that has one sends it to every other node, until all have stored it
+//! durably. A node that was down fetches them before it serves.
 
 use crate::disk::commit;
 use crate::node::freezes::{FreezeItem, PeerAnswer};
@@ -14,15 +14,15 @@ use tally_domain::{Freeze, NodeName, Reason, Refusal};
 use tally_proto::v1;
 use tally_signer::freeze::{Frozen, lift_step};
 
-/// Freezes in one answer to a node that was away: some 50 KiB of a peer message.
+/// Freezes per response to a node that is catching up: about 50 KiB of a peer message.
 const PAGE: usize = 64;
 
-/// Pages that one peer is asked for. A node has at most 128 freezes in force, of keys and of everything, and there are at
-/// most 16 nodes: 33 pages, which are read again when freezes are lifted meanwhile.
+/// Maximum pages fetched from one peer. Each of at most 16 nodes has at most 128 active freezes, per-key and
+/// cluster-wide together. That makes 33 pages, which are reread if freezes are lifted meanwhile.
 const PAGES_MAX: u32 = 100;
 
-/// Tells every other node of an item, and of all others that it has not answered to; gives which nodes have the item,
-/// and which have not yet.
+/// Announces an item to every peer, with any others that the peer has not answered. Returns which peers have the item
+/// and which do not yet.
 pub async fn tell_all(node: &Arc<Node>, item: &FreezeItem) -> v1::Told {
     let (here, away): (Vec<_>, Vec<_>) =
         node.peers.by_reachability().into_iter().partition(|peer| node.peers.status(peer).reachable);
@@ -32,7 +32,7 @@ pub async fn tell_all(node: &Arc<Node>, item: &FreezeItem) -> v1::Told {
     };
     // Do not wait for peers that did not answer last time.
     away.into_iter().map(told).for_each(drop);
-    // Unfinished tasks go on in the background.
+    // Unfinished tasks continue in the background.
     let _ = tokio::time::timeout(timings().freeze_gossip, join_all(here.into_iter().map(told))).await;
     let bundle = node.bundle();
     let others = bundle.roster().nodes.iter().map(|n| &n.name).filter(|name| *name != node.name());
@@ -42,7 +42,7 @@ pub async fn tell_all(node: &Arc<Node>, item: &FreezeItem) -> v1::Told {
     v1::Told { acknowledged: names(has), waiting: names(waiting) }
 }
 
-/// Tells each reachable peer of the items that it has not answered to since this start.
+/// Sends each reachable peer the items that it has not answered since this node started.
 pub fn spread(node: &Arc<Node>) {
     for peer in node.peers.by_reachability().into_iter().filter(|peer| node.peers.status(peer).reachable) {
         let node = node.clone();
@@ -50,7 +50,7 @@ pub fn spread(node: &Arc<Node>) {
     }
 }
 
-/// Tells one peer of the items that it has not answered to since this start; stops when the peer cannot be reached.
+/// Sends one peer the items that it has not answered since this node started. Stops if the peer is unreachable.
 pub async fn tell(node: &Arc<Node>, peer: &NodeName) {
     for item in node.freezes.unannounced_to(peer) {
         let Some(request) = announcement(node, &item) else { continue };
@@ -73,7 +73,7 @@ fn announcement(node: &Node, item: &FreezeItem) -> Option<v1::AnnounceFreezeRequ
     let known = node.freezes.known();
     match item {
         FreezeItem::Freeze(name) => {
-            // If it was lifted meanwhile, the peer is told of the lifting instead.
+            // If the freeze was lifted meanwhile, the peer gets the unfreeze instead.
             let frozen = known.in_force().find(|frozen| frozen.name() == *name)?;
             let freeze = Some(wire::statement_out(&frozen.statement));
             Some(v1::AnnounceFreezeRequest { freeze, unfreeze: Vec::new() })
@@ -85,7 +85,7 @@ fn announcement(node: &Node, item: &FreezeItem) -> Option<v1::AnnounceFreezeRequ
     }
 }
 
-/// Handles a peer's announcement of a freeze or lifting; it is durable and in force when this returns.
+/// Handles a peer's announcement of a freeze or unfreeze. It is durable and in effect when this returns.
 ///
 /// # Errors
 /// `PROTOCOL_VIOLATION` when it is not valid; `OVERLOADED` when one node has too many freezes; `STORAGE`.
@@ -102,7 +102,7 @@ pub async fn on_announcement(
         _ => return Err(not_believed()),
     };
     if news {
-        // The peer may crash before it has told every node.
+        // Forward it, because the peer may crash before it has reached every node.
         spread(node);
     }
     Ok(())
@@ -112,9 +112,10 @@ fn not_believed() -> Refusal {
     Refusal::new(Reason::ProtocolViolation).with("round", "freeze")
 }
 
-/// Writes down a freeze that any node of the roster has signed, whichever peer has sent it; gives whether it is news.
+/// Stores a freeze signed by any node in the roster, whichever peer sent it. Returns whether it is new.
 pub async fn learn(node: &Arc<Node>, from: &NodeName, statement: Statement) -> Result<bool, Refusal> {
-    // A freeze outlives its machine. The peer that sends a forged one could as well freeze in its own name.
+    // Accept earlier rosters, because a freeze outlives the machine that signed it. A peer gains nothing by forging
+    // one, since it can freeze in its own name.
     let (by, freeze) =
         node.bundle().roster().open_past(|then| Freeze::open(&statement, then)).map_err(|_| not_believed())?;
     let frozen = Frozen { by, freeze, statement };
@@ -132,7 +133,7 @@ pub async fn learn(node: &Arc<Node>, from: &NodeName, statement: Statement) -> R
     Ok(true)
 }
 
-/// Writes down a lifting that a majority of nodes has signed; gives whether it is news.
+/// Stores an unfreeze signed by a majority of nodes. Returns whether it is new.
 pub async fn learn_lift(node: &Arc<Node>, from: &NodeName, certificate: UnfreezeCertificate) -> Result<bool, Refusal> {
     let opened = node.vouchers.open(node.bundle().roster(), from, &certificate.statements, |r| certificate.open(r));
     let Some(unfreeze) = opened.map_err(|_| not_believed())? else { return Ok(false) };
@@ -148,7 +149,7 @@ pub async fn learn_lift(node: &Arc<Node>, from: &NodeName, certificate: Unfreeze
     Ok(true)
 }
 
-/// Asks a peer for all freezes in force, and writes down those that are new.
+/// Fetches all active freezes from a peer, and stores the new ones.
 pub async fn fetch(node: &Arc<Node>, peer: &NodeName) {
     let mut pages = Pages::default();
     for _ in 0..PAGES_MAX {
@@ -168,8 +169,8 @@ pub async fn fetch(node: &Arc<Node>, peer: &NodeName) {
     }
 }
 
-/// How far a peer's list of freezes has been read. A freeze that is lifted meanwhile moves all later ones forward, so
-/// each page begins with the last freeze of the page before; if it does not, the list is read again.
+/// The read position in a peer's list of freezes. Lifting a freeze shifts all later entries, so pages overlap by one
+/// entry. If the overlap does not match, the list is reread.
 #[derive(Default)]
 struct Pages {
     skip: u32,
@@ -177,7 +178,7 @@ struct Pages {
 }
 
 impl Pages {
-    /// Takes the page after the first `skip` freezes; gives whether to ask for another.
+    /// Processes the page after the first `skip` freezes. Returns whether to fetch another.
     fn take(&mut self, page: &[v1::Statement]) -> bool {
         if self.last.is_some() && self.last.as_ref() != page.first() {
             *self = Self::default();

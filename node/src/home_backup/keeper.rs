@@ -1,5 +1,5 @@
-//! Keeps the medium in step with the store. A round writes changed pages, then the files of their keys, then the
-//! manifest, and only then destroys what these replace. So the medium holds one whole backup at every instant.
+//! Keeps the backup directory in sync with the store. A round writes the changed pages of cards, then their key files,
+//! then the manifest. Only then does it destroy the replaced files. So the directory always holds one complete backup.
 
 use super::{record, status};
 use crate::backup;
@@ -17,22 +17,23 @@ use tally_domain::{Digest, HsmKeyRecord, KeyName, UnixMillis};
 use tally_recovery::home::{self, Machine, Manifest};
 use tally_recovery::{Kind, RecoveryError};
 
-/// The pause while files have outdated rows: a round frees one page of them, and must leave the disk to requests.
+/// The pause between rounds while files contain outdated rows. Each round cleans one page, and must leave disk
+/// bandwidth for requests.
 const WHILE_TENDING: Duration = Duration::from_millis(250);
 
-/// Pages that are read at once: some megabytes, and a read that is short enough not to hold the write-ahead log.
+/// Pages per read. This is a few megabytes, and short enough not to pin the write-ahead log.
 const PAGES_MAX: u32 = 16;
 
 /// Replaced files that one round destroys, so that a deleted domain does not hold up the next backup.
 const DISCARDED_MAX: usize = 64;
 
-/// The last whole backup of a key in this start.
+/// The last complete backup of a key since this node started.
 pub(super) struct Whole {
     /// Digests of its file and of its pages.
     files: HashSet<Digest>,
-    /// Ids of the token's keys that have a copy in the store.
+    /// IDs of the keys in the HSM that have a backup copy in the store.
     copies: Vec<[u8; 16]>,
-    /// The token's keys that have none.
+    /// The keys in the HSM that have no backup copy.
     pub lacking: Vec<String>,
     /// Whether all copies are for the present recovery key.
     pub opens: Result<(), RecoveryError>,
@@ -47,12 +48,12 @@ pub(super) struct Keeper {
     pub whole: HashMap<KeyName, Whole>,
     /// Why the last round has failed.
     pub fault: Option<String>,
-    /// Keys with files that are newer than their last whole backup.
+    /// Keys with files that are newer than their last complete backup.
     behind: HashSet<KeyName>,
     proven: HashSet<[u8; 16]>,
-    /// The number of the next manifest, once the store has it.
+    /// The generation number of the next manifest, once it is stored.
     next: Option<u64>,
-    /// The last manifest of this start: its file's digest, and its keys.
+    /// The last manifest written since this node started: its file's digest, and its keys.
     published: Option<(Digest, BTreeMap<KeyName, Digest>)>,
 }
 
@@ -72,7 +73,7 @@ pub async fn maintain(node: Arc<Node>) {
     node.metrics.set(&names::HOME_BACKUP_OUTDATED, &[], 0.0);
     let mut waiting = Vec::new();
     loop {
-        // Taken before the round reads the store, so that it sees the changes of these requests.
+        // Collect the waiting requests before the round reads the store, so that the round includes their changes.
         waiting.extend(node.home_backups.take_waiting());
         waiting.retain(|(_, answer): &Waiter| !answer.is_closed());
         let outcome = keeper.round(&mut waiting).await;
@@ -89,7 +90,7 @@ pub async fn maintain(node: Arc<Node>) {
 }
 
 impl Keeper {
-    /// Gives the pause before the next round.
+    /// Runs one backup round. Returns the pause before the next.
     async fn round(&mut self, waiting: &mut Vec<Waiter>) -> anyhow::Result<Duration> {
         let (node, begun) = (self.node.clone(), now());
         if node.backups.target().is_none() {
@@ -139,8 +140,8 @@ impl Keeper {
         self.node.backups.files().into_iter().filter(|stored| self.owns(stored))
     }
 
-    /// Refuses a medium that is newer than the store: it has the only copy of what the store has lost.
-    /// The files of keys tell that too, so a manifest that is missing or does not read hides nothing.
+    /// Fails if the backup directory is newer than the store, because it then holds the only copy of data that the
+    /// store has lost. Key files carry the generation too, so a missing or unreadable manifest does not hide this.
     async fn check_not_overtaken(&self) -> anyhow::Result<()> {
         let manifest = self.node.backups.find(&self.machine.manifest_label());
         if manifest.as_ref().zip(self.published.as_ref()).is_some_and(|(stored, (last, _))| stored.digest == *last) {
@@ -160,7 +161,7 @@ impl Keeper {
         Ok(())
     }
 
-    /// Writes changed pages of a key, and its own file if those were all.
+    /// Writes a key's changed pages, and then the key file if no changed pages remain.
     async fn save(&mut self, name: &KeyName, present: &HashSet<Digest>) -> anyhow::Result<()> {
         self.behind.insert(name.clone());
         let (node, asked) = (self.node.clone(), name.clone());
@@ -207,7 +208,8 @@ impl Keeper {
         Ok((SavedFile { digest, changes }, Whole { files, copies, lacking, opens, complete_at }))
     }
 
-    /// The number of the next manifest. The store has it before any file does, so a file with a higher one is newer.
+    /// The generation number of the next manifest. It is stored before any file uses it, so a file with a higher number
+    /// is newer than the store.
     async fn generation(&mut self) -> anyhow::Result<u64> {
         if let Some(next) = self.next {
             return Ok(next);
@@ -217,7 +219,7 @@ impl Keeper {
         Ok(*self.next.insert(next))
     }
 
-    /// Writes the manifest, unless the medium has it.
+    /// Writes the manifest, unless the backup directory already has the current one.
     async fn publish(&mut self, present: &HashSet<Digest>) -> anyhow::Result<()> {
         let keys: BTreeMap<_, _> = self.tracked.iter().filter_map(|key| Some((key.name.clone(), key.file?))).collect();
         let is_there = self.published.as_ref().is_some_and(|(file, listed)| present.contains(file) && *listed == keys);
@@ -232,7 +234,7 @@ impl Keeper {
         Ok(())
     }
 
-    /// Notes what the manifest covers: new keys of the token, and all changes before `begun`.
+    /// Records what the manifest covers: new keys in the HSM, and all changes before `begun`.
     async fn note_complete(&mut self, begun: UnixMillis) -> anyhow::Result<()> {
         let copies = self.whole.values().flat_map(|whole| &whole.copies);
         let new: Vec<_> = copies.filter(|object| !self.proven.contains(*object)).copied().collect();
@@ -249,7 +251,7 @@ impl Keeper {
         Ok(())
     }
 
-    /// Destroys files that the manifest no longer leads to; tells whether more are left.
+    /// Destroys files that the manifest no longer references. Returns whether more may remain.
     async fn discard_replaced(&self) -> anyhow::Result<bool> {
         let is_replaced = |stored: &Stored| {
             let name = KeyName::parse(&stored.label.name).ok().filter(|name| !self.behind.contains(name));

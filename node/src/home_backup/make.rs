@@ -1,6 +1,7 @@
-//! Makes keys on the token: with a copy for the recovery key if the node has one, else as keys that never leave.
+//! Creates keys in the HSM. If the node has a recovery key, each gets a backup copy wrapped for it. Otherwise the keys
+//! never leave the HSM.
 //!
-//! The outer result is the node's; the inner one is the token's, after which callers may try again.
+//! The outer result reports node errors. The inner one reports HSM errors, which callers may retry.
 
 use super::{check_medium, record};
 use crate::node::Node;
@@ -22,13 +23,14 @@ pub async fn kek(node: &Node, id: KekId) -> Made<KekMade> {
     })
 }
 
-/// Makes a key of a token domain; gives it under the transfer key if there is a standby.
+/// Creates a key of a token domain. Returns it wrapped under the transfer key if there is a standby HSM.
 pub async fn vault_key(node: &Node, key: VaultKey) -> Made<Option<Vec<u8>>> {
     let Some(target) = node.backups.target() else { return Ok(node.hsm.create_vault_key(key).await) };
     Ok(with_copy(node, HomeKey::Vault(key), &target.key).await?.map(|made| made.installed.transfer))
 }
 
-/// Makes a signing key, or finds the one that an earlier try has made. It has no copy if the token wraps no such key.
+/// Creates a signing key, or finds the one from an earlier attempt. It gets no backup copy if the HSM cannot wrap this
+/// key type.
 pub async fn signing_key(node: &Node, id: ObjectId, scheme: HsmScheme) -> Made<PublicKey> {
     let Some(target) = node.backups.target() else { return Ok(node.hsm.create_signing_key(id, scheme).await) };
     if let Some((copy, _)) = node.vaults.store.key_copy(&id.0)? {
@@ -37,8 +39,8 @@ pub async fn signing_key(node: &Node, id: ObjectId, scheme: HsmScheme) -> Made<P
     Ok(match with_copy(node, HomeKey::Signing(id, scheme), &target.key).await? {
         Ok(made) => Ok(made.public_key.ok_or(Reason::Hsm)?),
         Err(HsmError::NotOffered { .. }) => node.hsm.create_signing_key(id, scheme).await,
-        // Only a key without a copy has its public half on the token. Any other has lost its copy in a crash. It is
-        // not destroyed: a store that was put back to an older state looks the same, and its key is in use.
+        // Only a key created without a backup copy has its public key in the HSM. Any other key has lost its copy in a
+        // crash. It is not destroyed, because a rolled-back store looks the same, and in that case the key is in use.
         Err(HsmError::KeyExists { .. }) => match node.hsm.create_signing_key(id, scheme).await {
             Err(HsmError::Configuration { .. }) => {
                 let detail = "this request was cut off before its key had a backup: ask again with a new request id";
@@ -51,7 +53,7 @@ pub async fn signing_key(node: &Node, id: ObjectId, scheme: HsmScheme) -> Made<P
 }
 
 async fn with_copy(node: &Node, key: HomeKey, to: &RecoveryKey) -> Made<Recoverable> {
-    // A new version could not wrap, while the one before it still can.
+    // Fail early. A new version could not wrap without its backup, whereas the previous version still can.
     check_medium(node)?;
     let made = node.hsm.create_recoverable(key, to.modulus().to_vec()).await;
     if let Ok(made) = &made {

@@ -1,5 +1,5 @@
-//! Brings the keys of a node's former machines to this one, which is not serving. Every step can be repeated, and a key
-//! counts as restored only after the last.
+//! Restores the keys of a node's former machines onto this one, which is not serving. Every step is repeatable, and a
+//! key counts as restored only after the last.
 
 use super::record;
 use crate::disk::commit;
@@ -18,13 +18,13 @@ use tally_medium::Medium;
 use tally_recovery::home::{self, KeyFile, Machine, Manifest, Reader};
 use tally_recovery::{Kind, Opener, RecoveryError};
 
-/// Pages between two lines of progress: some seconds.
+/// Pages between two progress messages: a few seconds of work.
 const PROGRESS_PAGES: usize = 100;
 
 const OLDER: &str =
     "it may bring back what was deleted since. Use the newest medium; if there is none, add --restore-older";
 
-/// Signed with a restored key. No client's message begins like this.
+/// Test message, signed with a restored key. No client message has this prefix.
 const PROBE: &[u8] = b"tally/v1/backup-probe";
 
 /// A key's file in a former machine's manifest.
@@ -33,7 +33,7 @@ struct Former {
     file: Digest,
     /// When that manifest was signed.
     made: UnixMillis,
-    /// [`newest_manifest`] of the medium.
+    /// [`newest_manifest`] of the backup directory.
     seen: UnixMillis,
 }
 
@@ -49,10 +49,11 @@ enum Source {
     Unsigned,
 }
 
-/// Refuses to serve with a key that is half restored: a domain would give its missing cards second tokens.
+/// Refuses to serve while a key is partly restored. A token domain would issue second card tokens for its missing
+/// cards.
 ///
 /// # Errors
-/// A sentence for the operator.
+/// An error message for the operator.
 pub fn check_finished(node: &Node) -> anyhow::Result<()> {
     match node.vaults.store.restores()?.into_iter().find(|row| !row.done) {
         Some(row) => bail!("the restore of `{}` was stopped half-way: run `tallyd --restore` again", row.name),
@@ -60,8 +61,8 @@ pub fn check_finished(node: &Node) -> anyhow::Result<()> {
     }
 }
 
-/// Restores each key that former machines have backed up, and says what became of it. `older` permits a backup
-/// that may not be the newest.
+/// Restores each key that former machines backed up, and returns the outcome for each. `older` permits a backup that
+/// may not be the newest.
 ///
 /// # Errors
 /// When a manifest is forged or outdated; nothing is restored then.
@@ -108,14 +109,14 @@ pub async fn all(
     Ok(outcomes)
 }
 
-/// When the newest manifest of another machine than `this` was written; 0 if there is none.
+/// The time of the newest manifest from a machine other than `this`, or 0 if there is none.
 pub(super) fn newest_manifest(this: &Machine, files: &[Stored]) -> UnixMillis {
     let manifests = files.iter().filter(|stored| stored.label.kind == Kind::Home && !this.claims(&stored.label));
     manifests.map(|stored| stored.made).max().unwrap_or(UnixMillis(0))
 }
 
-/// For a key that the store has: puts the copies that the grant opens on the tokens, and under the present recovery key.
-/// Only the store says which keys live, so nothing that was destroyed comes back.
+/// Handles a key that is already in the store. Installs the copies that the grant decrypts in the HSMs, and re-encrypts
+/// them to the current recovery key. Only the store decides which keys are live, so no destroyed key returns.
 async fn rekey(node: &Node, opener: &dyn Opener, name: &KeyName, said: &str) -> anyhow::Result<String> {
     let image = node.vaults.store.key_image(name)?;
     let live = image.live_keys().into_iter().flatten().map(|(key, _)| key).collect();
@@ -170,7 +171,7 @@ fn sources(
     Ok(sources)
 }
 
-/// `begun` is the file from which an earlier run has begun to restore the key.
+/// Restores one key. `begun` is the file from which an earlier run started to restore it.
 async fn one(
     node: &Node,
     reader: &Reader<'_>,
@@ -205,7 +206,8 @@ async fn one(
     Ok(format!("{} as of {made}{lost}", if key.live.is_empty() { "stays destroyed" } else { "restored" }))
 }
 
-/// The step that gives the key its name here, empty if it has it; `None` if no certificate says that the name is its.
+/// Returns the write batch that registers the key's name here, which is empty if it is already registered. Returns
+/// `None` if no quorum certificate assigns the name to this key.
 fn name_step(node: &Node, KeyFile { record, image, .. }: &KeyFile) -> anyhow::Result<Option<Step>> {
     ensure!(record.home == *node.name(), "its home is {}", record.home);
     let known = node.hsm_keys.get(&record.name);
@@ -224,8 +226,8 @@ fn name_step(node: &Node, KeyFile { record, image, .. }: &KeyFile) -> anyhow::Re
     Ok(Some(Step { writes, leaves: vec![node.leaf(What::HsmKeyActive { certificate })] }))
 }
 
-/// Gives the tokens the keys whose copies are `wanted` and for the grant's recovery key. Returns the image with those
-/// copies under this node's recovery key, and the KEKs under its transfer key.
+/// Installs in the HSMs each `wanted` copy that is encrypted to the grant's recovery key. Returns the image with those
+/// copies under this node's recovery key, and the KEKs wrapped under its transfer key.
 async fn install(
     node: &Node,
     opener: &dyn Opener,
@@ -246,7 +248,7 @@ async fn install(
     Ok((image, transfers))
 }
 
-/// Gives the tokens their keys, and then the store all but the cards.
+/// Installs the keys in the HSMs, then stores everything except the cards.
 async fn begin(node: &Node, opener: &dyn Opener, key: &KeyFile, from: Former, mut step: Step) -> anyhow::Result<()> {
     let Former { file, seen, .. } = from;
     let (image, transfers) = install(node, opener, key, |_| true).await?;
@@ -256,7 +258,8 @@ async fn begin(node: &Node, opener: &dyn Opener, key: &KeyFile, from: Former, mu
     Ok(commit(node, step).await?)
 }
 
-/// Puts one key on the primary and the standby, and compares it with the record. Gives a KEK under the transfer key.
+/// Installs one key in the primary and standby HSMs, and checks it against the record. For a KEK with a standby,
+/// returns it wrapped under the transfer key.
 async fn on_tokens(
     node: &Node,
     file: &KeyFile,
@@ -268,7 +271,7 @@ async fn on_tokens(
     let installed = node.hsm.restore_key(key, carrier, copy.wrapped.clone()).await?;
     let recorded =
         file.image.versions.iter().find(|version| version.object == copy.object).and_then(VersionImage::read);
-    // A token that makes its own IVs cannot compute a check value, and gives zeros.
+    // An HSM that generates its own IVs cannot compute a check value, and returns zeros.
     let known = |value: Option<KeyCheckValue>| value.filter(|value| value.0 != [0; 3]);
     let both = known(recorded.map(|version| version.check_value)).zip(known(installed.check_value));
     ensure!(both.is_none_or(|(recorded, here)| recorded == here), "the token's key has another check value");

@@ -1,4 +1,5 @@
-//! Says of each key at home here whether it is backed up and what mends it if not, and which files are old.
+//! Reports the backup state of each key whose home node this is, with a remedy if it is not backed up. Also lists
+//! obsolete files.
 
 use super::keeper::Keeper;
 use crate::node::backups::{Item, Old, State, Stored};
@@ -17,7 +18,7 @@ const LAG_MAX_MS: u64 = 30_000;
 const SUCCESSOR: &str = "create a successor (a threshold key, or one that this token wraps), move what depends on \
                          this key there, and retire this one";
 
-/// Gives the node's status what the keeper knows.
+/// Publishes the backup task's current state to the node's status.
 pub(super) fn report(keeper: &Keeper) {
     let node = &keeper.node;
     let mut former = node.backups.files();
@@ -85,7 +86,8 @@ fn state(keeper: &Keeper, record: &HsmKeyRecord, former: &[Stored]) -> State {
     }
 }
 
-/// Whether a key can rotate, and how to do without the keys that it has on the token now, which cannot be copied again.
+/// Returns whether a key can rotate, and advice on replacing its current keys in the HSM, which cannot be exported
+/// again.
 fn way_to_new_keys(keeper: &Keeper, record: &HsmKeyRecord) -> (bool, String) {
     let name = &record.name;
     match (kind_of(record), domain(&keeper.node.vaults, record)) {
@@ -99,8 +101,8 @@ fn way_to_new_keys(keeper: &Keeper, record: &HsmKeyRecord) -> (bool, String) {
     }
 }
 
-/// Files of former machines and of former recovery keys. They still hold what was deleted since, and may go once this
-/// machine's own backup has all of their key.
+/// Lists the files of former machines and former recovery keys. They still contain data that has since been deleted.
+/// They may be destroyed once this machine has a complete backup of their key.
 fn old(keeper: &Keeper, former: &[Stored]) -> Vec<Old> {
     if former.is_empty() {
         return Vec::new();

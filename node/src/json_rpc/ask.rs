@@ -1,5 +1,5 @@
-//! Answers one call. Content to be signed becomes an intent, sealed with the endpoint's key, and is signed like any
-//! other.
+//! Handles one JSON-RPC call. Content to be signed becomes an intent, which is signed with the endpoint's intent key
+//! and processed like any other.
 
 use super::account::{self, Account};
 use super::call::{Call, Words};
@@ -22,34 +22,34 @@ use tally_proto::v1;
 use tokio::time::{Instant, timeout_at};
 use tracing::{Instrument as _, field};
 
-/// How long an intent is valid: longer than any call takes. People who must approve it have as long.
+/// How long an intent is valid, which is longer than any call takes. Approvers must also act within this time.
 const VALIDITY_MS: u64 = 5 * 60 * 1_000;
 
-/// How long before now an intent's validity starts, so that nodes whose clocks are behind this one's accept it at once.
-/// Together with `VALIDITY_MS` it is less than the ten minutes that an intent may live.
+/// An intent's validity is backdated by this much, so that nodes with slower clocks accept it immediately. With
+/// `VALIDITY_MS`, the total stays below an intent's maximum lifetime of ten minutes.
 const EARLIER_MS: u64 = 4 * 60 * 1_000;
 
 /// The form of an answer to `eth_signTransaction`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Form {
-    /// The raw transaction, as alloy, ethers and viem read it, and execution-apis had it until July 2026.
+    /// The raw transaction, as alloy, ethers and viem expect it, and as execution-apis specified until July 2026.
     Raw,
-    /// `{raw, tx}`, as geth, web3.py and execution-apis have it.
+    /// `{raw, tx}`, as in geth, web3.py and execution-apis.
     Geth,
 }
 
-/// Who calls, and how long the caller is answered.
+/// The caller and its deadline.
 #[derive(Clone, Copy)]
 pub struct Who<'a> {
-    /// The caller, as its connection shows it.
+    /// The caller, as identified by its connection.
     pub caller: &'a Caller,
-    /// The client that the caller is.
+    /// The caller's roster entry.
     pub client: &'a RosterClient,
-    /// When the caller is told that it took too long.
+    /// The deadline, at which the caller gets a timeout error.
     pub until: Instant,
 }
 
-/// Does a call and returns its result.
+/// Executes a call and returns its result.
 pub async fn outcome(endpoint: &Arc<Endpoint>, who: Who<'_>, form: Form, call: &mut RpcCall) -> Result<Value, Fault> {
     let params = std::mem::take(&mut call.params);
     match Call::read(&call.method, params, &endpoint.config.chains)? {
@@ -69,7 +69,7 @@ pub async fn outcome(endpoint: &Arc<Endpoint>, who: Who<'_>, form: Form, call: &
             let account = named(endpoint, by)?;
             let signed = signed(endpoint, who, &account, &call.method, Words::content(words)).await?;
             let signature = signed.signature.unwrap_or_default();
-            // r, s, and v as before EIP-155: what `ecrecover` takes.
+            // r, s and a pre-EIP-155 v, as `ecrecover` expects.
             Ok(json!(format!("0x{}{:02x}", hex::encode(&signature.bytes), 27 + signature.recovery_id)))
         }
     }
@@ -105,7 +105,8 @@ fn named(endpoint: &Endpoint, address: [u8; 20]) -> Result<Account, Fault> {
     })
 }
 
-/// Asks for a signature as the client, in a task of its own: a caller that hangs up does not stop a session halfway.
+/// Requests a signature as the client. Runs in a separate task, so that a caller disconnect does not interrupt the
+/// session.
 async fn signed(
     endpoint: &Arc<Endpoint>,
     Who { caller, client, until }: Who<'_>,
@@ -147,7 +148,7 @@ async fn signed(
     let (node, client) = (endpoint.node.clone(), client.id.clone());
     let span = tracing::info_span!("rpc", client = %client, method, request = field::Empty, otel.name = method, otel.kind = "server");
     let work = async move { retry_on_new_bundle(&node, || sign::sign(&node, client.clone(), envelope.clone())).await };
-    // The slot is freed when the work is done, not when the caller goes.
+    // The slot is freed when the work is done, not when the caller disconnects.
     let work = tokio::spawn(deadline::run_until(until, slot, work.instrument(span)));
     let done = timeout_at(until, work).await.map_err(late)?;
     let bytes = done.map_err(|_| refused(Reason::Bug.into()))?.map_err(refused)?;

@@ -22,7 +22,7 @@ pub fn label(method: &str) -> &'static str {
     METHODS.into_iter().find(|known| *known == method).unwrap_or(UNKNOWN)
 }
 
-/// A call whose parameters have been read. Every node reads the content to be signed once more.
+/// A call with parsed parameters. Every node decodes the content to be signed again.
 #[derive(Debug, PartialEq)]
 pub enum Call {
     /// `eth_accounts`
@@ -45,7 +45,7 @@ pub enum Call {
     },
 }
 
-/// A message that is signed, and sent to no chain.
+/// An off-chain message to sign.
 #[derive(Debug, PartialEq)]
 pub enum Words {
     /// Typed data as JSON, and the chain of its domain; empty if that names none.
@@ -60,7 +60,7 @@ pub enum Words {
 }
 
 impl Words {
-    /// The message as an intent has it: kind, purpose of the key, chain and content.
+    /// The message's intent fields: kind, key purpose, chain and content.
     pub fn content(self) -> (ContentKind, Purpose, String, Vec<u8>) {
         match self {
             Self::Typed { json, chain } => (ContentKind::TypedData, Purpose::Transaction, chain, json),
@@ -73,13 +73,13 @@ impl Call {
     /// Reads a call; `chains` has the ids of the endpoint's chains.
     ///
     /// # Errors
-    /// A [`Fault`] that says what to give.
+    /// A [`Fault`] that describes the expected input.
     pub fn read(method: &str, params: Vec<Value>, chains: &[u64]) -> Result<Self, Fault> {
         match method {
             "eth_accounts" => none(params).map(|()| Self::Accounts),
             "eth_chainId" => none(params).map(|()| Self::ChainId),
             "eth_signTransaction" => transaction(params, chains),
-            // EIP-712's own name for it, which web3.py and web3signer have.
+            // `eth_signTypedData` is the name in EIP-712, which web3.py and web3signer use.
             "eth_signTypedData" | "eth_signTypedData_v4" => typed(params, chains),
             "personal_sign" => personal(params, chains),
             "eth_sign" => prefixed(params, chains),
@@ -112,7 +112,7 @@ fn typed(params: Vec<Value>, chains: &[u64]) -> Result<Call, Fault> {
         return Err(Fault::params("This method takes two parameters: the account and the typed data."));
     };
     if by.is_array() {
-        // MetaMask's `eth_signTypedData` of 2017 has them the other way round, and no domain.
+        // MetaMask's `eth_signTypedData` of 2017 reverses the parameters and has no domain.
         let what = "The first form of typed data, a list before the account, is not signed: it holds for every contract. Give the \
                     account, and typed data with a domain (EIP-712).";
         return Err(Fault::params(what));
@@ -151,8 +151,8 @@ fn personal(params: Vec<Value>, chains: &[u64]) -> Result<Call, Fault> {
     words(&by, &message, chains)
 }
 
-/// `eth_sign` as execution-apis and EIP-1474 have it: under the prefix of EIP-191. Its older form signed any digest,
-/// and so transactions too; that is never done here.
+/// Parses `eth_sign` as execution-apis and EIP-1474 define it, with the EIP-191 prefix. The older form is not
+/// supported, because it signed any digest, including that of a transaction.
 fn prefixed(params: Vec<Value>, chains: &[u64]) -> Result<Call, Fault> {
     match params.as_slice() {
         [by, Value::String(message)] => words(by, message, chains),

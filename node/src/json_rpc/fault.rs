@@ -1,5 +1,5 @@
-//! Turns refusals into JSON-RPC errors, with the codes of JSON-RPC 2.0, EIP-1193 and EIP-1474. Their `data` has what a
-//! gRPC client is told.
+//! Converts denials and other errors to JSON-RPC errors, with the codes of JSON-RPC 2.0, EIP-1193 and EIP-1474. Their
+//! `data` holds the details that a gRPC client gets.
 
 use super::call::METHODS;
 use crate::wire::reply;
@@ -27,7 +27,7 @@ const LIMIT_EXCEEDED: i32 = -32005;
 /// Code of EIP-1193.
 const UNAUTHORIZED: i32 = 4100;
 
-/// Why a call has no result.
+/// The reason a call failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fault {
     reason: Reason,
@@ -42,7 +42,7 @@ impl Fault {
         Self::malformed(PARSE_ERROR, &format!("The body is not JSON: {why}."))
     }
 
-    /// The JSON is no call.
+    /// The JSON is not a valid call.
     pub fn no_call(what: &str) -> Self {
         Self::malformed(INVALID_REQUEST, what)
     }
@@ -71,7 +71,8 @@ impl Fault {
         Self { reason, code, message: message.into(), data }
     }
 
-    /// The error for a refusal: what a gRPC client would be told, and the request's id if one was drawn.
+    /// Converts a `Refusal`. Includes the details that a gRPC client would get, and the request ID if one was
+    /// generated.
     pub fn refusal(refusal: &Refusal, request: Option<RequestId>) -> Self {
         let status = reply::status(refusal);
         let info = status.get_details_error_info();

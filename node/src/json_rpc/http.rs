@@ -1,4 +1,4 @@
-//! HTTP around JSON-RPC: one POST, one body of bounded size, in bounded time.
+//! The HTTP layer of JSON-RPC: one POST with one body, limited in size and time.
 
 use super::ask::{Form, Who, outcome};
 use super::call::label;
@@ -17,7 +17,7 @@ use tally_domain::roster::RosterClient;
 use tally_domain::{Reason, Refusal};
 use tokio::time::{Instant, timeout};
 
-/// Largest body: the largest content of an intent twice over, because it comes in hex, and as much again for a batch.
+/// Maximum body size: an intent's largest content, doubled for hex encoding, and doubled again for a batch.
 const BODY_MAX_BYTES: usize = 256 * 1024;
 
 /// Longest wait for a body, which comes in one piece.
@@ -26,8 +26,8 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longest wait for the rest of a body that is thrown away.
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Longest time for all calls of one body. Calls that have not begun by then never do; a session that runs goes on, and
-/// the caller is told where to look.
+/// Timeout for all calls of one body. Calls that have not started by then never do. A running session continues, and
+/// the caller gets its request ID.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Answers one request.
@@ -48,7 +48,7 @@ pub async fn answer(endpoint: &Arc<Endpoint>, caller: &Caller, request: Request<
     if kind.split(';').next().map(str::trim) != Some("application/json") {
         return plain(StatusCode::UNSUPPORTED_MEDIA_TYPE, "the body must be of type application/json");
     }
-    // This comes before a slot is taken: callers without access must not keep slots from those that have it.
+    // Authorise before taking a slot, so that unauthorised callers cannot exhaust the slots.
     let client = match client(endpoint, caller) {
         Ok(client) => client,
         Err(refusal) => {
@@ -82,7 +82,7 @@ async fn discard(mut body: Incoming) {
     let _ = timeout(DISCARD_TIMEOUT, end).await;
 }
 
-/// The caller as a client of the present roster. No other client's certificate speaks for the endpoint's client.
+/// Looks up the caller in the current roster. Only the endpoint's own client is accepted.
 fn client(endpoint: &Endpoint, caller: &Caller) -> Result<RosterClient, Refusal> {
     let bundle = endpoint.node.bundle();
     let client = caller.client(bundle.roster()).ok_or_else(|| caller.stranger(Reason::UnknownClient))?;
@@ -125,9 +125,9 @@ fn refused(endpoint: &Endpoint, refusal: &Refusal) -> Value {
     answer_to(&Value::Null, Err(Fault::refusal(refusal, None)))
 }
 
-/// The answer when there is no slot for another body. It has an HTTP status of its own, because the ids of the calls
-/// are unknown while the body is not read. There is no `Retry-After`: ethers 6 (to 6.17) takes its seconds for
-/// milliseconds, and has used up its tries at once; without it libraries wait longer each time.
+/// The response when no slot is free. It uses an HTTP error status, because the call IDs are unknown without reading
+/// the body. It omits `Retry-After`, because ethers 6 (up to 6.17) reads its seconds as milliseconds and exhausts its
+/// retries immediately. Without the header, libraries back off.
 fn shed(endpoint: &Endpoint) -> Response<Full<Bytes>> {
     endpoint.node.metrics.count(&names::SHED, &["client"]);
     let mut response = json(&refused(endpoint, &Reason::Overloaded.into()));

@@ -12,7 +12,7 @@ const FILE_MAX_BYTES: u64 = 128;
 /// Reads the key.
 ///
 /// # Errors
-/// A sentence for the operator.
+/// An error message for the operator.
 pub fn read(path: &Path) -> anyhow::Result<SigningKey> {
     check_private(path)?;
     let shown = path.display();

@@ -5,13 +5,13 @@ use serde_json::{Map, Value, json};
 use tally_chains::read_json;
 use tally_domain::text;
 
-/// Most calls in one body: as many as libraries put into one by default.
+/// Maximum calls per body, matching the default batch size of client libraries.
 const BATCH_MAX: usize = 100;
 
-/// Longest id, if it is a string: libraries count, some draw a UUID.
+/// Maximum length of a string ID. Libraries use a counter or a UUID.
 const ID_MAX_BYTES: usize = 128;
 
-/// A call as it came.
+/// A call as received.
 #[derive(Debug, PartialEq)]
 pub struct RpcCall {
     /// The call's id, which the answer repeats: a number, a string or null.
@@ -22,7 +22,7 @@ pub struct RpcCall {
     pub params: Vec<Value>,
 }
 
-/// A body as it came.
+/// A request body as received.
 #[derive(Debug, PartialEq)]
 pub enum Body {
     /// One item. The answer is an object, or there is none.
@@ -34,10 +34,10 @@ pub enum Body {
 /// One item of a body.
 #[derive(Debug, PartialEq)]
 pub enum Item {
-    /// A call: it is done and answered.
+    /// A call to execute and answer.
     Call(RpcCall),
-    /// A call without an id, whose answer nobody waits for. JSON-RPC 2.0 (4.1) gives it no answer; and as these methods
-    /// do nothing but answer, nothing is done: a signature that nobody gets is not made.
+    /// A call without an ID, which gets no response (JSON-RPC 2.0, 4.1). It is not executed, because these methods only
+    /// return a result, and nobody would receive the signature.
     Notification,
     /// An invalid item, which is answered with an error.
     Not(InvalidItem),
@@ -58,7 +58,7 @@ impl Body {
             Ok(text) => text,
             Err(why) => return not_one(Fault::not_json(why)),
         };
-        // How deep the ids of calls are, which must stay numbers: in the object of a call, which a batch has in a list.
+        // The nesting depth of call IDs, which must stay numbers. A batch adds one level.
         let calls_at = if text.trim_start().starts_with('[') { 2 } else { 1 };
         match read_json(&text, calls_at) {
             Err(why) => not_one(Fault::not_json(why)),

@@ -3,7 +3,7 @@
 use crate::harness::cluster::{Cluster, refuses, tallyd};
 use std::path::Path;
 
-/// Runs a node that must not start; gives what it says.
+/// Runs a node that must fail to start, and returns its error message.
 fn refused(config: &Path) -> String {
     refuses(tallyd(config))
 }
@@ -99,7 +99,7 @@ fn two_tokens_become_a_pair_when_a_node_is_initialised() {
         let output = tallyd(config).arg("--init").output().unwrap();
         (output.status.success(), String::from_utf8_lossy(&output.stdout).into_owned())
     };
-    // The node stays who it was before it had two.
+    // The node keeps its identity when it gets a second HSM.
     let (done, alone) = init(&node.dir.join("node.toml"));
     assert!(done);
     for _ in 0..2 {

@@ -1,5 +1,6 @@
-//! Programs that know nothing of our SDK, and a chain that knows nothing of us: Python and TypeScript with the .proto files,
-//! ethers, web3.py and (by `cargo xtask long clients`) alloy with the JSON-RPC endpoint. What they get signed is sent to anvil, and moves a token there.
+//! Interoperability with clients that do not use our SDK. Python and TypeScript use the .proto files. ethers, web3.py
+//! and (with `cargo xtask long clients`) alloy use the JSON-RPC endpoint. The signed transactions are sent to anvil,
+//! where they move an ERC-20 token.
 
 use crate::evm::{MAIL, MAIL_DIGEST};
 use crate::harness::anvil::{Anvil, CHAIN, TOKEN};
@@ -13,7 +14,7 @@ use tally_chains::{AccessListItem, EvmFees, EvmFields, evm_unsigned, parse_evm_a
 use tally_client::{Client, Order, RequestState};
 use tally_domain::{HsmScheme, Purpose, RequestId, Scheme};
 
-/// The token of the chain of the test, under the name that the rules know.
+/// Registers the test chain's assets under the symbols that the rules use.
 fn on_this_chain(cluster: &Cluster) {
     let path = cluster.dir.path().join("policy/assets.toml");
     let mut assets = std::fs::read_to_string(&path).unwrap();
@@ -71,8 +72,8 @@ fn pay(mut program: Command, cluster: &Cluster, endpoint: &str, anvil: &Anvil, m
     serde_json::from_slice(&output.stdout).unwrap_or_else(|e| panic!("{e}: {}", stock::said(&output)))
 }
 
-/// What the libraries do not send: each type of transaction, an approval, and typed data, whose signer the chain's own
-/// `ecrecover` finds. Gives how many transactions and how much it was.
+/// Covers what the libraries do not send: each transaction type, an ERC-20 allowance, and typed data checked by the
+/// chain's `ecrecover`. Returns the number of transactions and the amount moved.
 async fn every_kind(client: &Client, anvil: &Anvil, hot: &str, nonce: u64) -> (u64, u64) {
     let to_vendor = |micro| tally_chains::erc20_transfer_input(parse_evm_address(VENDOR).unwrap(), amount(micro));
     let approve = hex::decode(format!("095ea7b3{:0>64}{:064x}", VENDOR.trim_start_matches("0x"), 5_000_000)).unwrap();
@@ -109,7 +110,7 @@ async fn every_kind(client: &Client, anvil: &Anvil, hot: &str, nonce: u64) -> (u
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_chain_takes_what_stock_clients_have_had_signed() {
-    // What is installed the first time is, while the cluster starts.
+    // On the first run, install the dependencies while the cluster starts.
     let prepare: [fn() -> std::path::PathBuf; 3] = [stock::python, stock::sign_js, stock::web3py];
     let installing = prepare.map(std::thread::spawn);
     let anvil = Anvil::start().await;
@@ -126,7 +127,7 @@ async fn a_chain_takes_what_stock_clients_have_had_signed() {
 
     installing.into_iter().for_each(|thread| drop(thread.join().unwrap()));
     let endpoint = format!("https://127.0.0.1:{port}");
-    // web3.py expects what geth answers, and has a path for it.
+    // web3.py expects geth's response format, which the endpoint serves at `/geth`.
     let libraries = [(ethers(), endpoint.clone()), (web3py(), format!("{endpoint}/geth"))];
     let libraries: Vec<_> = libraries.into_iter().chain(alloy().map(|alloy| (alloy, endpoint.clone()))).collect();
     let (mut nonce, mut total) = (0, 0);
@@ -170,7 +171,7 @@ async fn a_chain_takes_what_stock_clients_have_had_signed() {
     assert_eq!(anvil.balance(VENDOR).await, total);
 }
 
-/// Who signed, as ethers finds it out from `[[kind, content, signature], ...]`.
+/// A script in which ethers recovers the signers of `[[kind, content, signature], ...]`.
 const WHO_SIGNED: &str = r#"
 import { verifyMessage, verifyTypedData } from "ethers";
 const found = JSON.parse(process.argv[1]).map(([kind, content, signature]) => {
@@ -196,7 +197,7 @@ async fn ethers_finds_who_signed_messages_and_typed_data() {
         asked.push(json!([kind, content, format!("0x{}", hex::encode(signature))]));
         expected.push(Value::String(tally_chains::evm_address(public).unwrap()));
     };
-    // Each with either v, sooner or later.
+    // Repeat, so that each key is likely to produce both values of v.
     for turn in 0..6 {
         for (name, public) in [("said", &of_shares), ("sealed", &of_hsm)] {
             let text = format!("turn {turn}");
@@ -204,7 +205,7 @@ async fn ethers_finds_who_signed_messages_and_typed_data() {
             let signed = client.sign(&intent).await.unwrap();
             let whole = signed.ethereum_signature().unwrap();
             add("message", &text, &whole, public);
-            // The contract has it too, in each answer.
+            // The raw gRPC response and the request lookup also carry the Ethereum signature.
             let answer = raw::sign(raw::as_client(&cluster, 0).await, raw::envelope_of(&intent)).await.unwrap();
             assert_eq!(answer.ethereum_signature, whole);
             let RequestState::Completed(Some(known)) = client.request(intent.request_id()).await.unwrap().state else {

@@ -1,4 +1,5 @@
-//! docs/runbooks/stolen-keys.md, as it is written: an auditor and a client are out at once, with a connection and a watch that were open.
+//! Follows docs/runbooks/stolen-keys.md. An auditor and a client lose access immediately, even on an open connection
+//! and watch stream.
 
 use crate::harness::admins::{self, *};
 use crate::harness::certs::write_secret;
@@ -11,7 +12,8 @@ use std::path::Path;
 use std::process::Command;
 use tally_domain::Reason;
 
-/// The desk of an admin: `policy/` is the directory of the active bundle, `active.bundle` its signed file.
+/// An admin's working directory. `policy/` holds the files of the active bundle, and `active.bundle` is its signed
+/// form.
 struct Desk<'a>(&'a Cluster);
 
 impl Desk<'_> {
@@ -34,7 +36,8 @@ impl Desk<'_> {
         serde_json::from_slice(&output.stdout).unwrap()
     }
 
-    /// Edits the file and does what the manual says; gives what changes, and what became of the bundle.
+    /// Edits the file, then signs and proposes the bundle as the manual describes. Returns the diff and the result of
+    /// the proposal.
     fn change(&self, version: u64, file: &str, from: &str, to: &str) -> (Value, Value) {
         let dir = self.0.dir.path();
         let text = std::fs::read_to_string(dir.join("policy").join(file)).unwrap();
@@ -76,7 +79,7 @@ async fn whoever_has_stolen_a_client_or_an_auditor_is_out_at_once() {
     let (cluster, first) = admins::start().await;
     let desk = Desk::of(&cluster, &first);
     create_fast(&cluster.at(0)).await;
-    // An auditor is made, which waits: who reads all logs is no small thing.
+    // Adding an auditor is time-locked, because an auditor can read all logs.
     let (_, proposed) = desk.change(2, "roster.toml", "groups = []", "groups = [\"auditors\"]");
     assert_eq!(proposed["state"], "waiting", "{proposed}");
     active(&cluster, 2).await;
@@ -85,7 +88,7 @@ async fn whoever_has_stolen_a_client_or_an_auditor_is_out_at_once() {
     thief.read_log(size, |_| ()).await.unwrap();
     let watcher = Watcher::start(&thief, "").await;
 
-    // The logs are closed to it, on the connection that is open; what every client of the tenant sees is not.
+    // The client loses access to the audit logs on its open connection, but keeps ordinary tenant access.
     let (diff, proposed) = desk.change(3, "roster.toml", "groups = [\"auditors\"]", "groups = []");
     assert_eq!(words(&diff), ["reader: the client leaves group auditors"]);
     assert_eq!((&diff["at_once"], &proposed["state"]), (&true.into(), &"active".into()), "{proposed}");
@@ -96,7 +99,7 @@ async fn whoever_has_stolen_a_client_or_an_auditor_is_out_at_once() {
     cluster.at(1).sign(&seen).await.unwrap();
     watcher.until(|told| told.iter().any(|request| request.request_id == seen.request_id())).await;
 
-    // The client is gone: its watch ends, and nobody answers it.
+    // Removing the client ends its watch stream, and its calls are rejected.
     let roster = std::fs::read_to_string(cluster.dir.path().join("policy/roster.toml")).unwrap();
     let entry = entry_of(&roster, "reader");
     let (diff, proposed) = desk.change(4, "roster.toml", &entry, "");
@@ -106,7 +109,8 @@ async fn whoever_has_stolen_a_client_or_an_auditor_is_out_at_once() {
     active(&cluster, 4).await;
     assert_eq!(reason(thief.policy().await), Reason::UnknownClient);
 
-    // One that may freeze and veto is stopped but for that at once; the rest waits, and it cannot veto its own end.
+    // A client that may freeze and veto loses its other rights immediately. Its full removal is time-locked, and it
+    // cannot veto that.
     let stop = "@id(\"stop-payouts-2\")\nforbid (principal == Client::\"payouts-2\", action, resource)\n\
                 unless { action in [Action::\"freeze\", Action::\"veto_policy\"] };\n\n@id(\"raw\")";
     let stolen = cluster.client("payouts-2");
@@ -126,7 +130,7 @@ async fn whoever_has_stolen_a_client_or_an_auditor_is_out_at_once() {
     assert_eq!(reason(stolen.veto(&veto).await), Reason::PolicyDenied);
     active(&cluster, 6).await;
     assert_eq!(reason(stolen.policy().await), Reason::UnknownClient);
-    // The logs tell it all, and check.
+    // The audit logs record all of this and pass verification.
     desk.tally("audit export --out logs");
     desk.tally("audit verify logs --bundle first.bundle");
 }

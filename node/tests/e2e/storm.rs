@@ -1,5 +1,6 @@
-//! A storm: three leaders, many callers, far more asked than a limit allows, and nodes that stop and die at random. However
-//! it goes, no more is signed than the limit; and when it is over, what nobody took can be had.
+//! A stress test (the "storm"): three leaders, many callers, demand far above a velocity limit, and nodes paused and
+//! killed at random. The total signed must never exceed the limit. Afterwards, the unreserved budget must still be
+//! usable.
 
 use crate::harness::cluster::{Cluster, Makeup, TENANT};
 use crate::harness::orders::*;
@@ -18,19 +19,19 @@ use tally_domain::{Interval, KeyName, KeySpec, Purpose, Reason, RequestId, Schem
 use tokio::sync::RwLock;
 use tokio::task::JoinSet;
 
-/// How long it storms, unless `TALLY_STORM_SECONDS` says otherwise.
+/// The duration of the storm, unless `TALLY_STORM_SECONDS` overrides it.
 const SECONDS: u64 = 18;
 
 const CALLERS: u64 = 64;
 
-/// USDC for each second of the storm: at full speed as much is signed in less time, so that the limit is reached.
+/// The limit in USDC per second of the storm. At full speed the nodes sign faster than this, so the limit is reached.
 const LIMIT_PER_SECOND: u128 = 60;
 
-/// How many times the limit is asked for with one key. With the other a third of it: three claims for each request, the most
-/// that there can be, leave something of the line.
+/// The demand on the hot key, as a multiple of the limit. The demand on the cold key is under a third of the limit, so
+/// its bucket has budget left even with the maximum of three reservations per request.
 const TIMES: u128 = 10;
 
-/// Longest wait of a caller for one request.
+/// A caller's timeout for one request.
 const PATIENCE: Duration = Duration::from_secs(6);
 
 /// The largest [`Calm::overtime_factor`]. Callers ask for up to 64 USDC, and the policy permits up to 1,000.
@@ -38,14 +39,14 @@ const OVERTIME_FACTOR_MAX: u64 = 15;
 
 const MICRO: u128 = 1_000_000;
 
-/// What was asked, in whole USDC by request.
+/// The key and amount of each request, in whole USDC.
 type Asked = Mutex<BTreeMap<RequestId, (KeyName, u128)>>;
 
 /// How many times more than `TIMES` is asked before the storm gives up waiting for the limit to refuse a request.
 const GIVE_UP: u128 = 20;
 
-/// When the storm is over: after its time, and not before enough was asked and the limit has refused a request. A busy
-/// machine asks and signs slowly.
+/// The condition that ends the storm: its time is up, enough was requested, and the limit has denied a request. Time
+/// alone is not enough, because a busy machine is slow.
 struct Calm {
     asked: Asked,
     hot: KeyName,
@@ -76,7 +77,7 @@ impl Calm {
         u128::from((5 + number * 37 % 60) * factor)
     }
 
-    /// Notes a request, unless more than `most` would be asked with its key.
+    /// Records a request, unless the total requested with its key would exceed `most`.
     fn ask(&self, request: RequestId, name: &KeyName, whole: u128, most: u128) -> bool {
         let mut asked = self.asked.lock().unwrap();
         let fits = sum(&asked, name) + whole <= most;
@@ -152,7 +153,7 @@ async fn a_storm_signs_no_more_than_the_limit_and_leaves_the_rest_usable() {
     assert!(released[&cold] + rest.iter().sum::<u128>() / MICRO <= limit, "{released:?} and {rest:?}");
 }
 
-/// One request after the other until the storm is over, or so much was asked with this key.
+/// Sends requests one at a time until the storm ends or `most` has been requested with this key.
 async fn call(client: &Client, name: &KeyName, most: u128, numbers: &AtomicU64, calm: &Calm) {
     while !calm.has_come() {
         let number = numbers.fetch_add(1, Ordering::Relaxed);
@@ -169,8 +170,9 @@ async fn call(client: &Client, name: &KeyName, most: u128, numbers: &AtomicU64, 
                     calm.refused.fetch_add(1, Ordering::Relaxed);
                     break;
                 }
-                // Away, or shed, or nobody knows. A key that is asked for little asks for the same again; for the other there
-                // is enough, and the nodes are asked when it is over.
+                // The node is unreachable or overloaded, or the outcome is unknown. The cold key retries the same
+                // request. The hot key has enough demand without retries, and the test collects the outcomes at the
+                // end.
                 _ if most == u128::MAX || calm.has_come() => break,
                 _ => {}
             }
@@ -212,7 +214,7 @@ async fn rage(cluster: &mut Cluster, mut rng: StdRng, calm: &Calm) {
     }
 }
 
-/// What was signed with a key, by the results of all nodes.
+/// The total signed with a key, according to the nodes' results.
 async fn signed(cluster: &Cluster, asked: &BTreeMap<RequestId, (KeyName, u128)>, name: &KeyName) -> u128 {
     let mut done = BTreeSet::new();
     for i in 0..3 {
@@ -231,7 +233,8 @@ async fn signed(cluster: &Cluster, asked: &BTreeMap<RequestId, (KeyName, u128)>,
     done.iter().filter_map(|id| asked.get(id)).filter(|(n, _)| n == name).map(|(_, whole)| whole).sum()
 }
 
-/// What any node released a partial signature for, by the nodes' logs: at least what was signed.
+/// The total per key for which any node released a partial signature, according to the audit logs. It is an upper bound
+/// on the amount signed.
 async fn released(cluster: &Cluster, asked: &BTreeMap<RequestId, (KeyName, u128)>) -> BTreeMap<KeyName, u128> {
     let mut requests = BTreeSet::new();
     for log in logs_of(cluster).await {
@@ -249,8 +252,8 @@ async fn released(cluster: &Cluster, asked: &BTreeMap<RequestId, (KeyName, u128)
     sums
 }
 
-/// Asks for all that nobody has taken of a key's line, in as few requests as policy and the pieces of a claim allow. Gives
-/// what was signed, in millionths.
+/// Requests all unreserved budget of a key's limit bucket. Uses as few requests as the policy and the number of ranges
+/// per reservation allow. Returns the amounts signed, in millionths.
 async fn take_the_rest(cluster: &Cluster, name: &KeyName) -> Vec<u128> {
     let client = cluster.client("payouts-1");
     let mut taken = Vec::new();
@@ -277,7 +280,7 @@ async fn limit_of(cluster: &Cluster) -> LimitInfo {
     together(&answers).remove(0)
 }
 
-/// Units that no node has voted for, the longest stretch first.
+/// The sizes of the ranges that no node has reserved, largest first.
 fn gaps(limit: &LimitInfo, name: &KeyName) -> Vec<u128> {
     let line = limit.lines.iter().find(|line| line.by == [("key".to_owned(), name.to_string())]).unwrap();
     assert!(!line.more);

@@ -1,4 +1,4 @@
-//! Streams of requests: many signed at once, and watched from a cursor on, also across a restart.
+//! Streaming RPCs: batch signing, and watching requests from a cursor, including across a restart.
 
 use crate::harness::cluster::Cluster;
 use crate::harness::orders::*;
@@ -51,7 +51,7 @@ impl Watcher {
     }
 }
 
-/// What a node tells from a cursor on, until `enough`; with the cursor of each.
+/// Collects a node's reports and their cursors, starting at `from`, until they are `enough`.
 async fn watched(
     client: &Client,
     from: &str,
@@ -84,31 +84,31 @@ async fn many_are_signed_over_one_stream_and_each_change_is_told_from_a_cursor_o
     for (n, (intent, outcome)) in intents.iter().zip(&outcomes).enumerate() {
         match outcome {
             Ok(signed) => verified_ed25519(&fast, &intent.intent().content, &signed.signature),
-            // There is no key `hot` here, which stops no other.
+            // The key `hot` does not exist here. That failure does not affect the other intents.
             Err(error) => assert_eq!((n, error.refused().unwrap().reason), (7, Reason::KeyNotFound)),
         }
     }
-    // Each is a request as any other: the same intent gives the same bytes, alone and in a stream.
+    // Streamed requests are idempotent: the same intent returns the same bytes, alone or in a stream.
     assert_eq!(client.sign(&intents[3]).await.unwrap().signature, outcomes[3].as_ref().unwrap().signature);
     assert_eq!(
         client.batch_sign(&intents[3..4]).await[0].as_ref().unwrap().signature,
         outcomes[3].as_ref().unwrap().signature
     );
 
-    // From the beginning on, everything; each request at least as it ended.
+    // Watching from the beginning reports at least the final state of every request.
     let ids: Vec<_> = intents.iter().map(|i| i.request_id()).collect();
     let last = |told: &[RequestInfo]| ids.iter().enumerate().all(|(n, id)| n == 7 || completed(told, *id));
     let (told, cursors) = watched(&node, "node-1/0", last).await;
     assert!(told.iter().any(|r| r.action == "create_key" && matches!(r.state, RequestState::Completed(None))));
     assert!(matches!(state_of(&told, ids[7]), Some(RequestState::Refused(why)) if why == "KEY_NOT_FOUND"));
 
-    // Asked for while nobody watches, waiting and then rejected: told from the cursor on.
+    // A request that becomes pending while nobody is watching is reported when watching resumes from the cursor.
     let cursor = cursors.last().unwrap();
     let waits = asked(&node, minute("a minute")).await.request_id();
     let (told, cursors) = watched(&node, cursor, |told| state_of(told, waits).is_some()).await;
     assert!(matches!(state_of(&told, waits), Some(RequestState::AwaitingApproval(Some(_)))), "{told:?}");
     assert!(told.iter().all(|r| !ids[10..].contains(&r.request_id)), "what was told is not told again");
-    // Another node's cursor is none of this one's, and what a stopped node has told holds when it is back.
+    // A cursor is valid only at the node that issued it, and stays valid across a restart.
     assert_eq!(reason(cluster.at(1).watch_requests(cursor, |_| ControlFlow::Break(())).await), Reason::ParameterRange);
     let watcher = Watcher::start(&node, "").await;
     cluster.stop(0);
@@ -126,7 +126,7 @@ async fn many_are_signed_over_one_stream_and_each_change_is_told_from_a_cursor_o
     strangers(&cluster).await;
 }
 
-/// Streams ask who calls as every call does, and the envelope is checked as everywhere.
+/// Streams authenticate the caller and verify envelopes like every other call.
 async fn strangers(cluster: &Cluster) {
     let as_node = raw::as_node(cluster, 1, 0).await;
     let request = v1::WatchRequestsRequest { tenant: "acme".into(), cursor: String::new() };

@@ -1,6 +1,6 @@
-//! Who may call what: every method of the contract, asked by another tenant's client that may do the same with its own things, by
-//! a client of the tenant in no group, and by another tenant's auditor. What is another's is not there: what is said of it is, to
-//! the byte, what is said of nothing.
+//! Tenant isolation for every gRPC method. There are three callers: another tenant's client with the same rights over
+//! its own objects, a same-tenant client in no group, and another tenant's auditor. The response for another tenant's
+//! object must be byte-identical to that for a nonexistent one.
 
 mod asks;
 
@@ -22,25 +22,25 @@ use tally_tokenization::pan::Form;
 use tonic::transport::Channel;
 use tonic_types::StatusExt as _;
 
-/// Of the nodes of the cluster, the one that holds no shares.
+/// The index of the node that holds no shares.
 const WITNESS: usize = 2;
 
-/// A request of the other tenant that is made after all of acme's things. A watch never ends, but it is in order: one that
-/// has come to this request has passed all of acme's.
+/// A request that the other tenant makes after all of acme's objects exist. A watch stream never ends, but it is
+/// ordered. Once it reports this request, it has passed all of acme's.
 const MARKER: RequestId = RequestId([0xee; 16]);
 
-/// What a caller gets when it asks about what is acme's. All of that has `acme` in its name or beside it.
+/// The expected response when a caller asks about acme's objects. Each object has `acme` in or next to its name.
 #[derive(Debug, Clone, Copy)]
 enum Gets {
-    /// An answer that names it.
+    /// A response that names acme's objects.
     Theirs,
-    /// An answer, and nothing of it is in there.
+    /// A successful response without any of acme's objects.
     Nothing,
-    /// An answer about the cluster, which is for everybody.
+    /// A response about the cluster, which everyone may see.
     Answer,
-    /// This, for whatever it asks about.
+    /// This error, whichever object is requested.
     Refusal(Reason),
-    /// What it gets for something that does not exist: this.
+    /// This error, identical to the response for a nonexistent object.
     NotThere(Reason),
 }
 
@@ -49,11 +49,12 @@ const NO_KEY: Gets = NotThere(Reason::KeyNotFound);
 const NO_DOMAIN: Gets = NotThere(Reason::DomainNotFound);
 const NO_REQUEST: Gets = NotThere(Reason::RequestNotFound);
 const NO_NODE: Gets = Refusal(Reason::UnknownNode);
-/// Names are one space: only who may make a key learns that one is taken.
+/// Tenants share one key namespace. Only a client that may create keys learns that a name is taken.
 const TAKEN: Gets = Refusal(Reason::KeyExists);
 const NO_NAME: Gets = NotThere(Reason::PolicyDenied);
 
-/// The method; another tenant's client, one of the tenant in no group, another tenant's auditor.
+/// Each method, with the expected response for another tenant's client, a same-tenant client in no group, and another
+/// tenant's auditor.
 const TABLE: [(&str, [Gets; 3]); 90] = [
     ("SigningService/Sign", [NO_KEY, NO_RULE, NO_KEY]),
     ("SigningService/BatchSign", [NO_KEY, NO_RULE, NO_KEY]),
@@ -164,11 +165,11 @@ max = "1_000"
 per = "24h"
 "#;
 
-/// Who asks.
+/// A calling client.
 struct Caller {
     client: Client,
     intent_key: SigningKey,
-    /// To each node.
+    /// One channel per node.
     channels: Vec<Channel>,
 }
 
@@ -181,7 +182,7 @@ impl Caller {
         Self { client: cluster.client(id), intent_key: cluster.clients[id].intent_key(), channels }
     }
 
-    /// What is answered, or the whole refusal, as text; with what the answer holds as it is.
+    /// Returns the response or the full error as text, and the raw response bytes.
     async fn hears(&self, node: usize, method: &str, message: Vec<u8>, gets: Gets) -> (String, Vec<u8>) {
         let is_enough = |answer: &[u8]| match gets {
             Theirs => names_acme(answer),
@@ -191,7 +192,7 @@ impl Caller {
             Ok(answer) if method.ends_with("BatchSign") => {
                 let mut signed = v1::BatchSignResponse::decode(answer.as_slice()).unwrap();
                 if let Some(Outcome::Failure(failure)) = &mut signed.outcome {
-                    // In no order.
+                    // The metadata is unordered.
                     failure.metadata.sort_by(|a, b| a.name.cmp(&b.name));
                 }
                 (format!("answer {signed:?}"), answer)
@@ -205,7 +206,7 @@ impl Caller {
         }
     }
 
-    /// Holds what is said of acme's things against the table; gives what does not fit.
+    /// Checks the responses about acme's objects against the table. Returns the mismatches.
     async fn gets(&self, node: usize, method: &str, gets: Gets, (theirs, none): (&Of, &Of)) -> Vec<String> {
         let mut wrong = Vec::new();
         for (nth, message) in self.asks(method, theirs).into_iter().enumerate() {
@@ -217,7 +218,7 @@ impl Caller {
                 Refusal(reason) => said.contains(reason.as_str()),
                 NotThere(reason) => {
                     let of_none = self.asks(method, none).swap_remove(nth);
-                    // A witness says so of every key.
+                    // A witness returns `NOT_A_SIGNER` for every key.
                     let says = said.contains(reason.as_str()) || node == WITNESS && said.contains("NOT_A_SIGNER");
                     says && said == self.hears(node, method, of_none, gets).await.0
                 }
@@ -235,7 +236,7 @@ fn names_acme(answer: &[u8]) -> bool {
     answer.windows(4).any(|part| part == b"acme")
 }
 
-/// Every method that nodes have, as the contract says.
+/// Every gRPC method in the proto descriptors.
 fn methods() -> Vec<String> {
     let set = prost_types::FileDescriptorSet::decode(tally_proto::FILE_DESCRIPTOR_SET).unwrap();
     let services = set.file.into_iter().flat_map(|file| file.service);
@@ -278,13 +279,13 @@ async fn every_method_gives_each_caller_what_is_its_own() {
         Caller::of(&cluster, "audit-2").await,
     ];
     let mut wrong = Vec::new();
-    // Lists first: later each has requests of its own, which name what they were refused for.
+    // Run the list methods first. Later, each caller has its own denied requests, which name acme's objects.
     let (lists, others): (Vec<_>, Vec<_>) = TABLE.into_iter().partition(|(_, row)| matches!(row[0], Nothing));
     for (method, row) in lists.into_iter().chain(others) {
         for (caller, gets) in callers.iter().zip(row) {
             wrong.extend(caller.gets(0, method, gets, (&of, &none)).await);
         }
-        // Where it does not live, and where no key does, it is not there either.
+        // The object must also look nonexistent on a node other than its home node, and on the witness.
         if let NotThere(_) = row[0] {
             for node in [1, WITNESS] {
                 wrong.extend(callers[0].gets(node, method, row[0], (&of, &none)).await);
@@ -316,7 +317,7 @@ async fn signatures_of_messages_are_for_who_asked(owner: &Client, reader: &Clien
     assert_eq!([given(token), given(paid.request_id())], [false, true]);
 }
 
-/// Of the vendor's 1,000 a day acme has taken 250.
+/// acme has used 250 of the vendor's daily limit of 1,000.
 async fn what_others_have_taken_is_not_measured(
     cluster: &Cluster,
     stranger: &Client,
@@ -352,7 +353,7 @@ async fn what_others_have_taken_is_not_measured(
         let told = auditor.simulate(&much, draft).await.unwrap();
         assert_eq!((told.reason.as_deref(), told.uncounted.len()), (Some("VELOCITY_LIMIT"), 0), "{told:?}");
     }
-    // A tenant's own lines count, whoever of it asks.
+    // A tenant's own limit buckets are counted for any of its clients.
     let own = reader.seal(pays("acme-pay", 800)).unwrap();
     let told = reader.simulate(&own, for_all_clients).await.unwrap();
     assert_eq!((told.reason.as_deref(), told.uncounted), (Some("VELOCITY_LIMIT"), vec!["all-vendors-day".to_owned()]));

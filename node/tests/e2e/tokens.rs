@@ -1,4 +1,5 @@
-//! A node whose token hangs: what needs no token goes on, what does is refused with a reason, and all is well afterwards.
+//! A node whose HSM hangs. Work that does not need the HSM continues, other work fails with a reason, and the node
+//! recovers afterwards.
 
 use crate::harness::cluster::Cluster;
 use crate::harness::orders::*;
@@ -8,11 +9,11 @@ use std::path::{Path, PathBuf};
 use tally_client::Order;
 use tally_domain::{KeySpec, Purpose, Reason, Scheme, Threshold};
 
-/// The faults of one node's token, through the module `p11fault`.
+/// Injects faults into one node's HSM through the `p11fault` module.
 pub struct Faults(PathBuf);
 
 impl Faults {
-    /// Puts the faulting module between node `i`, which does not run yet, and its token.
+    /// Inserts the fault module between node `i` and its HSM. The node must not be running yet.
     pub fn between(cluster: &Cluster, i: usize) -> Self {
         let node = &cluster.nodes[i];
         let module = std::env::current_exe().unwrap().with_file_name(p11fault::FILE_NAME);
@@ -31,7 +32,7 @@ impl Faults {
         self.0.to_str().unwrap()
     }
 
-    /// The file that the module writes the names of the calls into that it has done something to.
+    /// The file in which the module logs the names of the calls that it interfered with.
     pub fn log(&self) -> PathBuf {
         self.0.with_extension("log")
     }
@@ -60,7 +61,7 @@ async fn a_node_whose_token_hangs_still_signs_with_the_shares_that_it_has_opened
     assert_eq!(node.node().await.unwrap().hsm.error, None);
 
     faults.order("* hang");
-    // Nobody waits for the token, and nobody holds a thread that others need.
+    // Signing does not wait for the HSM, and hung calls do not occupy threads that other work needs.
     for n in 0..5 {
         let text = format!("while the token hangs, {n}");
         let said = sign(&node, say(&text)).await.unwrap();
@@ -68,7 +69,7 @@ async fn a_node_whose_token_hangs_still_signs_with_the_shares_that_it_has_opened
     }
     let hsm = node.node().await.unwrap().hsm;
     assert!(hsm.error.as_ref().is_some_and(|e| e.contains("did not answer") || e.contains("is down")), "{hsm:?}");
-    // A new share cannot be sealed.
+    // A new share cannot be encrypted.
     let spec = KeySpec { scheme: Scheme::Ed25519, threshold: Threshold::new(2, 3).unwrap(), purpose: Purpose::Message };
     let create = node.seal(Order::create_key(key("new"), spec)).unwrap();
     assert_eq!(reason(node.create_key(&create).await), Reason::Hsm);

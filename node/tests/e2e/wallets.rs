@@ -1,5 +1,5 @@
-//! Bitcoin and Solana with others' programs around a real cluster: BDK builds and combines PSBTs, Bitcoin Core's interpreter
-//! takes the transactions, and Solana's runtime (LiteSVM) executes what its own library has built.
+//! Bitcoin and Solana interoperability against a real cluster. BDK builds and combines PSBTs, and Bitcoin Core's
+//! interpreter validates the transactions. Solana's runtime (LiteSVM) executes transactions built by its own library.
 
 use crate::harness::cluster::{Cluster, Makeup};
 use crate::harness::orders::*;
@@ -64,7 +64,7 @@ async fn started() -> Cluster {
     cluster
 }
 
-/// Runs a script of `wallets/` in the cluster's directory, and gives what it prints.
+/// Runs a script from `wallets/` in the cluster's directory, and returns its output.
 fn run(cluster: &Cluster, script: &str) -> String {
     let mut python = Command::new(stock::wallets());
     python.arg("-B").arg(format!("{}/tests/e2e/wallets/{script}", env!("CARGO_MANIFEST_DIR")));
@@ -74,7 +74,8 @@ fn run(cluster: &Cluster, script: &str) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// A line of the script for Bitcoin: a final transaction, and the script and amount of each coin that it spends.
+/// Validates one output line of the Bitcoin test script: a final transaction, with the script and amount of each coin
+/// it spends.
 fn is_valid_by_consensus(line: &str) -> bool {
     let told: Value = serde_json::from_str(line).unwrap();
     let bytes = |value: &Value| hex::decode(value.as_str().unwrap()).unwrap();

@@ -1,4 +1,4 @@
-//! What those who watch a cluster see: numbers of each node, and one trace for a request across all nodes that take part.
+//! Observability: each node's metrics, and one trace per request across all participating nodes.
 
 use crate::harness::admins::now;
 use crate::harness::cluster::Cluster;
@@ -17,7 +17,7 @@ async fn numbers_are_shown_by_each_node_and_a_request_is_one_trace_across_nodes(
     let (collector, endpoint) = Collector::start().await;
     let mut cluster = Cluster::prepare(3);
     (0..3).for_each(|i| watch(&cluster, i, &endpoint));
-    // A sink's series are there only with a sink.
+    // Sink metrics exist only if a sink is configured.
     let receiver = Receiver::start(None).await;
     sinks::configure(&cluster, 0, &receiver.webhook("ledger", ""));
     (0..3).for_each(|i| cluster.launch(i, &[]));
@@ -39,7 +39,7 @@ async fn numbers_are_shown_by_each_node_and_a_request_is_one_trace_across_nodes(
     assert_eq!(value(&first, refused), 1.0);
     for stage in ["admit", "propose", "hello", "offline", "vote", "combine", "record"] {
         let count = format!("tally_stage_seconds_count{{session=\"sign\",stage=\"{stage}\"}}");
-        // One of the two may have passed a stage at once, when all messages for it had come early.
+        // One of the two requests may have skipped a stage, if all its messages arrived early.
         assert!(value(&first, &count) >= 1.0, "{stage}");
     }
     assert_eq!(value(&first, "tally_keys"), 2.0);
@@ -57,7 +57,7 @@ async fn numbers_are_shown_by_each_node_and_a_request_is_one_trace_across_nodes(
         assert!(first.lines().any(|line| line.starts_with(&start)), "{name} is not exported");
     }
     assert!(http(ports[0], "GET / HTTP/1.1\r\nhost: node\r\n\r\n").starts_with("HTTP/1.1 404"));
-    // What a page in a browser on this machine asks for when its own name has been made to mean this machine.
+    // The request that a browser on this machine would send after DNS rebinding.
     let rebound = http(ports[0], "GET /metrics HTTP/1.1\r\nhost: evil.example\r\n\r\n");
     assert!(rebound.starts_with("HTTP/1.1 421") && !rebound.contains("tally_"), "{rebound}");
 
@@ -65,7 +65,7 @@ async fn numbers_are_shown_by_each_node_and_a_request_is_one_trace_across_nodes(
     let log = cluster.log_of(0);
     assert!(!log.contains("stage{") && !log.contains("rpc{"), "{log}");
 
-    // A node that starts again knows from its log when its keys last signed.
+    // A restarted node recovers each key's last signature time from its audit log.
     let before = last_signatures(&cluster).await;
     cluster.stop(0);
     let first_run = began.0..=now().0;
@@ -73,7 +73,7 @@ async fn numbers_are_shown_by_each_node_and_a_request_is_one_trace_across_nodes(
     cluster.serving(0).await;
     let after = last_signatures(&cluster).await;
     assert_eq!(after.iter().map(|(key, _)| key).collect::<Vec<_>>(), ["fast", "hot"]);
-    // The log has the time of writing, memory that of the answer.
+    // The times may differ: the log has the time of the write, and memory has that of the response.
     assert_eq!(before.len(), after.len());
     assert!(after.iter().chain(&before).all(|(_, at)| first_run.contains(&at.unwrap())), "{before:?} {after:?}");
     let latest = after.iter().map(|(_, at)| at.unwrap()).max().unwrap();
@@ -109,14 +109,14 @@ async fn whole_traces(collector: &Collector) {
     .await;
 }
 
-/// When each key last signed, as node 1 tells it, in milliseconds.
+/// Each key's last signature time in milliseconds, as node 1 reports it.
 async fn last_signatures(cluster: &Cluster) -> Vec<(String, Option<u64>)> {
     let mut keys: Vec<_> = cluster.at(0).node().await.unwrap().work.keys;
     keys.sort_by(|a, b| a.name.cmp(&b.name));
     keys.into_iter().map(|key| (key.name.to_string(), key.last_signature.map(|at| at.0))).collect()
 }
 
-/// Numbers that something else says too.
+/// Cross-checks metrics against independently known values.
 async fn what_numbers_are_true(cluster: &Cluster, numbers: &str, began: UnixMillis) {
     let told = cluster.at(0).node().await.unwrap();
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_secs_f64();

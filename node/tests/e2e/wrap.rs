@@ -1,4 +1,4 @@
-//! Keys that wrap other keys: every call, from any node, the same again, and everything that must be refused.
+//! Key wrapping with KEKs: every call, routing from any node, idempotent retries, and all error cases.
 
 use crate::harness::cluster::Cluster;
 use crate::harness::orders::*;
@@ -44,7 +44,7 @@ async fn every_call_is_done_at_home_whichever_node_is_asked_the_same_again_and_a
     let anew = client.rewrap(&to_rewrap, &wrapped.blob).await.unwrap();
     assert_eq!(anew.by.version, KekNumber(2));
     assert_eq!(opened(&client, "vault", &anew.blob).await, CANARY);
-    // Back to the old one, because that was asked for; and the old one still opens what it wrapped.
+    // Rewrapping to the old version works on request, and that version still unwraps its own data.
     let back = rewrap(&client, "vault", &anew.blob, Some(1)).await.unwrap();
     assert_eq!(back.by.version, KekNumber(1));
     assert_eq!(opened(&client, "vault", &wrapped.blob).await, CANARY);
@@ -68,7 +68,7 @@ async fn every_call_is_done_at_home_whichever_node_is_asked_the_same_again_and_a
             cluster.all_serving().await;
         }
     }
-    // The id names this intent for ever, also where the answer would hold nothing secret.
+    // The request ID is bound to this intent permanently, even if the response would hold no secret.
     let (other, other_plain) = crate::harness::vault::plain(&client, "vault", id, b"another");
     assert_eq!(reason(client.wrap(&client.seal(other).unwrap(), &other_plain).await), Reason::RequestIdConflict);
     let shown = client.find_request(id).await.unwrap();
@@ -84,7 +84,7 @@ async fn every_call_is_done_at_home_whichever_node_is_asked_the_same_again_and_a
     }
     assert_eq!(found_in_files(&cluster, CANARY), Vec::<String>::new());
     assert_eq!(found_in_files(&cluster, &data_key), Vec::<String>::new());
-    // What is stored is found: the search can find.
+    // Positive control: the search does find stored data.
     assert!(!found_in_files(&cluster, &wrapped.blob).is_empty());
 }
 
@@ -115,7 +115,7 @@ async fn wrapped_data_that_was_changed_or_is_opened_elsewhere_is_data_loss_and_n
         assert_eq!(reason(bytes(open_with(&client, "vault", wrong, &blob).await)), Reason::BlobTampered);
     }
     assert_eq!(reason(bytes(open_with(&client, "other", ledger(), &blob).await)), Reason::BlobTampered);
-    // Made elsewhere: neither its version nor its key is known.
+    // A blob from elsewhere, with an unknown version and key ID.
     let label = WrapLabel { kek: key("vault"), number: KekNumber(9), id: KekId([9; 16]), bytes: 6 };
     let unknown = WrappedKey { label, sealed: vec![0; 83] }.to_bytes();
     assert_eq!(reason(bytes(open_with(&client, "vault", ledger(), &unknown).await)), Reason::KekVersionUnknown);
@@ -171,7 +171,7 @@ async fn lengths_rules_and_purposes_are_answered_with_what_is_wrong() {
     assert_eq!(reason(wrap(&client, "nobody", b"x").await), Reason::KeyNotFound);
     assert_eq!(reason(create_kek(&client, "jwt", 0).await), Reason::KeyExists);
     assert_eq!(reason(create_hsm(&client, "vault", &spec).await), Reason::KeyExists);
-    // It shows as a key among keys, and has nothing to export.
+    // A KEK appears as a key, but has nothing to export.
     let shown = client.key(&key("vault")).await.unwrap();
     assert!(matches!(&shown.backing, KeyBacking::Kek { check_value, .. } if check_value.len() == 6));
     assert_eq!((shown.purpose, shown.to_public_key()), (Purpose::Wrap, None));
@@ -199,7 +199,7 @@ async fn what_travels_beside_an_intent_must_be_what_it_binds() {
     let unwrap = Order::unwrap(key("vault"), ledger(), b"other wrapped data");
     let request = v1::UnwrapRequest { intent: envelope(&client, unwrap.clone()), wrapped: blob.clone() };
     assert_eq!(raw::typed(service.unwrap(request).await.map(|_| ())).1, Reason::Malformed);
-    // An intent for another call, and none.
+    // An intent for the wrong method, and a missing intent.
     let request = v1::RewrapRequest { intent: envelope(&client, unwrap.clone()), wrapped: blob.clone() };
     assert_eq!(raw::typed(service.rewrap(request).await).1, Reason::Malformed);
     let request = v1::GenerateDataKeyRequest { intent: envelope(&client, unwrap) };
@@ -211,7 +211,7 @@ async fn what_travels_beside_an_intent_must_be_what_it_binds() {
     assert_eq!(raw::typed(as_creation).1, Reason::Malformed);
     let create = envelope(&client, Order::create_kek(key("vault-2"), home(0)));
     assert_eq!(raw::typed(service.change_kek(v1::ChangeKekRequest { intent: create }).await).1, Reason::Malformed);
-    // Only who signed the intent may bring it.
+    // Only the client that signed the intent may submit it.
     let mine = raw::signed(&cluster, client.seal(Order::change_kek(key("vault"), KekChange::Rotate)).unwrap().intent());
     let channel = raw::connect(&cluster, 0, &cluster.clients["payouts-2"].tls).await.unwrap();
     let by_another = KeyWrapServiceClient::new(channel).change_kek(v1::ChangeKekRequest { intent: Some(mine) }).await;

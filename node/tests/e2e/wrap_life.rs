@@ -1,4 +1,4 @@
-//! Versions of KEKs from their making to their destruction, on nodes that are killed at every durable step.
+//! The lifecycle of KEK versions from creation to destruction, with nodes killed at every durable write.
 
 use crate::harness::cluster::Cluster;
 use crate::harness::orders::*;
@@ -13,7 +13,7 @@ pub async fn destroyed(client: &Client, name: &str, number: u32) {
     wait_until(&format!("version {number} of {name} is destroyed"), is_destroyed).await;
 }
 
-/// Starts a node that dies at a place, and gives it something to do.
+/// Restarts a node with the failpoint `place`, runs `work` to trigger it, and restarts the node after it dies.
 pub async fn dies_at<T>(cluster: &mut Cluster, node: usize, place: &str, work: impl AsyncFnOnce(Client) -> T) -> T {
     cluster.kill(node);
     cluster.launch(node, &[("TALLY_FAILPOINT", place)]);
@@ -41,7 +41,7 @@ async fn a_version_that_is_not_enabled_does_nothing_and_a_destroyed_one_never_ag
         to_open(&client, &blob).await.map(drop),
         rewrap(&client, "vault", &blob, None).await.map(drop),
         draw(&client, "vault", 32, false).await.map(drop),
-        // Shown once, and not again while it may not be.
+        // A retry of an earlier request does not return its data key while the version is disabled.
         client.generate_data_key(&to_wrap).await.map(drop),
     ] {
         assert_eq!(reason(outcome), Reason::KekDisabled);
@@ -57,7 +57,7 @@ async fn a_version_that_is_not_enabled_does_nothing_and_a_destroyed_one_never_ag
         let outcome = change(&client, "vault", KekChange::Destroy(first, seconds)).await;
         assert_eq!(reason(outcome), Reason::ParameterRange);
     }
-    // A day; and it is cancelled.
+    // Schedule the destruction in one day, then cancel it.
     let intent = client.seal(Order::change_kek(key("vault"), KekChange::Destroy(first, 86_400))).unwrap();
     let pending = client.change_kek(&intent).await.unwrap();
     assert_eq!(pending.version.state, "pending-destruction");
@@ -68,7 +68,7 @@ async fn a_version_that_is_not_enabled_does_nothing_and_a_destroyed_one_never_ag
     let client = cluster.client("payouts-1");
     assert_eq!(state(&client, "vault", 1).await, "pending-destruction");
     assert_eq!(change(&client, "vault", KekChange::Cancel(first)).await.unwrap().version.state, "disabled");
-    // The same wish again is answered as it was, and does nothing.
+    // Repeating the intent returns the original response and changes nothing.
     assert_eq!(client.change_kek(&intent).await.unwrap(), pending);
     assert_eq!(state(&client, "vault", 1).await, "disabled");
     change(&client, "vault", KekChange::Enable(first)).await.unwrap();
@@ -113,14 +113,14 @@ async fn s_3_3_a_home_killed_at_any_durable_step_has_one_kek_and_one_outcome() {
         dies_at(&mut cluster, 0, place, async |node| node.wrap(&intent, &plain).await.unwrap_err()).await;
         let stored = cluster.at(0).request(id).await;
         match place {
-            // Nothing of it is there: neither the claim nor the leaf that it was permitted.
+            // Neither the request ID reservation nor the permit's audit log entry was stored.
             "wrap.before" => assert_eq!(reason(stored), Reason::RequestNotFound),
             _ => assert_eq!(stored.unwrap().state, RequestState::Completed(None)),
         }
         let wrapped = client.wrap(&intent, &plain).await.unwrap();
         assert_eq!(client.wrap(&intent, &plain).await.unwrap(), wrapped);
         assert_eq!(opened(&client, name, &wrapped.blob).await, place.as_bytes());
-        // A plaintext that was not told is told after all, and is written down once.
+        // An unwrap interrupted before its response succeeds on retry, and is logged once.
         let intent = client.seal(Order::unwrap(key(name), ledger(), &wrapped.blob)).unwrap();
         dies_at(&mut cluster, 0, place, async |node| {
             node.unwrap(&intent, &wrapped.blob).await.map(drop).unwrap_err();
@@ -150,7 +150,8 @@ async fn a_destruction_that_has_begun_is_finished_by_the_next_start() {
         let blob = wrap(&client, "vault", place.as_bytes()).await.unwrap().blob;
         change(&client, "vault", KekChange::Rotate).await.unwrap();
         dies_at(&mut cluster, 0, place, async |node| {
-            // A slow node reaches the failpoint before its answer has left. Its death shows that it took the order.
+            // A slow node reaches the failpoint before it sends the response. Its death shows that it accepted the
+            // request.
             let outcome = change(&node, "vault", KekChange::Destroy(KekNumber(number), 1)).await;
             assert!(matches!(outcome, Ok(_) | Err(ClientError::Unreachable { .. })), "{outcome:?}");
         })

@@ -46,7 +46,7 @@ pub unsafe extern "C" fn encrypt(
     out_length: *mut CK_ULONG,
 ) -> CK_RV {
     let iv = in_session(session, |s| s.appended.clone());
-    // SAFETY: the host's arguments. The real module gets less room than there is, by the length of the IV.
+    // SAFETY: the host's arguments. The buffer length passed to the real module is reduced by the length of the IV.
     unsafe {
         *out_length = (*out_length).saturating_sub(iv.len() as CK_ULONG);
         real!(C_Encrypt(session, data, length, out, out_length));
@@ -79,7 +79,8 @@ pub unsafe extern "C" fn decrypt(
     if is_too_large(length, out) { CKR_ENCRYPTED_DATA_LEN_RANGE } else { CKR_OK }
 }
 
-/// Asked after the real call, and not of a query for the length: an error must end the real module's operation too.
+/// Whether the data exceeds CloudHSM's limit. Checked after the real call and not for length queries, because an error
+/// must also end the real module's operation.
 fn is_too_large(length: CK_ULONG, out: *mut CK_BYTE) -> bool {
     Device::CloudHsm.is_ordered() && length > DATA_MAX_BYTES && !out.is_null()
 }

@@ -1,5 +1,5 @@
-//! Objects: the templates that a device refuses, and handles that hold in one session (AWS CloudHSM user guide, tables of
-//! attributes; Thales, Luna 7 SDK reference, `CKM_AES_KW`).
+//! Object emulation: templates that a device rejects, and handles that are valid in only one session (AWS CloudHSM user
+//! guide, tables of attributes; Thales, Luna 7 SDK reference, `CKM_AES_KW`).
 
 use super::{Device, inward, items, lacks, outward};
 use cryptoki_sys::*;
@@ -54,7 +54,7 @@ pub unsafe extern "C" fn copy_object(
 }
 
 pub unsafe extern "C" fn destroy_object(session: CK_SESSION_HANDLE, object: CK_OBJECT_HANDLE) -> CK_RV {
-    // SAFETY: takes numbers.
+    // SAFETY: the call takes only integers.
     unsafe { real!(C_DestroyObject(session, inward(session, object))) }
 }
 

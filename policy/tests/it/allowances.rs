@@ -1,4 +1,4 @@
-//! Leave to move value, pieces, and typed data: what rules and limits see of them, and what people are shown.
+//! Allowances, NFTs and typed data: how rules and limits treat them, and what approvers are shown.
 
 use crate::common::bundle::*;
 use crate::common::treasury::{DAVE, Desk, change, treasury};
@@ -83,7 +83,7 @@ fn a_rule_for_signing_never_gives_leave_and_the_other_way_round() {
     for (bundle, facts) in [(&signs, &lets), (&allows, &moves)] {
         assert_eq!(denied(decided(bundle, facts)).reason, Reason::PolicyDenied);
     }
-    // Coins sent along with an approval are a movement: both must be permitted.
+    // Coins sent with an `approve` call are a transfer. Both the transfer and the allowance must be permitted.
     let eth = tally_domain::facts::Movement {
         asset: AssetRef::Native,
         amount: amount(1),
@@ -97,7 +97,7 @@ fn a_rule_for_signing_never_gives_leave_and_the_other_way_round() {
         decided(&ruled(&[ANYTHING_SIGNED, &ANYTHING_ALLOWED.replace("any", "too")].concat()), &both),
         permit("any,too")
     );
-    // A transaction of which nothing is known to happen is none.
+    // A transaction with no known effect is denied.
     assert!(matches!(decided(&signs, &tx("transfer", vec![])), Decision::Deny(_)));
 }
 
@@ -113,12 +113,12 @@ fn all_there_is_and_will_be_is_more_than_any_amount() {
     let mut files = treasury();
     let rule = ANYTHING_ALLOWED.replace("resource);", "resource) when { context.allowance.unlimited };");
     files.insert("policy.cedar".into(), rule.into());
-    // A limit of amounts never allows it, whatever the rules say; without limits the rules decide.
+    // An amount limit always denies an unlimited allowance, whatever the rules say. Without limits, the rules decide.
     let over = denied(decided(&bundle(&files), &usdc(Most::Unlimited)));
     assert_eq!((over.reason, over.limit), (Reason::VelocityLimit, Some(LimitId::parse("hot-usdc-day").unwrap())));
     files.remove("limits.toml");
     assert_eq!(decided(&bundle(&files), &usdc(Most::Unlimited)), permit("any"));
-    // What is less than all but more than can be said is refused, not rounded.
+    // A bounded amount that is too large for a rule to express is rejected, not rounded.
     let near_all = denied(decided(&bundle(&files), &usdc(Most::UpTo(Amount::MAX))));
     assert!(near_all.errors[0].contains("more than a rule can express"), "{near_all:?}");
 }
@@ -135,7 +135,7 @@ fn limits_count_what_may_be_moved_as_if_it_were() {
     let day = LimitId::parse("hot-usdc-day").unwrap();
     let all = tx("approve", vec![allowance(AssetRef::Contract(USDC.into()), Most::Unlimited)]);
     assert_eq!(charged(&b, &all), Err(OverLimit::Amount { limit: day.clone() }));
-    // Of what nobody understands nobody knows how much it is.
+    // The amount of unrecognised typed data is unknown.
     assert_eq!(charged(&b, &Facts::TypedData(typed(vec![]))), Err(OverLimit::Unknown { limit: day }));
 
     let mut files = treasury();
@@ -174,7 +174,7 @@ fn leave_waits_for_the_persons_whom_its_rule_asks() {
     for (facts, rule) in [
         (tx("approve", given.clone()), "leave"),
         (Facts::TypedData(typed(given)), "leave"),
-        // Nobody is asked about the coins that are sent along.
+        // The attached coins need no approval.
         (both, "any,leave"),
     ] {
         let desk = Desk::with(&files, facts);
@@ -183,7 +183,7 @@ fn leave_waits_for_the_persons_whom_its_rule_asks() {
         assert_eq!(desk.decide(&[("dave", DAVE, Approve)]), permit(rule));
         assert_eq!(denied(desk.decide(&[("dave", DAVE, Reject)])).reason, Reason::Rejected);
     }
-    // What a limit never allows nobody is asked about.
+    // Approvers are not asked about a request that a limit can never allow.
     let desk = Desk::with(&files, tx("approve", vec![allowance(AssetRef::Contract(USDC.into()), Most::Unlimited)]));
     assert_eq!(denied(desk.decide(&[])).reason, Reason::VelocityLimit);
 }
@@ -215,7 +215,7 @@ fn what_is_an_amount_of_a_token_is_the_number_of_a_piece() {
         Some(&*format!("1 DEED number 7 ({DEED}) from {VENDOR} to {VENDOR}"))
     );
 
-    // All pieces are asked for by `setApprovalForAll` alone, and a piece of what has none is not understood.
+    // Only `setApprovalForAll` covers a whole NFT collection. An NFT operation on a fungible asset is opaque.
     let all = ruled(ANYTHING_ALLOWED);
     let operator = |contract: &str| vec![allowance(AssetRef::Collection(contract.into()), Most::Unlimited)];
     let opaque = |facts: &Facts| denied(decided(&all, facts)).reason;
@@ -246,7 +246,7 @@ fn typed_data_that_is_not_understood_is_decided_by_its_domain_alone() {
         TypedDataFacts { contract: String::new(), ..session.clone() },
         TypedDataFacts { primary_type: "Order".into(), ..session.clone() },
         TypedDataFacts { fields: vec![("purpose".into(), "payouts".into())], ..session.clone() },
-        // One value cannot pass for another by what is in it.
+        // A field's value cannot impersonate another field.
         TypedDataFacts { fields: vec![("note".into(), "purpose=invoices".into())], ..session.clone() },
     ] {
         let d = denied(portal(&other));
@@ -260,7 +260,7 @@ fn typed_data_that_is_not_understood_is_decided_by_its_domain_alone() {
     let with_salt = |typed: TypedDataFacts| sign_as(&asked, "payout-service", "portal", &Facts::TypedData(typed), NOON);
     assert_eq!(with_salt(salted), permit("salted"));
     assert_eq!(near(&denied(with_salt(session)))[0].0, "salted");
-    // Once it gives leave to move something, it is decided by that.
+    // Typed data that grants an allowance is decided as an allowance.
     let permit = denied(decided(&b, &Facts::TypedData(typed(vec![usdc_allowance(1)]))));
     let about: Vec<_> = near(&permit).into_iter().map(|(rule, _)| rule).collect();
     assert_eq!(about, ["approve-vendors", "permit-vendors-once", "deeds-are-lent"]);
@@ -268,7 +268,7 @@ fn typed_data_that_is_not_understood_is_decided_by_its_domain_alone() {
     assert_eq!(denied(decided(&b, &Facts::TypedData(typed(vec![token])))).reason, Reason::TxOpaque);
 }
 
-/// Typed data of USDC with which a token moves value by itself.
+/// USDC typed data that authorises the ERC-20 contract itself to move value.
 fn authorized(authorization: Authorization) -> TypedDataFacts {
     TypedDataFacts {
         contract: USDC.into(),
@@ -284,7 +284,7 @@ fn payment() -> Authorization {
     Authorization::Transfer { movement, after: None, before: Some(1_798_700_000), nonce: [7; 32] }
 }
 
-/// As x402 pays: the rules and limits for transfers hold, whatever the limits say of actions.
+/// The x402 payment flow. The rules and limits for transfers apply, including a limit restricted to the action `sign`.
 #[test]
 fn a_payment_by_authorization_is_a_transfer() {
     let b = bundle(&treasury());
@@ -309,7 +309,7 @@ fn a_payment_by_authorization_is_a_transfer() {
     let stranger = to(Movement { to: DEED.into(), ..movement.clone() });
     assert!(matches!(decided(&b, &stranger), Decision::NeedsApproval(_)));
     assert!(summary(&b, &stranger).ends_with(", if handed in after 1970-01-01T00:00:07.000Z at any time"));
-    // A token that nobody knows, and one that is on every chain.
+    // An unknown ERC-20 token, and a domain that is valid on every chain.
     let token = AssetRef::Contract(STRANGER.into());
     assert_eq!(denied(decided(&b, &to(Movement { asset: token, ..movement }))).reason, Reason::TxOpaque);
     let everywhere = TypedDataFacts { chain: String::new(), ..authorized(payment()) };
@@ -327,7 +327,7 @@ fn an_authorization_pays_once_and_one_that_is_taken_back_pays_nothing() {
     assert_eq!(once(TypedDataFacts { name: "another".into(), ..authorized(payment()) }), name);
     let Authorization::Transfer { movement, after, before, .. } = payment() else { panic!("a payment") };
     assert_ne!(once(authorized(Authorization::Transfer { movement, after, before, nonce: [8; 32] })), name);
-    // Whether a contract that nobody knows takes a nonce once nobody knows, either.
+    // An unknown contract cannot be assumed to accept a nonce only once.
     assert_eq!(once(TypedDataFacts { chain: "eip155:2".into(), ..authorized(payment()) }), None);
     assert_eq!((once(typed(vec![])), happens_once(&b, &payout(1))), (None, None));
 
@@ -338,7 +338,7 @@ fn an_authorization_pays_once_and_one_that_is_taken_back_pays_nothing() {
     assert!(charged(&b, &Facts::TypedData(of_stranger)).is_err());
 }
 
-/// A token takes one permit of an owner with one nonce. Whoever asks for it again is charged once.
+/// An ERC-20 contract accepts one permit per owner and nonce, so repeated requests for it are charged once.
 #[test]
 fn permits_with_one_nonce_are_one() {
     let b = bundle(&treasury());
@@ -358,7 +358,8 @@ fn permits_with_one_nonce_are_one() {
     assert_eq!(once(TypedDataFacts { chain: "eip155:2".into(), ..permit(STRANGER, "7", 5) }), None);
 }
 
-/// Whatever a permit lacks, a rule against leave without end stops it: the weaker actions permit it only beside that.
+/// A rule that forbids unlimited allowances applies even if the asset or chain is unknown. A permit for a fallback
+/// action such as `sign_opaque` does not bypass it.
 #[test]
 fn what_is_forbidden_of_leave_is_forbidden_of_leave_for_what_is_not_known() {
     let everything =
@@ -381,18 +382,18 @@ fn what_is_forbidden_of_leave_is_forbidden_of_leave_for_what_is_not_known() {
         assert_eq!(denied(decided(&bundle(&no_end), &facts)).forbidden_by, ["no"]);
         let allowed = bundle(&rules("context.allowance.spender in List::\"blocked\""));
         assert_eq!(decided(&allowed, &facts), permit("all"));
-        // The first edition asks about what is not understood, and no more.
+        // Edition 1 evaluates it only as opaque content.
         let mut first = no_end.clone();
         first.insert("bundle.toml".into(), b"version = 1\n".to_vec());
         assert_eq!(decided(&bundle(&first), &facts), permit("all"));
     }
     assert_eq!(decided(&bundle(&no_end), &tx("approve", vec![bounded.clone()])), permit("all"));
-    // How much it is worth nobody knows; leave that is taken back is worth nothing.
+    // The value of an allowance for an unknown asset is unknown. A revocation is worth zero.
     let little = bundle(&rules(r#"context.allowance.amount.greaterThan(decimal("1000"))"#));
     assert_eq!(denied(decided(&little, &tx("approve", vec![bounded]))).forbidden_by, ["no"]);
     let none = allowance(token(), Most::UpTo(amount(0)));
     assert_eq!(decided(&little, &tx("approve", vec![none])), permit("all"));
-    // To permit leave is not to permit what is not known.
+    // A rule that permits allowances does not permit unknown assets.
     assert_eq!(denied(decided(&ruled(ANYTHING_ALLOWED), &tx("approve", vec![endless]))).reason, Reason::TxOpaque);
 }
 
@@ -433,7 +434,7 @@ fn people_are_shown_who_may_move_what_and_until_when() {
     assert!(text.ends_with("; what it moves is not known; purpose = invoices; to[0] = a\u{fffd} b"), "{text}");
 }
 
-/// Mostly a mistake: such a signature counts only if the account is a contract that takes it.
+/// This is usually a mistake. Such a signature is valid only if the account is a contract that accepts it.
 #[test]
 fn people_are_warned_of_content_for_another_account_than_the_keys() {
     let b = bundle(&treasury());
@@ -469,7 +470,7 @@ fn leave_for_a_piece_is_taken_back_with_the_zero_address() {
         summary(&second, &back).split("; ").nth(1),
         Some(&*format!("nobody may move 1 DEED number 7 ({DEED}) any more"))
     );
-    // Leave for anybody else, and of an amount, is what it was; so is all that the first edition decides.
+    // Another spender or a fungible asset still counts as an allowance, and so does the zero address under edition 1.
     for (bundle, facts) in [(&second, leave(DEED, VENDOR)), (&second, leave(USDC, &nobody)), (&first, back)] {
         let decision = decided(bundle, &facts);
         assert!(matches!(decision, Decision::Deny(_)), "{:?} {facts:?}: {decision:?}", bundle.edition());

@@ -1,4 +1,4 @@
-//! Approvals: of whom, for what, how many (S-2.2 step 13).
+//! Approvals: who may approve, what an approval covers, and how many are needed (S-2.2 step 13).
 
 use crate::common::bundle::*;
 use crate::common::treasury::*;
@@ -25,7 +25,7 @@ fn needs(decision: Decision) -> Vec<Need> {
     }
 }
 
-/// (rule, what is missing) of the nearest path of the only need.
+/// The rule and missing approvals of the path closest to completion, for a decision with a single requirement.
 fn missing(decision: Decision) -> (String, String) {
     let [need] = needs(decision).try_into().unwrap();
     let path = &need.paths[0];
@@ -44,7 +44,7 @@ fn a_permit_waits_until_enough_persons_of_each_group_have_approved() {
     // Carol is in both groups and counts for one of them.
     assert_eq!(after(2), path("1 risk"));
     assert_eq!(desk.decide(&all), permit("payouts-large"));
-    // Whichever group is named first: dave needs the seat that carol could have, and she takes the other.
+    // Group order does not matter. Dave can count only for risk, so Carol counts for treasury.
     let turned = Desk::with(&changed("policy.cedar", "2 of treasury, 1 of risk", "1 of risk, 1 of treasury"), large());
     assert_eq!(turned.decide(&all[1..]), permit("payouts-large"));
 }
@@ -53,7 +53,7 @@ fn a_permit_waits_until_enough_persons_of_each_group_have_approved() {
 fn a_permit_that_asks_nobody_wins_at_once() {
     let desk = Desk::new(Facts::Transaction(transfer(vec![whole_usdc(1_000, VENDOR)])));
     assert_eq!(desk.decide(&[]), permit("payouts-small"));
-    // Nobody was asked, so that nobody can say no.
+    // No approval is required, so a rejection has no effect.
     assert_eq!(desk.decide(&[("dave", DAVE, Reject)]), permit("payouts-small"));
 }
 
@@ -68,7 +68,7 @@ fn the_initiator_and_second_keys_do_not_count() {
     // Bob approves with both of his keys.
     let said = [("bob", BOB, Approve), ("bob", BOBS_SECOND, Approve), ("dave", DAVE, Approve)];
     assert_eq!(missing(desk.decide(&said)).1, "1 treasury");
-    // Without a client of hers asking, alice does count.
+    // Alice counts if she does not operate the requesting client.
     let files = changed("groups.toml", "clients = [\"payout-service\"]\n", "");
     let desk = Desk::with(&files, large());
     let said = [("alice", ALICE, Approve), ("bob", BOB, Approve), ("dave", DAVE, Approve)];
@@ -82,14 +82,14 @@ fn a_rejection_is_final() {
     let with = |said: (&'static str, u8, Verdict)| desk.decide(&[all[0], all[1], all[2], said]);
     let d = denied(with(("carol", CAROL, Reject)));
     assert_eq!((d.reason, d.rejected_by), (Reason::Rejected, vec![PersonName::parse("carol").unwrap()]));
-    // Those who are not asked cannot, nor can who initiated it.
+    // Neither a user outside the required groups nor the initiator can reject.
     let mut files = treasury();
     let groups = text(&files, "groups.toml").replace("persons = [\"alice\", ", "persons = [")
         + "\n[[group]]\nname = \"guests\"\npersons = [\"alice\"]\n";
     files.insert("groups.toml".into(), groups.into_bytes());
     let guests = Desk::with(&files, large());
     assert_eq!(guests.decide(&[all[0], all[1], all[2], ("alice", ALICE, Reject)]), permit("payouts-large"));
-    // It outlives its expiry, the bundle, and what was shown: only a new request starts anew.
+    // A rejection survives its expiry and changes to the bundle or approval text. Only a new request starts afresh.
     let rejection = Approval {
         bundle: Digest([1; 32]),
         summary_digest: Digest([2; 32]),
@@ -131,7 +131,7 @@ fn an_approval_is_for_one_request_as_it_was_shown_under_one_bundle() {
     }
     assert!(check(&good, UnixMillis(good.expires_at.0 - 1)).is_ok());
     assert_eq!(check(&good, good.expires_at), Err(VoidApproval::Expired));
-    // All of them void: still waiting.
+    // Once all approvals have expired, the request is pending again.
     let said = [("bob", BOB, Approve), ("carol", CAROL, Approve), ("dave", DAVE, Approve)];
     assert_eq!(desk.decide_at(&said, EVENING.plus(3_600_000 - 1)), permit("payouts-large"));
     assert_eq!(missing(desk.decide_at(&said, EVENING.plus(3_600_000))).1, "2 treasury, 1 risk");
@@ -163,7 +163,7 @@ fn every_path_is_a_way_and_the_nearest_comes_first() {
     let rules: Vec<_> = need.paths.iter().map(|p| p.rule.as_str()).collect();
     assert_eq!(rules, ["board", "payouts-large"]);
     assert_eq!(desk.decide(&[("dave", DAVE, Approve)]), permit("board"));
-    // A forbid forbids, whoever approves.
+    // Approvals cannot override a forbid.
     let blocked = Desk::with(&files, Facts::Transaction(transfer(vec![whole_usdc(1, STRANGER)])));
     let d = denied(blocked.decide(&[("dave", DAVE, Approve)]));
     assert_eq!(d.forbidden_by, ["never-to-these"]);
@@ -181,11 +181,11 @@ fn each_movement_has_needs_of_its_own() {
     let all = [("bob", BOB, Approve), ("carol", CAROL, Approve), ("dave", DAVE, Approve)];
     assert_eq!(needs(both(2, 3).decide(&[])).len(), 1);
     assert_eq!(both(2, 3).decide(&all), permit("payouts-small,payouts-large"));
-    // One movement that nothing permits denies all, with nobody asked.
+    // One unpermitted movement denies the whole request, without asking for approvals.
     assert!(matches!(both(2, 500_001).decide(&[]), Decision::Deny(_)));
 }
 
-/// The example with a rule that asks for each message.
+/// The example with a rule that requires approval for every message.
 fn asking_for_messages(edition: &str) -> Files {
     let mut files = changed("bundle.toml", "edition = 2", edition);
     let policy = text(&files, "policy.cedar")
@@ -277,7 +277,7 @@ fn quorums_that_nobody_can_meet_fail_the_load() {
     for (approvals, part) in [
         ("4 of treasury", "group `treasury` has 3 persons, fewer than the 4"),
         ("1 of owners", "there is no group of persons `owners`"),
-        // Carol cannot sit in both: the groups have four persons together, and five are needed.
+        // Carol cannot count for both groups. They have four approvers in total, and five are needed.
         ("3 of treasury, 2 of risk", "needs more persons than its groups have together"),
         ("", value),
         ("0 of risk", value),
@@ -301,7 +301,7 @@ fn quorums_that_nobody_can_meet_fail_the_load() {
     assert!(e.to_string().contains("a forbid has no @approvals"), "{e}");
 }
 
-/// S-2.2 step 14: what is shown is made of what was decoded, and every part of it is under the digest.
+/// S-2.2 step 14: the approval text is built from the decoded content, and the digest covers all of it.
 #[test]
 fn what_is_shown_says_who_what_and_how_much() {
     let desk = Desk::new(large());
@@ -349,11 +349,11 @@ fn a_permit_that_asks_more_persons_than_are_left_beside_the_initiator_is_found()
     let mut shared = treasury();
     change(&mut shared, "groups.toml", "persons = [\"carol\", \"dave\"]", "persons = [\"alice\", \"carol\"]");
     assert_eq!(unmet(&shared).len(), 1, "{:?}", unmet(&shared));
-    // A decision agrees: with everyone's approval it still waits.
+    // The decision agrees: the request stays pending even with everyone's approval.
     let desk = Desk::with(&three, large());
     let all = [("alice", ALICE, Approve), ("bob", BOB, Approve), ("carol", CAROL, Approve), ("dave", DAVE, Approve)];
     assert_eq!(missing(desk.decide(&all)).1, "1 treasury");
-    // Only the scope says whose requests are meant.
+    // Only the rule's scope determines which clients are considered.
     let scoped = |scope: &str| {
         let permit = "@approvals(\"2 of treasury, 1 of risk\")\npermit (principal in Group::\"payouts\"";
         changed("policy.cedar", permit, &format!("@approvals(\"3 of treasury\")\npermit ({scope}"))

@@ -1,4 +1,4 @@
-//! Signed bundles: who signed them, what they follow, and when they may be used.
+//! Signed bundles: signatures, chaining and validity periods.
 
 use crate::common::bundle::*;
 use crate::common::treasury::*;
@@ -36,7 +36,7 @@ fn s_2_3_bundles_follow_each_other_signed_by_the_admins_of_the_one_before() {
     let first = opened_first();
     assert_eq!((first.version(), first.header().previous, first.header().validity), (1, None, Some(month())));
     let mut files = next(2);
-    // The first one's admins sign; those whom the second names have no say in it.
+    // The admins of the first bundle sign the second. Admins added by the second cannot sign it.
     change(&mut files, "roster.toml", "5c9c6df261c9cb840475776aaefcd944b405328fab28f9b3a95ef40490d3de84", &pubkey(50));
     let second = signed(&files, Some(&first), &[ERIN, GRACE]);
     let second = second.open(Trust::After(&first), EVENING).unwrap();
@@ -51,7 +51,7 @@ fn pubkey(seed: u8) -> String {
     key(seed).verifying_key().to_string().replace("ed25519:", "")
 }
 
-/// Persons are counted, not their keys (S-2.3).
+/// The quorum counts admins, not keys (S-2.3).
 #[test]
 fn a_bundle_with_one_signature_too_few_is_refused() {
     let first = opened_first();
@@ -62,7 +62,7 @@ fn a_bundle_with_one_signature_too_few_is_refused() {
     assert_eq!(open(&[ERIN, ERIN]), too_few(1));
     assert_eq!(open(&[GRACE, GRACES_SECOND]), too_few(1));
     assert_eq!(open(&[GRACE, GRACES_SECOND, FRANK]), Ok(()));
-    // A stranger's signature beside enough good ones is refused, too: it says that somebody tried.
+    // A non-admin signature is rejected even alongside enough valid ones, because it shows an unauthorised attempt.
     assert!(matches!(open(&[ERIN, FRANK, ALICE]), Err(OpenError::Signature { .. })));
     let sentence = open(&[ERIN]).unwrap_err().to_string();
     assert_eq!(sentence, "1 of the 2 admins that are needed have signed; let more of them sign");
@@ -82,7 +82,7 @@ fn a_bundle_is_used_in_its_time_only() {
     assert_eq!(at(end.plus(999)), Ok(()));
     assert_eq!(at(end.plus(1_000)), Err(OpenError::Expired { not_after: end }));
 
-    // One that was opened in time decides nothing when its time is over, and is still what the next one follows.
+    // An expired bundle denies every request, but is still the predecessor of the next bundle.
     let bundle = first.open(Trust::Reopened(first.digest()), end.plus(DAY_MS)).unwrap();
     let facts = payout(1);
     let late = sign_as(&bundle, "payout-service", "hot", &facts, end.plus(DAY_MS));
@@ -104,7 +104,7 @@ fn a_bundle_is_valid_for_a_month_at_most() {
     for (not_after, ms) in [(EVENING.0 + VALIDITY_MAX_MS + 1, VALIDITY_MAX_MS + 1), (EVENING.0, 0), (0, 0)] {
         assert_eq!(pack(not_after), Err(OpenError::Validity { ms, most_ms: VALIDITY_MAX_MS }));
     }
-    // Whoever packs by other means is refused when it is opened.
+    // A bundle built without `pack` is rejected on verification.
     let long = edited(&first(), |body| body.not_after_ms += 1);
     assert!(matches!(refused_at(&long, Trust::Pinned(long.digest()), EVENING), OpenError::Validity { .. }));
     let unlimited = edited(&first(), |body| (body.not_before_ms, body.not_after_ms) = (0, 0));
@@ -131,21 +131,21 @@ fn s_2_4_forks_downgrades_and_broken_chains_are_refused() {
     // The same one once more.
     let again = signed(&next(2), Some(&first), &[GRACE, FRANK]);
     assert_eq!(refused_after(&second, &again), OpenError::Known);
-    // Back.
+    // A downgrade.
     let back = by_hand(&treasury(), Some(second.digest()));
     assert_eq!(refused_after(&second, &back), OpenError::Downgraded { version: 1, active: 2 });
-    // A gap, another predecessor, none.
+    // Too large a version gap, the wrong predecessor, and no predecessor.
     for (version, previous) in [(2 + VERSION_STEP_MAX + 1, Some(second.digest())), (3, Some(first.digest())), (3, None)]
     {
         let broken = by_hand(&next(version), previous);
         let expected = OpenError::BrokenChain { version, active_version: 2, active: second.digest() };
         assert_eq!(refused_after(&second, &broken), expected);
     }
-    // Numbers that were vetoed are left out.
+    // Version numbers may be skipped, because bundles can be vetoed.
     for version in [3, 2 + VERSION_STEP_MAX] {
         assert!(by_hand(&next(version), Some(second.digest())).open(Trust::After(&second), EVENING).is_ok());
     }
-    // What no node would take, no admin is asked to sign.
+    // Packing fails early, so admins are not asked to sign a bundle that no node would accept.
     let packed = SignedBundle::pack(&next(99), Some(&second), month());
     assert!(matches!(packed, Err(OpenError::BrokenChain { version: 99, .. })));
 }
@@ -171,7 +171,7 @@ fn layouts_of_later_versions_are_named() {
     let later = edited_bytes(&first(), |body| body.format = 2);
     let e = SignedBundle::from_bytes(&later).unwrap_err();
     assert_eq!(e, OpenError::UnknownFormat { found: 2, known: 1 });
-    // What is signed and what the files say is one.
+    // The signed header must match the files.
     let other_version = edited(&first(), |body| body.version = 7);
     let e = refused_at(&other_version, Trust::Reopened(other_version.digest()), EVENING).to_string();
     assert!(e.starts_with("bundle.toml: the version here is not the one"), "{e}");
@@ -208,7 +208,7 @@ fn a_directory_is_named_by_the_same_function() {
     assert!(e.starts_with("bundle.toml:3:19: `59m` is not a valid loosening delay: 1h to 30d"), "{e}");
 }
 
-/// Reads the envelope, changes the body, and gives it without signatures.
+/// Decodes the envelope, edits the body, and returns it without signatures.
 fn edited_bytes(signed: &SignedBundle, edit: impl FnOnce(&mut Body)) -> Vec<u8> {
     let envelope = Envelope::decode(signed.to_bytes().as_slice()).unwrap();
     let mut body = Body::decode(envelope.payload.as_slice()).unwrap();
@@ -222,7 +222,7 @@ fn edited(signed: &SignedBundle, edit: impl FnOnce(&mut Body)) -> SignedBundle {
     SignedBundle::from_bytes(&edited_bytes(signed, edit)).unwrap()
 }
 
-/// The body as anyone else would write it down.
+/// An independent definition of the body's wire format.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Body {
     #[prost(uint32, tag = "1")]
@@ -251,7 +251,7 @@ struct File {
     content: Vec<u8>,
 }
 
-/// S-2.0: not one byte is free.
+/// S-2.0: no byte can be changed without detection.
 #[test]
 fn every_flipped_byte_of_a_signed_bundle_is_refused() {
     let first = opened_first();
@@ -290,7 +290,7 @@ fn admins_are_read_strictly() {
             "public key `ed25519:5c9c6df2",
         ),
         ("[\"ed25519:d04ab232742bb4ab3a1368bd4615e4e6d0224ab71a016baf8520a332c9778737\"]", "[]", "`frank` has no keys"),
-        // A client is no admin under the same key.
+        // An admin cannot share a key with a client.
         (
             "d04ab232742bb4ab3a1368bd4615e4e6d0224ab71a016baf8520a332c9778737",
             "d75a980182b10ab7d54bfed3c964073a0ee172f3daa62325af021a68f707511a",
@@ -310,7 +310,7 @@ fn content_is_named_over_its_type() {
     assert!(matches!(sign(&opened_first(), &payout(1)), Decision::Permit { .. }));
 }
 
-/// Signed or not, a rule that Cedar refuses is shown with its place.
+/// A rule that Cedar rejects is reported with its source location, whether or not the bundle is signed.
 #[test]
 fn what_is_no_bundle_is_not_opened() {
     let wrong = changed("policy.cedar", "context.tx.amount.lessThanOrEqual", "context.tx.ammount.lessThanOrEqual");

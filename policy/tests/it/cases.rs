@@ -1,4 +1,4 @@
-//! Cases of `tests/*.case.toml`: what they find, and which thresholds they would not miss.
+//! Policy test cases (`tests/*.case.toml`): their results, and which threshold changes they detect.
 
 use crate::common::bundle::*;
 use crate::common::treasury::*;
@@ -54,7 +54,8 @@ fn thresholds_that_no_case_meets_are_named() {
     assert_eq!(missed(&files), [expected]);
     let mut none = treasury();
     none.remove(CASES);
-    // 1000, 0.05, 500000, 0.05, 6 and both limits, up and down; 2 of treasury too, and 1 of risk up: 0 of it is nothing.
+    // 1000, 0.05, 500000, 0.05, 6, both limits and "2 of treasury" are mutated up and down. "1 of risk" only goes up,
+    // because 0 is invalid.
     let could_be: Vec<_> = missed(&none).into_iter().map(|t| format!("{}>{}", t.is, t.could_be)).collect();
     assert_eq!(could_be.len(), 17, "{could_be:?}");
 }

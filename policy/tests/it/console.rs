@@ -1,4 +1,4 @@
-//! `console.toml`: what loads, what a passkey may sign, what a change of it is; and changes by forms.
+//! `console.toml`: loading, what a passkey may sign, and how changes are classified. Also covers form-based edits.
 
 use crate::common::bundle::*;
 use crate::common::treasury::*;
@@ -19,7 +19,7 @@ fn enrolled(person: &str, seed: u8) -> Enrolled {
     Enrolled { person: person.parse().unwrap(), admin: false, label: "phone".into(), passkey }
 }
 
-/// The example with two pages; bob has the passkey 101, and zoe, who operates the client and is an admin, 102.
+/// The example with two consoles. Bob has passkey 101. Zoe, who is an admin and operates the client, has passkey 102.
 fn files() -> Files {
     let mut files = treasury();
     let nodes = bundle(&files).roster().nodes.iter().map(|node| node.name.clone()).collect::<Vec<_>>();

@@ -1,4 +1,5 @@
-//! Calls of contracts whose ABI the bundle has: which are read, what rules and limits see of them, and what people are shown.
+//! Calls to contracts whose ABI is in the bundle: decoding, how rules and limits treat them, and what approvers are
+//! shown.
 
 use crate::common::bundle::*;
 use tally_domain::facts::{Facts, OpaqueFacts, SafeCall, SafeTransaction, TypedDataFacts, UnreadCall};
@@ -39,7 +40,7 @@ fn with_abi(abi: &str, rules: &str) -> Files {
 
 const ANY_CALL: &str = r#"@id("any") permit (principal, action in Action::"sign_call", resource);"#;
 
-/// The JSON ABI of functions such as `f(uint256 a, bool)`; types are words.
+/// Builds the JSON ABI of functions such as `f(uint256 a, bool)`. Each type must be a single word.
 fn abi(functions: &[&str]) -> String {
     let function = |signature: &&str| {
         let (name, args) = signature.trim_end_matches(')').split_once('(').unwrap();
@@ -80,7 +81,7 @@ fn deposit(assets: u128, receiver: &str) -> Vec<u8> {
     data("6e553f65", &[&format!("{assets:x}"), word(receiver)])
 }
 
-/// What is read of call data, as people are shown it: without what every call has.
+/// The decoded call as approvers see it, without the text common to all calls.
 fn read(bundle: &Bundle, input: &[u8]) -> Option<String> {
     let shown = summary(bundle, &call(input));
     let shown = shown.strip_prefix("c.")?.split_once(" of 0x")?;
@@ -89,7 +90,8 @@ fn read(bundle: &Bundle, input: &[u8]) -> Option<String> {
     Some(format!("{}{args}", shown.0))
 }
 
-/// The examples of Solidity's documentation ("Contract ABI Specification"), but the one with lists of lists.
+/// The examples in Solidity's documentation ("Contract ABI Specification") are decoded, except the one with nested
+/// arrays.
 #[test]
 fn the_published_examples_are_read() {
     let functions = abi(&[
@@ -125,7 +127,7 @@ fn the_published_examples_are_read() {
     assert!(why.contains("g(uint256[][],string[]): its argument of type uint256[][] is not read"), "{why}");
 }
 
-/// No other bytes are read as this.
+/// Asserts that no modified input decodes to the same text.
 fn assert_one_encoding(b: &Bundle, input: &[u8], shown: &str) {
     for at in 0..input.len() {
         for bit in 0..8 {
@@ -162,7 +164,7 @@ fn s_2_2_values_outside_of_their_type_are_opaque() {
         data(i, &[&wide]),
         data(j, &[&beyond]),
         data(k, &["20", "1", &not_utf8]),
-        // Four bytes that the length does not name.
+        // Non-zero data beyond the declared length.
         data(k, &["20", "1", &accent]),
         data(k, &["40", "0", "1", &accent]),
     ];
@@ -182,7 +184,7 @@ fn a_call_is_permitted_by_one_argument_and_denied_by_another() {
     let b = bundle(&vault());
     let ask = |facts: &Facts| sign_as(&b, "payout-service", "reserve", facts, EVENING);
     assert_eq!(ask(&call(&deposit(5_000_000_000, VENDOR))), permit("keep"));
-    // Rounded up: a millionth more is more.
+    // Amounts are rounded up, so one extra millionth exceeds the bound.
     let more = denied(ask(&call(&deposit(5_000_000_001, VENDOR))));
     assert_eq!(more.reason, Reason::PolicyDenied);
     assert_eq!(near(&more), [("keep", "context.tx.args.assets.lessThanOrEqual(decimal(\"5000\"))")]);
@@ -190,16 +192,16 @@ fn a_call_is_permitted_by_one_argument_and_denied_by_another() {
     assert_eq!(near(&elsewhere), [("keep", "context.tx.args.receiver in List::\"own\"")]);
     let beyond = denied(ask(&call(&deposit(u128::MAX, VENDOR))));
     assert!(beyond.errors[0].contains("assets: the amount in USDC is more than a rule can express"), "{beyond:?}");
-    // The largest number is "all" to contracts, and more than any bound; where no rule bounds it, it may be asked for.
+    // Contracts treat the maximum integer as "all". It exceeds every bound, but a rule without a bound permits it.
     let most = "f".repeat(64);
     let all = |selector: &str, more: &[&str]| call(&data(selector, &[&[most.as_str(), word(VENDOR)], more].concat()));
     let bounded = denied(ask(&all("6e553f65", &[])));
     assert_eq!(near(&bounded), [("keep", "context.tx.args.assets.lessThanOrEqual(decimal(\"5000\"))")]);
     assert_eq!(ask(&all("b460af94", &[word(VENDOR)])), permit("take-back"));
-    // At night no function of any contract is called.
+    // The night rule forbids all contract calls.
     let night = denied(sign_as(&b, "payout-service", "reserve", &call(&deposit(1, VENDOR)), LAST_OF_NIGHT));
     assert_eq!(night.forbidden_by, ["no-night-calls"]);
-    // Neither another contract, nor another chain, nor a function that the ABI has not.
+    // Another contract, another chain, and a function missing from the ABI are all opaque.
     let Facts::Opaque(mut other) = call(&deposit(1, VENDOR)) else { panic!() };
     other.chain = "eip155:10".into();
     for opaque in [call_of(STRANGER, 0, &deposit(1, VENDOR)), Facts::Opaque(other), call(&data("deadbeef", &[]))] {
@@ -265,7 +267,7 @@ fn the_calls_of_a_safe_are_shown_as_those_of_transactions() {
     );
 }
 
-/// ERC-8021: what is behind the call says whom it is attributed to, and is no part of it.
+/// ERC-8021: the suffix after the call data is an attribution, and not part of the call.
 #[test]
 fn an_attributed_call_is_the_call_and_says_to_whom() {
     let mut files = vault();
@@ -300,7 +302,7 @@ fn coins_that_are_sent_along_are_a_movement_of_their_own() {
     assert_eq!((sign(&both, &without), sign(&both, &with_coins)), (permit("c"), permit("c,s")));
     let only = bundle(&with_abi(&functions, called));
     assert_eq!((sign(&only, &without), denied(sign(&only, &with_coins)).reason), (permit("c"), Reason::PolicyDenied));
-    // A rule for what is opaque says nothing of a call that is understood, nor the other way round.
+    // A rule for opaque content does not apply to a decoded call, and vice versa.
     let opaque = r#"@id("o") permit (principal, action == Action::"sign_opaque", resource);"#;
     let b = bundle(&with_abi(&functions, opaque));
     assert!(matches!(sign(&b, &without), Decision::Deny(_)));
@@ -328,7 +330,7 @@ fn limits_of_amounts_take_a_call_for_everything_and_counts_count_it() {
     assert_eq!(charged(&limit("count = 3"), 0), Ok(1));
     assert_eq!(charged(&limit("action = \"sign_call\"\ncount = 3"), 7), Ok(1));
     assert!(matches!(charged(&limit("asset = \"USDC\"\nmax = \"5\""), 0), Err(OverLimit::Unknown { .. })));
-    // Coins are counted exactly by a limit for movements alone.
+    // A limit restricted to `sign` counts exactly the attached coins.
     assert_eq!(charged(&limit("action = \"sign\"\nasset = \"ETH\"\nmax = \"5\""), 7), Ok(7));
 }
 
@@ -459,7 +461,7 @@ fn an_artifact_is_read_by_its_abi() {
     assert!(e.contains("missing field `abi`"), "{e}");
 }
 
-/// As people have it in programs that use ethers or viem.
+/// The human-readable ABI format that ethers and viem use.
 #[test]
 fn an_abi_may_be_a_list_of_signatures() {
     let written = r#"[
@@ -487,7 +489,7 @@ fn an_abi_may_be_a_list_of_signatures() {
     }
 }
 
-/// An argument is compared with what a call can have.
+/// A rule may compare an argument only with values that a call can have.
 #[test]
 fn arguments_are_compared_with_what_they_can_be() {
     let rule = |condition: &str| {
@@ -515,7 +517,7 @@ fn functions_of_standards_and_those_that_change_nothing_are_no_actions() {
     functions = functions.replace("\"nonpayable\",\"type\":\"function\"}]", "\"view\",\"type\":\"function\"}]");
     let b = bundle(&with_abi(&functions, "@id(\"no\") forbid (principal, action, resource);"));
     assert_eq!(b.summary().contracts["c"], 0);
-    // No contract gives a rule for all calls anything to say.
+    // A rule for all calls is rejected if no contract defines an action.
     let e = refused(&with_abi(&functions, ANY_CALL)).to_string();
     assert!(e.starts_with("policy.cedar:1:"), "{e}");
 }
@@ -545,7 +547,7 @@ fn a_changed_abi_or_contract_loosens_and_a_bundle_without_them_is_as_it_was() {
         "events decide nothing"
     );
     assert!(!loosens(&|_| ()));
-    // The digest of a bundle that has none of it is what it was before there could be any.
+    // A bundle without contracts uses the base schema unchanged.
     let payouts = bundle(&example());
     assert!(payouts.summary().contracts.is_empty());
     assert_eq!(payouts.schema(), tally_policy::SCHEMA);

@@ -11,7 +11,7 @@ use tally_domain::{
 };
 use tally_policy::{Decision, NEAR_MISSES_MAX, PolicyAction};
 
-/// The rules of the design document, word for word, without the annotation that asks people.
+/// The rules of the design document, verbatim except for the `@approvals` annotation.
 const DESIGN: &str = r#"
 @id("payouts-small")
 permit (principal in Group::"payouts", action == Action::"sign", resource == Key::"hot")
@@ -80,7 +80,7 @@ fn forbid_wins_and_hours_are_utc() {
     let b = bundle(&example());
     let d = denied(sign_as(&b, "payout-service", "hot", &payout(1), LAST_OF_NIGHT));
     assert_eq!(d.forbidden_by, ["no-night-payouts"]);
-    // The permit that matches is no near miss.
+    // A matching permit is not a near miss.
     assert_eq!(near(&d), [("payouts-gas", r#"context.tx.asset == "ETH""#)]);
     let morning = UnixMillis(LAST_OF_NIGHT.0 + 1);
     assert_eq!(sign_as(&b, "payout-service", "hot", &payout(1), morning), permit("payouts-small"));
@@ -146,7 +146,7 @@ fn every_movement_must_be_permitted() {
     }
 }
 
-/// What to do about a call that no standard explains is said with it.
+/// The denial of a non-standard call explains how to add its contract.
 #[test]
 fn a_call_of_a_contract_that_the_bundle_does_not_name_says_where_to_name_it() {
     let call = UnreadCall {
@@ -168,7 +168,7 @@ fn a_call_of_a_contract_that_the_bundle_does_not_name_says_where_to_name_it() {
     assert!(why.contains(&part) && why.contains("ABI"), "{why}");
 }
 
-/// S-2.2 step 9: what was not understood is permitted only by a rule that says so.
+/// S-2.2 step 9: only a rule that names `sign_opaque` permits opaque content.
 #[test]
 fn opaque_transactions_need_a_rule_of_their_own() {
     let opaque = Facts::Opaque(OpaqueFacts {
@@ -292,7 +292,7 @@ fn rules_tell_keys_in_an_hsm_from_keys_in_shares() {
     let spec = KeySpec { scheme: Scheme::Ed25519, threshold: Threshold::new(2, 3).unwrap(), purpose: Purpose::Message };
     let shares = ask(&b, "operator", "new", PolicyAction::CreateKey(&spec), EVENING);
     assert_eq!(near(&denied(shares)), [("hsm-keys", r#"context.spec.backing == "hsm""#)]);
-    // The example's operators make keys of two signers or more: a key in an HSM has one.
+    // The example's operators may create only keys with a threshold of two or more. An HSM key has a threshold of one.
     let spec = HsmKeySpec {
         scheme: HsmScheme::EcdsaP256,
         purpose: Purpose::Message,
@@ -414,7 +414,7 @@ fn payment(amount: Amount, code: String, to: String) -> Facts {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    /// Never panics, and never permits what the example's rules for the key do not speak of.
+    /// A decision never panics, and never permits anything that the example's rules for the key do not cover.
     #[test]
     fn any_facts_are_decided(facts in any_facts(), now in any::<u64>(), key in "[a-z]{1,5}|hot|receipts") {
         let b = example_bundle();

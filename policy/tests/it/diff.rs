@@ -1,4 +1,4 @@
-//! Which changes tighten. The list is closed: what is not on it loosens.
+//! Classification of policy changes. The list of restrictive changes is closed, and every other change is permissive.
 
 use crate::common::bundle::*;
 use crate::common::treasury::*;
@@ -129,7 +129,8 @@ fn changes_are_told_in_words() {
     assert_eq!(words, "blocked: 1 gone: 0x00000000000000000000000000000000deadbeef");
 }
 
-/// Where the vendors' list is used in no limit, by how rules use it: (added, taken).
+/// If no limit uses a list, its use in rules classifies a change. Each case has the result for adding and for removing
+/// an entry.
 #[test]
 fn lists_count_by_where_rules_use_them() {
     let rule = |effect: &str, condition: &str| {
@@ -145,7 +146,8 @@ fn lists_count_by_where_rules_use_them() {
         (rule("forbid", &format!("unless {{ {within} }}")), Looser, Looser),
         (rule("permit", &format!("when {{ ({within}) == true }}")), Looser, Looser),
         (rule("permit", &format!("when {{ if {within} then context.now.hour > 6 else true }}")), Looser, Looser),
-        // It can overflow, and an error denies: out of the list it would not be looked at.
+        // The condition can overflow, and an error denies. Removing the entry would skip the overflow, so that is
+        // permissive too.
         (rule("permit", &format!("when {{ {within} && context.now.hour + 9223372036854775807 > 0 }}")), Looser, Looser),
         (
             rule("forbid", &format!("when {{ {within} && context.now.hour + 9223372036854775807 > 0 }}")),
@@ -166,7 +168,7 @@ fn lists_count_by_where_rules_use_them() {
     }
 }
 
-/// A list that decides nothing yet is there before the rule that uses it.
+/// A list change is classified by the rules of both bundles, so a list can be added together with its rule.
 #[test]
 fn rules_of_both_bundles_are_looked_at() {
     let forbid = "\n@id(\"x\") forbid (principal, action == Action::\"sign\", resource) when { context.tx.to in List::\"x\" };\n";
@@ -174,7 +176,7 @@ fn rules_of_both_bundles_are_looked_at() {
     new.insert("lists/x.txt".into(), STRANGER.as_bytes().to_vec());
     assert!(tightens_only(&changes(&bundle(&treasury()), &bundle(&new))));
     assert!(!tightens_only(&changes(&bundle(&new), &bundle(&treasury()))));
-    // A permit that could overflow denied what it failed on.
+    // Removing a permit that can overflow is permissive, because its errors caused denials.
     let failing = with_rule(
         &treasury(),
         "\n@id(\"x\") permit (principal, action == Action::\"sign\", resource) when { context.now.hour + 9223372036854775807 < 0 };\n",

@@ -1,5 +1,5 @@
-//! What a released edition makes of requests: which digest is signed, what persons are shown, what is charged. The expected text is what
-//! the release says, and is never written anew: what differs from it belongs into the next edition.
+//! Pins how a released edition handles requests: the signed digest, the approval text and the limit charges. The
+//! expected text is the release's output and must never be regenerated. Any change belongs in the next edition.
 
 use crate::common::bundle::{Files, amount, bundle};
 use std::fmt::Write as _;
@@ -13,7 +13,7 @@ const USDC: &str = "0xa0b86991c6218b36c1d19d4a2e9eb0ce3606eb48";
 const VENDOR: &str = "0x70997970c51812dc3a010c7d01b50e0d17dc79c8";
 const VAULT: &str = "0x0000000000000000000000000000000000004626";
 
-/// As the release had it: a bundle names no edition.
+/// A bundle in the format of the first release, which names no edition.
 fn of_edition_one() -> Bundle {
     let mut files: Files = EXAMPLE.into_iter().map(|(path, text)| (path.into(), text.as_bytes().to_vec())).collect();
     files.insert("bundle.toml".into(), b"version = 1\n".to_vec());

@@ -45,12 +45,12 @@ fn a_rule_for_one_key_never_freezes_everything() {
     let key = |name| Scope::Key(KeyName::parse(name).unwrap());
     assert_eq!(freeze("payout-service", &key("hot")), permit("stop-hot"));
     denied(freeze("payout-service", &key("cold")));
-    // Even where the intent names the key in its field: what counts is the scope.
+    // The scope decides, even if the intent's key field names the permitted key.
     denied(freeze("payout-service", &Scope::All));
     assert_eq!(freeze("operator", &Scope::All), permit("stop-everything"));
     let one = denied(freeze("operator", &key("hot")));
     assert_eq!(near(&one), [("stop-everything", "context.freeze.scope == \"all\"")]);
-    // Freezing and lifting are two things.
+    // Freezing and unfreezing are separate permissions.
     let lift = |client, scope: &Scope| ask_with(POLICY, client, PolicyAction::Unfreeze(scope), "hot");
     denied(lift("payout-service", &key("hot")));
     assert_eq!(lift("operator", &Scope::All), permit("go-on"));
@@ -63,7 +63,7 @@ fn a_scope_that_does_not_exist_is_refused_with_its_place() {
     assert!(text.contains("policy.cedar:7") && text.contains("the scopes are `key` and `all`"), "{text}");
 }
 
-/// A freeze must not wait until a window has passed.
+/// A velocity limit must never delay a freeze.
 #[test]
 fn no_limit_holds_back_a_freeze_and_people_are_told_what_it_stops() {
     let limits = "[[limit]]\nid = \"requests\"\ncount = 5\nper = \"1h\"\n";

@@ -65,14 +65,14 @@ fn every_limit_that_matches_is_charged_exactly() {
         amount: 1_000_000_001,
     };
     assert_eq!((day, got.len()), (&expected, 2));
-    // Movement by movement, added up per line; a line for each destination.
+    // Movements are summed per limit bucket. `vendor-hour` has one bucket per destination.
     let both = moving(vec![usdc(1, VENDOR), usdc(2, VENDOR), usdc(4, OTHER_VENDOR), usdc(8, STRANGER)]);
     let pair = |id: &str, n| (id.to_owned(), n);
     assert_eq!(
         amounts(charge(&files, &both)),
         [pair("hot-usdc-day", 15), pair("vendor-hour", 1), pair("vendor-hour", 2)]
     );
-    // Other keys and assets are other matters; nothing takes nothing, but it is a movement.
+    // Other keys and assets do not match. A zero amount uses no amount budget, but still counts as a movement.
     assert_eq!(amounts(charge_as(&files, "payout-service", "cold", &payout(1))), [pair("vendor-hour", 1)]);
     let eth = Movement { asset: AssetRef::Native, amount: amount(5), from: String::new(), to: STRANGER.into() };
     assert_eq!(amounts(charge(&files, &moving(vec![eth]))), []);
@@ -88,7 +88,7 @@ fn a_request_above_the_limit_is_refused_at_once() {
     assert_eq!(charge(&files, &moving(vec![usdc(900_000_000, VENDOR), usdc(1, VENDOR)])), Err(over.clone()));
     let unlimited = Movement { amount: Amount([0xff; 32]), ..usdc(0, VENDOR) };
     assert_eq!(charge(&files, &moving(vec![unlimited])), Err(over));
-    // The decision says so before anyone is asked, and names the limit.
+    // The request is denied before any approval is requested, and the denial names the limit.
     let d = denied(sign(&bundle(&files), &payout(900_000_001)));
     assert_eq!((d.reason, d.limit), (Reason::VelocityLimit, Some(limit_id("hot-usdc-day"))));
     assert_eq!(d.errors, ["the request takes more than limit `hot-usdc-day` ever allows"]);
@@ -96,7 +96,7 @@ fn a_request_above_the_limit_is_refused_at_once() {
     let large =
         denied(sign(&bundle(&files), &moving(vec![whole_usdc(5_000, STRANGER.replace("dead", "1234").as_str())])));
     assert_eq!(large.reason, Reason::VelocityLimit);
-    // What rules deny is denied for that.
+    // A denial by the rules takes precedence.
     assert_eq!(denied(sign(&bundle(&files), &payout(900_000_000_001))).reason, Reason::PolicyDenied);
     let count = changed("limits.toml", "count = 20", "count = 1");
     assert!(charge(&count, &payout(1)).is_ok());
@@ -104,7 +104,7 @@ fn a_request_above_the_limit_is_refused_at_once() {
     assert_eq!(charge(&count, &twice), Err(OverLimit::Amount { limit: limit_id("vendor-hour") }));
 }
 
-/// Nobody knows what it moves, so that it counts as if it moved everything.
+/// Content that moves an unknown amount counts as unlimited.
 #[test]
 fn what_is_not_known_is_infinite() {
     let opaque =
@@ -118,7 +118,7 @@ fn what_is_not_known_is_infinite() {
     for facts in [opaque, moving(vec![token]), Facts::Raw(RawFacts { bytes: 32 })] {
         let over = OverLimit::Unknown { limit: limit_id("hot-usdc-day") };
         assert_eq!(charge(&treasury(), &facts), Err(over));
-        // A limit for plain transactions alone does not match; one that counts does, whatever its list.
+        // A limit restricted to `sign` does not match. A count limit does, whatever its list.
         let files = changed("limits.toml", "key = \"hot\"", "action = \"sign\"\nkey = \"hot\"");
         assert_eq!(amounts(charge(&files, &facts)), [("vendor-hour".to_owned(), 1)]);
     }
@@ -179,7 +179,7 @@ fn lines_are_told_apart_by_what_they_count_by() {
         ];
         assert_eq!(others.map(|other| other != base(by)), differs, "{by}");
     }
-    // Another order of words is no other line.
+    // The order of the `by` fields does not change the bucket.
     assert_eq!(base("\"to\", \"key\""), base("\"key\", \"to\""));
 }
 

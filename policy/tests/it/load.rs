@@ -1,4 +1,4 @@
-//! What is refused when a bundle is loaded, with the place and what to do.
+//! Errors when loading a bundle, each with its source location and remedy.
 
 mod lists;
 mod rules;
@@ -75,8 +75,8 @@ fn sizes_are_limited() {
     assert!(too_large(&with("policy.cedar", &described(room + 1))));
 }
 
-/// S-2.2 step 12: a rule of any shape that is let through is checked and evaluated on less stack than a worker thread
-/// has.
+/// S-2.2 step 12: every accepted rule, whatever its shape, is validated and evaluated on less stack than a worker
+/// thread has.
 #[test]
 fn the_deepest_rules_fit_a_small_stack() {
     let rule = |before: String, after: String| {
@@ -109,7 +109,7 @@ fn the_deepest_rules_fit_a_small_stack() {
     }
 }
 
-/// How an error about what `at` points to begins.
+/// The expected location prefix of an error at the first occurrence of `at`.
 fn place_of(policy: &str, at: &str) -> String {
     let before = &policy[..policy.find(at).unwrap_or_else(|| panic!("no {at} in {policy}"))];
     let line = before.lines().count().max(1) + usize::from(before.ends_with('\n'));
@@ -117,7 +117,7 @@ fn place_of(policy: &str, at: &str) -> String {
     format!("policy.cedar:{line}:{column}: ")
 }
 
-/// The policy is refused with this message, at the first place of this text in it.
+/// Asserts that the policy is rejected with `message`, at the first occurrence of `at`.
 fn assert_refused(policy: &str, at: &str, message: &str) {
     let e = refused_policy(policy);
     assert!(e.starts_with(&place_of(policy, at)) && e.contains(message), "{policy}\n{e}");
@@ -169,7 +169,7 @@ fn rules_that_cedar_refuses_are_shown_with_their_place() {
     assert!(e.starts_with("policy.cedar:1:"), "{e}");
 }
 
-/// Cedar takes a misspelt name for one of nothing: a forbid with it would forbid nothing.
+/// Cedar treats a misspelt name as an entity that matches nothing, so a forbid that uses it would have no effect.
 #[test]
 fn names_in_rules_exist() {
     let rule = |scope: &str, c: &str| format!("@id(\"a\") forbid ({scope})\nwhen {{ {c} }};");
@@ -238,7 +238,7 @@ fn assets_are_told_apart() {
     assert_eq!(bundle(&files).summary().assets.len(), 3);
 }
 
-/// S-3.20: no key, certificate or name stands for two.
+/// S-3.20: keys, certificates and names are unique in the roster.
 #[test]
 fn the_roster_has_nobody_twice() {
     let files = example();
@@ -305,7 +305,7 @@ fn versions_and_lists_are_read_strictly() {
         assert!(e.starts_with("bundle.toml"), "{e}");
     }
     assert_eq!(bundle(&with("bundle.toml", "version = 18446744073709551615")).version(), u64::MAX);
-    // Nodes of before know no such key, so that the first edition is named by no bundle.
+    // Older nodes do not know the `edition` setting, so edition 1 is expressed by omitting it.
     assert_eq!(bundle(&with("bundle.toml", "version = 1")).edition(), Edition::One);
     assert_eq!(bundle(&with("bundle.toml", "version = 1\nedition = 2")).edition(), Edition::Two);
     let later = format!("edition {}, and this version reads up to {}", Edition::NEWEST.number() + 1, Edition::NEWEST);
@@ -322,7 +322,7 @@ fn versions_and_lists_are_read_strictly() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    /// Whatever is done to the text, it loads or is refused with a place in that file.
+    /// A mutated file either loads or is rejected, without a panic or an internal error.
     #[test]
     fn loading_never_panics(at in any::<prop::sample::Index>(), with_text in "[(){};@\"/&|=a-zé \n]{0,4}", file in 0usize..5) {
         let mut files = example();

@@ -1,4 +1,5 @@
-//! Bundles and decisions, through the public interface. One program, because each further one is compiled and linked by itself.
+//! Tests of bundles and decisions through the public interface. They form one binary, because each additional one is
+//! compiled and linked separately.
 #![allow(
     clippy::indexing_slicing,
     clippy::panic,

@@ -1,5 +1,5 @@
-//! Whatever becomes of a bundle's bytes on their way, and whatever its admins sign by mistake: it opens or is refused with
-//! a reason, and nothing that was changed passes for what was signed.
+//! Mutation tests for bundles that are corrupted in transit or signed by mistake. Each either loads or is rejected with
+//! a reason, and no modified bundle passes as the signed one.
 
 use crate::common::bundle::*;
 use crate::common::treasury::*;
@@ -14,16 +14,16 @@ use tally_policy::{Bundle, OpenError, Problem, SignedBundle, Trust};
 /// One change of some bytes.
 #[derive(Debug, Clone)]
 enum Change {
-    /// What is there is written over.
+    /// Overwrites bytes.
     Over(Index, Vec<u8>),
     Insert(Index, Vec<u8>),
-    /// Some bytes less.
+    /// Deletes a range.
     Cut(Index, Index),
-    /// Bytes from elsewhere once more.
+    /// Inserts a copy of a range.
     Repeat(Index, Index, Index),
 }
 
-/// Bytes that mean something to the readers: of protobuf lengths and tags, of TOML and of Cedar.
+/// Byte sequences that matter to the parsers: protobuf lengths and tags, and TOML and Cedar syntax.
 const TELLING: &[&[u8]] = &[
     &[0],
     &[0xff; 10],
@@ -49,7 +49,7 @@ const TELLING: &[&[u8]] = &[
     b"\xe2\x80\xae",
 ];
 
-/// Values that a reader of TOML gives as every type there is, and as numbers at their bounds.
+/// TOML values of every type, and boundary numbers.
 const VALUES: [&str; 22] = [
     "0",
     "-1",
@@ -136,7 +136,7 @@ static CHAIN: LazyLock<Chain> = LazyLock::new(|| {
     Chain { first, next }
 });
 
-/// Names the example's files as they are.
+/// The digest of the unmodified example.
 static UNCHANGED: LazyLock<Digest> = LazyLock::new(|| bundle(&treasury()).digest());
 
 fn open(bytes: &[u8]) -> Result<Bundle, OpenError> {
@@ -153,7 +153,7 @@ fn sealed(payload: Vec<u8>) -> Vec<u8> {
     envelope.encode_to_vec()
 }
 
-/// A mistake of ours is not what a caller's bytes may bring out.
+/// Whether this is an internal error, which no input may trigger.
 fn is_ours(problem: &Problem) -> bool {
     matches!(problem, Problem::Internal { .. })
 }
@@ -184,7 +184,7 @@ fn the_bytes_that_are_changed_here_open() {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 512, failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// S-2.3: what was not signed as it is does not open.
+    /// S-2.3: a modified envelope fails verification.
     #[test]
     fn s_2_3_a_changed_envelope_is_refused(changes in changes()) {
         let bytes = after(&CHAIN.next, &changes);
@@ -194,7 +194,7 @@ proptest! {
         prop_assert_eq!(open(&bytes).is_ok(), bytes == CHAIN.next);
     }
 
-    /// Bytes that admins have signed are read as carefully as those that nobody has.
+    /// A payload signed by admins is parsed as strictly as an unsigned one.
     #[test]
     fn a_signed_payload_is_read_strictly(changes in changes()) {
         let payload = after(&Envelope::decode(CHAIN.next.as_slice()).unwrap().payload, &changes);
@@ -228,7 +228,7 @@ proptest! {
     }
 }
 
-/// It loads and decides, or is refused with the place in one of its files.
+/// Checks that the bundle either loads and decides, or is rejected with an error that names one of its files.
 fn refused_or_loaded(files: &Files) -> Result<(), TestCaseError> {
     match Bundle::load(files) {
         Ok(bundle) => {

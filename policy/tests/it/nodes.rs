@@ -1,4 +1,4 @@
-//! Which bundles may change nodes, what operators confirm of them, and how `roster.toml` is edited.
+//! Membership changes: which are allowed, which operator consents they need, and how `roster.toml` is edited.
 
 use crate::common::bundle::{bundle, example, with};
 use tally_domain::NodeName;

@@ -198,7 +198,7 @@ fn names_in_rules_for_payments_exist() {
     bundle(&files(&rule("context.payment.charges == \"\" && context.payment.currency != \"CHF\"")));
 }
 
-/// Accounts have one name from edition 2 on.
+/// Switches to edition 2, in which each account has one canonical name.
 fn of_two(mut files: Files) -> Files {
     files.insert("bundle.toml".into(), b"version = 1\nedition = 2".to_vec());
     files
@@ -271,7 +271,7 @@ fn a_blocked_account_is_blocked_by_each_of_its_names() {
     }
 }
 
-/// A BIC cannot be turned into a clearing number, so whoever names the bank so is told what to write.
+/// A BIC cannot be converted to a clearing number, so the denial explains how to identify the bank.
 #[test]
 fn an_account_that_may_be_a_listed_one_is_denied_with_what_to_write() {
     for (list, bank, account, advice) in [
@@ -325,11 +325,11 @@ fn rules_write_an_account_by_its_one_name() {
         when { context.payment.creditor == Account::"other:DEBLZ:37040044/532013000" };"#;
     let e = refused(&of_two(files(rule))).to_string();
     assert!(e.starts_with("policy.cedar:2:") && e.contains("is `DE89370400440532013000` in every request"), "{e}");
-    // Nodes of the release have accounts as they are written, and such bundles on their disks.
+    // Edition 1 still loads it. Nodes of the first release compare accounts as written, and have such bundles on disk.
     bundle(&files(rule));
 }
 
-/// Its check digits are right, and it has a digit less than Germany's.
+/// The IBAN has valid check digits, but is one digit too short for Germany.
 #[test]
 fn a_list_has_no_iban_that_no_country_has() {
     let e = refused(&blocking("DE89370400440532013000\nDE3320000000008765432")).to_string();
@@ -463,7 +463,7 @@ fn a_rule_matches_a_bank_by_any_of_its_names() {
     assert!(refused(&released).to_string().contains("`banks` is there from edition 2 on"));
 }
 
-/// The IBAN says its bank by itself.
+/// An IBAN identifies its bank by itself.
 #[test]
 fn an_iban_in_the_place_of_a_number_is_the_iban() {
     let b = bundle(&blocking(SUPPLIER));
@@ -471,8 +471,8 @@ fn an_iban_in_the_place_of_a_number_is_the_iban() {
     assert_eq!(d.forbidden_by, ["blocked"]);
 }
 
-/// Cedar is asked once for transfers that no rule can tell apart. A transfer alone is always asked about, so any two
-/// transfers in a file must be decided as each is alone.
+/// Cedar is evaluated once for transfers that no rule can distinguish. A single transfer is always evaluated, so it
+/// serves as the reference: any two transfers in one file must get the same decisions as they do alone.
 #[test]
 fn a_transfer_is_decided_the_same_behind_any_other() {
     let at = |bic, transfer| CreditTransfer { bank: Agent::bic(bic), ..transfer };
@@ -513,7 +513,7 @@ fn a_transfer_is_decided_the_same_behind_any_other() {
     }
 }
 
-/// The bands of amounts rest on this.
+/// Grouping transfers into amount bands relies on this.
 #[test]
 fn a_rule_makes_a_decimal_from_a_literal_only() {
     let rule = r#"@id("a") permit (principal, action == Action::"sign_payment", resource)

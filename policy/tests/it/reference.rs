@@ -1,5 +1,5 @@
-//! The whole decision against an evaluator that shares no code with it: rules as a tree, looked at one by one; amounts
-//! with long division; approvals by trying out every seating; limits by adding up.
+//! Compares whole decisions with a reference evaluator that shares no code with the real one. It walks each rule as a
+//! tree, scales amounts by division, tries every assignment of approvers to groups, and sums limit charges.
 //!
 //! `POLICY_CASES=1000000 cargo test -p tally-policy --test it reference::` for a longer run; `POLICY_SEED` repeats one bundle.
 
@@ -15,7 +15,7 @@ use tally_domain::facts::{Amount, AssetRef, Facts, MessageFacts, Movement, Opaqu
 use tally_domain::{ClientId, KeyName, LineId, PersonName, Reason, UnixMillis};
 use tally_policy::{Approvals, Bundle, Decision, DecisionRequest, PolicyAction, charges, decide_approved};
 
-/// Requests of one bundle: to load it costs as much as hundreds of decisions.
+/// Requests per bundle. Loading a bundle costs as much as hundreds of decisions.
 const REQUESTS: usize = 40;
 
 fn number(name: &str) -> Option<u64> {
@@ -40,13 +40,13 @@ fn s_2_2_decisions_are_those_of_an_independent_evaluator() {
             (0..threads).map(|i| scope.spawn(move || seeds(i).flat_map(compare).collect::<Vec<_>>())).collect();
         runs.into_iter().flat_map(|run| run.join().unwrap()).collect::<Vec<_>>()
     });
-    // Every answer comes up often enough to mean something.
+    // Every verdict must occur often enough for the comparison to be meaningful.
     let count = |word: &str| seen.iter().filter(|seen| **seen == word).count();
     let rare: Vec<_> = Verdict::WORDS.into_iter().filter(|word| count(word) * 100 < seen.len()).collect();
     assert!(rare.is_empty(), "hardly ever: {rare:?}");
 }
 
-/// Compares what both say to the requests of one bundle, and gives the words for it.
+/// Compares both evaluators on the requests of one bundle, and returns the names of the verdicts.
 fn compare(seed: u64) -> Vec<&'static str> {
     let mut dice = Dice::new(seed);
     let world = World::any(&mut dice);

@@ -1,6 +1,6 @@
-//! Checks the host name in requests for `/metrics`. A web page can have its own name resolved to an address that only
-//! this machine or network reaches, and then read what is there as its own (DNS rebinding). The `Host` of its requests
-//! is then that name.
+//! Checks the host name in requests for `/metrics`, to prevent DNS rebinding. In that attack, a web page resolves its
+//! own name to a local or private address and reads the response as same-origin. Its requests carry that name in
+//! `Host`.
 
 use crate::node::Node;
 use http::Request;
@@ -50,7 +50,7 @@ mod tests {
             assert!(!asked(other), "{other}");
         }
         assert!(is_ours(&Request::get("/metrics").body(()).unwrap(), &names));
-        // The name in the first line is the one that counts.
+        // The host in the request line takes precedence over the header.
         let both = Request::get("http://evil.example/metrics").header("host", "127.0.0.1").body(()).unwrap();
         assert!(!is_ours(&both, &names));
     }

@@ -1,6 +1,8 @@
-//! A follower's direct address. TLS ends here, and simple calls are tried on this replica's copy: it checks the intent, asks
-//! policy and token, and the owner only writes the step. Whatever does not succeed so is passed on whole, and the owner
-//! answers as if the client had come to it. That is safe because a request has one result, however often it is sent.
+//! Serves a follower's direct address. The follower terminates TLS and tries simple calls against its own copy of the
+//! store. It verifies the intent, evaluates the policy and calls the HSM, so the owner only commits the write batch.
+//!
+//! Any call that does not succeed this way is forwarded whole, and the owner answers as if the client had called it.
+//! This is safe because a request has one result, however often it is sent.
 
 use super::rounds::Rounds;
 use crate::api;
@@ -34,7 +36,7 @@ use tonic::service::Routes;
 use tonic::{Code, Status};
 use tower::{Layer as _, ServiceExt as _};
 
-/// Calls whose step the owner checks against its own state, so that they need no copy that is up to date.
+/// Calls whose write batch the owner validates against its own state, so they do not need an up-to-date copy.
 const WORK: [&str; 7] = [
     "/tally.v1.SigningService/Sign",
     "/tally.v1.KeyWrapService/GenerateDataKey",
@@ -45,7 +47,7 @@ const WORK: [&str; 7] = [
     "/tally.v1.TokenService/Reveal",
 ];
 
-/// Calls that write nothing. They wait until the copy has all that was durable when they came.
+/// Read-only calls. They wait until the local copy has everything that was durable when they arrived.
 const READS: [&str; 4] = [
     "/tally.v1.SigningService/GetRequest",
     "/tally.v1.SigningService/ListRequests",
@@ -53,13 +55,14 @@ const READS: [&str; 4] = [
     "/tally.v1.AuditService/ReadEntries",
 ];
 
-/// Largest of these calls that is read: more than any of their services takes.
+/// Maximum body size read for these calls. It exceeds the limit of each of their services.
 const CALL_MAX_BYTES: usize = 2 * PEER_MESSAGE_MAX_BYTES;
 
-/// How often keys, freezes and bundle are read anew if they have changed. Until then the owner does all the work.
+/// How often to reload changed keys, freezes and the bundle. Between a change and the reload, the owner does all the
+/// work.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// What a follower has.
+/// The resources of a follower.
 pub struct Parts {
     pub config: Config,
     pub replica: Arc<Replica>,
@@ -71,7 +74,7 @@ pub struct Parts {
 struct View {
     of: (Term, u64),
     owner: Arc<OwnerLink>,
-    /// None while the store has another schema than this program.
+    /// `None` while the store's schema version differs from this program's.
     local: Option<(Arc<Node>, Routes)>,
 }
 
@@ -90,8 +93,8 @@ pub async fn serve(listener: TcpListener, parts: Parts, rounds: Rounds) {
             Ok::<_, Infallible>(answer.unwrap_or_else(|refusal| status(&refusal).into_http()))
         }
     });
-    // When `_lives` is dropped the listener closes at once, for the owner to take the address. tonic would keep it until its
-    // last call has ended.
+    // Dropping `_lives` closes the listener immediately, so that the owner can bind the address. tonic would keep it
+    // open until its last call ends.
     let (_lives, ended) = tokio::sync::oneshot::channel::<()>();
     let connections = stream::unfold((connections, ended), |(mut connections, mut ended)| async move {
         tokio::select! {
@@ -117,16 +120,16 @@ pub async fn serve(listener: TcpListener, parts: Parts, rounds: Rounds) {
     }
 }
 
-/// The view of before, or a new one if the owner or the revision is another.
+/// Returns the previous view, or a new one if the owner or revision has changed.
 fn look(parts: &Parts, term: Term, address: &str, before: Option<Arc<View>>) -> anyhow::Result<Arc<View>> {
     let Parts { config, replica, hsm, tls } = parts;
-    // Read first: if the store changes meanwhile, the view is newer than it says, and is not used.
+    // Read the revision first. If the store changes meanwhile, the view carries an outdated revision and is not used.
     let revision = replica.store.revision()?;
     if let Some(before) = before.filter(|before| before.of == (term, revision)) {
         before.local.iter().for_each(|(node, _)| node.vaults.expire());
         return Ok(before);
     }
-    // A domain may have been suspended.
+    // Discard cached data keys, because a token domain may have been suspended.
     if let Err(error) = tokio::runtime::Handle::current().block_on(hsm.forget_strict_keys()) {
         tracing::warn!(%error, "the token's sessions may still hold data keys");
     }
@@ -168,7 +171,7 @@ async fn answer(
     let call = || Request::from_parts(head.clone(), Body::new(Full::new(body.clone())));
     if (is_work || rounds.level().await) && replica.store.revision() == Ok(view.of.1) {
         let Ok(answer) = Shedding(node.load.clone()).layer(routes.clone()).oneshot(call()).await;
-        // A refusal has no body, so its status is in the headers.
+        // An error response has no body, so its status is in the headers.
         if Status::from_header_map(answer.headers()).is_none_or(|status| status.code() == Code::Ok) {
             return Ok(answer);
         }

@@ -8,10 +8,11 @@ use tally_replica::{Follower, Following, Ownership, ReplicaError, Turn};
 use tally_store::replica::Term;
 use tokio::sync::{oneshot, watch};
 
-/// Pause between two rounds while no read waits: a takeover is hardly later for it, and entries come in groups.
+/// The pause between rounds when no read is waiting. It barely delays a takeover, and lets journal entries arrive in
+/// batches.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Reads that wait for a round. The owner answers those beyond.
+/// Maximum reads waiting for a round. Further reads go to the owner.
 const READS_MAX: usize = 1_024;
 
 /// The owner, if there is one.
@@ -19,7 +20,7 @@ pub type Owner = Option<(Term, Listeners)>;
 
 type Owned = oneshot::Receiver<Result<Ownership, ReplicaError>>;
 
-/// The running thread. It ends when the last of these is dropped.
+/// A handle to the thread, which exits when the last handle is dropped.
 #[derive(Clone)]
 pub struct Rounds {
     owner: watch::Receiver<Owner>,
@@ -27,7 +28,8 @@ pub struct Rounds {
 }
 
 impl Rounds {
-    /// Starts the thread of the replica at `own`. It also ends by becoming the owner, or with a fault of this replica.
+    /// Starts the thread for the replica at `own`. The thread also exits when this replica becomes the owner or has a
+    /// local error.
     pub fn start(follower: Follower, own: String) -> anyhow::Result<(Self, Owned)> {
         let ((found, owner), (reads, waiting), (end, ended)) =
             (watch::channel(None), sync_channel(READS_MAX), oneshot::channel());
@@ -36,12 +38,13 @@ impl Rounds {
         Ok((Self { owner, reads }, ended))
     }
 
-    /// The owner, as it changes.
+    /// Subscribes to changes of the owner.
     pub fn owner(&self) -> watch::Receiver<Owner> {
         self.owner.clone()
     }
 
-    /// Waits until the copy has all that was durable before this call; whether that is certain.
+    /// Waits until the local copy has everything that was durable before this call. Returns `false` if that cannot be
+    /// confirmed.
     pub async fn level(&self) -> bool {
         let (level, told) = oneshot::channel();
         self.reads.try_send(level).is_ok() && told.await.is_ok()
@@ -64,7 +67,7 @@ fn follow(
         let following = match follower.round() {
             Ok(Turn::Owns(ownership)) => return Some(Ok(ownership)),
             Ok(Turn::Follows(following)) => following,
-            // Connections go on to the owner that was last seen: only this replica may be cut off.
+            // Keep relaying to the last known owner, because only this replica may have lost the database.
             Err(error) if error.is_of_database() => {
                 if std::mem::replace(&mut said, error.to_string()) != said {
                     tracing::warn!(%error, "does not follow");
@@ -78,7 +81,7 @@ fn follow(
         let holder = following
             .holder()
             .and_then(|holder| Some((holder.term, serde_json::from_slice::<Listeners>(&holder.listeners).ok()?)));
-        // After a crash the lease is still that of this very address.
+        // After a crash, the lease still names this replica's own address.
         let holder = holder.filter(|(_, listeners)| listeners.grpc != own);
         owner.send_if_modified(|known| std::mem::replace(known, holder.clone()) != holder);
         let says = match &following {

@@ -1,5 +1,5 @@
-//! Restores threshold keys. The medium is trusted with nothing: the roster vouches for the certificate, the certificate
-//! for the record, and the record for the share.
+//! Restores threshold keys. The backup directory is untrusted. The roster authenticates the quorum certificate, the
+//! certificate authenticates the key record, and the record authenticates the share.
 
 use super::{Restored, Restoring, create_sealing_key};
 use crate::disk::commit;
@@ -19,10 +19,10 @@ use tally_domain::{DerivationPath, KeyName};
 use tally_mpc::BareShare;
 use tally_recovery::{Kind, Opener as _, RecoveryError, share};
 
-/// The files about one name, with their records.
+/// The backup files for one key name, with their key records.
 type Files<'a> = [(&'a Stored, &'a KeyRecord)];
 
-/// Restores each key on the medium.
+/// Restores each threshold key in the backup directory.
 pub(super) async fn restore(restoring: &Restoring, restored: &mut Restored) {
     let mut by_name: BTreeMap<&KeyName, Vec<_>> = BTreeMap::new();
     for (stored, record) in restoring.files.iter().filter_map(|stored| Some((stored, stored.record.as_deref()?))) {
@@ -76,7 +76,7 @@ async fn one(restoring: &Restoring, name: &KeyName, files: &Files<'_>) -> anyhow
         },
     )
     .await?;
-    // As `tally key list` shows it: of a Taproot key the output key.
+    // Show the public key as `tally key list` does. For Taproot, that is the output key.
     let shown = tally_mpc::derive(record.scheme, &record.public_key, &record.chain_code, &DerivationPath::default())?;
     Ok(format!("epoch {epoch} of public key {} is {done}", hex::encode(shown.public_key)))
 }
@@ -86,7 +86,8 @@ const ENDED: &str = "it was retired or destroyed, and is not restored";
 const NO_CERTIFICATE: &str = "no certificate lies beside its share. Copy `certificate.*` from another node's medium; if \
     none has one, the key never became active: take the share's file away";
 
-/// Checks that nodes have certified each end: otherwise a forged file would keep a key from being restored.
+/// Verifies the quorum certificate of each retirement or destruction. Otherwise a forged file could prevent a key from
+/// being restored.
 fn check_ends(Restoring { node, medium, .. }: &Restoring, files: &Files<'_>) -> anyhow::Result<()> {
     for (Stored { file, .. }, record) in files.iter().filter(|(stored, _)| stored.label.kind == Kind::End) {
         let certificate: KeyEndCertificate = share::certificate(&medium.read(file)?)?;
@@ -99,8 +100,8 @@ fn check_ends(Restoring { node, medium, .. }: &Restoring, files: &Files<'_>) -> 
     Ok(())
 }
 
-/// The write that gives up an older epoch, as an earlier restore from a stale copy has left it. A share that signs stays:
-/// only votes prove that the key has switched.
+/// Returns the write that abandons an older epoch, left by an earlier restore from a stale copy. A share that can still
+/// sign is never replaced, because only votes prove that the key has switched epochs.
 async fn leave_older(node: &Node, record: &KeyRecord, holders: &KeyCertificate) -> anyhow::Result<Option<Write>> {
     let Some(older) = node.keys.get(&record.name).filter(|held| held.record.epoch < record.epoch) else {
         return Ok(None);
@@ -120,7 +121,7 @@ fn has_ended(files: &Files<'_>, key: &KeyRecord) -> bool {
     files.iter().any(|(stored, record)| stored.label.kind == Kind::End && record.public_key == key.public_key)
 }
 
-/// The latest certified record on the medium or in the store.
+/// The latest certified key record in the backup directory or the store.
 fn latest(
     restoring: &Restoring,
     name: &KeyName,
@@ -153,7 +154,7 @@ fn latest(
     Ok(latest)
 }
 
-/// This node's share of `record`; `None` if it is no holder.
+/// Decrypts this node's share of `record`. Returns `None` if the node is not a holder.
 fn open(restoring: &Restoring, files: &Files<'_>, record: &KeyRecord) -> anyhow::Result<Option<BareShare>> {
     let Restoring { node, medium, grant, .. } = restoring;
     let (key, me) = (record.name.clone(), node.name());

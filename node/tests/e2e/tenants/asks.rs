@@ -1,4 +1,4 @@
-//! What is acme's, and calls of every method about it.
+//! Creates acme's objects, and builds requests about them for every method.
 
 use super::Caller;
 use crate::freezes::freeze;
@@ -23,10 +23,10 @@ use tally_proto::v1;
 use tally_tokenization::pan::Form;
 use tally_tokenization::{Call, DomainChange};
 
-/// For a method that is new.
+/// The failure message for a new method that the test does not cover.
 const NOT_PLACED: &str = "say in the table who may call it, and here what it asks";
 
-/// Names of things.
+/// The names and IDs of the objects that requests refer to.
 pub struct Of {
     signs: [&'static str; 2],
     frozen: &'static str,
@@ -41,7 +41,7 @@ pub struct Of {
 }
 
 impl Of {
-    /// The same of nothing.
+    /// An equivalent set that refers to nonexistent objects.
     pub fn nothing(&self) -> Self {
         Self {
             signs: ["none-a", "none-b"],
@@ -58,7 +58,7 @@ impl Of {
     }
 }
 
-/// Makes what acme has.
+/// Creates acme's objects.
 pub async fn things(client: &Client) -> Of {
     let shares =
         KeySpec { scheme: Scheme::Ed25519, threshold: Threshold::new(2, 2).unwrap(), purpose: Purpose::Message };
@@ -94,12 +94,12 @@ impl Caller {
         self.client.seal(order).unwrap()
     }
 
-    /// A call that is nothing but an intent; in all of these it is the first field.
+    /// Encodes a request that holds only an intent, which is the first field of all such messages.
     fn sealed(&self, order: Order) -> Vec<u8> {
         v1::SignRequest { intent: Some(raw::envelope_of(&self.seal(order))) }.encode_to_vec()
     }
 
-    /// Calls of a method about these things, one or more.
+    /// Builds one or more requests of a method about these objects.
     pub fn asks(&self, method: &str, of: &Of) -> Vec<Vec<u8>> {
         let (service, call) = method.split_once('/').unwrap();
         match (service, call) {
@@ -108,7 +108,7 @@ impl Caller {
             ("KeyWrapService", _) => self.about_keks(call, of),
             ("TokenService", _) => self.about_cards(call, of),
             ("PolicyService", _) => self.about_policy(call, of),
-            // The first edition takes no content; `payments` shows that an upload is its client's alone.
+            // Edition 1 does not accept detached content. `payments` tests that an upload is private to its client.
             ("ContentService", "PutContent") => {
                 vec![v1::PutContentRequest { sha256: vec![1; 32], size: 1, ..Default::default() }.encode_to_vec()]
             }
@@ -143,7 +143,7 @@ impl Caller {
                 v1::SearchRequestsRequest { tenant, filter, ..Default::default() }.encode_to_vec()
             }
             "ExportRequests" | "GetReport" => v1::GetReportRequest { tenant, ..Default::default() }.encode_to_vec(),
-            // Of another intent than the request's, which the tenant's own client is not told either.
+            // The intent digest does not match the request, so even the tenant's own client gets `REQUEST_NOT_FOUND`.
             "ReportOutcome" => {
                 let profile = self.client.profile();
                 let outcome = tally_domain::outcome::Outcome {
@@ -274,7 +274,7 @@ impl Caller {
         self.client.profile().tenant.to_string()
     }
 
-    /// Takes back a request that nobody has made, with this key.
+    /// Builds a cancellation of a nonexistent request for this key.
     fn cancels(&self, name: &str) -> Vec<u8> {
         let profile = self.client.profile();
         let cancellation = Cancellation {

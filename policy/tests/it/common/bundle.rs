@@ -72,7 +72,7 @@ pub fn transfer(movements: Vec<Movement>) -> TransactionFacts {
     }
 }
 
-/// A payout of so many millionths of a USDC to a vendor.
+/// A payout of `units` millionths of a USDC to a vendor.
 pub fn payout(units: u128) -> Facts {
     Facts::Transaction(transfer(vec![usdc(units, VENDOR)]))
 }

@@ -1,4 +1,4 @@
-//! The example with limits, groups and admins, and the keys of its people.
+//! The example with limits, groups and admins, and the keys of its approvers and admins.
 
 use super::bundle::{EVENING, Files, amount, bundle};
 use tally_domain::approval::{Approval, Verdict};
@@ -33,7 +33,7 @@ pub fn change(files: &mut Files, path: &str, from: &str, to: &str) {
     files.insert(path.into(), before.replacen(from, to, 1).into_bytes());
 }
 
-/// The files of the version after.
+/// The example's files with a later version number.
 pub fn next(version: u64) -> Files {
     changed("bundle.toml", "version = 1", &format!("version = {version}"))
 }
@@ -63,7 +63,7 @@ pub fn signed(files: &Files, previous: Option<&Bundle>, by: &[u8]) -> SignedBund
     signed
 }
 
-/// A request under the example, and what people say about it.
+/// A request under the example bundle, with helpers to approve or reject it.
 pub struct Desk {
     pub bundle: Bundle,
     client: ClientId,

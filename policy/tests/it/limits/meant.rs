@@ -1,4 +1,4 @@
-//! Limits that nothing would take of, and one coin that moves in two ways.
+//! Limits that can never apply, and a native coin that can also be moved through a contract.
 
 use super::*;
 use tally_policy::summary;
@@ -27,7 +27,7 @@ fn a_limit_that_never_applies_is_refused() {
         let mut files = limit(&fields);
         let e = refused(&files).to_string();
         assert!(e.starts_with("limits.toml:2:6: this limit never applies: ") && e.contains(says), "{e}");
-        // A node has it on its disk.
+        // Edition 1 only warns, because a node may already have such a bundle on disk.
         change(&mut files, "bundle.toml", "edition = 2", "");
         assert!(bundle(&files).doubts()[0].to_string().contains(says));
     }
@@ -42,7 +42,7 @@ fn a_limit_that_never_applies_is_refused() {
 
 const DOOR: &str = "0x3600000000000000000000000000000000000000";
 
-/// Arc's USDC: a coin of 18 decimals that an ERC-20 of 6 moves, too.
+/// Arc's USDC is a native coin with 18 decimals that an ERC-20 contract with 6 decimals can also move.
 #[test]
 fn a_coin_with_two_doors_is_counted_in_one_unit() {
     let row = |rest: &str| format!("\n[[asset]]\nsymbol = \"USDC\"\nchain = \"eip155:5042\"\ndecimals = 18\n{rest}\n");

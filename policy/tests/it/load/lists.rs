@@ -46,7 +46,7 @@ fn a_checksum_that_does_not_fit_is_a_typing_error_wherever_an_address_is_typed()
     assert!(e.starts_with("limits.toml:3:6: ") && e.contains("typing error"), "{e}");
 }
 
-/// Whoever reads requests and whoever reads bundles take the same texts for an address.
+/// The request decoder and the bundle loader accept the same address strings.
 #[test]
 fn lists_and_requests_agree_on_what_is_mistyped() {
     for at in (2..CHECKSUMMED.len()).filter(|at| CHECKSUMMED.as_bytes()[*at].is_ascii_alphabetic()) {
@@ -84,7 +84,7 @@ fn names_are_data_and_comments_are_not() {
     };
     let leave = Facts::Transaction(TransactionFacts { allowances: vec![allowance], ..transfer(vec![]) });
     assert!(summary(&named, &leave).contains("calls Acme Paper, Ltd may move any amount"));
-    // The release reads no names.
+    // Edition 1 does not support payee names.
     assert!(
         refused(&with("lists/vendors.txt", &format!("{VENDOR} = Acme"))).to_string().contains("is not a valid address")
     );
@@ -104,7 +104,7 @@ fn a_payee_has_one_name_and_it_does_not_change_at_once() {
         assert_eq!(all.iter().map(|change| change.direction).collect::<Vec<_>>(), [Direction::Looser]);
     }
     assert_eq!(changes(&named, &other)[0].words, format!("names of payees change: {VENDOR} is called Ink"));
-    // Who is taken from the list is gone with the name.
+    // Removing an entry together with its name is a restrictive change.
     assert!(tightens_only(&changes(&named, &vendors(""))));
 }
 
@@ -135,7 +135,7 @@ fn exports_of_spreadsheets_are_read_as_what_they_say() {
     }
 }
 
-/// Taken for the first one's name, the second would be missing from a list of those who are blocked.
+/// If a second account were read as the first one's name, it would be missing from a block list.
 #[test]
 fn a_second_account_is_never_a_name() {
     let (other, address) = ("NL91ABNA0417164300", "0x3C44CdDdB6a900fa2b585dd299e03d12FA4293BC");

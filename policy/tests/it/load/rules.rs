@@ -1,4 +1,4 @@
-//! Comparisons that can never be what their author means.
+//! Detection of comparisons that cannot mean what their author intended.
 
 use crate::common::bundle::*;
 use tally_domain::Edition;
@@ -15,7 +15,7 @@ fn rule(action: &str, condition: &str) -> String {
     format!("@id(\"a\")\nforbid (principal, action == Action::\"{action}\", resource)\nwhen {{ {condition} }};\n")
 }
 
-/// What a bundle with this condition is refused for, and that the first edition takes it with the same words.
+/// Returns the edition 2 error for this condition. Also checks that edition 1 loads it with the same text as a warning.
 fn refused_from_edition_two(action: &str, condition: &str) -> String {
     let policy = rule(action, condition);
     let e = refused(&of_edition_two(&policy));
@@ -97,7 +97,7 @@ fn numbers_outside_of_a_fields_range_are_refused() {
     }
 }
 
-/// Else a forbid would be for transactions that there are not.
+/// Otherwise a forbid could target transactions that cannot exist.
 #[test]
 fn a_method_belongs_to_one_action() {
     let says = "`approve` is not a valid method of a movement: it gives leave to move value: `context.allowance.method`, of the action \
@@ -109,7 +109,7 @@ fn a_method_belongs_to_one_action() {
     bundle(&of_edition_two(&rule("sign_allowance", "context.allowance.method == \"multicall\"")));
 }
 
-/// Ordinary ways to say something.
+/// Common idioms load without warnings.
 #[test]
 fn what_can_hold_is_taken() {
     for (action, condition) in [
@@ -129,7 +129,7 @@ fn what_can_hold_is_taken() {
     }
 }
 
-/// What may come to be is a warning: ISO 20022 has new codes, and typed data can be of any chain.
+/// A value that could become valid only causes a warning. ISO 20022 gains new codes, and typed data can name any chain.
 #[test]
 fn what_is_only_unlikely_is_told_and_taken() {
     for (action, condition, says) in [
@@ -242,7 +242,7 @@ fn a_key_that_is_nearly_another_is_told() {
     assert_eq!(doubts(&["hot", "cold"], "reserve"), [unused]);
 }
 
-/// Text processors put them in, and Cedar and TOML know none of them.
+/// Word processors insert these characters, and Cedar and TOML do not recognise them.
 #[test]
 fn characters_that_look_like_others_are_named() {
     for (policy, says) in [

@@ -12,7 +12,7 @@ pub enum Verdict {
         rule: String,
         charges: BTreeMap<LineId, u128>,
     },
-    /// Of each need, each path and how many persons it misses.
+    /// Pending approval. Lists each requirement's paths, with the number of approvals that each lacks.
     Waits {
         needs: Vec<Vec<(String, usize)>>,
     },
@@ -62,7 +62,7 @@ struct Thing<'a> {
     bytes: u64,
 }
 
-/// Adding to it fails.
+/// An integer overflow during evaluation.
 struct Overflow;
 
 pub fn evaluate(world: &World, asked: &Asked) -> Verdict {
@@ -102,7 +102,7 @@ fn ten_thousandths(amount: u128, decimals: u32) -> u128 {
 
 fn movement(world: &World, asked: &Asked, moved: &Move, fee: u128) -> Verdict {
     if moved.asset == Asset::Unknown {
-        // It is the token's contract that is called.
+        // The call goes to the ERC-20 contract.
         return decide(world, &Thing::plain(asked, Action::Opaque, Some(3), 0));
     }
     // A Cedar decimal holds no more than 2^63 - 1 ten-thousandths.
@@ -166,14 +166,14 @@ fn members(group: &str) -> &'static [&'static str] {
     GROUPS.iter().find(|(name, _)| *name == group).unwrap().1
 }
 
-/// Who has approved and does not operate the client.
+/// The approvers who have approved and do not operate the client.
 fn counting(asked: &Asked) -> Vec<&'static str> {
     let operates =
         |person: &str| PERSONS.iter().any(|(name, _, client)| *name == person && *client == Some(asked.client));
     asked.approved.iter().copied().filter(|person| !operates(person)).collect()
 }
 
-/// The most seats that can be taken: each person tries every group, or none.
+/// The maximum number of required approvals that can be filled. Tries each approver in every group, or in none.
 fn seated(quorums: &[(&'static str, usize)], persons: &[&str]) -> usize {
     let Some((person, others)) = persons.split_first() else { return 0 };
     let mut best = seated(quorums, others);
@@ -188,7 +188,7 @@ fn seated(quorums: &[(&'static str, usize)], persons: &[&str]) -> usize {
     best
 }
 
-/// Of each permit that is about the request, what does not hold; a condition that fails does not hold.
+/// The first unmet condition of each permit whose scope matches the request. A condition that errors is unmet.
 fn near(world: &World, thing: &Thing<'_>) -> Near {
     let mut misses: Vec<(usize, (String, String))> = vec![];
     for rule in world.rules.iter().filter(|rule| rule.permits && is_about(rule, thing)) {
@@ -257,7 +257,7 @@ fn holds(world: &World, expr: &Expr, thing: &Thing<'_>) -> Result<bool, Overflow
     })
 }
 
-/// What is taken of each line, or none when a limit never allows it.
+/// The charge on each limit bucket, or `None` if a limit can never allow the request.
 fn charges(world: &World, asked: &Asked) -> Option<BTreeMap<LineId, u128>> {
     let mut lines = BTreeMap::new();
     for limit in &world.limits {
@@ -318,7 +318,7 @@ fn applies(world: &World, limit: &Limit, asked: &Asked, action: Action, moved: O
         }
         // Nothing moves.
         (None, Action::Message) => limit.asset.is_none() && limit.to.is_none() && limit.list.is_none(),
-        // Nobody knows what moves.
+        // The movement is unknown, so assume that it matches.
         (None, _) => true,
     };
     named && money
