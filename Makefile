@@ -12,21 +12,21 @@ help: ## List these targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-10s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 setup: ## Install the system packages that the tests need (apt-get; sudo when not root)
-	@scripts/setup
-	@scripts/cache restore
+	@xtask/scripts/setup
+	@xtask/scripts/cache restore
 
 build: ## Build tallyd, hsmd, tally and tally-recover, optimised
 	cargo build --locked --release -p tallyd -p hsmd -p tally -p tally-recover
 
 package: ## Build the Debian package, the wheel, the npm file and a bill of materials, in target/package
-	python3 scripts/package.py
+	python3 deploy/package.py
 
 manual: ## Build the manual as a website with search, in target/manual/book
 	cargo xtask manual
 
 demo: demo-stop ## Build and run the whole tour; its cluster keeps running, for a look at its console
-	@scripts/setup demo
-	@scripts/cache restore
+	@xtask/scripts/setup demo
+	@xtask/scripts/cache restore
 	cargo build --locked --config .cargo/demo.toml -p tallyd -p hsmd -p tally -p tally-recover
 	$(TARGET_DIR)/debug/tally demo --keep $(DEMO_DIR)
 
@@ -40,7 +40,7 @@ test: setup ## Run the gate: every check and test except the long runs
 	cargo xtask ci
 
 coverage: setup ## Measure the line coverage of the gate's tests (needs llvm-cov; docs/internals/testing.md)
-	scripts/coverage
+	xtask/scripts/coverage
 
 long: setup ## Run the long runs, or only one with RUN=storm (docs/internals/testing.md)
 	cargo xtask long $(RUN)
@@ -49,8 +49,8 @@ advisories: ## Check the dependencies against the RustSec advisory database (nee
 	cargo xtask advisories
 
 test-hsm: setup ## Run the HSM suite on a second PKCS#11 module too, Kryoptic (the first time it is built: minutes)
-	@scripts/setup-kryoptic
-	cargo build --locked --manifest-path tools/kryoptic-module/Cargo.toml --target-dir $(TARGET_DIR)/kryoptic
+	@xtask/scripts/setup-kryoptic
+	cargo build --locked --manifest-path softhsm-tests/kryoptic/Cargo.toml --target-dir $(TARGET_DIR)/kryoptic
 	TALLY_KRYOPTIC_MODULE=$(abspath $(TARGET_DIR))/kryoptic/debug/libkryoptic_pkcs11.so \
 		cargo test --locked -p tally-softhsm-tests --features kryoptic
 

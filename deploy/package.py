@@ -20,15 +20,15 @@ PROGRAMS = ("tallyd", "hsmd", "tally", "tally-recover")
 CRATES = [word for crate in PROGRAMS for word in ("-p", crate)]
 DOC = "usr/share/doc/tigertally"
 FILES = {
-    "ops/systemd/tallyd.service": "usr/lib/systemd/system/tallyd.service",
-    "ops/systemd/tigertally.sysusers": "usr/lib/sysusers.d/tigertally.conf",
-    "ops/systemd/tigertally.tmpfiles": "usr/lib/tmpfiles.d/tigertally.conf",
-    "ops/systemd/tallyd-admin": "usr/sbin/tallyd-admin",
-    "ops/systemd/module.conf": f"{DOC}/examples/module.conf",
-    "ops/alerts.yml": f"{DOC}/examples/alerts.yml",
-    "ops/grafana/tally.json": f"{DOC}/examples/grafana.json",
-    "ops/deb/postinst": "DEBIAN/postinst",
-    "ops/deb/prerm": "DEBIAN/prerm",
+    "deploy/systemd/tallyd.service": "usr/lib/systemd/system/tallyd.service",
+    "deploy/systemd/tigertally.sysusers": "usr/lib/sysusers.d/tigertally.conf",
+    "deploy/systemd/tigertally.tmpfiles": "usr/lib/tmpfiles.d/tigertally.conf",
+    "deploy/systemd/tallyd-admin": "usr/sbin/tallyd-admin",
+    "deploy/systemd/module.conf": f"{DOC}/examples/module.conf",
+    "deploy/alerts.yml": f"{DOC}/examples/alerts.yml",
+    "deploy/grafana/tally.json": f"{DOC}/examples/grafana.json",
+    "deploy/deb/postinst": "DEBIAN/postinst",
+    "deploy/deb/prerm": "DEBIAN/prerm",
     "LICENSE": f"{DOC}/copyright",
 }
 COMPLETIONS = {
@@ -117,7 +117,7 @@ def debian(programs: Path, bill: bytes, scratch: Path, out: Path) -> None:
     run(programs / "tally", "man", scratch / "man")
     (scratch / "man/tallyd.1").write_bytes(run(programs / "tallyd", "--man"))
     run(programs / "tally-recover", "man", scratch / "man")
-    for page in [*(scratch / "man").iterdir(), *(ROOT / "ops/man").iterdir()]:
+    for page in [*(scratch / "man").iterdir(), *(ROOT / "deploy/man").iterdir()]:
         put(f"usr/share/man/man{page.suffix[1:]}/{page.name}.gz", gzip.compress(page.read_bytes(), mtime=0))
     needed = run("objdump", "--private-headers", *(scratch / name for name in PROGRAMS))
     glibc = max(map(int, re.findall(rb"GLIBC_2\.(\d+)", needed)))

@@ -35,17 +35,17 @@ def tally(words: str) -> dict[str, object]:
 def sources_pass_their_checks() -> None:
     python = ROOT / "clients/python"
     for check in (["check"], ["format", "--check"]):
-        files = [python, ROOT / "clients/test", ROOT / "scripts/package.py"]
+        files = [python, ROOT / "clients/test", ROOT / "deploy/package.py"]
         run(sys.executable, "-m", "ruff", *check, "--no-cache", "--config", python / "pyproject.toml", *files)
     # Most of mypy's work is on the installed libraries, so its cache lives as long as their environment.
     cache = Path(sys.prefix, "mypy-cache")
-    run(sys.executable, "-m", "mypy", "--cache-dir", cache, "src", ROOT / "scripts/package.py", cwd=python)
+    run(sys.executable, "-m", "mypy", "--cache-dir", cache, "src", ROOT / "deploy/package.py", cwd=python)
 
 
 def the_debian_package_installs_and_its_unit_verifies() -> None:
     run(
         sys.executable,
-        ROOT / "scripts/package.py",
+        ROOT / "deploy/package.py",
         "--programs",
         PROGRAMS,
         "--out",

@@ -1,4 +1,4 @@
-//! Checks that the protobuf contract is backward compatible with each release's `released/<version>/tally.bin`.
+//! Checks that the protobuf contract is backward compatible with each release's `tests/compat/<version>/tally.bin`.
 #![allow(clippy::unwrap_used, missing_docs, reason = "tests fail loudly")]
 
 use prost::Message as _;
@@ -68,10 +68,10 @@ fn method(service: &str, m: &MethodDescriptorProto) -> String {
 }
 
 /// The recorded releases, oldest first.
-const VERSIONS: &str = include_str!("../../released/versions");
+const VERSIONS: &str = include_str!("../../tests/compat/versions");
 
 fn contract(version: &str) -> FileDescriptorSet {
-    let bytes = std::fs::read(format!("{}/../released/{version}/tally.bin", env!("CARGO_MANIFEST_DIR"))).unwrap();
+    let bytes = std::fs::read(format!("{}/../tests/compat/{version}/tally.bin", env!("CARGO_MANIFEST_DIR"))).unwrap();
     FileDescriptorSet::decode(&bytes[..]).unwrap()
 }
 

@@ -5,6 +5,7 @@ use crate::harness::cards::{CANARY, hybrid, make_domain, spec, tokenize};
 use crate::harness::cluster::Cluster;
 use crate::harness::json_rpc;
 use crate::harness::orders::*;
+use crate::harness::programs;
 use crate::harness::secrets::{Secrets, written};
 use crate::harness::vault::*;
 use crate::harness::watch::*;
@@ -32,7 +33,7 @@ async fn share(cluster: &Cluster, i: usize, name: &str, secrets: &mut Secrets) -
     secrets.publish(&row.record);
     secrets.publish(&row.certificate.unwrap());
     let hsm = RemoteHsm::connect(RemoteConfig {
-        program: std::path::Path::new(env!("CARGO_BIN_EXE_tallyd")).with_file_name("hsmd"),
+        program: programs::path("hsmd"),
         env: BTreeMap::from([(node.token.env.0.to_owned(), node.token.env.1.clone())]),
         module: node.token.module.clone(),
         token_label: node.token.label.clone(),

@@ -3,11 +3,11 @@
 use crate::harness::cluster::Cluster;
 use crate::harness::orders::*;
 use crate::harness::people::*;
+use crate::harness::programs;
 use crate::harness::states::sessions_end;
 use crate::main_job::logs_of;
 use futures_util::future::select_all;
 use serde_json::Value;
-use std::path::Path;
 use std::process::Command;
 use tally_audit::verify::{Basis, verify_together};
 use tally_client::{Client, RequestState};
@@ -31,7 +31,7 @@ async fn cancelled(cluster: &Cluster, i: usize, id: RequestId) {
 
 /// Runs the `tally` binary next to `tallyd` with this client's profile. Returns its exit code and output.
 fn tally(cluster: &Cluster, args: &[&str]) -> (Option<i32>, String) {
-    let program = Path::new(env!("CARGO_BIN_EXE_tallyd")).with_file_name("tally");
+    let program = programs::path("tally");
     let profile = cluster.dir.path().join("payouts-1/profile.toml");
     let output = Command::new(program).args(args).env("TALLY_PROFILE", profile).output().unwrap();
     let printed = if output.stdout.is_empty() { output.stderr } else { output.stdout };

@@ -4,6 +4,7 @@
 use crate::harness::cards::*;
 use crate::harness::cluster::Cluster;
 use crate::harness::control::Hold;
+use crate::harness::programs;
 use crate::harness::vault::verified;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -56,7 +57,7 @@ fn import_into(cluster: &Cluster, files: [&str; 2]) -> Child {
 
 fn import_with(cluster: &Cluster, [out, rejects]: [&str; 2], more: &[&str]) -> Child {
     // All binaries of the workspace are built into the same directory.
-    let program = Path::new(env!("CARGO_BIN_EXE_tallyd")).with_file_name("tally");
+    let program = programs::path("tally");
     let dir = cluster.dir.path();
     Command::new(program)
         .args(["token", "import", "cards.csv", "--domain", "cards", "--out", out, "--rejects", rejects])

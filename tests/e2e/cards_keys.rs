@@ -4,6 +4,7 @@
 use crate::harness::cards::*;
 use crate::harness::cluster::Cluster;
 use crate::harness::orders::*;
+use crate::harness::programs;
 use crate::harness::vault::verified;
 use crate::harness::wait::wait_for;
 use crate::harness::watch;
@@ -219,7 +220,7 @@ fn wait<T>(future: tally_domain::ports::Pending<T>) -> T {
 /// Connects to the HSM from a separate process, as an attacker would. Each call opens a new connection, because a
 /// session retains the keys that it has already unwrapped.
 pub fn at_token(token: &SoftHsmToken) -> RemoteHsm {
-    let program = std::path::Path::new(env!("CARGO_BIN_EXE_tallyd")).with_file_name("hsmd");
+    let program = programs::path("hsmd");
     RemoteHsm::connect(RemoteConfig {
         program,
         env: [(token.env.0.to_owned(), token.env.1.clone())].into(),

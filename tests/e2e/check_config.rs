@@ -3,6 +3,7 @@
 use crate::harness::admins;
 use crate::harness::certs::{Authority, write_secret};
 use crate::harness::cluster::{CLUSTER, Cluster, tallyd};
+use crate::harness::programs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -235,7 +236,7 @@ fn good(file: &Path) -> String {
 #[test]
 fn a_shell_and_man_are_told_each_option_of_tallyd() {
     let run = |args: &[&str]| {
-        let output = Command::new(env!("CARGO_BIN_EXE_tallyd")).args(args).output().unwrap();
+        let output = Command::new(programs::path("tallyd")).args(args).output().unwrap();
         assert!(output.status.success(), "{output:?}");
         String::from_utf8(output.stdout).unwrap()
     };
@@ -259,6 +260,6 @@ fn a_shell_and_man_are_told_each_option_of_tallyd() {
         "source \"$1\"; COMP_WORDS=(tallyd --che); COMP_CWORD=1; _tallyd tallyd --che tallyd; echo \"${COMPREPLY[@]}\"";
     let output = Command::new("bash").args(["-c", asked, "bash"]).arg(&script).output().unwrap();
     assert_eq!(String::from_utf8_lossy(&output.stdout).trim(), "--check-config", "{output:?}");
-    let bare = Command::new(env!("CARGO_BIN_EXE_tallyd")).output().unwrap();
+    let bare = Command::new(programs::path("tallyd")).output().unwrap();
     assert!(!bare.status.success() && String::from_utf8_lossy(&bare.stderr).contains("--config"), "{bare:?}");
 }

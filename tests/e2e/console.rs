@@ -1,4 +1,4 @@
-//! The console in a real browser (`console/test`), and its compiled page.
+//! The console in a real browser (`apps/console/test`), and its compiled page.
 
 use crate::harness::{released, stock};
 use std::path::Path;
@@ -16,7 +16,7 @@ fn passes(command: &mut Command) -> Vec<u8> {
 
 #[test]
 fn the_page_is_what_its_source_compiles_to_and_is_small() {
-    let (tools, page) = (stock::console(), Path::new(env!("CARGO_MANIFEST_DIR")).join("../console/page"));
+    let (tools, page) = (stock::console(), Path::new(env!("CARGO_MANIFEST_DIR")).join("../../apps/console/page"));
     passes(Command::new("npm").args(["run", "--silent", "lint"]).current_dir(&tools));
     let mut bytes = 0;
     for file in std::fs::read_dir(page).unwrap().map(|entry| entry.unwrap().path()) {
@@ -25,7 +25,7 @@ fn the_page_is_what_its_source_compiles_to_and_is_small() {
             let compiled = std::fs::read(tools.join("page").join(file.file_name().unwrap())).unwrap();
             assert!(
                 compiled == std::fs::read(&file).unwrap(),
-                "{} is old; in console/: npm ci && npm run build",
+                "{} is old; in apps/console/: npm ci && npm run build",
                 file.display()
             );
         }

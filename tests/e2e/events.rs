@@ -279,7 +279,7 @@ async fn the_command_line_reads_from_any_place(cluster: &Cluster, told: &[String
 async fn the_example_receiver_takes_a_replay(cluster: &Cluster, told: &[String]) {
     let (port, printed) = (ports::free(), cluster.dir.path().join("received"));
     let mut example = tokio::process::Command::new(stock::events());
-    example.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/events/receiver.py"));
+    example.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/../../clients/examples/events/receiver.py"));
     example.args(["--port", &port.to_string(), "--secret-file"]).arg(cluster.nodes[0].dir.join("secret"));
     let _example = example.stdout(std::fs::File::create(&printed).unwrap()).kill_on_drop(true).spawn().unwrap();
     wait_until("the example listens", async || tokio::net::TcpStream::connect(("127.0.0.1", port)).await.is_ok()).await;

@@ -256,7 +256,7 @@ async fn s_2_1_a_signer_says_no_to_each_lie_of_a_leader_and_signs_the_request_af
 }
 
 /// With one compromised node of four, two signatures under one request ID would spend a limit's budget twice.
-/// `sim/tests/it/forgotten_votes.rs` runs the full schedule.
+/// `tests/sim/tests/it/forgotten_votes.rs` runs the full schedule.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_voter_is_not_made_to_forget_which_intent_a_request_id_stands_for() {
     let mut cluster = Cluster::prepare(4);

@@ -4,8 +4,8 @@
 use crate::harness::cluster::{Cluster, USDC, VENDOR};
 use crate::harness::orders::*;
 use crate::harness::people::*;
+use crate::harness::programs;
 use serde_json::Value;
-use std::path::Path;
 use std::process::Command;
 use tally_chains::{AccessListItem, EvmFees, EvmFields, evm_unsigned, parse_evm_address};
 use tally_client::{Client, Order};
@@ -71,9 +71,9 @@ async fn cluster_with_a_vault() -> Cluster {
     let mut cluster = Cluster::prepare(3);
     let policy = cluster.dir.path().join("policy");
     std::fs::create_dir(policy.join("abi")).unwrap();
-    let abi = include_str!("../../../policy/examples/vault/abi/erc4626.json");
+    let abi = include_str!("../../policy/examples/vault/abi/erc4626.json");
     std::fs::write(policy.join("abi/erc4626.json"), abi).unwrap();
-    let contracts = include_str!("../../../policy/examples/vault/contracts.toml");
+    let contracts = include_str!("../../policy/examples/vault/contracts.toml");
     std::fs::write(policy.join("contracts.toml"), contracts).unwrap();
     let rules = std::fs::read_to_string(policy.join("policy.cedar")).unwrap();
     std::fs::write(policy.join("policy.cedar"), rules + VAULT_RULE).unwrap();
@@ -144,7 +144,7 @@ fn batched(cluster: &Cluster) {
     let item = |micro: u64| format!("\"0x{}\"", hex::encode(usdc(1, micro, micro.into())));
     let file = cluster.dir.path().join("batch.json");
     std::fs::write(&file, format!("[{}]\n", [1_000_000, 1_001_000_000, 2_000_000].map(item).join(",\n "))).unwrap();
-    let program = Path::new(env!("CARGO_BIN_EXE_tallyd")).with_file_name("tally");
+    let program = programs::path("tally");
     let profile = cluster.dir.path().join("payouts-1/profile.toml");
     let mut command = Command::new(program);
     let output = command.args(["batch", "hot", "--json"]).arg(file).env("TALLY_PROFILE", profile).output().unwrap();

@@ -53,6 +53,7 @@ mod harness {
     pub mod orders;
     pub mod people;
     pub mod ports;
+    pub mod programs;
     pub mod raw;
     pub mod released;
     pub mod replicas;

@@ -13,7 +13,7 @@ use tally_domain::detached::CONTENT_MAX_BYTES;
 use tally_domain::{Digest, HsmScheme, Purpose, Reason};
 use tally_proto::v1::{self, content_service_client::ContentServiceClient};
 
-const FILE: &str = include_str!("../../../chains/tests/samples/pain.001.001.03.xml");
+const FILE: &str = include_str!("../../libs/chains/tests/samples/pain.001.001.03.xml");
 
 fn payment(file: &str) -> Order {
     Order::sign_payment(key("hot"), file.as_bytes().to_vec())
@@ -63,7 +63,7 @@ per = "1h"
 
 /// A payment file that pays `euros` to each of `count` payees.
 fn payroll(count: usize, euros: u32) -> String {
-    let one = include_str!("../../../chains/tests/samples/pain.001.001.11.xml");
+    let one = include_str!("../../libs/chains/tests/samples/pain.001.001.11.xml");
     let one = one.replace("\"USD\">0.01", &format!("\"EUR\">{euros}"));
     let (head, rest) = one.split_at(one.find("<CdtTrfTxInf>").unwrap());
     let (transfer, tail) = rest.split_at(rest.find("</PmtInf>").unwrap());

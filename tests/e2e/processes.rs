@@ -3,6 +3,7 @@
 
 use crate::harness::cluster::{Cluster, refuses, tallyd};
 use crate::harness::orders::*;
+use crate::harness::programs;
 use crate::harness::wait::{wait_for, wait_until};
 use crate::tokens::Faults;
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
@@ -123,7 +124,7 @@ fn a_node_without_the_program_for_its_module_says_where_it_belongs() {
     let config = cluster.nodes[0].dir.join("node.toml");
     let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let alone = dir.path().join("tallyd");
-    std::fs::hard_link(env!("CARGO_BIN_EXE_tallyd"), &alone).unwrap();
+    std::fs::hard_link(programs::path("tallyd"), &alone).unwrap();
     let run = |program: &Path| {
         let mut command = Command::new(program);
         command.arg("--config").arg(&config);
@@ -144,7 +145,7 @@ fn a_capability_file_is_read_strictly() {
     let refused = || refuses(tallyd(&config));
     let said = refused();
     assert!(said.contains("token.toml") && said.contains("cannot read"), "{said}");
-    let good = include_str!("../../../hsm-adapter/profiles/softhsm-2.6.toml");
+    let good = include_str!("../../hsm-adapter/profiles/softhsm-2.6.toml");
     for (bad, words) in [
         (format!("{good}\nspeed = 9\n"), "speed"),
         (good.replace("gcm_iv = \"caller\"", "gcm_iv = \"nobody\""), "gcm_iv"),

@@ -1,6 +1,6 @@
 //! The current code opens the data directories that each release has written.
 //!
-//! `released/<version>/folder.tar.gz` is a whole cluster as that release's programs wrote it; `TALLY_RECORD=1` writes the newest
+//! `tests/compat/<version>/folder.tar.gz` is a whole cluster as that release's programs wrote it; `TALLY_RECORD=1` writes the newest
 //! one. Its last bundle has expired, so the admins sign the next one first.
 
 mod later;

@@ -1,7 +1,7 @@
 //! A Rust program of the last release compiles against today's SDK and runs against today's nodes.
 
 #[rustfmt::skip]
-#[path = "../../../released/sdk/program.rs"]
+#[path = "../compat/sdk/program.rs"]
 mod program;
 
 use crate::harness::cluster::Cluster;

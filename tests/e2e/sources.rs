@@ -82,7 +82,7 @@ async fn what_a_source_signs_about_a_request_decides_at_every_node() {
 
 fn commands_ask_sources(cluster: &Cluster) {
     let path = |name: &str| cluster.dir.path().join(name).display().to_string();
-    let example = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/python/source.py");
+    let example = concat!(env!("CARGO_MANIFEST_DIR"), "/../../clients/examples/python/source.py");
     let python = format!("{} {example} --key {}", stock::python().display(), path("source.key"));
     let stand_in = |words: &str| {
         format!("{} source sign {words} --key {}", released::todays("tally").display(), path("source.key"))

@@ -4,6 +4,7 @@
 use crate::harness::cards::{self, delete, hybrid, make_domain, nth_card, reveal, search, spec, strict, tokenize};
 use crate::harness::cluster::{Cluster, tallyd};
 use crate::harness::orders::*;
+use crate::harness::programs;
 use crate::harness::vault::*;
 use crate::harness::wait::wait_until;
 use crate::harness::watch;
@@ -88,7 +89,7 @@ async fn the_standby_wraps_while_the_primary_does_not_and_makes_no_keys() {
 pub fn standby_alone(cluster: &Cluster) -> RemoteHsm {
     let node = &cluster.nodes[0];
     RemoteHsm::connect(RemoteConfig {
-        program: std::path::Path::new(env!("CARGO_BIN_EXE_tallyd")).with_file_name("hsmd"),
+        program: programs::path("hsmd"),
         env: BTreeMap::from([(node.token.env.0.to_owned(), node.token.env.1.clone())]),
         module: node.dir.join("standby.so"),
         token_label: "other".into(),

@@ -45,21 +45,21 @@ fn typescript() -> Command {
     command
 }
 
-/// `examples/ethers/pay.mjs`
+/// `clients/examples/ethers/pay.mjs`
 fn ethers() -> Command {
     let mut command = Command::new("node");
     command.arg(stock::ethers().join("pay.mjs"));
     command
 }
 
-/// `examples/web3py/pay.py`
+/// `clients/examples/web3py/pay.py`
 fn web3py() -> Command {
     let mut command = Command::new(stock::web3py());
     command.arg(stock::pay_py());
     command
 }
 
-/// `tools/alloy-client`, where it has been built.
+/// `tests/alloy-client`, where it has been built.
 fn alloy() -> Option<Command> {
     std::env::var_os("TALLY_ALLOY_CLIENT").map(Command::new)
 }

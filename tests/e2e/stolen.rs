@@ -6,9 +6,9 @@ use crate::harness::certs::write_secret;
 use crate::harness::cluster::Cluster;
 use crate::harness::orders::*;
 use crate::harness::people::until;
+use crate::harness::programs;
 use crate::streams::Watcher;
 use serde_json::Value;
-use std::path::Path;
 use std::process::Command;
 use tally_domain::Reason;
 
@@ -28,7 +28,7 @@ impl Desk<'_> {
     }
 
     fn tally(&self, args: &str) -> Value {
-        let program = Path::new(env!("CARGO_BIN_EXE_tallyd")).with_file_name("tally");
+        let program = programs::path("tally");
         let mut command = Command::new(program);
         command.current_dir(self.0.dir.path()).env("TALLY_PROFILE", self.0.dir.path().join("payouts-1/profile.toml"));
         let output = command.args(args.split(' ')).arg("--json").output().unwrap();

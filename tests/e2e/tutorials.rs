@@ -3,15 +3,15 @@
 //! In a `console` block, `$ ` starts a command and the lines below it are its output. Within a line, `...` matches any
 //! text. A line of only `...` matches any number of lines.
 
+use crate::harness::programs;
 use std::fs::File;
 use std::io::{BufRead as _, BufReader};
-use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 const PAGES: [&str; 3] = [
-    include_str!("../../../docs/start/first-signature.md"),
-    include_str!("../../../docs/start/first-policy.md"),
-    include_str!("../../../docs/start/first-card-token.md"),
+    include_str!("../../docs/start/first-signature.md"),
+    include_str!("../../docs/start/first-policy.md"),
+    include_str!("../../docs/start/first-card-token.md"),
 ];
 const WILDCARD: &str = "...";
 
@@ -56,7 +56,7 @@ struct Terminal {
 impl Terminal {
     /// Each command has its own shell. The file `variables` carries variables from one shell to the next.
     fn shell(&self, command: &str) -> Command {
-        let programs = Path::new(env!("CARGO_BIN_EXE_tallyd")).parent().unwrap();
+        let programs = programs::directory();
         let mut shell = Command::new("sh");
         // The inherited environment may hold secrets, so it stays out of the file.
         let load = "inherited=$(export -p); set -a; . ./variables";

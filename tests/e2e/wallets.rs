@@ -48,7 +48,7 @@ async fn started() -> Cluster {
     for (file, text) in [
         ("bundle.toml", "version = 1\nedition = 2\n"),
         ("policy.cedar", &[include_str!("harness/policy.cedar"), RULES].concat()),
-        ("assets.toml", include_str!("../../../policy/examples/wallets/assets.toml")),
+        ("assets.toml", include_str!("../../policy/examples/wallets/assets.toml")),
         ("lists/vendors.txt", VENDORS),
         ("networks.toml", NETWORKS),
     ] {
@@ -67,7 +67,7 @@ async fn started() -> Cluster {
 /// Runs a script from `wallets/` in the cluster's directory, and returns its output.
 fn run(cluster: &Cluster, script: &str) -> String {
     let mut python = Command::new(stock::wallets());
-    python.arg("-B").arg(format!("{}/tests/e2e/wallets/{script}", env!("CARGO_MANIFEST_DIR")));
+    python.arg("-B").arg(format!("{}/wallets/{script}", env!("CARGO_MANIFEST_DIR")));
     python.arg(released::todays("tally")).env("TALLY_PROFILE", "payouts-1/profile.toml");
     let output = python.current_dir(cluster.dir.path()).output().unwrap();
     assert!(output.status.success(), "{script}: {}", stock::said(&output));

@@ -1,6 +1,6 @@
 //! The build cache: a directory outside the checkout for everything that does not depend on the code under test.
 //!
-//! It holds compiled dependencies (`scripts/cache`), tools, the last release's programs, and Python and npm packages.
+//! It holds compiled dependencies (`xtask/scripts/cache`), tools, the last release's programs, and Python and npm packages.
 //! It may be deleted at any time.
 
 use std::path::{Path, PathBuf};
@@ -19,5 +19,5 @@ pub(crate) fn directory(root: &Path) -> PathBuf {
 
 /// Copies the compiled dependencies into the cache, for the next new checkout.
 pub(crate) fn save(root: &Path) -> anyhow::Result<()> {
-    execute(root, Command::new(root.join("scripts/cache")).arg("save"))
+    execute(root, Command::new(root.join("xtask/scripts/cache")).arg("save"))
 }

@@ -15,7 +15,7 @@ use crate::{cache, codegen, manual, released, tidy};
 /// The test that installs the Python and npm packages of other tests. It runs before them, so that no test waits for a download.
 const INSTALL_PACKAGES: &str = "test(=harness::stock::packages_of_other_languages_install)";
 
-/// The environment variable that names another compiler for the workspace's own crates. `scripts/coverage` sets it.
+/// The environment variable that names another compiler for the workspace's own crates. `xtask/scripts/coverage` sets it.
 const COMPILER_VARIABLE: &str = "TALLY_COMPILER";
 
 /// `--all-targets` selects the same features as the tests do, so nothing is built twice. It also leaves the programs where
@@ -32,7 +32,7 @@ pub(crate) fn linting_cargo() -> Command {
 
 fn lint(command: &mut Command) {
     // The script runs clippy, and lightly optimises the workspace's libraries.
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("scripts/rustc-for-tests");
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts/rustc-for-tests");
     let compiler = std::env::var_os(COMPILER_VARIABLE).map_or(script, PathBuf::from);
     command.env("RUSTC_WORKSPACE_WRAPPER", compiler).env("CLIPPY_ARGS", "-Dwarnings");
 }

@@ -83,7 +83,7 @@ fn end_to_end(root: &Path, filter: &str) -> Command {
 fn clients(root: &Path) -> anyhow::Result<()> {
     let target = target_dir(root).join("alloy");
     let mut build = Command::new("cargo");
-    build.args(["build", "--locked", "--manifest-path", "tools/alloy-client/Cargo.toml", "--target-dir"]).arg(&target);
+    build.args(["build", "--locked", "--manifest-path", "tests/alloy-client/Cargo.toml", "--target-dir"]).arg(&target);
     gate(root, "alloy", &mut build)?;
     let mut test = end_to_end(root, "stock_clients::");
     gate(root, "clients", test.env("TALLY_ALLOY_CLIENT", target.join("debug/alloy-client")))

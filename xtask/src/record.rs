@@ -1,4 +1,4 @@
-//! Records the commit that is checked out as a release: writes `released/<version>/`, with which the tests of every later
+//! Records the commit that is checked out as a release: writes `tests/compat/<version>/`, with which the tests of every later
 //! commit compare. The procedure is in `docs/reference/compatibility.md`.
 
 use std::fs;
@@ -13,9 +13,9 @@ use crate::released;
 /// Files that are copied from the release: the path in the repository, and the path in the release's folder.
 const KEPT: [(&str, &str); 4] = [
     ("proto/src/generated/tally.bin", "tally.bin"),
-    ("replica/src/tables.sql", "tables.sql"),
-    ("node/tests/e2e/harness/policy.cedar", "policy/policy.cedar"),
-    ("node/tests/e2e/harness/assets.toml", "policy/assets.toml"),
+    ("libs/store-replica/src/tables.sql", "tables.sql"),
+    ("tests/e2e/harness/policy.cedar", "policy/policy.cedar"),
+    ("tests/e2e/harness/assets.toml", "policy/assets.toml"),
 ];
 
 /// Files that no program can write. They are copied from the previous release's folder, and then extended by hand.
@@ -38,27 +38,27 @@ pub fn run(root: &Path) -> anyhow::Result<()> {
         let mut test = linting_cargo();
         gate(root, "record", test.args(["test", "--locked", "--workspace"]).args(arguments).env("TALLY_RECORD", "1"))?;
     }
-    println!("released/{version} is written; add what is new to its {}, and commit it", EDITED.join(" and "));
+    println!("tests/compat/{version} is written; add what is new to its {}, and commit it", EDITED.join(" and "));
     Ok(())
 }
 
 /// Creates the release's folder with the files that are copied, and makes it the newest release.
 fn add_folder(root: &Path, version: &str, commit: &str) -> anyhow::Result<()> {
-    let (released, list) = (root.join("released"), root.join("released/versions"));
+    let (released, list) = (root.join("tests/compat"), root.join("tests/compat/versions"));
     let versions = fs::read_to_string(&list).with_context(|| format!("cannot read {}", list.display()))?;
     ensure!(
         versions.lines().all(|recorded| recorded != version),
         "{version} is recorded already, and the files of a release never change; raise the version in Cargo.toml"
     );
-    let previous = released.join(versions.lines().next_back().context("released/versions is empty")?);
+    let previous = released.join(versions.lines().next_back().context("tests/compat/versions is empty")?);
     let folder = released.join(version);
     fs::create_dir_all(folder.join("policy")).with_context(|| format!("cannot create {}", folder.display()))?;
     let kept = KEPT.map(|(from, to)| (root.join(from), to));
     for (from, to) in kept.into_iter().chain(EDITED.map(|name| (previous.join(name), name))) {
         fs::copy(&from, folder.join(to)).with_context(|| format!("cannot copy {}", from.display()))?;
     }
-    fs::write(list, format!("{}\n{version}\n", versions.trim_end())).context("cannot write released/versions")?;
-    fs::write(released.join("commit"), commit).context("cannot write released/commit")
+    fs::write(list, format!("{}\n{version}\n", versions.trim_end())).context("cannot write tests/compat/versions")?;
+    fs::write(released.join("commit"), commit).context("cannot write tests/compat/commit")
 }
 
 fn git(root: &Path, arguments: &[&str]) -> anyhow::Result<String> {
@@ -76,10 +76,10 @@ mod tests {
     #[test]
     fn the_list_names_every_recorded_folder_and_the_copied_files_exist() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-        let names = fs::read_dir(root.join("released")).unwrap().map(|entry| entry.unwrap().file_name());
+        let names = fs::read_dir(root.join("tests/compat")).unwrap().map(|entry| entry.unwrap().file_name());
         let names = names.map(|name| name.into_string().unwrap());
         let folders: BTreeSet<_> = names.filter(|name| name.starts_with(|c: char| c.is_ascii_digit())).collect();
-        let versions = fs::read_to_string(root.join("released/versions")).unwrap();
+        let versions = fs::read_to_string(root.join("tests/compat/versions")).unwrap();
         assert_eq!(folders, versions.lines().map(str::to_owned).collect());
         assert!(folders.contains("0.1.0"));
         KEPT.iter().for_each(|(from, _)| assert!(root.join(from).is_file(), "{from}"));
@@ -88,18 +88,18 @@ mod tests {
     #[test]
     fn a_release_is_added_after_the_previous_one_and_only_once() {
         let dir = tempfile::tempdir().unwrap();
-        let (root, edited) = (dir.path(), EDITED.map(|name| format!("released/1.0.0/{name}")));
+        let (root, edited) = (dir.path(), EDITED.map(|name| format!("tests/compat/1.0.0/{name}")));
         for file in KEPT.iter().map(|(from, _)| *from).chain(edited.iter().map(String::as_str)) {
             fs::create_dir_all(root.join(file).parent().unwrap()).unwrap();
             fs::write(root.join(file), file).unwrap();
         }
-        fs::write(root.join("released/versions"), "1.0.0\n").unwrap();
-        let read = |name: &str| fs::read_to_string(root.join("released").join(name)).unwrap();
+        fs::write(root.join("tests/compat/versions"), "1.0.0\n").unwrap();
+        let read = |name: &str| fs::read_to_string(root.join("tests/compat").join(name)).unwrap();
 
         add_folder(root, "1.1.0", "first\n").unwrap();
         let again = add_folder(root, "1.1.0", "second\n").unwrap_err();
         assert!(again.to_string().contains("recorded already"), "{again}");
         assert_eq!([read("versions"), read("commit")], ["1.0.0\n1.1.0\n", "first\n"]);
-        assert_eq!([read("1.1.0/node.toml"), read("1.1.0/tally.bin")], ["released/1.0.0/node.toml", KEPT[0].0]);
+        assert_eq!([read("1.1.0/node.toml"), read("1.1.0/tally.bin")], ["tests/compat/1.0.0/node.toml", KEPT[0].0]);
     }
 }

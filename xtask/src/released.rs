@@ -13,7 +13,7 @@ use crate::cache;
 use crate::ci::{gate, target_dir};
 
 /// The commit of the last release, below the root of the workspace. Tests read it too.
-const COMMIT_FILE: &str = "released/commit";
+const COMMIT_FILE: &str = "tests/compat/commit";
 
 /// What a release consists of.
 const PROGRAMS: [&str; 4] = ["tallyd", "hsmd", "tally", "tally-recover"];

@@ -46,8 +46,8 @@ fn the_quick_check_selects_uncommitted_crates_or_else_those_of_the_last_commit()
 #[test]
 fn a_history_without_the_release_names_the_command_that_gets_it() {
     let root = tempfile::tempdir().unwrap();
-    fs::create_dir(root.path().join("released")).unwrap();
-    fs::write(root.path().join("released/commit"), format!("{}\n", "5".repeat(40))).unwrap();
+    fs::create_dir_all(root.path().join("tests/compat")).unwrap();
+    fs::write(root.path().join("tests/compat/commit"), format!("{}\n", "5".repeat(40))).unwrap();
     git(root.path(), "init");
     let problem = xtask::released::programs(root.path()).unwrap_err().to_string();
     assert!(problem.contains("not in this repository's history"), "{problem}");

@@ -366,7 +366,7 @@ fn a_new_public_type_of_the_sdk_must_be_able_to_grow() {
         "pub struct Old { pub a: u8 }",
     ];
     let fixture = Fixture::new(&[("client", "")]);
-    fixture.file("released/sdk/types.rs", "use tally_client::{Old};\nuse tally_domain::OfDomain;\n");
+    fixture.file("tests/compat/sdk/types.rs", "use tally_client::{Old};\nuse tally_domain::OfDomain;\n");
     fixture.file("client/src/answer.rs", &[allowed, closed].concat().join("\n"));
     let lines = (1..=closed.len()).map(|line| format!("client/src/answer.rs:{}: [sdk]", allowed.len() + line));
     assert_eq!(fixture.places(), lines.collect::<Vec<_>>());

@@ -1,4 +1,4 @@
-// Calls to this page's node (node/src/console), and what they answer.
+// Calls to this page's node (apps/node/src/console), and what they answer.
 
 export interface Fault {
   reason: string;

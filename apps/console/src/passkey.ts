@@ -9,7 +9,7 @@ export interface Touch {
   assertions: [string, string, string][];
 }
 
-/** Most approvals under one touch (`LIST_MAX` of domain/src/passkey.rs). */
+/** Most approvals under one touch (`LIST_MAX` of libs/domain/src/passkey.rs). */
 export const LIST_MAX = 50;
 
 /** ES256, EdDSA and RS256, by their numbers in COSE. */

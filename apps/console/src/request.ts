@@ -9,7 +9,7 @@ import { APPROVAL, CANCELLATION, cancellation, verdict } from "./statements.js";
 import { approve } from "./waiting.js";
 import { grouped, known, t, time } from "./words.js";
 
-/** `REASON_MAX_BYTES` of domain/src/approval.rs. */
+/** `REASON_MAX_BYTES` of libs/domain/src/approval.rs. */
 const REASON_MAX_BYTES = 256;
 
 const STYLES: Record<string, string> = {

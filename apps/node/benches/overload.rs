@@ -16,13 +16,14 @@
     reason = "a measuring program, run by hand"
 )]
 
-#[path = "../tests/e2e/harness"]
+#[path = "../../../tests/e2e/harness"]
 mod harness {
     pub mod certs;
     pub mod cluster;
     pub mod orders;
     pub mod people;
     pub mod ports;
+    pub mod programs;
     pub mod wait;
 }
 

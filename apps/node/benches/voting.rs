@@ -15,17 +15,18 @@
     reason = "a measuring program, run by hand"
 )]
 
-#[path = "../tests/e2e/harness"]
+#[path = "../../../tests/e2e/harness"]
 mod harness {
     pub mod certs;
     pub mod cluster;
     pub mod orders;
     pub mod people;
     pub mod ports;
+    pub mod programs;
     pub mod raw;
     pub mod wait;
 }
-#[path = "../tests/e2e/limits_votes.rs"]
+#[path = "../../../tests/e2e/limits_votes.rs"]
 mod limits_votes;
 
 use futures_util::StreamExt as _;

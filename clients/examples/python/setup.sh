@@ -5,7 +5,7 @@ set -euo pipefail
 
 dir=${1:?usage: setup.sh DIR}
 here=$(cd "$(dirname "$0")" && pwd)
-proto=$here/../../proto
+proto=$here/../../../proto
 
 python3 -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { echo "setup.sh: Python 3.11 or newer is needed" >&2; exit 1; }
 python3 -m venv "$dir"

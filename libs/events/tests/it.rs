@@ -1,4 +1,4 @@
-//! The parts of events that need no log. `node/tests/e2e/events.rs` reads real ones.
+//! The parts of events that need no log. `tests/e2e/events.rs` reads real ones.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, missing_docs, reason = "tests fail loudly")]
 
 use serde_json::{Value, json};
@@ -21,14 +21,14 @@ fn webhooks_are_signed_as_standard_webhooks_says() {
 
 #[test]
 fn the_schema_and_the_manual_have_every_type() {
-    let schema: Value = include_str!("../../docs/events.schema.json").parse().unwrap();
+    let schema: Value = include_str!("../../../docs/events.schema.json").parse().unwrap();
     let chosen = schema["allOf"].as_array().unwrap();
     assert_eq!(chosen.len(), Kind::ALL.len());
     for (kind, choice) in Kind::ALL.iter().zip(chosen) {
         assert_eq!(choice["if"]["properties"]["type"]["const"], kind.type_name());
         assert_eq!(choice["then"]["properties"]["data"]["$ref"], format!("#/$defs/{}", kind.word()));
         assert!(schema["$defs"][kind.word()].is_object());
-        assert!(include_str!("../../docs/integrate/events.md").contains(&format!("`{}`", kind.word())), "{kind:?}");
+        assert!(include_str!("../../../docs/integrate/events.md").contains(&format!("`{}`", kind.word())), "{kind:?}");
     }
 }
 

@@ -68,7 +68,7 @@ fn contents() -> Vec<(&'static str, PayloadKind, Vec<u8>)> {
         ("a permit", TypedData, PERMIT.as_bytes().to_vec()),
         ("a message", Message, b"hello".to_vec()),
         ("a personal message", PersonalMessage, b"hello".to_vec()),
-        ("payments", Iso20022, include_bytes!("../../../chains/tests/samples/pain.001.001.09.xml").to_vec()),
+        ("payments", Iso20022, include_bytes!("../../../libs/chains/tests/samples/pain.001.001.09.xml").to_vec()),
     ]
 }
 

@@ -1,4 +1,4 @@
-//! Tests the use cases through their public interface. `sim/` tests the sessions.
+//! Tests the use cases through their public interface. `tests/sim/` tests the sessions.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

@@ -1,4 +1,4 @@
-//! Kryoptic 1.5, as `tools/kryoptic-module` builds it.
+//! Kryoptic 1.5, as `softhsm-tests/kryoptic` builds it.
 
 use super::Kind;
 use crate::wycheproof::Deviation;

@@ -8,7 +8,7 @@ use secp256k1::{SECP256K1, SecretKey};
 use std::os::unix::fs::PermissionsExt as _;
 use tally_domain::DerivationPath;
 
-const FORMAT: &str = include_str!("../../../../docs/reference/backup-format.md");
+const FORMAT: &str = include_str!("../../../docs/reference/backup-format.md");
 
 pub async fn all_schemes(cluster: &Cluster) {
     for media in ["medium-1", "medium-1 medium-1"] {

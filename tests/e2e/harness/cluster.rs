@@ -1,6 +1,7 @@
 //! A cluster of real processes in a directory of its own, stopped when it is dropped.
 
 use super::certs::{Authority, Issued, write_secret};
+use super::programs;
 use super::wait::{wait_blocking, wait_until};
 use super::{people, ports};
 use std::collections::BTreeMap;
@@ -125,7 +126,7 @@ impl Cluster {
 
     /// Like `prepare`, with a custom composition.
     pub fn prepare_as(makeup: Makeup<'_>) -> Self {
-        Self::prepare_by(Path::new(env!("CARGO_BIN_EXE_tallyd")), makeup)
+        Self::prepare_by(&programs::path("tallyd"), makeup)
     }
 
     /// Like `prepare_as`, with nodes that run `program`.
@@ -376,7 +377,7 @@ impl NodeProcess {
             pin_file: dir.join("token/pin"),
             env: ("SOFTHSM2_CONF", dir.join("token/softhsm2.conf")),
         };
-        let program = env!("CARGO_BIN_EXE_tallyd").into();
+        let program = programs::path("tallyd");
         Self { name: name.into(), role: "signer", port: 0, dir, tls, token, program, child: None }
     }
 
@@ -384,7 +385,7 @@ impl NodeProcess {
         self.tls.write(&self.dir, "node");
         let (name, port, token) = (&self.name, self.port, &self.token);
         // Clusters of the last release keep the default, so that an upgrade is tested with presignatures.
-        let signing = if self.program == Path::new(env!("CARGO_BIN_EXE_tallyd")) { NO_PRESIGNATURES } else { "" };
+        let signing = if self.program == programs::path("tallyd") { NO_PRESIGNATURES } else { "" };
         let config = format!(
             "cluster = \"{CLUSTER}\"\nname = \"{name}\"\nlisten = \"127.0.0.1:{port}\"\ndata_dir = \"data\"\n\
              mode = \"development\"\nbundle_dir = \"../policy\"\n[tls]\nca = \"../ca.pem\"\ncert = \"node.pem\"\nkey = \"node.key\"\n\
@@ -442,7 +443,7 @@ pub(super) fn node(root: &Path, authority: &Authority, i: usize, role: &'static 
 }
 
 pub fn tallyd(config: &Path) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_tallyd"));
+    let mut command = Command::new(programs::path("tallyd"));
     command.arg("--config").arg(config);
     command
 }

@@ -6,6 +6,7 @@ use super::cards::*;
 use super::cluster::{Cluster, Makeup};
 use super::orders::*;
 use super::people::{approves, asked, create_board, done, holds, minute, until};
+use super::programs;
 use super::vault::{create_kek, opened, wrap};
 use crate::children::{signs, tagged};
 use crate::freezes::{freeze, of_key, unfreeze};
@@ -19,7 +20,7 @@ use tally_domain::{Digest, HsmScheme, PublicKey, Purpose, Reason, Scheme};
 pub const LIMIT: u128 = 1_000;
 
 /// The recorded releases, oldest first.
-pub const VERSIONS: &str = include_str!("../../../../released/versions");
+pub const VERSIONS: &str = include_str!("../../compat/versions");
 
 /// The release whose programs are built.
 pub fn newest() -> &'static str {
@@ -28,7 +29,7 @@ pub fn newest() -> &'static str {
 
 /// The path of a file recorded for a release.
 pub fn recorded(version: &str, name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../released").join(version).join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../compat").join(version).join(name)
 }
 
 /// Permits actions that the usual test rules omit: changing a key's shares, and retiring or destroying a key.
@@ -41,8 +42,8 @@ permit (principal in Group::"operators",
 
 /// A binary of the last release.
 pub fn program(name: &str) -> PathBuf {
-    let commit = include_str!("../../../../released/commit").trim();
-    let debug = Path::new(env!("CARGO_BIN_EXE_tallyd")).parent().unwrap();
+    let commit = include_str!("../../compat/commit").trim();
+    let debug = programs::directory();
     let path = debug.parent().unwrap().join("released").join(commit).join(name);
     assert!(path.is_file(), "{} is missing; to build it: cargo xtask released", path.display());
     path
@@ -50,7 +51,7 @@ pub fn program(name: &str) -> PathBuf {
 
 /// A binary of the current build.
 pub fn todays(name: &str) -> PathBuf {
-    let path = Path::new(env!("CARGO_BIN_EXE_tallyd")).with_file_name(name);
+    let path = programs::path(name);
     assert!(path.is_file(), "{} is missing; to build it: cargo build --workspace --bins", path.display());
     path
 }

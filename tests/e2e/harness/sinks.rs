@@ -65,8 +65,8 @@ pub async fn assert_told(cluster: &Cluster, i: usize, words: &[&str]) {
     let file = cluster.dir.path().join("events.jsonl");
     std::fs::write(&file, events.join("\n")).unwrap();
     let mut python = Command::new(stock::events());
-    python.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/e2e/events/check.py"));
-    python.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/events.schema.json"));
+    python.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/events/check.py"));
+    python.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/events.schema.json"));
     let output = python.stdin(std::fs::File::open(file).unwrap()).output().unwrap();
     assert!(output.status.success(), "{}", stock::said(&output));
     let told = String::from_utf8(output.stdout).unwrap();

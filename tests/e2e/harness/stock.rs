@@ -6,11 +6,11 @@ use std::process::{Command, Output};
 use tally_domain::Digest;
 
 fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
 fn example(name: &str) -> PathBuf {
-    root().join("examples").join(name)
+    root().join("clients/examples").join(name)
 }
 
 /// The gate runs this before all other tests, so that none of them waits for a download.
@@ -37,7 +37,7 @@ pub fn python() -> PathBuf {
     dir.join("bin/python")
 }
 
-/// `examples/python/sign.py`
+/// `clients/examples/python/sign.py`
 pub fn sign_py() -> PathBuf {
     example("python/sign.py")
 }
@@ -51,7 +51,7 @@ pub fn web3py() -> PathBuf {
 
 /// A Python with the wallet library BDK, and with Solana's library and runtime.
 pub fn wallets() -> PathBuf {
-    venv("wallets", root().join("node/tests/e2e/wallets/requirements.txt"))
+    venv("wallets", root().join("tests/e2e/wallets/requirements.txt"))
 }
 
 /// A Python with the libraries of Standard Webhooks, CloudEvents and JSON Schema.
@@ -75,12 +75,12 @@ fn venv(name: &str, requirements: PathBuf) -> PathBuf {
     dir.join("bin/python")
 }
 
-/// `examples/web3py/pay.py`
+/// `clients/examples/web3py/pay.py`
 pub fn pay_py() -> PathBuf {
     example("web3py/pay.py")
 }
 
-/// Compiles `examples/typescript` and returns the path of `sign.js`.
+/// Compiles `clients/examples/typescript` and returns the path of `sign.js`.
 pub fn sign_js() -> PathBuf {
     let build = |dir: &Path| done(Command::new("npm").args(["run", "--silent", "build"]).current_dir(dir));
     npm(
@@ -92,14 +92,14 @@ pub fn sign_js() -> PathBuf {
     .join("dist/sign.js")
 }
 
-/// `examples/ethers` with its packages, and anvil among them.
+/// `clients/examples/ethers` with its packages, and anvil among them.
 pub fn ethers() -> PathBuf {
     npm("ethers", &example("ethers"), &["package.json", "package-lock.json", "pay.mjs"], |_| ())
 }
 
-/// A copy of `console/` with its packages, and its page compiled anew.
+/// A copy of `apps/console/` with its packages, and its page compiled anew.
 pub fn console() -> PathBuf {
-    let from = root().join("console");
+    let from = root().join("apps/console");
     let below = ["src", "test"].into_iter().flat_map(|dir| files(&from.join(dir)));
     let below: Vec<_> = below.map(|file| file.strip_prefix(&from).unwrap().to_str().unwrap().to_owned()).collect();
     let top = ["package.json", "package-lock.json", "tsconfig.json", "biome.json"];
@@ -158,12 +158,15 @@ fn files(dir: &Path) -> Vec<PathBuf> {
 
 fn needs(program: &str) {
     let found = Command::new(program).arg("--version").output().is_ok_and(|output| output.status.success());
-    assert!(found, "{program} is missing; install it with `scripts/setup` (apt-get install nodejs npm python3-venv)");
+    assert!(
+        found,
+        "{program} is missing; install it with `xtask/scripts/setup` (apt-get install nodejs npm python3-venv)"
+    );
 }
 
 fn done(command: &mut Command) {
     let output = command.output().unwrap();
-    assert!(output.status.success(), "{command:?}: {}; `scripts/setup` installs what is missing", said(&output));
+    assert!(output.status.success(), "{command:?}: {}; `xtask/scripts/setup` installs what is missing", said(&output));
 }
 
 /// Everything that a program has printed.

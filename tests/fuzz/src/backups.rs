@@ -34,9 +34,9 @@ pub const WORDS: &[&str] = &[
     "\u{feff}",
 ];
 
-const SHARE: &[u8] = include_bytes!("../../recover/tests/format-1/share.tap.1.node-1.b43213abd9b99ccc.backup");
-const PEM: &str = include_str!("../../recover/tests/format-1/recovery-key.4cfcd951.pem");
-const PART: &[u8] = include_bytes!("../../recover/tests/format-1/node-1.part-1");
+const SHARE: &[u8] = include_bytes!("../../../apps/recover/tests/format-1/share.tap.1.node-1.b43213abd9b99ccc.backup");
+const PEM: &str = include_str!("../../../apps/recover/tests/format-1/recovery-key.4cfcd951.pem");
+const PART: &[u8] = include_bytes!("../../../apps/recover/tests/format-1/node-1.part-1");
 
 const MANIFEST_TYPE: &str = "application/vnd.tally.home-manifest.v1+protobuf";
 

@@ -107,7 +107,7 @@ pub fn file(bytes: &[u8]) -> Verdict {
         SOURCES | CONSOLE => {
             let mut files = vault();
             files.insert("bundle.toml".into(), b"version = 1\nedition = 2\n".into());
-            files.insert("groups.toml".into(), include_bytes!("../../policy/examples/treasury/groups.toml").into());
+            files.insert("groups.toml".into(), include_bytes!("../../../policy/examples/treasury/groups.toml").into());
             files
         }
         of_tests if of_tests.starts_with("tests/") => example(),
@@ -147,18 +147,18 @@ fn cases(bundle: &Bundle, files: &Files) -> Verdict {
 
 /// The contract-related files of the vault example.
 const VAULT: [(&str, &str); 3] = [
-    ("contracts.toml", include_str!("../../policy/examples/vault/contracts.toml")),
-    ("abi/erc4626.json", include_str!("../../policy/examples/vault/abi/erc4626.json")),
-    ("tests/vault.case.toml", include_str!("../../policy/examples/vault/tests/vault.case.toml")),
+    ("contracts.toml", include_str!("../../../policy/examples/vault/contracts.toml")),
+    ("abi/erc4626.json", include_str!("../../../policy/examples/vault/abi/erc4626.json")),
+    ("tests/vault.case.toml", include_str!("../../../policy/examples/vault/tests/vault.case.toml")),
 ];
 
 fn vault() -> Files {
     let others = [
-        ("policy.cedar", include_str!("../../policy/examples/vault/policy.cedar")),
-        ("assets.toml", include_str!("../../policy/examples/vault/assets.toml")),
-        ("roster.toml", include_str!("../../policy/examples/vault/roster.toml")),
-        ("bundle.toml", include_str!("../../policy/examples/vault/bundle.toml")),
-        ("lists/own.txt", include_str!("../../policy/examples/vault/lists/own.txt")),
+        ("policy.cedar", include_str!("../../../policy/examples/vault/policy.cedar")),
+        ("assets.toml", include_str!("../../../policy/examples/vault/assets.toml")),
+        ("roster.toml", include_str!("../../../policy/examples/vault/roster.toml")),
+        ("bundle.toml", include_str!("../../../policy/examples/vault/bundle.toml")),
+        ("lists/own.txt", include_str!("../../../policy/examples/vault/lists/own.txt")),
     ];
     VAULT.into_iter().chain(others).map(|(path, text)| (path.to_owned(), text.as_bytes().to_vec())).collect()
 }

@@ -134,7 +134,7 @@ pub fn files() -> Vec<Vec<u8>> {
                   [tls]\nca = \"a\"\ncert = \"b\"\nkey = \"c\"\n\
                   [hsm]\nmodule = \"m.so\"\ntoken_label = \"a\"\ntoken_serial = \"1\"\npin_fd = 7\n\
                   [[sink]]\nname = \"s\"\nkind = \"nats\"\nurl = \"tls://n\"\ntenants = [\"*\"]\n";
-    let profile = include_str!("../../hsm-adapter/profiles/softhsm-2.6.toml");
+    let profile = include_str!("../../../hsm-adapter/profiles/softhsm-2.6.toml");
     let client = "tenant = \"acme\"\nclient = \"payouts\"\ncluster = \"c\"\nendpoints = [\"https://127.0.0.1:1\"]\n\
                   ca = \"a\"\ncert = \"b\"\nkey = \"c\"\nintent_key = \"d\"\n";
     let (ed25519, p256) = (format!("ed25519:{}\n", "0b".repeat(32)), format!("p256:{}", "0c".repeat(32)));

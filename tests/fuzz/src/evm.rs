@@ -10,8 +10,8 @@ use tally_chains::{
 use tally_domain::facts::{AssetRef, Facts};
 use tally_domain::{PayloadKind, Scheme};
 
-const LEGACY: &str = include_str!("../../chains/tests/vectors/ethers/transactions.json");
-const TYPED: &str = include_str!("../../chains/tests/vectors/ethers/typed-transactions.json");
+const LEGACY: &str = include_str!("../../../libs/chains/tests/vectors/ethers/transactions.json");
+const TYPED: &str = include_str!("../../../libs/chains/tests/vectors/ethers/typed-transactions.json");
 
 /// Decodes content as a node does, and checks that the result is deterministic.
 pub fn understood(kind: PayloadKind, content: &[u8]) -> Result<Decoded, tally_chains::ChainError> {

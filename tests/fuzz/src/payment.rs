@@ -76,9 +76,9 @@ fn low(amount: &Amount) -> Option<u128> {
 /// One of each version.
 pub fn files() -> Vec<Vec<u8>> {
     let all = [
-        include_str!("../../chains/tests/samples/pain.001.001.03.xml"),
-        include_str!("../../chains/tests/samples/pain.001.001.09.xml"),
-        include_str!("../../chains/tests/samples/pain.001.001.11.xml"),
+        include_str!("../../../libs/chains/tests/samples/pain.001.001.03.xml"),
+        include_str!("../../../libs/chains/tests/samples/pain.001.001.09.xml"),
+        include_str!("../../../libs/chains/tests/samples/pain.001.001.11.xml"),
     ];
     all.map(|text| text.as_bytes().to_vec()).into()
 }

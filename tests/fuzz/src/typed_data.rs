@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tally_domain::PayloadKind;
 use tally_domain::facts::Facts;
 
-const CASES: &str = include_str!("../../chains/tests/vectors/ethers/eip712.json");
+const CASES: &str = include_str!("../../../libs/chains/tests/vectors/ethers/eip712.json");
 
 pub const WORDS: &[&str] = &[
     "\"types\":",

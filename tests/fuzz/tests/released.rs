@@ -1,6 +1,6 @@
 //! Checks that data from every release still decodes, and that signed data still encodes to the same bytes.
 //!
-//! `released/<version>/examples` has a line for each example: target and bytes. `TALLY_RECORD=1` writes the newest one.
+//! `tests/compat/<version>/examples` has a line for each example: target and bytes. `TALLY_RECORD=1` writes the newest one.
 #![allow(clippy::unwrap_used, clippy::panic, missing_docs, reason = "tests fail loudly")]
 
 use std::path::{Path, PathBuf};
@@ -36,10 +36,10 @@ const READ: [&str; 21] = [
 const WRITTEN: [&str; 3] = ["intent", "spec", "body"];
 
 /// The recorded releases, oldest first.
-const VERSIONS: &str = include_str!("../../released/versions");
+const VERSIONS: &str = include_str!("../../compat/versions");
 
 fn file(version: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../released/{version}/examples"))
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../compat/{version}/examples"))
 }
 
 fn record() {

@@ -1,4 +1,4 @@
-//! Logs received intents and the decisions about them. Unlike `node/src/request/decisions.rs` it logs repeated
+//! Logs received intents and the decisions about them. Unlike `apps/node/src/request/decisions.rs` it logs repeated
 //! decisions too, and no summary or usage.
 
 use crate::cluster::{Cluster, Stop};

@@ -1,4 +1,4 @@
-//! Simulates freezes, as in `node/src/freeze.rs` and `freeze/gossip.rs`. One node imposes a freeze and gossips it to
+//! Simulates freezes, as in `apps/node/src/freeze.rs` and `freeze/gossip.rs`. One node imposes a freeze and gossips it to
 //! the others, in packets that may be lost. Lifting it takes a majority.
 
 use crate::cluster::{Cluster, Stop};

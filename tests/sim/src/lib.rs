@@ -13,10 +13,10 @@
 //! request that was rejected or has too few approvals. A request's result never changes (I14). The audit logs verify
 //! together (I15). Every request completes once the faults stop.
 //!
-//! Does not: use sockets, files, clocks, threads, or any code of `node/`. `dkls23-core` draws its own randomness, so
+//! Does not: use sockets, files, clocks, threads, or any code of `apps/node/`. `dkls23-core` draws its own randomness, so
 //! with ECDSA keys a seed fixes the schedule but not the bytes.
 //!
-//! These parts are the simulator's own, so a run proves nothing about their counterparts in `node/`:
+//! These parts are the simulator's own, so a run proves nothing about their counterparts in `apps/node/`:
 //! - the ports (`host`), the handlers that verify an intent (`serve`), and the loop that carries out a session's
 //!   actions and stops at a ban (`drive`);
 //! - when presignatures are ordered, and from whom (`presign`);

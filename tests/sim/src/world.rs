@@ -57,7 +57,7 @@ permit (principal in Group::"payouts", action == Action::"unfreeze", resource);
 permit (principal in Group::"payouts", action == Action::"create_key", resource);
 "#;
 
-/// Only for [`World::of_lists`]: the results in `released/examples` name the bundle without it.
+/// Only for [`World::of_lists`]: the results in `tests/compat/examples` name the bundle without it.
 const RULE_FOR_LISTS: &str = r#"
 @id("inputs")
 permit (principal in Group::"payouts", action == Action::"sign_raw", resource == Key::"notes");

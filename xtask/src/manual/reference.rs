@@ -53,8 +53,8 @@ pub fn check(root: &Path, programs: &Path) -> anyhow::Result<()> {
 /// The path and the new text of each page that is out of date.
 fn stale_pages(root: &Path, programs: &Path) -> anyhow::Result<Vec<(String, String)>> {
     let source = |path: &str| read(&root.join(path));
-    let mut config = source("node/src/config.rs")?;
-    for file in files_below(&root.join("node/src/config"))? {
+    let mut config = source("apps/node/src/config.rs")?;
+    for file in files_below(&root.join("apps/node/src/config"))? {
         config += &read(&file)?;
     }
     let metrics_page = source(&format!("{FOLDER}/metrics.md"))?;
@@ -64,8 +64,8 @@ fn stale_pages(root: &Path, programs: &Path) -> anyhow::Result<Vec<(String, Stri
         ("tally-recover", cli::render(programs, "tally-recover")),
         ("grpc", Ok(grpc::render(&codegen::compile(root)?.descriptor_pool()))),
         ("configuration", configuration::render(&config)),
-        ("errors", errors::render(&source("domain/src/reason.rs")?, &source("clients/reasons.json")?)),
-        ("metrics", metrics::render(&source("node/src/watch/metrics/names.rs")?, &metrics_page)),
+        ("errors", errors::render(&source("libs/domain/src/reason.rs")?, &source("clients/reasons.json")?)),
+        ("metrics", metrics::render(&source("apps/node/src/watch/metrics/names.rs")?, &metrics_page)),
         ("events", events::render(&source("docs/events.schema.json")?)),
     ];
     let mut stale = Vec::new();

@@ -11,8 +11,8 @@ use super::tree::{SourceFile, files};
 /// Has a row `| S-3.4 | … |` for each requirement.
 const REQUIREMENTS: &str = "docs/internals/requirements.md";
 
-/// Folders of this name are not always ours: one is built, and the others are in a user's cluster too.
-const OTHERS: [&str; 3] = ["target", "client", "policy"];
+/// Paths that begin like this need not exist here: they name build output, or the files of a user's policy bundle.
+const OTHERS: [&str; 3] = ["target/", "policy/", "tests/*.case.toml"];
 
 /// Checks the paths in backticks of every `*.md` at the root and under `docs/`.
 pub fn check_paths(root: &Path) -> anyhow::Result<Vec<Finding>> {
@@ -86,7 +86,9 @@ fn alternatives(name: &str) -> Vec<String> {
 /// Whether `name` is meant as a path of this repository: a Rust file, or something below one of its folders.
 fn is_path(root: &Path, name: &str) -> bool {
     let below = name.split_once('/').is_some_and(|(folder, _)| {
-        !["", ".", ".."].contains(&folder) && !OTHERS.contains(&folder) && root.join(folder).is_dir()
+        !["", ".", ".."].contains(&folder)
+            && !OTHERS.iter().any(|other| name.starts_with(other))
+            && root.join(folder).is_dir()
     });
     !name.contains(char::is_whitespace) && (below || name.ends_with(".rs"))
 }

@@ -1,4 +1,4 @@
-//! The arrows between the folders of `node/`, as `layers` holds those between crates: a folder uses only those below it, so that no
+//! The arrows between the folders of `apps/node/`, as `layers` holds those between crates: a folder uses only those below it, so that no
 //! two need each other. And the one door to the disk.
 
 use super::Finding;
@@ -6,7 +6,7 @@ use super::lexer::Token;
 use super::purity::without_tests;
 use super::tree::SourceFile;
 
-/// The folders of `node/src`, each with what it is for in ARCHITECTURE.md. A folder may use those after it.
+/// The folders of `apps/node/src`, each with what it is for in ARCHITECTURE.md. A folder may use those after it.
 const ORDER: [&str; 30] = [
     "boot",
     "testing",
@@ -46,7 +46,7 @@ const ROOTS: [&str; 2] = ["lib", "main"];
 /// The file through which every step reaches the store.
 const DOOR: &str = "disk";
 
-/// Checks one file of `node/src`.
+/// Checks one file of `apps/node/src`.
 pub fn check(file: &SourceFile) -> Vec<Finding> {
     let mut inner = file.inner.components().map(|part| part.as_os_str().to_string_lossy().into_owned());
     if file.room != "node" || inner.next().as_deref() != Some("src") {
@@ -59,7 +59,7 @@ pub fn check(file: &SourceFile) -> Vec<Finding> {
     let finding = |line, rule, advice| Finding { path: file.path.clone(), line, rule, advice };
     let Some(own) = ORDER.iter().position(|known| *known == folder) else {
         let advice = format!(
-            "`{folder}` has no place among the folders of `node/`: put the file into one, or add it to `ORDER`"
+            "`{folder}` has no place among the folders of `apps/node/`: put the file into one, or add it to `ORDER`"
         );
         return vec![finding(1, "folders", advice)];
     };

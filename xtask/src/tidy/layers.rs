@@ -7,7 +7,7 @@ use super::purity::PURE;
 use super::tree::{Member, room};
 
 /// A room and the rooms that it may depend on. ARCHITECTURE.md draws the same table.
-const ARROWS: [(&str, &[&str]); 24] = [
+const ARROWS: [(&str, &[&str]); 25] = [
     ("domain", &[]),
     ("policy", &["domain"]),
     ("chains", &["domain"]),
@@ -72,6 +72,7 @@ const ARROWS: [(&str, &[&str]); 24] = [
             "node",
         ],
     ),
+    ("e2e", &[]),
     ("xtask", &[]),
 ];
 

@@ -9,7 +9,7 @@ use super::lexer::{Token, lex};
 use super::tree::SourceFile;
 
 /// Imports every released type of the SDK. The compiler keeps those types as they are.
-const RELEASED: &str = "released/sdk/types.rs";
+const RELEASED: &str = "tests/compat/sdk/types.rs";
 
 /// The fuzz targets' access to the decoders, behind a feature. It is not part of the SDK.
 const TESTING: &str = "src/testing.rs";
@@ -22,7 +22,7 @@ pub fn released(root: &Path) -> BTreeSet<String> {
     imports.flatten().map(|word| (*word).to_owned()).collect()
 }
 
-/// Checks one file of `client/src`.
+/// Checks one file of `clients/rust/src`.
 pub fn check(released: &BTreeSet<String>, file: &SourceFile) -> Vec<Finding> {
     if file.room != "client" || !file.inner.starts_with("src") || file.inner == Path::new(TESTING) {
         return Vec::new();

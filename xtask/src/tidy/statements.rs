@@ -1,4 +1,4 @@
-//! The one door to the database: what `store/` writes past `sql.rs` would be missing on replicas.
+//! The one door to the database: what `libs/store/` writes past `sql.rs` would be missing on replicas.
 
 use std::path::Path;
 
@@ -13,7 +13,7 @@ const DOORS: [&str; 5] =
 /// Methods of `rusqlite` that run a statement or prepare one.
 const METHODS: [&str; 6] = ["execute", "execute_batch", "prepare", "prepare_cached", "query_one", "query_row"];
 
-/// Checks one file of `store/src`.
+/// Checks one file of `libs/store/src`.
 pub fn check(file: &SourceFile) -> Vec<Finding> {
     let is_door = DOORS.iter().any(|door| file.inner.as_path() == Path::new(door));
     if file.room != "store" || !file.inner.starts_with("src") || is_door {

@@ -104,7 +104,9 @@ pub fn files(directory: &Path, ending: &str) -> anyhow::Result<Vec<PathBuf>> {
             let path = entry?.path();
             let name = path.file_name().unwrap_or_default();
             if path.is_dir() {
-                if name != "target" && !current.join(name).ends_with(GENERATED) {
+                // A nested crate is checked as a member of its own, or belongs to another workspace.
+                let is_crate = path.join("Cargo.toml").exists();
+                if name != "target" && !is_crate && !current.join(name).ends_with(GENERATED) {
                     directories.push(path);
                 }
             } else if path.extension().is_some_and(|extension| extension == ending) {

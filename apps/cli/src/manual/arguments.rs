@@ -1,4 +1,4 @@
-//! Lists the command line properties that scripts rely on, and compares them with each release in `released/`.
+//! Lists the command line properties that scripts rely on, and compares them with each release in `tests/compat/`.
 //!
 //! Each line has three tab-separated fields: command, argument (empty for the command itself) and property. `tallyd`
 //! runs the same test on its own arguments. `TALLY_RECORD=1` writes the lines for the newest release.
@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 type Lines = BTreeSet<String>;
 
 /// The recorded releases, oldest first.
-const VERSIONS: &str = include_str!("../../../released/versions");
+const VERSIONS: &str = include_str!("../../../../tests/compat/versions");
 
 /// Constraints on an invocation. Adding one can break valid invocations, but removing one cannot.
 const NEEDED: &str = "is needed";
@@ -79,7 +79,7 @@ fn broken(then: &Lines, today: &Lines) -> Vec<String> {
 /// Returns each release's version and the text of its file `name`. With `TALLY_RECORD`, first overwrites the newest
 /// release's file with `today`.
 pub fn recorded(name: &str, today: &str) -> Vec<(&'static str, String)> {
-    let path = |version: &str| format!("{}/../released/{version}/{name}", env!("CARGO_MANIFEST_DIR"));
+    let path = |version: &str| format!("{}/../../tests/compat/{version}/{name}", env!("CARGO_MANIFEST_DIR"));
     if std::env::var_os("TALLY_RECORD").is_some() {
         std::fs::write(path(VERSIONS.lines().next_back().unwrap()), today).unwrap();
     }

@@ -23,7 +23,7 @@ fn warnings(world: &World, dir: &str) -> Vec<String> {
 #[test]
 fn what_we_ship_bounds_fees_and_what_does_not_is_warned_of() {
     let world = World::with_cluster(Stub::Ends);
-    let example = concat!(env!("CARGO_MANIFEST_DIR"), "/../policy/examples/payouts");
+    let example = concat!(env!("CARGO_MANIFEST_DIR"), "/../../policy/examples/payouts");
     for shipped in ["d/policy", example] {
         assert_eq!(warnings(&world, shipped), [""; 0]);
     }

@@ -1,5 +1,5 @@
 //! Keys, certificates and enrolment files: file modes, overwrite protection and rejected input.
-//! `node/tests/e2e/install.rs` runs real nodes on them.
+//! `tests/e2e/install.rs` runs real nodes on them.
 
 use crate::world::{Ran, Stub, World};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, SanType};

@@ -118,8 +118,8 @@ fn a_version_waits_a_day_for_its_end_unless_the_configuration_says_otherwise() {
 
 #[test]
 fn every_key_of_every_release_is_read_and_has_the_default_that_it_had() {
-    for version in include_str!("../../../released/versions").lines() {
-        let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../released/{version}/node.toml"));
+    for version in include_str!("../../../../tests/compat/versions").lines() {
+        let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../../tests/compat/{version}/node.toml"));
         let all = Config::load(&file).unwrap();
         let rpc = all.rpc.unwrap();
         assert_eq!((all.hsm.workers, all.wrap.destroy_delay_min.ms, rpc.accounts.len()), (4, 7 * 24 * 3_600_000, 2));

@@ -1,4 +1,4 @@
-//! The console's static files, embedded in the binary. `console/page` is compiled from `console/src`.
+//! The console's static files, embedded in the binary. `apps/console/page` is compiled from `apps/console/src`.
 
 macro_rules! page {
     ($($path:literal),+) => {

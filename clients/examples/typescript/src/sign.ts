@@ -82,7 +82,7 @@ function intentKey(file: string): KeyObject {
   return createPrivateKey({ key: der, format: "der", type: "pkcs8" });
 }
 
-const include = [given("proto"), join(given("proto"), "..", "examples")];
+const include = [given("proto"), join(given("proto"), "..", "clients", "examples")];
 const options = { includeDirs: include, keepCase: true, longs: String, defaults: true };
 const definition = loader.loadSync(["tally/v1/signing.proto", "errors.proto"], options);
 const message = (name: string) => definition[name] as MessageTypeDefinition<object, object>;

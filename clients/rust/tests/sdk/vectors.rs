@@ -12,7 +12,7 @@ use tally_domain::{DerivationPath, Intent, KeyName, Reason, RequestId, UnixMilli
 use tonic::Code;
 
 fn vectors(name: &str) -> Vec<Value> {
-    let all: Value = serde_json::from_str(include_str!("../../../clients/vectors.json")).unwrap();
+    let all: Value = serde_json::from_str(include_str!("../../../vectors.json")).unwrap();
     all[name].as_array().unwrap().clone()
 }
 
@@ -33,8 +33,7 @@ fn the_table_of_reasons_says_what_this_client_does() {
         let error = ClientError::Refused(Box::new(refused));
         format!("  \"{}\": [\"{}\", {}]", reason.as_str(), kind(error.exit()), error.is_transient())
     };
-    let (rows, table): (Vec<_>, _) =
-        (Reason::ALL.iter().map(row).collect(), include_str!("../../../clients/reasons.json"));
+    let (rows, table): (Vec<_>, _) = (Reason::ALL.iter().map(row).collect(), include_str!("../../../reasons.json"));
     let missing: Vec<_> = rows.iter().filter(|row| !table.contains(*row)).collect();
     assert!(missing.is_empty(), "clients/reasons.json lacks {missing:#?}");
     assert_eq!(table.lines().count(), rows.len() + 2);

@@ -1,4 +1,4 @@
-//! Transactions of Solana, compiled by hand. `node/tests/e2e/wallets` has those of Solana's own library, and runs them.
+//! Transactions of Solana, compiled by hand. `tests/e2e/wallets` has those of Solana's own library, and runs them.
 
 use tally_chains::solana::{BadSolana, address, expires, parse_address, token_account};
 use tally_chains::{ChainError, Decoded, Made, Wallet, assemble};

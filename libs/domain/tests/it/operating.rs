@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use tally_domain::{ExactReason, Reason};
 
-const MANUAL: &str = include_str!("../../../docs/reference/errors.md");
+const MANUAL: &str = include_str!("../../../../docs/reference/errors.md");
 
 /// The rows of the table of reasons: reasons, what happened, what to do.
 fn rows() -> Vec<[&'static str; 3]> {

@@ -3,9 +3,9 @@
 use super::*;
 use std::collections::BTreeSet;
 
-const DASHBOARD: &str = include_str!("../../../../ops/grafana/tally.json");
-const ALERTS: &str = include_str!("../../../../ops/alerts.yml");
-const GUIDE: &str = include_str!("../../../../docs/reference/metrics.md");
+const DASHBOARD: &str = include_str!("../../../../../deploy/grafana/tally.json");
+const ALERTS: &str = include_str!("../../../../../deploy/alerts.yml");
+const GUIDE: &str = include_str!("../../../../../docs/reference/metrics.md");
 
 /// Words with the prefix of metrics' names.
 fn names(text: &str) -> BTreeSet<&str> {
@@ -22,7 +22,7 @@ fn exists(name: &str) -> bool {
 
 #[test]
 fn dashboard_and_alerts_name_only_what_a_node_exports() {
-    for (file, text) in [("ops/grafana/tally.json", DASHBOARD), ("ops/alerts.yml", ALERTS)] {
+    for (file, text) in [("deploy/grafana/tally.json", DASHBOARD), ("deploy/alerts.yml", ALERTS)] {
         let named = names(text);
         assert!(named.len() > 10, "{file} names {named:?}");
         for name in named {
@@ -35,7 +35,7 @@ fn dashboard_and_alerts_name_only_what_a_node_exports() {
 /// Signing by JSON-RPC must be watched as signing by gRPC is.
 #[test]
 fn whatever_counts_signing_counts_it_by_each_door() {
-    for (file, text, wanted) in [("ops/grafana/tally.json", DASHBOARD, 2), ("ops/alerts.yml", ALERTS, 2)] {
+    for (file, text, wanted) in [("deploy/grafana/tally.json", DASHBOARD, 2), ("deploy/alerts.yml", ALERTS, 2)] {
         let text = text.replace("\\\"", "\"");
         let selected: Vec<_> = text.split("method=~\"").skip(1).filter_map(|rest| rest.split('"').next()).collect();
         assert!(selected.len() == wanted && !text.contains("method=\"Sign\""), "{file} selects {selected:?}");
