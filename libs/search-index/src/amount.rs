@@ -1,5 +1,7 @@
 //! Exact comparison and addition of amounts as decimal text, because no SQLite numeric type holds 256 bits.
 
+use crate::error::ActivityError;
+
 /// Maximum digits before and after the decimal point. 2^256 has 78 digits, and summing requests adds fewer than 20.
 const WHOLE_DIGITS: usize = 99;
 const PLACES: usize = 78;
@@ -28,14 +30,16 @@ impl Default for Sum {
 }
 
 impl Sum {
-    pub(crate) fn add(&mut self, amount: &str) {
-        let Some((whole, places)) = parts(amount) else { return };
+    /// Fails if the amount is not a decimal number, because skipping it would make the total wrong.
+    pub(crate) fn add(&mut self, amount: &str) -> Result<(), ActivityError> {
+        let (whole, places) = parts(amount).ok_or(ActivityError::InvalidAmount)?;
         let (mut digits, mut carry) = (whole.bytes().chain(places.bytes()).rev().map(|digit| digit - b'0'), 0);
         for place in self.0.iter_mut().skip(PLACES - places.len()) {
             let Some(more) = digits.next().or((carry > 0).then_some(0)) else { break };
             let sum = *place + more + carry;
             (*place, carry) = (sum % 10, sum / 10);
         }
+        Ok(())
     }
 
     pub(crate) fn text(&self) -> String {

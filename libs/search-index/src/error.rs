@@ -14,6 +14,11 @@ pub enum ActivityError {
     /// The audit log could not be read.
     #[error("the log: {0}")]
     Log(Refusal),
+    /// A stored payment has an amount that is not a decimal number.
+    #[error(
+        "the search index has an invalid amount; stop the node and delete activity.db, which the node then rebuilds"
+    )]
+    InvalidAmount,
     /// A search field is invalid.
     #[error("`{field}` must be {want}")]
     Filter {
@@ -35,7 +40,7 @@ impl From<ActivityError> for Refusal {
         match error {
             ActivityError::Log(refusal) => refusal,
             ActivityError::Filter { .. } => Self::new(Reason::ParameterRange).with("detail", error.to_string()),
-            ActivityError::Database(_) | ActivityError::File(_) => {
+            ActivityError::Database(_) | ActivityError::File(_) | ActivityError::InvalidAmount => {
                 Self::new(Reason::Storage).with("detail", error.to_string())
             }
         }

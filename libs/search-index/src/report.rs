@@ -71,25 +71,61 @@ struct Counts {
     kinds: BTreeMap<String, u64>,
     days: BTreeMap<String, u64>,
     refusals: BTreeMap<(String, String), u64>,
-    persons: BTreeMap<String, [u64; 2]>,
-    limits: BTreeMap<String, [u64; 2]>,
-    /// Rows for policy changes, key changes and backups. The flag is set if the list was truncated.
-    changes: [(VecDeque<Vec<String>>, bool); 3],
+    approvers: BTreeMap<String, Decisions>,
+    limits: BTreeMap<String, LimitUse>,
+    policy_changes: Changes,
+    key_changes: Changes,
+    backups: Changes,
 }
 
-/// Log position, time, kind, key, actor and detail.
-type Event = (i64, i64, String, Option<String>, String, String);
+/// The decisions of one approver.
+#[derive(Default)]
+struct Decisions {
+    approvals: u64,
+    rejections: u64,
+}
+
+#[derive(Default)]
+struct LimitUse {
+    highest_percent: u64,
+    times_reached: u64,
+}
+
+/// The newest rows of a table of changes.
+#[derive(Default)]
+struct Changes {
+    rows: VecDeque<Vec<String>>,
+    /// Whether older rows were dropped.
+    is_cut: bool,
+}
+
+/// A row of the index's `event` table.
+struct Event {
+    /// The position of the event's entry in the audit log.
+    leaf: i64,
+    time: i64,
+    kind: String,
+    key: Option<String>,
+    who: String,
+    detail: String,
+}
+
+impl Event {
+    fn read(row: &rusqlite::Row<'_>) -> rusqlite::Result<Self> {
+        let (leaf, time, kind, key, who, detail) = row.try_into()?;
+        Ok(Self { leaf, time, kind, key, who, detail })
+    }
+}
 
 impl Counts {
-    fn add(&mut self, (leaf, time, kind, key, who, detail): Event, language: Language) {
-        let [rules, keys, backups] = &mut self.changes;
+    fn add(&mut self, Event { leaf, time, kind, key, who, detail }: Event, language: Language) {
         let list = match kind.split_once('.').unwrap_or_default() {
-            ("bundle", _) => Some(rules),
-            ("backup", _) => Some(backups),
+            ("bundle", _) => Some(&mut self.policy_changes),
+            ("backup", _) => Some(&mut self.backups),
             ("request" | "limit", _) => None,
-            _ => Some(keys),
+            _ => Some(&mut self.key_changes),
         };
-        if let Some((rows, is_cut)) = list {
+        if let Some(Changes { rows, is_cut }) = list {
             let said = [detail.as_str(), who.as_str()].join(" ").trim().to_owned();
             rows.push_back(vec![
                 moment(time),
@@ -105,12 +141,12 @@ impl Counts {
                 *self.days.entry(moment(time).chars().take("2026-12-01".len()).collect()).or_default() += 1
             }
             "request.refused" => *self.refusals.entry((detail, who)).or_default() += 1,
-            "request.approved" => self.persons.entry(who).or_default()[0] += 1,
-            "request.rejected" => self.persons.entry(who).or_default()[1] += 1,
+            "request.approved" => self.approvers.entry(who).or_default().approvals += 1,
+            "request.rejected" => self.approvers.entry(who).or_default().rejections += 1,
             "limit.nearly_used" | "limit.reached" => {
-                let [highest, full] = self.limits.entry(who).or_default();
-                *highest = detail.parse().unwrap_or(0).max(*highest);
-                *full += u64::from(kind == "limit.reached");
+                let limit = self.limits.entry(who).or_default();
+                limit.highest_percent = detail.parse().unwrap_or(0).max(limit.highest_percent);
+                limit.times_reached += u64::from(kind == "limit.reached");
             }
             _ => {}
         }
@@ -141,7 +177,7 @@ impl Index {
         let mut counts = Counts::default();
         let mut query =
             self.connection.prepare(&format!("SELECT leaf, event.time, kind, event.key, who, detail FROM {events}"))?;
-        for event in query.query_map(params_from_iter(&conditions.values), |row| row.try_into())? {
+        for event in query.query_map(params_from_iter(&conditions.values), Event::read)? {
             counts.add(event?, language);
         }
         let mut sums: BTreeMap<[String; 4], (u64, Sum)> = BTreeMap::new();
@@ -153,7 +189,7 @@ impl Index {
             let (tenant, key, asset, state, amount): (_, _, _, String, String) = payment?;
             let (count, sum) = sums.entry([tenant, key, asset, language.say(&state)]).or_default();
             *count += 1;
-            sum.add(&amount);
+            sum.add(&amount)?;
         }
         let paid = sums
             .into_iter()
@@ -173,7 +209,7 @@ fn tables(counts: Counts, paid: Vec<Vec<String>>, root: &Root, language: Languag
         rows,
         bars,
     };
-    let Counts { kinds, days, refusals, persons, limits, changes } = counts;
+    let Counts { kinds, days, refusals, approvers, limits, policy_changes, key_changes, backups } = counts;
     let totals = [
         ("Requests", "asked"),
         ("Signatures", "signed"),
@@ -188,25 +224,30 @@ fn tables(counts: Counts, paid: Vec<Vec<String>>, root: &Root, language: Languag
         let meaning = Reason::parse(&reason).map(Reason::sentence).unwrap_or_default().to_owned();
         vec![reason, rule, meaning, count.to_string()]
     });
-    let pairs = |all: BTreeMap<String, [u64; 2]>| {
-        all.into_iter().map(|(name, [a, b])| vec![name, a.to_string(), b.to_string()]).collect()
-    };
+    let approvers =
+        approvers.into_iter().map(|(name, one)| vec![name, one.approvals.to_string(), one.rejections.to_string()]);
+    let limits =
+        limits.into_iter().map(|(id, one)| vec![id, one.highest_percent.to_string(), one.times_reached.to_string()]);
     let mut all = vec![
         table("summary", "Summary", &["What", "Count"], totals.map(total).into(), Some(1)),
         table("signatures", "Signatures by day (UTC)", &["Day", "Signatures"], days.collect(), Some(1)),
         table("payments", "Signed payments", &["Tenant", "Key", "Asset", "State", "Payments", "Amount"], paid, None),
         table("refusals", "Refusals", &["Reason", "Rule", "Meaning", "Count"], refusals.collect(), Some(3)),
-        table("approvals", "Approvals", &["Person", "Approvals", "Rejections"], pairs(persons), Some(1)),
+        table("approvals", "Approvals", &["Person", "Approvals", "Rejections"], approvers.collect(), Some(1)),
         table(
             "limits",
             "Limits near their end",
             &["Limit", "Highest use, %", "Times without room"],
-            pairs(limits),
+            limits.collect(),
             Some(1),
         ),
     ];
-    let lists = [("rules", "Changes of rules"), ("keys", "Keys and freezes"), ("backups", "Backups")];
-    for ((id, title), (rows, is_cut)) in lists.into_iter().zip(changes) {
+    let lists = [
+        ("rules", "Changes of rules", policy_changes),
+        ("keys", "Keys and freezes", key_changes),
+        ("backups", "Backups", backups),
+    ];
+    for (id, title, Changes { rows, is_cut }) in lists {
         let listed = table(id, title, &["Time (UTC)", "What", "Key", "Detail", "Leaf"], rows.into(), None);
         all.push(if is_cut { Table { remark: language.say("Only the newest are listed."), ..listed } } else { listed });
     }

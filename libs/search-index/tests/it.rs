@@ -194,3 +194,14 @@ fn a_damaged_file_is_made_anew() {
     std::fs::write(folder.path().join("index"), [7; 8192]).unwrap();
     assert_eq!(found(&Index::open(&folder.path().join("index")).unwrap(), &Scope::All, json!({})), [0; 0]);
 }
+
+#[test]
+fn a_report_fails_instead_of_leaving_an_invalid_amount_out_of_a_total() {
+    let Made(folder, index) = made();
+    let file = rusqlite::Connection::open(folder.path().join("index")).unwrap();
+    assert_eq!(file.execute("UPDATE payment SET amount = '0,95' WHERE amount = '0.95'", []).unwrap(), 1);
+    let root = Root { node: "node-1".parse().unwrap(), size: 8, root: Digest([1; 32]), checkpoint: String::new() };
+    let period = Period { since: UnixMillis(0), until: UnixMillis(9 * DAY_MS) };
+    let report = index.report(&Scope::All, period, &root, Language::English);
+    assert!(matches!(report, Err(tally_activity::ActivityError::InvalidAmount)));
+}
