@@ -1,4 +1,4 @@
-//! Fuzzing led by coverage, with the stable compiler: libFuzzer, and rustc's own pass that counts where execution goes.
+//! Coverage-guided fuzzing on the stable compiler, with libFuzzer and rustc's coverage pass.
 
 use std::path::Path;
 use std::process::Command;
@@ -8,8 +8,8 @@ use anyhow::{Context as _, ensure};
 
 use crate::ci::{gate, linting_cargo, target_dir};
 
-/// LLVM's `SanitizerCoverage` through stable options of rustc: a counter for each edge, a table of where they are, and what
-/// is compared with what. No sanitizer, which stable has none of: there is next to no `unsafe` here to be watched.
+/// Enables LLVM's `SanitizerCoverage` through stable options of rustc: edge counters, their address table, and tracing
+/// of comparisons. Stable Rust has no sanitizers, and the project has very little `unsafe` code for them to check.
 const INSTRUMENTED: &str = "-Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4 \
      -Cllvm-args=-sanitizer-coverage-inline-8bit-counters -Cllvm-args=-sanitizer-coverage-pc-table \
      -Cllvm-args=-sanitizer-coverage-trace-compares -Ccodegen-units=1 --cfg fuzzing";
@@ -17,10 +17,11 @@ const INSTRUMENTED: &str = "-Cpasses=sancov-module -Cllvm-args=-sanitizer-covera
 /// Longest input that is tried: most readers refuse above 64 KiB, and long inputs are slow ones.
 const LENGTH_MAX: u32 = 32 * 1024;
 
-/// What one input may take before it counts as hanging.
+/// The time after which one input counts as a hang.
 const TIMEOUT_S: u32 = 20;
 
-/// Fuzzes one target, or each for so long. Corpora grow in the target directory; what fails is left there, and named.
+/// Fuzzes one target, or all in sequence, for `time` each. Corpora and failing inputs are stored in the target
+/// directory.
 pub fn run(root: &Path, target: Option<&str>, time: Duration) -> anyhow::Result<()> {
     let host = host()?;
     let home = target_dir(root).join("fuzz");
@@ -68,7 +69,7 @@ fn host() -> anyhow::Result<String> {
     Ok(host.context("rustc does not say which host it is for")?.to_owned())
 }
 
-/// All targets: the list that the tests play.
+/// The names of all fuzz targets, as the gate's smoke test lists them.
 fn names(root: &Path) -> anyhow::Result<Vec<String>> {
     let list =
         ["test", "--quiet", "--locked", "--workspace", "--test", "decoders", "every_target", "--", "--nocapture"];

@@ -15,33 +15,34 @@ const STORM_SECONDS: &str = "600";
 /// Lines of the long import.
 const IMPORT_LINES: &str = "1000000";
 
-/// What takes longer than anyone wants to wait for at each change.
+/// One of the long runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Long {
     /// Clients whose libraries take long to compile.
     Clients,
-    /// Faults over real processes.
+    /// Random faults in a cluster of real processes.
     Storm,
     /// A large file of cards.
     Import,
-    /// Every decoder, led by coverage.
+    /// Coverage-guided fuzzing of every decoder.
     Fuzz,
     /// The whole search for changes of the roster that break a limit, and every kill during each change of shares.
     Rosters,
     /// The suite of the HSM adapter on a second PKCS#11 module, which is built first.
     Hsm,
-    /// The speed of the last release and of today, by turns.
+    /// Interleaved benchmarks of the last release and the current code.
     Speed,
 }
 
-/// How long each decoder is fuzzed when it is the turn of all: some ten minutes in all.
+/// How long each decoder is fuzzed in a run of all decoders, which then takes about ten minutes.
 const FUZZ_OF_ONE: Duration = Duration::from_secs(15);
 
-/// Those that take turns, in their order. [`Long::Speed`] has none: it gives no verdict, and its two optimised builds would
-/// not fit into the 90 minutes of continuous integration on 2 cores.
+/// The runs that continuous integration rotates through. [`Long::Speed`] is left out: it cannot fail a commit, and its
+/// two optimised builds would not fit into 90 minutes on 2 cores.
 const LONG: [Long; 6] = [Long::Clients, Long::Storm, Long::Import, Long::Fuzz, Long::Rosters, Long::Hsm];
 
-/// Runs the one whose turn it is. The number of commits says which, so that a commit gets the same verdict each time.
+/// Runs the next long run of the rotation. The number of commits selects it, so a commit gets the same verdict each
+/// time.
 pub fn next_in_turn(root: &Path) -> anyhow::Result<()> {
     let count = Command::new("git").args(["rev-list", "--count", "HEAD"]).current_dir(root).output();
     let count = count.context("cannot start git")?;
@@ -79,7 +80,7 @@ fn end_to_end(root: &Path, filter: &str) -> Command {
     test
 }
 
-/// alloy's own `Web3Signer` pays beside the stock clients of every day.
+/// Runs the tests of third-party clients, with alloy's `Web3Signer` added.
 fn clients(root: &Path) -> anyhow::Result<()> {
     let target = target_dir(root).join("alloy");
     let mut build = Command::new("cargo");

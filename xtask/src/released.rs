@@ -1,7 +1,6 @@
 //! The programs of the last release, built from the repository's own history, for tests that run them beside today's.
 //!
-//! They are built with the profile and the features of every day, into the same target directory, so that all that is compiled is
-//! the workspace's own crates.
+//! They are built with the gate's profile and features, in the same target directory, so the dependencies are reused.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,7 +14,7 @@ use crate::ci::{gate, target_dir};
 /// The commit of the last release, below the root of the workspace. Tests read it too.
 const COMMIT_FILE: &str = "tests/compat/commit";
 
-/// What a release consists of.
+/// The programs of a release.
 const PROGRAMS: [&str; 4] = ["tallyd", "hsmd", "tally", "tally-recover"];
 
 /// The last release's commit.
@@ -83,7 +82,7 @@ fn build_programs(root: &Path, commit: &str, home: &Path) -> anyhow::Result<()> 
     Ok(())
 }
 
-/// Builds the release's programs and today's with optimisation; gives their two directories.
+/// Makes optimised builds of the release and of the current code, and returns their two directories.
 pub fn optimised(root: &Path) -> anyhow::Result<(PathBuf, PathBuf)> {
     let (commit, target) = (commit(root)?, target_dir(root));
     let home = target.join("released").join(&commit).join("optimised");
@@ -131,7 +130,7 @@ fn check_out(root: &Path, commit: &str, tree: &Path) -> anyhow::Result<()> {
 
 /// Gives the tree today's profiles: under its own, cargo would compile every dependency a second time.
 fn copy_profiles(root: &Path, tree: &Path) -> anyhow::Result<()> {
-    /// They begin here, and are the last tables of a manifest.
+    /// The profiles begin at this line, and are the last tables of a manifest.
     const FIRST: &str = "\n[profile.dev]\n";
     let manifest = tree.join("Cargo.toml");
     let (today, released) = (fs::read_to_string(root.join("Cargo.toml"))?, fs::read_to_string(&manifest)?);
@@ -143,8 +142,8 @@ fn copy_profiles(root: &Path, tree: &Path) -> anyhow::Result<()> {
 
 fn build(tree: &Path, target: &Path) -> anyhow::Result<()> {
     let mut cargo = Command::new("cargo");
-    // The whole workspace, and `--examples` although there are none: with these words cargo joins features as it does for the
-    // tests, and finds every dependency compiled.
+    // With `--workspace --examples`, cargo selects the same features as for the tests, and finds every dependency
+    // compiled. The workspace has no examples.
     cargo.args(["build", "--locked", "--workspace", "--examples"]).arg("--target-dir").arg(target);
     for program in PROGRAMS {
         cargo.args(["--bin", program]);
@@ -153,9 +152,9 @@ fn build(tree: &Path, target: &Path) -> anyhow::Result<()> {
     gate(tree, "programs of the release", apart(&mut cargo))
 }
 
-/// Cargo names a crate's files by its path within the workspace and by its profile, and takes sources that are older than
-/// those files for compiled. Under equal profiles the release would so be linked with today's crates. The name of a wrapper
-/// goes into the file names too (The Cargo Book, `build.rustc-workspace-wrapper`), and `env` wraps nothing.
+/// Keeps the release's build output apart from the current code's. Cargo names a crate's files by its path and profile,
+/// and treats older sources as up to date, so it could link the release with the current crates. The name of a wrapper
+/// is part of the file names too (The Cargo Book, `build.rustc-workspace-wrapper`), and `env` changes nothing else.
 fn apart(cargo: &mut Command) -> &mut Command {
     cargo.env("RUSTC_WORKSPACE_WRAPPER", "env")
 }

@@ -1,5 +1,5 @@
-//! Measures the last release and today's programs by turns, both optimised, and prints the medians side by side. It
-//! fails when a call fails, and never because of a time.
+//! Benchmarks optimised builds of the last release and the current code in interleaved runs, and prints the medians
+//! side by side. It fails when a call fails, and never because of a time.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -25,7 +25,7 @@ const POLL: Duration = Duration::from_millis(500);
 /// A limit that every signature of `hot` counts towards, and that is never reached.
 const LIMIT: &str = "\n[[limit]]\nid = \"bench\"\nkey = \"hot\"\ncount = 50000\nper = \"1h\"\n";
 
-/// What is read from the answer of `tally bench`.
+/// A figure to read from the output of `tally bench`.
 #[derive(Clone, Copy)]
 enum Figure {
     /// The median latency less that of a bare call: the time inside the cluster.
@@ -209,14 +209,15 @@ impl Cluster {
         let mut before = ready()?;
         while before > 0.0 {
             self.bench(arguments)?;
-            // What is left is at nodes that these callers do not ask, or is made as fast as it is used.
+            // The remaining presignatures are at nodes that these callers do not use, or are refilled as fast as they
+            // are used.
             let after = ready()?;
             before = if after < before * 0.9 { after } else { 0.0 };
         }
         Ok(())
     }
 
-    /// A new limit only takes rights away, so it is active at once.
+    /// A new limit is a restrictive change, so it takes effect immediately.
     fn add_limit(&self) -> anyhow::Result<()> {
         let change = |file: &str, edit: &dyn Fn(String) -> String| {
             let path = self.dir.join("policy").join(file);

@@ -1,4 +1,4 @@
-//! Rules of the house that no compiler knows, each checked on the tree as it is.
+//! Checks the project's rules that the compiler cannot check.
 
 mod documents;
 mod folders;
@@ -19,7 +19,7 @@ use anyhow::bail;
 use size::Sizes;
 use tree::Tree;
 
-/// One broken rule: where, which, and what to do about it.
+/// A violation of a rule.
 #[derive(Debug)]
 pub struct Finding {
     /// Relative to the root of the workspace.
@@ -28,7 +28,7 @@ pub struct Finding {
     pub line: usize,
     /// Short name of the rule.
     pub rule: &'static str,
-    /// What is wrong and what to do.
+    /// The problem, and how to correct it.
     pub advice: String,
 }
 
@@ -38,16 +38,16 @@ impl fmt::Display for Finding {
     }
 }
 
-/// What a look at the tree gave.
+/// The result of checking the workspace.
 #[derive(Debug)]
 pub struct Report {
     /// Broken rules, in the order of the tree.
     pub findings: Vec<Finding>,
-    /// One line on sizes: what is over its aim, though not over its limit.
+    /// One line that lists the files and functions above their recommended size, but within the limit.
     pub summary: String,
 }
 
-/// Looks at the whole workspace below `root`.
+/// Checks the whole workspace below `root`.
 pub fn inspect(root: &Path) -> anyhow::Result<Report> {
     let tree = Tree::read(root)?;
     let mut findings = layers::check(&tree.members);

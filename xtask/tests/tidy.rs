@@ -57,7 +57,7 @@ fn dependency(name: &str, dependencies: &str) -> Vec<String> {
 }
 
 #[test]
-fn an_arrow_of_the_design_is_allowed_and_its_reverse_is_not() {
+fn a_listed_dependency_is_allowed_and_its_reverse_is_not() {
     let good = Fixture::new(&[("policy", "[dependencies]\ntally-domain = { path = \"../domain\" }\n"), ("domain", "")]);
     assert!(good.places().is_empty());
     let bad = Fixture::new(&[
@@ -121,7 +121,7 @@ fn a_pure_crate_asks_for_no_randomness_of_the_system() {
 }
 
 #[test]
-fn some_crates_belong_to_one_room() {
+fn some_libraries_are_confined_to_certain_crates() {
     let owned = [("cryptoki", "hsm-adapter"), ("rusqlite", "store"), ("tonic", "node"), ("tonic-health", "node")];
     for (name, owner) in owned {
         let manifest = format!("[dependencies]\n{name} = \"1\"\n");

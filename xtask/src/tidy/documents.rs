@@ -1,4 +1,4 @@
-//! Documents keep up with the tree: each path that they name exists, and each requirement that code cites has its row.
+//! Checks that each path named in the documentation exists, and that each requirement cited in the code is documented.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,5 +1,5 @@
-//! The arrows between the folders of `apps/node/`, as `layers` holds those between crates: a folder uses only those below it, so that no
-//! two need each other. And the one door to the disk.
+//! Checks that a folder of `apps/node/` uses only the folders below it, so that there are no cycles. Also checks that
+//! only one module writes to the store.
 
 use super::Finding;
 use super::lexer::Token;
@@ -40,16 +40,16 @@ const ORDER: [&str; 30] = [
     "timings",
 ];
 
-/// Files that are no folder's.
+/// Files that belong to no folder.
 const ROOTS: [&str; 2] = ["lib", "main"];
 
-/// The file through which every step reaches the store.
-const DOOR: &str = "disk";
+/// The module through which every write batch reaches the store.
+const WRITER: &str = "disk";
 
 /// Checks one file of `apps/node/src`.
 pub fn check(file: &SourceFile) -> Vec<Finding> {
     let mut inner = file.inner.components().map(|part| part.as_os_str().to_string_lossy().into_owned());
-    if file.room != "node" || inner.next().as_deref() != Some("src") {
+    if file.short_name != "node" || inner.next().as_deref() != Some("src") {
         return Vec::new();
     }
     let folder = inner.next().unwrap_or_default().trim_end_matches(".rs").to_owned();
@@ -75,8 +75,9 @@ pub fn check(file: &SourceFile) -> Vec<Finding> {
                 format!("`{folder}` is below `{name}` and must not use it: move what it needs down, or this file up");
             findings.push(finding(token.line, "folders", advice));
         }
-        if folder != DOOR && writes(rest) {
-            let advice = format!("steps reach the store through `{DOOR}.rs` alone, where they are counted and tested");
+        if folder != WRITER && writes(rest) {
+            let advice =
+                format!("steps reach the store through `{WRITER}.rs` alone, where they are counted and tested");
             findings.push(finding(token.line, "door", advice));
         }
     }
@@ -91,7 +92,7 @@ fn used(tokens: &[Token]) -> Option<&str> {
     }
 }
 
-/// Whether `store.commit(` stands here.
+/// Whether `tokens` starts with `store.commit`.
 fn writes(tokens: &[Token]) -> bool {
     matches!(tokens, [store, dot, commit, ..] if store.text == "store" && dot.text == "." && commit.text == "commit")
 }

@@ -1,4 +1,4 @@
-//! Small habits: nothing unfinished, no silent tests, no `mod.rs`, and every crate says what it is.
+//! Checks conventions: no unfinished code, no ignored tests, no `mod.rs`, and documentation for every crate.
 
 use super::Finding;
 use super::lexer::{Comment, Token};

@@ -1,13 +1,13 @@
-//! The arrows between rooms, and the dependencies that belong to one room only. Dev-dependencies are free.
+//! Checks which crates may depend on each other, and which may use certain libraries. Dev-dependencies are exempt.
 
 use cargo_metadata::{Dependency, DependencyKind};
 
 use super::Finding;
 use super::purity::PURE;
-use super::tree::{Member, room};
+use super::tree::{Member, short_name};
 
-/// A room and the rooms that it may depend on. ARCHITECTURE.md draws the same table.
-const ARROWS: [(&str, &[&str]); 25] = [
+/// Each crate, with the crates that it may depend on. ARCHITECTURE.md has the same table.
+const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 25] = [
     ("domain", &[]),
     ("policy", &["domain"]),
     ("chains", &["domain"]),
@@ -76,7 +76,7 @@ const ARROWS: [(&str, &[&str]); 25] = [
     ("xtask", &[]),
 ];
 
-/// A family of crates (the name itself, or the name and a hyphen) and the only rooms that may name it.
+/// Each family of libraries (a name, alone or followed by a hyphen), with the only crates that may depend on it.
 const CONFINED: [(&str, &[&str]); 4] = [
     ("cryptoki", &["hsm-adapter", "p11fault", "softhsm-tests"]),
     ("rusqlite", &["store", "activity"]),
@@ -84,10 +84,10 @@ const CONFINED: [(&str, &[&str]); 4] = [
     ("tonic", &["proto", "node", "client", "cli"]),
 ];
 
-/// Generates code and is in no program, so its family's confinement does not hold for it.
+/// Code generators. They are linked into no program, so [`CONFINED`] does not apply to them.
 const BUILD_TOOLS: [&str; 2] = ["tonic-build", "tonic-prost-build"];
 
-/// Families with sockets, files, threads or randomness of their own: never in a pure room.
+/// Libraries that use sockets, files, threads or system randomness. A pure crate must not depend on them.
 const IMPURE: [&str; 11] = [
     "tokio",
     "tonic",
@@ -105,27 +105,33 @@ const IMPURE: [&str; 11] = [
 /// The crate that re-exports the executors; its siblings `futures-util` and `futures-channel` have none.
 const FUTURES: &str = "futures";
 
-/// Features by which `rand` and `rand_core`, in any version, reach for the operating system.
+/// The features with which any version of `rand` or `rand_core` uses the operating system's randomness.
 const OS_RANDOMNESS: [&str; 5] = ["getrandom", "os_rng", "sys_rng", "thread_rng", "std"];
 
 /// Checks the declared dependencies of every member.
 pub fn check(members: &[Member]) -> Vec<Finding> {
     let mut findings = Vec::new();
     for member in members {
-        let allowed = ARROWS.iter().find(|(room, _)| *room == member.room).map(|(_, allowed)| *allowed);
+        let allowed = ALLOWED_DEPENDENCIES
+            .iter()
+            .find(|(short_name, _)| *short_name == member.short_name)
+            .map(|(_, allowed)| *allowed);
         if allowed.is_none() {
             findings.push(Finding {
                 path: member.manifest.clone(),
                 line: 1,
                 rule: "layers",
-                advice: format!("`{}` has no floor: give it a row in ARROWS (xtask/src/tidy/layers.rs)", member.room),
+                advice: format!(
+                    "`{}` has no dependency rule: add a row to ALLOWED_DEPENDENCIES (xtask/src/tidy/layers.rs)",
+                    member.short_name
+                ),
             });
         }
         for dependency in member.dependencies.iter().filter(|d| d.kind != DependencyKind::Development) {
             let ours = dependency.path.is_some();
             let problem = match allowed {
-                Some(allowed) if ours => arrow(&member.room, &dependency.name, allowed),
-                _ => foreign(&member.room, dependency),
+                Some(allowed) if ours => check_direction(&member.short_name, &dependency.name, allowed),
+                _ => foreign(&member.short_name, dependency),
             };
             findings.extend(problem.map(|advice| Finding {
                 path: member.manifest.clone(),
@@ -138,11 +144,11 @@ pub fn check(members: &[Member]) -> Vec<Finding> {
     findings
 }
 
-fn arrow(from: &str, to: &str, allowed: &[&str]) -> Option<String> {
-    let to = room(to);
+fn check_direction(from: &str, to: &str, allowed: &[&str]) -> Option<String> {
+    let to = short_name(to);
     (!allowed.contains(&to)).then(|| {
         format!(
-            "`{from}` may not depend on `{to}`: move the code to where the arrows meet, or pass it in as an argument"
+            "`{from}` may not depend on `{to}`: move the code to a crate that both may use, or pass it in as an argument"
         )
     })
 }
@@ -150,12 +156,12 @@ fn arrow(from: &str, to: &str, allowed: &[&str]) -> Option<String> {
 fn foreign(from: &str, dependency: &Dependency) -> Option<String> {
     let name = dependency.name.as_str();
     let confined = CONFINED.iter().find(|(family, _)| is_of(name, family) && !BUILD_TOOLS.contains(&name));
-    if let Some((family, rooms)) = confined
-        && !rooms.contains(&from)
+    if let Some((family, crates)) = confined
+        && !crates.contains(&from)
     {
         return Some(format!(
             "`{name}` belongs to {} only: reach it through a port; `{family}` stays there",
-            rooms.join(", ")
+            crates.join(", ")
         ));
     }
     if !PURE.contains(&from) {

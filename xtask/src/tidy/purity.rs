@@ -1,14 +1,14 @@
-//! Pure rooms take time, randomness and the outside world as arguments, so their sources never name them.
+//! Checks that pure crates use no clock, system randomness or I/O. They take these as arguments.
 
 use super::Finding;
 use super::lexer::Token;
 use super::tree::SourceFile;
 
-/// The rooms without input, output, clock, randomness or `unsafe`.
+/// The crates without I/O, clock, system randomness or `unsafe`.
 pub const PURE: [&str; 9] =
     ["domain", "policy", "chains", "mpc", "audit", "tokenization", "recovery", "events", "signer"];
 
-/// Modules of `std` that are the outside world.
+/// The modules of `std` that reach outside the program.
 const WORLD: [&str; 5] = ["fs", "net", "process", "env", "thread"];
 
 /// Names that are the clock or the system's randomness wherever they were imported from.
@@ -17,9 +17,9 @@ const NAMES: [&str; 5] = ["SystemTime", "OsRng", "SysRng", "ThreadRng", "thread_
 /// Keywords that begin an item, as against a field, a variant or an expression.
 const ITEM_WORDS: [&str; 10] = ["mod", "fn", "use", "struct", "enum", "impl", "const", "static", "type", "trait"];
 
-/// Checks one file. Files outside a pure room's `src/` and test modules are free.
+/// Checks one file. Test modules, and files outside a pure crate's `src/`, are exempt.
 pub fn check(file: &SourceFile) -> Vec<Finding> {
-    if !PURE.contains(&file.room.as_str()) || !file.inner.starts_with("src") || is_test_file(file) {
+    if !PURE.contains(&file.short_name.as_str()) || !file.inner.starts_with("src") || is_test_file(file) {
         return Vec::new();
     }
     let tokens = without_tests(&file.lexed.tokens);
@@ -29,18 +29,21 @@ pub fn check(file: &SourceFile) -> Vec<Finding> {
             path: file.path.clone(),
             line: rest.first().map_or(1, |token| token.line),
             rule: "purity",
-            advice: format!("`{what}` in pure `{}`: take it as an argument or move this to an edge crate", file.room),
+            advice: format!(
+                "`{what}` in pure `{}`: take it as an argument or move this to an edge crate",
+                file.short_name
+            ),
         })
     });
     found.collect()
 }
 
-/// By the house's rhythm a test module that has its own file is called `tests`.
+/// By convention, a test module in its own file is called `tests`.
 fn is_test_file(file: &SourceFile) -> bool {
     file.inner.components().any(|part| part.as_os_str() == "tests" || part.as_os_str() == "tests.rs")
 }
 
-/// What is impure at the very start of `tokens`.
+/// The forbidden name at the start of `tokens`, if there is one.
 fn impure(tokens: &[Token]) -> Option<String> {
     let word = tokens.first()?.text.as_str();
     if word == "unsafe" || NAMES.contains(&word) {
@@ -113,7 +116,7 @@ fn item_len(tokens: &[Token]) -> usize {
             // In an item a comma stands between generic parameters.
             "," if !is_item => return at + 1,
             "{" => return at + group_len(rest),
-            // The end of what a last field or variant is in.
+            // This closes the type that contains a last field or variant.
             "}" | ")" | "]" => return at,
             "(" | "[" => at += group_len(rest),
             word => {

@@ -24,7 +24,7 @@ pub fn released(root: &Path) -> BTreeSet<String> {
 
 /// Checks one file of `clients/rust/src`.
 pub fn check(released: &BTreeSet<String>, file: &SourceFile) -> Vec<Finding> {
-    if file.room != "client" || !file.inner.starts_with("src") || file.inner == Path::new(TESTING) {
+    if file.short_name != "client" || !file.inner.starts_with("src") || file.inner == Path::new(TESTING) {
         return Vec::new();
     }
     let words = words(&file.lexed.tokens);

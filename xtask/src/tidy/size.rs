@@ -1,4 +1,4 @@
-//! Files and functions that fit a head: an aim that is reported and a limit that fails.
+//! Checks the sizes of files and functions. Exceeding the recommended size is reported, and exceeding the limit fails.
 
 use std::path::PathBuf;
 
@@ -6,13 +6,13 @@ use super::Finding;
 use super::lexer::Token;
 use super::tree::SourceFile;
 
-/// A file aims at this many lines, tests included.
+/// The recommended maximum of lines in a file, tests included.
 const FILE_AIM: usize = 400;
-/// Above this many a file has more than one subject.
+/// A file with more lines than this has more than one subject.
 const FILE_LIMIT: usize = 600;
-/// A function aims at one screen.
+/// The recommended maximum of lines in a function: one screen.
 const FUNCTION_AIM: usize = 70;
-/// Above this many lines nobody holds a function in the head.
+/// A function with more lines than this is too hard to follow.
 const FUNCTION_LIMIT: usize = 100;
 
 /// Running totals for the summary line.
@@ -32,7 +32,7 @@ struct Function {
 }
 
 impl Sizes {
-    /// Counts one file; what is over a limit is a finding.
+    /// Counts one file, and returns a finding for each limit that it exceeds.
     pub fn check(&mut self, file: &SourceFile) -> Vec<Finding> {
         let finding = |line, advice| Finding { path: file.path.clone(), line, rule: "size", advice };
         let mut findings = Vec::new();
@@ -56,7 +56,7 @@ impl Sizes {
         findings
     }
 
-    /// What is over an aim, in one line.
+    /// One line that lists the files and functions above their recommended size.
     pub fn summary(&self) -> String {
         let files = self.long_files.iter().map(|(path, lines)| format!("{} {lines}", path.display()));
         let functions =

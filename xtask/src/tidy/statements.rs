@@ -1,12 +1,12 @@
-//! The one door to the database: what `libs/store/` writes past `sql.rs` would be missing on replicas.
+//! Checks that `libs/store/` runs its SQL through `sql.rs`. Any other write would be missing on replicas.
 
 use std::path::Path;
 
 use super::Finding;
 use super::tree::SourceFile;
 
-/// The files that run statements: the door, the schema, and what each replica does by itself: running the journal's
-/// statements, noting its place in it, and reading whole tables.
+/// The files that may run SQL directly: `sql.rs`, the migrations, and the code with which a replica applies the
+/// journal, records its position and reads whole tables.
 const DOORS: [&str; 5] =
     ["src/sql.rs", "src/migrate.rs", "src/replica/changes.rs", "src/replica/history.rs", "src/replica/copy.rs"];
 
@@ -15,8 +15,8 @@ const METHODS: [&str; 6] = ["execute", "execute_batch", "prepare", "prepare_cach
 
 /// Checks one file of `libs/store/src`.
 pub fn check(file: &SourceFile) -> Vec<Finding> {
-    let is_door = DOORS.iter().any(|door| file.inner.as_path() == Path::new(door));
-    if file.room != "store" || !file.inner.starts_with("src") || is_door {
+    let may_run_sql = DOORS.iter().any(|door| file.inner.as_path() == Path::new(door));
+    if file.short_name != "store" || !file.inner.starts_with("src") || may_run_sql {
         return Vec::new();
     }
     let calls = file.lexed.tokens.windows(2).filter_map(|pair| match pair {

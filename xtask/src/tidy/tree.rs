@@ -1,4 +1,4 @@
-//! The workspace as the checks see it: members with their dependencies, and source files taken apart.
+//! Reads the workspace for the checks: its members with their dependencies, and its tokenized source files.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use super::lexer::{Lexed, lex};
 /// Written by `cargo xtask codegen`, not by people.
 const GENERATED: &str = "src/generated";
 
-/// Everything there is to look at.
+/// The input of all checks.
 pub struct Tree {
     /// The crates of the workspace.
     pub members: Vec<Member>,
@@ -22,7 +22,7 @@ pub struct Tree {
 /// One crate of the workspace.
 pub struct Member {
     /// Its name without the `tally-` that all of ours share.
-    pub room: String,
+    pub short_name: String,
     /// `Cargo.toml`, relative to the root.
     pub manifest: PathBuf,
     /// The text of the manifest, to find lines in.
@@ -34,14 +34,14 @@ pub struct Member {
 /// One Rust file.
 pub struct SourceFile {
     /// The member that it belongs to.
-    pub room: String,
+    pub short_name: String,
     /// Relative to the root.
     pub path: PathBuf,
     /// Relative to the member.
     pub inner: PathBuf,
-    /// As it is on disk.
+    /// The file's content.
     pub text: String,
-    /// The same, taken apart.
+    /// The file's lexical tokens and comments.
     pub lexed: Lexed,
 }
 
@@ -52,14 +52,14 @@ impl Tree {
         let root = metadata.workspace_root.as_std_path();
         let mut tree = Self { members: Vec::new(), files: Vec::new() };
         for package in metadata.packages {
-            let room = room(&package.name).to_owned();
+            let short_name = short_name(&package.name).to_owned();
             let manifest = package.manifest_path.as_std_path();
             let directory = manifest.parent().context("a manifest has no directory")?;
             for path in files(directory, "rs")? {
-                tree.files.push(SourceFile::read(&room, root, directory, &path)?);
+                tree.files.push(SourceFile::read(&short_name, root, directory, &path)?);
             }
             tree.members.push(Member {
-                room,
+                short_name,
                 manifest: relative(manifest, root),
                 manifest_text: read(manifest)?,
                 dependencies: package.dependencies,
@@ -70,15 +70,22 @@ impl Tree {
 }
 
 impl SourceFile {
-    fn read(room: &str, root: &Path, directory: &Path, path: &Path) -> anyhow::Result<Self> {
+    fn read(short_name: &str, root: &Path, directory: &Path, path: &Path) -> anyhow::Result<Self> {
         let text = read(path)?;
         let lexed = lex(&text);
-        Ok(Self { room: room.to_owned(), path: relative(path, root), inner: relative(path, directory), text, lexed })
+        Ok(Self {
+            short_name: short_name.to_owned(),
+            path: relative(path, root),
+            inner: relative(path, directory),
+            text,
+            lexed,
+        })
     }
 }
 
-/// `tally-domain` is the room `domain`. Packages with a program have its name, for `cargo install`.
-pub fn room(package: &str) -> &str {
+/// The short name of a package, such as `domain` for `tally-domain`. A package with a program is named after that
+/// program, for `cargo install`.
+pub fn short_name(package: &str) -> &str {
     match package {
         "tallyd" => "node",
         "tally" => "cli",
@@ -95,8 +102,8 @@ fn read(path: &Path) -> anyhow::Result<String> {
     fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))
 }
 
-/// Every file below `directory` whose name ends so, except built and generated ones. Sorted, so that a report does not depend
-/// on the file system.
+/// Every file below `directory` with this extension, except built and generated ones. They are sorted, so that a report
+/// does not depend on the file system.
 pub fn files(directory: &Path, ending: &str) -> anyhow::Result<Vec<PathBuf>> {
     let (mut files, mut directories) = (Vec::new(), vec![directory.to_path_buf()]);
     while let Some(current) = directories.pop() {
