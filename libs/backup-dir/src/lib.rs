@@ -148,12 +148,17 @@ impl Medium {
         let (path, hidden) = (self.dir.join(file), format!(".{file}.partial"));
         match std::fs::rename(&path, self.dir.join(&hidden)) {
             Err(error) if error.kind() != ErrorKind::NotFound => Err(failed("destroy", &path)(error)),
-            // A hard-link snapshot (`cp -al`) shares the blocks, so they must not be overwritten.
-            _ if self.dir.join(&hidden).metadata().is_ok_and(|file| file.nlink() > 1) => {
-                std::fs::remove_file(self.dir.join(&hidden)).map_err(failed("destroy", &path))
-            }
-            _ => self.destroy(&hidden),
+            _ => self.destroy_unless_shared(&hidden),
         }
+    }
+
+    /// A hard-link snapshot (`cp -al`) shares a file's blocks, so such a file is removed without being overwritten.
+    fn destroy_unless_shared(&self, file: &str) -> Result<(), MediumError> {
+        let path = self.dir.join(file);
+        if path.metadata().is_ok_and(|file| file.nlink() > 1) {
+            return std::fs::remove_file(&path).map_err(failed("destroy", &path));
+        }
+        self.destroy(file)
     }
 
     /// Destroys partial backups left by a crash during a write or discard. No backup may be written concurrently.
@@ -164,7 +169,7 @@ impl Medium {
         for entry in std::fs::read_dir(&self.dir).map_err(failed("list", &self.dir))? {
             let name = entry.map_err(failed("list", &self.dir))?.file_name().to_string_lossy().into_owned();
             if name.starts_with('.') && name.strip_suffix(".partial").is_some_and(|rest| rest.ends_with(FILE_ENDING)) {
-                self.destroy(&name)?;
+                self.destroy_unless_shared(&name)?;
             }
         }
         Ok(())
