@@ -87,7 +87,7 @@ macro_rules! name {
     };
 }
 
-name!(/// Whose request it is; request ids are unique within a tenant.
+name!(/// The owner of a request. Request IDs are unique within a tenant.
     Tenant, "tenant");
 name!(/// The service that signed an intent.
     ClientId, "client");
@@ -99,19 +99,19 @@ name!(/// The set of nodes that work together.
     ClusterId, "cluster");
 name!(/// A token domain's name, unique within a tenant.
     DomainName, "token domain");
-name!(/// Whose cards they are, as the tenant calls a customer: its tokens can be shredded together.
+name!(/// The tenant's ID for a customer. All card tokens of one subject can be shredded together.
     Subject, "subject");
-name!(/// A person who approves, unique in a bundle.
+name!(/// An approver's name, unique in a bundle.
     PersonName, "person");
 name!(/// A limit of `limits.toml`, unique in a bundle.
     LimitId, "limit");
-name!(/// A service whose signed statements rules may read, unique in a bundle.
+name!(/// A risk provider's name, unique in a bundle.
     SourceName, "source");
-name!(/// The version of a source's model or lists.
+name!(/// The version of a risk provider's model or lists.
     ModelName, "model");
-name!(/// A source's verdict, such as `clear`.
+name!(/// A risk provider's verdict, such as `clear`.
     VerdictName, "verdict");
-name!(/// Where a node sends events, unique in its configuration.
+name!(/// An event sink's name, unique in a node's configuration.
     SinkName, "sink");
 
 /// The idempotency key of a request: 16 random bytes that the client generates.
