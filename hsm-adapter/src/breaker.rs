@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn three_failures_in_a_row_open_it_and_a_success_between_starts_the_count_again() {
+    fn breaker_opens_after_three_consecutive_failures_and_success_resets_the_count() {
         let (mut breaker, now) = (Breaker::new(), Instant::now());
         for _ in 0..5 {
             assert!(!breaker.failed(now, 0.0) && !breaker.failed(now, 0.0));
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_tried_again_one_at_a_time_after_a_wait_that_doubles_to_its_end() {
+    fn open_breaker_allows_one_probe_at_a_time_with_capped_exponential_backoff() {
         let (mut breaker, mut now) = (Breaker::new(), Instant::now());
         (0..FAILURES_MAX).for_each(|_| assert!(breaker.failed(now, 1.0) == (breaker.state() == BreakerState::Open)));
         let mut wait = WAIT_FIRST;
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn the_wait_is_spread() {
+    fn breaker_delay_is_jittered() {
         assert_eq!(spread(WAIT_MAX, 0.0), WAIT_MAX / 2);
         assert_eq!(spread(WAIT_MAX, 1.0), WAIT_MAX);
     }

@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_module_is_given_what_vendors_document_and_what_is_configured_and_nothing_else() {
+    fn module_receives_only_vendor_documented_and_configured_variables() {
         let inherited = [
             ("HOME", "/home/tally"),
             ("SOFTHSM2_CONF", "/inherited"),

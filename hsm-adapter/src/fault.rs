@@ -230,14 +230,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn codes_are_named_as_the_standard_names_them() {
+    fn error_code_names_match_the_pkcs11_standard() {
         assert_eq!(code_name(RvError::GeneralError), "CKR_GENERAL_ERROR");
         assert_eq!(code_name(RvError::SessionHandleInvalid), "CKR_SESSION_HANDLE_INVALID");
         assert_eq!(code_name(RvError::UnknownErrorCode(0x1b5)), "0x000001b5");
     }
 
     #[test]
-    fn s_4_2_one_code_means_another_thing_from_another_function() {
+    fn s_4_2_error_code_meaning_depends_on_the_function() {
         let of = |function, rv| Fault::from(Error::Pkcs11(rv, function));
         assert_eq!(of(Function::Decrypt, RvError::EncryptedDataInvalid).error, HsmError::Integrity);
         assert_eq!(of(Function::Sign, RvError::EncryptedDataInvalid).class, Class::Unknown);

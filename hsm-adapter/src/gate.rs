@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn users_share_and_a_changer_excludes_them_until_it_is_abandoned() {
+    fn readers_share_the_gate_and_a_writer_excludes_them_until_it_is_abandoned() {
         let gate = gate();
         let (one, two, three) = (WorkerId(1), WorkerId(2), WorkerId(3));
         let first = gate.using(one, soon()).unwrap();
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_late_gets_no_hold_that_nobody_would_take_back() {
+    fn caller_past_its_deadline_does_not_acquire_the_gate() {
         let (gate, late) = (gate(), Instant::now());
         assert!(gate.using(WorkerId(1), late).is_none());
         assert!(gate.changing(WorkerId(1), late).is_none());
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_changer_that_gave_up_waiting_lets_users_in() {
+    fn writer_that_times_out_unblocks_readers() {
         let gate = gate();
         let _user = gate.using(WorkerId(1), soon()).unwrap();
         assert!(gate.changing(WorkerId(2), soon()).is_none());
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn alone_means_alone_even_when_a_call_hangs() {
+    fn exclusive_access_is_not_granted_while_another_call_hangs() {
         let gate = gate();
         let (hangs, me) = (gate.enter(soon()).unwrap(), gate.enter(soon()).unwrap());
         gate.abandon(WorkerId(1));

@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn signing_goes_before_wrapping_and_wrapping_before_the_care_of_keks() {
+    fn priority_order_is_signing_then_wrapping_then_kek_management() {
         let order = [Operation::Sign, Operation::Seal, Operation::Wrap, Operation::MakeKek].map(|o| o.priority() as u8);
         assert!(order.is_sorted_by(|a, b| a < b), "{order:?}");
         let same = [Operation::Unwrap, Operation::Rewrap, Operation::MakeDataKey].map(|o| o.priority() as u8);
@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_device_counts_against_the_token() {
+    fn only_device_faults_mark_the_hsm_as_down() {
         let health = Health::new(PinState::Good);
         let fault = |class| Err::<(), _>(Fault { class, error: HsmError::Integrity });
         for class in [Class::Input, Class::Session, Class::Refused, Class::Late, Class::Auth, Class::Unknown] {

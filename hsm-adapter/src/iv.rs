@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn s_4_3_no_iv_comes_twice_however_many_threads_and_series() {
+    fn s_4_3_ivs_are_unique_across_threads_and_series() {
         const EACH: u64 = 2_000;
         let (ivs, calls) = (about_to_end(THREADS * EACH / 2), AtomicU64::new(0));
         let all: Vec<_> = std::thread::scope(|scope| {
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn s_4_3_a_series_has_every_value_of_the_counter_once() {
+    fn s_4_3_iv_series_uses_each_counter_value_once() {
         let ivs = about_to_end(0);
         let first = ivs.next(|to| drawn(&AtomicU64::new(0), to)).unwrap();
         assert_eq!(first, [0, 0, 0, 0, 0, 0, 0, 1, 0xff, 0xff, 0xff, 0xff]);

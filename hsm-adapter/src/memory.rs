@@ -54,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_is_locked_as_a_whole_or_not_at_all_and_there_is_more_of_it() {
+    fn memory_is_locked_fully_or_not_at_all_and_large_allocations_still_succeed() {
         let all = lock_all();
         assert_eq!((is_locked(), locked() > 0), (all, all));
         // More than a service may usually lock.

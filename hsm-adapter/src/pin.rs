@@ -142,7 +142,7 @@ mod tests {
     use std::os::unix::fs::PermissionsExt as _;
 
     #[test]
-    fn s_4_5_a_credential_is_a_private_file_of_systemd_s_directory_and_no_other() {
+    fn s_4_5_credential_must_be_a_private_file_in_the_systemd_directory() {
         let dir = tempfile::tempdir().unwrap();
         let read = |directory: Option<&Path>, name: &str| {
             credential(directory.map(Into::into), name).map(|pin| pin.expose().to_vec()).map_err(|e| e.to_string())

@@ -192,7 +192,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_profile_reads_and_is_found_by_what_its_token_says() {
+    fn every_profile_parses_and_is_matched_by_its_hsm_info() {
         let all: Vec<Profile> = PROFILES.iter().map(|text| toml::from_str(text).unwrap()).collect();
         for profile in &all {
             assert_eq!(Profile::of(&profile.manufacturer, &profile.model).unwrap(), *profile);

@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn s_4_5_a_spy_is_known_by_its_name_and_by_what_it_says() {
+    fn s_4_5_spy_module_is_detected_by_name_and_by_its_reported_info() {
         for name in ["/usr/lib/pkcs11-spy.so", "pkcs11-spy.so.0", "/opt/PKCS11-SPY.SO"] {
             assert!(is_named(Path::new(name)), "{name}");
         }

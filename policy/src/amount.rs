@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_decimal_cannot_hold_is_none() {
+    fn decimal_overflow_returns_none() {
         let most = i64::MAX as u128;
         assert_eq!(units(most, 4).as_deref(), Some("922337203685477.5807"));
         assert_eq!(units(most + 1, 4), None);

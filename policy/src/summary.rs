@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn text_from_outside_cannot_change_what_is_seen_around_it() {
+    fn untrusted_text_cannot_alter_the_display_of_surrounding_text() {
         assert_eq!(plain("Müller & Co"), "Müller & Co");
         assert_eq!(plain("a\nb; c\u{202e}d\u{200b}\0"), "a\u{fffd}b\u{fffd} c\u{fffd}d\u{fffd}\u{fffd}");
     }

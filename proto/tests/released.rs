@@ -80,7 +80,7 @@ fn newest() -> FileDescriptorSet {
 }
 
 #[test]
-fn nothing_of_the_released_contract_is_gone_or_changed() {
+fn released_contract_has_no_breaking_changes() {
     let today = facts(&FileDescriptorSet::decode(FILE_DESCRIPTOR_SET).unwrap());
     for version in VERSIONS.lines() {
         let released = facts(&contract(version));
@@ -111,7 +111,7 @@ fn signed_bodies_have_the_fields_that_nodes_of_the_release_know() {
 
 /// The check detects each kind of breaking change.
 #[test]
-fn a_change_of_each_kind_is_seen() {
+fn each_kind_of_breaking_change_is_detected() {
     type Change = fn(&mut FileDescriptorSet);
     fn field_of(set: &mut FileDescriptorSet) -> &mut FieldDescriptorProto {
         let messages = set.file.iter_mut().flat_map(|file| &mut file.message_type);

@@ -4,33 +4,33 @@
 use tally_softhsm_tests::{Kryoptic, SoftHsm, both, process};
 
 #[test]
-fn what_one_module_seals_and_wraps_the_other_opens() {
+fn each_module_decrypts_and_unwraps_the_output_of_the_other() {
     process::alone::<SoftHsm>(
-        "what_one_module_seals_and_wraps_the_other_opens",
-        both::what_one_module_seals_and_wraps_the_other_opens::<SoftHsm, Kryoptic>,
+        "each_module_decrypts_and_unwraps_the_output_of_the_other",
+        both::each_module_decrypts_and_unwraps_the_output_of_the_other::<SoftHsm, Kryoptic>,
     );
 }
 
 #[test]
-fn both_serve_one_process_and_one_goes_without_the_other() {
+fn both_modules_work_independently_in_one_process() {
     process::alone::<SoftHsm>(
-        "both_serve_one_process_and_one_goes_without_the_other",
-        both::both_serve_one_process_and_one_goes_without_the_other::<SoftHsm, Kryoptic>,
+        "both_modules_work_independently_in_one_process",
+        both::both_modules_work_independently_in_one_process::<SoftHsm, Kryoptic>,
     );
 }
 
 #[test]
-fn kryoptic_stands_by_for_softhsm() {
+fn kryoptic_works_as_standby_for_softhsm() {
     process::alone::<SoftHsm>(
-        "kryoptic_stands_by_for_softhsm",
+        "kryoptic_works_as_standby_for_softhsm",
         both::a_standby_of_another_make_opens_what_the_primary_wrapped::<SoftHsm, Kryoptic>,
     );
 }
 
 #[test]
-fn softhsm_stands_by_for_kryoptic() {
+fn softhsm_works_as_standby_for_kryoptic() {
     process::alone::<Kryoptic>(
-        "softhsm_stands_by_for_kryoptic",
+        "softhsm_works_as_standby_for_kryoptic",
         both::a_standby_of_another_make_opens_what_the_primary_wrapped::<Kryoptic, SoftHsm>,
     );
 }

@@ -19,7 +19,7 @@ async fn logs_verify(cluster: &Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_two_persons_approve_is_signed_without_the_client_and_given_to_it_later() {
+async fn request_with_two_approvals_is_signed_in_the_background_and_fetched_later() {
     let cluster = Cluster::start().await;
     let client = cluster.at(0);
     let board = create_board(&client).await;
@@ -113,7 +113,7 @@ async fn a_rejection_is_final_at_every_node_and_after_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn approvals_outlive_restarts_but_not_the_bundle_under_which_they_were_given() {
+async fn approvals_survive_restarts_but_not_a_bundle_change() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     let board = create_board(&client).await;
@@ -156,7 +156,7 @@ async fn restart(cluster: &mut Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_large_transfer_and_a_key_in_an_hsm_wait_alike() {
+async fn large_transfer_and_hsm_key_request_both_wait_for_approval() {
     let cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     let spec = KeySpec {
@@ -201,7 +201,7 @@ async fn a_large_transfer_and_a_key_in_an_hsm_wait_alike() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_owner_that_dies_after_the_last_approval_signs_when_it_is_back_and_others_sign_without_it() {
+async fn owner_killed_after_the_last_approval_signs_on_restart_and_peers_sign_without_it() {
     let mut cluster = Cluster::start().await;
     let client = cluster.at(0);
     let board = create_board(&client).await;
@@ -269,7 +269,7 @@ async fn s_3_3_a_node_killed_around_a_durable_step_of_an_approval_loses_nothing(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn witnesses_vote_on_what_persons_approved_and_a_limit_holds_for_it_too() {
+async fn approved_request_still_gets_witness_votes_and_is_subject_to_limits() {
     let limit = "[[limit]]\nid = \"board-hour\"\nkey = \"board\"\ncount = 1\nper = \"1h\"\n";
     let cluster = Cluster::limited(limit).await;
     let client = cluster.client("payouts-1");

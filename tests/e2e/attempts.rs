@@ -6,7 +6,7 @@ use tally_client::{Order, RequestState};
 use tally_domain::{KeySpec, Purpose, Reason, RequestId, Scheme, Threshold};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_id_gives_one_result_at_every_node_and_refuses_other_content() {
+async fn request_id_has_one_result_on_all_nodes_and_rejects_other_content() {
     let cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     create_fast(&client).await;
@@ -23,7 +23,7 @@ async fn one_id_gives_one_result_at_every_node_and_refuses_other_content() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn three_leaders_at_once_make_one_signature_for_one_request() {
+async fn three_concurrent_leaders_produce_one_signature_per_request() {
     let cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     create_fast(&client).await;
@@ -40,7 +40,7 @@ async fn three_leaders_at_once_make_one_signature_for_one_request() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn creating_a_key_twice_gives_the_same_key_and_another_request_finds_the_name_taken() {
+async fn key_creation_is_idempotent_and_another_request_cannot_reuse_the_name() {
     let cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     let spec = KeySpec { scheme: Scheme::Ed25519, threshold: Threshold::new(2, 3).unwrap(), purpose: Purpose::Message };
@@ -80,7 +80,7 @@ async fn a_node_that_missed_a_result_refuses_other_content_and_then_gives_the_re
 
 /// The clocks of all nodes are offset from the client's clock.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_client_whose_clock_is_minutes_off_is_understood_or_told_by_how_much() {
+async fn client_clock_skew_of_minutes_is_tolerated_or_reported_with_its_size() {
     let mut cluster = Cluster::start().await;
     let minute = 60_000;
     for (minutes, refused) in [(4, None), (7, Some("behind")), (-7, Some("ahead of"))] {

@@ -37,7 +37,7 @@ async fn lacks(cluster: &Cluster, name: &str, nodes: &[&str]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn keys_get_backups_that_open_and_lead_out() {
+async fn key_backups_can_be_decrypted_and_used_for_export() {
     let cluster = &mut Cluster::start().await;
     create_hot(&cluster.client("payouts-1")).await;
     create_fast(&cluster.client("payouts-1")).await;

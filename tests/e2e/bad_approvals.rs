@@ -27,7 +27,7 @@ async fn refused(client: &Client, envelope: &Envelope) -> (Reason, Code, String)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s_2_2_13_only_what_a_person_who_is_asked_signs_of_just_this_counts() {
+async fn s_2_2_13_only_an_eligible_approvers_signature_over_the_exact_request_counts() {
     let cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     create_board(&client).await;
@@ -132,7 +132,7 @@ fn wire(e: &Envelope) -> v1::Envelope {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s_2_2_13_no_leader_makes_more_of_approvals_than_they_are() {
+async fn s_2_2_13_leader_cannot_misrepresent_approvals() {
     let cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     create_board(&client).await;
@@ -201,7 +201,7 @@ async fn s_2_2_13_no_leader_makes_more_of_approvals_than_they_are() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_needs_nobody_or_is_denied_does_not_wait_and_nothing_waits_for_longer_than_a_day() {
+async fn only_requests_that_need_approval_are_pending_and_for_at_most_a_day() {
     let mut cluster = Cluster::start().await;
     let client = cluster.at(0);
     create_board(&client).await;

@@ -11,7 +11,7 @@ use tally_proto::v1::freeze_service_client::FreezeServiceClient;
 use tally_proto::v1::peer_service_client::PeerServiceClient;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_no_freeze_and_no_lift_is_refused_with_its_reason() {
+async fn invalid_freeze_and_unfreeze_requests_are_refused_with_a_reason() {
     let cluster = Cluster::start().await;
     let client = cluster.at(0);
     create_fast(&client).await;

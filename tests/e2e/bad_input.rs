@@ -53,7 +53,7 @@ fn transaction(id: u8, content: Vec<u8>) -> Intent {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn intents_that_must_be_refused_are_refused_with_their_reason() {
+async fn invalid_intents_are_refused_with_the_right_reason() {
     let cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     create_fast(&client).await;
@@ -196,7 +196,7 @@ struct Garbled {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn bodies_that_are_malformed_or_too_large_have_a_typed_answer() {
+async fn malformed_or_oversized_bodies_get_a_typed_error() {
     let cluster = Cluster::start().await;
     let channel = raw::as_client(&cluster, 0).await;
 

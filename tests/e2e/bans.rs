@@ -71,7 +71,7 @@ fn taken(cluster: &Cluster, i: usize) -> f64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s_3_15_one_failed_check_ends_all_that_is_open_with_the_peer_and_is_not_forgotten() {
+async fn s_3_15_failed_check_aborts_all_sessions_with_the_peer_and_the_ban_persists() {
     let mut pair = Pair::start(Cluster::prepare(3)).await;
     // These sessions stay open, because the second node sends nothing in them.
     std::fs::write(&pair.silent, "hello").unwrap();

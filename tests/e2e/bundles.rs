@@ -5,7 +5,7 @@ use crate::harness::orders::*;
 use tally_domain::Reason;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_with_another_bundle_is_refused_with_both_digests_and_the_others_go_on() {
+async fn bundle_mismatch_error_names_both_digests_and_other_nodes_continue() {
     let mut cluster = Cluster::start().await;
     create_fast(&cluster.client("payouts-1")).await;
     cluster.kill(2);

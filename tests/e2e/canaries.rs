@@ -211,7 +211,7 @@ fn memory(process: u32) -> Option<Vec<u8>> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s_3_1_neither_a_node_nor_its_tokens_process_leaves_a_core_when_it_crashes() {
+async fn s_3_1_node_and_hsm_process_leave_no_core_dump_on_a_crash() {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     use std::os::unix::process::ExitStatusExt as _;
     // Allow the largest core dumps that the system permits.

@@ -142,7 +142,7 @@ async fn a_cancelled_request_is_signed_nowhere_and_a_signed_one_is_not_cancelled
 /// The last approval starts the signing, which is paused at each of its writes in turn. A cancellation wins until the
 /// signers have released their partial signatures, and loses afterwards.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cancellation_beside_the_last_approval_has_one_outcome() {
+async fn cancellation_racing_the_last_approval_has_one_outcome() {
     let cluster = Cluster::start().await;
     let client = cluster.at(0);
     let board = create_board(&client).await;
@@ -179,7 +179,7 @@ async fn a_cancellation_beside_the_last_approval_has_one_outcome() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_request_that_was_never_begun_is_cancelled_before_it_comes() {
+async fn request_can_be_cancelled_before_it_arrives() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     create_fast(&client).await;

@@ -22,7 +22,7 @@ async fn every_form(client: &Client, domain: &str, token: &Token) -> [String; 3]
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_card_is_kept_found_shown_and_deleted_whichever_node_is_asked_and_is_in_no_file() {
+async fn card_is_stored_found_revealed_and_deleted_via_any_node_and_its_pan_is_in_no_file() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     for (name, keeping) in [("fast-cards", hybrid()), ("safe-cards", strict())] {
@@ -109,7 +109,7 @@ async fn the_same_intent_gives_the_same_token_and_counts_as_one_use() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stream_that_uses_a_token_up_logs_the_rows_that_it_refuses() {
+async fn stream_that_exhausts_a_card_token_logs_the_refused_rows() {
     let cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     let once = Keeping::Reversible { mode: tally_tokenization::spec::Mode::Hybrid, uses: std::num::NonZeroU32::new(1) };
@@ -136,7 +136,7 @@ async fn a_stream_that_uses_a_token_up_logs_the_rows_that_it_refuses() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn many_cards_go_in_and_come_out_in_streams_and_a_bad_row_is_named() {
+async fn streams_tokenize_and_reveal_many_cards_and_identify_a_bad_row() {
     let cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     for (name, keeping) in [("fast-cards", hybrid()), ("safe-cards", strict())] {

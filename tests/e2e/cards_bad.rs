@@ -21,7 +21,7 @@ fn detail(error: &ClientError) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_no_card_or_not_taken_is_said_to_be_so_and_is_not_repeated() {
+async fn invalid_or_unaccepted_pan_is_refused_without_being_echoed() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     let visa_only = DomainSpec { brands: [Brand::Visa].into(), ..spec("visa", hybrid()) };
@@ -93,7 +93,7 @@ async fn in_text(cluster: &Cluster, client: &tally_client::Client) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn tokens_purposes_and_domains_that_do_not_fit_are_refused_with_a_reason() {
+async fn mismatched_card_tokens_purposes_and_domains_are_refused_with_a_reason() {
     let cluster = Cluster::start().await;
     let (client, reader) = (cluster.client("payouts-1"), cluster.client("reader"));
     make_domain(&client, &spec("cards", hybrid())).await.unwrap();
@@ -156,7 +156,7 @@ async fn tokens_purposes_and_domains_that_do_not_fit_are_refused_with_a_reason()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_one_way_domain_finds_and_reveals_nothing() {
+async fn one_way_domain_supports_search_but_not_reveal() {
     let cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     make_domain(&client, &spec("marks", Keeping::OneWay)).await.unwrap();
@@ -174,7 +174,7 @@ async fn a_one_way_domain_finds_and_reveals_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whoever_feels_their_way_along_card_numbers_is_stopped() {
+async fn card_number_enumeration_is_blocked() {
     let cluster = Cluster::start().await;
     let (client, other) = (cluster.client("payouts-1"), cluster.client("payouts-2"));
     make_domain(&client, &spec("cards", hybrid())).await.unwrap();
@@ -203,7 +203,7 @@ fn neighbours(count: usize) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rows_that_were_swapped_restored_or_edited_are_data_loss() {
+async fn swapped_restored_or_edited_rows_are_reported_as_data_loss() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     for (name, keeping) in [("fast-cards", hybrid()), ("safe-cards", strict())] {
@@ -277,7 +277,7 @@ async fn rotated(client: &tally_client::Client, name: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_travels_beside_an_intent_must_be_what_it_binds_and_a_cut_stream_keeps_what_it_answered() {
+async fn detached_payload_must_match_the_intent_and_interrupted_stream_keeps_answered_rows() {
     let cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     make_domain(&client, &spec("cards", hybrid())).await.unwrap();

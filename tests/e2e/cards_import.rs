@@ -106,7 +106,7 @@ async fn import_until(cluster: &Cluster, wanted: u64) -> (Child, Hold) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_import_goes_on_after_the_node_and_the_program_were_killed_and_each_line_is_told_of_once() {
+async fn import_resumes_after_node_and_cli_are_killed_and_reports_each_line_once() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     make_domain(&client, &DomainSpec { reuse: Reuse::PerSubject, ..spec("cards", hybrid()) }).await.unwrap();
@@ -171,7 +171,7 @@ async fn an_import_goes_on_after_the_node_and_the_program_were_killed_and_each_l
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_spreadsheets_table_gives_what_the_plain_file_gives_and_one_with_verification_codes_nothing() {
+async fn spreadsheet_imports_like_a_plain_file_unless_it_has_verification_codes() {
     let cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     make_domain(&client, &DomainSpec { reuse: Reuse::PerSubject, ..spec("cards", hybrid()) }).await.unwrap();
@@ -203,7 +203,7 @@ async fn a_spreadsheets_table_gives_what_the_plain_file_gives_and_one_with_verif
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_dry_run_refuses_subjects_that_the_domain_does_not_keep_as_the_import_does() {
+async fn dry_run_and_import_both_refuse_subjects_that_the_domain_does_not_store() {
     let cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     make_domain(&client, &spec("cards", hybrid())).await.unwrap();

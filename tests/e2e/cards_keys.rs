@@ -45,7 +45,7 @@ async fn all_there(client: &Client, domain: &str, tokens: &[Token], cards: &[Str
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_key_is_rotated_and_tokens_stay_as_they_are() {
+async fn rotating_every_key_leaves_card_tokens_unchanged() {
     let cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     for (name, keeping) in [("fast-cards", hybrid()), ("safe-cards", strict())] {
@@ -90,7 +90,7 @@ async fn every_key_is_rotated_and_tokens_stay_as_they_are() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn after_a_shred_the_token_is_not_asked_for_the_data_key_again_and_again() {
+async fn shredded_data_key_is_not_repeatedly_requested_from_the_hsm() {
     let cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     make_domain(&client, &spec("cards", hybrid())).await.unwrap();
@@ -107,7 +107,7 @@ async fn after_a_shred_the_token_is_not_asked_for_the_data_key_again_and_again()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s_3_3_a_rotation_goes_on_after_a_kill_at_any_durable_step() {
+async fn s_3_3_rotation_resumes_after_a_kill_at_any_durable_write() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     make_domain(&client, &spec("cards", hybrid())).await.unwrap();
@@ -145,7 +145,7 @@ async fn s_3_3_a_rotation_goes_on_after_a_kill_at_any_durable_step() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_rotation_is_paused_and_goes_on_also_after_a_restart() {
+async fn paused_rotation_resumes_even_after_a_restart() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     make_domain(&client, &spec("cards", hybrid())).await.unwrap();
@@ -241,7 +241,7 @@ pub fn at_token(token: &SoftHsmToken) -> RemoteHsm {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_old_copy_of_the_database_opens_nothing_that_was_shredded_even_with_the_live_token() {
+async fn old_database_copy_cannot_decrypt_shredded_data_even_with_the_live_hsm() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     let copies = tempfile::tempdir().unwrap();

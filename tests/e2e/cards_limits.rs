@@ -75,7 +75,7 @@ async fn certified(cluster: &Cluster) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn i4_cards_are_shown_within_a_limit_whichever_way_and_a_stream_takes_what_it_announces() {
+async fn i4_limit_covers_every_reveal_method_and_a_stream_reserves_its_declared_size() {
     let mut cluster = cluster(Some(LIMITS)).await;
     let client = cluster.client("payouts-1");
     make_domain(&client, &spec("cards", hybrid())).await.unwrap();
@@ -131,7 +131,7 @@ async fn i4_cards_are_shown_within_a_limit_whichever_way_and_a_stream_takes_what
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stream_over_a_size_opens_once_two_persons_have_approved_it_and_for_its_client_only() {
+async fn large_stream_needs_two_approvals_and_opens_only_for_its_client() {
     let cluster = cluster(None).await;
     let client = cluster.client("payouts-1");
     make_domain(&client, &spec("cards", hybrid())).await.unwrap();

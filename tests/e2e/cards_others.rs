@@ -12,7 +12,7 @@ use tally_tokenization::DomainChange;
 use tally_tokenization::pan::Form;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_expired_or_suspended_token_shows_nothing_and_a_search_leaves_the_same_behind_either_way() {
+async fn expired_or_suspended_token_is_not_revealed_and_search_hits_and_misses_log_alike() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     make_domain(&client, &spec("cards", hybrid())).await.unwrap();

@@ -14,7 +14,7 @@ fn checked(config: &Path) -> (bool, String) {
 }
 
 #[test]
-fn all_faults_of_a_configuration_are_told_at_once_and_nothing_is_started() {
+fn all_configuration_errors_are_reported_together_and_nothing_is_started() {
     let cluster = Cluster::prepare(1);
     let node = &cluster.nodes[0];
     let file = node.dir.join("node.toml");
@@ -86,7 +86,7 @@ impl Desk {
 }
 
 #[test]
-fn each_fault_of_the_file_itself_says_what_to_do() {
+fn each_configuration_file_error_suggests_a_fix() {
     let desk = Desk::new(Cluster::prepare(1));
     let (good, said) = checked(Path::new("nowhere.toml"));
     assert!(!good && said.contains("`--config` names a node.toml"), "{said}");
@@ -109,7 +109,7 @@ fn each_fault_of_the_file_itself_says_what_to_do() {
 }
 
 #[test]
-fn each_fault_of_certificates_keys_and_pins_says_what_to_do() {
+fn each_certificate_key_and_pin_error_suggests_a_fix() {
     let desk = Desk::new(Cluster::prepare(1));
     let node = &desk.cluster.nodes[0];
     let (uri, authority) = (format!("spiffe://{CLUSTER}/node/node-1"), &desk.cluster.authority);
@@ -164,7 +164,7 @@ fn each_fault_of_certificates_keys_and_pins_says_what_to_do() {
 }
 
 #[test]
-fn a_certificate_of_the_right_key_and_authority_names_this_node_and_where_it_is() {
+fn tls_certificate_must_name_the_node_and_its_address() {
     let desk = Desk::new(Cluster::prepare(1));
     let node = &desk.cluster.nodes[0];
     let (uri, authority) = (format!("spiffe://{CLUSTER}/node/node-1"), &desk.cluster.authority);
@@ -188,7 +188,7 @@ fn a_certificate_of_the_right_key_and_authority_names_this_node_and_where_it_is(
 }
 
 #[test]
-fn each_fault_of_the_policy_and_the_roster_says_what_to_do() {
+fn each_policy_and_roster_error_suggests_a_fix() {
     let (cluster, first) = admins::prepare();
     let desk = Desk::new(cluster);
     assert_eq!(checked(&desk.dir().join("node.toml")), (true, good(&desk.dir().join("node.toml"))));
@@ -234,7 +234,7 @@ fn good(file: &Path) -> String {
 }
 
 #[test]
-fn a_shell_and_man_are_told_each_option_of_tallyd() {
+fn shell_completions_and_man_page_list_every_tallyd_option() {
     let run = |args: &[&str]| {
         let output = Command::new(programs::path("tallyd")).args(args).output().unwrap();
         assert!(output.status.success(), "{output:?}");

@@ -32,7 +32,7 @@ pub async fn signs(client: &Client, order: Order, digest: [u8; 32], output: &XOn
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn children_of_ed25519_and_outputs_of_taproot_keys_sign_and_the_logs_prove_it() {
+async fn ed25519_child_keys_and_taproot_output_keys_sign_and_the_audit_logs_verify() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     let fast = create_fast(&client).await;

@@ -15,7 +15,7 @@ fn passes(command: &mut Command) -> Vec<u8> {
 }
 
 #[test]
-fn the_page_is_what_its_source_compiles_to_and_is_small() {
+fn console_build_matches_its_source_and_is_small() {
     let (tools, page) = (stock::console(), Path::new(env!("CARGO_MANIFEST_DIR")).join("../../apps/console/page"));
     passes(Command::new("npm").args(["run", "--silent", "lint"]).current_dir(&tools));
     let mut bytes = 0;
@@ -34,7 +34,7 @@ fn the_page_is_what_its_source_compiles_to_and_is_small() {
 }
 
 #[test]
-fn persons_enrol_approve_look_up_and_change_rules_in_chromium() {
+fn console_users_enrol_approve_search_and_change_rules_in_chromium() {
     let folder = tempfile::tempdir().unwrap();
     let mut node = Command::new("node");
     node.arg(stock::console().join("test/tour.mjs")).arg(released::todays("tally")).arg(folder.path());

@@ -17,7 +17,7 @@ use tally_domain::Reason;
 const NEWER: (&str, &str, &str) = ("bundle.toml", "version = 2", "version = 2\nedition = 2");
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_newer_edition_waits_until_every_node_has_said_that_it_reads_it() {
+async fn newer_edition_activates_only_when_every_node_reports_support() {
     let (mut cluster, first) = admins::prepare();
     cluster.launch(0, &[]);
     cluster.launch(1, &[]);
@@ -83,7 +83,7 @@ fn authorized(nonce: u8, whole: u64) -> Order {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_payment_that_is_sent_again_takes_of_a_limit_once_at_its_largest() {
+async fn replaced_payment_is_charged_to_a_limit_once_at_its_largest_amount() {
     let mut cluster = Cluster::prepare_as(Makeup { signers: 3, witnesses: 0, limits: Some(DAY) });
     let policy = cluster.dir.path().join("policy");
     std::fs::write(policy.join("bundle.toml"), "version = 1\nedition = 2\n").unwrap();

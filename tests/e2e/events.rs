@@ -43,7 +43,7 @@ fn chat(cluster: &Cluster, receiver: &Receiver, i: usize, kind: &str, more: &str
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_happens_reaches_every_sink_in_order_and_without_secrets() {
+async fn events_reach_every_sink_in_order_and_without_secrets() {
     let mut cluster = Cluster::prepare_as(Makeup { signers: 3, witnesses: 0, limits: Some(LIMITS) });
     std::fs::write(cluster.dir.path().join("policy/lists/vendors.txt"), format!("{VENDOR} = {PAYEE}\n")).unwrap();
     std::fs::write(cluster.dir.path().join("policy/bundle.toml"), "version = 1\nedition = 2\n").unwrap();

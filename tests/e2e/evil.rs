@@ -168,7 +168,7 @@ fn outside(claims: &Claims) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s_2_1_a_voter_says_no_to_each_lie_of_a_leader_and_yes_to_what_it_charges_itself() {
+async fn s_2_1_voter_rejects_every_forged_proposal_and_accepts_charges_that_match_its_own() {
     let cluster = limited().await;
     let mut witness = Leader::at(&cluster, 3).await;
     let (first, second) = (order(&cluster, 1), order(&cluster, 2));
@@ -218,7 +218,7 @@ async fn s_2_1_a_voter_says_no_to_each_lie_of_a_leader_and_yes_to_what_it_charge
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s_2_1_a_signer_says_no_to_each_lie_of_a_leader_and_signs_the_request_after_all() {
+async fn s_2_1_signer_rejects_every_forged_proposal_and_still_signs_the_valid_request() {
     let cluster = limited().await;
     let mut signer = Leader::at(&cluster, 1).await;
     let intent = order(&cluster, 1);
@@ -258,7 +258,7 @@ async fn s_2_1_a_signer_says_no_to_each_lie_of_a_leader_and_signs_the_request_af
 /// With one compromised node of four, two signatures under one request ID would spend a limit's budget twice.
 /// `tests/sim/tests/it/forgotten_votes.rs` runs the full schedule.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_voter_is_not_made_to_forget_which_intent_a_request_id_stands_for() {
+async fn voter_cannot_be_made_to_forget_the_intent_bound_to_a_request_id() {
     let mut cluster = Cluster::prepare(4);
     cluster.production_timings();
     let mut cluster = start_limited(cluster).await;

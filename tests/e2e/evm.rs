@@ -199,7 +199,7 @@ async fn refusals(client: &Client) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn leave_waits_for_persons_is_shown_to_them_and_takes_of_limits() {
+async fn allowance_needs_approval_is_shown_to_approvers_and_is_charged_to_limits() {
     let cluster = Cluster::limited(LIMITS).await;
     let client = cluster.client("payouts-1");
     let cold = create(&client, "cold", Scheme::EcdsaSecp256k1, Purpose::Transaction).await;

@@ -71,7 +71,7 @@ pub async fn announce(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_key_frozen_at_one_node_signs_through_none_until_a_majority_lifts_just_that() {
+async fn key_frozen_at_one_node_is_blocked_on_all_until_a_majority_lifts_that_freeze() {
     let cluster = Cluster::start().await;
     let client = cluster.at(0);
     let fast = create_fast(&client).await;
@@ -161,7 +161,7 @@ async fn a_request_that_two_nodes_carry_out_is_lifted_as_one(cluster: &Cluster) 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn everything_frozen_signs_and_makes_nothing_and_only_who_may_freezes_and_lifts() {
+async fn cluster_freeze_blocks_signing_and_keygen_and_freeze_and_unfreeze_need_permission() {
     let cluster = Cluster::start().await;
     let (client, reader) = (cluster.at(0), cluster.as_at("reader", 0));
     create_fast(&client).await;
@@ -197,7 +197,7 @@ async fn everything_frozen_signs_and_makes_nothing_and_only_who_may_freezes_and_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_was_away_learns_a_freeze_before_it_serves_and_its_lift_soon_after() {
+async fn returning_node_syncs_a_freeze_before_serving_and_the_unfreeze_soon_after() {
     let mut cluster = Cluster::start().await;
     create_fast(&cluster.at(0)).await;
     cluster.kill(2);
@@ -236,7 +236,7 @@ async fn who_was_away_learns_a_freeze_before_it_serves_and_its_lift_soon_after()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn fewer_than_a_majority_lift_nothing() {
+async fn minority_of_nodes_cannot_unfreeze() {
     let mut cluster = Cluster::start().await;
     create_fast(&cluster.at(0)).await;
     let scope = of_key("fast");
@@ -263,7 +263,7 @@ async fn fewer_than_a_majority_lift_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_request_that_is_running_gives_nothing_once_its_key_is_frozen() {
+async fn running_request_returns_no_result_once_its_key_is_frozen() {
     let mut cluster = Cluster::start().await;
     let fast = create_fast(&cluster.at(0)).await;
     // Node 1 has permitted the request and is about to vote; node 2 is the only other signer.
@@ -293,7 +293,7 @@ async fn a_request_that_is_running_gives_nothing_once_its_key_is_frozen() {
 
 /// A partial signature that is on disk but was never delivered is withheld while its key is frozen.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_released_and_never_arrived_does_not_leave_a_frozen_node() {
+async fn undelivered_partial_signature_is_withheld_while_its_key_is_frozen() {
     let mut cluster = Cluster::start().await;
     let fast = create_fast(&cluster.at(0)).await;
     cluster.kill(2);
@@ -327,7 +327,7 @@ async fn what_was_released_and_never_arrived_does_not_leave_a_frozen_node() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s_3_3_a_node_killed_as_it_freezes_or_lifts_has_done_it_or_not() {
+async fn s_3_3_freeze_and_unfreeze_are_atomic_when_the_node_is_killed() {
     let mut cluster = Cluster::start().await;
     let client = cluster.at(0);
     create_fast(&client).await;
@@ -385,7 +385,7 @@ async fn s_3_3_a_node_killed_as_it_freezes_or_lifts_has_done_it_or_not() {
 
 /// A restarted witness no longer knows the keys and their tenants, so it queries its peers.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn witnesses_that_were_started_anew_help_to_lift_the_freeze_of_a_key() {
+async fn restarted_witnesses_vote_to_unfreeze_a_key() {
     let mut cluster = Cluster::prepare_as(Makeup { signers: 3, witnesses: 2, limits: None });
     (0..5).for_each(|i| cluster.launch(i, &[]));
     cluster.all_serving().await;

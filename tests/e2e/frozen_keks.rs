@@ -23,7 +23,7 @@ async fn gone(node: &Client) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_frozen_kek_does_nothing_and_changes_nothing_until_a_majority_lifts_it() {
+async fn frozen_kek_cannot_be_used_or_changed_until_a_majority_unfreezes_it() {
     let cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     for name in ["vault", "other"] {
@@ -90,7 +90,7 @@ async fn a_frozen_kek_does_nothing_and_changes_nothing_until_a_majority_lifts_it
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_the_token_is_at_work_on_when_its_kek_is_frozen_does_not_leave() {
+async fn result_of_a_running_hsm_call_is_withheld_when_its_kek_is_frozen() {
     let mut cluster = Cluster::prepare(3);
     let faults = Faults::between(&cluster, 0);
     let module = cluster.nodes[0].token.module.display().to_string();
@@ -140,7 +140,7 @@ async fn what_the_token_is_at_work_on_when_its_kek_is_frozen_does_not_leave() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_version_of_a_frozen_kek_is_destroyed_though_its_time_has_come() {
+async fn freeze_blocks_the_scheduled_destruction_of_a_kek_version() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     for name in ["vault", "other"] {

@@ -78,7 +78,7 @@ const PARTIALS: &str = "SELECT count(*) FROM attempt WHERE partial IS NOT NULL";
 const PROMISES: &str = "SELECT count(*) FROM attempt WHERE abandoned IS NOT NULL";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s_5_1_a_full_disk_keeps_shares_votes_partials_promises_and_tokens_in_and_room_lets_them_out() {
+async fn s_5_1_full_disk_withholds_shares_votes_partials_promises_and_tokens_until_freed() {
     let disks = Disks::start().await;
     let client = disks.cluster.at(0);
 

@@ -36,7 +36,7 @@ struct Kept {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lost_home_comes_back_with_its_cards_keks_and_resident_keys() {
+async fn lost_home_node_is_restored_with_its_cards_keks_and_hsm_keys() {
     let (mut cluster, first) = admins::start().await;
     let mut kept = older_keys_say_what_mends_them(&mut cluster).await;
     fill(&cluster, &mut kept).await;

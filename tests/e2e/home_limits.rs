@@ -168,7 +168,7 @@ async fn opens(caller: &Client, vault: &str, blob: &[u8]) -> Result<Vec<u8>, Cli
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn i4_sixteen_callers_at_once_open_as_much_as_the_limit_of_each_client_and_no_more() {
+async fn i4_sixteen_concurrent_callers_unwrap_exactly_up_to_each_clients_limit() {
     // A witness also votes on the operations of home nodes.
     let witness =
         |roster: String| roster.replacen("\"node-3\"\nrole = \"signer\"", "\"node-3\"\nrole = \"witness\"", 1);
@@ -203,7 +203,7 @@ async fn i4_sixteen_callers_at_once_open_as_much_as_the_limit_of_each_client_and
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_limited_needs_voters_and_what_is_not_works_alone() {
+async fn only_limited_operations_need_voters() {
     let mut cluster = limited().await;
     jwt(&cluster, 0).await;
     key_of(&cluster, "free", 0, HsmScheme::Ed25519, Purpose::Message).await;
@@ -252,7 +252,7 @@ async fn killed_at(cluster: &mut Cluster, victim: usize, place: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s_3_3_a_home_killed_around_its_vote_its_certificate_and_its_work_takes_the_same_once() {
+async fn s_3_3_home_node_killed_around_vote_certificate_or_operation_charges_the_limit_once() {
     let mut cluster = limited().await;
     jwt(&cluster, 0).await;
     for place in ["vote.after", "release.before", "release.after", "complete.before"] {
@@ -263,7 +263,7 @@ async fn s_3_3_a_home_killed_around_its_vote_its_certificate_and_its_work_takes_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s_3_3_a_voter_killed_around_its_vote_takes_the_same_once() {
+async fn s_3_3_voter_killed_around_its_vote_charges_the_limit_once() {
     let mut cluster = limited().await;
     jwt(&cluster, 0).await;
     for place in ["concur.before", "concur.after"] {
@@ -274,7 +274,7 @@ async fn s_3_3_a_voter_killed_around_its_vote_takes_the_same_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_frozen_key_takes_nothing_of_its_limit() {
+async fn frozen_key_consumes_no_limit_budget() {
     let cluster = limited().await;
     let client = cluster.client("payouts-1");
     jwt(&cluster, 0).await;
@@ -320,7 +320,7 @@ fn asked_for(bundle: &Bundle, intent: &Intent, from_unit: u128) -> VoteBody {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_voter_votes_on_anothers_work_only_if_its_home_asks_for_what_the_voter_computes_itself() {
+async fn voter_accepts_only_home_node_proposals_that_match_its_own_computation() {
     let cluster = limited().await;
     let client = cluster.client("payouts-1");
     jwt(&cluster, 0).await;

@@ -117,7 +117,7 @@ impl Site {
 }
 
 #[test]
-fn the_manuals_commands_lead_from_nothing_to_joined_nodes_and_to_new_keys() {
+fn commands_in_the_manual_install_and_join_nodes_and_create_keys() {
     let mut site = Site { dir: tempfile::tempdir().unwrap(), nodes: Vec::new() };
     site.tally("cert authority ca --cluster prod");
     let endpoints = NODES.map(|name| site.make_node(name)).join(",");

@@ -109,7 +109,7 @@ async fn s_3_16_a_crash_bans_nobody_and_counts_once_however_many_sessions_are_op
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s_3_16_a_shutdown_waits_for_the_verdicts_of_open_checks_and_counts_no_interruption() {
+async fn s_3_16_shutdown_waits_for_pending_checks_and_counts_no_interruption() {
     let mut pair = Pair::start(Cluster::prepare(3)).await;
 
     // The checks have passed, but their pending-check record is still on disk. Meanwhile the node accepts no new
@@ -144,7 +144,7 @@ async fn s_3_16_a_shutdown_waits_for_the_verdicts_of_open_checks_and_counts_no_i
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s_3_16_a_replica_counts_a_ban_that_a_cut_database_link_lost_and_nothing_after_a_shutdown() {
+async fn s_3_16_replica_counts_a_ban_lost_in_a_database_outage_but_not_a_clean_shutdown() {
     let (mut cluster, server) = (Cluster::prepare(3), Postgres::start(ports::free()));
     let relay = Relay::to(server.port);
     let mut all = replicas::prepare(&cluster, &[url(&[server.port], "postgres"), url(&[relay.port], "postgres")]).await;

@@ -110,7 +110,7 @@ async fn refused_for_room(node: &Client, intent: &SealedIntent) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_witness_signs_nothing_says_who_does_and_the_sdk_goes_there() {
+async fn witness_redirects_the_sdk_to_a_signer() {
     let cluster = Cluster::limited(LIMITS).await;
     let client = cluster.client("payouts-1");
     // Keys are made by the signers, also when a witness is asked first.
@@ -130,7 +130,7 @@ async fn a_witness_signs_nothing_says_who_does_and_the_sdk_goes_there() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_voter_may_be_away_two_may_not_and_what_an_attempt_had_taken_is_its_requests_again() {
+async fn limit_tolerates_one_unreachable_voter_not_two_and_a_retry_reuses_its_reservation() {
     let mut cluster = Cluster::limited(LIMITS).await;
     let client = cluster.client("payouts-1");
     create_fast(&client).await;
@@ -177,7 +177,7 @@ async fn one_voter_may_be_away_two_may_not_and_what_an_attempt_had_taken_is_its_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_clock_that_is_a_day_off_is_named_and_the_others_go_on() {
+async fn node_with_a_day_of_clock_skew_is_reported_and_the_others_continue() {
     let mut cluster = Cluster::limited(LIMITS).await;
     let client = cluster.client("payouts-1");
     create_fast(&client).await;
@@ -209,7 +209,7 @@ async fn a_clock_that_is_a_day_off_is_named_and_the_others_go_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn voters_that_hang_are_named_and_what_waited_for_them_goes_on_when_they_answer() {
+async fn hung_voters_are_reported_and_blocked_requests_resume_when_they_respond() {
     let mut cluster = Cluster::prepare_as(Makeup { signers: 3, witnesses: 2, limits: Some(LIMITS) });
     cluster.production_timings();
     (0..5).for_each(|i| cluster.launch(i, &[]));
@@ -256,7 +256,7 @@ async fn past_a_dying_voter(cluster: &mut Cluster, client: &Client, place: &str,
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s_3_3_a_voter_killed_at_its_vote_remembers_what_it_wrote_and_nothing_else() {
+async fn s_3_3_voter_killed_while_voting_retains_exactly_its_committed_writes() {
     let mut cluster = Cluster::limited(LIMITS).await;
     let client = cluster.client("payouts-1");
     create_fast(&client).await;

@@ -122,7 +122,7 @@ fn claims_at(charge: &Charge, from: u128, at: UnixMillis) -> Claims {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_vote_is_for_what_the_voter_itself_charges_within_the_line_and_beside_others() {
+async fn reservation_must_match_the_voters_charge_fit_the_bucket_and_not_overlap() {
     let cluster = Cluster::limited(&format!(
         "[[limit]]\nid = \"{LIMIT}\"\nkey = \"fast\"\naction = \"sign_message\"\ncount = {COUNT}\nper = \"1h\"\n"
     ))

@@ -45,7 +45,7 @@ pub fn order(digests: &[RawDigest]) -> Order {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_list_of_digests_is_signed_whole_under_one_vote_and_charged_for_each() {
+async fn digest_list_is_signed_under_one_vote_and_charged_per_digest() {
     let mut cluster = Cluster::of_edition_two(Makeup { signers: 3, witnesses: 0, limits: Some(LIMITS) }, RULES).await;
     let client = cluster.client("payouts-1");
     create(&client, "root", Scheme::Taproot, Purpose::Raw).await;

@@ -57,7 +57,7 @@ async fn is_reported_ready_only_when_it_serves(cluster: &mut Cluster, i: usize) 
 }
 
 #[tokio::test]
-async fn one_of_three_signers_is_replaced_without_a_restart_and_all_that_it_signed_still_counts() {
+async fn signer_is_replaced_without_a_restart_and_its_past_signatures_still_count() {
     let (mut cluster, first) = admins::start().await;
     let doomed = cluster.at(2);
     create_fast(&doomed).await;
@@ -165,7 +165,7 @@ async fn audit(cluster: &Cluster, chain: &[&Signed], old_log: tally_audit::verif
 }
 
 #[tokio::test]
-async fn a_change_outlives_a_loss_among_its_votes_an_expired_bundle_and_a_kill_at_each_write() {
+async fn roster_change_survives_a_lost_voter_an_expired_bundle_and_a_kill_at_each_write() {
     let (mut cluster, first) = admins::start().await;
     create_fast(&cluster.at(0)).await;
     let (both, rival) = (first.with_tls_key(2, 2, &"ab".repeat(32)), first.with_tls_key(3, 2, &"cd".repeat(32)));
@@ -242,7 +242,7 @@ async fn replaces_between_kills(cluster: &mut Cluster, victim: usize, active: &S
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_tls_key_is_renewed_a_node_moves_a_signer_is_thrown_out_and_others_join() {
+async fn roster_changes_renew_a_tls_key_move_a_node_remove_a_signer_and_add_nodes() {
     let (mut cluster, first) = joining::start().await;
     let fast = create_fast(&cluster.at(0)).await;
     let renewed = cluster.authority.issue(&format!("spiffe://{CLUSTER}/node/node-1"));

@@ -11,7 +11,7 @@ use tally_client::{Order, RequestState};
 use tally_domain::{KeySpec, NodeName, Purpose, Reason, RequestId, Scheme, Threshold};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_node_down_still_signs_and_two_down_refuse_until_they_are_back() {
+async fn cluster_signs_with_one_node_down_and_refuses_with_two_until_they_return() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     let fast = create_fast(&client).await;
@@ -48,7 +48,7 @@ async fn one_node_down_still_signs_and_two_down_refuse_until_they_are_back() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_silent_node_is_left_out_and_two_silent_ones_are_named() {
+async fn one_unresponsive_node_is_skipped_and_two_are_named_in_the_error() {
     let cluster = Cluster::start_with_production_timings().await;
     let client = cluster.client("payouts-1");
     let fast = create_fast(&client).await;
@@ -95,7 +95,7 @@ async fn a_client_signs_and_freezes_at_another_node_while_the_first_one_hangs() 
 /// The signer falls silent in the middle of a session, where that is noticed only when its next message is due. Each
 /// stage has its own timeout.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_signer_that_falls_silent_in_a_session_is_named_within_its_time_and_another_signs() {
+async fn signer_that_stalls_mid_session_is_reported_within_the_timeout_and_another_signs() {
     let mut cluster = Cluster::prepare(3);
     cluster.production_timings();
     let silent = cluster.nodes[1].dir.join("silent");

@@ -169,7 +169,7 @@ fn resident_kib(cluster: &Cluster) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_asks_for_too_much_is_shed_with_a_time_to_come_again_and_others_are_served() {
+async fn overloading_client_is_shed_with_a_retry_delay_and_others_are_served() {
     let cluster = Cluster::start().await;
     let client = cluster.at(0);
     create_fast(&client).await;

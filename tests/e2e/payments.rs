@@ -72,7 +72,7 @@ fn payroll(count: usize, euros: u32) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_payroll_travels_beside_its_intent_and_each_log_has_it_once() {
+async fn payroll_file_is_detached_from_its_intent_and_logged_once_per_node() {
     let makeup = Makeup { signers: 3, witnesses: 1, limits: Some(PAYROLL_LIMITS) };
     let mut cluster = Cluster::of_edition_two(makeup, PAYROLL_RULES).await;
     let client = cluster.client("payouts-1");

@@ -42,7 +42,7 @@ fn frame(session: [u8; 16], from: u32, message: Vec<u8>) -> v1::DeliverRequest {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s_3_20_a_peer_that_lies_about_its_index_or_breaks_the_protocol_is_refused_by_name() {
+async fn s_3_20_peer_with_a_false_index_or_protocol_violation_is_refused_and_named() {
     let cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     create_fast(&client).await;
@@ -82,7 +82,7 @@ async fn s_3_20_a_peer_that_lies_about_its_index_or_breaks_the_protocol_is_refus
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn proposals_are_admitted_by_the_peer_itself() {
+async fn peer_runs_its_own_admission_checks_on_proposals() {
     let cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     create_fast(&client).await;
@@ -161,7 +161,7 @@ async fn a_signer_is_dismissed_from_a_key_generation_that_another_has_refused() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn clients_are_not_nodes_and_nodes_are_not_clients() {
+async fn client_and_node_identities_are_not_interchangeable() {
     let cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     let intent = client.seal(say("x")).unwrap();
@@ -190,7 +190,7 @@ async fn number_of_greeting(node2: &mut PeerServiceClient<Channel>, greeting: &v
 
 /// Peers ignore a heartbeat whose sequence number is not higher than the previous one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn greetings_are_numbered_on_when_callers_hang_up_while_the_token_signs_a_checkpoint() {
+async fn heartbeat_sequence_advances_when_callers_disconnect_during_checkpoint_signing() {
     let mut cluster = Cluster::prepare(3);
     // With frequent housekeeping, the node would often ask for the checkpoint before the caller does.
     cluster.production_timings();

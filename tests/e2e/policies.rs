@@ -31,7 +31,7 @@ fn long(n: usize) -> Order {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s_2_3_what_tightens_decides_at_once_at_all_nodes_under_load() {
+async fn s_2_3_restrictive_change_applies_immediately_on_all_nodes_under_load() {
     let (cluster, first) = admins::start().await;
     let client = cluster.client("payouts-1");
     let fast = create_fast(&client).await;
@@ -81,7 +81,7 @@ async fn s_2_3_what_tightens_decides_at_once_at_all_nodes_under_load() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s_2_3_what_loosens_waits_at_every_node_and_then_decides_by_itself() {
+async fn s_2_3_permissive_change_is_time_locked_on_every_node_then_activates_automatically() {
     let (mut cluster, first) = admins::start_with_delay(LONG_S).await;
     let client = cluster.client("payouts-1");
     create_hot(&client).await;
@@ -144,7 +144,7 @@ async fn the_roster_changes_while_nodes_run(cluster: &Cluster, before: &Signed) 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s_2_3_a_veto_of_one_node_keeps_all_from_it_and_the_next_number_goes_on() {
+async fn s_2_3_veto_at_one_node_blocks_the_bundle_everywhere_but_not_the_next_version() {
     let (mut cluster, first) = admins::start_with_delay(LONG_S).await;
     let client = cluster.client("payouts-1");
     create_fast(&client).await;
@@ -184,7 +184,7 @@ async fn s_2_3_a_veto_of_one_node_keeps_all_from_it_and_the_next_number_goes_on(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_tightening_overtakes_a_loosening_that_waits() {
+async fn restrictive_change_overtakes_a_time_locked_permissive_change() {
     let (cluster, first) = admins::start_with_delay(LONG_S).await;
     let client = cluster.client("payouts-1");
     let looser = first.next(2, LOOSER, &[ALICE, BOB]);

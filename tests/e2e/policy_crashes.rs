@@ -12,7 +12,7 @@ use tally_domain::Reason;
 use tally_domain::activation::BundleName;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s_2_3_a_node_killed_at_any_durable_step_comes_to_the_bundle_that_the_others_have() {
+async fn s_2_3_node_killed_at_any_durable_write_converges_on_the_bundle_of_its_peers() {
     let (mut cluster, first) = admins::start().await;
     let mut chain = vec![first];
     let client = cluster.client("payouts-1");
@@ -63,7 +63,7 @@ async fn vetoed_at(cluster: &Cluster, i: usize, version: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s_2_3_a_veto_holds_once_it_is_durable_and_can_be_given_again_until_then() {
+async fn s_2_3_veto_holds_once_durable_and_can_be_retried_until_then() {
     let (mut cluster, first) = admins::start_with_delay(LONG_S).await;
     let client = cluster.client("payouts-1");
     let mut vetoed = Vec::new();
@@ -108,7 +108,7 @@ async fn s_2_3_a_veto_holds_once_it_is_durable_and_can_be_given_again_until_then
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_was_away_catches_up_before_it_serves_and_a_veto_reaches_it() {
+async fn returning_node_catches_up_before_serving_and_receives_a_veto() {
     let (mut cluster, first) = admins::prepare();
     set_delay(&cluster, 1);
     // The third node votes for the bundle but cannot store its activation, so it goes down with the old bundle.
@@ -151,7 +151,7 @@ async fn a_node_that_was_away_catches_up_before_it_serves_and_a_veto_reaches_it(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s_2_4_no_file_takes_a_node_back_to_an_older_bundle() {
+async fn s_2_4_no_file_can_roll_a_node_back_to_an_older_bundle() {
     let (mut cluster, first) = admins::start().await;
     let tighter = first.next(2, TIGHTER, &[ALICE, BOB]);
     admins::propose(&cluster.at(0), &tighter).await.unwrap();
@@ -205,7 +205,7 @@ async fn s_2_4_no_file_takes_a_node_back_to_an_older_bundle() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_first_bundle_is_the_pinned_one_signed_by_enough_and_within_its_time() {
+async fn first_bundle_must_be_pinned_sufficiently_signed_and_within_its_validity_period() {
     let (cluster, first) = admins::prepare();
     let file = cluster.dir.path().join("first.bundle");
     let config = cluster.nodes[0].dir.join("node.toml");

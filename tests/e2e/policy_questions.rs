@@ -9,7 +9,7 @@ use tally_domain::approval::Verdict;
 use tally_domain::{Reason, UnixMillis};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_draft_would_say_is_told_without_a_trace() {
+async fn evaluating_a_draft_policy_has_no_side_effects() {
     let (cluster, first) = admins::start().await;
     let (client, reader) = (cluster.at(0), cluster.as_at("reader", 0));
     create_hot(&client).await;
@@ -45,7 +45,7 @@ async fn what_a_draft_would_say_is_told_without_a_trace() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_decided_is_explained_under_the_bundle_of_that_time() {
+async fn past_decision_is_explained_under_the_bundle_active_at_the_time() {
     let (cluster, first) = admins::start().await;
     let client = cluster.client("payouts-1");
     create_fast(&client).await;
@@ -79,7 +79,7 @@ async fn what_was_decided_is_explained_under_the_bundle_of_that_time() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_draft_is_tried_on_the_requests_of_the_past() {
+async fn past_requests_are_replayed_against_a_draft_policy() {
     let (cluster, first) = admins::start().await;
     let client = cluster.client("payouts-1");
     create_fast(&client).await;
@@ -118,7 +118,7 @@ async fn a_draft_is_tried_on_the_requests_of_the_past() {
 const LIMIT: &[u8] = b"[[limit]]\nid = \"fast-hour\"\nkey = \"fast\"\ncount = 1\nper = \"1h\"\n";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_drafts_limits_fill_and_persons_count_as_they_had_approved() {
+async fn replay_charges_draft_limits_and_uses_recorded_approvals() {
     let (cluster, first) = admins::start().await;
     let client = cluster.client("payouts-1");
     let node = cluster.at(0);
@@ -179,7 +179,7 @@ async fn a_drafts_limits_fill_and_persons_count_as_they_had_approved() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn cards_that_were_shown_fill_the_limits_of_a_draft() {
+async fn replay_charges_card_reveals_to_draft_limits() {
     let (cluster, first) = admins::start().await;
     let client = cluster.client("payouts-1");
     make_domain(&client, &spec("cards", hybrid())).await.unwrap();

@@ -82,7 +82,7 @@ struct File {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_bad_bundle_is_refused_with_code_reason_and_words() {
+async fn every_bad_bundle_is_refused_with_code_reason_and_message() {
     let (cluster, first) = admins::start().await;
     let text = |file: &str| String::from_utf8(first.files[file].clone()).unwrap();
     let mut next = first.files.clone();
@@ -166,7 +166,7 @@ async fn s_2_3_a_fork_is_refused_and_kept_as_evidence_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s_2_4_nothing_is_signed_under_a_bundle_that_has_expired_and_a_new_one_ends_that() {
+async fn s_2_4_expired_bundle_blocks_signing_until_a_new_one_is_active() {
     let (mut cluster, first) = admins::prepare_within(LONG_S * 1_000);
     for i in 0..3 {
         cluster.launch(i, &[]);

@@ -70,7 +70,7 @@ async fn logs_verify(cluster: &Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn demand_fills_the_pool_and_new_shares_a_freeze_and_a_ban_empty_it() {
+async fn pool_fills_on_demand_and_is_emptied_by_new_shares_a_freeze_or_a_ban() {
     let mut cluster = presigning_cluster().await;
     let (client, first) = (cluster.client("payouts-1"), cluster.at(0));
     let hot = create_hot(&client).await;
@@ -134,7 +134,7 @@ async fn has_one_result(cluster: &Cluster, intent: &SealedIntent, hot: &[u8], wh
 /// The third node is down, so the first two make every presignature and signature. The member writes its vote and
 /// partial signature in one batch. The leader writes its partial signature and the result in one batch.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s_3_3_a_kill_at_any_step_of_a_signature_in_one_call_loses_nothing() {
+async fn s_3_3_kill_at_any_step_of_single_call_signing_loses_nothing() {
     let mut cluster = presigning_cluster().await;
     let client = cluster.client("payouts-1");
     let hot = create_hot(&client).await;

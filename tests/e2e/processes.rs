@@ -32,7 +32,7 @@ fn jwt(text: &str) -> Order {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_goes_on_while_its_tokens_process_is_killed_and_stopped() {
+async fn node_keeps_running_when_its_hsm_process_is_killed_or_stopped() {
     let cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     let fast = create_fast(&client).await;
@@ -72,7 +72,7 @@ async fn a_node_goes_on_while_its_tokens_process_is_killed_and_stopped() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_module_that_crashes_does_not_take_its_node_with_it() {
+async fn module_crash_does_not_crash_the_node() {
     let mut cluster = Cluster::prepare(3);
     let faults = Faults::between(&cluster, 1);
     let module = cluster.nodes[1].token.module.display().to_string();
@@ -119,7 +119,7 @@ async fn no_process_outlives_its_node() {
 }
 
 #[test]
-fn a_node_without_the_program_for_its_module_says_where_it_belongs() {
+fn missing_module_host_program_is_reported_with_its_expected_path() {
     let cluster = Cluster::prepare(1);
     let config = cluster.nodes[0].dir.join("node.toml");
     let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();

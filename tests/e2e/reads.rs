@@ -73,7 +73,7 @@ async fn requests_keys_policy_and_nodes_can_be_read() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn logs_are_for_auditors_and_requests_for_their_tenant() {
+async fn only_auditors_read_logs_and_tenants_read_only_their_own_requests() {
     let cluster = Cluster::start().await;
     let reader = raw::connect(&cluster, 0, &cluster.clients["reader"].tls).await.unwrap();
     let mut audit = AuditServiceClient::new(reader);

@@ -40,7 +40,7 @@ async fn everything(cluster: &Cluster, made: &Made, leader: usize, round: &str) 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_of_the_release_is_updated_node_by_node_and_goes_on_with_everything() {
+async fn rolling_upgrade_from_the_released_version_keeps_everything_working() {
     let (mut cluster, first) = released::prepare();
     (0..3).for_each(|i| cluster.launch(i, &[]));
     cluster.all_serving().await;

@@ -33,7 +33,7 @@ async fn reloaded(cluster: &Cluster, channel: &Channel) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn certificates_are_read_again_and_what_does_not_check_changes_nothing() {
+async fn certificates_are_reloaded_and_invalid_ones_change_nothing() {
     let mut cluster = Cluster::prepare(1);
     cluster.launch(0, &[]);
     cluster.serving(0).await;
@@ -128,7 +128,7 @@ async fn twice(cluster: &Cluster, authority: &Authority, who: &Issued) -> [Hands
 /// cert-manager writes RSA as PKCS#1 unless told otherwise, and P-256 as SEC1; certbot writes PKCS#8. Kubernetes and certbot both give
 /// links into a folder, and renew by pointing a link at another one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn keys_are_taken_as_cert_manager_and_certbot_write_and_renew_them() {
+async fn tls_keys_written_and_renewed_by_cert_manager_and_certbot_are_accepted() {
     let mut cluster = Cluster::prepare(1);
     let (dir, uri) = (cluster.nodes[0].dir.clone(), format!("spiffe://{CLUSTER}/node/node-1"));
     let roster = std::fs::read_to_string(cluster.file("policy/roster.toml")).unwrap();

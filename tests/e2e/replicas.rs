@@ -44,7 +44,7 @@ async fn at_follower<T>(cluster: &Cluster, steps: u64, call: impl AsyncFn() -> T
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn followers_work_and_read_by_the_owners_state_and_are_updated_one_by_one() {
+async fn followers_serve_from_the_owners_state_and_support_rolling_upgrades() {
     let (mut cluster, server) = (Cluster::prepare(3), Postgres::start(ports::free()));
     let mut all = replicas::prepare(&cluster, &[url(&[server.port], DB), url(&[server.port], DB)]).await;
     (1..3).for_each(|i| cluster.launch(i, &[]));
@@ -158,7 +158,7 @@ async fn callers_stay_who_they_are(cluster: &Cluster, direct: u16) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_standby_without_the_last_commits_is_healed_by_a_replica_or_else_found_out_by_peers() {
+async fn standby_database_missing_commits_is_repaired_by_a_replica_or_detected_by_peers() {
     let (mut cluster, mut first) = (Cluster::prepare(3), Postgres::start(ports::free()));
     let (second_port, third_port) = (ports::free(), ports::free());
     let any = url(&[first.port, second_port, third_port], DB);

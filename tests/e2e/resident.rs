@@ -53,7 +53,7 @@ fn is(error: &ClientError, reason: Reason) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn keys_of_every_scheme_sign_at_their_home_whichever_node_is_asked_and_survive_a_restart() {
+async fn hsm_keys_of_every_scheme_sign_via_any_node_and_survive_a_restart() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     let mut signed = Vec::new();
@@ -148,7 +148,7 @@ async fn a_key_has_one_purpose_and_raw_digests_need_a_rule_of_their_own() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_scheme_that_the_homes_token_does_not_offer_is_said_to_be_so_and_another_node_may_offer_it() {
+async fn scheme_unsupported_by_the_home_hsm_is_reported_and_may_work_on_another_node() {
     let mut cluster = Cluster::start().await;
     // SoftHSM disables the mechanisms in such a list, except for the first.
     let configuration = &cluster.nodes[0].token.env.1;
@@ -171,7 +171,7 @@ async fn a_scheme_that_the_homes_token_does_not_offer_is_said_to_be_so_and_anoth
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_name_is_one_keys_whoever_asks_and_wherever() {
+async fn key_name_is_unique_across_clients_and_nodes() {
     let cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     let spec = |home| in_hsm_of(home, HsmScheme::EcdsaP256, Purpose::Message);
@@ -218,7 +218,7 @@ async fn a_name_is_one_keys_whoever_asks_and_wherever() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_key_is_made_by_a_majority_signs_alone_and_is_told_to_who_was_away() {
+async fn hsm_key_is_created_by_a_majority_signs_without_peers_and_syncs_to_returning_nodes() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     let spec = in_hsm_of(0, HsmScheme::Ed25519, Purpose::Message);
@@ -258,7 +258,7 @@ async fn a_key_is_made_by_a_majority_signs_alone_and_is_told_to_who_was_away() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s_3_3_a_home_killed_at_any_durable_step_makes_one_key_and_one_signature() {
+async fn s_3_3_home_node_killed_at_any_durable_write_makes_one_key_and_one_signature() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     let spec = in_hsm_of(0, HsmScheme::EcdsaP256, Purpose::Message);
@@ -304,7 +304,7 @@ async fn s_3_3_a_home_killed_at_any_durable_step_makes_one_key_and_one_signature
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn announcements_that_do_not_fit_together_are_refused() {
+async fn inconsistent_key_announcements_are_refused() {
     let cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     let spec = in_hsm_of(0, HsmScheme::Ed25519, Purpose::Message);

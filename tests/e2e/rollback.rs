@@ -49,7 +49,7 @@ async fn peers_know_the_log(cluster: &Cluster, of: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s_3_6_a_node_restored_from_an_older_copy_takes_part_in_nothing_until_the_others_accept_it() {
+async fn s_3_6_node_restored_from_an_older_copy_is_fenced_until_its_peers_accept_it() {
     // With frequent heartbeats, the peers would not need the signatures to find the rollback.
     let mut cluster = Cluster::start_with_production_timings().await;
     let client = cluster.client("payouts-1");
@@ -117,7 +117,7 @@ async fn s_3_6_a_node_restored_from_an_older_copy_takes_part_in_nothing_until_th
 /// Node 3 has been down since before the backup, and nodes 1 and 2 sign. Then node 1 stops, node 2's disk is restored,
 /// and node 3 returns. Nodes 2 and 3 sign until node 2's log is longer than node 1 remembers. Then node 1 returns.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restored_node_is_found_though_its_log_has_grown_past_what_others_remember() {
+async fn rollback_is_detected_even_after_the_log_grows_past_the_size_known_to_peers() {
     let mut cluster = Cluster::start().await;
     create_fast(&cluster.client("payouts-1")).await;
     cluster.stop(2);
@@ -154,7 +154,7 @@ async fn a_restored_node_is_found_though_its_log_has_grown_past_what_others_reme
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_does_not_start_on_a_log_that_somebody_has_changed() {
+async fn node_refuses_to_start_with_a_tampered_audit_log() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     create_fast(&client).await;
@@ -172,7 +172,7 @@ async fn a_node_does_not_start_on_a_log_that_somebody_has_changed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_with_an_empty_store_is_fenced_by_those_who_knew_it() {
+async fn node_with_an_empty_store_is_fenced_by_peers_that_knew_it() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     create_fast(&client).await;

@@ -99,7 +99,7 @@ fn rlp_item(bytes: &[u8]) -> (&[u8], &[u8]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn libraries_sign_as_the_client_whose_key_the_endpoint_has() {
+async fn libraries_sign_with_the_client_identity_of_the_rpc_endpoint() {
     let endpoint = Endpoint::start().await;
     let caller = endpoint.caller("payouts-1");
     let [hot, child, said, house] = &endpoint.addresses;

@@ -48,7 +48,7 @@ fn pay(name: &str, nonce: u64, whole: u128) -> Order {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_source_signs_about_a_request_decides_at_every_node() {
+async fn risk_provider_attestation_determines_the_decision_on_every_node() {
     let mut cluster = Cluster::prepare(3);
     let dir = cluster.dir.path().to_owned();
     std::fs::write(dir.join("policy/bundle.toml"), "version = 1\nedition = 2\n").unwrap();

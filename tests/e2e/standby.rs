@@ -52,7 +52,7 @@ async fn with_standby() -> (Cluster, Faults) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_standby_wraps_while_the_primary_does_not_and_makes_no_keys() {
+async fn standby_hsm_wraps_while_the_primary_is_down_but_creates_no_keys() {
     let (cluster, faults) = with_standby().await;
     let client = cluster.at(0);
     create_kek(&client, "vault", 0).await.unwrap();
@@ -115,7 +115,7 @@ pub fn index_keys(cluster: &Cluster) -> Vec<IndexKeyId> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn cards_are_kept_found_and_shown_by_the_standby_and_what_is_shredded_is_gone_from_both() {
+async fn standby_hsm_stores_finds_and_reveals_cards_and_shredding_covers_both_hsms() {
     let (mut cluster, faults) = with_standby().await;
     let client = cluster.at(0);
     let domains = [("fast-cards", hybrid()), ("safe-cards", strict())];
@@ -171,7 +171,7 @@ async fn cards_are_kept_found_and_shown_by_the_standby_and_what_is_shredded_is_g
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_version_on_a_node_with_one_token_cannot_be_replicated() {
+async fn kek_version_cannot_be_replicated_on_a_node_with_one_hsm() {
     let cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     create_kek(&client, "vault", 1).await.unwrap();

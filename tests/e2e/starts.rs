@@ -61,7 +61,7 @@ fn a_node_that_cannot_start_says_why_in_one_sentence() {
 }
 
 #[test]
-fn s_4_5_pins_that_are_given_twice_and_modules_that_write_them_down_are_refused() {
+fn s_4_5_duplicate_pin_sources_and_pin_logging_modules_are_refused() {
     let cluster = Cluster::prepare(2);
     let node = &cluster.nodes[0];
     let config = changed(&cluster, "two-pins", "env = ", "pin_fd = 9\nenv = ");
@@ -82,7 +82,7 @@ fn s_4_5_pins_that_are_given_twice_and_modules_that_write_them_down_are_refused(
 }
 
 #[test]
-fn two_tokens_become_a_pair_when_a_node_is_initialised() {
+fn two_hsms_are_paired_when_a_node_is_initialised() {
     let cluster = Cluster::prepare(2);
     let node = &cluster.nodes[0];
     let other =

@@ -109,7 +109,7 @@ async fn every_kind(client: &Client, anvil: &Anvil, hot: &str, nonce: u64) -> (u
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_chain_takes_what_stock_clients_have_had_signed() {
+async fn chain_accepts_transactions_signed_through_stock_clients() {
     // On the first run, install the dependencies while the cluster starts.
     let prepare: [fn() -> std::path::PathBuf; 3] = [stock::python, stock::sign_js, stock::web3py];
     let installing = prepare.map(std::thread::spawn);
@@ -183,7 +183,7 @@ console.log(JSON.stringify(found));
 "#;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn ethers_finds_who_signed_messages_and_typed_data() {
+async fn ethers_recovers_the_signer_of_messages_and_typed_data() {
     let installing = std::thread::spawn(stock::ethers);
     let cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");

@@ -75,7 +75,7 @@ async fn active(cluster: &Cluster, version: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whoever_has_stolen_a_client_or_an_auditor_is_out_at_once() {
+async fn stolen_client_or_auditor_credentials_are_revoked_immediately() {
     let (cluster, first) = admins::start().await;
     let desk = Desk::of(&cluster, &first);
     create_fast(&cluster.at(0)).await;

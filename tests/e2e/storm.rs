@@ -93,7 +93,7 @@ fn sum(asked: &BTreeMap<RequestId, (KeyName, u128)>, key: &KeyName) -> u128 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_storm_signs_no_more_than_the_limit_and_leaves_the_rest_usable() {
+async fn request_storm_stays_within_the_limit_and_leaves_the_remaining_budget_usable() {
     let seconds = std::env::var("TALLY_STORM_SECONDS").ok().map_or(SECONDS, |s| s.parse().unwrap());
     let limit = LIMIT_PER_SECOND * u128::from(seconds);
     let seed = rand::random::<u64>();

@@ -72,7 +72,7 @@ fn completed(told: &[RequestInfo], id: RequestId) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn many_are_signed_over_one_stream_and_each_change_is_told_from_a_cursor_on() {
+async fn one_stream_signs_many_requests_and_changes_are_streamed_from_a_cursor() {
     let mut cluster = Cluster::start().await;
     let (client, node) = (cluster.client("payouts-1"), cluster.at(0));
     let fast = create_fast(&client).await;

@@ -264,7 +264,7 @@ fn pays(key_name: &str, whole: u128) -> Order {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_method_gives_each_caller_what_is_its_own() {
+async fn every_method_enforces_tenant_isolation() {
     let told: Vec<_> = TABLE.iter().map(|(method, _)| (*method).to_owned()).collect();
     assert_eq!(methods().iter().find(|method| !told.contains(method)), None, "who may call it?");
     let cluster = cluster().await;

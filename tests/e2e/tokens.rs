@@ -45,7 +45,7 @@ impl Faults {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_whose_token_hangs_still_signs_with_the_shares_that_it_has_opened() {
+async fn node_with_a_hung_hsm_still_signs_with_already_decrypted_shares() {
     let mut cluster = Cluster::prepare(3);
     cluster.production_timings();
     let faults = Faults::between(&cluster, 1);

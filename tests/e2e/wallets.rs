@@ -94,7 +94,7 @@ fn is_valid_by_consensus(line: &str) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_other_wallets_build_is_signed_and_their_chains_take_it() {
+async fn transactions_from_other_wallets_are_signed_and_accepted_by_their_chains() {
     let cluster = started().await;
     let client = cluster.client("payouts-1");
     for (name, scheme) in [("ecdsa", Scheme::EcdsaSecp256k1), ("taproot", Scheme::Taproot), ("solana", Scheme::Ed25519)]

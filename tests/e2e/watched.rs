@@ -12,7 +12,7 @@ use tally_domain::{Reason, UnixMillis};
 use tally_node::metrics::names::{Kind, TABLE};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn numbers_are_shown_by_each_node_and_a_request_is_one_trace_across_nodes() {
+async fn each_node_exports_metrics_and_a_request_has_one_trace_across_nodes() {
     let began = now();
     let (collector, endpoint) = Collector::start().await;
     let mut cluster = Cluster::prepare(3);

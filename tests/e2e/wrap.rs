@@ -17,7 +17,7 @@ use tally_proto::v1::key_wrap_service_client::KeyWrapServiceClient;
 const CANARY: &[u8] = b"canary: no file of any node may hold this plaintext";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_call_is_done_at_home_whichever_node_is_asked_the_same_again_and_after_a_restart() {
+async fn kek_calls_run_on_the_home_node_via_any_node_and_are_idempotent_across_restarts() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     let kek = create_kek(&client, "vault", 1).await.unwrap();
@@ -89,7 +89,7 @@ async fn every_call_is_done_at_home_whichever_node_is_asked_the_same_again_and_a
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn wrapped_data_that_was_changed_or_is_opened_elsewhere_is_data_loss_and_never_the_tokens_fault() {
+async fn tampered_or_misdirected_wrapped_data_is_reported_as_data_loss_not_an_hsm_fault() {
     let cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     create_kek(&client, "vault", 0).await.unwrap();
@@ -128,7 +128,7 @@ async fn wrapped_data_that_was_changed_or_is_opened_elsewhere_is_data_loss_and_n
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn lengths_rules_and_purposes_are_answered_with_what_is_wrong() {
+async fn length_rule_and_purpose_errors_name_the_problem() {
     let cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     create_kek(&client, "vault", 0).await.unwrap();
@@ -182,7 +182,7 @@ async fn lengths_rules_and_purposes_are_answered_with_what_is_wrong() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_travels_beside_an_intent_must_be_what_it_binds() {
+async fn detached_payload_must_match_the_intent() {
     let cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     create_kek(&client, "vault", 0).await.unwrap();

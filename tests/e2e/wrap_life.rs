@@ -26,7 +26,7 @@ pub async fn dies_at<T>(cluster: &mut Cluster, node: usize, place: &str, work: i
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_version_that_is_not_enabled_does_nothing_and_a_destroyed_one_never_again() {
+async fn only_enabled_kek_versions_work_and_destruction_is_permanent() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     create_kek(&client, "vault", 0).await.unwrap();
@@ -88,7 +88,7 @@ async fn a_version_that_is_not_enabled_does_nothing_and_a_destroyed_one_never_ag
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s_3_3_a_home_killed_at_any_durable_step_has_one_kek_and_one_outcome() {
+async fn s_3_3_home_node_killed_at_any_durable_write_has_one_kek_and_one_outcome() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     for place in ["name.before", "name.after", "activate.before", "activate.after"] {
@@ -141,7 +141,7 @@ async fn s_3_3_a_home_killed_at_any_durable_step_has_one_kek_and_one_outcome() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_destruction_that_has_begun_is_finished_by_the_next_start() {
+async fn interrupted_destruction_completes_at_the_next_start() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     create_kek(&client, "vault", 0).await.unwrap();

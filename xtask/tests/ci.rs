@@ -44,7 +44,7 @@ fn the_quick_check_selects_uncommitted_crates_or_else_those_of_the_last_commit()
 }
 
 #[test]
-fn a_history_without_the_release_names_the_command_that_gets_it() {
+fn missing_release_in_git_history_is_reported_with_the_fetch_command() {
     let root = tempfile::tempdir().unwrap();
     fs::create_dir_all(root.path().join("tests/compat")).unwrap();
     fs::write(root.path().join("tests/compat/commit"), format!("{}\n", "5".repeat(40))).unwrap();

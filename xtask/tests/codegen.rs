@@ -16,7 +16,7 @@ fn contract() -> TempDir {
 }
 
 #[test]
-fn what_was_just_written_passes_the_check() {
+fn freshly_generated_code_passes_the_check() {
     let root = contract();
     assert!(check(root.path()).is_err());
     write(root.path()).unwrap();

@@ -82,7 +82,7 @@ fn a_crate_without_a_row_in_the_table_is_refused() {
 }
 
 #[test]
-fn a_pure_crate_names_no_impure_one() {
+fn pure_crate_cannot_depend_on_an_impure_crate() {
     let impure = ["tokio", "tokio-util", "tonic", "cryptoki", "rusqlite", "rustls", "hyper-util", "getrandom"];
     for name in impure.into_iter().chain(["futures", "futures-executor", "rand"]) {
         let found = dependency("chains", &format!("[dependencies]\n{name} = \"1\"\n"));
@@ -95,7 +95,7 @@ fn a_pure_crate_names_no_impure_one() {
 }
 
 #[test]
-fn an_impure_crate_is_seen_through_another_name_a_target_and_a_section() {
+fn impure_dependency_is_detected_behind_a_rename_a_target_or_a_section() {
     let hidden = [
         ("[dependencies]\nclock = { package = \"tokio\", version = \"1\" }\n", 6),
         ("[target.'cfg(unix)'.dependencies]\ntokio = \"1\"\n", 6),
@@ -109,7 +109,7 @@ fn an_impure_crate_is_seen_through_another_name_a_target_and_a_section() {
 }
 
 #[test]
-fn a_pure_crate_asks_for_no_randomness_of_the_system() {
+fn pure_crate_cannot_use_system_randomness() {
     let rand = |features: &str| {
         let line = format!("rand = {{ version = \"0.10\", default-features = false, features = [{features}] }}");
         dependency("mpc", &format!("[dependencies]\n{line}\n")).len()
@@ -132,7 +132,7 @@ fn some_libraries_are_confined_to_certain_crates() {
 }
 
 #[test]
-fn a_pure_source_names_nothing_of_the_outside_world() {
+fn pure_source_cannot_use_impure_apis() {
     let impure = [
         "fn f() { std::fs::read(\"\"); }",
         "use ::std::net;",
@@ -158,7 +158,7 @@ fn a_pure_source_names_nothing_of_the_outside_world() {
 }
 
 #[test]
-fn a_pure_source_may_talk_about_the_outside_world() {
+fn pure_source_may_mention_impure_apis_without_using_them() {
     let pure = [
         "// std::fs\n/// SystemTime\n/* unsafe */ fn f() {}",
         "const A: &str = \"std::fs\"; const B: &str = r#\"unsafe\"#;",
@@ -177,7 +177,7 @@ fn a_pure_source_may_talk_about_the_outside_world() {
 }
 
 #[test]
-fn what_follows_a_test_item_is_checked_again() {
+fn checking_resumes_after_a_test_item() {
     let after = ["#[cfg(test)]\nmod tests;", "#[cfg(test)]\nmod tests { fn f() {} }", "#[cfg(test)]\nuse a::b;"];
     for test_item in after {
         let source = format!("{test_item}\nuse std::fs;");
@@ -186,7 +186,7 @@ fn what_follows_a_test_item_is_checked_again() {
 }
 
 #[test]
-fn tests_and_edge_crates_may_touch_the_world() {
+fn tests_and_edge_crates_may_use_impure_apis() {
     let fixture = Fixture::new(&[("policy", ""), ("store", "")]);
     for path in ["policy/tests/a.rs", "policy/src/rules/tests.rs", "policy/src/tests/b.rs", "store/src/files.rs"] {
         fixture.file(path, "use std::fs;\n");
@@ -233,7 +233,7 @@ fn braces_in_literals_and_bodiless_functions_do_not_stretch_a_function() {
 }
 
 #[test]
-fn nothing_is_left_unfinished() {
+fn unfinished_code_markers_and_ignored_tests_are_refused() {
     let cases = [
         ("fn f() { todo!() }", 1),
         ("fn f() { unimplemented!(\"x\") }", 1),
@@ -265,7 +265,7 @@ fn a_module_is_not_called_mod() {
 }
 
 #[test]
-fn every_crate_root_says_what_it_is() {
+fn every_crate_root_needs_a_doc_comment() {
     let fixture = Fixture::new(&[("store", "")]);
     for root in ["store/src/lib.rs", "store/src/main.rs", "store/src/bin/tool.rs"] {
         for undocumented in
@@ -287,7 +287,7 @@ fn the_tree_of_this_project_can_be_read() {
 }
 
 #[test]
-fn a_folder_of_the_node_uses_only_those_below_it() {
+fn node_module_may_use_only_lower_layers() {
     let node = |path: &str, source: &str| {
         let fixture = Fixture::new(&[("node", "")]);
         fixture.file(&format!("node/src/{path}"), source);
@@ -348,7 +348,7 @@ fn code_cites_only_requirements_that_have_a_row() {
 }
 
 #[test]
-fn a_new_public_type_of_the_sdk_must_be_able_to_grow() {
+fn new_public_sdk_type_must_be_extensible() {
     let closed = [
         "pub struct A { pub a: Map<u8, u8>, #[doc(hidden)] pub b: fn(u8) -> u8, }",
         "pub struct B<T>(pub T, pub (u8, u8));",

@@ -279,7 +279,7 @@ mod tests {
     use tally_domain::{Digest, RequestId, Tenant};
 
     #[test]
-    fn requests_that_waited_for_persons_are_counted_apart_from_refusals() {
+    fn requests_pending_approval_are_counted_separately_from_denials() {
         let refused = |reason: Reason| RefusalLine {
             leaf: 1,
             tenant: Tenant::parse("acme").unwrap(),

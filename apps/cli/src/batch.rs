@@ -370,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_is_told_with_its_facts_and_its_line() {
+    fn batch_error_is_reported_with_its_details_and_line_number() {
         let refused = Refused {
             endpoint: "https://node-1".into(),
             reason: Reason::VelocityLimit,

@@ -111,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_are_read_as_editors_save_them() {
+    fn bundle_files_are_read_in_common_editor_formats() {
         let utf16: Vec<u8> = "\u{feff}a = \"é\"\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
         for (name, content, want) in [
             ("bundle.toml", b"\xef\xbb\xbfversion = 1\r\n".to_vec(), "version = 1\r\n"),

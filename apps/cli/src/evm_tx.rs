@@ -88,7 +88,7 @@ mod tests {
         "02f00107843b9aca008504a817c8008252089470997970c51812dc3a010c7d01b50e0d17dc79c8880de0b6b3a764000080c0";
 
     #[test]
-    fn json_in_any_spelling_and_hex_give_one_payload() {
+    fn json_variants_and_hex_produce_the_same_payload() {
         let expected = Payload { chain: "eip155:1".into(), bytes: hex::decode(UNSIGNED).unwrap(), from: None };
         assert_eq!(parse(&json(|_| ())).unwrap(), expected);
         assert_eq!(parse(format!("0x{UNSIGNED}\n").as_bytes()).unwrap(), expected);
@@ -116,7 +116,7 @@ mod tests {
 
     /// Uses the example from EIP-155, and an access list transaction produced by the same independent encoder.
     #[test]
-    fn fees_make_the_type() {
+    fn fee_fields_determine_the_transaction_type() {
         let priced = |list: Option<Value>, kind: Option<u64>| {
             let mut tx = serde_json::json!({
                 "chainId": 1, "nonce": 9, "gasPrice": "20000000000", "gas": 21_000,
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_transaction_of_its_type_is_refused_with_the_fields_name() {
+    fn transaction_invalid_for_its_type_is_rejected_with_the_field_name() {
         let change = |name: &'static str, value: Value| parse(&json(|tx| drop(tx.insert(name.into(), value.clone()))));
         for (name, value) in [
             ("chainId", Value::from(0)),

@@ -234,7 +234,7 @@ pub mod tests {
     }
 
     #[test]
-    fn to_lift_what_is_not_frozen_does_not_end_well_and_says_what_stays_frozen() {
+    fn unfreezing_an_unfrozen_scope_fails_and_lists_remaining_freezes() {
         let hot = Scope::Key(KeyName::parse("hot").unwrap());
         let all = [freeze(Scope::All), freeze(Scope::Key(KeyName::parse("cold").unwrap()))];
         let error = nothing_to_lift("https://127.0.0.1:1", &hot, &staying(&hot, &all));

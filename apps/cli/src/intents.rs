@@ -179,7 +179,7 @@ pub mod tests {
     }
 
     #[test]
-    fn what_was_signed_for_too_long_is_not_sent_again_and_all_else_under_a_named_id_is() {
+    fn intent_with_explicit_id_is_stored_for_retry_unless_its_validity_is_too_long() {
         let dir = tempfile::tempdir().unwrap();
         let kept = Kept::beside(&dir.path().join("profile.toml"));
         let order = Order::sign_message(KeyName::parse("fast").unwrap(), b"hello".to_vec());

@@ -334,7 +334,7 @@ pub mod tests {
     /// Covers the details that operators look for first: peers, keys, sessions, each key's last signature and its age,
     /// queue, clock offset and HSM.
     #[test]
-    fn text_and_json_tell_peers_keys_sessions_signatures_queue_clocks_and_hsm() {
+    fn text_and_json_report_peers_keys_sessions_signatures_queue_clocks_and_hsm() {
         let answers = [("https://one", Ok(eloquent()))];
         let text = record("https://one", &answers[0].1);
         for part in [
@@ -378,7 +378,7 @@ pub mod tests {
     }
 
     #[test]
-    fn the_verdict_comes_first_and_a_node_takes_one_line_unless_something_needs_a_look() {
+    fn status_starts_with_the_verdict_and_prints_one_line_per_healthy_node() {
         let text = |node, verbose| format!("{:?}", shown(&[("a", Ok(node))], 0, verbose));
         assert!(text(node("node-1"), false).contains("\"WELL: 1 of 1 nodes answer\\n"));
         assert_eq!(
@@ -390,7 +390,7 @@ pub mod tests {
     }
 
     #[test]
-    fn what_is_not_well_is_said_and_does_not_end_with_0() {
+    fn unhealthy_status_is_reported_and_exits_nonzero() {
         let well = format!("{:?}", shown(&[("a", Ok(node("node-1")))], 250, false));
         assert!(!well.contains("NOT WELL") && !well.contains("This machine"));
         let behind = format!("{:?}", shown(&[("a", Ok(node("node-1")))], -420_000, false));

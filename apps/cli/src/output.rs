@@ -357,7 +357,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_verdict_in_json_is_one_word_the_same_for_every_command() {
+    fn json_verdict_is_a_single_word_consistent_across_commands() {
         let refused = Refused {
             endpoint: "n".into(),
             reason: tally_domain::Reason::ApprovalsRequired,
@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn people_are_told_moments_and_spans_not_milliseconds() {
+    fn text_output_shows_times_and_durations_instead_of_milliseconds() {
         for (name, value, shown) in [
             ("due_ms", "1795298460000", "due              2026-11-21T22:01:00.000Z"),
             ("room_in_s", "3720", "room in          1 h 2 min"),

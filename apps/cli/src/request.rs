@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_be_cancelled_is_said_before_it_is() {
+    fn request_is_described_before_it_is_cancelled() {
         let me = ClientId::parse("payouts-1").unwrap();
         let refused = |word: &str| RequestState::Refused(word.into());
         let made = RequestInfo { action: "create_key".into(), ..request(RequestState::Received) };
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_request_is_shown_with_the_reasons_sentence_and_times_in_utc() {
+    fn refused_request_is_shown_with_reason_text_and_utc_times() {
         let request = request(RequestState::Refused("POLICY_DENIED".into()));
         let text = record(&request);
         assert!(text.contains(Reason::PolicyDenied.sentence()), "{text}");

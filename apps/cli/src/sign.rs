@@ -322,7 +322,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_editors_add_to_a_text_is_said() {
+    fn trailing_newline_bom_and_utf16_in_a_message_are_reported() {
         let told = |content: &[u8]| unseen(ContentKind::PersonalMessage, content).join("; ");
         assert_eq!(told(b"hello"), "");
         assert!(told(b"hello\r\n").contains("ends with a newline"));

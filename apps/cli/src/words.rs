@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn units_are_written_exactly_as_whole_ones() {
+    fn base_units_are_formatted_as_exact_decimals() {
         let table = [
             (Some(6), 1_500_000, "1.5"),
             (Some(6), 1, "0.000001"),
@@ -55,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn paths_are_quoted_where_a_shell_would_read_something_else() {
+    fn paths_with_shell_metacharacters_are_quoted() {
         for (path, shown) in [
             ("/tmp/tally-1.2/my_cluster", "/tmp/tally-1.2/my_cluster"),
             ("my cluster", "'my cluster'"),

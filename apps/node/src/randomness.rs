@@ -59,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn two_generators_that_begin_from_one_state_differ_after_a_new_seed() {
+    fn generators_with_the_same_state_diverge_after_reseeding() {
         let [first, copy] = twice(|| drawn(rand::rng()));
         assert_eq!(first, copy, "without a new seed they are the same: this test could not fail");
         let [first, copy] = twice(|| {

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "tests fail loudly")]
 
 #[test]
-fn files_of_format_1_give_what_a_wallet_has_imported() {
+fn format_1_files_recover_the_keys_that_a_wallet_imported() {
     let dir = tempfile::tempdir().unwrap();
     let done = std::process::Command::new(env!("CARGO_BIN_EXE_tally-recover"))
         .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/format-1"))

@@ -28,7 +28,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_clock_that_is_minutes_off_is_named_and_one_that_is_seconds_off_is_not() {
+    fn clock_skew_of_minutes_is_reported_and_skew_of_seconds_is_not() {
         let there = UnixMillis(1_000_000_000);
         let said = |here| apart(here, there, "node-2");
         let behind = "this machine's clock is 7 min behind node-2's; set the clock that is wrong";

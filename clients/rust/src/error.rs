@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn denied_is_not_failed() {
+    fn denial_is_distinguished_from_failure() {
         let denied = ClientError::from_status("n", &status(Code::PermissionDenied, "tally", "POLICY_DENIED"));
         assert!(!denied.is_transient());
         assert_eq!(denied.exit(), Exit::Denied);
@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reason_ends_a_program_as_the_others_of_its_kind_do() {
+    fn reasons_of_the_same_kind_share_an_exit_code() {
         use {Exit::*, Reason::*};
         for (exit, reasons) in [
             (Denied, vec![PolicyDenied, Rejected, Frozen, VelocityLimit, Acl, IntentSignature, ApprovalInitiator]),
@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn a_foreign_domain_or_an_unknown_word_is_no_reason_of_ours() {
+    fn foreign_error_domain_or_unknown_code_is_not_parsed_as_a_reason() {
         let foreign = ClientError::from_status("n", &status(Code::PermissionDenied, "proxy", "POLICY_DENIED"));
         assert!(matches!(foreign, ClientError::Status { code: Code::PermissionDenied, .. }));
         let newer = ClientError::from_status("n", &status(Code::FailedPrecondition, "tally", "NOT_A_WORD_YET"));

@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_certificate_that_is_not_valid_by_this_clock_is_told_with_the_time_here() {
+    fn certificate_invalid_by_the_local_clock_is_reported_with_the_local_time() {
         let mut params = rcgen::CertificateParams::new(Vec::new()).unwrap();
         params.not_before = rcgen::date_time_ymd(2026, 3, 1);
         params.not_after = rcgen::date_time_ymd(2026, 4, 1);

@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_endpoint_is_asked_at_once_then_again_after_pauses_that_grow_and_end() {
+    fn every_endpoint_is_tried_without_delay_then_retried_with_bounded_backoff() {
         let mut plan = Plan::over(3, ATTEMPTS_MAX);
         let steps: Vec<_> = std::iter::from_fn(|| plan.next(u32::MAX)).collect();
         assert_eq!(steps.iter().map(|s| s.endpoint).collect::<Vec<_>>(), [0, 1, 2, 0, 1, 2]);
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn who_was_shed_comes_again_when_asked_to_and_loses_no_attempt_by_it() {
+    fn shed_call_is_retried_after_the_hinted_delay_without_using_an_attempt() {
         let second = Duration::from_secs(1);
         for jitter in [0, u32::MAX / 2, u32::MAX] {
             let mut plan = Plan::over(3, ATTEMPTS_MAX);
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn pauses_stay_within_half_and_full_and_below_the_longest() {
+    fn backoff_jitter_stays_between_half_and_full_delay_and_below_the_maximum() {
         for jitter in [0, 1, u32::MAX / 2, u32::MAX] {
             let mut plan = Plan::over(1, ATTEMPTS_MAX);
             let pauses: Vec<_> = std::iter::from_fn(|| plan.next(jitter)).map(|s| s.pause).collect();

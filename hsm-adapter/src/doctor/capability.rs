@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_can_be_read_whatever_a_token_calls_itself() {
+    fn capability_file_round_trips_with_any_hsm_name() {
         for name in ["ACME", "", "A \"quoted\" name", "back\\slash", "new\nline", "# not a comment"] {
             let said = [("manufacturer", name), ("model", name), ("gcm_iv", "token"), ("kwp_mechanism", "8459")];
             let seen = said.into_iter().map(|(key, value)| (key.into(), value.into())).collect();

@@ -61,7 +61,7 @@ fn until(mut holds: impl FnMut() -> bool) {
 }
 
 #[test]
-fn a_hung_operation_is_answered_in_time_and_what_waited_behind_it_is_never_started() {
+fn hung_operation_times_out_and_work_queued_behind_it_never_starts() {
     let pool = pool(1, 100);
     // Hang both threads that a worker may have.
     let (first, one) = hang(&pool);

@@ -36,7 +36,7 @@ fn refused(hello: &Hello, log: Result<(), String>) -> String {
 }
 
 #[test]
-fn a_node_of_another_version_is_told_so_before_anything_is_read() {
+fn version_mismatch_is_reported_to_the_node_before_anything_is_parsed() {
     let said = refused(&hello("0.0.9", "/nowhere/pin"), Ok(()));
     assert!(said.contains("0.0.9") && said.contains("install both together"), "{said}");
     let said = refused(&hello(env!("CARGO_PKG_VERSION"), "/nowhere/pin"), Ok(()));
@@ -45,7 +45,7 @@ fn a_node_of_another_version_is_told_so_before_anything_is_read() {
 }
 
 #[test]
-fn what_is_no_hello_ends_the_connection() {
+fn invalid_hello_closes_the_connection() {
     for bytes in [&[0xff; 64][..], &[9, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 77], &[12, 0, 0, 0, 1]] {
         let (mut ours, serving) = served(Ok(()));
         ours.write_all(bytes).unwrap();

@@ -7,7 +7,7 @@ fn answer_of<T: Carried>(result: &T) -> Vec<u8> {
 }
 
 #[test]
-fn frames_are_read_as_they_were_written_and_end_between_two() {
+fn frames_round_trip_and_stream_ends_at_a_frame_boundary() {
     let frames = [frame(7, &Ask::Status).unwrap(), frame(u64::MAX, &Answer::Bytes(Bytes(&[5; 300]))).unwrap()];
     let all = frames.iter().flat_map(|f| f.iter().copied()).collect::<Vec<_>>();
     let mut from = all.as_slice();
@@ -36,7 +36,7 @@ fn a_frame_that_is_too_long_or_too_short_is_not_read_and_not_written() {
 }
 
 #[test]
-fn a_body_has_one_meaning_and_nothing_after_it() {
+fn truncated_body_wrong_type_and_trailing_bytes_are_rejected() {
     let whole = answer_of(&SecretBytes::new(b"secret".to_vec()));
     assert_eq!(outcome::<SecretBytes>(&whole).unwrap().unwrap().expose(), b"secret");
     for cut in 0..whole.len() {
@@ -50,7 +50,7 @@ fn a_body_has_one_meaning_and_nothing_after_it() {
 }
 
 #[test]
-fn errors_and_the_status_arrive_as_they_are() {
+fn errors_and_status_round_trip() {
     let errors = [
         HsmError::Integrity,
         HsmError::KeyNotFound { what: "a".into() },
@@ -102,7 +102,7 @@ fn errors_and_the_status_arrive_as_they_are() {
 }
 
 #[test]
-fn what_does_not_read_is_refused_without_a_panic() {
+fn malformed_input_is_rejected_without_a_panic() {
     // Every small body, and bodies that claim long contents.
     for first in 0..=u8::MAX {
         for second in 0..=u8::MAX {

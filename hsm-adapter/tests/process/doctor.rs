@@ -61,7 +61,7 @@ fn stored(world: &World) -> Vec<(PathBuf, Vec<u8>)> {
 }
 
 #[test]
-fn a_good_token_is_found_good_its_keys_are_left_alone_and_the_file_can_be_used() {
+fn healthy_hsm_passes_with_its_keys_untouched_and_a_usable_capability_file() {
     let world = World::new();
     let key = SealingKeyId([1; 16]);
     let sealed = {
@@ -112,7 +112,7 @@ fn a_good_token_is_found_good_its_keys_are_left_alone_and_the_file_can_be_used()
 }
 
 #[test]
-fn what_sets_the_vendors_devices_apart_is_found_and_the_file_makes_a_node_of_them() {
+fn vendor_quirks_are_detected_and_the_capability_file_lets_a_node_use_the_hsm() {
     let both = [("identity", "P-256"), ("handles", "its own session")];
     let luna = [("AES-GCM IV", "appends"), ("AES-KW lengths", "must have"), ("AES-GCM vector", "imports no keys")];
     let refused = "CKA_PRIVATE = false and CKA_SIGN_RECOVER and CKA_ALLOWED_MECHANISMS";
@@ -171,7 +171,7 @@ fn a_module_that_hangs_is_a_finding_and_the_other_checks_are_made() {
 }
 
 #[test]
-fn wrong_answers_and_errors_are_told_apart_from_refusals() {
+fn wrong_results_and_errors_are_distinguished_from_refusals() {
     let world = World::new();
     for (fault, check, verdict, words) in [
         ("C_Sign flip", "identity", Verdict::Wrong, "does not verify"),
@@ -204,7 +204,7 @@ fn s_4_5_a_wrong_pin_is_tried_once() {
 }
 
 #[test]
-fn what_is_no_module_or_no_token_is_named() {
+fn invalid_module_or_unknown_hsm_is_reported() {
     let world = World::new();
     let text = world.dir.path().join("text.so");
     std::fs::write(&text, "this is no library").unwrap();

@@ -29,7 +29,7 @@ fn stop(status: &HsmStatus, signal: Signal) {
 }
 
 #[test]
-fn the_standby_wraps_while_the_process_of_the_primary_is_away() {
+fn standby_wraps_while_the_primary_process_is_down() {
     let world = World::new();
     let standby = other(&world);
     let identity = provision_pair_remote(&world.config, &standby).unwrap();
@@ -65,7 +65,7 @@ fn the_standby_wraps_while_the_process_of_the_primary_is_away() {
 }
 
 #[test]
-fn tokens_that_are_one_or_no_pair_are_not_used_as_two() {
+fn identical_or_unpaired_hsms_are_rejected_as_a_pair() {
     let world = World::new();
     provision_remote(&world.config).unwrap();
     let twice = TokenPair::connect_remote(world.config.clone(), world.config.clone()).err();
@@ -79,7 +79,7 @@ fn tokens_that_are_one_or_no_pair_are_not_used_as_two() {
 
 /// SoftHSM reads one configuration file per process, and that file names one storage directory.
 #[test]
-fn two_tokens_that_no_process_could_see_together_are_a_pair() {
+fn two_hsms_that_need_separate_processes_work_as_a_pair() {
     let world = World::new();
     let elsewhere = tempfile::tempdir().unwrap();
     let token = SoftHsmToken::create(elsewhere.path(), "node-1-standby").unwrap();

@@ -80,7 +80,7 @@ fn every_operation_passes_through_the_pipe_and_back() {
 }
 
 #[test]
-fn what_no_frame_can_carry_is_refused_and_the_rest_goes_on() {
+fn call_too_large_for_a_frame_is_rejected_and_other_calls_continue() {
     let world = World::new();
     let hsm = world.provisioned();
     let too_long = wait(hsm.sign_identity(vec![0; 3 * 1024 * 1024]));
@@ -90,7 +90,7 @@ fn what_no_frame_can_carry_is_refused_and_the_rest_goes_on() {
 }
 
 #[test]
-fn a_module_that_crashes_is_an_error_and_not_the_end() {
+fn module_crash_is_a_recoverable_error() {
     let world = World::new();
     let hsm = world.provisioned();
     wait(hsm.create_sealing_key(KEY)).unwrap();
@@ -116,7 +116,7 @@ fn a_module_that_crashes_is_an_error_and_not_the_end() {
 }
 
 #[test]
-fn a_process_that_is_killed_under_load_is_replaced_and_nothing_wrong_comes_out() {
+fn process_killed_under_load_is_replaced_without_wrong_results() {
     let world = World::new();
     let hsm = world.provisioned();
     wait(hsm.create_sealing_key(KEY)).unwrap();
@@ -152,7 +152,7 @@ fn a_process_that_is_killed_under_load_is_replaced_and_nothing_wrong_comes_out()
 }
 
 #[test]
-fn a_process_that_is_stopped_keeps_nobody_and_is_replaced() {
+fn stopped_process_blocks_no_caller_and_is_replaced() {
     let world = World::new();
     let hsm = world.provisioned();
     let stopped = wait(hsm.status()).process.unwrap();
@@ -168,7 +168,7 @@ fn a_process_that_is_stopped_keeps_nobody_and_is_replaced() {
 }
 
 #[test]
-fn calls_beyond_what_a_stopped_process_takes_in_were_not_started() {
+fn calls_not_delivered_to_a_stopped_process_are_reported_as_not_started() {
     let world = World::new();
     let hsm = world.provisioned();
     world.signal(&hsm, Signal::STOP);
@@ -183,7 +183,7 @@ fn calls_beyond_what_a_stopped_process_takes_in_were_not_started() {
 }
 
 #[test]
-fn a_module_that_hangs_gives_its_callers_back_and_is_replaced() {
+fn hung_module_releases_its_callers_and_is_replaced() {
     let world = World::new();
     let hsm = world.provisioned();
     world.order("C_Sign hang");
@@ -198,7 +198,7 @@ fn a_module_that_hangs_gives_its_callers_back_and_is_replaced() {
 }
 
 #[test]
-fn s_4_5_a_wrong_pin_is_tried_once_whatever_becomes_of_the_process() {
+fn s_4_5_wrong_pin_is_tried_once_even_across_process_restarts() {
     let world = World::new();
     let hsm = world.provisioned();
     // A zero delay makes the fault module log each login.
@@ -218,7 +218,7 @@ fn s_4_5_a_wrong_pin_is_tried_once_whatever_becomes_of_the_process() {
 }
 
 #[test]
-fn what_is_wrong_with_the_configuration_is_said_by_the_process() {
+fn hsm_process_reports_configuration_errors() {
     let world = World::new();
     let refused = |config: RemoteConfig| match RemoteHsm::connect(config).err() {
         Some(HsmError::Configuration { what }) => what,
@@ -242,7 +242,7 @@ fn what_is_wrong_with_the_configuration_is_said_by_the_process() {
 }
 
 #[test]
-fn a_program_that_is_no_hsmd_is_an_error() {
+fn program_other_than_hsmd_is_an_error() {
     let world = World::new();
     for (script, words) in [
         ("exit 3", "exit status: 3"),
@@ -257,7 +257,7 @@ fn a_program_that_is_no_hsmd_is_an_error() {
 }
 
 #[test]
-fn where_the_program_should_be_is_said() {
+fn missing_program_error_names_the_expected_location() {
     let said = beside_this_program().unwrap_err().to_string();
     let here = std::env::current_exe().unwrap();
     assert!(said.contains(here.with_file_name("hsmd").to_str().unwrap()) && said.contains("isolation"), "{said}");

@@ -9,7 +9,7 @@ const PROCESSES: usize = 4;
 const LOGINS_EACH: usize = 5;
 
 #[test]
-fn processes_that_log_in_at_once_all_succeed() {
+fn concurrent_logins_from_several_processes_all_succeed() {
     let world = World::new();
     let identity = provision_remote(&world.config).unwrap();
     std::thread::scope(|scope| {

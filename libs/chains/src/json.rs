@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn what_breaks_json_is_named_where_it_is() {
+    fn syntax_errors_report_their_cause_and_position() {
         for (text, line, column, part) in [
             ("{\n \"a\": \u{201c}b\"}", 2, 7, "curly"),
             ("{\"a\u{201d}: 1, \"b\": 2}", 1, 4, "curly"),

@@ -29,7 +29,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_nobody_sees_is_shown_by_its_number_and_long_text_is_cut() {
+    fn invisible_characters_are_escaped_and_long_text_is_truncated() {
         assert_eq!(shown("0x1\u{200b}\u{202e}\n é"), "0x1\\u{200b}\\u{202e}\\u{a} é");
         assert_eq!(shown(&"a".repeat(65)), format!("{}…", "a".repeat(64)));
         assert_eq!(shown(&"a".repeat(64)), "a".repeat(64));

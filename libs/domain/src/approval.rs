@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn others_keys_and_other_encodings_are_refused_though_signed() {
+    fn foreign_keys_and_non_canonical_encodings_are_rejected_even_if_signed() {
         let key = SigningKey::ed25519(&[1; 32]);
         let keys = [key.verifying_key()];
         assert_eq!(Approval::open(&sample().sign(&SigningKey::ed25519(&[2; 32])), &keys), Err(BadApproval::Signature));

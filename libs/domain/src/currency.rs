@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn codes_are_known_once_and_by_their_exact_letters() {
+    fn currency_codes_are_unique_and_matched_exactly() {
         assert!(CURRENCIES.is_sorted_by(|a, b| a.0 < b.0));
         for (code, decimals) in [("EUR", 2), ("JPY", 0), ("KWD", 3)] {
             let currency = Currency::parse(code).unwrap();

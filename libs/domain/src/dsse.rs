@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_read_and_print_and_weak_ones_are_refused() {
+    fn keys_round_trip_as_text_and_weak_keys_are_rejected() {
         let k = SigningKey::p256(&[9; 32]).unwrap().verifying_key();
         assert_eq!(VerifyingKey::parse(&k.to_string()).unwrap(), k);
         let k = SigningKey::ed25519(&[7; 32]).verifying_key();

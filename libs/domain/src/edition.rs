@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_number_up_to_the_newest_is_read_and_none_beyond() {
+    fn editions_up_to_the_newest_are_accepted_and_later_ones_rejected() {
         for number in 1..=Edition::NEWEST.number() {
             assert_eq!(Edition::of(number).map(Edition::number), Some(number));
         }

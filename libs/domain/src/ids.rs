@@ -218,7 +218,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_refuse_what_could_confuse_a_log_or_a_path() {
+    fn names_unsafe_for_logs_or_paths_are_rejected() {
         for bad in ["", "a b", "a/b", "ä", "a\n", &"x".repeat(65)] {
             assert!(KeyName::parse(bad).is_err(), "{bad:?}");
         }

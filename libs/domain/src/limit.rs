@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_differ_by_limit_field_and_value() {
+    fn limit_buckets_differ_by_limit_field_and_value() {
         let (a, b) = (LimitId::parse("a").unwrap(), LimitId::parse("b").unwrap());
         let lines = [
             LineId::of(&a, &[]),

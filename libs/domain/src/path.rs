@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn paths_read_and_print() {
+    fn paths_parse_and_display() {
         for s in ["m", "m/0", "m/0/7", "m/44/60/0/0/2147483647"] {
             assert_eq!(DerivationPath::parse(s).unwrap().to_string(), s);
         }

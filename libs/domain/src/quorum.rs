@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_usual_tolerance_gives_the_table_of_the_reference() {
+    fn default_tolerance_matches_the_reference_table() {
         // Signers and witnesses; then f, r, q and the number of voters that may be unreachable.
         let table = [
             ((3, 0), (1, 1, 3, 0)),
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quorum_that_cannot_be_had_is_never_reached() {
+    fn impossible_quorum_is_never_reached() {
         let everyone: BTreeSet<_> = (0..3).map(name).collect();
         let quorum = Quorum::new(everyone.clone(), Tolerance { faulty: 3, restored: 0 });
         assert_eq!(quorum.spare(), None);
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_vote_of_a_stranger_does_not_count() {
+    fn vote_from_an_unknown_node_does_not_count() {
         let quorum = Quorum::new((0..3).map(name).collect(), Tolerance::usual(3, 3));
         assert!(!quorum.reached(&[name(0), name(1), name(7)].into()));
         assert!(quorum.reached(&[name(0), name(1), name(2), name(7)].into()));

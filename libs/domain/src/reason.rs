@@ -358,7 +358,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn s_7_1_every_reason_has_its_own_word_and_a_sentence() {
+    fn s_7_1_every_reason_has_a_unique_code_and_a_message() {
         let words: std::collections::BTreeSet<_> = Reason::ALL.iter().map(|r| r.as_str()).collect();
         assert_eq!(words.len(), Reason::ALL.len());
         for r in Reason::ALL {

@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_state_has_its_word_and_only_one_of_them_is_good() {
+    fn share_states_round_trip_and_only_lost_states_are_described_as_lost() {
         for state in ShareState::ALL {
             assert_eq!(ShareState::parse(state.as_str()), Some(state));
             assert_eq!(state.words().contains("lost"), state.is_lost());

@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_marked_is_refused_with_its_place() {
+    fn unmarked_encoding_is_rejected_with_the_position() {
         assert_eq!(read(b"a\nM\xfcller"), Err(NotText::NotUtf8 { line: 2, byte: 0xfc }));
         assert_eq!(read(b"a\0b\0"), Err(NotText::Unmarked));
         assert_eq!(read(b"\0a\0b"), Err(NotText::Unmarked));

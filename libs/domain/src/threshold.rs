@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn threshold_refuses_what_two_signer_sets_could_split() {
+    fn threshold_that_allows_disjoint_signer_sets_is_rejected() {
         assert!(Threshold::new(2, 3).is_ok());
         assert!(Threshold::new(9, 16).is_ok());
         for (t, n) in [(1, 1), (2, 4), (4, 3), (8, 16), (9, 17), (0, 0), (u32::MAX, u32::MAX)] {

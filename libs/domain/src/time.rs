@@ -155,7 +155,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn spans_are_read_as_people_write_them_and_nothing_else() {
+    fn durations_parse_only_in_human_readable_form() {
         let good = [("0s", 0), ("90s", 90), ("15m", 900), ("24h", 86_400), ("7d", 604_800)];
         assert!(good.into_iter().all(|(text, seconds)| parse_span(text) == Some(seconds)));
         let bad = ["", "s", "7", "-1s", "+1s", "1.5h", "1 d", "7D", "99999999999s", "4294967295d", "7é"];
@@ -164,7 +164,7 @@ mod tests {
 
     /// The expected values come from `date --utc --rfc-3339`.
     #[test]
-    fn moments_are_those_of_the_calendar() {
+    fn timestamps_match_the_calendar() {
         for (ms, text) in [
             (0, "1970-01-01T00:00:00.000Z"),
             (951_782_400_000, "2000-02-29T00:00:00.000Z"),
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn spans_are_said_in_their_two_largest_units() {
+    fn durations_display_in_their_two_largest_units() {
         for (ms, words) in [
             (0, "0 s"),
             (250, "250 ms"),
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn the_clock_that_is_off_is_the_one_that_most_others_contradict() {
+    fn clock_skew_is_attributed_to_the_clock_that_most_others_contradict() {
         let day = DAY_MS as i64;
         let table: [(&[i64], i64); 6] =
             [(&[], 0), (&[day], 0), (&[day, 3], 3), (&[-day, -day], -day), (&[day, day, 2, 0], 2), (&[day; 4], day)];

@@ -245,7 +245,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tokens_refuse_what_could_confuse_a_log_and_do_not_repeat_it() {
+    fn card_tokens_unsafe_for_logs_are_rejected_without_being_echoed() {
         for bad in ["", "a b", "a/b", "ä", "a.b", &"x".repeat(65)] {
             assert_eq!(Token::parse(bad), Err(BadToken), "{bad:?}");
         }
@@ -254,12 +254,12 @@ mod tests {
     }
 
     #[test]
-    fn a_fingerprint_does_not_show_itself() {
+    fn fingerprint_is_redacted_when_printed() {
         assert_eq!(format!("{:?}", Fingerprint([7; 32])), "Fingerprint(..)");
     }
 
     #[test]
-    fn words_and_numbers_read_back() {
+    fn brand_names_and_numbers_round_trip() {
         for brand in Brand::ALL {
             assert_eq!(Brand::from_number(brand.number()), Some(*brand));
             assert_eq!(Brand::parse(brand.as_str()), Some(*brand));

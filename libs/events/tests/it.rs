@@ -33,7 +33,7 @@ fn the_schema_and_the_manual_have_every_type() {
 }
 
 #[test]
-fn a_sink_is_tried_soon_then_each_hour_and_is_dead_after_five_days() {
+fn sink_retries_back_off_to_hourly_and_stop_after_five_days() {
     let (since, mut at, mut pauses) = (UnixMillis(7), UnixMillis(7), Vec::new());
     while let Some(next) = retry::next_try(since, at, 0, 0) {
         pauses.push(next.0 - at.0);
@@ -46,7 +46,7 @@ fn a_sink_is_tried_soon_then_each_hour_and_is_dead_after_five_days() {
 }
 
 #[test]
-fn places_and_types_are_read_as_people_write_them() {
+fn cursors_dates_and_event_type_filters_are_parsed() {
     let node = "node-1".parse().unwrap();
     let place = Position { leaf: 42, slot: 1 };
     assert_eq!(place.cursor(&node).parse(), Ok(Since::Cursor(node.clone(), place)));

@@ -124,7 +124,7 @@ fn requests_are_found_by_amount_payee_note_date_and_state() {
 }
 
 #[test]
-fn a_person_sees_what_asked_a_group_of_theirs_and_what_a_view_shows() {
+fn console_user_sees_requests_sent_to_their_groups_or_covered_by_a_view() {
     let Made(_folder, index) = made();
     let sees = |scope| found(&index, &scope, json!({}));
     assert_eq!(sees(person("hr", None)), [3]);
@@ -187,7 +187,7 @@ fn a_report_adds_exactly_and_shows_only_its_scope() {
 }
 
 #[test]
-fn a_damaged_file_is_made_anew() {
+fn damaged_index_file_is_recreated() {
     let Made(folder, index) = made();
     drop(index);
     assert_eq!(found(&Index::open(&folder.path().join("index")).unwrap(), &Scope::All, json!({})).len(), 6);

@@ -168,7 +168,7 @@ pub fn listeners_context(term: Term) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn the_statements_and_the_owner_count_the_same_lease() {
+    fn lease_duration_in_sql_matches_the_lease_constant() {
         assert!(lease_end!().ends_with(&format!("'{} s'", super::LEASE.as_secs())));
     }
 }

@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ranges_are_in_order_and_nest_or_are_apart() {
+    fn ranges_are_sorted_and_either_nested_or_disjoint() {
         assert!(RANGES.is_sorted_by_key(|(from, ..)| *from));
         for (a, b) in RANGES.iter().flat_map(|a| RANGES.iter().map(move |b| (a, b))) {
             let apart = a.1 < b.0 || b.1 < a.0;

@@ -33,7 +33,7 @@ mod tests {
     }
 
     #[test]
-    fn any_one_wrong_digit_and_most_swaps_are_noticed() {
+    fn single_digit_errors_and_most_transpositions_are_detected() {
         let good = b"4111111111111111";
         for (at, new) in (0..good.len()).flat_map(|at| (b'0'..=b'9').map(move |new| (at, new))) {
             let mut bad = *good;

@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn s_3_16_a_crash_is_charged_to_a_peer_only_if_nobody_else_can_have_caused_it() {
+    fn s_3_16_crash_is_blamed_on_a_peer_only_if_no_other_party_could_have_caused_it() {
         assert_eq!(crashed(&[2]).bans().map(PartyIndex::get), Some(2));
         assert_eq!((crashed(&[2, 3]).bans(), crashed(&[2, 3]).culprit()), (None, None));
     }

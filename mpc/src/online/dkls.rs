@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn s_3_11_everything_the_signature_is_about_moves_r() {
+    fn s_3_11_every_signing_input_changes_r() {
         let material = |point: ProjectivePoint| Material {
             big_r: point.to_affine(),
             phi: Scalar::ONE,

@@ -62,7 +62,7 @@ fn partials(key: &Key, members: &[u8], inputs: &[SignInput], seed: u64) -> (Vec<
 }
 
 #[test]
-fn each_input_gets_its_own_signature_and_nonce_in_any_order_of_delivery() {
+fn each_input_gets_its_own_signature_and_nonce_in_any_delivery_order() {
     let (ecdsa, ed25519) = (make_key(Scheme::EcdsaSecp256k1, 3, 3, 5), make_key(Scheme::Ed25519, 3, 3, 5));
     for (seed, (key, count)) in (0..).zip([(&ecdsa, 2), (&ecdsa, 8), (&ecdsa, 13), (&ed25519, SIGNATURES_MAX)]) {
         let inputs = inputs(count);
@@ -77,7 +77,7 @@ fn each_input_gets_its_own_signature_and_nonce_in_any_order_of_delivery() {
 }
 
 #[test]
-fn a_batch_of_one_has_the_bytes_of_a_single_signature() {
+fn batch_of_one_is_encoded_like_a_single_signature() {
     let (key, inputs) = (key_2_of_3(Scheme::Ed25519), inputs(1));
     let alone = key.start_offline(&key.signers(&[1, 2]), 7).1;
     let made = presign(&key, &[1, 2], 1, 7, |letter| assert!(alone.iter().any(|same| same.bytes == letter.bytes)));
@@ -87,7 +87,7 @@ fn a_batch_of_one_has_the_bytes_of_a_single_signature() {
 }
 
 #[test]
-fn messages_that_do_not_fit_the_batch_name_their_sender() {
+fn messages_that_mismatch_the_batch_are_blamed_on_the_sender() {
     let key = key_2_of_3(Scheme::Taproot);
     type Change = fn(&mut Vec<u8>);
     let changes: [(Change, _); 6] = [
@@ -106,7 +106,7 @@ fn messages_that_do_not_fit_the_batch_name_their_sender() {
 }
 
 #[test]
-fn s_3_15_a_cheat_in_a_later_group_bans_and_leaves_no_presignature() {
+fn s_3_15_cheating_in_a_later_group_causes_a_ban_and_yields_no_presignature() {
     let key = key_2_of_3(Scheme::EcdsaSecp256k1);
     let mut made = presign(&key, &[1, 2], 6, 3, |letter| {
         // Group 1, round 1: in the OT extension of its last presignature.
@@ -118,7 +118,7 @@ fn s_3_15_a_cheat_in_a_later_group_bans_and_leaves_no_presignature() {
 }
 
 #[test]
-fn no_signature_comes_of_partials_with_any_change() {
+fn modified_partials_never_combine_into_a_signature() {
     let (key, inputs, mut rng) = (key_2_of_3(Scheme::Taproot), inputs(3), rng(9));
     let good = partials(&key, &[1, 2], &inputs, 1).1;
     let combine = |partials, inputs| batch::combine(&partials, &key.record, &key.signers(&[1, 2]), inputs);

@@ -76,7 +76,7 @@ fn bip32_test_vectors() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
     #[test]
-    fn derivation_is_that_of_the_bip32_crate(steps in prop::collection::vec(0_u32..1 << 31, 0..=5), chain in any::<[u8; 32]>()) {
+    fn derivation_matches_the_bip32_crate(steps in prop::collection::vec(0_u32..1 << 31, 0..=5), chain in any::<[u8; 32]>()) {
         let master: XPub = MASTER.parse().unwrap();
         let chain_code = Digest(chain);
         let mut theirs: XPub = xpub(&master.to_bytes(), &chain_code).unwrap().parse().unwrap();
@@ -97,7 +97,7 @@ proptest! {
 }
 
 #[test]
-fn only_good_points_have_children() {
+fn derivation_rejects_invalid_public_keys() {
     let misuse = |what| Some(Fault::Caller { what });
     let ed = key_2_of_3(Scheme::Ed25519).record;
     assert_eq!(xpub(&ed.public_key, &ed.chain_code).err(), misuse(Misuse::BadPublicKey));
@@ -139,7 +139,7 @@ fn ed25519_child(root: &[u8], chain_code: [u8; 32], steps: &[u32]) -> ([u8; 32],
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
     #[test]
-    fn ed25519_children_are_those_of_another_curve_library(
+    fn ed25519_derivation_matches_an_independent_curve_library(
         steps in prop::collection::vec(0_u32..1 << 31, 0..=5),
         chain in any::<[u8; 32]>(),
         secret in any::<[u8; 32]>(),

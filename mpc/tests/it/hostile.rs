@@ -25,7 +25,7 @@ fn offline(key: &Key, tamper: impl FnMut(&mut Letter)) -> BTreeMap<PartyIndex, F
 }
 
 #[test]
-fn s_3_24_an_equivocator_in_key_generation_is_seen_by_all_and_blamed_by_none() {
+fn s_3_24_keygen_equivocation_is_detected_by_all_parties_without_assigning_blame() {
     // The last bytes of FROST's round 1 are entropy, the first of DKLs23's round 2 a commitment.
     for (scheme, round, seen) in [(Scheme::Ed25519, 1, 2), (Scheme::Taproot, 1, 2), (Scheme::EcdsaSecp256k1, 2, 3)] {
         let faults = keygen(scheme, 3, |letter| {
@@ -85,7 +85,7 @@ fn s_3_15_flipped_bits_in_ot_data_ban_their_sender() {
 }
 
 #[test]
-fn s_3_14_another_binding_is_a_mismatch_and_another_commitment_a_bad_opening() {
+fn s_3_14_wrong_binding_is_a_mismatch_and_wrong_commitment_is_a_bad_opening() {
     let key = key_2_of_3(Scheme::EcdsaSecp256k1);
     let flip_round_1 = |at: usize| {
         offline(&key, |letter| {
@@ -101,7 +101,7 @@ fn s_3_14_another_binding_is_a_mismatch_and_another_commitment_a_bad_opening() {
 }
 
 #[test]
-fn s_3_20_a_party_that_lies_about_its_index_is_refused() {
+fn s_3_20_party_with_a_false_index_is_rejected() {
     let lie = |letter: &mut Letter, at: usize| letter.bytes[HEADER_BYTES + at] = 3;
     let other_party = |round| Fault::Violation { culprit: party(1), round, what: BadMessage::OtherParty };
     let key = key_2_of_3(Scheme::EcdsaSecp256k1);
@@ -165,7 +165,7 @@ fn s_3_10_identity_and_torsion_commitments_are_refused() {
 }
 
 #[test]
-fn s_3_10_commitments_that_are_no_points_are_refused() {
+fn s_3_10_commitments_that_are_not_curve_points_are_rejected() {
     let key = key_2_of_3(Scheme::Taproot);
     let malformed = Some(Fault::Violation { culprit: party(1), round: 1, what: BadMessage::Malformed });
     let mut off_the_curve = [5; 33];
@@ -211,7 +211,7 @@ fn s_3_22_outsiders_and_other_shares_do_not_disturb_a_session() {
 }
 
 #[test]
-fn s_3_20_a_message_passed_off_as_another_partys_is_refused() {
+fn s_3_20_message_with_a_spoofed_sender_is_rejected() {
     let (mut machines, queue) = start_keygen(Scheme::Ed25519, Threshold::new(2, 3).unwrap(), 71);
     let letter = queue.iter().find(|l| l.from == party(1) && l.to == party(2)).unwrap();
     let fault = machines.get_mut(&party(2)).unwrap().message(party(3), &letter.bytes, &mut rng(1)).err();
@@ -269,7 +269,7 @@ fn a_second_early_message_is_a_duplicate() {
 }
 
 #[test]
-fn s_3_17_signers_of_two_sessions_never_come_to_a_check() {
+fn s_3_17_signers_from_different_sessions_never_reach_a_consistency_check() {
     for scheme in ALL {
         let key = key_2_of_3(scheme);
         let signers = key.signers(&[1, 2]);
@@ -282,7 +282,7 @@ fn s_3_17_signers_of_two_sessions_never_come_to_a_check() {
 }
 
 #[test]
-fn only_signers_of_the_set_begin() {
+fn only_members_of_the_signer_set_can_start_a_session() {
     let key = key_2_of_3(Scheme::Ed25519);
     let signers = key.signers(&[1, 2]);
     let session = key.session(&signers, 1);

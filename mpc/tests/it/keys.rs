@@ -30,7 +30,7 @@ fn s_4_1_shares_match_their_record_and_no_other() {
 }
 
 #[test]
-fn shares_survive_bytes_and_garbled_bytes_are_refused() {
+fn shares_round_trip_and_corrupt_bytes_are_rejected() {
     for scheme in ALL {
         let key = key_2_of_3(scheme);
         let bytes = key.shares[&party(2)].to_bytes().unwrap();
@@ -56,7 +56,7 @@ fn shares_survive_bytes_and_garbled_bytes_are_refused() {
 }
 
 #[test]
-fn three_of_five_keys_in_many_orders_of_delivery() {
+fn three_of_five_keygen_succeeds_in_many_delivery_orders() {
     for (seed, scheme) in (0..16).map(|seed| (seed, if seed % 4 == 0 { Scheme::Taproot } else { Scheme::Ed25519 })) {
         let key = make_key(scheme, 3, 5, seed);
         assert!(key.shares.iter().all(|(p, share)| share.matches(&key.record, *p)));
@@ -86,7 +86,7 @@ fn rounds_and_missing_parties_are_reported() {
 }
 
 #[test]
-fn a_node_outside_the_key_cannot_begin() {
+fn non_participant_cannot_start_keygen() {
     let threshold = Threshold::new(2, 3).unwrap();
     let parties: Vec<PartyIndex> = threshold.parties().collect();
     let session = context(Protocol::Keygen, Scheme::Ed25519, threshold, &parties, 1).id();

@@ -67,7 +67,7 @@ fn signs_as(old: &Key, new: &Key, members: &[u8]) {
 }
 
 #[test]
-fn after_a_repair_every_pair_signs_for_the_same_addresses_and_no_old_share_joins_a_new_one() {
+fn repair_preserves_addresses_for_every_pair_and_old_and_new_shares_do_not_combine() {
     for scheme in SCHEMES {
         let old = key_2_of_3(scheme);
         let new = reshare(&old, (2, 3), &ALL_DEAL[..2]);
@@ -83,7 +83,7 @@ fn after_a_repair_every_pair_signs_for_the_same_addresses_and_no_old_share_joins
 }
 
 #[test]
-fn a_key_goes_to_more_nodes_and_from_there_to_two_strangers() {
+fn key_is_reshared_to_more_nodes_and_then_to_two_new_nodes() {
     for scheme in SCHEMES {
         let old = key_2_of_3(scheme);
         let wide = reshare(&old, (3, 4), &[(2, 3), (5, 1)]);
@@ -93,7 +93,7 @@ fn a_key_goes_to_more_nodes_and_from_there_to_two_strangers() {
 }
 
 #[test]
-fn t_bare_shares_give_the_key_and_fewer_give_nothing() {
+fn t_raw_shares_reconstruct_the_key_and_fewer_do_not() {
     let key = key_2_of_3(Scheme::EcdsaSecp256k1);
     let bare = |i| key.shares[&party(i)].bare();
     let secret = join(&key.record, &[bare(3), bare(1)]).unwrap();
@@ -109,7 +109,7 @@ fn t_bare_shares_give_the_key_and_fewer_give_nothing() {
 }
 
 #[test]
-fn a_dealer_is_named_for_a_wrong_term_another_constant_or_a_longer_polynomial() {
+fn dealer_is_blamed_for_a_wrong_term_wrong_constant_or_longer_polynomial() {
     for scheme in SCHEMES {
         let key = key_2_of_3(scheme);
         let (to, culprit) = (key.record.threshold, party(2));
@@ -143,7 +143,7 @@ fn a_dealer_is_named_for_a_wrong_term_another_constant_or_a_longer_polynomial() 
 }
 
 #[test]
-fn a_dealer_with_two_polynomials_leaves_no_record_that_all_would_sign() {
+fn equivocating_dealer_yields_no_record_that_all_parties_would_sign() {
     let key = key_2_of_3(Scheme::Ed25519);
     let (machines, mut queue) = start(&key, key.record.threshold, &ALL_DEAL, 1);
     let at = queue.iter().position(|letter| (letter.from, letter.to) == (party(2), party(1))).unwrap();

@@ -78,7 +78,7 @@ fn partials(key: &Key, input: &SignInput) -> BTreeMap<tally_domain::PartyIndex, 
 }
 
 #[test]
-fn a_bad_frost_partial_names_its_maker() {
+fn bad_frost_partial_is_blamed_on_its_signer() {
     // The share is the last 32 bytes. Its lowest byte is the first of them where it is little-endian, else the last.
     for (scheme, lowest, path) in [
         (Scheme::Ed25519, 32, "m"),
@@ -110,7 +110,7 @@ fn a_bad_ecdsa_partial_blames_nobody_and_gives_no_signature() {
 }
 
 #[test]
-fn s_3_18_partials_for_another_input_are_told_from_bad_ones() {
+fn s_3_18_partials_for_another_input_are_distinguished_from_invalid_partials() {
     for (scheme, round) in [(Scheme::EcdsaSecp256k1, 3), (Scheme::Ed25519, 2), (Scheme::Taproot, 2)] {
         let key = key_2_of_3(scheme);
         let (one, two) = (input(&[1; 32], "m"), input(&[2; 32], "m"));
@@ -129,7 +129,7 @@ fn s_3_18_partials_for_another_input_are_told_from_bad_ones() {
 }
 
 #[test]
-fn combining_takes_exactly_the_signers_and_only_readable_partials() {
+fn combining_requires_well_formed_partials_from_exactly_the_signer_set() {
     let key = key_2_of_3(Scheme::Ed25519);
     let input = input(b"m", "m");
     let signers = key.signers(&[1, 2]);

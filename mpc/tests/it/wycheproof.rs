@@ -23,7 +23,7 @@ fn compressed(point: &[u8]) -> Vec<u8> {
 /// Signatures as r and s in 64 bytes. Wycheproof accepts both high and low s. Nodes accept only low s, with the one
 /// matching recovery ID.
 #[test]
-fn ecdsa_gives_wycheproofs_verdicts() {
+fn ecdsa_verification_matches_wycheproof() {
     let (mut low, mut high, mut invalid) = (0, 0, 0);
     for group in ecdsa::TestSet::load(TestName::EcdsaSecp256k1Sha256P1363).unwrap().test_groups {
         let key = compressed(&group.key.key);
@@ -48,7 +48,7 @@ fn ecdsa_gives_wycheproofs_verdicts() {
 
 /// DER signatures, for which a high s is invalid: it would be a second signature that the signer never made.
 #[test]
-fn ecdsa_gives_wycheproofs_verdicts_on_malleability() {
+fn ecdsa_verification_matches_wycheproof_on_malleability() {
     let (mut valid, mut invalid) = (0, 0);
     for group in ecdsa::TestSet::load(TestName::EcdsaSecp256k1Sha256Bitcoin).unwrap().test_groups {
         let key = compressed(&group.key.key);
@@ -68,7 +68,7 @@ fn ecdsa_gives_wycheproofs_verdicts_on_malleability() {
 }
 
 #[test]
-fn ed25519_gives_wycheproofs_verdicts() {
+fn ed25519_verification_matches_wycheproof() {
     let (mut valid, mut invalid) = (0, 0);
     for group in eddsa::TestSet::load(eddsa::TestName::Ed25519).unwrap().test_groups {
         for test in group.tests {

@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn spans_have_one_spelling_and_read_back() {
+    fn durations_have_a_canonical_form_and_round_trip() {
         for (text, ms) in [("1m", 60_000), ("10m", 600_000), ("24h", DAY_MS), ("30d", 30 * DAY_MS)] {
             assert_eq!(milliseconds(text), Some(ms));
         }

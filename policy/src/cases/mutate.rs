@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_step_is_one_in_the_last_place() {
+    fn mutation_step_is_one_unit_in_the_last_place() {
         for (number, up, down) in [
             ("1000", "1001", "999"),
             ("0.05", "0.06", "0.04"),

@@ -359,7 +359,7 @@ mod tests {
 
     /// The expected values are those of `date --utc --date=... +%s`.
     #[test]
-    fn moments_are_those_of_the_calendar() {
+    fn parsed_timestamps_match_the_date_command() {
         for (text, ms) in [
             ("1970-01-01T00:00:00Z", Some(0)),
             ("2000-02-29T00:00:00Z", Some(951_782_400_000)),

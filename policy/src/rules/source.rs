@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn conditions_are_split_where_all_of_them_must_hold() {
+    fn conditions_are_split_at_conjunctions() {
         let rule = r#"@id("when") permit (principal, action, resource in Key::"a && b")
             when { a.x == "} && {" && // why && how
                    (b || c) && d in [e,
@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn whole_decimals_get_a_point_and_places_stay_the_authors() {
+    fn integer_decimals_get_a_point_and_source_locations_are_preserved() {
         let source = r#"decimal("5") decimal("5.5") decimal ( "-7" ) "decimal(\"5\")" x"#;
         let readable = Readable::new(source);
         assert_eq!(readable.text, r#"decimal("5.0") decimal("5.5") decimal ( "-7.0" ) "decimal(\"5\")" x"#);
@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_that_decide_are_found() {
+    fn numeric_thresholds_are_found() {
         let text = r#"@id("7") @approvals("2 of a,  10 of b") permit (principal == Client::"8", action, resource) // 9
             when { context.now.hour < 6 && context.tx.amount.lessThan(decimal("1.50")) && context.x9 == "3" };"#;
         let found: Vec<_> = numbers(text).into_iter().map(|range| text.get(range).unwrap_or_default()).collect();
@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn strings_and_comments_hide_what_is_in_them() {
+    fn contents_of_strings_and_comments_are_ignored() {
         let text = "a // ; \"\n \"; \\\" // \\\\\" ; é";
         let all: Vec<_> = tokens(text).into_iter().map(|t| t.text).collect();
         assert_eq!(all, ["a", r#""; \" // \\""#, ";", "é"]);

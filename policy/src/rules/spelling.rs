@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_thing_has_one_spelling() {
+    fn values_normalize_to_one_canonical_form() {
         let is = |written: Option<String>, want: Option<&str>| assert_eq!(written.as_deref(), want);
         for (text, want) in [
             ("7", Some("7")),
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn values_of_typed_data_are_recognised_by_their_look() {
+    fn typed_data_values_are_recognised_by_their_format() {
         for (value, want) in [
             ("0x5BE21c7704d9a6f3e8810c4Db7F59A2c6E3d1190", Some("0x5be21c7704d9a6f3e8810c4db7f59a2c6e3d1190")),
             ("0x77359400", Some("2000000000")),

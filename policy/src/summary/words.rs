@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_is_shown_whole_and_cannot_pass_for_anything_else() {
+    fn text_is_shown_in_full_and_cannot_spoof_other_content() {
         for (text, shown) in [
             ("Ja, \u{fc}ber 1 \u{20ac}", "  > Ja, \u{fc}ber 1 \u{20ac}"),
             ("a\nagreed by node-1", "  > a\n  > agreed by node-1"),

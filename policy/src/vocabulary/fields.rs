@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn every_field_of_the_schema_has_a_form_of_its_type() {
+    fn every_schema_field_has_a_format_matching_its_type() {
         let schema = of_schema();
         assert!(schema.len() > 50, "{schema:?}");
         for (field, kind) in &schema {

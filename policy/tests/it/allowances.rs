@@ -75,7 +75,7 @@ const ANYTHING_SIGNED: &str = r#"@id("any") permit (principal, action == Action:
 const ANYTHING_ALLOWED: &str = r#"@id("any") permit (principal, action == Action::"sign_allowance", resource);"#;
 
 #[test]
-fn a_rule_for_signing_never_gives_leave_and_the_other_way_round() {
+fn sign_rules_never_permit_allowances_and_vice_versa() {
     let (moves, lets) = (payout(1), tx("approve", vec![usdc_allowance(1)]));
     let (signs, allows) = (ruled(ANYTHING_SIGNED), ruled(ANYTHING_ALLOWED));
     assert_eq!(decided(&signs, &moves), permit("any"));
@@ -102,7 +102,7 @@ fn a_rule_for_signing_never_gives_leave_and_the_other_way_round() {
 }
 
 #[test]
-fn all_there_is_and_will_be_is_more_than_any_amount() {
+fn unlimited_allowance_exceeds_any_amount() {
     let usdc = |most| tx("approve", vec![allowance(AssetRef::Contract(USDC.into()), most)]);
     let bounded = ruled(
         r#"@id("bounded") permit (principal, action == Action::"sign_allowance", resource)
@@ -124,7 +124,7 @@ fn all_there_is_and_will_be_is_more_than_any_amount() {
 }
 
 #[test]
-fn limits_count_what_may_be_moved_as_if_it_were() {
+fn limits_count_an_allowance_as_if_it_were_spent() {
     let b = bundle(&treasury());
     let line = |limit: &str, n| (limit.to_owned(), n);
     let twice = tx("multicall", vec![usdc_allowance(5), usdc_allowance(7)]);
@@ -147,7 +147,7 @@ fn limits_count_what_may_be_moved_as_if_it_were() {
 }
 
 #[test]
-fn the_lines_of_leave_are_called_by_whoever_may_move_it() {
+fn allowance_limit_buckets_are_keyed_by_spender() {
     let desk = Desk::new(tx("approve", vec![usdc_allowance(5)]));
     let charged = charges(&desk.bundle, &desk.request()).unwrap();
     let named = lines(&desk.bundle, &desk.request());
@@ -159,7 +159,7 @@ fn the_lines_of_leave_are_called_by_whoever_may_move_it() {
 }
 
 #[test]
-fn leave_waits_for_the_persons_whom_its_rule_asks() {
+fn allowance_needs_the_approvers_that_its_rule_requires() {
     let mut files = treasury();
     let asks = ANYTHING_ALLOWED.replace("\"any\")", "\"leave\") @approvals(\"1 of risk\")");
     files.insert("policy.cedar".into(), [ANYTHING_SIGNED, &asks].concat().into());
@@ -190,7 +190,7 @@ fn leave_waits_for_the_persons_whom_its_rule_asks() {
 
 /// `approve` and `transferFrom` of ERC-20 and ERC-721 are the same bytes; the bundle says which contract is which.
 #[test]
-fn what_is_an_amount_of_a_token_is_the_number_of_a_piece() {
+fn same_argument_is_an_erc20_amount_or_an_nft_id_depending_on_the_contract() {
     let b = ruled(
         r#"@id("piece") permit (principal, action in [Action::"sign_allowance"], resource)
            when { context.allowance.item == "7" && context.allowance.amount == decimal("1") };
@@ -231,7 +231,7 @@ fn what_is_an_amount_of_a_token_is_the_number_of_a_piece() {
 }
 
 #[test]
-fn typed_data_that_is_not_understood_is_decided_by_its_domain_alone() {
+fn unrecognised_typed_data_is_decided_by_its_domain_alone() {
     let b = bundle(&treasury());
     let session = typed(vec![]);
     let portal =
@@ -319,7 +319,7 @@ fn a_payment_by_authorization_is_a_transfer() {
 }
 
 #[test]
-fn an_authorization_pays_once_and_one_that_is_taken_back_pays_nothing() {
+fn authorization_is_charged_once_and_cancellation_is_not_charged() {
     let b = bundle(&treasury());
     let once = |typed| happens_once(&b, &Facts::TypedData(typed));
     let name = once(authorized(payment()));
@@ -340,7 +340,7 @@ fn an_authorization_pays_once_and_one_that_is_taken_back_pays_nothing() {
 
 /// An ERC-20 contract accepts one permit per owner and nonce, so repeated requests for it are charged once.
 #[test]
-fn permits_with_one_nonce_are_one() {
+fn permits_with_the_same_nonce_are_charged_once() {
     let b = bundle(&treasury());
     let permit = |owner: &str, nonce: &str, units| {
         let allowance = Allowance { owner: owner.into(), ..usdc_allowance(units) };
@@ -361,7 +361,7 @@ fn permits_with_one_nonce_are_one() {
 /// A rule that forbids unlimited allowances applies even if the asset or chain is unknown. A permit for a fallback
 /// action such as `sign_opaque` does not bypass it.
 #[test]
-fn what_is_forbidden_of_leave_is_forbidden_of_leave_for_what_is_not_known() {
+fn allowance_forbids_also_apply_to_unknown_assets_and_chains() {
     let everything =
         r#"@id("all") permit (principal, action in [Action::"sign_allowance", Action::"sign_opaque"], resource);"#;
     let rules = |forbidden: &str| {
@@ -398,7 +398,7 @@ fn what_is_forbidden_of_leave_is_forbidden_of_leave_for_what_is_not_known() {
 }
 
 #[test]
-fn people_are_shown_who_may_move_what_and_until_when() {
+fn approval_text_shows_spender_amount_and_expiry() {
     let b = bundle(&treasury());
     let shown = |facts: &Facts| summary(&b, facts);
     let text = shown(&tx("approve", vec![usdc_allowance(1_500_000)]));
@@ -436,7 +436,7 @@ fn people_are_shown_who_may_move_what_and_until_when() {
 
 /// This is usually a mistake. Such a signature is valid only if the account is a contract that accepts it.
 #[test]
-fn people_are_warned_of_content_for_another_account_than_the_keys() {
+fn approval_text_warns_if_the_account_differs_from_the_keys_account() {
     let b = bundle(&treasury());
     let both = || Some(Box::new(OnBehalf { account: STRANGER.into(), signer: VENDOR.into() }));
     let permit = TypedDataFacts { on_behalf: both(), ..typed(vec![usdc_allowance(1)]) };
@@ -450,7 +450,7 @@ fn people_are_warned_of_content_for_another_account_than_the_keys() {
 
 /// ERC-721, `approve`: "The zero address indicates there is no approved address".
 #[test]
-fn leave_for_a_piece_is_taken_back_with_the_zero_address() {
+fn zero_address_revokes_an_nft_approval() {
     let rules = r#"@id("back") permit (principal, action == Action::"sign_allowance", resource)
                    when { context.allowance.amount == decimal("0") };"#;
     let mut files = treasury();
@@ -478,7 +478,7 @@ fn leave_for_a_piece_is_taken_back_with_the_zero_address() {
 }
 
 #[test]
-fn words_of_rules_about_leave_must_exist() {
+fn allowance_rules_with_unknown_values_are_rejected() {
     for (condition, part) in [
         (r#"context.allowance.method == "aprove""#, "there is no method `aprove`"),
         (r#"context.allowance.asset == "USDT""#, "there is no asset `USDT`"),

@@ -34,7 +34,7 @@ fn missing(decision: Decision) -> (String, String) {
 }
 
 #[test]
-fn a_permit_waits_until_enough_persons_of_each_group_have_approved() {
+fn request_is_pending_until_each_group_has_enough_approvals() {
     let desk = Desk::new(large());
     let all = [("bob", BOB, Approve), ("carol", CAROL, Approve), ("dave", DAVE, Approve)];
     let after = |n: usize| missing(desk.decide(&all[..n]));
@@ -50,7 +50,7 @@ fn a_permit_waits_until_enough_persons_of_each_group_have_approved() {
 }
 
 #[test]
-fn a_permit_that_asks_nobody_wins_at_once() {
+fn permit_without_required_approvals_applies_immediately() {
     let desk = Desk::new(Facts::Transaction(transfer(vec![whole_usdc(1_000, VENDOR)])));
     assert_eq!(desk.decide(&[]), permit("payouts-small"));
     // No approval is required, so a rejection has no effect.
@@ -103,7 +103,7 @@ fn a_rejection_is_final() {
 }
 
 #[test]
-fn an_approval_is_for_one_request_as_it_was_shown_under_one_bundle() {
+fn approval_is_bound_to_request_approval_text_and_bundle() {
     let desk = Desk::new(large());
     let good = desk.statement("dave", Approve);
     let check = |a: &Approval, now| check_approval(&desk.bundle, &desk.subject(), &a.sign(&key(DAVE)), now);
@@ -138,7 +138,7 @@ fn an_approval_is_for_one_request_as_it_was_shown_under_one_bundle() {
 }
 
 #[test]
-fn too_many_approvals_are_none() {
+fn all_approvals_are_ignored_if_there_are_more_than_the_maximum() {
     let desk = Desk::new(large());
     let said = [("bob", BOB), ("carol", CAROL), ("dave", DAVE)];
     let mut envelopes: Vec<Envelope> = said.map(|(who, seed)| desk.statement(who, Approve).sign(&key(seed))).into();
@@ -153,7 +153,7 @@ fn too_many_approvals_are_none() {
 }
 
 #[test]
-fn every_path_is_a_way_and_the_nearest_comes_first() {
+fn any_approval_path_suffices_and_the_closest_to_completion_is_listed_first() {
     let mut files = treasury();
     let policy = text(&files, "policy.cedar")
         + "\n@id(\"board\") @approvals(\"1 of risk\") permit (principal, action == Action::\"sign\", resource) when { context.tx.asset == \"USDC\" };\n";
@@ -170,7 +170,7 @@ fn every_path_is_a_way_and_the_nearest_comes_first() {
 }
 
 #[test]
-fn each_movement_has_needs_of_its_own() {
+fn each_movement_has_its_own_approval_requirements() {
     let both = |a, b| {
         Desk::new(Facts::Transaction(transfer(vec![
             whole_usdc(1, VENDOR),
@@ -195,7 +195,7 @@ fn asking_for_messages(edition: &str) -> Files {
 }
 
 #[test]
-fn persons_see_the_text_that_they_approve_and_the_clients_note() {
+fn approvers_see_the_approval_text_and_the_clients_note() {
     let message = "I give my half of the boat to Ines.\n\u{202e}agreed by  all\n";
     let facts = || Facts::Message(MessageFacts { bytes: message.len() as u64, text: true, on_behalf: None });
     let words = Words { message: Some(message.as_bytes()), no_text: None, note: "as agreed \u{200b}on Monday" };
@@ -216,7 +216,7 @@ fn persons_see_the_text_that_they_approve_and_the_clients_note() {
 }
 
 #[test]
-fn what_is_too_long_to_be_shown_whole_cannot_be_approved() {
+fn request_too_long_to_display_in_full_cannot_be_approved() {
     let decide = |edition, bytes| {
         let facts = Facts::Message(MessageFacts { bytes, text: true, on_behalf: None });
         Desk::with(&asking_for_messages(edition), facts).decide(&[])
@@ -228,7 +228,7 @@ fn what_is_too_long_to_be_shown_whole_cannot_be_approved() {
 }
 
 #[test]
-fn groups_are_read_strictly() {
+fn groups_are_parsed_strictly() {
     let e = |from, to| refused(&changed("groups.toml", from, to)).to_string();
     for (from, to, start) in [
         ("name = \"bob\"", "name = \"alice\"", "groups.toml:9:8: person `alice` is there twice"),
@@ -271,7 +271,7 @@ fn groups_are_read_strictly() {
 }
 
 #[test]
-fn quorums_that_nobody_can_meet_fail_the_load() {
+fn unsatisfiable_quorums_fail_to_load() {
     let e = |approvals: &str| refused(&changed("policy.cedar", "2 of treasury, 1 of risk", approvals)).to_string();
     let value = "is not a valid list of approvals";
     for (approvals, part) in [
@@ -303,7 +303,7 @@ fn quorums_that_nobody_can_meet_fail_the_load() {
 
 /// S-2.2 step 14: the approval text is built from the decoded content, and the digest covers all of it.
 #[test]
-fn what_is_shown_says_who_what_and_how_much() {
+fn approval_text_shows_parties_asset_and_amount() {
     let desk = Desk::new(large());
     let text = "client payout-service asks to sign with key hot\n\
                 transfer on eip155:1\n  \
@@ -329,7 +329,7 @@ fn what_is_shown_says_who_what_and_how_much() {
 }
 
 #[test]
-fn a_permit_that_asks_more_persons_than_are_left_beside_the_initiator_is_found() {
+fn quorum_that_is_unsatisfiable_without_the_initiator_is_detected() {
     let unmet = |files: &Files| -> Vec<(String, String, usize, usize, Vec<String>)> {
         let found = bundle(files).unmet().into_iter();
         found

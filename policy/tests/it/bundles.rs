@@ -32,7 +32,7 @@ fn refused_at(signed: &SignedBundle, trust: Trust<'_>, now: UnixMillis) -> OpenE
 }
 
 #[test]
-fn s_2_3_bundles_follow_each_other_signed_by_the_admins_of_the_one_before() {
+fn s_2_3_each_bundle_is_signed_by_the_admins_of_its_predecessor() {
     let first = opened_first();
     assert_eq!((first.version(), first.header().previous, first.header().validity), (1, None, Some(month())));
     let mut files = next(2);
@@ -73,7 +73,7 @@ fn a_bundle_with_one_signature_too_few_is_refused() {
 }
 
 #[test]
-fn a_bundle_is_used_in_its_time_only() {
+fn bundle_is_usable_only_during_its_validity_period() {
     let first = first();
     let at = |now| first.open(Trust::Pinned(first.digest()), now).map(|_| ());
     let end = EVENING.plus(VALIDITY_MAX_MS);
@@ -151,7 +151,7 @@ fn s_2_4_forks_downgrades_and_broken_chains_are_refused() {
 }
 
 #[test]
-fn only_the_pinned_bundle_is_the_first() {
+fn first_bundle_must_match_the_pin() {
     let first = first();
     let other = Digest([1; 32]);
     let expected = OpenError::OtherDigest { expected: other, found: first.digest() };
@@ -167,7 +167,7 @@ fn only_the_pinned_bundle_is_the_first() {
 }
 
 #[test]
-fn layouts_of_later_versions_are_named() {
+fn newer_format_versions_are_reported() {
     let later = edited_bytes(&first(), |body| body.format = 2);
     let e = SignedBundle::from_bytes(&later).unwrap_err();
     assert_eq!(e, OpenError::UnknownFormat { found: 2, known: 1 });
@@ -181,7 +181,7 @@ fn layouts_of_later_versions_are_named() {
 }
 
 #[test]
-fn there_is_one_encoding() {
+fn bundle_encoding_is_canonical() {
     let twice = |body: &mut Body| body.files.push(body.files.last().unwrap().clone());
     let unsorted = |body: &mut Body| body.files.reverse();
     let previous = |body: &mut Body| body.previous = vec![1; 31];
@@ -196,7 +196,7 @@ fn there_is_one_encoding() {
 
 /// A directory and its signed form go through one digest function.
 #[test]
-fn a_directory_is_named_by_the_same_function() {
+fn directory_and_signed_bundle_use_the_same_digest_function() {
     let directory = bundle(&treasury());
     let packed = first();
     let as_directory = edited(&packed, |body| (body.not_before_ms, body.not_after_ms) = (0, 0));
@@ -267,13 +267,13 @@ fn every_flipped_byte_of_a_signed_bundle_is_refused() {
 
 proptest! {
     #[test]
-    fn any_bytes_are_refused(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
+    fn arbitrary_bytes_are_rejected(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
         prop_assert!(SignedBundle::from_bytes(&bytes).is_err());
     }
 }
 
 #[test]
-fn admins_are_read_strictly() {
+fn admins_are_parsed_strictly() {
     let refused = |from, to| refused(&changed("roster.toml", from, to)).to_string();
     for (from, to, part) in [
         (
@@ -303,7 +303,7 @@ fn admins_are_read_strictly() {
 }
 
 #[test]
-fn content_is_named_over_its_type() {
+fn content_digest_covers_the_payload_type() {
     let first = first();
     let envelope = Envelope::decode(first.to_bytes().as_slice()).unwrap();
     assert_eq!((content_digest(&envelope), envelope.payload_type.as_str()), (first.digest(), BUNDLE_TYPE));
@@ -312,7 +312,7 @@ fn content_is_named_over_its_type() {
 
 /// A rule that Cedar rejects is reported with its source location, whether or not the bundle is signed.
 #[test]
-fn what_is_no_bundle_is_not_opened() {
+fn invalid_bundle_is_rejected_with_the_source_location() {
     let wrong = changed("policy.cedar", "context.tx.amount.lessThanOrEqual", "context.tx.ammount.lessThanOrEqual");
     let e = SignedBundle::pack(&wrong, None, month()).unwrap_err().to_string();
     assert!(e.starts_with("policy.cedar:8:11: ") && e.contains("`amount`"), "{e}");

@@ -18,7 +18,7 @@ fn missed(files: &Files) -> Vec<Threshold> {
 }
 
 #[test]
-fn the_examples_cases_pass_and_notice_every_threshold() {
+fn example_cases_pass_and_cover_every_threshold() {
     let reports = run(&treasury());
     assert_eq!(reports.len(), 34);
     for report in reports {
@@ -28,7 +28,7 @@ fn the_examples_cases_pass_and_notice_every_threshold() {
 }
 
 #[test]
-fn what_is_not_as_expected_is_shown_beside_what_was() {
+fn failed_case_shows_actual_and_expected_results() {
     let wrong = |from: &str, to: &str| {
         let found = run(&changed(CASES, from, to)).into_iter().find(|r| r.wrong.is_some()).unwrap();
         (found.name, found.found, found.wrong.unwrap())
@@ -46,7 +46,7 @@ fn what_is_not_as_expected_is_shown_beside_what_was() {
 }
 
 #[test]
-fn thresholds_that_no_case_meets_are_named() {
+fn uncovered_thresholds_are_reported() {
     let files = changed(CASES, "amount = \"1001\"", "amount = \"1002\"");
     let place = |line, column| tally_policy::SourceLocation { line, column };
     let expected =
@@ -61,7 +61,7 @@ fn thresholds_that_no_case_meets_are_named() {
 }
 
 #[test]
-fn cases_are_read_strictly() {
+fn cases_are_parsed_strictly() {
     let e = |from: &str, to: &str| {
         let files = changed(CASES, from, to);
         let loaded = Case::load_all(&bundle(&files), &files);

@@ -62,7 +62,7 @@ fn sealed(seed: u8, payload_type: &str, payload: Vec<u8>, pages: &[&str]) -> Env
 }
 
 #[test]
-fn a_passkey_approves_at_two_pages_and_rejects_at_one() {
+fn passkey_approval_needs_two_consoles_and_rejection_needs_one() {
     let desk = Desk::with(&files(), payout(50_000_000_000));
     let check = |person, seed, verdict, reason, pages| {
         let envelope = sealed(seed, APPROVAL_TYPE, desk.statement(person, verdict).to_bytes_with_reason(reason), pages);
@@ -83,7 +83,7 @@ fn a_passkey_approves_at_two_pages_and_rejects_at_one() {
 }
 
 #[test]
-fn an_admin_counts_once_the_passkey_has_signed_at_two_pages() {
+fn admin_counts_after_the_passkey_signs_at_two_consoles() {
     let (active, mut next) = (bundle(&files()), signed(&files(), None, &[]));
     let mut by = |seed, pages| {
         next.attach(touched(seed, next.digest(), pages));
@@ -95,7 +95,7 @@ fn an_admin_counts_once_the_passkey_has_signed_at_two_pages() {
 }
 
 #[test]
-fn an_operator_stops_things_in_the_clients_name_and_does_nothing_else() {
+fn operator_can_take_only_stop_actions_on_behalf_of_the_client() {
     let bundle = bundle(&files());
     let client = bundle.roster().client(&"payout-service".parse().unwrap()).unwrap();
     let (cluster, tenant, key) =
@@ -140,7 +140,7 @@ fn an_operator_stops_things_in_the_clients_name_and_does_nothing_else() {
 }
 
 #[test]
-fn mistakes_are_named() {
+fn console_configuration_errors_are_reported() {
     let twice = format!("{}\n[[passkey]]", enrolled("carol", 101).entry());
     let also_a_file = format!("{}\n[[passkey]]", enrolled("carol", BOB).entry());
     for (path, from, to, said) in [
@@ -192,7 +192,7 @@ fn directions(after: &Files) -> Vec<Direction> {
 }
 
 #[test]
-fn what_gives_a_power_waits_and_what_takes_one_does_not() {
+fn granting_a_right_is_time_locked_and_revoking_is_immediate() {
     use Direction::{Looser, Tighter};
     for (from, to, wanted) in [
         ("\"phone\"", "\"old phone\"", &[][..]),
@@ -213,7 +213,7 @@ fn what_gives_a_power_waits_and_what_takes_one_does_not() {
 }
 
 #[test]
-fn a_form_changes_its_own_bytes_and_no_others() {
+fn form_edit_leaves_unrelated_bytes_unchanged() {
     let (list, address) = (|| "vendors".to_owned(), || STRANGER.to_owned());
     let added =
         Edit::AddPayee { list: list(), address: address(), name: " Müller & Co ".into() }.apply(files()).unwrap();
@@ -240,7 +240,7 @@ fn a_form_changes_its_own_bytes_and_no_others() {
 }
 
 #[test]
-fn addresses_look_alike_by_their_ends() {
+fn lookalike_addresses_are_detected_by_prefix_and_suffix() {
     let twin = format!("0x7099{}79C8", "0".repeat(32));
     assert_eq!(bundle(&files()).listed_like(&likeness(&twin).into_iter().collect())[0].address, VENDOR);
     assert_ne!(

@@ -93,7 +93,7 @@ fn read(bundle: &Bundle, input: &[u8]) -> Option<String> {
 /// The examples in Solidity's documentation ("Contract ABI Specification") are decoded, except the one with nested
 /// arrays.
 #[test]
-fn the_published_examples_are_read() {
+fn solidity_abi_examples_are_decoded() {
     let functions = abi(&[
         "baz(uint32 x, bool y)",
         "bar(bytes3[2])",
@@ -212,7 +212,7 @@ fn a_call_is_permitted_by_one_argument_and_denied_by_another() {
 }
 
 #[test]
-fn the_examples_cases_pass_and_notice_every_threshold() {
+fn example_cases_pass_and_cover_every_threshold() {
     let files = vault();
     let b = bundle(&files);
     let cases = Case::load_all(&b, &files).unwrap_or_else(|e| panic!("{e}"));
@@ -225,7 +225,7 @@ fn the_examples_cases_pass_and_notice_every_threshold() {
 
 /// The owners of a Safe sign its transactions as typed data. They see the call within by the same ABI.
 #[test]
-fn the_calls_of_a_safe_are_shown_as_those_of_transactions() {
+fn safe_calls_are_displayed_like_transaction_calls() {
     let mut files = vault();
     put(&mut files, "bundle.toml", "version = 1\nedition = 2\n");
     let b = bundle(&files);
@@ -269,7 +269,7 @@ fn the_calls_of_a_safe_are_shown_as_those_of_transactions() {
 
 /// ERC-8021: the suffix after the call data is an attribution, and not part of the call.
 #[test]
-fn an_attributed_call_is_the_call_and_says_to_whom() {
+fn attribution_suffix_is_reported_and_does_not_change_the_call() {
     let mut files = vault();
     put(&mut files, "bundle.toml", "version = 1\nedition = 2\n");
     let b = bundle(&files);
@@ -291,7 +291,7 @@ fn an_attributed_call_is_the_call_and_says_to_whom() {
 }
 
 #[test]
-fn coins_that_are_sent_along_are_a_movement_of_their_own() {
+fn native_value_sent_with_a_call_is_a_separate_movement() {
     let functions = abi(&["stake(address for)"]);
     let stake = data(&selector("stake(address)"), &[word(VENDOR)]);
     let (with_coins, without) = (call_of(CONTRACT, 5, &stake), call(&stake));
@@ -311,7 +311,7 @@ fn coins_that_are_sent_along_are_a_movement_of_their_own() {
 }
 
 #[test]
-fn limits_of_amounts_take_a_call_for_everything_and_counts_count_it() {
+fn call_is_unlimited_for_amount_limits_and_one_operation_for_count_limits() {
     let limit = |scope: &str| format!("[[limit]]\nid = \"l\"\n{scope}\nper = \"1h\"\n");
     let charged = |limits: &str, value| {
         let mut files = with_abi(&abi(&["stake()"]), ANY_CALL);
@@ -397,7 +397,7 @@ fn tuples_are_records_and_lists_are_sets() {
 }
 
 #[test]
-fn what_is_wrong_with_an_abi_or_a_contract_is_said_with_its_place() {
+fn abi_and_contract_errors_include_their_location() {
     let one = abi(&["f(uint256 a)"]);
     let whole = |abi: &str, row: &str| {
         let mut files = with_abi(abi, ANY_CALL);
@@ -452,7 +452,7 @@ fn what_is_wrong_with_an_abi_or_a_contract_is_said_with_its_place() {
 
 /// Hardhat and Foundry write the ABI into an object with much else.
 #[test]
-fn an_artifact_is_read_by_its_abi() {
+fn abi_is_extracted_from_a_build_artifact() {
     let functions = abi(&["f(uint256 a)"]);
     let artifact = format!(r#"{{"contractName":"C","abi":{functions},"bytecode":"0x6080","linkReferences":{{}}}}"#);
     let functions = |abi: &str| bundle(&with_abi(abi, ANY_CALL)).schema().to_owned();
@@ -491,7 +491,7 @@ fn an_abi_may_be_a_list_of_signatures() {
 
 /// A rule may compare an argument only with values that a call can have.
 #[test]
-fn arguments_are_compared_with_what_they_can_be() {
+fn rules_may_compare_arguments_only_with_possible_values() {
     let rule = |condition: &str| {
         let mut files = with_abi(
             &abi(&["f(uint256 a, bytes4 b, uint8 c)"]),
@@ -512,7 +512,7 @@ fn arguments_are_compared_with_what_they_can_be() {
 }
 
 #[test]
-fn functions_of_standards_and_those_that_change_nothing_are_no_actions() {
+fn standard_and_read_only_functions_are_not_actions() {
     let mut functions = abi(&["transfer(address to, uint256 amount)", "approve(address a, uint256 b)", "f()"]);
     functions = functions.replace("\"nonpayable\",\"type\":\"function\"}]", "\"view\",\"type\":\"function\"}]");
     let b = bundle(&with_abi(&functions, "@id(\"no\") forbid (principal, action, resource);"));
@@ -523,7 +523,7 @@ fn functions_of_standards_and_those_that_change_nothing_are_no_actions() {
 }
 
 #[test]
-fn a_changed_abi_or_contract_loosens_and_a_bundle_without_them_is_as_it_was() {
+fn abi_or_contract_change_is_permissive_and_bundles_without_them_are_unaffected() {
     let loosens = |change: &dyn Fn(&mut Files)| {
         let mut files = vault();
         change(&mut files);

@@ -67,7 +67,7 @@ fn a_denial_names_the_first_condition_that_does_not_hold() {
 }
 
 #[test]
-fn other_clients_keys_and_actions_are_not_near() {
+fn rules_for_other_clients_keys_or_actions_are_not_near_misses() {
     let b = bundle(&example());
     for (client, key) in [("operator", "hot"), ("nobody", "hot"), ("payout-service", "cold")] {
         let d = denied(sign_as(&b, client, key, &payout(1), EVENING));
@@ -113,7 +113,7 @@ fn amounts_are_rounded_up() {
 }
 
 #[test]
-fn what_a_decimal_cannot_hold_is_denied() {
+fn amount_that_overflows_a_decimal_is_denied() {
     let b = bundle(&with(
         "policy.cedar",
         r#"@id("any") permit (principal, action in [Action::"sign", Action::"sign_opaque"], resource);"#,
@@ -148,7 +148,7 @@ fn every_movement_must_be_permitted() {
 
 /// The denial of a non-standard call explains how to add its contract.
 #[test]
-fn a_call_of_a_contract_that_the_bundle_does_not_name_says_where_to_name_it() {
+fn denial_for_an_unknown_contract_explains_how_to_add_it() {
     let call = UnreadCall {
         value: amount(0),
         input: vec![0x69, 0x0e, 0x7c, 0x09],
@@ -276,7 +276,7 @@ fn raw_digests_are_permitted_only_by_a_rule_for_sign_raw() {
 }
 
 #[test]
-fn rules_tell_keys_in_an_hsm_from_keys_in_shares() {
+fn rules_distinguish_hsm_keys_from_threshold_keys() {
     let rules = r#"@id("hsm-keys") permit (principal, action == Action::"create_key", resource)
                    when { context.spec.backing == "hsm" && ["ecdsa-p256", "rsa-3072"].contains(context.spec.scheme)
                           && context.spec.purpose != "raw" };"#;
@@ -416,7 +416,7 @@ proptest! {
 
     /// A decision never panics, and never permits anything that the example's rules for the key do not cover.
     #[test]
-    fn any_facts_are_decided(facts in any_facts(), now in any::<u64>(), key in "[a-z]{1,5}|hot|receipts") {
+    fn arbitrary_facts_never_panic_or_get_an_unexpected_permit(facts in any_facts(), now in any::<u64>(), key in "[a-z]{1,5}|hot|receipts") {
         let b = example_bundle();
         let first = sign_as(b, "payout-service", &key, &facts, UnixMillis(now));
         prop_assert_eq!(&first, &sign_as(b, "payout-service", &key, &facts, UnixMillis(now)));

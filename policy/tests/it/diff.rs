@@ -27,7 +27,7 @@ fn with_rule(files: &Files, rule: &str) -> Files {
 use Direction::{Looser, Tighter};
 
 #[test]
-fn s_2_3_a_change_and_its_reverse_are_classed_by_the_closed_list() {
+fn s_2_3_change_and_its_reverse_are_classified_by_the_fixed_list() {
     let base = treasury();
     let forbid = "\n@id(\"extra\") forbid (principal, action, resource) when { context.now.weekday == 7 };\n";
     let unarmed = forbid.replace("};", "} unless { action in [Action::\"freeze\", Action::\"veto_policy\"] };");
@@ -88,7 +88,7 @@ fn s_2_3_a_change_and_its_reverse_are_classed_by_the_closed_list() {
 }
 
 #[test]
-fn what_decides_nothing_is_no_change() {
+fn edits_that_affect_no_decision_are_not_reported_as_changes() {
     let same = [
         changed("policy.cedar", "// What", "// what"),
         changed("policy.cedar", "Nobody is asked.", "None is asked."),
@@ -111,7 +111,7 @@ fn what_decides_nothing_is_no_change() {
 }
 
 #[test]
-fn changes_are_told_in_words() {
+fn changes_have_readable_descriptions() {
     let told = |other: Files| {
         let (_, item, words) = one(&treasury(), &other);
         format!("{item}: {words}")
@@ -132,7 +132,7 @@ fn changes_are_told_in_words() {
 /// If no limit uses a list, its use in rules classifies a change. Each case has the result for adding and for removing
 /// an entry.
 #[test]
-fn lists_count_by_where_rules_use_them() {
+fn list_change_is_classified_by_how_rules_use_the_list() {
     let rule = |effect: &str, condition: &str| {
         format!("@id(\"r\") {effect} (principal, action == Action::\"sign\", resource) {condition};\n")
     };
@@ -170,7 +170,7 @@ fn lists_count_by_where_rules_use_them() {
 
 /// A list change is classified by the rules of both bundles, so a list can be added together with its rule.
 #[test]
-fn rules_of_both_bundles_are_looked_at() {
+fn list_change_is_classified_by_the_rules_of_both_bundles() {
     let forbid = "\n@id(\"x\") forbid (principal, action == Action::\"sign\", resource) when { context.tx.to in List::\"x\" };\n";
     let mut new = with_rule(&treasury(), forbid);
     new.insert("lists/x.txt".into(), STRANGER.as_bytes().to_vec());

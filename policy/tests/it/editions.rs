@@ -99,7 +99,7 @@ fn told(bundle: &Bundle) -> String {
 }
 
 #[test]
-fn the_first_edition_is_what_the_first_release_does() {
+fn first_edition_matches_the_behaviour_of_the_first_release() {
     let told = told(&of_edition_one());
     assert!(told == include_str!("reference/edition-1.txt"), "{told}");
 }

@@ -28,7 +28,7 @@ fn freeze(client: &str, scope: &Scope) -> Decision {
 }
 
 #[test]
-fn a_bundle_that_has_decided_before_decides_as_a_new_one() {
+fn earlier_decisions_do_not_affect_later_decisions() {
     let used = bundle(&with("policy.cedar", POLICY));
     let scopes = [Scope::All, Scope::Key(KeyName::parse("hot").unwrap()), Scope::Key(KeyName::parse("cold").unwrap())];
     for client in ["payout-service", "operator", "payout-service"] {
@@ -58,14 +58,14 @@ fn a_rule_for_one_key_never_freezes_everything() {
 }
 
 #[test]
-fn a_scope_that_does_not_exist_is_refused_with_its_place() {
+fn unknown_scope_is_rejected_with_its_location() {
     let text = refused_policy(&POLICY.replace("\"all\"", "\"keys\""));
     assert!(text.contains("policy.cedar:7") && text.contains("the scopes are `key` and `all`"), "{text}");
 }
 
 /// A velocity limit must never delay a freeze.
 #[test]
-fn no_limit_holds_back_a_freeze_and_people_are_told_what_it_stops() {
+fn freeze_is_exempt_from_limits_and_approval_text_shows_its_scope() {
     let limits = "[[limit]]\nid = \"requests\"\ncount = 5\nper = \"1h\"\n";
     let bundle = bundle(&with("limits.toml", limits));
     let (client, hot) = (ClientId::parse("operator").unwrap(), KeyName::parse("hot").unwrap());

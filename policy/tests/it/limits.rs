@@ -80,7 +80,7 @@ fn every_limit_that_matches_is_charged_exactly() {
 }
 
 #[test]
-fn a_request_above_the_limit_is_refused_at_once() {
+fn request_above_the_limit_is_denied_immediately() {
     let files = changed("limits.toml", "2_000_000", "900");
     let over = OverLimit::Amount { limit: limit_id("hot-usdc-day") };
     assert!(charge(&files, &payout(900_000_000)).is_ok());
@@ -106,7 +106,7 @@ fn a_request_above_the_limit_is_refused_at_once() {
 
 /// Content that moves an unknown amount counts as unlimited.
 #[test]
-fn what_is_not_known_is_infinite() {
+fn unknown_amount_counts_as_unlimited() {
     let opaque =
         Facts::Opaque(OpaqueFacts { chain: "eip155:1".into(), to: STRANGER.into(), why: "a call".into(), call: None });
     let token = Movement {
@@ -157,7 +157,7 @@ fn limits_match_by_each_of_their_fields() {
 }
 
 #[test]
-fn lines_are_told_apart_by_what_they_count_by() {
+fn limit_buckets_are_keyed_by_their_grouping_fields() {
     let line = |by: &str, client: &str, key: &str, to: &str| {
         let files =
             limits(&format!("[[limit]]\nid = \"l\"\nasset = \"USDC\"\nmax = \"9\"\nper = \"10m\"\nby = [{by}]\n"));
@@ -185,7 +185,7 @@ fn lines_are_told_apart_by_what_they_count_by() {
 
 /// An asset is counted in the finest units that it has on any chain.
 #[test]
-fn one_line_counts_an_asset_of_several_chains() {
+fn one_limit_bucket_counts_an_asset_across_chains() {
     let mut files = limits("[[limit]]\nid = \"l\"\nasset = \"USDC\"\nmax = \"2\"\nper = \"1d\"\n");
     let assets = text(&files, "assets.toml")
         + "\n[[asset]]\nsymbol = \"BNB\"\nchain = \"eip155:56\"\ndecimals = 18\n"
@@ -204,7 +204,7 @@ fn one_line_counts_an_asset_of_several_chains() {
 }
 
 #[test]
-fn bank_money_is_limited_like_coins() {
+fn limits_apply_to_fiat_payments_as_to_coins() {
     let transfer = |cents: u128| CreditTransfer {
         end_to_end_id: "E".into(),
         amount: Amount::from(cents),
@@ -239,7 +239,7 @@ fn bank_money_is_limited_like_coins() {
 }
 
 #[test]
-fn lines_of_one_request_are_bounded() {
+fn limit_buckets_per_request_are_bounded() {
     let files = limits("[[limit]]\nid = \"l\"\ncount = 9\nper = \"1d\"\nby = [\"to\"]\n");
     let to = |n: usize| moving((0..n).map(|i| usdc(1, &format!("0x{i:040x}"))).collect());
     assert_eq!(charge(&files, &to(LINES_MAX)).unwrap().len(), LINES_MAX);
@@ -247,7 +247,7 @@ fn lines_of_one_request_are_bounded() {
 }
 
 #[test]
-fn limits_are_read_strictly() {
+fn limits_are_parsed_strictly() {
     let limit = |fields: &str| format!("[[limit]]\nid = \"l\"\nper = \"24h\"\n{fields}\n");
     let usdc = |max: &str| limit(&format!("asset = \"USDC\"\nmax = \"{max}\""));
     let both = "limit `l` must have either `max`, an amount, or `count`, a number of movements, and not both";

@@ -12,7 +12,7 @@ use tally_policy::{
 };
 
 #[test]
-fn the_example_loads_and_is_summed_up() {
+fn example_loads_and_is_summarised() {
     let b = bundle(&example());
     assert_eq!(b.version(), 1);
     let rules: Vec<_> = b.rules().collect();
@@ -25,7 +25,7 @@ fn the_example_loads_and_is_summed_up() {
 }
 
 #[test]
-fn the_digest_is_over_every_path_and_byte() {
+fn digest_covers_every_path_and_byte() {
     let digest = |files: &Files| bundle(files).digest();
     let plain = digest(&example());
     assert_eq!(plain, digest(&example()));
@@ -39,7 +39,7 @@ fn the_digest_is_over_every_path_and_byte() {
 }
 
 #[test]
-fn files_are_all_of_a_bundle_and_nothing_else() {
+fn missing_and_unexpected_bundle_files_are_rejected() {
     for path in ["policy.cedar", "assets.toml", "roster.toml", "bundle.toml"] {
         let mut files = example();
         files.remove(path);
@@ -124,7 +124,7 @@ fn assert_refused(policy: &str, at: &str, message: &str) {
 }
 
 #[test]
-fn rules_say_nothing_that_would_be_ignored() {
+fn rule_constructs_that_would_be_ignored_are_rejected() {
     let scope = "(principal, action == Action::\"sign\", resource);";
     let refused = |policy: String, at, message| assert_refused(&policy, at, message);
     let later = "there is no group of persons `treasury`";
@@ -147,7 +147,7 @@ fn rules_say_nothing_that_would_be_ignored() {
 }
 
 #[test]
-fn rules_that_cedar_refuses_are_shown_with_their_place() {
+fn cedar_errors_include_their_location() {
     let rule = |c: &str| {
         format!("// first é\n@id(\"a\") permit (principal, action == Action::\"sign\", resource)\nwhen {{ {c} }};")
     };
@@ -171,7 +171,7 @@ fn rules_that_cedar_refuses_are_shown_with_their_place() {
 
 /// Cedar treats a misspelt name as an entity that matches nothing, so a forbid that uses it would have no effect.
 #[test]
-fn names_in_rules_exist() {
+fn unknown_names_in_rules_are_rejected() {
     let rule = |scope: &str, c: &str| format!("@id(\"a\") forbid ({scope})\nwhen {{ {c} }};");
     let refused = |scope: &str, condition: &str, name: &str, message: &str| {
         assert_refused(&rule(scope, condition), &format!("\"{name}\""), message);
@@ -209,7 +209,7 @@ fn names_in_rules_exist() {
 }
 
 #[test]
-fn assets_are_told_apart() {
+fn assets_must_be_unambiguous() {
     let eth = "[[asset]]\nsymbol = \"ETH\"\nchain = \"eip155:1\"\ndecimals = 18\n";
     let usdc = format!("[[asset]]\nsymbol = \"USDC\"\nchain = \"eip155:1\"\ncontract = \"{USDC}\"\ndecimals = 6\n");
     let refused = |text: &str| refused(&with("assets.toml", text)).to_string();
@@ -240,7 +240,7 @@ fn assets_are_told_apart() {
 
 /// S-3.20: keys, certificates and names are unique in the roster.
 #[test]
-fn the_roster_has_nobody_twice() {
+fn roster_rejects_duplicate_keys_certificates_and_names() {
     let files = example();
     let roster = std::str::from_utf8(&files["roster.toml"]).unwrap();
     let refused = |from: &str, to: &str| refused(&with("roster.toml", &roster.replacen(from, to, 1))).to_string();
@@ -277,7 +277,7 @@ fn the_roster_has_nobody_twice() {
 }
 
 #[test]
-fn what_certificates_withstand_is_the_usual_unless_the_roster_says_otherwise() {
+fn fault_tolerance_has_a_default_that_the_roster_can_override() {
     let roster = String::from_utf8(example()["roster.toml"].clone()).unwrap();
     let voting = |text: &str| with("roster.toml", &format!("{roster}\n[voting]\n{text}\n"));
     let nodes = bundle(&example()).roster().nodes.len();
@@ -299,7 +299,7 @@ fn what_certificates_withstand_is_the_usual_unless_the_roster_says_otherwise() {
 }
 
 #[test]
-fn versions_and_lists_are_read_strictly() {
+fn versions_and_lists_are_parsed_strictly() {
     for text in ["version = 0", "version = -1", "version = \"1\"", "version = 1\nnote = 2", ""] {
         let e = refused(&with("bundle.toml", text)).to_string();
         assert!(e.starts_with("bundle.toml"), "{e}");

@@ -175,7 +175,7 @@ fn revalued(text: &str, nth: Index, value: &str) -> String {
 }
 
 #[test]
-fn the_bytes_that_are_changed_here_open() {
+fn unmutated_fixture_verifies() {
     let envelope = Envelope::decode(CHAIN.next.as_slice()).unwrap();
     assert_eq!(open(&CHAIN.next).unwrap().version(), 2);
     assert_eq!(open(&sealed(envelope.payload)).unwrap().version(), 2);
@@ -196,7 +196,7 @@ proptest! {
 
     /// A payload signed by admins is parsed as strictly as an unsigned one.
     #[test]
-    fn a_signed_payload_is_read_strictly(changes in changes()) {
+    fn signed_payload_is_parsed_strictly(changes in changes()) {
         let payload = after(&Envelope::decode(CHAIN.next.as_slice()).unwrap().payload, &changes);
         let bytes = sealed(payload);
         match open(&bytes) {
@@ -207,7 +207,7 @@ proptest! {
     }
 
     #[test]
-    fn changed_limits_and_groups_load_or_are_refused_where_they_are_wrong(
+    fn mutated_limits_and_groups_load_or_fail_with_a_location(
         path in prop::sample::select(&["limits.toml", "groups.toml"][..]),
         changes in changes(),
     ) {
@@ -217,7 +217,7 @@ proptest! {
     }
 
     #[test]
-    fn limits_and_groups_of_any_values_load_or_are_refused_where_they_are_wrong(
+    fn arbitrary_limit_and_group_values_load_or_fail_with_a_location(
         path in prop::sample::select(&["limits.toml", "groups.toml"][..]),
         nth in any::<Index>(),
         value in prop::sample::select(&VALUES[..]),

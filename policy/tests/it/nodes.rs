@@ -40,7 +40,7 @@ fn follows(before: &str, after: &str) -> Result<Change, BadChange> {
 }
 
 #[test]
-fn enough_must_stay_and_no_name_or_key_comes_back() {
+fn roster_change_must_retain_enough_nodes_and_not_reuse_removed_names_or_keys() {
     let last = |steps: &[&[u8]]| {
         let before = steps[1..steps.len() - 1].iter().fold(founded(steps[0]), |text, ids| then(&text, ids));
         follows(&before, &then(&before, steps[steps.len() - 1])).err()
@@ -64,7 +64,7 @@ fn enough_must_stay_and_no_name_or_key_comes_back() {
 }
 
 #[test]
-fn a_new_machine_reads_its_tellers_from_any_later_roster() {
+fn new_machine_finds_its_sync_sources_in_any_later_roster() {
     let told =
         |text: &str, seat| tellers(&read_roster(text).unwrap(), &name(seat)).map(|q| (q.voters().len(), q.votes()));
     let second = then(&founded(&[1, 2, 3]), &[1, 2, 13]);
@@ -74,7 +74,7 @@ fn a_new_machine_reads_its_tellers_from_any_later_roster() {
 }
 
 #[test]
-fn operators_confirm_every_new_key_and_another_tolerance_and_nothing_rides_along() {
+fn new_keys_and_tolerances_need_operator_consent_and_exclude_unrelated_changes() {
     let first = founded(&[1, 2, 3]);
     let asked = |before: &str, after: &str| -> Vec<String> {
         assert!(!follows(before, after).unwrap().is_empty());
@@ -114,7 +114,7 @@ fn operators_confirm_every_new_key_and_another_tolerance_and_nothing_rides_along
 }
 
 #[test]
-fn files_as_editors_save_them_are_edited_alike_and_no_damage_crashes_the_readers() {
+fn edits_tolerate_editor_formatting_and_corrupt_files_never_crash_the_parsers() {
     let first = founded(&[1, 2, 3, 4]);
     let clean = then(&first, &[11, 2, 3, 5]);
     assert!(clean.contains("# of node-2\n[[node]]\ntls_spki_sha256 = '"), "{clean}");

@@ -100,7 +100,7 @@ fn every_transfer_must_be_permitted() {
 }
 
 #[test]
-fn amounts_totals_counts_and_accounts_are_in_the_rules_hands() {
+fn rules_can_check_amounts_totals_counts_and_accounts() {
     let b = bundle(&files(POLICY));
     let one = |cents| file(vec![vec![transfer_of(cents, SUPPLIER)]]);
     let miss = |payment| first_miss(pay(&b, payment)).1;
@@ -179,7 +179,7 @@ fn lists_hold_accounts_and_addresses() {
 }
 
 #[test]
-fn names_in_rules_for_payments_exist() {
+fn unknown_names_in_payment_rules_are_rejected() {
     let rule = |condition: &str| {
         format!("@id(\"r\") forbid (principal, action == Action::\"sign_payment\", resource)\nwhen {{ {condition} }};")
     };
@@ -240,7 +240,7 @@ fn number(id: &str) -> String {
 }
 
 #[test]
-fn a_blocked_account_is_blocked_by_each_of_its_names() {
+fn blocked_account_is_blocked_under_every_identifier() {
     let danish = [
         (bic("DABADKKK"), "<IBAN>DK5000400440116243</IBAN>".to_owned()),
         (bic("DABADKKK"), number("00400440116243")),
@@ -273,7 +273,7 @@ fn a_blocked_account_is_blocked_by_each_of_its_names() {
 
 /// A BIC cannot be converted to a clearing number, so the denial explains how to identify the bank.
 #[test]
-fn an_account_that_may_be_a_listed_one_is_denied_with_what_to_write() {
+fn ambiguous_match_with_a_listed_account_is_denied_with_a_hint() {
     for (list, bank, account, advice) in [
         ("other:USABA:021000021/12345678", bic("CHASUS33"), "12345678", "`ClrSysMmbId`"),
         ("other:CHASUS33/12345678", clearing("USABA", "021000021"), "12345678", "in the policy, name its bank"),
@@ -320,7 +320,7 @@ fn limits_by_account_count_one_account_once() {
 }
 
 #[test]
-fn rules_write_an_account_by_its_one_name() {
+fn rules_must_use_the_canonical_account_identifier() {
     let rule = r#"@id("r") forbid (principal, action == Action::"sign_payment", resource)
         when { context.payment.creditor == Account::"other:DEBLZ:37040044/532013000" };"#;
     let e = refused(&of_two(files(rule))).to_string();
@@ -331,7 +331,7 @@ fn rules_write_an_account_by_its_one_name() {
 
 /// The IBAN has valid check digits, but is one digit too short for Germany.
 #[test]
-fn a_list_has_no_iban_that_no_country_has() {
+fn list_rejects_an_iban_with_the_wrong_length_for_its_country() {
     let e = refused(&blocking("DE89370400440532013000\nDE3320000000008765432")).to_string();
     assert!(e.starts_with("lists/blocked.txt:2:1: `DE3320000000008765432`") && e.contains("22 characters"), "{e}");
     let mut released = blocking("DE3320000000008765432");
@@ -340,7 +340,7 @@ fn a_list_has_no_iban_that_no_country_has() {
 }
 
 #[test]
-fn the_account_s_own_currency_and_every_service_level_are_in_the_rules_hands() {
+fn rules_can_check_the_account_currency_and_every_service_level() {
     let rule = r#"@id("all") permit (principal, action == Action::"sign_payment", resource);
         @id("no-exchange") forbid (principal, action == Action::"sign_payment", resource)
         when { context.payment.debtor_currency != "USD" };"#;
@@ -367,7 +367,7 @@ fn unnamed(member: &str) -> String {
 
 /// Prefixes of SWIFT's MT messages, separators, and the bank's number before the account's.
 #[test]
-fn a_blocked_account_is_blocked_however_its_bank_s_number_is_written() {
+fn blocked_account_is_blocked_in_every_bank_code_notation() {
     for (list, names) in [
         (
             "other:USABA:021000021/12345678",
@@ -415,7 +415,7 @@ fn a_blocked_account_is_blocked_however_its_bank_s_number_is_written() {
 
 /// A British IBAN is made of the sort code and the number that domestic files have.
 #[test]
-fn a_british_vendor_is_paid_by_either_name() {
+fn british_vendor_matches_by_iban_or_by_sort_code_and_account_number() {
     let rule = r#"@id("vendors") permit (principal, action == Action::"sign_payment", resource)
         when { context.payment.creditor in List::"vendors" };"#;
     for list in [UNKNOWN, "other:GBDSC:601613/31926819"] {
@@ -431,7 +431,7 @@ fn a_british_vendor_is_paid_by_either_name() {
 }
 
 #[test]
-fn a_rule_matches_a_bank_by_any_of_its_names() {
+fn rule_matches_a_bank_by_any_of_its_identifiers() {
     let without = |bank: &str| {
         let rule = format!(
             r#"@id("all") permit (principal, action == Action::"sign_payment", resource);
@@ -465,7 +465,7 @@ fn a_rule_matches_a_bank_by_any_of_its_names() {
 
 /// An IBAN identifies its bank by itself.
 #[test]
-fn an_iban_in_the_place_of_a_number_is_the_iban() {
+fn iban_in_the_account_number_field_is_treated_as_an_iban() {
     let b = bundle(&blocking(SUPPLIER));
     let d = denied(pay(&b, sent("<Othr><Id>NOTPROVIDED</Id></Othr>", &number("NL91 ABNA 0417 1643 00"))));
     assert_eq!(d.forbidden_by, ["blocked"]);
@@ -474,7 +474,7 @@ fn an_iban_in_the_place_of_a_number_is_the_iban() {
 /// Cedar is evaluated once for transfers that no rule can distinguish. A single transfer is always evaluated, so it
 /// serves as the reference: any two transfers in one file must get the same decisions as they do alone.
 #[test]
-fn a_transfer_is_decided_the_same_behind_any_other() {
+fn transfer_decision_does_not_depend_on_the_preceding_transfer() {
     let at = |bic, transfer| CreditTransfer { bank: Agent::bic(bic), ..transfer };
     let mut transfers = vec![at("NWBKGB2L", transfer_of(1, UNKNOWN)), at("NWBKGB22", transfer_of(1, UNKNOWN))];
     transfers.extend([1, 49, 50, 51, 9_999, 10_000, 10_001, 20_000].map(|cents| transfer_of(cents, UNKNOWN)));
@@ -515,7 +515,7 @@ fn a_transfer_is_decided_the_same_behind_any_other() {
 
 /// Grouping transfers into amount bands relies on this.
 #[test]
-fn a_rule_makes_a_decimal_from_a_literal_only() {
+fn rules_can_construct_decimals_only_from_literals() {
     let rule = r#"@id("a") permit (principal, action == Action::"sign_payment", resource)
                   when { context.payment.amount.lessThan(decimal(context.payment.instrument)) };"#;
     let why = refused(&files(rule)).to_string();

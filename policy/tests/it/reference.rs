@@ -26,7 +26,7 @@ fn number(name: &str) -> Option<u64> {
 const CASES: u64 = 100_000;
 
 #[test]
-fn s_2_2_decisions_are_those_of_an_independent_evaluator() {
+fn s_2_2_decisions_match_an_independent_evaluator() {
     if let Some(seed) = number("POLICY_SEED") {
         compare(seed);
         return;

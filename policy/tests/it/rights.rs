@@ -193,7 +193,7 @@ const FAMILIES: u64 = 24;
 const FAMILY: usize = 10;
 
 #[test]
-fn what_only_tightens_permits_nothing_new_and_takes_no_power_that_protects() {
+fn restrictive_change_permits_nothing_new_and_removes_no_protective_right() {
     let (mut tightened, mut less, mut disarming) = (0, 0, 0);
     for seed in 0..FAMILIES {
         let choices = Choices(Cell::new(seed));
@@ -248,7 +248,7 @@ groups = ["payouts"]
 "#;
 
 #[test]
-fn who_goes_is_named_and_goes_at_once() {
+fn removing_a_principal_is_reported_by_name_and_takes_effect_immediately() {
     let base = treasury();
     // Remove the client together with its own rule and limit, and its mention under the approver who operates it.
     let mut before = base.clone();
@@ -299,7 +299,7 @@ fn public(seed: u8) -> String {
 }
 
 #[test]
-fn an_admin_goes_only_while_the_others_can_sign_and_as_many_must() {
+fn removing_an_admin_while_lowering_the_admin_quorum_is_permissive() {
     let grace = "[[admin]]\nname = \"grace\"";
     let frank = "[[admin]]\nname = \"frank\"\nkeys = [\"ed25519:d04ab232742bb4ab3a1368bd4615e4e6d0224ab71a016baf8520a332c9778737\"]\n";
     let three = changed("roster.toml", "admins_needed = 2", "admins_needed = 3");
@@ -313,7 +313,7 @@ fn an_admin_goes_only_while_the_others_can_sign_and_as_many_must() {
 }
 
 #[test]
-fn out_of_a_group_that_a_forbid_names_is_no_loss() {
+fn leaving_a_group_that_a_forbid_names_is_permissive() {
     let held = "@id(\"held\") forbid (principal in Group::\"held\", action == Action::\"sign\", resource);\n@id(\"deed-seven\")";
     let mut free = changed("policy.cedar", "@id(\"deed-seven\")", held);
     change(&mut free, "roster.toml", "groups = [\"operators\"]\nadmins", "groups = [\"operators\", \"held\"]\nadmins");
@@ -329,7 +329,7 @@ fn out_of_a_group_that_a_forbid_names_is_no_loss() {
 
 /// Of the example's two clients `operator` may freeze keys and veto.
 #[test]
-fn the_powers_that_protect_are_taken_from_nobody_at_once() {
+fn removing_freeze_or_veto_rights_is_never_immediate() {
     let base = treasury();
     let operator = ClientId::parse("operator").unwrap();
     let rule =
@@ -367,7 +367,7 @@ fn the_powers_that_protect_are_taken_from_nobody_at_once() {
 }
 
 #[test]
-fn who_protects_outlasts_the_bundle() {
+fn freeze_and_veto_remain_permitted_after_the_bundle_expires() {
     let first = crate::common::treasury::signed(&treasury(), None, &[16, 17]);
     let late = crate::common::treasury::month().not_after.plus(3_600_000);
     let over = first.open(tally_policy::Trust::Reopened(first.digest()), late).unwrap();

@@ -81,7 +81,7 @@ fn pay(bundle: &Bundle, intent: &Intent, whole: u128) -> Decision {
 }
 
 #[test]
-fn a_statement_counts_only_if_it_is_the_sources_own_about_this_request_and_as_the_bundle_expects() {
+fn attestation_must_match_its_provider_the_request_and_the_bundle() {
     let changed = |change: fn(&mut SourceStatement)| {
         let mut statement = said(0);
         change(&mut statement);
@@ -118,7 +118,7 @@ fn a_statement_counts_only_if_it_is_the_sources_own_about_this_request_and_as_th
 }
 
 #[test]
-fn only_a_rule_that_comes_to_read_a_statement_misses_it() {
+fn missing_attestation_matters_only_if_rule_evaluation_reads_it() {
     let large = r#"when { context.tx.amount.greaterThan(decimal("100")) && context.risk.verdict == "high" }"#;
     let bundle = under(&[("permit", "when { context.risk.score < 10 }"), ("permit", ""), ("forbid", large)]);
     assert_eq!([pay(&bundle, &scored(9), 100), pay(&bundle, &unscored(), 100)], [permit("r0"), permit("r1")]);
@@ -129,7 +129,7 @@ fn only_a_rule_that_comes_to_read_a_statement_misses_it() {
 }
 
 #[test]
-fn rules_and_sources_that_cannot_mean_what_they_say_are_refused() {
+fn invalid_risk_rules_and_providers_are_rejected() {
     for (when, said) in [
         ("when { context has risk && context.risk.score > 70 }", "cannot ask whether a statement is there"),
         ("when { context has risk.score }", "cannot ask whether a statement is there"),
@@ -167,7 +167,7 @@ fn rules_and_sources_that_cannot_mean_what_they_say_are_refused() {
 }
 
 #[test]
-fn a_new_source_with_a_forbid_and_a_model_less_tighten_and_a_new_key_waits() {
+fn new_provider_with_a_forbid_or_model_removal_is_restrictive_but_a_new_key_is_not() {
     let directions =
         |old: &Files, new: &Files| changes(&bundle(old), &bundle(new)).iter().map(|c| c.direction).collect::<Vec<_>>();
     let rules = [("permit", ""), ("forbid", "when { context.risk.score > 70 }")];
@@ -185,7 +185,7 @@ fn a_new_source_with_a_forbid_and_a_model_less_tighten_and_a_new_key_waits() {
 }
 
 #[test]
-fn an_auditor_finds_permits_that_the_statements_rule_out_and_no_others() {
+fn audit_flags_exactly_the_permits_that_contradict_the_attestations() {
     let audit = |rules: &[(&str, &str)], intent: &Intent| under(rules).audit_statements("r0", intent, EVENING);
     let permit = [("permit", "when { context.tx.asset == \"USDC\" && context.risk.score < 10 }")];
     let forbid = [("permit", ""), ("forbid", "when { context.risk.score > 70 }")];
@@ -203,7 +203,7 @@ fn an_auditor_finds_permits_that_the_statements_rule_out_and_no_others() {
 }
 
 #[test]
-fn cases_say_what_sources_would() {
+fn cases_can_simulate_risk_providers() {
     let mut files = files(&sources(), &[("permit", "when { context.risk.score < 10 }")]);
     let case = |name: &str, more: &str| {
         format!(

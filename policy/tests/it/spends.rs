@@ -74,7 +74,7 @@ fn the_examples_cases_pass() {
 }
 
 #[test]
-fn a_key_signs_for_its_one_network_and_without_an_entry_for_the_main_one() {
+fn key_signs_only_for_its_configured_network_and_defaults_to_mainnet() {
     let signet = SpendFacts { network: Network::BitcoinSignet, ..btc(1_000, 500) };
     let unbound = changed("networks.toml", "name = \"rehearsal\"", "name = \"unused\"");
     assert_eq!(verdict(&wallets(), "rehearsal", &signet), "rehearsals");
@@ -96,7 +96,7 @@ fn a_key_signs_for_its_one_network_and_without_an_entry_for_the_main_one() {
 }
 
 #[test]
-fn absurd_fees_are_refused_unless_the_keys_entry_says_more() {
+fn excessive_fees_are_denied_unless_the_key_raises_the_cap() {
     let more =
         |setting: &str| changed("networks.toml", "network = \"bitcoin\"", &format!("network = \"bitcoin\"\n{setting}"));
     assert_eq!(verdict(&wallets(), "btc", &btc(1_000, 100_000)), "btc-small");
@@ -113,7 +113,7 @@ fn absurd_fees_are_refused_unless_the_keys_entry_says_more() {
 }
 
 #[test]
-fn on_solana_the_bundle_must_name_sponsors_and_payees_that_are_no_wallets() {
+fn solana_sponsors_and_non_wallet_payees_must_be_listed_in_the_bundle() {
     let naming =
         |list: &str, who: &str| changed("networks.toml", "\"solana\"", &format!("\"solana\"\n{list} = [\"{who}\"]"));
     let nonce = Some(DurableNonce { account: MINT.into(), authority: Some(OTHER.into()) });
@@ -149,7 +149,7 @@ fn on_solana_the_bundle_must_name_sponsors_and_payees_that_are_no_wallets() {
 }
 
 #[test]
-fn the_fee_counts_in_limits_of_amounts_that_are_not_by_payee() {
+fn fee_counts_towards_amount_limits_not_grouped_by_payee() {
     let (client, key) = (ClientId::parse("payout-service").unwrap(), KeyName::parse("btc").unwrap());
     let taken = |limit: &str, spend: SpendFacts| {
         let files = changed("limits.toml", "asset = \"BTC\"\nmax = \"2\"", limit);
@@ -180,7 +180,7 @@ fn the_fee_counts_in_limits_of_amounts_that_are_not_by_payee() {
 }
 
 #[test]
-fn persons_see_every_satoshi_and_that_a_nonce_does_not_expire() {
+fn approvers_see_exact_satoshi_amounts_and_that_a_nonce_does_not_expire() {
     let shown = |spend| summary(&bundle(&wallets()), &Facts::Spend(spend));
     assert_eq!(
         shown(SpendFacts { memos: vec!["a; b".into()], ..btc(546, 2_091) }),
@@ -199,7 +199,7 @@ fn persons_see_every_satoshi_and_that_a_nonce_does_not_expire() {
 }
 
 #[test]
-fn addresses_and_settings_are_checked_wherever_they_are_typed() {
+fn addresses_and_settings_are_validated_wherever_they_appear() {
     let (mistyped, short) = (PAPER.replace("508", "509"), &FREIGHT[..40]);
     let in_rule = |address: &str| format!("context.tx.to == Address::\"{address}\"");
     let listed = "context.tx.to in List::\"vendors\"";
@@ -240,7 +240,7 @@ fn a_denial_names_its_payment() {
 }
 
 #[test]
-fn admins_see_what_changes_for_a_key_and_are_warned_of_a_network_without_its_coin() {
+fn admins_see_key_setting_changes_and_a_warning_for_a_network_without_its_coin() {
     let new = bundle(&changed("networks.toml", "\"bitcoin-signet\"", "\"bitcoin-regtest\"\nmax_fee = 7"));
     let [change] = changes(&bundle(&wallets()), &new).try_into().unwrap();
     assert_eq!((change.direction, change.item.as_str()), (Direction::Looser, "rehearsal"));
@@ -250,7 +250,7 @@ fn admins_see_what_changes_for_a_key_and_are_warned_of_a_network_without_its_coi
 
 /// Nodes of the first release would not load such a bundle.
 #[test]
-fn the_first_edition_knows_none_of_it() {
+fn first_edition_rejects_bitcoin_and_solana_features() {
     let rule = |condition: &str| {
         format!("@id(\"a\") permit (principal, action == Action::\"sign\", resource) when {{ {condition} }};")
     };

@@ -33,7 +33,7 @@ fn of(b: &Bundle, domain: &str, facts: TokenFacts<'_>) -> Decision {
 }
 
 #[test]
-fn purpose_form_and_rows_decide_and_a_stream_is_asked_about_as_what_it_does() {
+fn rules_check_purpose_form_and_rows_and_streams_use_the_underlying_action() {
     let b = bundle(&with("policy.cedar", POLICY));
     let reveal = facts(Action::Reveal);
     assert_eq!(of(&b, "cards", reveal), permit("show-for-refunds"));
@@ -51,7 +51,7 @@ fn purpose_form_and_rows_decide_and_a_stream_is_asked_about_as_what_it_does() {
 }
 
 #[test]
-fn a_domain_is_managed_by_what_it_is_and_what_is_to_become_of_it() {
+fn domain_management_rules_check_the_mode_and_the_requested_change() {
     let b = bundle(&with("policy.cedar", POLICY));
     let manage = |change, mode| {
         let facts = DomainFacts { change, key: "", mode, format: "opaque" };
@@ -63,7 +63,7 @@ fn a_domain_is_managed_by_what_it_is_and_what_is_to_become_of_it() {
 }
 
 #[test]
-fn words_that_never_match_are_refused_when_the_bundle_is_loaded() {
+fn values_that_never_match_are_rejected_at_load() {
     for (from, to) in [("\"full\"", "\"Full\""), ("\"strict\"", "\"safe\""), ("\"delete\"", "\"drop\"")] {
         let policy = POLICY.replace(from, to);
         assert!(tally_policy::Bundle::load(&with("policy.cedar", &policy)).is_err(), "{to}");
@@ -84,7 +84,7 @@ fn seen(domain: &str, facts: TokenFacts<'_>) -> (String, tally_domain::Digest) {
 }
 
 #[test]
-fn persons_are_shown_the_token_the_domain_the_view_and_the_purpose() {
+fn approvers_see_the_token_domain_view_and_purpose() {
     let one = TokenFacts { token: "tok_a", ..facts(Action::Reveal) };
     let text = "client payout-service asks to reveal a card number of token domain cards\n\
                 token tok_a, shown masked, for purpose `refund`";
@@ -116,7 +116,7 @@ fn taken(fields: &str, domain: &str, action: PolicyAction<'_>) -> Vec<u128> {
 }
 
 #[test]
-fn i4_a_limit_counts_cards_and_a_stream_takes_as_many_as_it_announces() {
+fn i4_limit_counts_cards_and_charges_a_stream_its_declared_row_count() {
     let many = TokenFacts { rows: 300, ..facts(Action::RevealMany) };
     for (fields, one, stream) in [
         ("", vec![1], vec![300]),
@@ -139,7 +139,7 @@ fn i4_a_limit_counts_cards_and_a_stream_takes_as_many_as_it_announces() {
 }
 
 #[test]
-fn a_limit_by_domain_has_a_line_for_each_of_them() {
+fn limit_by_domain_has_one_bucket_per_domain() {
     let mut files = treasury();
     let limit = "[[limit]]\nid = \"l\"\naction = \"reveal\"\ncount = 5\nper = \"1h\"\nby = [\"client\", \"domain\"]\n";
     files.insert("limits.toml".into(), limit.into());
@@ -160,7 +160,7 @@ fn a_limit_by_domain_has_a_line_for_each_of_them() {
 }
 
 #[test]
-fn persons_are_asked_about_streams_over_a_size() {
+fn streams_above_a_size_threshold_need_approval() {
     let rules = r#"
 @id("few")
 permit (principal in Group::"payouts", action == Action::"reveal", resource == Domain::"cards")

@@ -37,7 +37,7 @@ fn wrap(b: &Bundle, facts: WrapFacts<'_>) -> Decision {
 }
 
 #[test]
-fn the_call_its_context_length_and_version_decide() {
+fn rules_check_the_call_its_context_length_and_version() {
     let b = bundle(&with("policy.cedar", POLICY));
     let ledger = context(&[("app", "ledger"), ("env", "prod")]);
     let (wrapped, drawn) = (facts(WrapKind::Wrap, &ledger), facts(WrapKind::GenerateDataKey, &ledger));
@@ -67,14 +67,14 @@ fn the_call_its_context_length_and_version_decide() {
 }
 
 #[test]
-fn a_value_with_a_sign_of_equality_is_no_other_pair() {
+fn context_value_with_an_equals_sign_cannot_match_another_pair() {
     let b = bundle(&with("policy.cedar", POLICY));
     let tricky = context(&[("x", "app=ledger")]);
     assert_eq!(denied(wrap(&b, facts(WrapKind::Wrap, &tricky))).reason, Reason::PolicyDenied);
 }
 
 #[test]
-fn changes_are_permitted_by_what_they_do_and_how_soon() {
+fn kek_change_rules_check_the_kind_of_change_and_its_delay() {
     let b = bundle(&with("policy.cedar", POLICY));
     let ask_change = |change, version| {
         ask(&b, "payout-service", "vault", PolicyAction::ChangeKek(change, KekNumber(version)), EVENING)
@@ -89,7 +89,7 @@ fn changes_are_permitted_by_what_they_do_and_how_soon() {
 }
 
 #[test]
-fn words_that_mean_nothing_are_refused_when_the_bundle_is_loaded() {
+fn unknown_values_are_rejected_at_load() {
     let rule = |action: &str, condition: &str| {
         format!("@id(\"r\") permit (principal, action == Action::\"{action}\", resource) when {{ {condition} }};")
     };

@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn what_others_hold_within_the_window_counts_once() {
+    fn reservations_of_others_within_the_window_are_counted_once() {
         let (limit, line) = (LimitId::parse("day").unwrap(), LineId(Digest([1; 32])));
         let charge = Charge { limit, line, max: 100, window_ms: HOUR_MS, amount: 30 };
         let memory = |voted| LineMemory::new(UnixMillis(0), voted);

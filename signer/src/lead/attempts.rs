@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn an_earlier_failure_is_told_with_its_node_if_it_names_one() {
+    fn earlier_failure_is_reported_with_its_node_if_known() {
         let told = |earlier: Refusal| {
             let refusal = with_earlier(Reason::Signers.into(), Some(earlier));
             refusal.metadata.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>()

@@ -295,7 +295,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refill_of_ecdsa_gives_way_to_a_burst_while_the_pool_has_enough() {
+    fn ecdsa_refill_yields_to_a_burst_while_the_pool_has_enough_presignatures() {
         let holds = |scheme, every_ms: u64, ready, pause_ms| {
             let demand = Demand { scheme, times: (1..=400).map(|nth| UnixMillis(nth * every_ms)).collect() };
             demand.holds_refill_back(ready, UnixMillis(400 * every_ms + pause_ms))

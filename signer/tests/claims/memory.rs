@@ -15,7 +15,7 @@ fn vote(memory: &mut LineMemory, n: u8, claim: &LineClaim, at: UnixMillis) -> Re
 }
 
 #[test]
-fn a_unit_is_taken_once_within_a_horizon_whichever_claim_was_issued_first() {
+fn unit_is_reserved_once_per_horizon_regardless_of_issue_order() {
     let (mine, theirs) = (claim(10, WINDOW, &[(0, 4)]), claim(10, WINDOW, &[(3, 6)]));
     let horizon = horizon_ms(WINDOW);
     for (after, outcome) in
@@ -32,7 +32,7 @@ fn a_unit_is_taken_once_within_a_horizon_whichever_claim_was_issued_first() {
 }
 
 #[test]
-fn neighbours_do_not_meet_and_pieces_are_looked_at_one_by_one() {
+fn adjacent_ranges_do_not_conflict_and_each_range_is_checked_separately() {
     let mut memory = LineMemory::default();
     vote(&mut memory, 1, &claim(10, WINDOW, &[(0, 2), (5, 7)]), NOW).unwrap();
     vote(&mut memory, 2, &claim(10, WINDOW, &[(2, 5)]), NOW).unwrap();
@@ -44,7 +44,7 @@ fn neighbours_do_not_meet_and_pieces_are_looked_at_one_by_one() {
 }
 
 #[test]
-fn a_lowered_limit_counts_what_is_held_beyond_its_end() {
+fn lowered_limit_counts_reservations_beyond_its_new_maximum() {
     let mut memory = LineMemory::default();
     vote(&mut memory, 1, &claim(50, WINDOW, &[(0, 4)]), NOW).unwrap();
     vote(&mut memory, 2, &claim(50, WINDOW, &[(30, 34)]), NOW).unwrap();
@@ -72,7 +72,7 @@ fn the_same_request_id_with_another_tenant_or_intent_is_another_claimant() {
 }
 
 #[test]
-fn what_happens_once_is_paid_for_at_its_largest_by_whichever_requests() {
+fn requests_for_the_same_one_time_payment_are_charged_its_largest_amount() {
     let mut memory = LineMemory::default();
     vote(&mut memory, 1, &claim(10, WINDOW, &[(0, 4)]), NOW).unwrap();
     let larger = memory.consider(&again(1, 2), &claim(10, WINDOW, &[(0, 6)]), NOW.plus(5)).unwrap();
@@ -89,7 +89,7 @@ fn what_happens_once_is_paid_for_at_its_largest_by_whichever_requests() {
 }
 
 #[test]
-fn a_request_claims_three_times_and_keeps_what_it_has_as_often_as_it_likes() {
+fn request_may_reserve_three_times_and_renew_without_limit() {
     let mut memory = LineMemory::default();
     let place = |i: u128| claim(100, WINDOW, &[(10 * i, 10 * i + 5)]);
     for i in 0..u128::try_from(CLAIMS_MAX).unwrap() {
@@ -107,7 +107,7 @@ fn a_request_claims_three_times_and_keeps_what_it_has_as_often_as_it_likes() {
 }
 
 #[test]
-fn a_claim_that_was_kept_holds_its_units_from_its_last_issue() {
+fn renewed_reservation_holds_its_units_from_the_latest_issue_time() {
     let mut memory = LineMemory::default();
     let mine = claim(10, WINDOW, &[(0, 4)]);
     vote(&mut memory, 1, &mine, NOW).unwrap();
@@ -118,7 +118,7 @@ fn a_claim_that_was_kept_holds_its_units_from_its_last_issue() {
 }
 
 #[test]
-fn a_clock_that_ran_ahead_leaves_a_voter_that_holds_back() {
+fn voter_whose_clock_ran_ahead_refuses_until_time_catches_up() {
     let mut memory = LineMemory::default();
     let mine = claim(10, WINDOW, &[(0, 4)]);
     vote(&mut memory, 1, &mine, NOW).unwrap();
@@ -139,7 +139,7 @@ proptest! {
     /// A voter that drops expired reservations accepts nothing that a voter with perfect memory would refuse. While its
     /// clock is within tolerance, it also accepts everything that the other accepts.
     #[test]
-    fn what_is_forgotten_excludes_nothing(
+    fn pruning_expired_reservations_never_admits_a_conflict(
         asked in proptest::collection::vec((0u64..90_000, -6_000i64..=6_000, 0u8..6, 0u128..6, 1u128..4), 1..60),
         window in prop_oneof![Just(10_000u64), Just(60_000)],
     ) {

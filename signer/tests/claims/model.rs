@@ -110,7 +110,7 @@ fn clusters() -> Vec<Cluster> {
 }
 
 #[test]
-fn i5_no_limit_is_exceeded_with_q_votes_and_every_one_is_with_one_vote_less() {
+fn i5_limits_hold_with_a_quorum_and_can_be_exceeded_with_one_vote_fewer() {
     let mut all = questions();
     if std::env::var_os("CLAIMS_LONG").is_some() {
         all.extend(long_questions());
@@ -129,7 +129,7 @@ fn i5_no_limit_is_exceeded_with_q_votes_and_every_one_is_with_one_vote_less() {
 
 /// If voters do not check for conflicts, even a unanimous vote does not enforce a limit.
 #[test]
-fn voters_that_forget_at_once_hold_no_limit() {
+fn voters_without_conflict_checks_enforce_no_limit() {
     for question in questions() {
         let mut search = Search::new(&question);
         let everything = (1 << search.asked.len()) - 1;

@@ -26,7 +26,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(2_000))]
 
     #[test]
-    fn room_is_found_whenever_one_place_or_eight_have_it(
+    fn placement_succeeds_whenever_up_to_eight_free_ranges_suffice(
         max in 1u128..60,
         amount in 1u128..60,
         occupied in proptest::collection::vec((0u128..70, 1u128..6), 0..24),
@@ -56,7 +56,7 @@ proptest! {
     }
 
     #[test]
-    fn the_longest_line_there_is_has_room(seed in any::<u64>(), amount in prop_oneof![Just(1), Just(u128::MAX / 2), Just(u128::MAX)]) {
+    fn placement_succeeds_in_the_largest_possible_bucket(seed in any::<u64>(), amount in prop_oneof![Just(1), Just(u128::MAX / 2), Just(u128::MAX)]) {
         let whole = charge(u128::MAX, HOUR, amount);
         let mut rng = StdRng::seed_from_u64(seed);
         let gaps = [piece(0, u128::MAX)];
@@ -105,7 +105,7 @@ fn placed(room_search: &RoomSearch, memory: &LineMemory, seed: u64) -> Vec<Inter
 }
 
 #[test]
-fn leaders_that_have_collided_scatter_and_the_same_seed_gives_the_same_place() {
+fn placement_is_randomised_after_a_collision_and_deterministic_per_seed() {
     let mut room_search = room_search();
     let memory = memory(&[piece(0, 20)], None);
     assert!((0..50).all(|seed| placed(&room_search, &memory, seed) == [piece(20, 30)]), "the first place that fits");
@@ -117,7 +117,7 @@ fn leaders_that_have_collided_scatter_and_the_same_seed_gives_the_same_place() {
 }
 
 #[test]
-fn leaders_that_see_the_same_line_begin_with_different_parts_and_then_look_everywhere() {
+fn leaders_start_in_different_parts_of_a_bucket_and_then_search_all_of_it() {
     let part = |number| room_search().beginning_with(LinePart { number, of: 3 });
     let empty = LineMemory::default();
     let first = [0, 1, 2].map(|number| placed(&part(number), &empty, 1));
@@ -131,14 +131,14 @@ fn leaders_that_see_the_same_line_begin_with_different_parts_and_then_look_every
 }
 
 #[test]
-fn what_is_only_held_is_in_the_way_now_and_not_later() {
+fn temporarily_held_ranges_block_only_the_current_placement() {
     let (room_search, empty) = (room_search(), LineMemory::default());
     assert!(placed_beside(&room_search, &empty, &[piece(0, 995)], 1).is_err());
     assert_eq!(placed(&room_search, &empty, 1), [piece(0, 10)]);
 }
 
 #[test]
-fn a_retry_keeps_its_pieces_until_somebody_is_in_the_way() {
+fn retry_reuses_its_ranges_until_there_is_a_conflict() {
     let mut room_search = room_search();
     let mine = memory(&[piece(0, 20)], Some(&[piece(500, 504), piece(600, 606)]));
     assert_eq!(placed(&room_search, &mine, 1), [piece(500, 504), piece(600, 606)]);
@@ -157,7 +157,7 @@ fn a_retry_keeps_its_pieces_until_somebody_is_in_the_way() {
 }
 
 #[test]
-fn a_full_line_is_a_limit_and_says_which() {
+fn full_bucket_gives_a_velocity_limit_error_that_names_the_limit() {
     let full = memory(&[piece(0, 995)], None);
     let refused: Refusal = placed_beside(&room_search(), &full, &[], 1).unwrap_err().into();
     assert_eq!((refused.reason, refused.to_metadata()["limit"].as_str()), (Reason::VelocityLimit, "hot-day"));
@@ -168,7 +168,7 @@ fn a_full_line_is_a_limit_and_says_which() {
 }
 
 #[test]
-fn a_voter_that_says_too_much_is_not_listened_to_for_ever() {
+fn voter_hints_beyond_the_maximum_are_ignored() {
     let mut room_search = RoomSearch::new(&[charge(1_000_000, HOUR, 10)]);
     room_search.note_taken(line(1), (0..).map(|i| piece(2 * i, 2 * i + 1)).take(HINTS_MAX));
     room_search.note_taken(line(1), [piece(0, 1_000_000)]);
@@ -176,7 +176,7 @@ fn a_voter_that_says_too_much_is_not_listened_to_for_ever() {
 }
 
 #[test]
-fn a_payment_that_is_sent_again_covers_what_the_one_before_holds_and_then_takes_more() {
+fn resent_payment_reuses_the_earlier_reservation_before_reserving_more() {
     let held = [piece(40, 50), piece(70, 75)];
     let before = Voted { by: again(ME, 3), nth: 1, intervals: held.to_vec(), first: NOW, last: NOW };
     let other = Voted { by: who(4), nth: 1, intervals: vec![piece(75, 90)], first: NOW, last: NOW };

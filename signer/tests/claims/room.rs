@@ -59,7 +59,7 @@ proptest! {
     /// The incrementally updated view agrees with a full scan on whether the amount fits, whether it fits in one range,
     /// and from what time it fits.
     #[test]
-    fn a_leader_sees_what_a_walk_over_all_claims_sees(deeds in deeds(), max in 100..900u128, seed in any::<u64>()) {
+    fn leaders_incremental_view_matches_a_full_scan(deeds in deeds(), max in 100..900u128, seed in any::<u64>()) {
         let mut memory = LineMemory::default();
         let mut room = Room::of(&memory, &charge(max, WINDOW, 1), NOW);
         let mut rng = StdRng::seed_from_u64(seed);
@@ -103,7 +103,7 @@ proptest! {
 /// Leaders that sample a few of very many gaps still find the one that is long enough, and rarely pick the same short
 /// one.
 #[test]
-fn of_very_many_gaps_the_longest_are_seen_and_the_rest_by_lot() {
+fn gap_sampling_includes_the_longest_gaps_and_picks_the_rest_at_random() {
     let max = 100_000;
     let mut memory = LineMemory::default();
     for n in 0..20_000_u32 {

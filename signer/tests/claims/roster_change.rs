@@ -145,7 +145,7 @@ fn searches_all() -> bool {
 }
 
 #[test]
-fn s_2_5_a_replacement_holds_by_the_hand_over_and_by_nothing_less() {
+fn s_2_5_node_replacement_is_safe_only_with_full_state_sync() {
     let small = [(3, (1, 0), 1), (3, (1, 0), 2), (4, (1, 0), 1), (4, (1, 0), 2), (5, (2, 0), 1)];
     let large = [(5, (2, 0), 2), (5, (1, 1), 1), (5, (1, 1), 2)];
     for (n, tolerance, times) in small.into_iter().chain(large.into_iter().filter(|_| searches_all())) {
@@ -156,7 +156,7 @@ fn s_2_5_a_replacement_holds_by_the_hand_over_and_by_nothing_less() {
 }
 
 #[test]
-fn s_2_5_exactly_the_changes_that_hold_may_follow() {
+fn s_2_5_exactly_the_safe_roster_changes_are_allowed() {
     let [allowed, refused, states] = match searches_all() {
         true => join_and_leave(&[(3, 0), (2, 1), (3, 1), (4, 1), (5, 1), (4, 2), (5, 2)], 2, 5),
         false => join_and_leave(&[(2, 1), (3, 1)], 1, 3),
@@ -170,7 +170,7 @@ fn s_2_5_exactly_the_changes_that_hold_may_follow() {
 }
 
 #[test]
-fn three_nodes_do_not_withstand_a_rollback_beside_a_loss_and_a_liar() {
+fn three_nodes_do_not_tolerate_a_rollback_plus_a_lost_and_a_malicious_node() {
     let way = search(&rosters(3, (1, 1), &[(1, 1)]), ONE_UNIT, Fault::None).unwrap_err();
     assert!(way.contains("IsRestored"), "{way}");
 }
@@ -187,7 +187,7 @@ fn both_follow(n: usize, tolerance: (u8, u8), gone: [Set; 2]) -> bool {
 
 /// Where the votes do not prevent this, only the admins and the operators' consent do.
 #[test]
-fn two_nodes_replace_each_other_only_among_three_or_two_at_once() {
+fn mutual_replacement_is_possible_only_with_three_nodes_or_two_replaced_together() {
     for (n, tolerance) in [(3, (1, 0)), (4, (1, 0)), (5, (2, 0)), (5, (1, 1))] {
         assert!(!both_follow(n, tolerance, [0, 0b01]), "{n}");
         assert_eq!(both_follow(n, tolerance, [0b01, 0b10]), n == 3, "{n}");

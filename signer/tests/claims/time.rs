@@ -178,7 +178,7 @@ proptest! {
 /// The random scenarios do reach the limit and reuse the bucket's units. They also exceed the limit if the quorum is
 /// one vote smaller.
 #[test]
-fn the_worlds_that_are_drawn_press_against_the_limit() {
+fn random_scenarios_reach_the_limit() {
     let mut runner = TestRunner::deterministic();
     let (mut full, mut reused, mut broken) = (0, 0, BTreeSet::new());
     for _ in 0..600 {

@@ -18,7 +18,7 @@ fn two_claims() -> Vec<LineClaim> {
 }
 
 #[test]
-fn claims_are_for_every_charge_and_for_nothing_else() {
+fn reservations_must_correspond_exactly_to_the_charges() {
     let ok = claims(NOW, &two_claims());
     assert_eq!(check(&two_charges(), Some(&ok), NOW), Ok(()));
     assert_eq!(check(&[], None, NOW), Ok(()));
@@ -32,7 +32,7 @@ fn claims_are_for_every_charge_and_for_nothing_else() {
 }
 
 #[test]
-fn a_claim_is_for_the_amount_line_and_window_that_this_node_charges() {
+fn reservation_must_match_the_locally_computed_amount_bucket_and_window() {
     let differs = Err(NotAccepted::Differs { limit: LimitId::parse("hot-day").unwrap() });
     let mine = charge(100, HOUR, 5);
     for theirs in [charge(101, HOUR, 5), charge(100, HOUR + 1, 5), charge(100, HOUR, 4), charge(100, HOUR, 6)] {
@@ -42,7 +42,7 @@ fn a_claim_is_for_the_amount_line_and_window_that_this_node_charges() {
 }
 
 #[test]
-fn a_claim_is_issued_within_the_tolerance_of_this_nodes_clock() {
+fn reservation_issue_time_must_be_within_the_clock_tolerance() {
     for (apart, fits) in
         [(0, true), (ISSUED_AT_TOLERANCE_MS, true), (ISSUED_AT_TOLERANCE_MS + 1, false), (24 * HOUR, false)]
     {
@@ -59,7 +59,7 @@ fn a_claim_is_issued_within_the_tolerance_of_this_nodes_clock() {
 }
 
 #[test]
-fn pieces_are_ascending_apart_within_the_line_and_the_amount() {
+fn ranges_must_be_sorted_disjoint_within_the_bucket_and_sum_to_the_amount() {
     let new = |amount, pieces: &[(u128, u128)]| {
         LineClaim::new(&charge(100, HOUR, amount), pieces.iter().map(|(a, b)| piece(*a, *b)).collect()).map(|_| ())
     };
@@ -78,7 +78,7 @@ fn pieces_are_ascending_apart_within_the_line_and_the_amount() {
 }
 
 #[test]
-fn claims_have_one_reading_and_every_changed_byte_is_seen() {
+fn reservation_encoding_is_unambiguous_and_every_changed_byte_is_detected() {
     let claims = claims(NOW, &two_claims());
     let bytes = claims.to_bytes();
     assert_eq!(Claims::from_bytes(&bytes), Ok(claims.clone()));

@@ -109,7 +109,7 @@ proptest! {
     /// The optimized implementation matches the reference in its answers, its retained reservations and its sums. It
     /// may differ only in which of several conflicting ranges it names.
     #[test]
-    fn the_memory_answers_as_a_walk_over_all_of_it(asked in asks(), window in prop_oneof![Just(5_000u64), Just(60_000)]) {
+    fn reservation_memory_matches_a_full_scan(asked in asks(), window in prop_oneof![Just(5_000u64), Just(60_000)]) {
         let (mut memory, mut walk) = (LineMemory::default(), Walk::default());
         let mut now = NOW;
         for (i, ask) in asked.iter().enumerate() {
@@ -141,7 +141,7 @@ proptest! {
 
     /// Sums reservations that each nearly fill the largest bucket, so that the total overflows `u128`.
     #[test]
-    fn the_longest_lines_sum_up_as_in_a_walk(
+    fn sums_for_the_largest_buckets_match_a_full_scan(
         claims in proptest::collection::vec((0u8..8, 0u64..400_000, 0u128..4), 1..40),
         at in 0u64..400_000,
     ) {

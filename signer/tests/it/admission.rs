@@ -22,7 +22,7 @@ fn with_key(w: &World, intent: &Intent, change: impl FnOnce(&mut KeyRecord)) -> 
 }
 
 #[test]
-fn what_a_rule_permits_is_permitted_and_says_which() {
+fn permitted_request_reports_the_matching_rule() {
     let w = World::new();
     for client in ["edwards", "p256"] {
         for (intent, rule) in [(w.note(), "notes"), (w.payout(), "payouts")] {
@@ -41,7 +41,7 @@ fn what_a_rule_permits_is_permitted_and_says_which() {
 }
 
 #[test]
-fn s_2_0_only_the_clients_own_signature_opens_an_intent() {
+fn s_2_0_intent_verifies_only_with_the_clients_own_signature() {
     let w = World::new();
     let opened = |envelope| open(&w.bundle, envelope).map(drop).map_err(|r| r.reason);
     for client in ["edwards", "p256"] {
@@ -83,7 +83,7 @@ fn a_client_acts_only_as_itself_and_for_its_own_tenant() {
 }
 
 #[test]
-fn an_intent_lives_ten_minutes_at_most_by_the_nodes_own_clock() {
+fn intent_is_valid_for_at_most_ten_minutes_by_the_nodes_clock() {
     let w = World::new();
     assert_eq!(reason(&w, |i| i.expires_at = i.not_before.plus(INTENT_VALIDITY_MAX_MS + 1)), Reason::ValidityTooLong);
     assert_eq!(reason(&w, |i| i.expires_at = i.not_before), Reason::ValidityTooLong);
@@ -97,7 +97,7 @@ fn an_intent_lives_ten_minutes_at_most_by_the_nodes_own_clock() {
 }
 
 #[test]
-fn an_expired_transaction_of_solana_is_named_by_its_blockhash_unless_it_has_a_nonce() {
+fn solana_expiry_error_names_the_blockhash_unless_the_transaction_has_a_nonce() {
     let note = World::new().note();
     let late = |data: [u8; 4]| {
         // The accounts are the signer, the nonce account, the recent blockhashes and the System program. One System
@@ -113,7 +113,7 @@ fn an_expired_transaction_of_solana_is_named_by_its_blockhash_unless_it_has_a_no
 }
 
 #[test]
-fn a_node_with_an_older_bundle_than_the_client_wants_says_so() {
+fn node_reports_a_bundle_older_than_the_client_requires() {
     let w = World::new();
     let refusal = w.admit(&Intent { min_bundle_version: 4, ..w.note() }).unwrap_err();
     assert_eq!(refusal.reason, Reason::StalePolicy);
@@ -121,7 +121,7 @@ fn a_node_with_an_older_bundle_than_the_client_wants_says_so() {
 }
 
 #[test]
-fn the_key_must_be_there_active_and_the_tenants_own() {
+fn key_must_exist_be_active_and_belong_to_the_tenant() {
     let w = World::new();
     let note = w.note();
     let record = w.record(&note.key);
@@ -133,7 +133,7 @@ fn the_key_must_be_there_active_and_the_tenants_own() {
 }
 
 #[test]
-fn a_key_signs_for_its_one_purpose_with_its_one_scheme() {
+fn key_signs_only_for_its_purpose_and_with_its_scheme() {
     let w = World::new();
     assert_eq!(with_key(&w, &w.note(), |r| r.purpose = Purpose::Transaction), Reason::KeyPurpose);
     assert_eq!(with_key(&w, &w.payout(), |r| r.purpose = Purpose::Message), Reason::KeyPurpose);
@@ -159,7 +159,7 @@ fn a_key_signs_for_its_one_purpose_with_its_one_scheme() {
 }
 
 #[test]
-fn content_is_decoded_here_and_must_be_what_the_intent_says() {
+fn content_is_decoded_locally_and_must_match_the_intent() {
     let w = World::new();
     let payout = w.payout();
     let refused = |intent: &Intent| w.admit(intent).unwrap_err();

@@ -63,7 +63,7 @@ fn row(approval: &Approval, envelope: &Envelope, w: &World) -> ApprovalRow {
 }
 
 #[test]
-fn enough_persons_make_a_permit_and_a_vote_names_what_they_signed() {
+fn enough_approvals_permit_a_request_and_the_vote_names_the_approved_content() {
     let w = World::new();
     let intent = large(&w);
     let (alice, bob) = (approves(&w, &intent, "alice"), approves(&w, &intent, "bob"));
@@ -92,7 +92,7 @@ fn enough_persons_make_a_permit_and_a_vote_names_what_they_signed() {
 }
 
 #[test]
-fn s_2_2_13_one_void_statement_among_those_proposed_refuses_them_all() {
+fn s_2_2_13_one_invalid_approval_rejects_the_whole_proposed_set() {
     let w = World::new();
     let intent = large(&w);
     let good = |person: &str| statement(&w, &intent, person);
@@ -144,7 +144,7 @@ fn s_2_2_13_one_void_statement_among_those_proposed_refuses_them_all() {
 }
 
 #[test]
-fn only_what_persons_approve_may_live_for_a_day() {
+fn only_intents_that_need_approval_may_be_valid_for_a_day() {
     let w = World::new();
     let living = |intent: &Intent, ms| Intent { expires_at: intent.not_before.plus(ms), ..intent.clone() };
     let day = living(&large(&w), APPROVED_INTENT_VALIDITY_MAX_MS);
@@ -160,7 +160,7 @@ fn only_what_persons_approve_may_live_for_a_day() {
 }
 
 #[test]
-fn a_statement_is_taken_once_a_person_and_a_rejection_ends_it() {
+fn each_approver_counts_once_and_a_rejection_is_final() {
     let w = World::new();
     let intent = large(&w);
     let check = |envelope: &Envelope, known: &[ApprovalRow]| {
@@ -199,7 +199,7 @@ when { context.message.text };
 "#;
 
 #[test]
-fn persons_approve_the_text_itself_with_its_note() {
+fn approval_text_includes_the_message_and_its_note() {
     let w = World::of_edition_two(LETTERS);
     let letter =
         |content: &[u8]| Intent { content: content.to_vec(), note: "for the harbour office".into(), ..w.note() };
@@ -221,7 +221,7 @@ fn persons_approve_the_text_itself_with_its_note() {
 }
 
 #[test]
-fn a_rule_that_wants_text_says_why_a_message_is_none() {
+fn denial_by_a_text_rule_explains_why_the_message_is_not_text() {
     let w = World::of_edition_two(LETTERS);
     for (content, why) in [
         (&b"Der Liegeplatz geh\xf6rt ab Mai Ines."[..], "not UTF-8 (byte 19 is 0xF6); save it as UTF-8"),

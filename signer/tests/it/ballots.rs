@@ -29,7 +29,7 @@ fn ballot(w: &World) -> Ballot {
 }
 
 #[test]
-fn the_votes_of_all_of_s_make_a_certificate() {
+fn votes_of_all_session_signers_form_a_quorum_certificate() {
     let w = World::new();
     let roster = w.bundle.roster();
     let mut ballot = ballot(&w);
@@ -42,7 +42,7 @@ fn the_votes_of_all_of_s_make_a_certificate() {
 }
 
 #[test]
-fn the_bytes_of_a_certificate_do_not_depend_on_who_made_it() {
+fn certificate_bytes_are_identical_on_every_node() {
     let w = World::new();
     let made_by = |me: usize, other: usize| {
         let mut ballot = Ballot::open(body(&w), name(me), by(&w.boots[me], &body(&w)), w.bundle.roster().into());
@@ -54,7 +54,7 @@ fn the_bytes_of_a_certificate_do_not_depend_on_who_made_it() {
 
 /// Signatures do not cover key IDs. Votes are part of results, which must be byte-identical on all nodes.
 #[test]
-fn a_vote_that_names_another_key_than_has_signed_it_does_not_count() {
+fn vote_with_a_mismatched_key_id_is_rejected() {
     let w = World::new();
     let honest = by(&w.boots[1], &body(&w));
     let (mut signed, mut certified) = (honest.clone(), honest.clone());
@@ -69,7 +69,7 @@ fn a_vote_that_names_another_key_than_has_signed_it_does_not_count() {
 }
 
 #[test]
-fn without_every_vote_there_is_no_certificate() {
+fn certificate_requires_every_vote() {
     let w = World::new();
     assert_eq!(ballot(&w).close(NOW).err(), Some(Unclosed::Missing));
     // The same vote again counts once.
@@ -80,7 +80,7 @@ fn without_every_vote_there_is_no_certificate() {
 }
 
 #[test]
-fn a_vote_for_anything_else_does_not_count_and_says_whose_fault_it_is() {
+fn vote_for_a_different_body_is_rejected_and_the_fault_is_attributed() {
     let w = World::new();
     let mine = body(&w);
     let elsewhere = Digest([9; 32]);
@@ -112,7 +112,7 @@ fn s_3_20_a_vote_counts_only_for_the_node_that_sent_it() {
 }
 
 #[test]
-fn a_vote_is_believed_only_under_a_boot_key_that_the_nodes_identity_certified() {
+fn vote_verifies_only_under_a_boot_key_certified_by_the_identity_key() {
     let w = World::new();
     let add = |vote: Statement| ballot(&w).add(&name(1), vote, w.bundle.roster());
     let signature = Err(BadVote::Statement(BadStatement::Signature));
@@ -138,7 +138,7 @@ fn a_vote_is_believed_only_under_a_boot_key_that_the_nodes_identity_certified() 
 }
 
 #[test]
-fn the_step_of_a_vote_writes_exactly_the_vote_that_leaves() {
+fn vote_write_batch_stores_exactly_the_vote_that_is_sent() {
     let w = World::new();
     let (statement, step) = vote(&body(&w), &w.boots[0], NOW);
     let [Write::Vote { attempt, statement: written, body: asked }] = step.writes.as_slice() else {

@@ -70,7 +70,7 @@ fn proof(from: u64, leaves: &[Digest]) -> Option<Proof> {
 }
 
 #[test]
-fn a_log_that_has_grown_must_go_on_from_the_one_that_was_shown() {
+fn grown_log_must_extend_the_previously_seen_log() {
     let w = World::new();
     let (boot, old, other) = (w.started(0, 5, 50), leaves(20, "old"), leaves(30, "other"));
     let peer = Peer::of(&w, &boot, &old[..12]);
@@ -86,7 +86,7 @@ fn a_log_that_has_grown_must_go_on_from_the_one_that_was_shown() {
 }
 
 #[test]
-fn a_late_greeting_of_an_earlier_start_says_nothing_and_another_key_of_it_is_a_copy() {
+fn late_heartbeat_is_ignored_and_a_second_key_for_an_incarnation_is_fenced_as_a_copy() {
     let w = World::new();
     let (fifth, sixth, seventh) = (w.started(0, 5, 50), w.started(0, 6, 60), w.started(0, 7, 70));
     let log = leaves(20, "log");
@@ -114,7 +114,7 @@ fn a_late_greeting_of_an_earlier_start_says_nothing_and_another_key_of_it_is_a_c
 }
 
 #[test]
-fn a_later_start_must_have_the_leaf_that_came_with_the_last_vote() {
+fn later_incarnation_must_have_the_log_entry_sent_with_the_last_vote() {
     let w = World::new();
     let (fifth, sixth, log) = (w.started(0, 5, 50), w.started(0, 6, 60), leaves(20, "log"));
     let mut peer = Peer::of(&w, &fifth, &log[..12]);
@@ -127,7 +127,7 @@ fn a_later_start_must_have_the_leaf_that_came_with_the_last_vote() {
 }
 
 #[test]
-fn only_its_own_signature_over_more_than_it_has_stops_a_node() {
+fn node_stops_only_on_its_own_signature_over_state_that_it_lacks() {
     let w = World::new();
     let (fifth, sixth, log_) = (w.started(0, 5, 50), w.started(0, 6, 60), leaves(20, "log"));
     let own = |boot: &BootIdentity, has: &[Digest], signed: &Signed| {
@@ -173,7 +173,7 @@ fn only_its_own_signature_over_more_than_it_has_stops_a_node() {
 }
 
 #[test]
-fn a_restored_node_goes_on_when_those_ahead_of_it_have_accepted_it_or_a_majority_has() {
+fn restored_node_resumes_once_accepted_by_the_peers_ahead_of_it_or_a_majority() {
     let peer = |ahead, agrees| Kept { ahead, agrees, ..Kept::default() };
     let (ahead, agrees, silent) = (peer(true, false), peer(false, true), peer(false, false));
     let may = |peers: &[&Kept]| may_resume(peers.iter().copied(), peers.len() + 1);
@@ -183,7 +183,7 @@ fn a_restored_node_goes_on_when_those_ahead_of_it_have_accepted_it_or_a_majority
 }
 
 #[test]
-fn what_an_operator_accepts_says_what_had_been_seen() {
+fn operator_acceptance_records_the_log_size_and_starts_seen() {
     let w = World::new();
     let (fifth, log) = (w.started(0, 5, 50), leaves(20, "log"));
     let mut peer = Peer::of(&w, &fifth, &log[..12]);

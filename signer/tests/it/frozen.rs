@@ -64,7 +64,7 @@ pub fn knowing(frozen: &[&Frozen]) -> Freezes {
 }
 
 #[test]
-fn every_way_to_use_a_frozen_key_is_refused_before_policy_is_asked() {
+fn every_use_of_a_frozen_key_is_refused_before_policy_evaluation() {
     let w = World::new();
     let one = knowing(&[&frozen(&w, 1, 7, &notes())]);
     // Policy would deny it: the note is too long.
@@ -130,7 +130,7 @@ fn every_way_to_use_a_frozen_key_is_refused_before_policy_is_asked() {
 }
 
 #[test]
-fn a_freeze_is_admitted_like_anything_else() {
+fn freeze_request_passes_the_usual_admission_checks() {
     let w = World::new();
     for scope in [Scope::All, notes()] {
         let permit = admit(&w, &freeze_intent(&w, &scope)).unwrap();
@@ -168,7 +168,7 @@ fn a_freeze_is_admitted_like_anything_else() {
 }
 
 #[test]
-fn a_freeze_is_written_with_its_statement_and_its_leaf() {
+fn freeze_is_stored_with_its_signed_message_and_audit_log_entry() {
     let w = World::new();
     let frozen = frozen(&w, 0, 7, &notes());
     assert_eq!(Freeze::open(&frozen.statement, w.bundle.roster()), Ok((name(0), frozen.freeze.clone())));
@@ -184,7 +184,7 @@ fn a_freeze_is_written_with_its_statement_and_its_leaf() {
 }
 
 #[test]
-fn a_node_gives_its_word_only_for_freezes_that_it_knows_of_that_scope() {
+fn node_votes_to_unfreeze_only_known_freezes_of_the_requested_scope() {
     let w = World::new();
     let (one, all) = (frozen(&w, 1, 7, &notes()), frozen(&w, 1, 8, &Scope::All));
     let mut freezes = knowing(&[&one, &all]);
@@ -217,7 +217,7 @@ fn a_node_gives_its_word_only_for_freezes_that_it_knows_of_that_scope() {
 }
 
 #[test]
-fn the_words_of_a_majority_lift_just_what_they_name_for_ever() {
+fn majority_of_unfreeze_votes_permanently_lifts_only_the_named_freezes() {
     let w = World::new();
     let key = KeyName::parse("notes").unwrap();
     let (first, second) = (frozen(&w, 1, 7, &notes()), frozen(&w, 1, 8, &notes()));
@@ -249,7 +249,7 @@ fn the_words_of_a_majority_lift_just_what_they_name_for_ever() {
 }
 
 #[test]
-fn one_node_cannot_fill_the_others_with_freezes() {
+fn one_node_cannot_flood_its_peers_with_freezes() {
     let w = World::new();
     let all = frozen(&w, 0, 200, &Scope::All);
     let mut freezes = Freezes::default();

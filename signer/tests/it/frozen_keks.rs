@@ -63,7 +63,7 @@ fn calls() -> Vec<(WrapCall, AttachedData)> {
 }
 
 #[test]
-fn every_call_and_every_change_of_a_frozen_kek_is_refused_before_policy_is_asked() {
+fn every_use_or_change_of_a_frozen_kek_is_refused_before_policy_evaluation() {
     let w = World::new();
     let (of_it, of_all) = (frozen(&w, 1, 7, &of_vault()), frozen(&w, 2, 8, &Scope::All));
     let of_another = knowing(&[&frozen(&w, 1, 9, &notes())]);
@@ -100,7 +100,7 @@ fn every_call_and_every_change_of_a_frozen_kek_is_refused_before_policy_is_asked
 }
 
 #[test]
-fn no_step_of_a_kek_becomes_durable_once_it_is_frozen() {
+fn no_write_batch_of_a_frozen_kek_is_committed() {
     let w = World::new();
     let (none, boot, kek) = (Freezes::default(), &w.boots[0], vault().name);
     let asks = |step: &Step| {

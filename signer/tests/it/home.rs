@@ -89,7 +89,7 @@ fn reason<T>(outcome: Result<T, Refusal>) -> Reason {
 }
 
 #[test]
-fn what_is_charged_is_not_done_without_the_votes_of_a_quorum() {
+fn limited_operation_requires_a_quorum_of_votes() {
     let w = world();
     assert!(permit(&w, 1).work().uncharged().is_none());
     assert_eq!(ballot(&w, &[]).missing_voters(), [name(1), name(2)]);
@@ -107,7 +107,7 @@ fn what_is_charged_is_not_done_without_the_votes_of_a_quorum() {
 }
 
 #[test]
-fn leave_is_for_one_request_and_one_work() {
+fn limit_clearance_is_bound_to_one_request_and_operation() {
     let w = world();
     let leave = || ballot(&w, &[1, 2]).close(NOW).unwrap().cleared();
     assert_eq!(reason(permit(&w, 2).start(leave())), Reason::Bug);
@@ -117,7 +117,7 @@ fn leave_is_for_one_request_and_one_work() {
 }
 
 #[test]
-fn a_ballot_that_is_late_or_cannot_be_won_is_over() {
+fn ballot_ends_when_it_expires_or_cannot_reach_a_quorum() {
     let w = world();
     let life = NOW.plus(CERTIFICATE_LIFE_MS);
     assert!(ballot(&w, &[1, 2]).close(life).is_ok());
@@ -131,7 +131,7 @@ fn a_ballot_that_is_late_or_cannot_be_won_is_over() {
 }
 
 #[test]
-fn the_home_votes_once_in_an_attempt_and_others_guard_the_lines_alone() {
+fn home_node_stores_one_vote_per_attempt_and_other_voters_store_only_reservations() {
     let w = world();
     let claim = claimed(&w, 1, 3, 0);
     let (own, step) = claim.vote(&w.boots[0], NOW);
@@ -144,7 +144,7 @@ fn the_home_votes_once_in_an_attempt_and_others_guard_the_lines_alone() {
 }
 
 #[test]
-fn a_voter_votes_for_what_it_computes_itself_and_only_for_the_home() {
+fn voter_recomputes_the_vote_and_grants_it_only_to_the_home_node() {
     let w = world();
     let work = permit(&w, 1).into_work();
     let good = claimed(&w, 1, 1, 0).body().clone();
@@ -186,7 +186,7 @@ fn of_a_session(w: &World, signers: &[usize]) -> VoteBody {
 }
 
 #[test]
-fn s_3_19_votes_of_one_kind_of_work_are_worth_nothing_for_the_other() {
+fn s_3_19_votes_for_one_operation_kind_are_invalid_for_the_other() {
     let w = world();
     let roster = w.bundle.roster();
     let alone = claimed(&w, 1, 1, 0).body().clone();
@@ -213,7 +213,7 @@ fn s_3_19_votes_of_one_kind_of_work_are_worth_nothing_for_the_other() {
 }
 
 #[test]
-fn two_votes_for_one_unit_prove_who_gave_both_whatever_the_work() {
+fn two_votes_for_one_limit_unit_prove_double_voting_for_any_operation() {
     let w = world();
     let roster = w.bundle.roster();
     let (alone, session) = (claimed(&w, 2, 1, 0).body().clone(), of_a_session(&w, &[0, 1]));
@@ -227,7 +227,7 @@ fn two_votes_for_one_unit_prove_who_gave_both_whatever_the_work() {
 }
 
 #[test]
-fn a_voter_decides_on_a_keks_work_by_the_intent_and_believes_only_what_it_does_not_say() {
+fn kek_voter_trusts_the_home_node_only_for_facts_absent_from_the_intent() {
     let w = world();
     let ask = |call: WrapCall, bytes, version| {
         let (intent, known) = (wish(&w, call), Freezes::default());
@@ -254,7 +254,7 @@ fn a_voter_decides_on_a_keks_work_by_the_intent_and_believes_only_what_it_does_n
 }
 
 #[test]
-fn any_action_is_decided_and_charged_in_one_place() {
+fn all_actions_share_one_path_for_policy_decisions_and_limit_charges() {
     let w = world();
     let opened = open(&w.bundle, w.seal(&note(&w, 1))).unwrap();
     let facts = facts::Facts::Message(facts::MessageFacts { bytes: 5, text: true, on_behalf: None });

@@ -98,7 +98,7 @@ pub fn reason<T>(outcome: Result<T, Refusal>) -> Reason {
 }
 
 #[test]
-fn the_same_checks_as_for_a_signature_give_the_same_reasons() {
+fn kek_admission_fails_with_the_same_reasons_as_signing() {
     let w = World::new();
     let refused = |change: fn(&mut Intent)| {
         let mut intent = wish(&w, draw(None));
@@ -150,7 +150,7 @@ fn the_same_checks_as_for_a_signature_give_the_same_reasons() {
 }
 
 #[test]
-fn the_newest_enabled_version_wraps_and_any_enabled_one_opens() {
+fn newest_enabled_version_wraps_and_any_enabled_version_unwraps() {
     let w = World::new();
     let pending = KekState::PendingDestruction { at: NOW };
     let number =
@@ -181,7 +181,7 @@ fn the_newest_enabled_version_wraps_and_any_enabled_one_opens() {
 }
 
 #[test]
-fn wrapped_data_that_was_changed_is_never_taken_for_an_unknown_version() {
+fn tampered_wrapped_data_is_never_reported_as_an_unknown_version() {
     let w = World::new();
     let opens = |label| reason(open_blob(&w, &both(), blob(label)));
     assert_eq!(opens(WrapLabel { number: KekNumber(2), ..label(1) }), Reason::BlobTampered);
@@ -195,7 +195,7 @@ fn wrapped_data_that_was_changed_is_never_taken_for_an_unknown_version() {
 }
 
 #[test]
-fn what_travels_beside_the_intent_is_what_the_intent_binds() {
+fn detached_payload_must_match_the_intent() {
     let w = World::new();
     let (call, beside) = wrapping(&[9; 32]);
     let intent = wish(&w, call);
@@ -234,7 +234,7 @@ fn what_travels_beside_the_intent_is_what_the_intent_binds() {
 }
 
 #[test]
-fn one_step_holds_the_use_the_result_and_the_leaf_and_no_plaintext() {
+fn one_write_batch_holds_usage_result_and_log_entry_but_no_plaintext() {
     let w = World::new();
     let (call, beside) = wrapping(&[0xc5; 32]);
     let (_, underway) = started(ask(&w, &wish(&w, call), &both(), beside).unwrap());
@@ -271,7 +271,7 @@ fn one_step_holds_the_use_the_result_and_the_leaf_and_no_plaintext() {
 
 /// A repeated request returns its plaintext again only if that is still permitted.
 #[test]
-fn a_data_key_is_shown_again_from_what_was_wrapped_and_only_if_that_is_permitted_now() {
+fn retry_returns_the_plaintext_data_key_only_if_still_permitted() {
     let w = World::new();
     let intent = wish(&w, WrapCall::GenerateDataKey { bytes: 32, plaintext: true, version: None });
     let (record, before) = (vault(), blob(label(1)));
@@ -300,7 +300,7 @@ pub fn change_wish(w: &World, spec: &KekSpec) -> Intent {
 }
 
 #[test]
-fn changes_follow_the_versions_states_and_wait_long_enough() {
+fn kek_changes_respect_version_states_and_the_minimum_delay() {
     let w = World::new();
     let n = KekNumber(1);
     let Plan::Make(next) = change(&w, KekChange::Rotate, &both()).unwrap().ask().plan else { panic!("no rotation") };
@@ -343,7 +343,7 @@ fn changes_follow_the_versions_states_and_wait_long_enough() {
 }
 
 #[test]
-fn a_version_ends_in_two_steps_and_never_before_its_time() {
+fn kek_version_is_destroyed_in_two_steps_and_never_early() {
     let w = World::new();
     let kek = KeyName::parse("vault").unwrap();
     let pending = version(1, KekState::PendingDestruction { at: NOW });
@@ -357,7 +357,7 @@ fn a_version_ends_in_two_steps_and_never_before_its_time() {
 }
 
 #[test]
-fn a_kek_is_made_and_announced_as_a_signing_key_is() {
+fn kek_is_created_and_announced_like_a_signing_key() {
     let w = World::new();
     let intent = change_wish(&w, &KekSpec::Create { home: name(0) });
     let permit = admit_create_hsm(opened(&w, &intent), None, &name(0), &Freezes::default(), &w.bundle, NOW).unwrap();

@@ -61,7 +61,7 @@ fn ballot(w: &World, voters: &[usize]) -> Ballot {
 }
 
 #[test]
-fn what_is_charged_cannot_be_voted_for_without_its_claims() {
+fn vote_for_a_limited_request_requires_its_reservations() {
     let w = World::new();
     let refused = claim(permit(&w, 1), None, NOW).unwrap_err();
     assert_eq!(refused, NotAccepted::Missing { limit: charge().limit });
@@ -70,7 +70,7 @@ fn what_is_charged_cannot_be_voted_for_without_its_claims() {
 }
 
 #[test]
-fn where_a_limit_applies_the_votes_of_s_are_not_enough() {
+fn limited_request_needs_votes_beyond_the_session_signers() {
     let w = World::new();
     let all_of_s = ballot(&w, &[1]);
     assert_eq!((all_of_s.missing(), all_of_s.missing_voters()), (vec![], vec![name(2)]));
@@ -92,14 +92,14 @@ fn where_a_limit_applies_the_votes_of_s_are_not_enough() {
 }
 
 #[test]
-fn a_voter_that_refuses_ends_the_search_only_when_no_quorum_is_left() {
+fn voter_refusal_ends_vote_collection_only_when_a_quorum_is_impossible() {
     let w = World::new();
     assert!(!ballot(&w, &[1]).refuse(name(2)), "three of three must vote");
     assert!(ballot(&w, &[1, 2]).refuse(name(2)), "a vote that is there stays");
 }
 
 #[test]
-fn a_certificate_older_than_its_life_is_refused() {
+fn expired_quorum_certificate_is_refused() {
     let w = World::new();
     let life = NOW.plus(CERTIFICATE_LIFE_MS);
     assert!(ballot(&w, &[1, 2]).close(life).is_ok());
@@ -107,7 +107,7 @@ fn a_certificate_older_than_its_life_is_refused() {
 }
 
 #[test]
-fn the_step_of_a_vote_takes_the_claims_first() {
+fn vote_write_batch_starts_with_the_reservations() {
     let w = World::new();
     let body = body(&w, 1, 0);
     let (_, step) = vote(&body, &w.boots[0], NOW);
@@ -122,7 +122,7 @@ fn asked(w: &World, body: VoteBody) -> Result<Concurring, Refusal> {
 }
 
 #[test]
-fn a_voter_outside_s_votes_for_what_it_admits_itself_and_nothing_else() {
+fn non_signing_voter_votes_only_for_requests_that_it_admits_itself() {
     let w = World::new();
     let good = body(&w, 1, 0);
     let concurring = asked(&w, good.clone()).unwrap();
@@ -157,7 +157,7 @@ fn a_voter_outside_s_votes_for_what_it_admits_itself_and_nothing_else() {
 /// A signer's vote in the session would contradict one cast outside it, and the resulting proof would blame an honest
 /// node.
 #[test]
-fn a_signer_does_not_vote_as_if_it_were_none() {
+fn session_signer_does_not_vote_outside_the_session() {
     let w = World::new();
     for signers in [vec![name(0), name(2)], vec![name(2), name(1)]] {
         let refusal = asked(&w, VoteBody { signers, ..body(&w, 1, 0) }).unwrap_err();
@@ -167,7 +167,7 @@ fn a_signer_does_not_vote_as_if_it_were_none() {
 }
 
 #[test]
-fn what_is_in_the_way_is_told_with_what_else_is_taken() {
+fn reservation_conflict_also_reports_the_other_reserved_ranges() {
     let mut memory = LineMemory::default();
     let claimant = |n| Claimant::of_intent(&Tenant::parse("acme").unwrap(), RequestId([n; 16]), &Digest([0; 32]));
     for (n, from) in [(1, 0), (2, 50)] {
@@ -193,7 +193,7 @@ fn what_is_in_the_way_is_told_with_what_else_is_taken() {
 }
 
 #[test]
-fn two_votes_for_one_unit_prove_who_gave_both() {
+fn two_votes_for_one_limit_unit_prove_double_voting() {
     let w = World::new();
     let roster = w.bundle.roster();
     let (mine, over, beside) = (body(&w, 1, 0), body(&w, 2, 5), body(&w, 2, 10));
@@ -214,7 +214,7 @@ fn two_votes_for_one_unit_prove_who_gave_both() {
 }
 
 #[test]
-fn a_changed_byte_anywhere_makes_no_proof_and_no_vote() {
+fn any_changed_byte_invalidates_a_proof_or_vote() {
     let w = World::new();
     let (mine, over) = (body(&w, 1, 0), body(&w, 2, 5));
     let (first, second) = (by(&w, 2, &mine), by(&w, 2, &over));

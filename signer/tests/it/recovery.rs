@@ -60,7 +60,7 @@ fn combine(w: &World, attempt: u32, signers: &[usize]) -> Next {
 }
 
 #[test]
-fn next_depends_on_how_every_attempt_ended() {
+fn next_recovery_action_depends_on_the_outcome_of_every_attempt() {
     let w = World::new();
     let (first, second) = (promise(&w, 0, 1), promise(&w, 1, 2));
     let table: Vec<(&str, Vec<AttemptReport>, Next)> = vec![
@@ -96,7 +96,7 @@ fn next_depends_on_how_every_attempt_ended() {
 
 /// Node 1 voted for attempt 1 with node 3 and was cut off. Node 3 had not voted, and then ran attempt 1 with node 2.
 #[test]
-fn a_promise_ends_only_what_its_maker_was_needed_for() {
+fn abandonment_ends_only_attempts_that_need_the_abandoning_node() {
     let w = World::new();
     let cut_off = abandoned(&w, 0, 1, &[0, 2]);
     let both = [released(&w, 1, 1, &[1, 2]), released(&w, 2, 1, &[1, 2])];
@@ -116,7 +116,7 @@ fn a_promise_ends_only_what_its_maker_was_needed_for() {
 }
 
 #[test]
-fn an_attempt_number_at_the_end_does_not_wrap() {
+fn maximum_attempt_number_does_not_wrap() {
     let w = World::new();
     let mut last = abandoned(&w, 0, 1, &[0, 1]);
     last.vote.attempt = Attempt(u32::MAX);
@@ -124,7 +124,7 @@ fn an_attempt_number_at_the_end_does_not_wrap() {
 }
 
 #[test]
-fn a_new_attempt_is_voted_for_only_when_every_earlier_own_one_is_proved_dead() {
+fn node_votes_for_a_new_attempt_only_when_its_earlier_attempts_are_proved_dead() {
     let w = World::new();
     let permit = w.admit(&w.note()).unwrap();
     let dead = |voted: &[(u32, &[usize])], attempt: u32, promises: &[Statement]| {

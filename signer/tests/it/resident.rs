@@ -66,7 +66,7 @@ fn with_key(w: &World, change: impl FnOnce(&mut HsmKeyRecord)) -> Reason {
 }
 
 #[test]
-fn the_same_checks_as_for_a_threshold_key_give_the_same_reasons() {
+fn hsm_key_admission_fails_with_the_same_reasons_as_for_a_threshold_key() {
     let w = World::new();
     let permit = admit(&w, &note(&w), &jwt()).unwrap();
     assert_eq!((permit.rule(), permit.bundle()), ("tokens", w.bundle.digest()));
@@ -97,7 +97,7 @@ fn the_same_checks_as_for_a_threshold_key_give_the_same_reasons() {
 }
 
 #[test]
-fn another_node_than_the_home_says_where_the_home_is_and_nothing_else() {
+fn non_home_node_only_names_the_home_node() {
     let w = World::new();
     let mut elsewhere = jwt();
     elsewhere.home = name(1);
@@ -112,7 +112,7 @@ fn another_node_than_the_home_says_where_the_home_is_and_nothing_else() {
 }
 
 #[test]
-fn raw_digests_are_signed_only_by_a_raw_key_and_a_rule_for_raw() {
+fn raw_digest_needs_a_raw_key_and_a_raw_signing_rule() {
     let w = World::new();
     let key = |name: &str| record(name, Purpose::Raw, PublicKey::P256(*p256().verifying_key()));
     let raw = |name: &str| Intent {
@@ -139,7 +139,7 @@ fn raw_digests_are_signed_only_by_a_raw_key_and_a_rule_for_raw() {
 }
 
 #[test]
-fn only_a_signature_that_verifies_completes_and_is_kept_as_it_is_answered() {
+fn only_a_valid_signature_completes_and_is_stored_as_returned() {
     let w = World::new();
     let intent = note(&w);
     let digest = Digest::of(b"hello").0;
@@ -174,7 +174,7 @@ fn only_a_signature_that_verifies_completes_and_is_kept_as_it_is_answered() {
 }
 
 #[test]
-fn a_transaction_gets_its_signature_put_in_and_its_sender_is_the_key() {
+fn signed_transaction_embeds_the_signature_and_has_the_key_as_sender() {
     let w = World::new();
     let payout = Intent { key: KeyName::parse("cold").unwrap(), path: DerivationPath::default(), ..w.payout() };
     let key = record("cold", Purpose::Transaction, PublicKey::Secp256k1(*k256().verifying_key()));
@@ -207,7 +207,7 @@ fn creation(w: &World, spec: &HsmKeySpec) -> Intent {
 }
 
 #[test]
-fn a_new_key_must_fit_its_purpose_its_home_and_the_rules() {
+fn new_key_is_checked_against_its_purpose_home_node_and_policy() {
     let w = World::new();
     let spec = |scheme, purpose, home| HsmKeySpec { scheme, purpose, home };
     let good = spec(HsmScheme::EcdsaP256, Purpose::Message, name(0));
@@ -242,7 +242,7 @@ fn a_new_key_must_fit_its_purpose_its_home_and_the_rules() {
 }
 
 #[test]
-fn an_announcement_is_the_homes_own_and_what_a_client_asked_for() {
+fn key_announcement_must_come_from_the_home_node_and_match_a_client_intent() {
     let w = World::new();
     let spec = HsmKeySpec { scheme: HsmScheme::EcdsaP256, purpose: Purpose::Message, home: name(0) };
     let intent = creation(&w, &spec);

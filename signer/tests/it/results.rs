@@ -34,7 +34,7 @@ fn believed(w: &World, permit: &Permit, result: &SignResult) -> Result<(), Reaso
 }
 
 #[test]
-fn a_true_result_is_believed_and_stored_as_it_came() {
+fn valid_result_verifies_and_is_stored_unchanged() {
     let w = World::new();
     let permit = permit(&w);
     let result = result(&w, &permit);
@@ -47,7 +47,7 @@ fn a_true_result_is_believed_and_stored_as_it_came() {
 }
 
 #[test]
-fn no_flipped_bit_of_a_result_is_believed() {
+fn result_with_any_flipped_bit_fails_verification() {
     let w = World::new();
     let permit = permit(&w);
     let bytes = result(&w, &permit).encode_to_vec();
@@ -67,7 +67,7 @@ fn no_flipped_bit_of_a_result_is_believed() {
 }
 
 #[test]
-fn the_result_of_another_request_is_not_believed() {
+fn result_of_another_request_fails_verification() {
     let w = World::new();
     let permit = permit(&w);
     let mine = result(&w, &permit);
@@ -83,7 +83,7 @@ fn the_result_of_another_request_is_not_believed() {
 }
 
 #[test]
-fn the_signature_of_another_key_is_not_believed_or_built() {
+fn result_with_a_signature_by_another_key_cannot_be_built_or_verified() {
     let w = World::new();
     let permit = permit(&w);
     let stranger = tally_domain::dsse::SigningKey::ed25519(&[77; 32]);

@@ -32,7 +32,7 @@ fn admitted(w: &World, change: impl FnOnce(&mut Intent)) -> Result<Permit<VetoSp
 }
 
 #[test]
-fn a_veto_that_a_rule_permits_is_the_nodes_own_word() {
+fn permitted_veto_is_signed_by_the_node() {
     let w = World::new();
     let permit = admitted(&w, |_| {}).unwrap();
     assert_eq!((permit.rule(), permit.ask().bundle), ("veto", vetoed()));
@@ -45,7 +45,7 @@ fn a_veto_that_a_rule_permits_is_the_nodes_own_word() {
 }
 
 #[test]
-fn a_veto_in_another_form_or_time_is_refused() {
+fn malformed_or_untimely_veto_is_refused() {
     let w = World::new();
     let refused = |change: fn(&mut Intent)| admitted(&w, change).map(drop).unwrap_err();
     assert_eq!(refused(|i| i.kind = ContentKind::FreezeSpec), Reason::Malformed);
@@ -65,7 +65,7 @@ fn a_veto_in_another_form_or_time_is_refused() {
 }
 
 #[test]
-fn a_step_under_a_bundle_says_so_first() {
+fn write_batch_first_checks_that_its_bundle_is_still_active() {
     let digest = Digest::of(b"bundle");
     let step = while_active(Step { writes: vec![Write::Incarnation(Incarnation(1))], leaves: vec![] }, digest);
     let expected = Write::Bundle(BundleWrite::StillActive { digest });
@@ -73,7 +73,7 @@ fn a_step_under_a_bundle_says_so_first() {
 }
 
 #[test]
-fn judging_says_what_deciding_does_and_mints_nothing() {
+fn judge_returns_the_policy_decision_without_issuing_a_permit() {
     let w = World::new();
     let judged = judge(&veto_intent(&w), KeyView::None, ApprovalInput::Silent, &w.bundle, NOW).unwrap().unwrap();
     assert_eq!(judged.decision, tally_policy::Decision::Permit { rule: "veto".into() });

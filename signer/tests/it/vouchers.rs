@@ -7,7 +7,7 @@ use tally_domain::{Digest, FreezeId, FreezeName};
 use tally_signer::vouchers::Vouchers;
 
 #[test]
-fn one_present_node_with_the_keys_of_former_ones_lifts_no_freeze() {
+fn one_node_with_the_keys_of_former_nodes_cannot_unfreeze() {
     let world = World::new();
     let mut roster = world.bundle.roster().clone();
     for (seat, seed) in [(1, 91), (2, 92)] {

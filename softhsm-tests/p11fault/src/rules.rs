@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn every_word_of_a_rule_is_read_and_any_other_is_refused() {
+    fn rule_parser_accepts_every_keyword_and_rejects_unknown_ones() {
         let all = rule("C_Sign rv=0x30 delay_ms=50 hang count=2 skip=3 close_all=7 after flip crash # why");
         let fault = Fault {
             rv: Some(0x30),

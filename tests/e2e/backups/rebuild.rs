@@ -20,7 +20,7 @@ permit (principal in Group::"operators", action in [Action::"refresh_key", Actio
 "#;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn keys_outlive_all_machines() {
+async fn keys_are_restored_after_the_loss_of_all_machines() {
     let cluster = &mut Cluster::prepare(3);
     permit_changes(cluster);
     found(cluster);

@@ -90,7 +90,7 @@ async fn the_loss_of_a_right_waits_and_blocks_no_other_bundle(cluster: &Cluster,
 
 /// An unsigned policy directory can leave a node behind in this way; a signed bundle of edition 2 waits for every node.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_end_of_a_key_names_older_peers_and_reaches_them_after_their_update() {
+async fn key_retirement_names_older_peers_and_reaches_them_after_their_upgrade() {
     let mut cluster = Cluster::prepare(3);
     permit_ends(&cluster);
     start_with_two_older(&mut cluster).await;

@@ -48,7 +48,7 @@ fn each_once(bodies: &[String]) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_sink_that_misbehaves_holds_nothing_up_is_shown_and_loses_nothing() {
+async fn faulty_sink_is_reported_blocks_nothing_and_loses_no_events() {
     let mut cluster = Cluster::prepare(3);
     let receiver = Receiver::start(None).await;
     let stranger = Receiver::start(Some(&crate::harness::certs::Authority::new().issue("spiffe://other/x"))).await;
@@ -155,7 +155,7 @@ async fn a_reload_moves_a_sink_and_changes_its_secret(cluster: &mut Cluster, rec
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_event_is_lost_when_the_node_or_the_server_is_killed_while_they_leave() {
+async fn no_event_is_lost_when_node_or_server_is_killed_during_delivery() {
     let mut cluster = Cluster::prepare(3);
     let (receiver, mut nats) = (Receiver::start(None).await, Nats::start(&cluster).await);
     receiver.answer("ledger", Answer::Late(Duration::from_millis(20)));

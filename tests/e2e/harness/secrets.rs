@@ -195,7 +195,7 @@ fn unescaped(place: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn a_secret_is_found_in_whichever_way_it_is_written_and_nothing_else_is() {
+fn secret_scanner_finds_every_encoding_without_false_positives() {
     let secret: Vec<u8> = (0..40_u8).map(|i| i.wrapping_mul(89) ^ 0x5c).collect();
     let other: Vec<u8> = (0..40_u8).map(|i| i.wrapping_mul(61) ^ 0xa3).collect();
     let mut secrets = Secrets::default();

@@ -83,7 +83,7 @@ async fn taken_over(cluster: &Cluster, all: &[Replica], from: usize) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_is_signed_twice_overspent_or_lost_whatever_dies_hangs_or_is_cut_off() {
+async fn crashes_hangs_and_partitions_cause_no_double_signing_overspending_or_loss() {
     let limits = format!("[[limit]]\nid = \"day\"\nasset = \"USDC\"\nmax = \"{LIMIT}\"\nper = \"24h\"\n");
     // Three voters of three: no payment is signed without the node that has the replicas.
     let mut cluster = Cluster::prepare_as(Makeup { signers: 3, witnesses: 0, limits: Some(&limits) });

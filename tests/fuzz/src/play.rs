@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_broken_is_found_again_from_its_seed_and_made_small() {
+    fn failure_is_reproduced_from_its_seed_and_minimised() {
         let target = planted();
         let found = play(&target, 7, Budget::Cases(200_000)).unwrap_err();
         assert_eq!(play(&target, 7, Budget::Cases(200_000)).unwrap_err(), found);
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn inputs_with_a_new_word_are_changed_further() {
+    fn inputs_with_a_new_verdict_are_mutated_further() {
         fn run(bytes: &[u8]) -> Verdict {
             let right = bytes.iter().zip(b"PLANTED").take_while(|(a, b)| a == b).count();
             assert!(right < 7, "planted");

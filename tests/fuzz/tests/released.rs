@@ -53,7 +53,7 @@ fn record() {
 }
 
 #[test]
-fn what_the_release_wrote_is_read_and_what_is_signed_is_written_as_then() {
+fn released_data_still_decodes_and_signed_formats_encode_identically() {
     if std::env::var_os("TALLY_RECORD").is_some() {
         record();
     }

@@ -176,14 +176,14 @@ mod tests {
     }
 
     #[test]
-    fn comments_leave_the_code_and_keep_their_line() {
+    fn comments_are_separated_from_code_and_keep_their_line_numbers() {
         let lexed = lex("a // std::fs\n/* b /* nested */ c */ d\n");
         assert_eq!(lexed.tokens.iter().map(|t| (t.text.as_str(), t.line)).collect::<Vec<_>>(), [("a", 1), ("d", 2)]);
         assert_eq!(lexed.comments.iter().map(|c| c.line).collect::<Vec<_>>(), [1, 2]);
     }
 
     #[test]
-    fn no_literal_shows_its_contents() {
+    fn literal_contents_are_not_tokenized() {
         let literals = [r#""x \" y""#, r##"r#"x " y"#"##, r#"b"x""#, "'x'", r"'\''", "b'x'", r#"r"x\""#, "1_000u64"];
         for literal in literals {
             assert_eq!(words(&format!("{literal} z")), ["\"\"", "z"], "{literal}");

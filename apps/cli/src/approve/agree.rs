@@ -194,7 +194,7 @@ pub mod tests {
     }
 
     #[test]
-    fn what_enough_nodes_show_alike_is_shown_and_nothing_else() {
+    fn approval_text_is_shown_only_if_enough_nodes_agree_on_it() {
         let agreed = agree(vec![told("node-1", "pay bob"), away("node-2"), told("node-3", "pay bob")]).unwrap();
         assert_eq!((agreed.text(), agreed.count()), ("pay bob", 2));
         assert!(agreed.lines().iter().any(|line| line.contains("https://node-2")));
@@ -215,7 +215,7 @@ pub mod tests {
     }
 
     #[test]
-    fn fewer_than_sign_are_too_few_and_so_is_one_node_twice() {
+    fn agreement_needs_as_many_distinct_nodes_as_signing_does() {
         assert!(why(vec![told("node-1", "pay bob"), away("node-2")]).contains("2 nodes must"));
         assert!(why(vec![told("node-1", "pay bob"), told("node-1", "pay bob")]).contains("only node-1 told"));
         assert!(why(vec![away("node-1"), away("node-2")]).contains("https://node-2"));

@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn s_2_2_13_who_asks_does_not_decide_and_is_told_so() {
+    fn s_2_2_13_requester_cannot_decide_own_request_and_error_says_so() {
         let carol = why(3);
         assert_eq!((carol.reason, &*carol.metadata["person"]), (Reason::ApprovalInitiator, "carol"));
         assert_eq!(carol.metadata["operates"], "payouts-1");
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_person_counts_once_and_is_told_since_when() {
+    fn approver_counts_once_and_is_shown_time_of_earlier_approval() {
         let again = of(&request(), &key(1), Verdict::Approve).unwrap();
         assert!(matches!(again, Person::Heard(said) if said.at.to_string() == "2026-11-21T22:01:00.000Z"));
         let other_key = why(11);

@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_can_still_be_signed_waits() {
+    fn request_is_pending_only_while_it_can_still_be_signed() {
         let now = UnixMillis(10);
         for (state, expires_at, expected) in [
             ("waiting", 11, true),
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_text_is_broken_here_and_not_by_the_terminal() {
+    fn long_text_is_wrapped_before_the_terminal_wraps_it() {
         let text = format!("client a asks\n  > {}{}\n  > b", "a".repeat(72), "  | agreed by");
         let rows = [&format!("  |   > {}", "a".repeat(72)), "  |   +   | agreed by", "  |   > b"];
         assert_eq!(summary_lines(&text)[1..], rows);
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_out_of_the_list_is_counted() {
+    fn list_reports_number_of_omitted_entries() {
         let now = UnixMillis(0);
         let text = |listed: &[PendingInfo], left_out| format!("{:?}", listing(listed, left_out, now));
         assert!(text(&[], 0).contains("nothing waits for approvals") && !text(&[], 0).contains("--all"));

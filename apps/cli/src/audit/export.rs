@@ -138,7 +138,7 @@ mod tests {
     use std::os::unix::fs::PermissionsExt as _;
 
     #[test]
-    fn what_is_exported_is_for_its_user_alone() {
+    fn exported_files_are_accessible_only_to_their_owner() {
         let temp = tempfile::tempdir().unwrap();
         let (dir, file) = (temp.path().join("logs/node-1"), temp.path().join("logs/node-1/entries"));
         private_dir(&dir, true).unwrap();
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_whose_log_cannot_be_had_is_named_and_the_exit_tells() {
+    fn unavailable_log_is_reported_by_node_name_and_exit_code() {
         let name = |n: &str| NodeName::parse(n).unwrap();
         let nodes = [(name("node-1"), "10.0.0.1:7101".to_owned()), (name("node-2"), "10.0.0.2:7101".to_owned())];
         assert_eq!(at(&nodes, "https://10.0.0.2:7101"), Some(name("node-2")));

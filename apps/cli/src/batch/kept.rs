@@ -88,7 +88,7 @@ mod tests {
     use tally_domain::KeyName;
 
     #[test]
-    fn an_interrupted_batch_goes_on_with_the_same_requests_and_another_does_not() {
+    fn only_the_same_batch_resumes_the_requests_of_an_interrupted_batch() {
         let dir = tempfile::tempdir().unwrap();
         let profile = profile(dir.path());
         let order = |text: &str| Order::sign_message(KeyName::parse("fast").unwrap(), text.as_bytes().to_vec());

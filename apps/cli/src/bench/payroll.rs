@@ -37,7 +37,7 @@ fn transfer(index: u32) -> String {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn nodes_read_it() {
+    fn nodes_can_decode_the_generated_payroll() {
         assert_eq!(tally_chains::iso20022::payment(super::file(u128::MAX, 200).as_bytes()).unwrap().count(), 200);
     }
 }

@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stages_are_shown_in_their_order_with_what_came_since() {
+    fn stages_are_listed_in_order_with_deltas_since_the_earlier_sample() {
         let ms = Duration::from_millis;
         let (mut before, mut after) = (Stages::default(), Stages::default());
         before.add("vote".into(), 2, ms(10));

@@ -185,7 +185,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_changed_request_gives_another_key_and_no_changed_certificate_a_panic() {
+    fn mutated_csr_never_yields_another_key_and_mutated_certificate_never_panics() {
         for kind in &KINDS[..3] {
             let key = KeyPair::generate_for(kind).unwrap();
             let params = rcgen::CertificateParams::new(["::1".into(), "10.0.0.1".into(), "a.example".into()]).unwrap();

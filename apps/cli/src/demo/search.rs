@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_card_number_is_found_wherever_a_file_has_it() {
+    fn card_number_is_found_anywhere_in_a_file() {
         let dir = tempfile::tempdir().unwrap();
         std::fs::create_dir(dir.path().join("node-1")).unwrap();
         std::fs::write(dir.path().join("node-1/tally.db"), [&[0, 255], CARD.as_bytes(), &[7]].concat()).unwrap();

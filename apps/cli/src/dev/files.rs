@@ -384,7 +384,7 @@ mod tests {
     }
 
     #[test]
-    fn examples_are_transactions() {
+    fn example_files_parse_as_transactions() {
         let payload = crate::evm_tx::parse(usdc_transfer(250).unwrap().as_bytes()).unwrap();
         assert_eq!(payload.chain, "eip155:1");
         // 250 USDC are 250,000,000 = 0x0ee6b280 units, at the end of the call data, before the empty access list.

@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_serial_is_that_of_the_token_with_the_label() {
+    fn softhsm_serial_is_looked_up_by_token_label() {
         let slot = |label: &str, serial: &str| {
             format!(
                 "Slot 1\n    Slot info:\n        Description: SoftHSM slot ID 0x1\n    Token info:\n        \

@@ -81,7 +81,7 @@ mod tests {
     use crate::node::tests::node;
 
     #[test]
-    fn each_token_is_shown_with_the_canary_that_it_has() {
+    fn each_hsm_is_shown_with_its_own_canary() {
         let mut node = node("node-1");
         node.hsm.standby = Some(Box::new(node.hsm.clone()));
         let shown = block("a", &Ok(node));

@@ -103,7 +103,7 @@ pub fn hold(mut command: Command, name: &str) {
 }
 
 #[test]
-fn what_breaks_a_script_is_seen_and_what_is_new_is_not() {
+fn breaking_cli_changes_are_detected_and_additions_are_allowed() {
     let of = |command: Command| {
         let (mut command, mut into) = (command, Lines::new());
         command.build();

@@ -56,7 +56,7 @@ mod tests {
     use tally_domain::UnixMillis;
 
     #[test]
-    fn an_end_within_thirty_days_is_said_and_that_of_a_node_is_trouble_once_it_has_come() {
+    fn expiry_within_30_days_is_reported_and_expired_node_certificate_is_unhealthy() {
         const DAY_MS: u64 = 86_400_000;
         let now = UnixMillis(100 * DAY_MS);
         let ends = |whose: &str, name: Option<&str>, days: u64| CertificateInfo {

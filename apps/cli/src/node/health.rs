@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn how_many_voters_a_limit_needs_is_said_in_words() {
+    fn status_explains_how_many_voters_a_limit_needs() {
         let words = |quorum| Votes { quorum, missing: Vec::new() }.words();
         assert!(words(PLAIN).starts_with("limits apply: all 3 voters must agree, and none may be away"));
         assert_eq!(words(WITNESSED), "limits apply: 4 of 5 voters must agree; 1 may be away");
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn too_few_voters_are_said_with_their_names_and_only_where_limits_apply() {
+    fn voter_shortage_is_reported_with_names_only_if_limits_apply() {
         assert!(of_one(without(1)).is_empty());
         let waits = "limits: 4 of 5 voters needed, 3 can vote: limited requests wait for node-4, node-5";
         assert_eq!(of_one(without(2)), [waits]);
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_is_a_day_off_is_named_whoever_is_asked() {
+    fn clock_skew_of_a_day_is_reported_whichever_node_is_queried() {
         let off = |answers: &[Answer<'_>]| clocks_off(answers).into_iter().map(|(n, ms)| (n.to_string(), ms)).collect();
         let expected: Vec<(String, i64)> = vec![("node-3".into(), DAY_MS)];
         let right = || among("node-1", &[("node-2", 40), ("node-3", DAY_MS)]);
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bundle_says_until_when_it_is_valid_and_warns_before() {
+    fn status_shows_bundle_expiry_and_warns_in_advance() {
         let at = |until: Option<u64>| {
             let time = UnixMillis(1_000);
             NodeInfo { time, bundle_not_after: until.map(UnixMillis), ..node("node-1") }
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn all_is_well_only_if_all_answer_with_one_bundle_and_a_token_that_works() {
+    fn cluster_is_healthy_only_if_all_nodes_respond_with_same_bundle_and_working_hsm() {
         let mut other = node("node-2");
         other.bundle_digest = Digest::of(b"another");
         let mut broken = node("node-2");

@@ -273,7 +273,7 @@ mod tests {
     const GOOD: (&str, &str) = ("opens", "");
 
     #[test]
-    fn a_key_that_is_whole_signs_with_any_two() {
+    fn key_with_all_shares_intact_signs_with_any_two_nodes() {
         let all = verdict(vec![says("node-1", [GOOD; 3]), says("node-2", [GOOD; 3])]);
         assert_eq!(all, (true, "key hot: signs with any 2 of node-1, node-2, node-3".into()));
         let silent = verdict(vec![says("node-1", [GOOD, GOOD, ("", "")])]);
@@ -282,14 +282,14 @@ mod tests {
     }
 
     #[test]
-    fn a_frozen_key_does_not_pass_for_one_that_signs() {
+    fn frozen_key_is_not_reported_as_able_to_sign() {
         let frozen = NodeInfo { freezes: vec![freeze(Scope::All)], ..says("node-1", [GOOD; 3]) };
         let line = "key hot: FROZEN until a majority lifts that, and then: signs with any 2 of node-1, node-2, node-3";
         assert_eq!(verdict(vec![frozen]), (true, line.into()));
     }
 
     #[test]
-    fn a_lost_share_is_said_before_the_next_one_is_lost() {
+    fn first_lost_share_is_reported() {
         // A node's report on itself outweighs the reports of others.
         let views = vec![says("node-1", [GOOD; 3]), says("node-3", [GOOD, GOOD, ("unsealable", "")])];
         let line = "key hot: signs only with node-1 and node-2: one more loss, and it is gone; node-3 has lost its share: its \
@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_away_fenced_or_banned_is_in_no_set() {
+    fn unreachable_fenced_or_banned_nodes_are_in_no_signer_set() {
         let (well, line) = verdict(vec![says("node-1", [GOOD, GOOD, ("opens", "away")])]);
         let away = "signs only with node-1 and node-2: one more away, and it does not sign; node-3 is away";
         assert!(!well && line.ends_with(away), "{line}");
@@ -314,13 +314,13 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_has_just_started_is_not_away_because_another_has_not_heard_of_it_yet() {
+    fn newly_started_node_is_not_unreachable_just_because_a_peer_has_not_seen_it() {
         let views = vec![says("node-1", [GOOD, GOOD, ("opens", "away")]), says("node-3", [("", "away"), GOOD, GOOD])];
         assert_eq!(verdict(views), (true, "key hot: signs with any 2 of node-1, node-2, node-3".into()));
     }
 
     #[test]
-    fn nodes_that_say_nothing_make_no_verdict() {
+    fn no_verdict_is_given_when_nodes_report_nothing() {
         assert!(signer_health(&[("a", Ok(node("node-1")))]).is_empty());
     }
 }

@@ -59,7 +59,7 @@ mod tests {
     use tally_domain::{KeyName, NodeName, UnixMillis};
 
     #[test]
-    fn what_others_say_and_what_was_cut_off_is_shown_apart_from_bans() {
+    fn peer_reports_and_interrupted_checks_are_shown_separately_from_bans() {
         let name = |text: &str| NodeName::parse(text).unwrap();
         let key = KeyName::parse("hot").unwrap();
         let cut = |node: &str, times| InterruptedCheckInfo {

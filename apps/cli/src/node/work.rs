@@ -73,7 +73,7 @@ mod tests {
     use tally_domain::KeyName;
 
     #[test]
-    fn ages_refused_reloads_and_how_many_keys_are_left_out_are_said() {
+    fn status_reports_ages_rejected_reloads_and_number_of_omitted_keys() {
         let now = UnixMillis(1_000_000_000);
         let key = |i: usize, ago: Option<u64>| KeyUse {
             name: KeyName::parse(&format!("key-{i}")).unwrap(),

@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rules_are_what_is_neither_comment_nor_text_for_people() {
+    fn rule_extraction_strips_comments_and_annotation_text() {
         let policy = "// context.tx.fee;\n@id(\"a;\\\"//\") permit (principal, action == Action::\"sign\",\n resource) \
                       when { context . tx\n.fee == x }; // no rule\r@description(\"context.tx.fee\") forbid (b);";
         let expected = [

@@ -145,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn where_a_request_stands_is_said_in_words() {
+    fn request_state_is_described_in_words() {
         let now = UnixMillis(1_795_298_460_000);
         let outcome = |state: &str, reason: Option<&str>| OutcomeInfo {
             state: state.into(),
@@ -173,7 +173,7 @@ mod tests {
 
     /// Nodes that have not been notified yet still lead the request. A final state at one node is final for all.
     #[test]
-    fn whoever_knows_of_a_rejection_or_a_cancellation_is_believed() {
+    fn rejection_or_cancellation_at_any_node_is_final() {
         let told = |node: &str, state: &str, reason: Reason| {
             let (reason, missing) = (Some(reason.as_str().to_owned()), Vec::new());
             let outcome = OutcomeInfo { state: state.into(), reason, limit: None, room_at: None, missing };

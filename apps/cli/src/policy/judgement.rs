@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_says_what_is_taken_what_is_left_and_when_there_is_room() {
+    fn limit_bucket_shows_used_and_remaining_budget_and_when_budget_frees_up() {
         let now = UnixMillis(1_795_298_460_000);
         let stands = Stands { taken: 999_500_000, left: 500_000, full: false, room_at: None };
         let charge_of = |stands| LimitChargeInfo {

@@ -111,7 +111,7 @@ mod tests {
     use tally_domain::LimitId;
 
     #[test]
-    fn a_limit_of_which_nothing_is_taken_says_so() {
+    fn unused_limit_is_reported_as_unused() {
         let limit = LimitInfo {
             id: LimitId::parse("day").unwrap(),
             max: u128::MAX,

@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn what_could_be_active_and_is_not_says_so_with_what_is_missing_and_what_to_do() {
+    fn ready_but_inactive_bundle_is_reported_with_what_is_missing_and_the_next_step() {
         let not = NotActive { reason: "PARTICIPANTS".into(), votes_needed: 3, votes: 2, waits_for: vec![] };
         let shown = format!("{:?}", outcome(&proposed("ready", Some(not)), &[], None));
         for part in [
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn a_proposal_names_the_waiting_bundle_that_it_overtakes() {
+    fn proposal_names_the_time_locked_bundle_that_it_supersedes() {
         let of = |version: u8, previous: u8, state: &str| ProposalInfo {
             name: BundleName { version: version.into(), digest: Digest([version; 32]) },
             previous: Some(Digest([previous; 32])),

@@ -138,14 +138,14 @@ mod tests {
     }
 
     #[test]
-    fn the_node_that_the_cursor_names_is_watched_wherever_it_stands_in_the_profile() {
+    fn watch_uses_the_node_in_the_cursor_regardless_of_profile_order() {
         assert_eq!(which("node-2/0", &[away("node-1"), is("node-2")]), Which::At(1));
         assert_eq!(which("node-2/17", &[is("node-1"), is("node-2")]), Which::At(1));
         assert_eq!(which("", &[away("node-1"), is("node-2"), is("node-3")]), Which::At(1), "the first that answers");
     }
 
     #[test]
-    fn what_is_waited_for_is_said_and_what_is_nowhere_is_refused() {
+    fn watch_names_the_unreachable_node_it_waits_for_and_rejects_an_unknown_node() {
         let said = |cursor, answers: &[Answer]| format!("{:?}", which(cursor, answers));
         let waits = said("node-1/0", &[away("node-1"), is("node-2")]);
         assert!(waits.starts_with("Wait") && waits.contains("https://node-1 cannot be reached"), "{waits}");

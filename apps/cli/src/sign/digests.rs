@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_list_is_read_as_people_save_it() {
+    fn digest_list_is_read_in_common_file_formats() {
         let (a, b, root) = ("ab".repeat(32), "cd".repeat(32), "ef".repeat(32));
         let wanted = Ok(vec![
             RawDigest { digest: Digest([0xab; 32]), path: input::path("m/0/7").unwrap(), merkle_root: None },
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_that_does_not_read_is_named_and_never_skipped() {
+    fn unparsable_line_is_reported_and_never_skipped() {
         let a = "ab".repeat(32);
         for (file, why) in [
             (format!("abab\n{a}"), "line 1: a digest is 64 hex digits"),

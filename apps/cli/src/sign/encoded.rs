@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn a_psbt_is_read_as_people_save_it_and_answered_alike() {
+    fn psbt_is_read_in_common_encodings_and_returned_in_the_same_one() {
         let psbt = [MAGIC, &[0xfb; 200]].concat();
         assert_eq!(psbt_in(psbt.clone()), Ok((psbt.clone(), Encoding::Binary)));
         for encoding in [Encoding::Base64, Encoding::Hex] {
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transaction_of_solana_is_read_as_people_save_it() {
+    fn solana_transaction_is_read_in_common_encodings() {
         let message = [&[1, 0, 1, 2][..], &[7; 32], &[0; 32], &[9; 32], &[1, 1, 1, 0, 0]].concat();
         for bytes in [[&[1][..], &[0; 64], &message].concat(), message] {
             assert_eq!(solana_in(bytes.clone()), Ok((bytes.clone(), Encoding::Binary)));

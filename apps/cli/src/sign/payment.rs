@@ -34,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_payroll_that_is_too_large_is_told_how_many_transfers_fit() {
+    fn oversized_payroll_error_says_how_many_transfers_fit() {
         let saved = tempfile::NamedTempFile::new().unwrap();
         let refusal = |file: Vec<u8>| {
             std::fs::write(&saved, file).unwrap();

@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn wrapped_data_reads_back_with_or_without_a_line_end_and_nothing_else_is_taken_for_it() {
+    fn wrapped_data_round_trips_with_optional_newline_and_other_input_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("blob");
         let of = |text: &str| {

@@ -5,7 +5,7 @@ use tally_domain::dsse::SigningKey;
 use tally_domain::{ClusterId, NodeName};
 
 #[test]
-fn logs_that_do_not_verify_end_with_1_and_a_finding() {
+fn invalid_logs_exit_with_code_1_and_a_finding() {
     let world = World::with_cluster(Stub::Ends);
     std::fs::create_dir_all(world.path("logs/node-1")).unwrap();
     assert_eq!(world.tally(&["audit", "verify", "logs/node-1", "--bundle", "d/policy"]).code, 2);

@@ -21,7 +21,7 @@ fn says_none(ran: &Ran, args: &[&str]) {
 }
 
 #[test]
-fn no_error_repeats_what_may_be_a_card_number() {
+fn errors_never_echo_a_possible_card_number() {
     let world = World::with_cluster(Stub::Ends);
     for args in [
         vec!["token", "tokenize", CARD],
@@ -101,7 +101,7 @@ fn a_dry_run_says_that_the_domain_was_not_checked_where_no_node_answers() {
 }
 
 #[test]
-fn the_help_of_an_import_says_what_only_a_dry_run_can_do_without() {
+fn import_help_says_which_arguments_only_a_dry_run_may_omit() {
     let help = World::new(Stub::Ends).tally(&["token", "import", "--help"]).stdout;
     let words = help.split_whitespace().collect::<Vec<_>>().join(" ").to_lowercase();
     assert_eq!(words.matches("needed without --dry-run").count(), 3, "{help}");

@@ -7,7 +7,7 @@ pub const TX: &str = r#"{"chainId":1,"nonce":0,"maxPriorityFeePerGas":1,"maxFeeP
 const GOOD_ID: &str = "0123456789abcdef0123456789abcdef";
 
 #[test]
-fn commands_that_are_wrong_end_with_2() {
+fn usage_errors_exit_with_code_2() {
     let world = World::with_cluster(Stub::Ends);
     std::fs::write(world.path("tx.json"), TX).unwrap();
     std::fs::write(world.path("bad.json"), TX.replace("gas", "petrol")).unwrap();
@@ -83,7 +83,7 @@ fn commands_that_are_wrong_end_with_2() {
 }
 
 #[test]
-fn a_profile_beside_is_found_and_one_with_an_open_key_is_refused() {
+fn nearby_profile_is_found_and_one_with_a_key_readable_by_others_is_rejected() {
     use std::os::unix::fs::PermissionsExt as _;
     let world = World::with_cluster(Stub::Ends);
     let mut there = world.command(&["key", "list"]);
@@ -95,7 +95,7 @@ fn a_profile_beside_is_found_and_one_with_an_open_key_is_refused() {
 }
 
 #[test]
-fn without_nodes_everything_that_needs_one_ends_with_5() {
+fn commands_that_need_a_node_exit_with_code_5_if_none_is_reachable() {
     let world = World::with_cluster(Stub::Ends);
     for args in [
         vec!["node", "status"],
@@ -141,7 +141,7 @@ fn with_json_every_error_is_one_document() {
 }
 
 #[test]
-fn no_error_says_the_same_twice() {
+fn error_messages_do_not_repeat_themselves() {
     let world = World::with_cluster(Stub::Ends);
     std::fs::write(world.path("tx.json"), TX).unwrap();
     let no_profile = world.tally(&["key", "list", "--profile", "nowhere", "--json"]).json();
@@ -154,7 +154,7 @@ fn no_error_says_the_same_twice() {
 }
 
 #[test]
-fn fees_that_no_chain_takes_are_refused_before_anything_is_signed() {
+fn fees_invalid_on_every_chain_are_rejected_before_signing() {
     let world = World::with_cluster(Stub::Ends);
     std::fs::write(world.path("tx.json"), TX.replace("Gas\":1,", "Gas\":3,")).unwrap();
     let ran = world.client(&["sign", "hot", "--evm-tx", "tx.json"]);
@@ -190,7 +190,7 @@ fn a_tour_that_ends_before_any_node_ran_leaves_nothing_behind() {
 }
 
 #[test]
-fn what_cannot_be_written_is_not_done() {
+fn command_fails_if_stdout_cannot_be_written() {
     let world = World::with_cluster(Stub::Ends);
     let full = std::fs::OpenOptions::new().write(true).open("/dev/full").unwrap();
     let output = world.command(&["policy", "check", "d/policy"]).stdout(full).output().unwrap();

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use x509_parser::prelude::{FromDer as _, GeneralName, Pem, X509Certificate};
 
 #[test]
-fn init_makes_a_cluster_whose_secrets_are_its_owners_alone() {
+fn init_creates_secrets_accessible_only_to_their_owner() {
     let world = World::with_cluster(Stub::Ends);
     for secret in [
         "ca.key",
@@ -52,7 +52,7 @@ fn certificate(path: &Path) -> (Vec<String>, bool, bool, String) {
 }
 
 #[test]
-fn certificates_say_who_they_are_for_and_the_roster_pins_their_keys() {
+fn certificates_name_their_subject_and_the_roster_pins_their_keys() {
     let world = World::with_cluster(Stub::Ends);
     let roster = std::fs::read_to_string(world.path("d/policy/roster.toml")).unwrap();
     for name in ["node-1", "node-2", "node-3"] {
@@ -71,7 +71,7 @@ fn certificates_say_who_they_are_for_and_the_roster_pins_their_keys() {
 }
 
 #[test]
-fn init_touches_no_directory_that_holds_something() {
+fn init_leaves_a_non_empty_directory_untouched() {
     let world = World::with_cluster(Stub::Ends);
     let again = world.tally(&["dev", "init", "--dir", "d", "--tallyd", "tallyd"]);
     assert_eq!(again.code, 2);
@@ -79,7 +79,7 @@ fn init_touches_no_directory_that_holds_something() {
 }
 
 #[test]
-fn init_keeps_its_keys_out_of_repositories_and_quotes_what_is_to_be_copied() {
+fn init_keeps_keys_out_of_repositories_and_quotes_suggested_commands() {
     let world = World::new(Stub::Ends);
     let made = world.tally(&["dev", "init", "--dir", "my cluster", "--base-port", "0", "--tallyd", "tallyd"]);
     assert!(made.stdout.contains("tally dev up --dir 'my cluster'"), "{}{}", made.stdout, made.stderr);
@@ -87,7 +87,7 @@ fn init_keeps_its_keys_out_of_repositories_and_quotes_what_is_to_be_copied() {
 }
 
 #[test]
-fn up_says_who_has_the_port_and_how_to_get_others() {
+fn up_reports_who_uses_the_port_and_how_to_choose_other_ports() {
     let world = World::with_cluster(Stub::Runs);
     let profile = std::fs::read_to_string(world.path("d/client/profile.toml")).unwrap();
     let address = profile.split("https://").nth(2).unwrap().split('"').next().unwrap();
@@ -116,7 +116,7 @@ fn init_says_what_is_missing() {
 }
 
 #[test]
-fn nodes_that_end_at_once_are_reported_with_their_log() {
+fn nodes_that_exit_immediately_are_reported_with_their_log() {
     let world = World::with_cluster(Stub::Ends);
     let up = world.tally(&["dev", "up", "--dir", "d", "--tallyd", "tallyd"]);
     assert_eq!(up.code, 1);
@@ -145,7 +145,7 @@ fn runs(pid: &String) -> bool {
 }
 
 #[test]
-fn up_takes_its_nodes_with_it() {
+fn nodes_stop_when_up_exits() {
     let world = World::with_cluster(Stub::Runs);
     let (mut child, pids) = up(&world);
     assert!(pids.iter().all(runs));
@@ -159,7 +159,7 @@ fn up_takes_its_nodes_with_it() {
 }
 
 #[test]
-fn down_stops_the_nodes_of_its_directory_and_no_one_else() {
+fn down_stops_only_the_nodes_of_its_directory() {
     let world = World::with_cluster(Stub::Runs);
     assert_eq!(world.tally(&["dev", "down", "--dir", "d"]).stdout, "nothing runs\n");
     let nowhere = world.tally(&["dev", "down", "--dir", "e"]);

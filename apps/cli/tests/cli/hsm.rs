@@ -51,7 +51,7 @@ fn the_doctor_says_what_a_node_needs_and_writes_the_capability_file_once() {
 }
 
 #[test]
-fn the_doctor_passes_on_what_it_was_told_and_no_secret() {
+fn doctor_forwards_its_options_but_no_secret() {
     let world = world("true");
     std::fs::write(world.path("pin"), "1234\n").unwrap();
     assert_eq!(doctor(&world, &["--serial", "7", "--write-token-objects", "--dry-run", "--patience", "9"]).code, 0);
@@ -67,7 +67,7 @@ fn the_doctor_passes_on_what_it_was_told_and_no_secret() {
 }
 
 #[test]
-fn a_doctor_that_does_not_come_or_says_nothing_is_an_error() {
+fn doctor_process_that_fails_to_start_or_prints_nothing_is_an_error() {
     let world = world("true");
     let usual = ["hsm", "doctor", "--module", "m.so", "--token", "vault", "--pin-file", "pin"];
     let absent = world.tally(&[&usual[..], &["--hsmd", "nowhere"]].concat());
@@ -79,7 +79,7 @@ fn a_doctor_that_does_not_come_or_says_nothing_is_an_error() {
 }
 
 #[test]
-fn the_status_of_tokens_that_cannot_be_asked_is_5() {
+fn hsm_status_exits_with_code_5_if_hsms_cannot_be_queried() {
     let world = World::with_cluster(Stub::Ends);
     let ran = world.client(&["hsm", "status"]);
     assert!(ran.code == 5 && ran.stdout.matches(" down").count() == 5, "{}", ran.stdout);

@@ -10,7 +10,7 @@ use tally_domain::{Intent, UnixMillis, intent};
 const HOUR: Duration = Duration::from_secs(3_600);
 
 #[test]
-fn an_intent_whose_outcome_is_open_is_kept_and_sent_again_byte_for_byte() {
+fn intent_with_unknown_outcome_is_stored_and_resent_byte_for_byte() {
     let world = World::with_cluster(Stub::Ends);
     std::fs::write(world.path("tx.json"), TX).unwrap();
     let failed = world.client(&["sign", "hot", "--evm-tx", "tx.json", "--json"]);
@@ -52,7 +52,7 @@ fn file(world: &World, name: &str, bytes: &[u8], age: Duration) -> PathBuf {
 }
 
 #[test]
-fn kept_intents_are_the_owners_alone_and_do_not_pile_up() {
+fn stored_intents_are_owner_only_and_do_not_accumulate() {
     let world = World::with_cluster(Stub::Ends);
     std::fs::write(world.path("tx.json"), TX).unwrap();
     let sign = || world.client(&["sign", "hot", "--evm-tx", "tx.json", "--json"]).json();

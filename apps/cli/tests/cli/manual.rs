@@ -25,7 +25,7 @@ fn shells_complete_every_command() {
 }
 
 #[test]
-fn each_command_has_a_page() {
+fn each_command_has_a_man_page() {
     let world = World::new(Stub::Ends);
     let done = world.tally(&["--json", "man", "pages"]);
     assert_eq!(done.code, 0, "{}", done.stderr);

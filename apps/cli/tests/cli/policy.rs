@@ -2,7 +2,7 @@ use crate::world::{Stub, World, ran};
 use std::os::unix::fs::PermissionsExt as _;
 
 #[test]
-fn a_bundle_with_an_error_is_refused_with_its_place() {
+fn invalid_bundle_is_rejected_with_the_error_location() {
     let world = World::with_cluster(Stub::Ends);
     let policy = world.path("d/policy/policy.cedar");
     let text = std::fs::read_to_string(&policy).unwrap();
@@ -21,7 +21,7 @@ fn warnings(world: &World, dir: &str) -> Vec<String> {
 }
 
 #[test]
-fn what_we_ship_bounds_fees_and_what_does_not_is_warned_of() {
+fn shipped_policies_bound_fees_and_unbounded_fees_cause_a_warning() {
     let world = World::with_cluster(Stub::Ends);
     let example = concat!(env!("CARGO_MANIFEST_DIR"), "/../../policy/examples/payouts");
     for shipped in ["d/policy", example] {
@@ -96,7 +96,7 @@ fn the_example_is_checked_and_its_cases_pass() {
 }
 
 #[test]
-fn a_bundle_without_cases_has_not_passed_and_is_shown_how_to_write_one() {
+fn bundle_without_test_cases_does_not_pass_and_output_shows_how_to_write_one() {
     let world = World::new(Stub::Ends);
     example(&world);
     std::fs::remove_dir_all(world.path("p/tests")).unwrap();
@@ -175,7 +175,7 @@ fn admins_sign_one_after_the_other_and_the_next_bundle_follows() {
 }
 
 #[test]
-fn whoever_signs_next_reads_who_gains_and_who_loses_what() {
+fn next_signer_is_shown_who_gains_and_loses_which_rights() {
     let world = World::new(Stub::Ends);
     example(&world);
     assert_eq!(world.tally(&["policy", "init", "q"]).code, 0);
@@ -220,7 +220,7 @@ fn whoever_signs_next_reads_who_gains_and_who_loses_what() {
 }
 
 #[test]
-fn a_permit_that_reaches_other_tenants_says_so_or_is_warned_of() {
+fn cross_tenant_permit_causes_a_warning_unless_declared() {
     let world = World::new(Stub::Ends);
     example(&world);
     let sweeping = |world: &World| warnings(world, "p").into_iter().filter(|w| w.contains("several tenants")).count();
@@ -268,7 +268,7 @@ fn rules_that_fail_or_never_decide_are_found_by_proof() {
 }
 
 #[test]
-fn what_a_draft_permits_beyond_the_old_rules_is_shown_by_an_example() {
+fn permissions_added_by_a_draft_are_shown_with_an_example() {
     let world = World::new(Stub::Ends);
     example(&world);
     let copied = std::process::Command::new("cp").args(["-r", "p", "old"]).current_dir(world.dir.path()).status();
@@ -294,7 +294,7 @@ fn what_a_draft_permits_beyond_the_old_rules_is_shown_by_an_example() {
 }
 
 #[test]
-fn without_a_solver_it_is_said_how_to_get_one() {
+fn missing_solver_is_reported_with_install_instructions() {
     let world = World::new(Stub::Ends);
     example(&world);
     let args = ["policy", "check", "p", "--prove"];

@@ -45,7 +45,7 @@ impl World {
 }
 
 #[test]
-fn keys_are_their_owners_alone_and_never_overwritten() {
+fn key_files_are_owner_only_and_never_overwritten() {
     let world = World::set_up();
     let keys = ["ca/ca.key", "node-1/node.key", "ops/client.key", "ops/intent.key", "alice.key"];
     let mode = |name| world.path(name).metadata().unwrap().permissions().mode() & 0o777;
@@ -99,7 +99,7 @@ fn a_certificate_that_nodes_would_refuse_is_not_installed() {
 }
 
 #[test]
-fn a_companys_chain_is_installed_as_windows_saves_it_and_the_old_authority_stays() {
+fn corporate_chain_in_windows_format_is_installed_and_the_old_ca_is_retained() {
     let world = World::set_up();
     std::fs::copy(world.path("ca/ca.pem"), world.path("node-1/ca.pem")).unwrap();
     let authority = |name: &str| {
@@ -132,7 +132,7 @@ fn a_companys_chain_is_installed_as_windows_saves_it_and_the_old_authority_stays
 }
 
 #[test]
-fn a_card_brings_its_own_keys_and_nothing_else() {
+fn enrolment_file_can_add_only_its_own_keys() {
     let world = World::set_up();
     world.done(&format!("{ENROL} --dry-run"));
     assert!(!world.path("p").exists());

@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_on_what_a_tenant_has_is_shown_to_that_tenant() {
+    fn limit_on_a_tenants_resources_is_visible_to_that_tenant() {
         for (field, value) in [("key", "hot"), ("domain", "hot"), ("client", "payouts-1")] {
             let shown = limit(&[(field, value)], &["to"]);
             let line = by(&[("to", "0x42")]);
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_limit_that_counts_each_key_a_tenant_is_shown_its_own_lines() {
+    fn tenant_sees_only_its_own_buckets_of_a_per_key_limit() {
         let shown = limit(&[("asset", "USDC")], &["key", "to"]);
         let (theirs, own) = (by(&[("key", "hot"), ("to", "0x42")]), by(&[("key", "cold"), ("to", "0x42")]));
         let evil = visibility("evilco", false, false);
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_that_tenants_share_is_shown_to_auditors_and_to_a_tenant_that_is_alone() {
+    fn shared_limit_is_visible_to_auditors_and_to_a_sole_tenant() {
         let (shown, line) = (limit(&[("list", "vendors")], &["to"]), by(&[("to", "0x42")]));
         let shows = |visibility: Visibility| (visibility.limit(&shown, owner), visibility.line(&shown, &line, owner));
         assert_eq!(shows(visibility("evilco", false, false)), (false, false));

@@ -179,7 +179,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_cursor_in_a_page_is_after_what_has_been_told_and_before_what_has_not() {
+    fn each_cursor_in_a_page_separates_sent_from_unsent_events() {
         let id = |n: u8| RequestId([n; 16]);
         let named: Vec<_> = [1, 2, 1, 3, 2, 1].into_iter().map(id).zip(10..).map(|(id, at)| (at, id)).collect();
         let told = last_of_each(named.clone());

@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_are_counted_only_while_their_number_decides() {
+    fn cancel_error_includes_node_counts_only_if_they_decide_the_outcome() {
         let signed = outcome(true, counts(0, 0)).unwrap_err();
         assert_eq!(signed.reason, Reason::AlreadySigned);
         assert_eq!(signed.metadata.keys().collect::<Vec<_>>(), ["detail"]);

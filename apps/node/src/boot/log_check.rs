@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_the_log_is_read_first_and_every_leaf_once() {
+    fn log_check_reads_the_tail_first_and_every_entry_once() {
         for size in (0..70).chain([1_000, 1_023, 1_024, 1_025]) {
             for first_max in [0, 1, 5, 64, 1_000, size] {
                 let (first, rest) = split(&frontier(size), first_max);
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leaf_that_is_changed_missing_or_elsewhere_is_found_wherever_it_is() {
+    fn changed_missing_or_moved_log_entry_is_detected_at_any_position() {
         let size = 300;
         let log: Vec<_> = (0..size).map(leaf).collect();
         let (first, rest) = split(&frontier(size), 50);

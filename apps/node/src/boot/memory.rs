@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_group_that_may_not_swap_is_found_at_any_height() {
+    fn cgroup_with_swap_disabled_is_found_at_any_level() {
         let limits = |path: &Path| match path.to_str().unwrap() {
             "system.slice/tallyd.service/memory.swap.max" => Some("0\n".to_owned()),
             "system.slice/memory.swap.max" | "user.slice/memory.swap.max" => Some("max\n".to_owned()),

@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nodes_that_read_less_and_those_that_have_not_said_are_named() {
+    fn nodes_with_older_or_unreported_edition_support_are_named() {
         let names: Vec<_> = ["a", "b", "c", "d"].map(|name| NodeName::parse(name).unwrap()).into();
         let said = |reads: [Option<u32>; 4]| refusal(Edition::Two, names.iter().zip(reads));
         assert_eq!(said([Some(2), Some(2), Some(3), Some(2)]), None);

@@ -262,7 +262,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_draft_for_another_cluster_is_told_to_name_this_one() {
+    fn draft_for_another_cluster_is_rejected_with_advice_to_name_this_cluster() {
         let of = |name| ClusterId::parse(name).unwrap();
         assert!(of_cluster(&of("prod"), &of("prod")).is_ok());
         let refused = of_cluster(&of("test"), &of("prod")).unwrap_err();

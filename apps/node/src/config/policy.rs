@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pin_is_a_whole_digest_and_a_span_has_a_unit() {
+    fn pinned_digest_must_be_complete_and_duration_needs_a_unit() {
         let digest = Digest::of(b"first");
         assert_eq!(Pinned::try_from(format!("sha256:{digest}")), Ok(Pinned(digest)));
         for bad in [digest.to_string(), "sha256:".into(), format!("sha256:{digest}00"), "sha256:xyz".into()] {

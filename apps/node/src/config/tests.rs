@@ -39,7 +39,7 @@ fn s_4_5_a_pin_comes_from_exactly_one_place_and_never_from_the_environment() {
 }
 
 #[test]
-fn s_4_5_a_pin_that_was_put_into_the_file_is_not_printed() {
+fn s_4_5_pin_in_the_config_file_is_not_printed() {
     for (bad, said) in [
         ("pin = \"998877\"", "unknown field `pin`, expected one of"),
         ("pin = 998877", "unknown field `pin`"),
@@ -58,7 +58,7 @@ fn s_4_5_a_pin_that_was_put_into_the_file_is_not_printed() {
 }
 
 #[test]
-fn a_token_has_as_many_workers_as_can_be_started() {
+fn hsm_worker_count_must_be_between_1_and_64() {
     for bad in [0, 65] {
         let said = load("", &format!("pin_fd = 7\nworkers = {bad}")).unwrap_err();
         assert!(said.contains("1 to 64 workers"), "{said}");
@@ -81,7 +81,7 @@ fn a_standby_has_paths_and_a_pin_of_its_own() {
 }
 
 #[test]
-fn a_standby_has_an_environment_of_its_own_only_in_a_process_of_its_own() {
+fn standby_needs_a_separate_process_to_have_its_own_environment() {
     let with = |top: &str, env: &str| {
         load("", &format!("pin_fd = 7\nenv = {{ A = \"./one\" }}\n{top}\n[hsm.standby]\n{ONE}pin_fd = 8\n{env}"))
     };
@@ -97,14 +97,14 @@ fn a_standby_has_an_environment_of_its_own_only_in_a_process_of_its_own() {
 }
 
 #[test]
-fn a_node_is_in_production_unless_it_says_otherwise() {
+fn node_mode_defaults_to_production() {
     assert_eq!(load("", "pin_fd = 7").unwrap().mode, Mode::Production);
     assert_eq!(load("mode = \"development\"", "pin_fd = 7").unwrap().mode, Mode::Development);
     assert!(load("mode = \"test\"", "pin_fd = 7").unwrap_err().contains("production"));
 }
 
 #[test]
-fn a_version_waits_a_day_for_its_end_unless_the_configuration_says_otherwise() {
+fn minimum_kek_destroy_delay_defaults_to_one_day_and_is_configurable() {
     let delay = |wrap: &str| load("", &format!("pin_fd = 7\n{wrap}")).map(|c| c.wrap.destroy_delay_min.ms / 1_000);
     assert_eq!(delay(""), Ok(86_400));
     assert_eq!(delay("[wrap]"), Ok(86_400));
@@ -148,7 +148,7 @@ fn every_key_of_every_release_is_read_and_has_the_default_that_it_had() {
 }
 
 #[test]
-fn what_a_module_reads_from_its_environment_is_made_absolute_only_if_it_is_a_path() {
+fn module_environment_value_is_made_absolute_only_if_it_is_a_path() {
     let env = "pin_fd = 7\nenv = { A = \"1\", B = \"softhsm2.conf\", C = \"standby/conf\", D = \"/etc/d\", E = \"https://hsm.example\" }";
     let config = load("", env).unwrap();
     let value = |name: &str| config.hsm.env[name].to_str().unwrap().to_owned();
@@ -157,7 +157,7 @@ fn what_a_module_reads_from_its_environment_is_made_absolute_only_if_it_is_a_pat
 }
 
 #[test]
-fn a_host_in_a_modules_environment_is_no_path_and_every_file_beside_the_configuration_is() {
+fn module_environment_treats_files_beside_the_config_as_paths_but_not_hosts() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("token.node-1"), "").unwrap();
     let is_path = |value: &str| is_path(dir.path(), Path::new(value));
@@ -170,7 +170,7 @@ fn a_host_in_a_modules_environment_is_no_path_and_every_file_beside_the_configur
 }
 
 #[test]
-fn names_that_a_collector_may_use_are_names() {
+fn metrics_hosts_must_be_plain_host_names() {
     let load = |hosts: &str| load(&format!("[metrics]\nlisten = \"127.0.0.1:0\"\nhosts = {hosts}\n"), "pin_fd = 7");
     assert_eq!(load("[\"node-1.internal\"]").unwrap().metrics.unwrap().hosts, ["node-1.internal"]);
     for bad in ["[\"node-1:9464\"]", "[\"http://node-1\"]", "[\"*\"]", "[\"\"]"] {
@@ -179,7 +179,7 @@ fn names_that_a_collector_may_use_are_names() {
 }
 
 #[test]
-fn a_console_without_a_device_is_refused_in_production_and_beyond_this_machine() {
+fn console_trial_keys_are_rejected_in_production_and_on_non_loopback_addresses() {
     let console =
         |mode: &str, section: &str| load(mode, &format!("pin_fd = 7\n[console]\n{section}")).err().unwrap_or_default();
     let (development, trial) = ("mode = \"development\"", "listen = \"127.0.0.1:2\"\ntrial_keys = \"k\"");
@@ -192,7 +192,7 @@ fn a_console_without_a_device_is_refused_in_production_and_beyond_this_machine()
 }
 
 #[test]
-fn a_store_names_this_very_replica_and_never_shows_its_password() {
+fn store_config_identifies_this_replica_and_never_shows_its_password() {
     let with = |url_file: &str, more: &str| {
         let store = format!("[store]\nengine = \"postgres\"\nurl_file = \"{url_file}\"\n{more}\n");
         let text = "cluster = \"c\"\nname = \"n\"\nlisten = \"127.0.0.1:1\"\ndata_dir = \"d\"\n[tls]\nca = \"a\"\ncert = \"b\"\nkey = \"c\"\n\

@@ -199,7 +199,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_session_ends_after_half_an_hour_of_rest_and_after_eight_hours() {
+    fn session_expires_after_30_idle_minutes_or_8_hours_in_total() {
         let minutes = |n: u64| UnixMillis(n * 60_000);
         let session = |active| Session {
             person: "alice".parse().unwrap(),
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn only_its_own_challenges_are_taken_and_in_one_spelling() {
+    fn only_own_challenges_in_canonical_form_are_accepted() {
         let (sessions, at) = (Sessions::new(), UnixMillis(7));
         let challenge = sessions.challenge(at);
         assert_eq!(sessions.made(&challenge), Some(at));

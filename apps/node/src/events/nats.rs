@@ -154,7 +154,7 @@ mod tests {
     use tally_domain::Tenant;
 
     #[test]
-    fn each_tenant_has_a_token_of_its_own() {
+    fn each_tenant_has_a_distinct_subject_token() {
         let of = |name| token(&Audience::Tenant(Tenant::parse(name).unwrap()));
         assert_eq!(["a.b", "a_b", "_", "."].map(of), ["a%2Eb", "a_b", "%5F", "%2E"]);
         assert_eq!(token(&Audience::Everyone), "_");

@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn freezes_that_are_lifted_between_two_pages_hide_no_other() {
+    fn lifting_freezes_between_pages_does_not_skip_other_freezes() {
         for lifted in [0..0, 0..1, 63..64, 64..65, 150..200, 10..140, 0..200] {
             let mut list: Vec<_> = (0..200).map(frozen).collect();
             let (mut pages, mut heard) = (Pages::default(), Vec::new());

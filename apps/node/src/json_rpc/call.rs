@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn each_method_is_known_and_counted_by_its_name_and_no_other_is() {
+    fn only_supported_methods_are_recognised_and_counted_by_name() {
         for method in METHODS {
             assert_eq!(label(method), method);
             let known = Call::read(method, vec![], &[1]).err().is_none_or(|fault| fault.to_json()["code"] == -32602);
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn calls_of_libraries_are_understood() {
+    fn calls_from_client_libraries_are_parsed() {
         let read = |method: &str, params: Value| Call::read(method, params.as_array().unwrap().clone(), &[1]);
         let by = parse_evm_address(A).unwrap();
         let Ok(Call::Transaction { from, request }) = read("eth_signTransaction", json!([tx("chainId", Value::Null)]))

@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn s_7_1_every_reason_is_a_json_rpc_error_that_says_which_it_is() {
+    fn s_7_1_every_reason_maps_to_a_json_rpc_error_that_names_it() {
         for reason in Reason::ALL {
             let id = RequestId([7; 16]);
             let shown = Fault::refusal(&Refusal::new(*reason).with("rule", "night"), Some(id)).to_json();

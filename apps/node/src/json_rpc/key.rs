@@ -30,7 +30,7 @@ mod tests {
     use std::os::unix::fs::PermissionsExt as _;
 
     #[test]
-    fn a_key_is_one_line_that_only_its_owner_reads() {
+    fn key_file_must_be_one_line_and_readable_only_by_its_owner() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("intent.key");
         let put = |text: &str, mode: u32| {

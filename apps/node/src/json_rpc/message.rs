@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_call_is_told_so_with_its_id_where_it_has_one() {
+    fn invalid_call_gets_an_error_with_its_id_if_present() {
         assert_eq!(code(r#"{"id":1,"method":"m"}"#), (1.into(), -32600));
         assert_eq!(code(r#"{"jsonrpc":"1.0","id":1,"method":"m"}"#), (1.into(), -32600));
         assert_eq!(code(r#"{"jsonrpc":"2.0","id":"a","method":"m","params":{"a":1}}"#), ("a".into(), -32602));
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn a_body_is_read_as_programs_save_it_and_what_breaks_it_is_named() {
+    fn body_is_read_in_common_formats_and_parse_errors_name_the_cause() {
         let body = r#"{"jsonrpc":"2.0","id":1,"method":"m","params":[20000000000000000000]}"#;
         let Item::Call(asked) = one(body) else { panic!() };
         assert_eq!(asked.params, [json!("20000000000000000000")], "amounts are exact");

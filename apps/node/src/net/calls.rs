@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_outcome_is_a_word_of_a_closed_list() {
+    fn call_outcome_comes_from_a_fixed_set_of_labels() {
         let head = |status: Status| status.into_http::<Body>().into_parts().0.headers;
         assert_eq!(outcome(&http::HeaderMap::new()), "ok");
         assert_eq!(outcome(&head(crate::wire::reply::status(&Reason::PolicyDenied.into()))), "POLICY_DENIED");

@@ -220,7 +220,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_caller_keeps_others_out_of_nothing_and_clients_keep_no_node_out() {
+    fn one_caller_cannot_lock_out_others_and_clients_cannot_lock_out_nodes() {
         let connections = Connections::new(Arc::default());
         let client = |i: usize| Caller::for_tests(&format!("client-{i}"), false);
         let own: Vec<_> = (0..PER_CALLER_MAX).map(|_| connections.take_slot(&client(0)).unwrap()).collect();
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_oldest_unfinished_handshake_gives_way() {
+    async fn oldest_unfinished_handshake_is_evicted() {
         let handshakes = Handshakes::default();
         let begin = || tokio::spawn(std::future::pending::<()>());
         let tasks: Vec<_> = (0..=HANDSHAKES_MAX).map(|_| begin()).collect();

@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_time_out_is_read_as_grpc_writes_it_and_never_lengthens_the_longest() {
+    fn grpc_timeout_is_parsed_and_capped_at_the_maximum() {
         let of = |text: &str| {
             from_headers(&http::HeaderMap::from_iter([(
                 http::header::HeaderName::from_static("grpc-timeout"),
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_carried_into_another_task_has_the_same_end() {
+    async fn deadline_propagates_to_spawned_tasks() {
         assert!(remaining().is_none() && check().is_ok());
         let hour = Duration::from_secs(3_600);
         let left = run_until(Instant::now() + hour, Arc::new(()), async {
@@ -128,7 +128,7 @@ mod tests {
         assert!(usual.is_some_and(|left| left <= CALL_MAX && left > CALL_MAX / 2));
     }
     #[tokio::test]
-    async fn a_place_is_taken_until_what_was_begun_in_it_has_ended() {
+    async fn slot_is_held_until_its_spawned_work_finishes() {
         let slot: Slot = Arc::new(());
         let (end, ended) = tokio::sync::oneshot::channel::<()>();
         let mut begun = None;

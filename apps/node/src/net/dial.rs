@@ -42,7 +42,7 @@ mod tests {
     use tokio::net::TcpListener;
 
     #[tokio::test]
-    async fn an_address_that_accepts_and_hangs_does_not_hide_the_next() {
+    async fn address_that_accepts_and_hangs_does_not_block_trying_the_next() {
         let (hangs, answers) =
             (TcpListener::bind("127.0.0.1:0").await.unwrap(), TcpListener::bind("127.0.0.1:0").await.unwrap());
         let addresses = [hangs.local_addr().unwrap(), answers.local_addr().unwrap()];

@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_stream_ends_with_the_certificate_and_says_why() {
+    async fn stream_closes_with_a_reason_when_the_certificate_expires() {
         let first = Ok::<_, Status>(Frame::data(Bytes::from_static(b"first")));
         let stream = futures_util::StreamExt::chain(tokio_stream::once(first), tokio_stream::pending());
         let (ended, data) = answered(until(300), Body::new(StreamBody::new(stream))).await;
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_renewed_certificate_takes_over_before_the_old_one_ends_and_one_that_is_not_renewed_is_used_to_its_end() {
+    fn certificate_is_replaced_before_expiry_if_renewed_and_otherwise_used_until_expiry() {
         let (ends, at) = (UnixMillis(1_000_000), |before: u64| UnixMillis(1_000_000 - before));
         let (same, renewed) = (|| UnixMillis(1_000_000), || UnixMillis(9_000_000));
         assert!(!is_done_with(ends, at(1), same) && is_done_with(ends, at(0), same));
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_call_is_answered_until_then_and_not_begun_afterwards() {
+    async fn call_is_served_before_certificate_expiry_and_rejected_after() {
         let whole = || Body::new(http_body_util::Full::new(Bytes::from_static(b"whole")));
         let (refused, data) = answered(until(60_000), whole()).await;
         assert!(refused.is_none() && data == b"whole");

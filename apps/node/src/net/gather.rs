@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn pieces_leave_together_and_none_is_left_behind() {
+    async fn writes_are_coalesced_and_all_are_flushed() {
         let mut stream = Gathering::new(Writes::default());
         say(&mut stream, "abcdefg").await;
         assert_eq!(stream.inner.get_ref().0, [b"abc", b"def"], "a writer that never pauses holds nothing back");

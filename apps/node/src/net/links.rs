@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_peer_is_told_how_long_the_caller_still_waits() {
+    async fn peer_call_carries_the_callers_remaining_deadline() {
         let short = Duration::from_millis(900);
         assert!(told(short).await <= short && told(short).await > short / 2);
         assert_eq!(told(deadline::CALL_MAX).await, CALL_TIMEOUT);
@@ -368,7 +368,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn no_peer_is_asked_for_a_caller_that_has_gone() {
+    async fn no_peer_is_called_after_the_caller_has_given_up() {
         let (peers, peer) = (Peers::default(), NodeName::parse("node-2").unwrap());
         let asked = peers.call(&peer, |_| async { Err::<tonic::Response<()>, _>(tonic::Status::unknown("asked")) });
         let refused = deadline::run_until(Instant::now(), Arc::new(()), asked).await.unwrap_err();

@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_client_that_floods_leaves_room_for_another_and_for_peers() {
+    async fn flooding_client_does_not_starve_other_clients_or_peers() {
         let load = load();
         let (_hog, refused) = flood(&load, "hog", SIGN, 1_000).await;
         assert_eq!(refused, 1_000 - CALLS_OF_ONE_MAX);
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn when_all_wait_the_queue_ends_and_freezes_do_not_wait() {
+    async fn full_queue_rejects_calls_but_freezes_bypass_it() {
         let load = load();
         let (mut hogs, mut refused) = (Vec::new(), 0);
         for hog in ["a", "b", "c", "d"] {
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_a_caller_no_longer_waits_for_is_not_begun() {
+    async fn call_abandoned_by_its_caller_is_not_started() {
         let load = load();
         let (begun, seen) = (Arc::new(AtomicUsize::new(0)), Arc::new(Mutex::new(None)));
         let (count, left) = (begun.clone(), seen.clone());
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_leaves_the_queue_gives_up_the_place() {
+    async fn caller_that_leaves_the_queue_releases_its_slot() {
         let load = load();
         let (_a, _) = flood(&load, "a", SIGN, WORK_OF_ONE_MAX).await;
         let (_b, _) = flood(&load, "b", SIGN, WORK_OF_ONE_MAX).await;

@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_fails_is_tried_ever_less_often_and_told_once() {
+    fn failures_are_retried_with_growing_backoff_and_reported_once() {
         let (mut backoff, start) = (Backoff::default(), Instant::now());
         assert!(backoff.is_due(start) && !backoff.worked());
         let (mut now, mut tries, mut told) = (start, 0, 0);

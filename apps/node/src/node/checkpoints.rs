@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_a_log_gives_what_it_was_given_or_nothing() {
+    fn log_tail_cache_returns_exactly_the_appended_data_or_none() {
         // A node that starts with 5 leaves.
         let (mut end, mut last) = (LogEnd::default(), frontier(5));
         for from in (5..45_005).step_by(150) {

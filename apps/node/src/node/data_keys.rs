@@ -134,7 +134,7 @@ mod tests {
     use tally_domain::{DomainName, KeyName, Tenant};
 
     #[test]
-    fn cached_keys_make_room_when_the_system_locks_no_more_memory() {
+    fn cached_keys_are_evicted_when_no_more_memory_can_be_locked() {
         let keys = DataKeys::default();
         let domain = TokenDomain { tenant: Tenant::parse("acme").unwrap(), name: DomainName::parse("cards").unwrap() };
         let wrapped = WrappedKey { kek: KeyName::parse("cards").unwrap(), kek_version: KekNumber(1), wrapped: vec![1] };

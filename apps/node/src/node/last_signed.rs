@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_end_of_the_log_tells_when_keys_last_signed_before_the_start() {
+    async fn last_signing_times_before_startup_are_recovered_from_the_log_tail() {
         let dir = tempfile::tempdir().unwrap();
         let store = SqliteStore::open(&dir.path().join("tally.db")).unwrap();
         let failed =

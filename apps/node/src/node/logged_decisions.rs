@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn a_decision_is_news_once_for_each_verdict_bundle_and_what_was_said() {
+    fn decision_is_logged_once_per_verdict_bundle_and_supporting_evidence() {
         let written = LoggedDecisions::default();
         let permit = |bundle, approvals: &[u8]| decision(Verdict::Permitted { rule: "r".into() }, bundle, approvals);
         let full = decision(refused(Reason::VelocityLimit), 1, &[]);

@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-    async fn large_work_blocks_no_worker_and_holds_no_turn_while_it_waits() {
+    async fn large_job_blocks_no_worker_and_holds_no_cpu_slot_while_waiting() {
         static TURNS: Semaphore = Semaphore::const_new(1);
         let work = async {
             let (say, hear) = std::sync::mpsc::sync_channel(1);

@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_takes_the_part_that_is_kept_for_another_tenant() {
+    fn tenant_cannot_use_capacity_reserved_for_another_tenant() {
         let all = tenants(&["acme", "evilco"]);
         assert_eq!(taken_by(64, &["evilco"], &all), [48]);
         assert_eq!(taken_by(64, &["evilco", "acme"], &all), [32, 32]);

@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn card_numbers_in_a_log_are_taken_out_and_counted() {
+    fn card_numbers_in_logs_are_redacted_and_counted() {
         let masked = Arc::new(AtomicU64::new(0));
         let mut out = Vec::new();
         for line in ["kept 4111111111111111 and 5555-5555-5555-4444\n", "nothing\n", "pan=378282246310005\n"] {

@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn what_any_node_remembers_is_taken_once() {
+    fn reservations_from_all_nodes_are_merged_without_double_counting() {
         let all = together(&[told(&[(0, 10, 7), (50, 60, 3)]), told(&[(5, 20, 9)]), told(&[(20, 25, 8)])]);
         let line = &all[0].lines[0];
         assert_eq!((all.len(), all[0].lines.len(), line.used(), line.next_free()), (1, 1, 35, Some(UnixMillis(3))));

@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_taken_up_again_after_a_refusal_tells_more_than_the_refusal() {
+    fn state_of_a_retried_request_supersedes_its_earlier_refusal() {
         let refused = |at| told(RequestState::Refused("VELOCITY_LIMIT".into()), at);
         let open = |at| told(RequestState::Received, at);
         // A participant's clock may be a second ahead of that of the leader, which refused the request last.

@@ -23,7 +23,7 @@ fn refusing(refusals: impl IntoIterator<Item = (Code, Reason)>) -> Script {
 }
 
 #[tokio::test]
-async fn the_same_envelope_goes_to_the_next_node_when_one_is_away_and_another_is_busy() {
+async fn same_envelope_fails_over_past_unreachable_and_busy_nodes() {
     let files = Files::new(&[]);
     let (busy, good) = (refusing([(Code::Aborted, Reason::Contention)]), Script::default());
     let client = client(&files, &[nobody().await, start(&files, &busy).await, start(&files, &good).await]);
@@ -39,7 +39,7 @@ async fn the_same_envelope_goes_to_the_next_node_when_one_is_away_and_another_is
 }
 
 #[tokio::test]
-async fn a_key_in_an_hsm_is_asked_for_at_its_home_and_the_home_is_remembered() {
+async fn hsm_key_request_goes_to_its_home_node_which_is_cached() {
     let files = Files::new(&[]);
     let (first, second, home) = (Script::default(), Script::default(), Script::default());
     let endpoints = [start(&files, &first).await, start(&files, &second).await, start(&files, &home).await];
@@ -65,7 +65,7 @@ async fn a_key_in_an_hsm_is_asked_for_at_its_home_and_the_home_is_remembered() {
 }
 
 #[tokio::test]
-async fn a_home_at_an_unknown_address_is_found_by_asking_and_one_that_is_away_is_unreachable() {
+async fn home_node_at_unknown_address_is_discovered_or_reported_unreachable_if_down() {
     let files = Files::new(&[]);
     let (first, home) = (Script::default(), Script::default());
     *first.home.lock().unwrap() = Home::At("behind.a.balancer:443".into());
@@ -104,7 +104,7 @@ async fn a_denial_is_never_retried() {
 
 /// Load shedding with a retry hint is retried beyond the usual attempt limit.
 #[tokio::test]
-async fn who_is_shed_with_a_hint_comes_again_with_the_same_envelope() {
+async fn shed_call_with_retry_hint_is_retried_with_the_same_envelope() {
     let files = Files::new(&[]);
     let shedding = refusing(vec![(Code::ResourceExhausted, Reason::Overloaded); 2 * ATTEMPTS_MAX as usize]);
     *shedding.retry_after.lock().unwrap() = Some(Duration::from_millis(5));
@@ -132,7 +132,7 @@ fn failure(code: Code, reason: Reason, retry_after_ms: u64) -> Outcome {
 
 /// Answers come in any order, some are refusals, and the stream may end before all are there.
 #[tokio::test]
-async fn a_batch_takes_what_the_stream_has_answered_and_asks_for_the_rest_one_by_one() {
+async fn batch_uses_streamed_responses_and_retries_the_rest_individually() {
     let files = Files::new(&[]);
     let script = Script::default();
     let client = client(&files, &[start(&files, &script).await]);
@@ -174,7 +174,7 @@ async fn a_batch_takes_what_the_stream_has_answered_and_asks_for_the_rest_one_by
 }
 
 #[tokio::test]
-async fn attempts_end_and_the_nodes_reason_outlives_a_failed_connection() {
+async fn retries_are_bounded_and_node_error_takes_precedence_over_connection_failure() {
     let files = Files::new(&[]);
     let away = refusing(vec![(Code::Unavailable, Reason::Signers); 100]);
     let client = client(&files, &[start(&files, &away).await, nobody().await]);
@@ -189,7 +189,7 @@ async fn attempts_end_and_the_nodes_reason_outlives_a_failed_connection() {
 /// Only a failed liveness probe moves a node to the end of the order; an expired deadline does not. A single attempt
 /// that reaches the second node therefore shows that the client did not wait for the deadline.
 #[tokio::test]
-async fn a_node_that_hangs_is_left_for_the_next_and_then_asked_last() {
+async fn hung_node_causes_failover_and_is_then_tried_last() {
     let files = Files::new(&[]);
     let ((silent, _listener), script) = (hanging().await, Script::default());
     let endpoints = [silent, start(&files, &script).await];
@@ -206,7 +206,7 @@ async fn a_node_that_hangs_is_left_for_the_next_and_then_asked_last() {
 }
 
 #[tokio::test]
-async fn a_node_is_told_how_long_it_is_waited_for() {
+async fn call_sends_its_timeout_to_the_node() {
     let files = Files::new(&[]);
     let script = Script::default();
     let client = client(&files, &[start(&files, &script).await]);
@@ -217,7 +217,7 @@ async fn a_node_is_told_how_long_it_is_waited_for() {
 }
 
 #[tokio::test]
-async fn nobody_there_is_unreachable() {
+async fn endpoint_without_a_listener_is_reported_as_unreachable() {
     let files = Files::new(&[]);
     let client = client(&files, &[nobody().await]);
     let error = client.sign(&intent(&client)).await.unwrap_err();
@@ -226,7 +226,7 @@ async fn nobody_there_is_unreachable() {
 }
 
 #[tokio::test]
-async fn a_server_of_another_authority_gets_no_call() {
+async fn server_certified_by_another_ca_receives_no_call() {
     let (ours, theirs) = (Files::new(&[]), Files::new(&[]));
     let script = Script::default();
     let client = client(&ours, &[start(&theirs, &script).await]);
@@ -245,7 +245,7 @@ async fn a_node_that_lacks_a_call_is_named_with_the_advice_to_update_it() {
 }
 
 #[tokio::test]
-async fn answers_that_are_not_the_contracts_are_told_from_refusals() {
+async fn responses_that_violate_the_contract_are_distinguished_from_refusals() {
     let files = Files::new(&[]);
     let client = client(&files, &[start(&files, &Script::default()).await]);
     let error = client.request(RequestId([1; 16])).await.unwrap_err();
@@ -255,7 +255,7 @@ async fn answers_that_are_not_the_contracts_are_told_from_refusals() {
 }
 
 #[tokio::test]
-async fn a_request_that_the_first_nodes_do_not_know_is_looked_for_at_the_others() {
+async fn request_lookup_falls_back_to_other_nodes() {
     let files = Files::new(&[]);
     let unknown = || refusing(vec![(Code::NotFound, Reason::RequestNotFound); 9]);
     let knows = Script::default();
@@ -314,7 +314,7 @@ async fn calls_can_be_spawned_and_clients_can_be_pointed_at_one_node() {
 }
 
 #[tokio::test]
-async fn a_log_with_gaps_repeats_or_a_wrong_length_is_not_taken_for_a_log() {
+async fn log_with_gaps_duplicates_or_wrong_length_is_rejected() {
     let files = Files::new(&[]);
     let part = |first: u64, leaves: &[&[u8]]| v1::ReadEntriesResponse {
         first,

@@ -66,7 +66,7 @@ fn names(count: u8) -> BTreeSet<FreezeName> {
 }
 
 #[test]
-fn intents_are_the_bytes_that_the_contract_says() {
+fn intent_encoding_matches_the_contract() {
     let profile = profile();
     for order in orders() {
         let sealed = order.seal(&profile).unwrap();
@@ -78,7 +78,7 @@ fn intents_are_the_bytes_that_the_contract_says() {
 }
 
 #[test]
-fn key_specifications_are_the_bytes_that_the_contract_says() {
+fn key_specification_encoding_matches_the_contract() {
     for (scheme, purpose) in [(Scheme::EcdsaSecp256k1, Purpose::Message), (Scheme::Ed25519, Purpose::Transaction)] {
         let spec = KeySpec { scheme, purpose, threshold: Threshold::new(9, 16).unwrap() };
         let body = v1::KeySpecBody { scheme: scheme.number(), t: 9, n: 16, purpose: purpose.number() };
@@ -87,7 +87,7 @@ fn key_specifications_are_the_bytes_that_the_contract_says() {
 }
 
 #[test]
-fn specifications_of_freezes_are_the_bytes_that_the_contract_says() {
+fn freeze_specification_encoding_matches_the_contract() {
     for (scope, number, name) in [(Scope::All, 1, ""), (Scope::Key(key("hot")), 2, "hot")] {
         let body = v1::FreezeSpecBody { scope: number, key: name.into() };
         assert_eq!(FreezeSpec { scope: scope.clone() }.to_bytes(), body.encode_to_vec());
@@ -99,14 +99,14 @@ fn specifications_of_freezes_are_the_bytes_that_the_contract_says() {
 }
 
 #[test]
-fn as_many_freezes_as_nodes_take_are_lifted_together() {
+fn unfreeze_accepts_between_1_and_64_freezes() {
     for (count, fits) in [(0, false), (1, true), (64, true), (65, false)] {
         assert_eq!(Order::unfreeze(&Scope::All, names(count)).is_ok(), fits, "{count}");
     }
 }
 
 #[test]
-fn nodes_open_what_the_sdk_seals_and_only_under_the_clients_key() {
+fn nodes_verify_sdk_signed_intents_only_with_the_clients_key() {
     let profile = profile();
     let own = SigningKey::ed25519(&[7; 32]).verifying_key();
     let other = SigningKey::ed25519(&[8; 32]).verifying_key();
@@ -118,7 +118,7 @@ fn nodes_open_what_the_sdk_seals_and_only_under_the_clients_key() {
 }
 
 #[test]
-fn request_ids_are_drawn_unless_given_and_times_fit_what_nodes_allow() {
+fn request_ids_default_to_random_and_validity_is_within_node_limits() {
     let profile = profile();
     let seal = |order: Order| -> SealedIntent { order.seal(&profile).unwrap() };
     let order = Order::sign_message(key("fast"), b"hello".to_vec());
@@ -150,7 +150,7 @@ fn notes_and_contents_that_nodes_refuse_are_refused_before_they_are_sent() {
 }
 
 #[test]
-fn a_kept_intent_is_the_same_to_the_byte_and_only_our_own_is_taken() {
+fn stored_intent_is_byte_identical_and_only_own_intents_are_loaded() {
     let (files, profile) = (Files::new(&["https://127.0.0.1:7101".to_owned()]), profile());
     files.write("intent.key", &format!("ed25519:{}", "08".repeat(32)), 0o600);
     let other = Profile::load(&files.path()).unwrap();

@@ -63,7 +63,7 @@ fn both_kinds_of_intent_key_load_and_anything_else_is_refused_without_showing_it
 }
 
 #[tokio::test]
-async fn whoever_only_approves_needs_no_intent_key_and_cannot_ask() {
+async fn approver_only_profile_needs_no_intent_key_and_cannot_submit_requests() {
     let files = some();
     let text = std::fs::read_to_string(files.path()).unwrap();
     files.write("profile.toml", &text.replace("intent_key = \"intent.key\"\n", ""), 0o644);
@@ -90,7 +90,7 @@ fn endpoints_without_tls_unknown_fields_and_missing_files_are_refused() {
 }
 
 #[tokio::test]
-async fn certificates_that_are_none_are_a_usage_error() {
+async fn invalid_certificates_are_a_usage_error() {
     let files = some();
     files.write("client.pem", "no certificate", 0o644);
     let error = tally_client::Client::new(Profile::load(&files.path()).unwrap()).err().expect("refused");

@@ -26,7 +26,7 @@ fn kind(exit: Exit) -> &'static str {
 }
 
 #[test]
-fn the_table_of_reasons_says_what_this_client_does() {
+fn client_behaviour_matches_the_reason_table() {
     let row = |&reason: &Reason| {
         let (endpoint, metadata) = Default::default();
         let refused = Refused { endpoint, reason, code: Code::Unknown, metadata, retry_after: None };
@@ -40,7 +40,7 @@ fn the_table_of_reasons_says_what_this_client_does() {
 }
 
 #[test]
-fn intents_are_those_of_the_vectors() {
+fn intents_match_the_test_vectors() {
     let profile = Profile::load(&Files::new(&["https://127.0.0.1:7101".into()]).path()).unwrap();
     for vector in vectors("intents") {
         let (text, number) = (|name: &str| vector[name].as_str().unwrap(), |name: &str| vector[name].as_u64().unwrap());
@@ -68,7 +68,7 @@ fn intents_are_those_of_the_vectors() {
 }
 
 #[tokio::test]
-async fn calls_go_as_in_the_vectors() {
+async fn calls_match_the_test_vectors() {
     let files = Files::new(&[]);
     for vector in vectors("calls") {
         let (mut scripts, mut endpoints) = (Vec::new(), Vec::new());

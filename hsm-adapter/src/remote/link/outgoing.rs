@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_waits_for_a_reader_and_what_was_not_begun_can_be_taken_back() {
+    fn senders_never_block_on_the_reader_and_unsent_frames_can_be_withdrawn() {
         let (ours, mut theirs) = UnixStream::pair().unwrap();
         let outgoing = Arc::new(Outgoing::new(ours));
         // More than a socket holds.

@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn threshold_ecdsa_gives_wycheproofs_verdicts() {
+    fn threshold_ecdsa_verification_matches_wycheproof() {
         let compressed = |point: &[u8]| {
             let key = k256::ecdsa::VerifyingKey::from_sec1_bytes(point).unwrap();
             key.to_sec1_point(true).as_bytes().to_vec()
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn ecdsa_of_tokens_gives_wycheproofs_verdicts() {
+    fn hsm_ecdsa_verification_matches_wycheproof() {
         for (scheme, name, half) in [
             (HsmScheme::EcdsaP256, TestName::EcdsaSecp256r1Sha256P1363, HALF_OF_P256),
             (HsmScheme::EcdsaSecp256k1, TestName::EcdsaSecp256k1Sha256P1363, HALF_OF_SECP256K1),
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn ed25519_gives_wycheproofs_verdicts() {
+    fn ed25519_verification_matches_wycheproof() {
         let mut seen = [0, 0];
         for group in eddsa::TestSet::load(eddsa::TestName::Ed25519).unwrap().test_groups {
             let spki = PublicKey::from_key(HsmScheme::Ed25519, &group.key.pk).unwrap().to_spki();
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn rsa_pss_gives_wycheproofs_verdicts() {
+    fn rsa_pss_verification_matches_wycheproof() {
         let name = rsa_pss_verify::TestName::RsaPss3072Sha256Mgf1SaltLen32;
         for group in rsa_pss_verify::TestSet::load(name).unwrap().test_groups {
             let modulus = group.key.n.strip_prefix(&[0]).unwrap_or(&group.key.n);

@@ -79,7 +79,7 @@ fn s_5_1_an_emptied_log_is_found() {
 }
 
 #[test]
-fn s_5_1_a_log_whose_tail_was_cut_before_it_went_on_is_found() {
+fn s_5_1_log_that_was_truncated_and_then_continued_is_detected() {
     let w = World::new();
     let mut cut = before(200, story(&w, 1));
     cut.push(alone(300));
@@ -99,7 +99,7 @@ fn acceptance(w: &World, of: usize) -> What {
 }
 
 #[test]
-fn a_node_that_was_restored_and_accepted_has_forgotten_and_not_removed() {
+fn entries_lost_in_an_accepted_restore_are_reported_as_forgotten_not_removed() {
     let w = World::new();
     let mut restored = before(200, story(&w, 1));
     restored.extend([alone(150), (300, w.second_boot(1).0), alone(301)]);
@@ -136,7 +136,7 @@ fn a_node_that_was_restored_and_accepted_has_forgotten_and_not_removed() {
 }
 
 #[test]
-fn s_5_1_a_release_that_was_taken_out_is_found() {
+fn s_5_1_removed_release_entry_is_detected() {
     let w = World::new();
     let mut without = story(&w, 1);
     without.retain(|(at, what)| !(*at == 200 && matches!(what, What::Released { .. })));
@@ -147,7 +147,7 @@ fn s_5_1_a_release_that_was_taken_out_is_found() {
 }
 
 #[test]
-fn s_5_1_an_older_export_is_found_and_the_slack_of_live_exports_is_not_a_finding() {
+fn s_5_1_stale_export_is_detected_and_lag_between_live_exports_is_tolerated() {
     let w = World::new();
     let older = before(200, story(&w, 1));
     let live = verify_together(&w.roster, &with(&w, 1, older.clone())).unwrap();
@@ -183,7 +183,7 @@ fn s_5_1_a_missing_log_is_found_unless_the_check_is_partial() {
 }
 
 #[test]
-fn a_signer_that_died_between_its_vote_and_its_release_has_removed_nothing() {
+fn signer_crash_between_vote_and_release_is_not_reported_as_a_removed_entry() {
     let w = World::new();
     let intent = w.intent(1, HOT);
     let attempt = |i: usize, attempt: u32, signers: [usize; 2], at: u64| {

@@ -48,7 +48,7 @@ fn person(name: &str) -> PersonName {
 }
 
 #[test]
-fn two_who_approve_before_the_vote_are_enough_with_a_threshold_key_and_in_an_hsm() {
+fn two_approvals_before_the_vote_suffice_for_threshold_and_hsm_keys() {
     let w = World::new();
     let intent = w.intent(1, NOTES);
     let both = ["alice", "bob"];
@@ -70,7 +70,7 @@ fn two_who_approve_before_the_vote_are_enough_with_a_threshold_key_and_in_an_hsm
 }
 
 #[test]
-fn a_permit_that_the_statements_of_sources_rule_out_is_found() {
+fn permit_that_contradicts_risk_provider_attestations_is_detected() {
     let w = World::new();
     let intent = Intent { note: AGAINST_STATEMENTS.into(), ..w.intent(1, NOTES) };
     let found = check(&w, vec![w.boot(0), w.received(&intent), permitted(&intent)]);
@@ -79,7 +79,7 @@ fn a_permit_that_the_statements_of_sources_rule_out_is_found() {
 }
 
 #[test]
-fn a_vote_names_approvals_that_the_log_has_and_that_count_for_just_this() {
+fn approvals_named_in_a_vote_must_be_logged_and_valid_for_that_request() {
     let w = World::new();
     let (intent, other) = (w.intent(1, NOTES), w.intent(2, NOTES));
     let both = ["alice", "bob"];
@@ -114,7 +114,7 @@ fn a_vote_names_approvals_that_the_log_has_and_that_count_for_just_this() {
 }
 
 #[test]
-fn nothing_goes_on_after_a_rejection_and_every_statement_is_the_persons_own() {
+fn rejection_is_final_and_every_decision_must_be_signed_by_its_approver() {
     let w = World::new();
     let intent = w.intent(1, NOTES);
     let (request, both) = (intent.request_id, ["alice", "bob"]);
@@ -136,7 +136,7 @@ fn nothing_goes_on_after_a_rejection_and_every_statement_is_the_persons_own() {
 }
 
 #[test]
-fn nothing_goes_on_after_a_cancellation_which_is_the_clients_own() {
+fn cancellation_is_final_and_must_come_from_the_client() {
     let w = World::new();
     let intent = w.intent(1, NOTES);
     let (request, both) = (intent.request_id, ["alice", "bob"]);
@@ -155,7 +155,7 @@ fn nothing_goes_on_after_a_cancellation_which_is_the_clients_own() {
 }
 
 #[test]
-fn a_request_waits_only_for_what_its_client_has_signed() {
+fn pending_approval_entry_must_match_the_signed_intent() {
     let w = World::new();
     let intent = w.intent(1, NOTES);
     let request = intent.request_id;

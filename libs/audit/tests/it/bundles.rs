@@ -105,7 +105,7 @@ fn refused_under(bundle: u8) -> What {
 }
 
 #[test]
-fn a_chain_of_bundles_by_all_votes_verifies_and_decisions_follow_it() {
+fn unanimous_bundle_chain_verifies_and_decisions_follow_it() {
     let w = World::new();
     let good =
         vec![refused_under(1), seen(2, true), voted(&w, 0, 1, 2), activated(&w, &[0, 1, 2], 1, 2), refused_under(2)];
@@ -149,7 +149,7 @@ fn s_2_4_a_start_under_another_bundle_is_found() {
 }
 
 #[test]
-fn votes_are_given_once_by_the_node_itself_and_not_for_what_is_vetoed() {
+fn bundle_votes_are_cast_once_by_the_node_itself_and_never_for_a_vetoed_bundle() {
     let w = World::new();
     let foreign = problems(&w, 0, vec![voted(&w, 1, 1, 2)]);
     assert_eq!(foreign, [BundleProblem::NotItsOwn { by: node_name(1) }]);
@@ -170,7 +170,7 @@ fn votes_are_given_once_by_the_node_itself_and_not_for_what_is_vetoed() {
 }
 
 #[test]
-fn what_loosens_is_not_taken_for_tight_and_an_early_vote_is_shown() {
+fn permissive_change_logged_as_restrictive_and_early_vote_are_reported() {
     let w = World::new();
     let tight = problems(&w, 0, vec![seen(3, true)]);
     assert_eq!(tight, [BundleProblem::FalselyTight { bundle: name(3) }]);

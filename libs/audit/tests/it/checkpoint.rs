@@ -31,7 +31,7 @@ fn go_public(base64: &str) -> VerifyingKey {
 }
 
 #[test]
-fn go_notes_open_and_are_reproduced_to_the_byte() {
+fn go_signed_notes_verify_and_are_reproduced_byte_for_byte() {
     let key = SigningKey::ed25519(&go_key(GO_PRIVATE));
     assert_eq!(key.verifying_key(), go_public(GO_PUBLIC));
     assert_eq!(hex::encode(note::key_id("PeterNeumann", &key.verifying_key())), "c74f20a3");
@@ -42,7 +42,7 @@ fn go_notes_open_and_are_reproduced_to_the_byte() {
 }
 
 #[test]
-fn a_published_tree_head_opens_as_a_checkpoint() {
+fn published_tree_head_verifies_as_a_checkpoint() {
     let key = go_public(SUMDB_PUBLIC);
     let open = |origin: &str, name: &str| Checkpoint::open(SUMDB_NOTE, origin, name, &key);
     let c = open("go.sum database tree", "sum.golang.org").unwrap();
@@ -57,7 +57,7 @@ fn a_published_tree_head_opens_as_a_checkpoint() {
 }
 
 #[test]
-fn our_checkpoints_open_under_the_identity_key_only() {
+fn checkpoints_verify_only_with_the_identity_key() {
     let (cluster, node) = (ClusterId::parse("prod").unwrap(), NodeName::parse("node-1").unwrap());
     let name = checkpoint::origin(&cluster, &node);
     assert_eq!(name, "tally/prod/node/node-1");
@@ -71,7 +71,7 @@ fn our_checkpoints_open_under_the_identity_key_only() {
 }
 
 #[test]
-fn other_spellings_are_refused_though_signed() {
+fn non_canonical_checkpoints_are_rejected_even_if_signed() {
     let key = SigningKey::ed25519(&[4; 32]);
     let root = "47DEQpj8HBSa+/TImW+5JCeuQeRkm5NMpJWZG3hSuFU=";
     let open = |text: &str| {
@@ -96,7 +96,7 @@ fn other_spellings_are_refused_though_signed() {
 }
 
 #[test]
-fn notes_of_another_form_are_refused() {
+fn malformed_notes_are_rejected() {
     let key = go_public(GO_PUBLIC);
     let open = |n: &str| note::open(n, "PeterNeumann", &key).unwrap_err();
     let (_, line) = GO_NOTE.rsplit_once("\n\n").unwrap();

@@ -57,7 +57,7 @@ fn output(internal: &[u8; 32], merkle_root: &[u8]) -> k256::schnorr::SigningKey 
 }
 
 #[test]
-fn a_list_of_signatures_is_the_one_that_was_asked_for_and_voted_on() {
+fn signature_list_must_match_the_request_and_the_vote() {
     let w = World::new();
     let record = KeyRecord { name: key_name(TAP), scheme: Scheme::Taproot, ..w.record(HOT) };
     let raw = |i: u8| RawDigest {
@@ -151,7 +151,7 @@ fn sign_ed25519(secret: Scalar, message: &[u8]) -> (Vec<u8>, Vec<u8>) {
 }
 
 #[test]
-fn children_of_ed25519_keys_are_found_below_the_certified_key_and_nowhere_else() {
+fn ed25519_child_keys_must_derive_from_the_certified_key() {
     let w = World::new();
     let root = Scalar::from_bytes_mod_order([3; 32]);
     let mut record = w.record(NOTES);

@@ -70,7 +70,7 @@ fn on_a_full_line(intent: &Intent) -> What {
 }
 
 #[test]
-fn every_kind_reads_back() {
+fn every_event_kind_round_trips() {
     let events = all_kinds();
     let kinds: BTreeSet<_> = events.iter().map(Event::kind).collect();
     assert_eq!(kinds.len(), 25);
@@ -80,7 +80,7 @@ fn every_kind_reads_back() {
 }
 
 #[test]
-fn s_2_0_every_flipped_bit_of_a_leaf_is_refused_or_reads_differently() {
+fn s_2_0_every_bit_flip_in_an_entry_is_rejected_or_decodes_differently() {
     for event in all_kinds() {
         let leaf = event.to_leaf();
         for i in 0..leaf.len() {
@@ -112,7 +112,7 @@ fn unknown_fields_versions_kinds_and_sizes_are_refused() {
 
 /// Written by the first version; every later one must read them.
 #[test]
-fn frozen_leaves_still_read() {
+fn entries_written_by_the_first_version_still_decode() {
     let at =
         |what| Event { node: node_name(0), incarnation: Incarnation(3), time: UnixMillis(1_795_298_460_000), what };
     let failed = at(What::SessionFailed {
@@ -168,7 +168,7 @@ proptest! {
     }
 
     #[test]
-    fn damaged_leaves_never_panic_and_are_strict(
+    fn decoding_corrupted_entries_never_panics_and_is_strict(
         which in 0usize..60, at in any::<prop::sample::Index>(), cut in any::<prop::sample::Index>(),
         put in proptest::collection::vec(any::<u8>(), 0..6),
     ) {

@@ -83,7 +83,7 @@ fn a_vote_or_release_after_a_freeze_and_before_its_lift_is_found() {
 }
 
 #[test]
-fn another_nodes_freeze_of_everything_counts_from_the_leaf_on_that_knows_it() {
+fn cluster_freeze_by_a_peer_applies_from_the_entry_that_records_it() {
     let w = World::new();
     let known = [start(&w), signs(&w, 1, HOT), vec![w.frozen(2, 20, &Scope::All)]].concat();
     assert_eq!(problems(&w, 0, known.clone()), []);
@@ -144,7 +144,7 @@ fn a_kek_that_is_used_changed_or_destroyed_while_it_is_frozen_is_found() {
 }
 
 #[test]
-fn a_lift_needs_the_same_words_of_a_majority() {
+fn unfreeze_needs_matching_votes_from_a_majority() {
     let w = World::new();
     let hot = of_key(HOT);
     let lift = w.unfreeze_intent(21, &hot, &[freeze_name(0, 20)]);
@@ -160,7 +160,7 @@ fn a_lift_needs_the_same_words_of_a_majority() {
 }
 
 #[test]
-fn own_words_need_an_intent_that_asks_for_just_that_and_its_permit() {
+fn own_freeze_messages_need_a_matching_intent_and_its_permit() {
     let w = World::new();
     let hot = of_key(HOT);
     let unpermitted = [Problem::from(FreezeProblem::NotPermitted)];
@@ -203,7 +203,7 @@ fn until(w: &World, i: usize, log: Vec<What>, last: u64) -> ExportedLog {
 }
 
 #[test]
-fn a_word_that_its_node_has_not_logged_is_found_once_its_log_goes_on() {
+fn freeze_not_logged_by_its_node_is_detected_once_that_log_continues() {
     let w = World::new();
     let quiet = |i: usize| vec![w.boot(i), w.key_active(HOT)];
     let shown = [quiet(1), vec![w.frozen(0, 20, &Scope::All)]].concat();
@@ -227,7 +227,7 @@ fn a_word_that_its_node_has_not_logged_is_found_once_its_log_goes_on() {
 }
 
 #[test]
-fn a_word_for_a_lift_that_its_node_has_not_logged_is_found() {
+fn unfreeze_vote_not_logged_by_its_node_is_detected() {
     let w = World::new();
     let hot = of_key(HOT);
     let lift = w.unfreeze_intent(21, &hot, &[freeze_name(1, 20)]);

@@ -75,7 +75,7 @@ fn across(w: &World, logs: &[ExportedLog]) -> Vec<Problem> {
 }
 
 #[test]
-fn what_a_quorum_has_certified_before_verifies_alone_and_together() {
+fn work_with_a_prior_quorum_certificate_verifies_per_log_and_across_logs() {
     let w = World::new();
     let home = [signed(&w, 1, 0), signed(&w, 2, 1)].concat();
     assert_eq!(problems(&w, 0, home.clone()), []);
@@ -85,7 +85,7 @@ fn what_a_quorum_has_certified_before_verifies_alone_and_together() {
 }
 
 #[test]
-fn i4_a_unit_that_one_node_alone_and_others_together_both_took_is_found() {
+fn i4_unit_reserved_by_both_an_hsm_and_a_threshold_signature_is_detected() {
     let w = World::new();
     let home = w.export(0, [known(&w, 0), signed(&w, 1, 5)].concat());
     let hot = w.intent(2, HOT);
@@ -102,7 +102,7 @@ fn i4_a_unit_that_one_node_alone_and_others_together_both_took_is_found() {
 }
 
 #[test]
-fn a_certificate_is_whole_and_its_homes_own() {
+fn quorum_certificate_must_be_complete_and_belong_to_the_home_node() {
     let w = World::new();
     let good = body(&w, 1, 0);
     let with = |leaf: What| problems(&w, 0, [voted(&w, 0, 1, &good), vec![leaf]].concat());
@@ -130,7 +130,7 @@ fn a_certificate_is_whole_and_its_homes_own() {
 }
 
 #[test]
-fn a_certificate_of_one_kind_of_work_is_none_of_the_other() {
+fn quorum_certificate_for_one_kind_of_operation_is_invalid_for_the_other() {
     let w = World::new();
     let good = body(&w, 1, 0);
     let other_kind = [Problem::Certificate(BadCertificate::OtherKind)];
@@ -144,7 +144,7 @@ fn a_certificate_of_one_kind_of_work_is_none_of_the_other() {
 }
 
 #[test]
-fn work_that_was_voted_on_is_done_only_as_it_was_certified() {
+fn voted_operation_must_match_its_quorum_certificate() {
     let w = World::new();
     let (good, done) = (body(&w, 1, 0), w.hsm_completed(&message(&w, 1), 7));
     let uncertified = [voted(&w, 0, 1, &good), vec![done.clone()]].concat();

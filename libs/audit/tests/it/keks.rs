@@ -24,7 +24,7 @@ fn after_birth(w: &World, log: Vec<What>) -> Vec<KekProblem> {
 const FIRST: KekNumber = KekNumber(1);
 
 #[test]
-fn a_whole_life_of_a_kek_verifies_alone_and_with_the_others() {
+fn full_kek_lifecycle_verifies_per_log_and_across_logs() {
     let w = World::new();
     assert_eq!(problems(&w, 0, w.kek_life(0)), []);
     let home = w.export(0, [vec![w.boot(0)], w.kek_life(0)].concat());
@@ -37,7 +37,7 @@ fn a_whole_life_of_a_kek_verifies_alone_and_with_the_others() {
 }
 
 #[test]
-fn an_outcome_needs_a_permit_for_the_intent_that_asks_for_it_and_there_is_one() {
+fn kek_outcome_needs_a_matching_permitted_intent_and_must_be_unique() {
     let w = World::new();
     let kek = key_name(VAULT);
     let wish = w.wrap_wish(1, draw());
@@ -90,7 +90,7 @@ fn a_version_has_one_key_and_follows_the_one_before() {
 }
 
 #[test]
-fn nothing_is_wrapped_or_opened_by_a_version_that_is_not_enabled() {
+fn only_enabled_kek_versions_may_wrap_or_unwrap() {
     let w = World::new();
     let at = UnixMillis(1);
     let disable = w.kek_change(1, KekChange::Disable(FIRST), KekEvent::Disabled);
@@ -117,7 +117,7 @@ fn nothing_is_wrapped_or_opened_by_a_version_that_is_not_enabled() {
 }
 
 #[test]
-fn versions_go_their_way_only_as_somebody_asked_and_not_before_their_time() {
+fn kek_version_transitions_must_be_valid_requested_and_not_early() {
     let w = World::new();
     let kek = key_name(VAULT);
     let impossible = |state, event| [KekProblem::Impossible { kek: kek.clone(), number: FIRST, state, event }];
@@ -152,7 +152,7 @@ fn versions_go_their_way_only_as_somebody_asked_and_not_before_their_time() {
 }
 
 #[test]
-fn a_kek_is_used_at_its_home_and_under_its_name() {
+fn kek_is_used_only_on_its_home_node_and_under_its_name() {
     let w = World::new();
     let kek = key_name(VAULT);
     let mut nameless = w.kek_birth(0);
@@ -169,7 +169,7 @@ fn a_kek_is_used_at_its_home_and_under_its_name() {
 }
 
 #[test]
-fn a_restore_gives_a_log_its_first_versions_and_changes_none() {
+fn restore_sets_initial_kek_versions_and_cannot_change_existing_ones() {
     let (w, kek) = (World::new(), key_name(VAULT));
     let restored = |key, state| {
         let (id, check_value) = kek_key(key);

@@ -54,7 +54,7 @@ fn found(w: &World, logs: &[ExportedLog]) -> Vec<Problem> {
 const ALL: &[usize] = &[0, 1, 2];
 
 #[test]
-fn i4_disjoint_claims_and_claims_a_horizon_apart_verify() {
+fn i4_reservations_that_are_disjoint_or_a_horizon_apart_verify() {
     let w = World::new();
     let first = Spent { n: 1, pieces: &[(0, 10), (20, 30)], at: ISSUED };
     let beside = Spent { n: 2, pieces: &[(10, 20), (30, 40)], at: ISSUED };
@@ -64,7 +64,7 @@ fn i4_disjoint_claims_and_claims_a_horizon_apart_verify() {
 }
 
 #[test]
-fn i4_one_unit_for_two_requests_is_found_with_everyone_who_voted_twice() {
+fn i4_unit_reserved_for_two_requests_is_reported_with_all_double_voters() {
     let w = World::new();
     let first = Spent { n: 1, pieces: &[(0, 10), (20, 30)], at: ISSUED };
     let over = Spent { n: 2, pieces: &[(29, 31)], at: ISSUED.plus(horizon_ms(WINDOW) - 1) };
@@ -81,7 +81,7 @@ fn i4_one_unit_for_two_requests_is_found_with_everyone_who_voted_twice() {
 }
 
 #[test]
-fn a_claim_far_from_the_one_in_between_is_held_against_the_one_before() {
+fn reservation_split_by_an_overlap_is_still_checked_against_later_ones() {
     let w = World::new();
     let first = Spent { n: 1, pieces: &[(0, 50)], at: ISSUED };
     // This overlap splits the first reservation in two. Both remainders must still belong to the first request.
@@ -126,7 +126,7 @@ fn log_of(w: &World, i: usize, intent: &Intent, body: &VoteBody) -> ExportedLog 
 }
 
 #[test]
-fn two_intents_under_one_request_id_overdraw_a_line_as_two_requests_do() {
+fn two_intents_with_one_request_id_overdraw_a_limit_bucket_like_two_requests() {
     let w = World::new();
     let intents = [w.intent(1, HOT), Intent { note: "another".into(), ..w.intent(1, HOT) }];
     let claims = Some(claims(&[(0, 100)], ISSUED));
@@ -140,7 +140,7 @@ fn two_intents_under_one_request_id_overdraw_a_line_as_two_requests_do() {
 }
 
 #[test]
-fn two_requests_for_what_happens_once_overdraw_nothing() {
+fn mutually_exclusive_requests_do_not_overdraw_a_limit() {
     let w = World::new();
     let bodies = |once| {
         [(1, 60), (2, 100)].map(|(n, to)| {

@@ -110,7 +110,7 @@ fn mth(d: &[Digest]) -> Digest {
 }
 
 #[test]
-fn roots_are_those_of_the_published_vectors() {
+fn roots_match_the_published_vectors() {
     let mut frontier = Frontier::new();
     assert_eq!(frontier.root(), digest(EMPTY));
     for (leaf, expected) in vector_leaves().into_iter().zip(ROOTS) {
@@ -120,7 +120,7 @@ fn roots_are_those_of_the_published_vectors() {
 }
 
 #[test]
-fn proofs_are_those_of_the_published_vectors() {
+fn proofs_match_the_published_vectors() {
     let leaves = vector_leaves();
     for (index, size, proof) in INCLUSION {
         let proof: Vec<_> = proof.iter().map(|h| digest(h)).collect();
@@ -137,7 +137,7 @@ fn proofs_are_those_of_the_published_vectors() {
 }
 
 #[test]
-fn frontier_is_the_recursive_definition_and_reads_back() {
+fn frontier_matches_the_recursive_definition_and_round_trips() {
     let leaves = many(40);
     let mut frontier = Frontier::new();
     for n in 0..=leaves.len() {
@@ -154,7 +154,7 @@ fn frontier_is_the_recursive_definition_and_reads_back() {
 }
 
 #[test]
-fn inclusion_holds_for_the_leaf_at_its_place_and_for_nothing_else() {
+fn inclusion_proof_verifies_only_for_its_leaf_and_index() {
     for size in 1..=40u64 {
         let leaves = many(size);
         let root = mth(&leaves);
@@ -183,7 +183,7 @@ fn inclusion_holds_for_the_leaf_at_its_place_and_for_nothing_else() {
 }
 
 #[test]
-fn whoever_has_the_old_frontier_proves_consistency_with_the_leaves_after_it() {
+fn consistency_proof_can_be_built_from_the_old_frontier_and_later_leaves() {
     let leaves = many(70);
     let of = |n: u64| {
         leaves[..usize::try_from(n).unwrap()].iter().fold(Frontier::new(), |mut frontier, leaf| {
@@ -210,7 +210,7 @@ fn whoever_has_the_old_frontier_proves_consistency_with_the_leaves_after_it() {
 }
 
 #[test]
-fn consistency_holds_for_prefixes_and_for_nothing_else() {
+fn consistency_proof_verifies_only_for_prefixes() {
     let leaves = many(24);
     let root = |n: u64| mth(&leaves[..usize::try_from(n).unwrap()]);
     for new in 0..=24u64 {
@@ -239,7 +239,7 @@ fn consistency_holds_for_prefixes_and_for_nothing_else() {
 }
 
 #[test]
-fn a_frontier_is_its_subtrees() {
+fn frontier_subtrees_partition_the_leaves_and_have_correct_roots() {
     let leaves: Vec<_> = (0..70_u8).map(|n| leaf_hash(&[n])).collect();
     let mut frontier = Frontier::new();
     for size in 0..=leaves.len() {

@@ -37,7 +37,7 @@ fn signed(w: &World, n: u8) -> Vec<What> {
 }
 
 #[test]
-fn the_home_signs_what_it_permitted_without_a_certificate_of_votes() {
+fn home_node_signs_permitted_requests_without_a_quorum_certificate() {
     let w = World::new();
     let home = [known(&w, 0), signed(&w, 1), signed(&w, 2)].concat();
     assert_eq!(problems(&w, 0, home.clone()), []);
@@ -53,7 +53,7 @@ fn the_home_signs_what_it_permitted_without_a_certificate_of_votes() {
 }
 
 #[test]
-fn a_signature_needs_a_permit_its_key_and_its_home() {
+fn hsm_signature_needs_a_permit_the_right_key_and_its_home_node() {
     let w = World::new();
     let intent = message(&w, 1);
     let unpermitted = [known(&w, 0), vec![w.received(&intent), w.hsm_completed(&intent, 7)]].concat();

@@ -71,7 +71,7 @@ fn a_second_signature_in_another_log_is_found() {
 }
 
 #[test]
-fn a_release_after_a_promise_that_only_a_peer_recorded_is_found() {
+fn release_after_a_promise_logged_only_by_a_peer_is_detected() {
     let w = World::new();
     let mut second = w.honest(1);
     second.push(w.abandoned(0, 1, 1));
@@ -83,7 +83,7 @@ fn a_release_after_a_promise_that_only_a_peer_recorded_is_found() {
 }
 
 #[test]
-fn a_signature_without_certificate_or_key_is_an_error_only_with_all_logs() {
+fn missing_certificate_or_key_is_an_error_only_when_all_logs_are_given() {
     let w = World::new();
     let intent = w.intent(1, HOT);
     let log = |i: usize| {

@@ -19,7 +19,7 @@ fn problems(w: &World, log: Vec<What>) -> Vec<Problem> {
 }
 
 #[test]
-fn honest_logs_verify_and_the_report_counts_what_is_there() {
+fn honest_logs_verify_and_the_report_has_correct_counts() {
     let w = World::new();
     let report = check(&w, &w.export(0, w.honest(0))).unwrap();
     assert_eq!((report.entries, report.intents, report.releases, report.signatures, report.keys), (18, 3, 2, 2, 2));
@@ -67,7 +67,7 @@ fn s_5_1_every_flipped_bit_of_the_checkpoint_is_found() {
 }
 
 #[test]
-fn a_node_that_signs_its_forged_signature_leaf_is_found() {
+fn forged_signature_entry_is_detected_even_in_a_validly_signed_log() {
     let w = World::new();
     let honest = w.export(0, w.honest(0));
     let at = 8;
@@ -86,7 +86,7 @@ fn a_node_that_signs_its_forged_signature_leaf_is_found() {
 }
 
 #[test]
-fn truncated_reordered_and_foreign_leaves_are_found() {
+fn truncated_reordered_and_foreign_log_entries_are_detected() {
     let w = World::new();
     let honest = w.export(0, w.honest(0));
     let find = |entries: Vec<Vec<u8>>, checkpoint: &str| {
@@ -113,7 +113,7 @@ fn truncated_reordered_and_foreign_leaves_are_found() {
 }
 
 #[test]
-fn what_was_permitted_was_signed_by_a_known_client() {
+fn permitted_intents_must_be_signed_by_a_known_client() {
     let w = World::new();
     let intent = w.intent(1, HOT);
     assert_eq!(
@@ -213,7 +213,7 @@ fn votes_and_releases_follow_permits_and_certificates() {
 }
 
 #[test]
-fn s_3_4_one_digest_for_a_request_and_one_certificate_for_a_nonce() {
+fn s_3_4_request_has_one_digest_and_nonce_has_one_certificate() {
     let w = World::new();
     let mut log = w.honest(0);
     let intent = w.intent(1, HOT);
@@ -241,7 +241,7 @@ fn s_3_4_one_digest_for_a_request_and_one_certificate_for_a_nonce() {
 }
 
 #[test]
-fn signatures_verify_are_certified_and_are_one_for_a_request() {
+fn signatures_must_be_valid_certified_and_unique_per_request() {
     let w = World::new();
     let intent = w.intent(1, HOT);
     let with = |more: Vec<What>| problems(&w, w.honest(0).into_iter().chain(more).collect());
@@ -281,7 +281,7 @@ fn signatures_verify_are_certified_and_are_one_for_a_request() {
 }
 
 #[test]
-fn s_3_13_one_nonce_point_for_two_requests_of_a_key_is_found() {
+fn s_3_13_nonce_reuse_across_requests_of_a_key_is_detected() {
     let w = World::new();
     for key in [HOT, NOTES] {
         let mut log = vec![w.boot(0), w.key_active(key)];
@@ -298,7 +298,7 @@ fn s_3_13_one_nonce_point_for_two_requests_of_a_key_is_found() {
 }
 
 #[test]
-fn s_3_13_two_signatures_of_one_request_with_one_nonce_are_found() {
+fn s_3_13_nonce_reuse_within_one_request_is_detected() {
     let w = World::new();
     let intent = w.intent(1, HOT);
     let What::Completed { signatures, .. } = w.completed(&intent) else { panic!("completed") };
@@ -322,7 +322,7 @@ fn s_3_13_two_signatures_of_one_request_with_one_nonce_are_found() {
 }
 
 #[test]
-fn s_3_24_keys_are_certified_by_all_and_are_one_for_a_name() {
+fn s_3_24_keys_must_be_certified_by_all_nodes_and_unique_per_name() {
     let w = World::new();
     let mut half = w.key_certificate(&w.record(HOT));
     half.statements.pop();
@@ -353,7 +353,7 @@ fn s_3_24_keys_are_certified_by_all_and_are_one_for_a_name() {
 }
 
 #[test]
-fn s_3_5_starts_only_count_up_and_leaves_belong_to_the_last_one() {
+fn s_3_5_incarnations_only_increase_and_entries_belong_to_the_latest() {
     let w = World::new();
     let (second, key, cert) = w.second_boot(0);
     let intent = w.intent(1, HOT);
@@ -386,7 +386,7 @@ fn s_3_5_starts_only_count_up_and_leaves_belong_to_the_last_one() {
 }
 
 #[test]
-fn findings_read_as_sentences_with_a_place() {
+fn findings_display_as_sentences_with_a_location() {
     let w = World::new();
     let log = w.export(0, vec![w.boot(0), w.permitted(&w.intent(1, HOT))]);
     let found = check(&w, &log).unwrap_err();

@@ -30,7 +30,7 @@ fn signed(by: u8) -> Backup {
 }
 
 #[test]
-fn a_manifest_opens_only_as_its_machine_has_signed_it() {
+fn manifest_verifies_only_as_signed_by_its_machine() {
     let (good, mut rng) = (signed(1), rng(1));
     assert_eq!(Manifest::open(&good), Ok((machine(1), manifest())));
     assert!(machine(1).claims(&good.label) && !machine(2).claims(&good.label));
@@ -50,7 +50,7 @@ fn a_manifest_opens_only_as_its_machine_has_signed_it() {
 }
 
 #[test]
-fn other_bytes_than_a_keys_are_damage_and_another_file_is_missing() {
+fn invalid_key_bytes_are_reported_as_damaged_and_a_wrong_file_as_missing() {
     let (name, mut rng) = ("cards".parse().unwrap(), rng(2));
     for length in 0..100 {
         let secret = SecretBytes::new((0..length).map(|_| rng.random_range(0..64)).collect());

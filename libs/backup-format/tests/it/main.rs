@@ -45,7 +45,7 @@ fn as_windows_saves(text: &str) -> Vec<u8> {
 }
 
 #[test]
-fn any_three_of_five_parts_unlock_and_no_two() {
+fn any_three_of_five_recovery_shares_unlock_but_two_do_not() {
     let (key, papers) = ceremony(0, 1);
     for set in 0..32 {
         let some: Vec<_> = (0..5).filter(|i| set >> i & 1 == 1).map(|i| &papers[i]).collect();
@@ -58,7 +58,7 @@ fn any_three_of_five_parts_unlock_and_no_two() {
 }
 
 #[test]
-fn a_part_that_does_not_belong_is_named() {
+fn error_identifies_a_foreign_recovery_share() {
     let ((key, own), (_, others), (_, forged)) = (ceremony(0, 1), ceremony(1, 1), ceremony(0, 2));
     let with = |third| unlocked(&key, &[&own[0], &own[1], third]).unwrap_err();
     assert!(matches!(with(&others[3]), PartOfOtherKey { number: 4, .. }));
@@ -66,7 +66,7 @@ fn a_part_that_does_not_belong_is_named() {
 }
 
 #[test]
-fn a_slip_is_found_with_its_group_and_handwriting_is_no_slip() {
+fn typo_is_located_by_group_and_handwriting_variants_are_accepted() {
     let (key, papers) = ceremony(0, 1);
     for group in 1..=11 {
         let (mut typed, at) = (papers[0].clone().into_bytes(), 4 + 7 * group + group % 6);
@@ -81,7 +81,7 @@ fn a_slip_is_found_with_its_group_and_handwriting_is_no_slip() {
 }
 
 #[test]
-fn a_backup_opens_only_with_its_key_and_as_it_was_written() {
+fn backup_decrypts_only_with_its_key_and_only_if_unmodified() {
     let backup = backup();
     assert_eq!(Backup::parse(&as_windows_saves(&backup.to_text())).unwrap(), backup);
     assert_eq!(backup.open(&KEYS[0]).unwrap().expose(), b"secret");
@@ -102,7 +102,7 @@ fn a_backup_opens_only_with_its_key_and_as_it_was_written() {
 }
 
 #[test]
-fn a_grant_opens_its_files_for_one_machine() {
+fn grant_decrypts_its_files_for_one_machine_only() {
     let (granted, mut grant) = (backup(), Grant::new(KEYS[0].id()));
     grant.add(&granted, &KEYS[0]).unwrap();
     let draft = grant.to_draft(granted.label.cluster.clone(), granted.label.node.clone());

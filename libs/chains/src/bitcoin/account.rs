@@ -196,7 +196,7 @@ fn checksum(descriptor: &str) -> String {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn the_checksum_is_that_of_bip_380() {
+    fn checksum_matches_bip_380() {
         assert_eq!(super::checksum("raw(deadbeef)"), "89f8spxm");
     }
 }

@@ -105,7 +105,7 @@ mod tests {
 
     /// The example of EIP-155: its transaction, signature and hash.
     #[test]
-    fn the_transaction_of_eip_155_is_shown_as_the_eip_has_it() {
+    fn eip_155_example_is_displayed_as_published() {
         let mut value = [0; 32];
         value[16..].copy_from_slice(&1_000_000_000_000_000_000_u128.to_be_bytes());
         let fields = EvmFields {

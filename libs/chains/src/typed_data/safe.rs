@@ -108,7 +108,7 @@ mod tests {
     use alloy_primitives::{b256, keccak256};
 
     #[test]
-    fn the_type_is_that_of_safes_contracts() {
+    fn type_matches_the_safe_contracts() {
         let in_contracts = b256!("bb8310d486368db6bd6f849402fdd73ad53d316b5a4b2644ad6efe0f941286d8");
         assert_eq!(keccak256(SAFE_TX), in_contracts);
     }

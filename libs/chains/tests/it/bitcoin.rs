@@ -9,7 +9,7 @@ const SCHEME: Scheme = Scheme::Taproot;
 
 /// BIP-86 and BIP-341: output keys and their addresses.
 #[test]
-fn addresses_are_those_of_the_bips() {
+fn addresses_match_bip_86_and_bip_341() {
     for (output, address) in [
         (
             "a60869f0dbcf1dc659c9cecbaf8050135ea9e8cdc487053f1dc6880949dc684c",
@@ -41,7 +41,7 @@ fn addresses_are_those_of_the_bips() {
 }
 
 #[test]
-fn messages_are_hashed_under_a_tag_of_ours() {
+fn messages_are_hashed_with_a_tigertally_tag() {
     let d = decode(PayloadKind::Message, SCHEME, "", b"hello").unwrap();
     let tag = Sha256::digest(b"tally/message");
     let hash: [u8; 32] = Sha256::digest([&tag[..], &tag[..], b"hello"].concat()).into();
@@ -79,7 +79,7 @@ fn raw_digests_are_signed_as_they_are_for_outputs_with_and_without_scripts() {
 }
 
 #[test]
-fn nothing_of_evm_is_signed_with_a_key_for_taproot() {
+fn taproot_key_rejects_evm_payloads() {
     for kind in [PayloadKind::EvmTransaction, PayloadKind::TypedData, PayloadKind::PersonalMessage] {
         let e = decode(kind, SCHEME, "eip155:1", b"x").unwrap_err();
         assert_eq!((e.reason(), e), (Reason::KeyScheme, ChainError::KeyScheme { scheme: SCHEME }));

@@ -81,7 +81,7 @@ fn agrees(content: &[u8], decoded: &Decoded, signed: &[u8], list: &[u8], signer:
 }
 
 #[test]
-fn legacy_transactions_with_eip_155_and_none_without() {
+fn legacy_transactions_are_accepted_only_with_eip_155() {
     let mut read = 0;
     for case in cases(include_str!("../vectors/ethers/transactions.json")) {
         let content = bytes(&case, "unsignedTransactionChainId5");

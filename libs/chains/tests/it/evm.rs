@@ -102,7 +102,7 @@ fn signing_hashes_match_vectors_of_other_implementations() {
 
 /// The example of EIP-155: its signing data, signing hash, key and signed transaction.
 #[test]
-fn the_example_of_eip_155_has_its_hash_its_signer_and_its_signed_form() {
+fn eip_155_example_matches_published_hash_signer_and_signed_form() {
     let data = "ec098504a817c800825208943535353535353535353535353535353535353535880de0b6b3a764000080018080";
     let content = hex::decode(data).unwrap();
     let decoded = evm("eip155:1", &content).unwrap();
@@ -261,7 +261,7 @@ fn transfers_are_decoded_to_their_movements() {
 }
 
 #[test]
-fn what_is_not_understood_is_opaque() {
+fn unrecognised_transactions_are_opaque() {
     let create = Eip1559 { to: None, input: vec![0x60], ..transfer_of_one_ether() };
     assert_eq!(why_opaque(&create), "contract creation");
     let unlike = "call whose data is not the one encoding of transfer(address,uint256)";
@@ -320,7 +320,7 @@ fn other_types_chains_schemes_and_encodings_are_refused() {
 }
 
 #[test]
-fn only_signatures_that_a_chain_accepts_are_put_in() {
+fn only_signatures_valid_on_chain_are_attached() {
     let content = eip1559_unsigned(&transfer_of_one_ether());
     let high_s = bytes32("7fffffffffffffffffffffffffffffff5d576e7357a4501ddfe92f46681b20a1");
     let half = bytes32("7fffffffffffffffffffffffffffffff5d576e7357a4501ddfe92f46681b20a0");

@@ -10,7 +10,7 @@ const ALL: [HsmScheme; 4] = [HsmScheme::EcdsaP256, HsmScheme::EcdsaSecp256k1, Hs
 const ABC: &str = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
 
 #[test]
-fn messages_are_hashed_as_they_are_or_signed_as_they_are() {
+fn messages_are_hashed_without_a_prefix_or_signed_directly_with_ed25519() {
     for scheme in ALL {
         let d = decode_hsm(PayloadKind::Message, scheme, "", b"abc").unwrap();
         assert_eq!(d.facts, Facts::Message(MessageFacts { bytes: 3, text: true, on_behalf: None }));
@@ -48,7 +48,7 @@ fn a_raw_digest_is_thirty_two_bytes_and_not_zero() {
 }
 
 #[test]
-fn a_transaction_is_what_a_threshold_key_would_sign() {
+fn transaction_decodes_the_same_for_hsm_and_threshold_keys() {
     let tx = tally_chains::eip1559_unsigned(&tally_chains::Eip1559 {
         chain_id: 1,
         nonce: 0,

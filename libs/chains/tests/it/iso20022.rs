@@ -88,7 +88,7 @@ fn everything_that_a_bank_acts_on_is_in_the_facts() {
 }
 
 #[test]
-fn later_versions_are_read_with_their_own_names() {
+fn later_versions_are_parsed_with_their_own_element_names() {
     let f = facts(V9);
     let (block, transfer) = (&f.blocks[0], &f.blocks[0].transfers[0]);
     assert_eq!((f.currency, f.total), (Currency::parse("JPY").unwrap(), Amount::from(20_000)));
@@ -131,7 +131,7 @@ fn the_file_is_signed_as_it_is() {
 
 /// One code path: a change of anything that a bank acts on is a change of the facts.
 #[test]
-fn what_changes_the_payment_changes_the_facts() {
+fn changing_the_payment_changes_the_facts() {
     let before = facts(V9);
     for (from, to) in [
         ("MSG-9", "MSG-8"),
@@ -206,7 +206,7 @@ fn an_unknown_element_is_refused_wherever_it_is() {
 }
 
 #[test]
-fn single_elements_are_there_once() {
+fn duplicate_single_elements_are_rejected() {
     for file in [V3, V9, V11] {
         let many = ["PmtInf", "CdtTrfTxInf"];
         for name in [
@@ -258,7 +258,7 @@ fn single_elements_are_there_once() {
 }
 
 #[test]
-fn each_edition_reads_its_number_of_transfers() {
+fn maximum_transfer_count_depends_on_the_edition() {
     let start = V11.find("<CdtTrfTxInf>").unwrap();
     let end = V11.find("</CdtTrfTxInf>").unwrap() + "</CdtTrfTxInf>".len();
     let of = |n: usize| {

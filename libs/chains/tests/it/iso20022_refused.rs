@@ -64,7 +64,7 @@ fn entities_are_refused_wherever_they_are_defined() {
 }
 
 #[test]
-fn markup_that_readers_differ_on_is_refused() {
+fn ambiguous_markup_is_rejected() {
     for (to, what) in [
         ("10<!-- -->00.00", "comment"),
         ("<!-- -->1000.00", "comment"),
@@ -114,7 +114,7 @@ fn only_the_known_versions_are_read() {
 }
 
 #[test]
-fn bytes_that_are_no_utf8_and_files_that_end_early_are_refused() {
+fn invalid_utf8_and_truncated_files_are_rejected() {
     let mut latin1 = V3.as_bytes().to_vec();
     let at = V3.find('ö').unwrap();
     latin1.splice(at..at + 2, [0xf6]);
@@ -143,7 +143,7 @@ fn bytes_that_are_no_utf8_and_files_that_end_early_are_refused() {
 
 /// Size, nesting depth and element counts are all bounded.
 #[test]
-fn every_dimension_of_a_file_has_a_bound() {
+fn size_depth_and_element_counts_are_bounded() {
     assert_eq!(fault("<a>".repeat(1_000_000)), Fault::TooDeep);
     assert_eq!(fault(with(V3, "Invoice 1001", &"<a>".repeat(10_000))), Fault::TooDeep);
     let nested = |n: usize| with(V3, "Invoice 1001", &format!("{}{}", "<a>".repeat(n), "</a>".repeat(n)));
@@ -245,7 +245,7 @@ fn accounts_and_banks_are_checked() {
 }
 
 #[test]
-fn other_ways_to_pay_are_refused() {
+fn other_payment_methods_are_rejected() {
     let unknown = |file: String, name: &str| {
         assert!(matches!(fault(file), Fault::Unknown { element, .. } if element == name), "{name}");
     };
@@ -277,7 +277,7 @@ fn other_ways_to_pay_are_refused() {
 }
 
 #[test]
-fn dates_and_names_are_of_their_form() {
+fn malformed_dates_and_names_are_rejected() {
     let refused = |file: &str, from: &str, to: &str, element: &str| {
         let found = fault(with(file, from, to));
         assert!(matches!(&found, Fault::Value { element: e, .. } if e == element), "{to}: {found:?}");
@@ -312,7 +312,7 @@ proptest! {
 
     /// Pieces of XML and of the standard in any order.
     #[test]
-    fn reading_pieces_never_panics(
+    fn parsing_random_xml_fragments_never_panics(
         pieces in proptest::collection::vec("<[/!?]?(Document|PmtInf|IBAN|--|DOCTYPE|xml)?/?>|[&;\\[\\]<>\"'= a1-]{0,3}", 0..40),
         at in any::<prop::sample::Index>(),
     ) {

@@ -25,7 +25,7 @@ fn ed25519_messages_are_signed_as_they_are() {
 /// Contracts treat a signed 32-byte message as a digest (Safe's `eth_sign`, ERC-1271). A brute-force search can find a
 /// digest that looks like text.
 #[test]
-fn what_people_cannot_read_and_what_may_be_a_digest_is_no_text() {
+fn unreadable_messages_and_possible_digests_are_not_text() {
     let text = |content: &[u8]| match decode(PayloadKind::Message, Scheme::EcdsaSecp256k1, "", content).unwrap().facts {
         Facts::Message(facts) => facts.text,
         _ => false,
@@ -53,7 +53,7 @@ fn empty_messages_and_messages_for_a_chain_are_refused() {
 }
 
 #[test]
-fn why_a_message_is_no_text_is_said_with_the_place() {
+fn non_text_message_reports_the_reason_and_position() {
     let why = |content: &[u8]| {
         not_readable(Edition::Two, content).map(|why| format!("{why}: {}", why.way_out())).unwrap_or_default()
     };
@@ -69,7 +69,7 @@ fn why_a_message_is_no_text_is_said_with_the_place() {
 /// `StdSignDoc` of the Cosmos SDK, which chains check as SHA-256 of it, or under the prefix of EIP-191 (`SIGN_MODE_EIP_191`);
 /// and a transaction of MultiversX, which Ed25519 signs as JSON.
 #[test]
-fn a_text_that_a_chain_takes_for_a_transaction_is_none() {
+fn message_that_a_chain_accepts_as_a_transaction_is_not_text() {
     let send = r#"{"account_number":"9","chain_id":"interwoven-1","fee":{"amount":[],"gas":"90000"},"memo":"","msgs":[{"type":"cosmos-sdk/MsgSend","value":{}}],"sequence":"3"}"#;
     let spaced = "\u{feff} {\n \"msgs\": [],\r\n \"fee\": {},\t\"chain_id\": \"x\" }\n";
     let without_fee = r#"{"msgs":[{"outputs":[]}],"ch\u0061in_id":"bnbchain-1000","source":"0"}"#;
@@ -130,7 +130,7 @@ fn no_ed25519_key_signs_a_transaction_of_solana_as_a_message() {
 /// Text can start like a transaction with nine signers (a tab) or ten, but then it names more accounts than fit in a
 /// packet.
 #[test]
-fn no_text_is_long_enough_for_its_accounts() {
+fn text_with_a_solana_header_names_more_accounts_than_fit_in_a_packet() {
     for start in ["\t", "\n\t\t ", "\n\t\t!", "\r\n\t ", "    ", "{\"a\""] {
         for more in 0..1_400 {
             let text = format!("{start}{}", " ".repeat(more));

@@ -15,7 +15,7 @@ use tally_domain::{Edition, Network, Reason, Scheme, WalletKind};
 use wallet::*;
 
 #[test]
-fn each_type_of_address_is_spent_by_consensus_in_both_versions() {
+fn spend_of_each_address_type_passes_consensus_in_both_psbt_versions() {
     use AddressType::*;
     for kinds in [&[P2wpkh][..], &[P2shP2wpkh], &[P2pkh], &[P2tr, P2tr], &[P2wpkh, P2shP2wpkh, P2pkh]] {
         let owner = Owner::of(kinds[0]);
@@ -53,7 +53,7 @@ fn each_type_of_address_is_spent_by_consensus_in_both_versions() {
 }
 
 #[test]
-fn consensus_refuses_what_was_changed_after_signing() {
+fn transaction_modified_after_signing_fails_consensus() {
     let owner = Owner::of(AddressType::P2wpkh);
     let psbt = owner.payment(&[AddressType::P2wpkh]);
     let mut tx: Transaction = deserialize(&owner.sign(&psbt.serialize()).transaction).unwrap();
@@ -80,7 +80,7 @@ fn taproot_needs_no_previous_transactions_and_spends_outputs_with_scripts() {
 }
 
 #[test]
-fn our_share_of_multisig_is_added_and_the_last_signature_makes_it_final() {
+fn multisig_signature_is_added_and_the_last_one_finalises() {
     let signers = [Owner::seeded(1), Owner::seeded(2), Owner::seeded(3)];
     for wrap in [Wrap::P2wsh, Wrap::P2shP2wsh, Wrap::P2sh] {
         let psbt = shared_payment(&signers, wrap);
@@ -96,7 +96,7 @@ fn our_share_of_multisig_is_added_and_the_last_signature_makes_it_final() {
 }
 
 #[test]
-fn key_paths_are_found_however_a_wallet_counts_them_and_unknown_fields_survive() {
+fn key_paths_are_found_in_any_wallet_convention_and_unknown_fields_are_preserved() {
     let hardened = |step: u32| step | 1 << 31;
     let owner = Owner { account: vec![44, 7], ..Owner::of(AddressType::P2wpkh) };
     for origin in [vec![44, 7], vec![], vec![hardened(84), hardened(0), hardened(0)], vec![0]] {
@@ -121,7 +121,7 @@ fn a_hundred_inputs_are_signed_and_one_more_is_refused() {
 }
 
 #[test]
-fn a_replacement_counts_under_a_coin_that_both_spend() {
+fn replacement_is_anchored_to_a_coin_that_both_transactions_spend() {
     let owner = Owner::of(AddressType::P2wpkh);
     let anchor = |psbt: &[u8]| match owner.decode(psbt).unwrap().facts {
         Facts::Spend(tally_domain::facts::SpendFacts { terms: SpendTerms::Bitcoin { anchor, .. }, .. }) => anchor,
@@ -141,7 +141,7 @@ fn a_replacement_counts_under_a_coin_that_both_spend() {
 }
 
 #[test]
-fn a_network_is_named_by_its_genesis_block_and_writes_its_own_addresses() {
+fn network_is_identified_by_genesis_block_and_has_its_own_address_format() {
     use bitcoin::Network as Its;
     let owner = Owner::of(AddressType::P2wpkh);
     let psbt = owner.payment(&[AddressType::P2wpkh]).serialize();
@@ -169,7 +169,7 @@ fn a_network_is_named_by_its_genesis_block_and_writes_its_own_addresses() {
 }
 
 #[test]
-fn a_key_in_an_hsm_is_one_address() {
+fn hsm_key_has_a_single_address() {
     let owner = Owner { has_children: false, ..Owner::of(AddressType::P2wpkh) };
     let mut psbt = owner.payment(&[AddressType::P2wpkh; 2]);
     psbt.inputs.iter_mut().for_each(|input| input.bip32_derivation.clear());

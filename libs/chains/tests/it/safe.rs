@@ -47,7 +47,7 @@ fn assert_pays(call: &SafeCall, units: u128) {
 }
 
 #[test]
-fn the_call_of_a_safe_is_read_as_its_own_transaction() {
+fn safe_call_is_decoded_as_a_transaction_of_the_safe() {
     let pays = read_safe(&safe_tx(USDC, 0, &transfer(5)));
     assert_eq!((pays.batch.as_str(), pays.calls.len()), ("", 1));
     assert_pays(&pays.calls[0], 5);
@@ -77,7 +77,7 @@ fn multi_send(calls: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn a_batch_of_safes_own_contract_is_read_call_by_call() {
+fn batch_through_the_official_safe_contract_is_decoded_call_by_call() {
     let two = [packed(0, USDC, &transfer(5)), packed(1, ALICE, &[1, 2, 3, 4])].concat();
     let batch = read_safe(&safe_tx(MULTI_SEND, 1, &multi_send(&two)));
     assert_eq!((batch.batch.as_str(), batch.calls.len()), (MULTI_SEND, 2));

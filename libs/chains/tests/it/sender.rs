@@ -53,7 +53,7 @@ fn login(account: &str) -> String {
 }
 
 #[test]
-fn content_for_another_account_names_both() {
+fn sender_mismatch_error_names_both_accounts() {
     let own = evm_address(&key()).unwrap();
     let both = OnBehalf { account: ALICE.into(), signer: own.to_lowercase() };
     let (typed, message) = (PayloadKind::TypedData, PayloadKind::PersonalMessage);

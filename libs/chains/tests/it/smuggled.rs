@@ -124,7 +124,7 @@ fn expected(kind: char, byte: usize, bit: usize) -> Becomes {
 }
 
 #[test]
-fn every_bit_of_a_call_is_a_fact_or_of_no_effect_or_makes_it_opaque() {
+fn flipped_call_bit_changes_the_facts_has_no_effect_or_makes_the_call_opaque() {
     for (to, good, words) in calls() {
         let facts = understood(to, &good).unwrap();
         for (at, kind) in words.chars().enumerate() {
@@ -153,7 +153,7 @@ fn every_bit_of_a_call_is_a_fact_or_of_no_effect_or_makes_it_opaque() {
 
 /// The padding of what is within a multicall, and within the call in it.
 #[test]
-fn every_byte_of_a_multicall_counts() {
+fn every_multicall_byte_is_checked_including_padding() {
     let one = Bytes::from(call("transfer(address,uint256)", &(BOB, n(5)).abi_encode_params()));
     let good = call("multicall(bytes[])", &(vec![one.clone()],).abi_encode_params());
     let facts = understood(TOKEN, &good).unwrap();
@@ -180,7 +180,7 @@ fn every_byte_of_a_multicall_counts() {
 
 /// The same values at non-canonical offsets, which Solidity's decoder would accept.
 #[test]
-fn arguments_at_another_place_than_their_own_are_opaque() {
+fn arguments_at_non_canonical_offsets_are_opaque() {
     let one = call("transfer(address,uint256)", &(BOB, n(5)).abi_encode_params());
     let word = |n: usize| U256::from(n).to_be_bytes::<32>();
     let padded = [&one[..], &[0; 28]].concat();
@@ -268,7 +268,7 @@ fn payload(kind: Option<u8>, fields: &[Rlp]) -> Vec<u8> {
 /// Non-canonical numbers, out-of-range numbers and malformed fields are all rejected. A chain would read them as a
 /// different transaction than we signed, or as none.
 #[test]
-fn a_transaction_has_one_spelling() {
+fn non_canonical_transaction_encodings_are_rejected() {
     for (kind, fields, [chain_id, nonce, gas, to, value, data]) in transactions() {
         let good = evm(&payload(kind, &fields)).unwrap();
         let Facts::Transaction(facts) = &good.facts else { panic!("{good:?}") };
@@ -344,7 +344,7 @@ fn a_legacy_transaction_is_bound_to_its_chain_and_carries_no_signature() {
 
 /// Well-formed blob and delegation transactions as alloy encodes them, both unsigned and signed.
 #[test]
-fn blobs_and_delegations_are_refused_with_what_to_do_instead() {
+fn blobs_and_delegations_are_rejected_with_a_hint() {
     let to = ALICE;
     let blob = TxEip4844 {
         chain_id: 1,

@@ -175,7 +175,7 @@ fn the_owner_of_a_token_account_is_proven_by_derivation() {
 }
 
 #[test]
-fn one_instruction_that_is_not_understood_makes_all_opaque() {
+fn one_unknown_instruction_makes_the_transaction_opaque() {
     let (me, other) = (own("m"), public(9));
     let of_token = |data: &[u8]| (key(TOKEN), vec![tokens_of(me), other, me], data.to_vec());
     let owned_by = |owner: Key| [&[1; 16][..], &owner].concat();
@@ -242,7 +242,7 @@ fn a_nonce_is_made_used_and_cancelled() {
 }
 
 #[test]
-fn others_signatures_are_checked_and_kept() {
+fn signatures_of_other_signers_are_verified_and_preserved() {
     let bytes = message(&[public(9), own("m")], &[sol(own("m"), key(VENDOR), 1)]);
     let [ours, theirs] = [1, 9].map(|seed| SigningKey::ed25519(&[seed; 32]).sign(&bytes));
     let with = |first: &[u8]| SolanaTransaction {
@@ -263,7 +263,7 @@ fn others_signatures_are_checked_and_kept() {
 }
 
 #[test]
-fn a_message_is_framed_so_that_it_is_no_transaction() {
+fn framed_message_cannot_be_read_as_a_transaction() {
     let read = |text: &[u8]| wallet().decode(Edition::Two, WalletKind::SolanaMessage, Network::Solana.chain(), text);
     for (text, format) in [("hello".into(), 0), ("gr\u{fc}n".into(), 1), ("a".repeat(1_147), 0), ("a".repeat(1_148), 2)]
     {

@@ -108,7 +108,7 @@ fn up_to(n: u128) -> Most {
 }
 
 #[test]
-fn transfers_say_from_whom_where_the_call_does() {
+fn transfers_report_the_sender_if_the_call_names_one() {
     let tx = understood(TOKEN, call!(TRANSFER_FROM, ALICE, BOB, n(5)));
     assert_eq!((tx.method.as_str(), tx.allowances.len()), ("transferFrom", 0));
     assert_eq!(tx.movements, [moved(token(), 5, Some(ALICE), BOB)]);
@@ -140,7 +140,7 @@ fn transfers_say_from_whom_where_the_call_does() {
 }
 
 #[test]
-fn approvals_say_who_may_move_how_much() {
+fn approvals_report_spender_and_amount() {
     let allowed = |call: Vec<u8>| understood(TOKEN, call).allowances;
     assert_eq!(allowed(call!(APPROVE, BOB, n(5))), [leave(token(), up_to(5))]);
     assert_eq!(allowed(call!(APPROVE, BOB, n(0))), [leave(token(), up_to(0))]);
@@ -171,7 +171,7 @@ fn approvals_say_who_may_move_how_much() {
 }
 
 #[test]
-fn permits_that_are_handed_in_say_whose_and_until_when() {
+fn submitted_permits_report_owner_and_deadline() {
     let owned = |most, use_by| Allowance { owner: lower(ALICE), use_by, ..leave(token(), most) };
     let zero = alloy_primitives::B256::ZERO;
     let permit = |value, deadline| understood(TOKEN, call!(PERMIT, ALICE, BOB, value, deadline, n(27), zero, zero));
@@ -243,7 +243,7 @@ fn calls_that_share_their_bytes_are_opaque() {
 
 /// Every bit of the padding of every argument, and every byte more or less.
 #[test]
-fn a_call_in_another_encoding_than_its_one_is_opaque() {
+fn non_canonical_call_encoding_is_opaque() {
     let zero = alloy_primitives::B256::ZERO;
     for good in [
         call!(APPROVE, BOB, n(5)),
@@ -266,7 +266,7 @@ fn a_call_in_another_encoding_than_its_one_is_opaque() {
 
 /// A bundle's ABI never redefines a standard selector, whatever the encoding.
 #[test]
-fn only_calls_of_no_standard_are_handed_on() {
+fn only_non_standard_calls_are_passed_to_bundle_abis() {
     let standard = [
         TRANSFER,
         TRANSFER_FROM,
@@ -307,7 +307,7 @@ fn attribution(codes: &str) -> Vec<u8> {
 }
 
 #[test]
-fn what_attributes_a_call_is_no_part_of_it() {
+fn attribution_suffix_is_not_part_of_the_call() {
     let (call, suffix) = (call!(TRANSFER, BOB, n(5)), attribution("baseapp,morpho"));
     let attributed = [call.as_slice(), &suffix].concat();
     let expected = TransactionFacts { attribution: "baseapp,morpho".into(), ..understood(TOKEN, call.clone()) };
@@ -336,7 +336,7 @@ fn what_attributes_a_call_is_no_part_of_it() {
 }
 
 #[test]
-fn an_attributed_call_of_another_contract_is_handed_on_with_its_length() {
+fn unknown_attributed_call_is_passed_on_with_its_length() {
     let call = call!("stake(uint256)", n(5));
     let Facts::Opaque(opaque) = facts_of(TOKEN, &[call.as_slice(), &attribution("kade")].concat(), 0) else { panic!() };
     assert_eq!(opaque.call.unwrap().attributed, Some((call.len(), "kade".into())));

@@ -97,7 +97,7 @@ fn an_erc_2612_permit_has_the_contracts_digest_and_is_an_allowance() {
 }
 
 #[test]
-fn dais_permit_has_the_contracts_digest_and_is_all_or_nothing() {
+fn dai_permit_matches_the_contract_digest_and_is_all_or_nothing() {
     let separator = b256!("dbb8cf42e1ecb028be3f3dbc922e1d878b963f411dc388ced501601c60f7c6f7");
     let type_hash = b256!("ea2aa0a1be11a07ed86d755c93467f4f82362b452371d1ba94d1715123511acb");
     let permit = |expiry: u64, yes: bool| {
@@ -146,7 +146,7 @@ fn single(amount: &str, expiration: u64) -> Value {
 
 /// Separator and type hashes: the constants of Permit2 on mainnet.
 #[test]
-fn permits_of_permit2_have_its_digests_and_are_allowances() {
+fn permit2_permits_match_the_contract_digests_and_are_allowances() {
     let hashed = |amount: u64, expiration| {
         let words = [DETAILS, address_word(USDC), word(amount), word(expiration), word(1)];
         keccak256(words.concat())
@@ -181,7 +181,7 @@ fn transfer_from(primary: &str, list: &str, permitted: Value) -> Value {
 }
 
 #[test]
-fn transfers_by_permit2_have_its_digests_and_are_allowances_for_once() {
+fn permit2_transfers_match_the_contract_digests_and_are_single_use_allowances() {
     let one = transfer_from("PermitTransferFrom", "TokenPermissions", json!({ "token": USDC, "amount": "7" }));
     let permissions = keccak256([TOKEN_PERMISSIONS, address_word(USDC), word(7)].concat());
     let type_hash = b256!("939c21a48a8dbe3a9a2404a1d46691e4d39f6583d6ec6b35714604c986d80106");
@@ -213,7 +213,7 @@ fn witnessed(batch: bool, types: Value, of: (&str, &str), witness: Value) -> Val
 /// Uses the witness type from Permit2's own tests, and one like UniswapX's orders. With any witness, the spender may
 /// move the full permitted amount.
 #[test]
-fn a_witness_takes_nothing_off_what_permit2_is_given_leave_to() {
+fn permit2_witness_does_not_reduce_the_allowance() {
     let mock = || json!({ "MockWitness": members(&[("uint256", "mock")]) });
     let one = witnessed(false, mock(), ("MockWitness", "witness"), json!({ "mock": 3 }));
     let type_hash = keccak256(
@@ -271,7 +271,7 @@ fn endless(contract: &str) -> Allowance {
 
 /// A type that differs anywhere from a known permit could mean anything, so it counts as an unlimited allowance.
 #[test]
-fn what_is_called_a_permit_and_cannot_be_read_is_leave_without_end() {
+fn unrecognised_permit_counts_as_an_unlimited_allowance() {
     let mut renamed = usdc_permit("5", "9");
     renamed["types"]["Permit"][2]["name"] = "amount".into();
     renamed["message"]["amount"] = "5".into();
@@ -319,7 +319,7 @@ fn what_is_called_a_permit_and_cannot_be_read_is_leave_without_end() {
 
 /// Edition 1 treats each of these as typed data with unknown effects.
 #[test]
-fn the_first_edition_knows_no_permit_by_its_name() {
+fn edition_1_does_not_recognise_permits_by_name() {
     let mut salted = usdc_permit("5", "9");
     let domain = salted["domain"].as_object_mut().unwrap();
     domain.remove("chainId");
@@ -344,7 +344,7 @@ const USDC_E: &str = "0x2791bca1f2de4661ed88a30c99a7a9449aa84174";
 
 /// Tokens that were bridged to Polygon have the chain in the salt, and no chain id.
 #[test]
-fn a_salt_that_is_a_chain_id_is_the_chain() {
+fn chain_id_in_the_salt_identifies_the_chain() {
     let salted = |salt: String| {
         let mut permit = usdc_permit("5000000", "1800000000");
         permit["domain"] =
@@ -376,7 +376,7 @@ fn a_salt_that_is_a_chain_id_is_the_chain() {
 
 /// NFT permits: ERC-4494 and Uniswap positions. The type hashes are the constants in Uniswap's contracts.
 #[test]
-fn permits_for_pieces_are_leave_for_one_or_for_all() {
+fn nft_permits_are_allowances_for_one_nft_or_for_all() {
     let separator = b256!("06c37168a7db5138defc7866392bb87a741f9b3d104deb5094588ce041cae335");
     let permit = |name: &str, of: &[(&str, &str)], message: Value| {
         let mut document = usdc_permit("0", "0");
@@ -424,7 +424,7 @@ fn authorization(primary: &str) -> Value {
 
 /// Type hashes: the constants of the standard (EIP-3009).
 #[test]
-fn an_authorization_has_the_tokens_digest_and_moves_what_it_says() {
+fn eip_3009_authorization_matches_the_contract_digest_and_is_a_transfer() {
     let separator = b256!("06c37168a7db5138defc7866392bb87a741f9b3d104deb5094588ce041cae335");
     let nonce = [0x3d; 32];
     let words =
@@ -536,7 +536,7 @@ fn a_struct_may_have_a_colon_in_its_name() {
 }
 
 #[test]
-fn the_domains_chain_is_the_intents() {
+fn domain_chain_must_match_the_intent_chain() {
     assert_eq!(chain_of(PayloadKind::TypedData, mail().to_string().as_bytes()).unwrap(), "eip155:1");
     for chain in ["", "eip155:2", "eip155:01", "solana:1"] {
         assert_eq!(read(chain, &mail()).unwrap_err().reason(), Reason::ChainMismatch, "{chain}");
@@ -555,7 +555,7 @@ fn the_domains_chain_is_the_intents() {
 }
 
 #[test]
-fn keys_of_secp256k1_alone_sign_it_wherever_they_live() {
+fn only_secp256k1_threshold_and_hsm_keys_sign_typed_data() {
     let content = mail().to_string().into_bytes();
     let e = decode(PayloadKind::TypedData, Scheme::Ed25519, "eip155:1", &content).unwrap_err();
     assert_eq!(e.reason(), Reason::KeyScheme);

@@ -15,7 +15,7 @@ fn refused(document: &Value) -> BadTypedData {
 }
 
 #[test]
-fn what_wallets_could_read_otherwise_is_refused() {
+fn documents_that_wallets_could_parse_differently_are_rejected() {
     let changed = |pointer: &str, value: Value| {
         let mut document = mail();
         *document.pointer_mut(pointer).unwrap() = value;
@@ -79,7 +79,7 @@ fn ticket(kind: &str, value: &str) -> String {
 
 /// viem and MetaMask parse a number as a double and sign the rounded value.
 #[test]
-fn a_number_is_read_where_a_double_holds_it() {
+fn number_is_accepted_only_if_exact_as_a_double() {
     let digest = |edition, kind: &str, value: &str| {
         let text = ticket(kind, value);
         let read = decode_as(edition, PayloadKind::TypedData, Scheme::EcdsaSecp256k1, "eip155:1", text.as_bytes());
@@ -113,7 +113,7 @@ fn a_number_is_read_where_a_double_holds_it() {
 }
 
 #[test]
-fn another_kind_of_document_is_named_with_who_signs_it() {
+fn error_for_another_document_kind_names_it_and_how_to_sign_it() {
     let transaction = json!({ "to": ALICE, "value": "1", "nonce": 0, "gas": 21_000, "gasPrice": 1, "chainId": 1 });
     let safe = json!({ "to": ALICE, "value": "0", "data": "0x", "operation": 0, "safeTxGas": "0", "nonce": 3 });
     let call = json!({ "method": "eth_signTypedData_v4", "params": [ALICE, mail()], "id": 1, "jsonrpc": "2.0" });
@@ -136,7 +136,7 @@ fn another_kind_of_document_is_named_with_who_signs_it() {
 }
 
 #[test]
-fn a_part_under_another_name_is_told_its_own() {
+fn error_for_a_misnamed_member_gives_the_correct_name() {
     let renamed = |from: &str, to: &str| {
         let mut document = mail();
         let members = document.as_object_mut().unwrap();
@@ -154,7 +154,7 @@ fn a_part_under_another_name_is_told_its_own() {
 
 /// Each error names the place in the document, what is there and what must be.
 #[test]
-fn errors_say_what_a_value_is_and_what_it_must_be() {
+fn errors_report_the_actual_and_expected_value() {
     let said = |kind, value| {
         let text = ticket(kind, value);
         decode(PayloadKind::TypedData, Scheme::EcdsaSecp256k1, "eip155:1", text.as_bytes()).unwrap_err().to_string()
@@ -183,7 +183,7 @@ fn errors_say_what_a_value_is_and_what_it_must_be() {
 /// The domain is hashed as the document declares it. Undeclared members are rejected, because some wallets would sign
 /// them.
 #[test]
-fn a_domain_is_refused_where_its_type_is_another_than_the_standards() {
+fn domain_with_a_non_standard_type_is_rejected() {
     let said = |members_of_domain: Value, domain: Value| {
         let mut document = mail();
         document["types"]["EIP712Domain"] = members_of_domain;
@@ -234,7 +234,7 @@ fn a_name_with_a_colon_is_refused_beside_other_types() {
 
 /// ethers uses the only type that no other type refers to, and also fails if there are several.
 #[test]
-fn a_message_without_a_type_is_refused_where_it_could_be_several() {
+fn missing_primary_type_is_rejected_if_ambiguous() {
     let mut document = mail();
     document.as_object_mut().unwrap().remove("primaryType");
     assert!(read("eip155:1", &document).is_ok());
@@ -245,7 +245,7 @@ fn a_message_without_a_type_is_refused_where_it_could_be_several() {
 }
 
 #[test]
-fn values_are_those_of_their_types() {
+fn values_must_match_their_types() {
     let with = |kind: &str, value: Value| {
         let types = json!({ "T": members(&[(kind, "v")]) });
         let document =
@@ -315,7 +315,7 @@ fn values_are_those_of_their_types() {
 
 /// Small documents that would make a naive parser run forever or overflow its stack.
 #[test]
-fn documents_that_grow_or_nest_without_end_are_read_or_refused_at_once() {
+fn expanding_or_deeply_nested_documents_are_parsed_or_rejected_quickly() {
     // Each type has the next one twice: 2^60 values, if the message had them.
     let mut types = serde_json::Map::new();
     for i in 0..60 {

@@ -15,7 +15,7 @@ const REGISTRY: [&str; 8] = [
 ];
 
 #[test]
-fn published_ibans_are_read_and_none_with_another_digit_or_letter_is() {
+fn published_ibans_parse_and_any_changed_character_is_rejected() {
     for iban in REGISTRY {
         assert_eq!(Account::iban(iban).unwrap().as_str(), iban);
         for at in 0..iban.len() {
@@ -44,7 +44,7 @@ fn one_account_has_one_iban() {
 }
 
 #[test]
-fn banks_and_their_accounts_read_back() {
+fn banks_and_accounts_round_trip() {
     let bic = Agent::bic("CHASUS33XXX").unwrap();
     assert_eq!(bic.as_str(), "CHASUS33");
     assert_eq!(Agent::bic("DEUTDEFF500").unwrap().as_str(), "DEUTDEFF500");
@@ -93,7 +93,7 @@ fn ibans_have_the_length_and_structure_of_their_country() {
 }
 
 #[test]
-fn one_account_has_one_name() {
+fn account_spellings_normalise_to_one_identifier() {
     let name = |text: &str| Account::parse(text).unwrap().by_one_name().to_string();
     for (texts, one) in [
         (
@@ -132,7 +132,7 @@ fn one_account_has_one_name() {
 }
 
 #[test]
-fn names_that_may_be_of_one_account_are_known_and_what_to_write_instead() {
+fn possible_account_aliases_are_detected_and_a_better_identifier_is_suggested() {
     let read = |text: &str| Account::parse(text).unwrap().by_one_name();
     let may_be = |a: &str, b: &str| {
         assert_eq!(read(a).may_be(&read(b)), read(b).may_be(&read(a)));
@@ -167,7 +167,7 @@ fn names_that_may_be_of_one_account_are_known_and_what_to_write_instead() {
 
 /// Codes of SWIFT's MT messages and separators, as older programs put them into `MmbId`.
 #[test]
-fn clearing_numbers_have_one_spelling_or_are_refused_with_their_form() {
+fn clearing_numbers_are_normalised_or_rejected_with_the_expected_format() {
     for (system, bic, given, written) in [
         (Some("USABA"), None, "USABA021000021", "USABA:021000021"),
         (None, None, "USABA021000021", "USABA:021000021"),
@@ -215,7 +215,7 @@ fn clearing_numbers_have_one_spelling_or_are_refused_with_their_form() {
 }
 
 #[test]
-fn a_bank_s_number_before_an_account_s_is_no_part_of_it() {
+fn bank_code_prefix_is_stripped_from_the_account_number() {
     let name = |text: &str| Account::parse(text).unwrap().by_one_name();
     for (given, one) in [
         ("other:SESBA:5839/58398257466", "other:SESBA:5839/8257466"),
@@ -256,7 +256,7 @@ fn a_bank_s_number_before_an_account_s_is_no_part_of_it() {
 }
 
 #[test]
-fn a_british_iban_is_its_sort_code_and_number() {
+fn british_iban_matches_its_sort_code_and_account_number() {
     let name = |text: &str| Account::parse(text).unwrap().by_one_name();
     let iban = name("GB29NWBK60161331926819");
     assert!(iban.is(&name("other:GBDSC:60-16-13/31926819")) && name("other:GBDSC:601613/31926819").is(&iban));
@@ -266,7 +266,7 @@ fn a_british_iban_is_its_sort_code_and_number() {
 }
 
 #[test]
-fn a_bank_has_all_its_names() {
+fn all_identifiers_of_a_bank_are_listed() {
     let banks = |account: &str, bank: Option<Agent>| {
         let found = Account::parse(account).unwrap().banks(bank.as_ref());
         found.into_iter().collect::<Vec<_>>().join(" ")

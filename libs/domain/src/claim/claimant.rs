@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn claimants_differ_by_all_that_makes_something_happen_once() {
+    fn single_use_identifier_depends_on_every_field() {
         let (acme, globex) = (Tenant::parse("acme").unwrap(), Tenant::parse("globex").unwrap());
         let of =
             |tenant, request, intent| Claimant::of_intent(tenant, RequestId([request; 16]), &Digest([intent; 32])).once;

@@ -57,7 +57,7 @@ mod tests {
 
     /// The test cases of the ERC.
     #[test]
-    fn the_examples_of_the_erc_are_split_as_it_says() {
+    fn erc_examples_are_split_as_specified() {
         let marker = "80218021802180218021802180218021";
         let one = bytes(&format!("dddddddd626173656170700700{marker}"));
         assert_eq!(split_attribution(&one), Some((&[0xdd; 4][..], "baseapp".into())));

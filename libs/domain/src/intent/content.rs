@@ -165,7 +165,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_kind_is_either_a_payload_or_the_order_of_an_action() {
+    fn each_content_kind_is_either_a_payload_or_action_parameters() {
         let orders: Vec<_> = (0..256).filter_map(Action::from_number).filter_map(Action::order_kind).collect();
         for kind in (0..256).filter_map(ContentKind::from_number) {
             assert_ne!(kind.payload().is_some(), orders.contains(&kind), "{kind:?}");

@@ -79,7 +79,7 @@ fn digest_of_the_intent_is_the_digest_of_its_envelope() {
 }
 
 #[test]
-fn key_spec_reads_back_and_refuses_impossible_thresholds() {
+fn key_spec_round_trips_and_rejects_impossible_thresholds() {
     let spec = KeySpec { scheme: Scheme::Ed25519, threshold: Threshold::new(2, 3).unwrap(), purpose: Purpose::Message };
     assert_eq!(KeySpec::from_bytes(&spec.to_bytes()).unwrap(), spec);
     let bad = SpecBody { scheme: 1, t: 1, n: 3, purpose: 1 }.encode_to_vec();
@@ -97,7 +97,7 @@ fn key_spec_reads_back_and_refuses_impossible_thresholds() {
 }
 
 #[test]
-fn detached_content_is_signed_by_its_hash_and_has_one_form() {
+fn detached_content_is_signed_by_hash_and_has_one_encoding() {
     let file = vec![b'x'; 2 * ENVELOPE_MAX_BYTES];
     let whole =
         Intent { kind: ContentKind::Iso20022, detached: ContentRef::of(&file), content: file.clone(), ..sample() };
@@ -125,7 +125,7 @@ fn with_exact_action(action: ExactAction, content: &[u8]) -> Intent {
 }
 
 #[test]
-fn an_exact_action_is_signed_with_the_intent_and_read_only_as_itself() {
+fn exact_action_is_signed_with_the_intent_and_cannot_be_read_as_another() {
     let action = ExactAction::new("later", Action::Reveal);
     let key = SigningKey::ed25519(&[1; 32]);
     let envelope = key.seal(PAYLOAD_TYPE, with_exact_action(action, b"abc").to_bytes());
@@ -147,7 +147,7 @@ fn an_exact_action_is_signed_with_the_intent_and_read_only_as_itself() {
 }
 
 #[test]
-fn an_intent_without_a_well_formed_exact_action_has_the_name_of_its_category() {
+fn missing_or_malformed_exact_action_falls_back_to_the_category_name() {
     let later = with_exact_action(ExactAction::new("later", Action::Sign), b"");
     assert_eq!(Intent { kind: ContentKind::Message, ..later }.exact_action(), "sign");
     for word in ["", "Upper", "line\n", "a".repeat(65).leak()] {

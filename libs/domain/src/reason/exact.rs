@@ -84,7 +84,7 @@ mod tests {
         ExactReason { word: "EXAMPLE", category: Reason::TokenExpired, sentence: "This is an example." };
 
     #[test]
-    fn every_exact_reason_has_its_own_word_and_survives_the_wire() {
+    fn every_exact_reason_has_a_unique_code_and_round_trips() {
         for &exact in ExactReason::ALL {
             assert_eq!(Reason::parse(exact.as_str()), None, "{exact:?}");
             assert_eq!(ExactReason::ALL.iter().filter(|other| other.word == exact.word).count(), 1, "{exact:?}");
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_word_or_a_word_of_another_category_leaves_the_category_in_charge() {
+    fn unknown_or_mismatched_code_falls_back_to_the_category() {
         for (category, word) in [(Reason::TokenExpired, "LATER"), (Reason::PolicyDenied, EXAMPLE.word)] {
             let refusal = Refusal::new(category).with(ExactReason::METADATA_KEY, word);
             assert_eq!((refusal.exact(), refusal.sentence()), (None, category.sentence()));
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn malformed_words_are_ignored() {
+    fn malformed_codes_are_ignored() {
         for word in ["", "lower", "TWO WORDS", "LINE\n", &"A".repeat(WORD_MAX_BYTES + 1)] {
             let refusal = Refusal::new(Reason::TokenExpired).with(ExactReason::METADATA_KEY, word);
             assert_eq!(ExactReason::word_in(&refusal.metadata), None, "{word:?}");

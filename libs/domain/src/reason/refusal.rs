@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cause_crosses_the_wire_as_the_released_entries() {
+    fn cause_round_trips_in_the_released_metadata_format() {
         let limit = |room_in_s| Cause::Limit { id: LimitId::parse("hot-day").unwrap(), room_in_s };
         let too_few = Cause::TooFew { needed: 3, available: 1 };
         for (reason, cause, wire) in [
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_that_only_look_like_a_cause_are_passed_on_and_steer_nothing() {
+    fn metadata_resembling_a_cause_is_passed_through_without_effect() {
         for (reason, wire) in [
             (Reason::Oversized, texts(&[("limit", "hot-day")])),
             (Reason::SessionAborted, texts(&[("detail", "OVERLOADED")])),

@@ -61,7 +61,7 @@ fn votes(boots: &[(SigningKey, Envelope)], which: &[usize], vote: &BundleVote) -
 }
 
 #[test]
-fn a_vote_and_a_veto_are_their_nodes_own_and_have_one_reading() {
+fn votes_and_vetoes_are_bound_to_their_node_and_have_one_encoding() {
     let (roster, boots) = cluster(0);
     let (key, cert) = &boots[1];
     let statement = vote(2).sign(key, cert);
@@ -96,7 +96,7 @@ fn a_vote_and_a_veto_are_their_nodes_own_and_have_one_reading() {
 }
 
 #[test]
-fn s_2_3_a_certificate_is_the_same_vote_of_a_quorum_of_nodes() {
+fn s_2_3_certificate_requires_identical_votes_from_a_quorum() {
     for (witnesses, enough, few) in [(0, &[0, 1, 2][..], &[0, 1][..]), (2, &[0, 2, 3, 4], &[0, 1, 2])] {
         let (roster, boots) = cluster(witnesses);
         let certificate = |votes| BundleCertificate { votes };
@@ -113,7 +113,7 @@ fn s_2_3_a_certificate_is_the_same_vote_of_a_quorum_of_nodes() {
 }
 
 #[test]
-fn what_is_to_be_vetoed_is_read_strictly() {
+fn veto_spec_is_parsed_strictly() {
     let spec = VetoSpec { bundle: bundle(7) };
     assert_eq!(VetoSpec::from_bytes(&spec.to_bytes()), Ok(spec));
     assert_eq!(VetoSpec::intent_key().unwrap().as_str(), "policy");
@@ -123,7 +123,7 @@ fn what_is_to_be_vetoed_is_read_strictly() {
 }
 
 #[test]
-fn those_that_stay_certify_without_a_lost_node_and_a_former_machine_never_votes() {
+fn remaining_nodes_certify_without_a_lost_node_and_a_replaced_machine_cannot_vote() {
     let (roster, boots) = cluster(0);
     let without = |gone: &[u8]| BundleVote { without: gone.iter().map(|i| name(*i)).collect(), ..vote(2) };
     let certificate = |which: &[usize], gone: &[u8]| BundleCertificate { votes: votes(&boots, which, &without(gone)) };

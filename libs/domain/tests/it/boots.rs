@@ -37,7 +37,7 @@ fn certificate(identity: &SigningKey, boot_key: u8) -> (BootCert, Envelope) {
 }
 
 #[test]
-fn a_certificate_is_believed_again_and_a_changed_one_is_not() {
+fn boot_certificate_verifies_repeatedly_and_a_modified_one_fails() {
     let identity = SigningKey::ed25519(&[1; 32]);
     let roster = roster("test", &identity);
     let (cert, envelope) = certificate(&identity, 2);
@@ -56,7 +56,7 @@ fn a_certificate_is_believed_again_and_a_changed_one_is_not() {
 }
 
 #[test]
-fn a_roster_that_changes_forgets_what_was_believed_of_a_key_that_it_does_not_name() {
+fn cached_boot_certificate_fails_once_the_roster_drops_its_key() {
     let (old, new) = (SigningKey::ed25519(&[1; 32]), SigningKey::ed25519(&[4; 32]));
     let mut roster = roster("test", &old);
     let (_, envelope) = certificate(&old, 2);

@@ -71,7 +71,7 @@ fn certificate(said: &Unfreeze, boots: &[(SigningKey, Envelope)]) -> UnfreezeCer
 }
 
 #[test]
-fn everything_covers_every_key_and_a_key_only_itself() {
+fn cluster_freeze_covers_every_key_and_key_freeze_only_that_key() {
     let (one, other) = (KeyName::parse("hot").unwrap(), KeyName::parse("all").unwrap());
     assert!(Scope::All.covers(&one) && Scope::All.covers(&other));
     assert!(hot().covers(&one) && !hot().covers(&other));
@@ -108,7 +108,7 @@ fn s_2_0_every_flipped_byte_of_a_freeze_is_refused() {
 }
 
 #[test]
-fn statements_of_strangers_other_clusters_and_other_types_are_refused() {
+fn messages_from_unknown_nodes_or_other_clusters_or_of_other_types_are_rejected() {
     let (roster, boots) = cluster(3);
     let (_, larger) = cluster(4);
     let by_stranger = freeze(Scope::All).sign(&larger[3].0, &larger[3].1);
@@ -126,7 +126,7 @@ fn statements_of_strangers_other_clusters_and_other_types_are_refused() {
 }
 
 #[test]
-fn a_majority_of_all_nodes_lifts_and_nobody_less() {
+fn unfreeze_requires_a_majority_of_all_nodes() {
     for (n, needed) in [(1, 1), (2, 2), (3, 2), (4, 3), (5, 3), (16, 9)] {
         let (roster, boots) = cluster(n);
         assert_eq!(roster.majority(), needed);
@@ -140,7 +140,7 @@ fn a_majority_of_all_nodes_lifts_and_nobody_less() {
 }
 
 #[test]
-fn the_same_node_twice_and_different_words_are_no_majority() {
+fn duplicate_or_differing_votes_do_not_form_a_majority() {
     let (roster, boots) = cluster(5);
     let said = unfreeze(&[1]);
     let mut twice = certificate(&said, &boots[..2]);
@@ -155,7 +155,7 @@ fn the_same_node_twice_and_different_words_are_no_majority() {
 }
 
 #[test]
-fn names_are_one_set_of_a_bounded_size_in_one_order() {
+fn unfreeze_names_must_be_a_sorted_bounded_non_empty_set() {
     let (roster, boots) = cluster(1);
     let lifts: BTreeSet<FreezeName> =
         (0..=u8::try_from(LIFTS_MAX).unwrap()).map(|i| FreezeName { by: name(1), id: FreezeId([i; 16]) }).collect();
@@ -178,7 +178,7 @@ fn names_are_one_set_of_a_bounded_size_in_one_order() {
 }
 
 #[test]
-fn specifications_read_back_and_refuse_what_does_not_fit() {
+fn specs_round_trip_and_invalid_ones_are_rejected() {
     for scope in [Scope::All, hot()] {
         let spec = FreezeSpec { scope: scope.clone() };
         assert_eq!(FreezeSpec::from_bytes(&spec.to_bytes()), Ok(spec.clone()));

@@ -84,7 +84,7 @@ fn specs_and_records_have_one_encoding() {
 }
 
 #[test]
-fn a_kek_has_a_name_as_a_signing_key_has_and_is_never_taken_for_one() {
+fn kek_is_certified_like_a_signing_key_but_never_mistaken_for_one() {
     let signing = record(1, 7);
     let kek = HsmKeyRecord {
         purpose: Purpose::Wrap,
@@ -110,7 +110,7 @@ fn a_kek_has_a_name_as_a_signing_key_has_and_is_never_taken_for_one() {
 }
 
 #[test]
-fn a_majority_with_the_home_makes_a_certificate_and_nothing_less() {
+fn certificate_requires_a_majority_including_the_home_node() {
     for (n, needed) in [(1, 1), (2, 2), (3, 2), (4, 3), (5, 3)] {
         let (roster, boots) = cluster(n);
         assert_eq!(roster.majority(), needed);
@@ -126,7 +126,7 @@ fn a_majority_with_the_home_makes_a_certificate_and_nothing_less() {
 }
 
 #[test]
-fn statements_on_different_records_of_other_clusters_or_types_are_no_certificate() {
+fn votes_with_mismatched_record_cluster_or_type_do_not_form_a_certificate() {
     let (roster, boots) = cluster(3);
     let (one, other) = (record(1, 7), record(1, 8));
     let mixed = HsmKeyCertificate {

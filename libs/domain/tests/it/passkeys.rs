@@ -17,7 +17,7 @@ fn enrolled(key: CredentialKey, synced: bool) -> Passkey {
 }
 
 #[test]
-fn the_published_vectors_verify_and_three_of_them_count() {
+fn published_vectors_verify_and_three_pass_the_assertion_checks() {
     let mut outcomes = Vec::new();
     for line in include_str!("../vectors/webauthn.txt").lines().filter(|line| !line.starts_with('#')) {
         let (name, rest) = line.split_once(' ').unwrap();
@@ -43,7 +43,7 @@ fn touch(page: &str, challenge: Digest) -> Assertion {
 }
 
 #[test]
-fn each_rule_refuses_a_touch_that_is_signed_well() {
+fn each_rule_can_reject_a_validly_signed_assertion() {
     use BadAssertion::*;
     let challenge = Digest([7; 32]);
     let check = |synced: bool, change: &dyn Fn(&mut Assertion)| {
@@ -98,7 +98,7 @@ fn each_rule_refuses_a_touch_that_is_signed_well() {
 }
 
 #[test]
-fn a_signature_has_one_form_and_the_algorithm_of_its_key() {
+fn signature_must_be_canonical_and_use_the_algorithm_of_its_key() {
     let (challenge, passkey) = (Digest([7; 32]), enrolled(key().verifying_key().into(), false));
     let good = touch(PAGES[0], challenge);
     let (r, s) = p256::ecdsa::Signature::from_slice(&good.signature).unwrap().split_scalars();
@@ -120,7 +120,7 @@ fn unsigned(payload_type: &str, byte: u8) -> Envelope {
 }
 
 #[test]
-fn pages_are_counted_once_and_no_bit_of_a_signature_is_free() {
+fn each_console_counts_once_and_every_flipped_signature_bit_is_rejected() {
     let (envelope, passkey) = (unsigned(APPROVAL_TYPE, 1), enrolled(key().verifying_key().into(), false));
     let at = |pages: &[&str]| {
         let assertions = pages.iter().map(|page| touch(page, content_digest(&envelope))).collect();
@@ -138,7 +138,7 @@ fn pages_are_counted_once_and_no_bit_of_a_signature_is_free() {
 }
 
 #[test]
-fn one_touch_signs_the_approvals_of_its_list_and_nothing_else() {
+fn one_assertion_signs_only_the_listed_approvals() {
     let passkey = enrolled(key().verifying_key().into(), false);
     let over = |all: &[Envelope]| {
         let mut digests: Vec<_> = all.iter().map(content_digest).collect();
@@ -157,7 +157,7 @@ fn one_touch_signs_the_approvals_of_its_list_and_nothing_else() {
 
 /// The first words of BIP-39's vectors for these bytes.
 #[test]
-fn words_are_those_of_bip_39() {
+fn words_match_bip_39() {
     assert_eq!(words(&Digest([0x7f; 32])), "legal winner thank year wave sausage");
     assert_eq!(words(&Digest([0x80; 32])), "letter advice cage absurd amount doctor");
 }

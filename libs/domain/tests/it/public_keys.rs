@@ -83,7 +83,7 @@ fn keys_and_signatures_of_other_libraries_are_read_and_verified() {
 }
 
 #[test]
-fn the_high_form_of_an_ecdsa_signature_is_refused() {
+fn high_s_ecdsa_signature_is_rejected() {
     for scheme in [HsmScheme::EcdsaP256, HsmScheme::EcdsaSecp256k1] {
         let (spki, to_sign, low) = foreign(scheme, b"low");
         let key = PublicKey::from_spki(&spki).unwrap();
@@ -141,7 +141,7 @@ fn the_eddsa_example_of_the_jose_standard_verifies() {
 
 /// RFC 8410, section 10.1.
 #[test]
-fn the_ed25519_example_of_the_standard_reads() {
+fn rfc_8410_ed25519_example_parses() {
     let der = base64::prelude::BASE64_STANDARD
         .decode("MCowBQYDK2VwAyEAGb9ECWmEzf6FQbrBZ9w7lshQhqowtrbLDFw4rXAxZuE=")
         .unwrap();
@@ -152,7 +152,7 @@ fn the_ed25519_example_of_the_standard_reads() {
 }
 
 #[test]
-fn other_spellings_and_weak_keys_are_refused() {
+fn non_canonical_encodings_and_weak_keys_are_rejected() {
     let point = p256::ecdsa::SigningKey::from_slice(&[9; 32]).unwrap().verifying_key().to_sec1_point(true);
     assert!(PublicKey::from_key(HsmScheme::EcdsaP256, point.as_bytes()).is_err(), "compressed");
     let mut off =

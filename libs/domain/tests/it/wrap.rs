@@ -22,7 +22,7 @@ fn calls() -> [WrapCall; 6] {
 }
 
 #[test]
-fn specs_have_one_encoding_and_no_flipped_bit_reads_the_same() {
+fn specs_have_one_encoding_and_every_flipped_bit_is_detected() {
     let context = context(&[("b", ""), ("a", "1=2")]).unwrap();
     let wraps = calls().map(|call| WrapSpec { context: context.clone(), call }.to_bytes());
     let home = NodeName::parse("node-1").unwrap();
@@ -55,7 +55,7 @@ fn specs_have_one_encoding_and_no_flipped_bit_reads_the_same() {
 }
 
 #[test]
-fn what_a_call_has_no_use_for_must_not_be_there() {
+fn fields_that_a_call_does_not_use_are_rejected() {
     // An unwrap with a version, and a data key with a digest: every field is known, and still it is refused.
     let unwrap = WrapSpec { context: EncryptionContext::default(), call: calls()[4].clone() }.to_bytes();
     let with_version = [&unwrap[..2], &[0x18, 3], &unwrap[2..]].concat();
@@ -71,7 +71,7 @@ fn what_a_call_has_no_use_for_must_not_be_there() {
 }
 
 #[test]
-fn contexts_are_sorted_limited_and_each_key_is_there_once() {
+fn contexts_are_sorted_and_bounded_with_unique_keys() {
     let sorted = context(&[("b", "2"), ("a", "1")]).unwrap();
     assert_eq!(sorted, context(&[("a", "1"), ("b", "2")]).unwrap());
     assert_eq!(sorted.to_string(), "a=1, b=2");
@@ -101,7 +101,7 @@ fn blob() -> WrappedKey {
 }
 
 #[test]
-fn wrapped_data_reads_back_and_every_flipped_bit_is_refused_or_names_something_else() {
+fn wrapped_data_round_trips_and_flipped_bits_are_rejected_or_parse_differently() {
     let bytes = blob().to_bytes();
     assert_eq!(WrappedKey::from_bytes(&bytes), Ok(blob()));
     assert_eq!(&bytes[..11], b"tlyw\x01\x05vault");
@@ -122,7 +122,7 @@ fn wrapped_data_reads_back_and_every_flipped_bit_is_refused_or_names_something_e
 }
 
 #[test]
-fn whatever_the_data_is_bound_to_changes_what_the_token_binds() {
+fn every_bound_field_changes_the_data_that_the_hsm_authenticates() {
     let (cluster, tenant) = (ClusterId::parse("test").unwrap(), Tenant::parse("acme").unwrap());
     let pairs = |pairs: &[(&str, &str)]| context(pairs).unwrap();
     let (l, ab) = (label(), pairs(&[("a", "b"), ("c", "d")]));
@@ -157,7 +157,7 @@ fn a_commitment_hides_and_binds() {
 }
 
 #[test]
-fn versions_go_one_way_and_nothing_leads_back_from_destruction() {
+fn version_transitions_are_one_way_and_destruction_is_final() {
     let at = UnixMillis(5);
     let states = [
         KekState::Enabled,

@@ -223,7 +223,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_card_that_is_paid_as_an_account_is_masked() {
+    fn card_number_used_as_a_payee_account_is_masked() {
         let to = |to: &str| {
             let (asset, amount, contract, item, payee) = Default::default();
             movement(&Payout { asset, amount, contract, item, units: 1.into(), to: to.into(), payee }).to_string()

@@ -4,7 +4,7 @@ use crate::*;
 use tally_replica::Loss;
 
 #[test]
-fn commits_that_a_promoted_standby_lacks_come_back_from_the_longest_copy() {
+fn commits_missing_on_a_promoted_standby_are_restored_from_the_longest_copy() {
     let mut primary = Postgres::start(free_port());
     let mut standby = primary.standby(free_port());
     let ports = [primary.port, standby.port];
@@ -44,7 +44,7 @@ fn commits_that_a_promoted_standby_lacks_come_back_from_the_longest_copy() {
 }
 
 #[test]
-fn a_copy_with_entries_that_the_journal_went_on_without_is_kept_and_refused() {
+fn copy_that_diverged_from_the_journal_is_rejected_and_preserved() {
     let server = Postgres::start(free_port());
     let (a, b) = (Machine::first(&[server.port]), Machine::new("b", &[server.port]));
     let (owner, other) = (a.own(), b.open());
@@ -64,7 +64,7 @@ fn a_copy_with_entries_that_the_journal_went_on_without_is_kept_and_refused() {
 }
 
 #[test]
-fn nothing_is_confirmed_while_the_synchronous_standby_is_away_even_if_the_wait_is_cancelled() {
+fn no_commit_is_confirmed_with_the_sync_standby_unreachable_even_if_the_wait_is_cancelled() {
     let server = Postgres::start(free_port());
     let a = Machine::first(&[server.port]);
     let owner = a.own();

@@ -7,7 +7,7 @@ use tally_replica::{Loss, move_out};
 use tally_store::replica::{Entry, Journal, Position, SCHEMA, Standing, Term};
 
 #[test]
-fn a_connection_that_breaks_in_an_append_a_thousand_times_loses_and_repeats_nothing() {
+fn repeated_disconnects_during_append_lose_and_duplicate_nothing() {
     let server = Postgres::start(free_port());
     let relay = Relay::to(server.port);
     let (a, b) = (Machine::first(&[relay.port]), Machine::new("b", &[server.port]));
@@ -49,7 +49,7 @@ fn an_owner_that_was_replaced_writes_nothing_and_confirms_nothing() {
 }
 
 #[test]
-fn snapshots_let_old_entries_go_and_bring_any_copy_up_to_date() {
+fn snapshots_allow_pruning_and_bring_any_copy_up_to_date() {
     let server = Postgres::start(free_port());
     let a = Machine { snapshot_after: 1, ..Machine::first(&[server.port]) };
     let (owner, late) = (a.own(), Machine::new("b", &[server.port]));
@@ -77,7 +77,7 @@ fn snapshots_let_old_entries_go_and_bring_any_copy_up_to_date() {
 }
 
 #[test]
-fn what_the_databases_administrator_changes_is_not_taken() {
+fn tampering_by_the_database_administrator_is_rejected() {
     let server = Postgres::start(free_port());
     let a = Machine::first(&[server.port]);
     let owner = a.own();
@@ -115,7 +115,7 @@ impl Journal for Kept {
 }
 
 #[test]
-fn an_older_program_follows_a_migration_and_does_not_take_over() {
+fn older_version_follows_a_migration_and_does_not_take_over() {
     let server = Postgres::start(free_port());
     let (a, b) = (Machine::first(&[server.port]), Machine::new("b", &[server.port]));
     let (owner, older) = (a.own(), b.open());

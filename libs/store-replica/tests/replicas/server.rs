@@ -4,7 +4,7 @@ use crate::*;
 use tally_replica::Weakness;
 
 #[test]
-fn a_server_that_could_lose_commits_is_refused_and_one_that_becomes_so_is_shown() {
+fn non_durable_server_is_rejected_and_later_loss_of_durability_is_reported() {
     let server = Postgres::start(free_port());
     let check = |durability| Database::new(&url(&[server.port], DB), None, durability).unwrap().check();
     let weakness =
@@ -31,7 +31,7 @@ fn a_server_that_could_lose_commits_is_refused_and_one_that_becomes_so_is_shown(
 }
 
 #[test]
-fn another_machine_is_reached_by_tls_under_the_named_authority_only() {
+fn remote_server_requires_tls_with_the_configured_ca() {
     let mut server = Postgres::start(free_port());
     let certificate = || rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let (own, other) = (certificate(), certificate());

@@ -41,7 +41,7 @@ fn database() -> (tempfile::TempDir, PathBuf) {
 }
 
 #[test]
-fn many_threads_get_distinct_neighbouring_leaves() {
+fn concurrent_writers_get_distinct_adjacent_log_entries() {
     let (_dir, path) = database();
     let s = SqliteStore::open(&path).unwrap();
     std::thread::scope(|scope| {
@@ -60,7 +60,7 @@ fn many_threads_get_distinct_neighbouring_leaves() {
 }
 
 #[test]
-fn of_steps_that_exclude_each_other_one_wins_and_the_others_leave_nothing() {
+fn one_conflicting_batch_commits_and_the_others_roll_back() {
     let (_dir, path) = database();
     let s = SqliteStore::open(&path).unwrap();
     let wins = AtomicU64::new(0);
@@ -84,7 +84,7 @@ fn of_steps_that_exclude_each_other_one_wins_and_the_others_leave_nothing() {
 }
 
 #[test]
-fn steps_that_fail_halfway_leave_nothing_and_their_neighbours_stay_once() {
+fn failed_batches_roll_back_and_neighbouring_batches_commit_once() {
     let (_dir, path) = database();
     let s = SqliteStore::open(&path).unwrap();
     fits(&s, vote(0, b"first"));
@@ -106,7 +106,7 @@ fn steps_that_fail_halfway_leave_nothing_and_their_neighbours_stay_once() {
 }
 
 #[test]
-fn dropping_the_store_writes_what_is_queued() {
+fn dropping_the_store_flushes_queued_writes() {
     let (_dir, path) = database();
     let s = SqliteStore::open(&path).unwrap();
     let pending: Vec<_> = (0..500).map(|n| s.commit(step(n))).collect();
@@ -120,7 +120,7 @@ fn dropping_the_store_writes_what_is_queued() {
 }
 
 #[test]
-fn a_queue_that_is_too_long_is_refused_not_kept_waiting() {
+fn full_queue_rejects_writes_instead_of_blocking() {
     let (_dir, path) = database();
     let s = SqliteStore::open(&path).unwrap();
     let large = || Step { writes: vec![], leaves: vec![vec![7; 4_096]; 8] };
@@ -132,7 +132,7 @@ fn a_queue_that_is_too_long_is_refused_not_kept_waiting() {
 }
 
 #[test]
-fn reopening_keeps_everything_and_the_log_goes_on() {
+fn reopening_preserves_all_data_and_continues_the_log() {
     let (_dir, path) = database();
     for round in 0..3 {
         let s = SqliteStore::open(&path).unwrap();
@@ -167,7 +167,7 @@ fn write_until_killed(path: &Path) -> ! {
 
 fn run_and_kill(path: &Path, first: u64, after_acks: usize) -> Vec<u64> {
     let mut child = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "durability::a_killed_process_has_kept_every_step_it_acknowledged", "--nocapture"])
+        .args(["--exact", "durability::acknowledged_batches_survive_a_process_kill", "--nocapture"])
         .env(CHILD_FILE, path)
         .env(CHILD_FIRST, first.to_string())
         .stdout(Stdio::piped())
@@ -188,7 +188,7 @@ fn run_and_kill(path: &Path, first: u64, after_acks: usize) -> Vec<u64> {
 }
 
 #[test]
-fn a_killed_process_has_kept_every_step_it_acknowledged() {
+fn acknowledged_batches_survive_a_process_kill() {
     if let Some(path) = std::env::var_os(CHILD_FILE) {
         write_until_killed(Path::new(&path));
     }
@@ -227,7 +227,7 @@ fn a_presignature_serves_one_vote_also_after_a_restart() {
 }
 
 #[test]
-fn the_write_ahead_log_stays_short_under_writes_that_never_pause() {
+fn wal_stays_short_under_continuous_writes() {
     const LEAF_BYTES: usize = 256 * 1024;
     const STEPS: u64 = 600;
     let (_dir, path) = database();
@@ -245,7 +245,7 @@ fn the_write_ahead_log_stays_short_under_writes_that_never_pause() {
 }
 
 #[test]
-fn a_full_disk_refuses_the_step_and_the_store_goes_on() {
+fn full_disk_fails_the_batch_and_the_store_remains_usable() {
     let (_dir, path) = database();
     let s = SqliteStore::open_with(&path, &Options { max_pages: Some(64), ..Options::default() }).unwrap();
     wait(s.commit(step(1))).unwrap();
@@ -272,7 +272,7 @@ fn a_full_disk_refuses_the_step_and_the_store_goes_on() {
 }
 
 #[test]
-fn the_log_is_append_only_whoever_writes() {
+fn audit_log_is_append_only_for_every_writer() {
     let (_dir, path) = database();
     wait(SqliteStore::open(&path).unwrap().commit(step(1))).unwrap();
     let c = Connection::open(&path).unwrap();
@@ -289,7 +289,7 @@ fn the_log_is_append_only_whoever_writes() {
 }
 
 #[test]
-fn rows_that_cannot_be_ours_are_reported_as_damaged() {
+fn invalid_rows_are_reported_as_damaged() {
     let (_dir, path) = database();
     wait(SqliteStore::open(&path).unwrap().commit(step(1))).unwrap();
     let c = Connection::open(&path).unwrap();
@@ -316,7 +316,7 @@ fn a_second_opener_is_refused_until_the_first_has_closed() {
 }
 
 #[test]
-fn files_of_a_newer_or_another_program_are_refused_and_left_alone() {
+fn newer_or_foreign_database_files_are_rejected_and_left_unmodified() {
     let (_dir, path) = database();
     drop(SqliteStore::open(&path).unwrap());
     Connection::open(&path).unwrap().pragma_update(None, "user_version", 99).unwrap();
@@ -345,7 +345,7 @@ fn left_behind(path: &Path) -> (tempfile::TempDir, PathBuf) {
 }
 
 #[test]
-fn what_a_killed_process_left_in_the_log_is_in_the_database_before_anything_builds_on_it() {
+fn wal_of_a_killed_process_is_checkpointed_before_further_use() {
     let (_dir, path) = database();
     let s = SqliteStore::open(&path).unwrap();
     for n in 0..5 {
@@ -369,7 +369,7 @@ fn what_a_killed_process_left_in_the_log_is_in_the_database_before_anything_buil
 }
 
 #[test]
-fn a_frontier_is_kept_for_every_part_of_the_log() {
+fn merkle_frontiers_are_stored_at_intervals_along_the_log() {
     let (_dir, path) = database();
     let s = SqliteStore::open(&path).unwrap();
     let sizes = [3, 9, 16_383, 16_385, 20_000, 70_000, 70_001];

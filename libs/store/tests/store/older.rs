@@ -49,7 +49,7 @@ const CLAIMS: &str = "
     INSERT INTO claim VALUES (zeroblob(32), 32, x'00000000000000000000000000000008', x'00000000000000000000000000000009', 'globex', ?1, 1, 1000000, 1000000);";
 
 #[test]
-fn claims_of_an_older_program_are_in_everybodys_way_and_their_requests_stay_taken() {
+fn migrated_reservations_conflict_with_all_requests_and_their_ids_stay_bound() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("node.db");
     let file = Connection::open(&path).unwrap();
@@ -89,7 +89,7 @@ fn insert(file: &Connection, rows: &str) {
 }
 
 #[test]
-fn votes_and_words_of_an_older_program_stay() {
+fn votes_and_signed_messages_survive_migration() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("node.db");
     let file = Connection::open(&path).unwrap();

@@ -27,7 +27,7 @@ fn a_row_is_bound_to_tenant_domain_token_and_key() {
 
 /// These values must never change, or stored rows would fail to decrypt and fingerprints would not be found.
 #[test]
-fn bindings_that_were_used_stay_the_same() {
+fn binding_encodings_are_stable() {
     let aad = row_aad(&acme(), &token("tok_a"), DataKeyNumber(7));
     assert_eq!(aad.to_string(), "47fa13b97137e62b6906f80d1f5cec562e99b9cfaa3c01e821f1dc2216ccc7cc");
     let input = index_input(&acme(), &pan("4111 1111 1111 1111"));
@@ -45,7 +45,7 @@ fn bindings_that_were_used_stay_the_same() {
 }
 
 #[test]
-fn an_index_input_is_of_the_digits_however_they_were_written_and_of_the_domain() {
+fn index_input_depends_on_digits_and_domain_but_not_on_formatting() {
     let of = |domain: TokenDomain, text| index_input(&domain, &pan(text)).expose().to_vec();
     assert_eq!(of(acme(), "4111-1111-1111-1111"), of(acme(), "4111111111111111"));
     let all = [

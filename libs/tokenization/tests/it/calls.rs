@@ -26,7 +26,7 @@ fn calls() -> Vec<Call> {
 }
 
 #[test]
-fn calls_and_changes_read_back_and_no_flipped_bit_reads_as_the_same() {
+fn calls_and_changes_round_trip_and_bit_flips_never_decode_to_the_same_value() {
     let all = calls().into_iter().map(|call| TokenCall { purpose: "refund".into(), call });
     for call in all {
         let bytes = call.to_bytes();
@@ -52,7 +52,7 @@ fn calls_and_changes_read_back_and_no_flipped_bit_reads_as_the_same() {
 }
 
 #[test]
-fn what_is_out_of_range_is_named() {
+fn error_names_the_out_of_range_field() {
     let call = |purpose: &str, call| TokenCall { purpose: purpose.into(), call }.to_bytes();
     for rows_max in [0, ROWS_MAX + 1] {
         assert!(TokenCall::from_bytes(&call("", Call::RevealMany { rows_max, form: Form::Full })).is_err());
@@ -65,7 +65,7 @@ fn what_is_out_of_range_is_named() {
 }
 
 #[test]
-fn a_commitment_is_over_the_salt_the_card_and_the_subject() {
+fn commitment_covers_salt_card_and_subject() {
     let (salt, subject) = ([1; 32], Subject::parse("c-1").unwrap());
     let all = [
         commitment(&salt, b"4111", None),

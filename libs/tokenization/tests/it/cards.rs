@@ -39,7 +39,7 @@ fn shown(text: &str, form: Form) -> String {
 }
 
 #[test]
-fn published_test_numbers_are_read_and_their_brands_known() {
+fn published_test_numbers_parse_with_the_right_brand() {
     for (brand, numbers) in PUBLISHED {
         for number in *numbers {
             assert_eq!(pan(number).brand(), *brand, "{number}");
@@ -58,7 +58,7 @@ fn published_test_numbers_with_another_check_digit_are_refused() {
 }
 
 #[test]
-fn the_borders_of_the_two_series_of_mastercard_are_kept() {
+fn boundaries_of_both_mastercard_ranges_are_exact() {
     let brand = |stem: &str| pan(&with_check_digit(&format!("{stem:0<15}"))).brand();
     assert_eq!(
         [brand("222099"), brand("222100"), brand("272099"), brand("272100")].map(|b| b == Brand::Mastercard),
@@ -78,7 +78,7 @@ fn a_length_that_a_brand_does_not_issue_has_no_brand() {
 }
 
 #[test]
-fn spaces_and_dashes_are_left_out_and_nothing_else_is() {
+fn only_spaces_and_dashes_are_stripped() {
     for written in [
         "4111 1111 1111 1111",
         "4111-1111-1111-1111",
@@ -144,14 +144,14 @@ fn too_few_and_too_many_digits_are_refused() {
 }
 
 #[test]
-fn a_number_that_no_issuer_can_have_is_refused_though_its_check_digit_is_right() {
+fn impossible_issuer_is_rejected_despite_a_valid_check_digit() {
     for number in ["0000000000000000", "000000000000", "0111111111111110", "0000-0000-0000-0000"] {
         assert_eq!(refused(number.as_bytes()), BadPan::Issuer, "{number}");
     }
 }
 
 #[test]
-fn a_refusal_repeats_nothing_of_what_was_given() {
+fn errors_do_not_echo_the_input() {
     for bad in [BadPan::Character, BadPan::Length, BadPan::Issuer, BadPan::Behind, BadPan::Luhn] {
         let digits: Vec<_> = format!("{bad} {bad:?}").split(|c: char| !c.is_ascii_digit()).map(str::len).collect();
         assert!(digits.iter().all(|run| *run <= 2), "{bad}");
@@ -159,7 +159,7 @@ fn a_refusal_repeats_nothing_of_what_was_given() {
 }
 
 #[test]
-fn what_is_shown_leaves_at_least_four_digits_hidden() {
+fn masking_hides_at_least_four_digits() {
     assert_eq!(shown("4111111111111111", Form::Masked), "************1111");
     assert_eq!(shown("4111111111111111", Form::BinLast4), "41111111****1111");
     assert_eq!(shown("378282246310005", Form::BinLast4), "378282*****0005");
@@ -175,7 +175,7 @@ fn what_is_shown_leaves_at_least_four_digits_hidden() {
 }
 
 #[test]
-fn forms_have_words() {
+fn form_names_round_trip() {
     for form in [Form::Full, Form::Masked, Form::BinLast4] {
         assert_eq!(Form::parse(form.as_str()), Some(form));
     }
@@ -184,7 +184,7 @@ fn forms_have_words() {
 
 proptest! {
     #[test]
-    fn whatever_comes_in_is_read_or_refused(input in prop::collection::vec(any::<u8>(), 0..64)) {
+    fn parsing_arbitrary_input_never_panics(input in prop::collection::vec(any::<u8>(), 0..64)) {
         if let Ok(pan) = Pan::parse(&input) {
             let digits: Vec<u8> = input.iter().copied().filter(u8::is_ascii_digit).collect();
             prop_assert_eq!(pan.expose(), digits.as_slice());
@@ -192,7 +192,7 @@ proptest! {
     }
 
     #[test]
-    fn every_number_with_its_check_digit_is_read(stem in "[1-9][0-9]{10,17}") {
+    fn every_number_with_a_valid_check_digit_parses(stem in "[1-9][0-9]{10,17}") {
         let text = with_check_digit(&stem);
         let pan = pan(&text);
         prop_assert_eq!(pan.expose(), text.as_bytes());

@@ -38,7 +38,7 @@ fn too_small(result: Result<impl Sized, BadFormat>) -> String {
 }
 
 #[test]
-fn capacities_are_those_of_the_reference() {
+fn capacities_match_the_reference() {
     let tokens = |format: Format, digits| format.capacity(digits).tokens();
     assert_eq!(tokens(Format::Num19, 16), 900_000_000_000_000_000);
     assert_eq!(tokens(Format::Bin6Last4Alnum, 16), 36_u128.pow(6) - 1_000_000);
@@ -51,7 +51,7 @@ fn capacities_are_those_of_the_reference() {
 }
 
 #[test]
-fn formats_that_are_too_small_are_refused_with_the_arithmetic() {
+fn undersized_format_is_rejected_with_the_capacity_calculation() {
     let said = too_small(Format::parse("bin8-last4-luhn-invalid"));
     assert!(said.contains("10^4 - 10^3 = 9000 tokens"), "{said}");
     let said = too_small(Format::Bin6Last4LuhnInvalid.fits(15));
@@ -87,7 +87,7 @@ fn formats_whose_tokens_could_be_card_numbers_are_refused() {
 
 /// Checks the formula by counting: nine in ten values of the free digits fail the Luhn check.
 #[test]
-fn the_share_of_settings_that_fail_the_check_digit_is_exact() {
+fn luhn_failure_fraction_matches_an_exhaustive_count() {
     for (front, back) in [("37828", "0005"), ("22230", "3222"), ("41111", "1111")] {
         let invalid = (0..10_000).filter(|middle| Pan::parse(format!("{front}{middle:04}{back}").as_bytes()).is_err());
         assert_eq!(invalid.count() as u128, Format::Bin6Last4LuhnInvalid.capacity(14).tokens());
@@ -119,7 +119,7 @@ fn tokens_have_their_formats_shape() {
 
 /// This value must never change, because issued card tokens must stay recognisable.
 #[test]
-fn an_opaque_token_that_was_issued_stays_one() {
+fn issued_opaque_token_stays_valid() {
     let token = Format::Opaque.draw(&acme(), &pan(VISA), &mut Stuck(0xa5)).unwrap();
     assert_eq!(token.as_str(), FROZEN);
     assert!(Format::Opaque.admits(&acme(), &token));
@@ -128,7 +128,7 @@ fn an_opaque_token_that_was_issued_stays_one() {
 const FROZEN: &str = "tok_kmpnfnjl2swufnjl2swufnjl2swuff5s";
 
 #[test]
-fn a_mistyped_opaque_token_and_one_of_another_domain_are_seen() {
+fn mistyped_or_wrong_domain_opaque_token_is_detected() {
     let token = Format::Opaque.draw(&acme(), &pan(VISA), &mut rng(2)).unwrap();
     for other in [domain("acme", "other"), domain("globex", "cards"), domain("acme-cards", "x")] {
         assert!(!Format::Opaque.admits(&other, &token), "{other}");
@@ -146,7 +146,7 @@ fn a_mistyped_opaque_token_and_one_of_another_domain_are_seen() {
 }
 
 #[test]
-fn no_format_admits_a_card_number_or_nonsense() {
+fn no_format_accepts_a_pan_or_garbage() {
     let nines = with_check_digit(&"9".repeat(18));
     let numbers = [VISA, "378282246310005", "6205500000000000004", &nines];
     for text in numbers.into_iter().chain(["tok_", "a", "41111A1111", "4111111111111111111A", "9", "----"]) {
@@ -156,7 +156,7 @@ fn no_format_admits_a_card_number_or_nonsense() {
 }
 
 #[test]
-fn a_generator_that_is_stuck_gives_no_card_number() {
+fn stuck_rng_never_yields_a_pan() {
     for byte in 0..=255 {
         for format in Format::ALL {
             match format.draw(&acme(), &pan(VISA), &mut Stuck(byte)) {
@@ -170,7 +170,7 @@ fn a_generator_that_is_stuck_gives_no_card_number() {
 }
 
 #[test]
-fn every_symbol_is_drawn_about_as_often() {
+fn symbols_are_roughly_uniformly_distributed() {
     let (mut rng, mut counts) = (rng(3), [0_u32; 128]);
     let draws = 3_600;
     for _ in 0..draws {
@@ -185,7 +185,7 @@ fn every_symbol_is_drawn_about_as_often() {
 }
 
 #[test]
-fn buckets_are_counted_where_they_can_fill() {
+fn buckets_are_tracked_only_for_formats_that_can_be_exhausted() {
     let bucket = Format::Bin6Last4LuhnInvalid.bucket(&pan(VISA)).unwrap();
     assert_eq!((bucket.name.as_str(), bucket.tokens_max), ("411111-1111-16", 450_000));
     let bucket = Format::Bin8Last4Alnum.bucket(&pan(VISA)).unwrap();
@@ -200,7 +200,7 @@ fn buckets_are_counted_where_they_can_fill() {
 
 proptest! {
     #[test]
-    fn what_is_drawn_is_admitted_unlike_any_card_number_and_rarely_the_same(stem in "[1-9][0-9]{10,17}", seed: u64) {
+    fn generated_tokens_are_valid_never_look_like_pans_and_rarely_collide(stem in "[1-9][0-9]{10,17}", seed: u64) {
         let (text, mut rng) = (with_check_digit(&stem), rng(seed));
         for format in Format::ALL {
             let drawn: Result<BTreeSet<_>, _> =

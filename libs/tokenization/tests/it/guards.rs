@@ -29,7 +29,7 @@ fn near(first: &str) -> impl Iterator<Item = Pan> {
 const T: UnixMillis = UnixMillis(1_000_000);
 
 #[test]
-fn s_4_15_neighbours_are_refused_from_the_limit_on_and_known_ones_are_not() {
+fn s_4_15_new_neighbouring_pans_are_refused_at_the_limit_but_repeats_are_allowed() {
     let mut g = guard(GuardLimits::default());
     for n in 0..DISTINCT_MAX {
         g.ask(&client("a"), &neighbour(n), T.plus(n as u64)).unwrap();
@@ -44,7 +44,7 @@ fn s_4_15_neighbours_are_refused_from_the_limit_on_and_known_ones_are_not() {
 /// With the first eight and last four of sixteen digits shown, 1,000 candidates remain. Trying them all takes as long
 /// as trying the 100,000 that remain with the first six.
 #[test]
-fn s_4_15_whoever_sees_eight_digits_guesses_no_faster_than_whoever_sees_six() {
+fn s_4_15_guessing_is_no_faster_with_eight_visible_digits_than_with_six() {
     let mut g = guard(GuardLimits::default());
     let all: Vec<Pan> = near("41111122").collect();
     assert_eq!(all.len(), 1_000);
@@ -60,7 +60,7 @@ fn s_4_15_whoever_sees_eight_digits_guesses_no_faster_than_whoever_sees_six() {
 }
 
 #[test]
-fn s_4_15_the_window_slides_over_each_card_number_by_itself() {
+fn s_4_15_each_pan_expires_from_the_sliding_window_separately() {
     let mut g = guard(GuardLimits { distinct_max: 2, ..GuardLimits::default() });
     g.ask(&client("a"), &neighbour(0), T).unwrap();
     g.ask(&client("a"), &neighbour(1), T.plus(1_000)).unwrap();
@@ -73,7 +73,7 @@ fn s_4_15_the_window_slides_over_each_card_number_by_itself() {
 }
 
 #[test]
-fn s_4_15_a_flood_of_other_cards_does_not_make_it_forget_who_guesses() {
+fn s_4_15_flood_of_other_cards_does_not_evict_a_clients_guess_history() {
     let mut g = guard(GuardLimits { places_max: 50, ..GuardLimits::default() });
     for n in 0..DISTINCT_MAX {
         g.ask(&client("a"), &neighbour(n), T).unwrap();

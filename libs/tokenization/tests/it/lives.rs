@@ -16,7 +16,7 @@ fn active(expires_at: Option<u64>, uses_left: Option<u32>) -> Life {
 }
 
 #[test]
-fn a_token_is_what_was_stored_seen_now() {
+fn token_status_derives_from_stored_state_and_current_time() {
     assert_eq!(active(None, None).as_str(), "active");
     assert_eq!(active(Some(1_001), Some(1)).as_str(), "active");
     assert_eq!(active(Some(1_000), Some(1)).usable(), Err(NotUsable::Expired));
@@ -29,7 +29,7 @@ fn a_token_is_what_was_stored_seen_now() {
 }
 
 #[test]
-fn each_reveal_takes_one_use_until_there_is_none() {
+fn each_reveal_consumes_one_use_until_none_remain() {
     let mut life = active(None, Some(3));
     for _ in 0..3 {
         life = life.usable().unwrap().reveal();
@@ -43,7 +43,7 @@ fn each_reveal_takes_one_use_until_there_is_none() {
 }
 
 #[test]
-fn a_suspended_token_goes_on_where_it_was_unless_its_time_has_come() {
+fn suspended_token_resumes_unchanged_unless_expired() {
     let suspended = || active(Some(2_000), Some(5)).usable().unwrap().suspend();
     assert_eq!(suspended().stored(), stored(StoredState::Suspended, Some(2_000), Some(5)));
     let resumed = suspended().resume(UnixMillis(1_999)).usable().unwrap();
@@ -52,7 +52,7 @@ fn a_suspended_token_goes_on_where_it_was_unless_its_time_has_come() {
 }
 
 #[test]
-fn anything_can_be_shredded_and_nothing_comes_back() {
+fn shredding_works_from_any_state_and_is_irreversible() {
     for life in [active(None, None), active(Some(1), None), active(None, Some(0))] {
         assert_eq!(Life::Shredded(life.shred()).usable(), Err(NotUsable::Shredded));
     }

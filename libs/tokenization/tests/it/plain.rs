@@ -56,7 +56,7 @@ fn domain(name: &str) -> Vec<u8> {
 }
 
 #[test]
-fn a_card_number_in_a_field_for_plain_text_is_found_and_the_field_named() {
+fn pan_in_a_plaintext_field_is_detected_and_the_field_is_named() {
     let plain = || intent(ContentKind::TokenCall, call("refund", "tok_a"));
     assert_eq!(card_field(&plain()), None);
     let with = |kind, content| card_field(&intent(kind, content));
@@ -81,7 +81,7 @@ fn a_card_number_in_a_field_for_plain_text_is_found_and_the_field_named() {
 }
 
 #[test]
-fn data_opens_with_every_context_that_the_first_release_wrapped_it_with() {
+fn data_unwraps_with_every_context_that_the_first_release_accepted() {
     let (blob, version) = (Digest([7; 32]), None);
     let holds = |value: &str, call| {
         let context = EncryptionContext::from_pairs([("of".to_owned(), value.to_owned())]).unwrap();
@@ -96,14 +96,14 @@ fn data_opens_with_every_context_that_the_first_release_wrapped_it_with() {
 }
 
 #[test]
-fn what_is_signed_may_have_long_numbers() {
+fn content_to_sign_may_contain_long_numbers() {
     for kind in [ContentKind::Message, ContentKind::Iso20022, ContentKind::TypedData, ContentKind::PersonalMessage] {
         assert_eq!(card_field(&intent(kind, format!("pay {CARD}").into_bytes())), None, "{kind:?}");
     }
 }
 
 #[test]
-fn no_token_of_any_format_is_taken_for_a_card_number() {
+fn no_token_format_is_mistaken_for_a_pan() {
     let mut rng = rng(22);
     for card in [CARD, "5555555555554444", "6205500000000000004", "378282246310005"] {
         for format in Format::ALL.into_iter().filter(|format| format.fits(pan(card).digits()).is_ok()) {
@@ -116,7 +116,7 @@ fn no_token_of_any_format_is_taken_for_a_card_number() {
 }
 
 #[test]
-fn a_person_is_not_repeated_what_may_be_a_card_number_mistyped_or_not() {
+fn possible_pans_are_not_echoed_to_the_user_even_if_mistyped() {
     for (text, shown) in [
         ("'4111111111111111' for", "'[PAN]' for"),
         ("'4111 1111-1111 1112' for", "'[PAN]' for"),

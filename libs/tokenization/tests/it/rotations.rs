@@ -26,7 +26,7 @@ fn token(text: &str) -> Token {
 }
 
 #[test]
-fn a_page_moves_the_cursor_and_says_what_to_write() {
+fn page_advances_the_cursor_and_returns_the_write() {
     let (running, write) = running(None).page(token("b"), 2, AT).unwrap();
     assert_eq!(running.after(), Some(&token("b")));
     let expected =
@@ -36,7 +36,7 @@ fn a_page_moves_the_cursor_and_says_what_to_write() {
 }
 
 #[test]
-fn it_waits_goes_on_and_ends() {
+fn rotation_pauses_resumes_and_finishes() {
     let (paused, write) = running(Some("m")).pause(AT);
     let set = |state| CursorWrite::SetRotation { domain: acme(), what: Rotated::DataKey, state, at: AT };
     assert_eq!(write, set(RotationState::Paused));
@@ -47,7 +47,7 @@ fn it_waits_goes_on_and_ends() {
 }
 
 #[test]
-fn what_was_stored_is_what_goes_on() {
+fn rotation_is_restored_from_its_stored_row() {
     for state in [RotationState::Running, RotationState::Paused, RotationState::Finished] {
         assert_eq!(Rotation::of(acme(), row(state, Some("x"))).row(), &row(state, Some("x")));
     }
@@ -56,7 +56,7 @@ fn what_was_stored_is_what_goes_on() {
 proptest! {
     /// Pages of any size, with stops anywhere: every token is done once.
     #[test]
-    fn every_token_is_done_once(tokens in prop::collection::btree_set("[a-z]{1,4}", 0..60), sizes in prop::collection::vec(1_usize..9, 60)) {
+    fn every_token_is_processed_exactly_once(tokens in prop::collection::btree_set("[a-z]{1,4}", 0..60), sizes in prop::collection::vec(1_usize..9, 60)) {
         let (mut stored, mut done) = (row(RotationState::Running, None), Vec::new());
         for size in sizes {
             let running = match Rotation::of(acme(), stored.clone()) {

@@ -11,7 +11,7 @@ fn scrubbed(text: &str) -> String {
 }
 
 #[test]
-fn card_numbers_are_taken_out_of_what_surrounds_them() {
+fn pans_are_scrubbed_from_surrounding_text() {
     for (line, expected) in [
         (r#"{"pan":"4111111111111111"}"#, r#"{"pan":"[PAN]"}"#),
         ("pan=4111-1111-1111-1111;x", "pan=[PAN];x"),
@@ -32,7 +32,7 @@ fn card_numbers_are_taken_out_of_what_surrounds_them() {
 }
 
 #[test]
-fn what_only_looks_like_one_is_left() {
+fn pan_lookalikes_are_not_scrubbed() {
     for line in [
         "4111111111111112",                  // check digit
         "1795298460000 1795298460000000000", // times in milliseconds and nanoseconds
@@ -67,7 +67,7 @@ fn published_numbers_are_found_with_and_without_separators() {
 /// Measures false positives on typical log content. Even one digest in a hundred thousand would be noise in an
 /// investigation.
 #[test]
-fn it_leaves_digests_ids_tokens_and_times_alone() {
+fn digests_ids_tokens_and_timestamps_are_not_scrubbed() {
     let (mut rng, mut fired) = (rng(9), [0_u64; 7]);
     const SAMPLES: u64 = 20_000;
     for _ in 0..SAMPLES {
@@ -100,7 +100,7 @@ const MARKS: &[&str] = &[
 
 proptest! {
     #[test]
-    fn a_card_number_is_found_with_any_mark_between_its_groups_and_in_the_digits_of_any_keyboard(
+    fn pan_is_detected_with_any_separator_and_in_non_ascii_digits(
         stem in "(4[0-9]{14}|51[0-9]{13}|2221[0-9]{11})",
         mark in prop::sample::select(MARKS),
         zero in prop::sample::select(&['0', '\u{660}', '\u{6f0}', '\u{966}', '\u{ff10}'][..]),
@@ -116,20 +116,20 @@ proptest! {
     }
 
     #[test]
-    fn amounts_addresses_and_versions_are_left(groups in prop::collection::vec("[0-9]{1,3}", 1..8), mark in prop::sample::select(&[".", "_", "\t"][..])) {
+    fn amounts_addresses_and_versions_are_not_scrubbed(groups in prop::collection::vec("[0-9]{1,3}", 1..8), mark in prop::sample::select(&[".", "_", "\t"][..])) {
         let text = groups.join(mark);
         prop_assert_eq!(scrub(text.as_bytes()), (text.clone().into_bytes(), 0));
         prop_assert_eq!(without_digits(&text), text);
     }
 
     #[test]
-    fn no_card_number_is_left_for_a_second_look(text in "[0-9a-f ._-]{0,80}(4111 1111 1111 1111|5555555555554444)?[0-9 \n\t.-]{0,60}") {
+    fn scrubbing_is_idempotent(text in "[0-9a-f ._-]{0,80}(4111 1111 1111 1111|5555555555554444)?[0-9 \n\t.-]{0,60}") {
         let (clean, _) = scrub(text.as_bytes());
         prop_assert_eq!(scrub(&clean), (clean, 0));
     }
 
     #[test]
-    fn what_is_no_card_number_comes_out_as_it_went_in(text in prop::collection::vec(any::<u8>(), 0..200)) {
+    fn input_without_a_pan_is_unchanged(text in prop::collection::vec(any::<u8>(), 0..200)) {
         let (out, masked) = scrub(&text);
         if masked == 0 {
             prop_assert_eq!(out, text);
@@ -137,7 +137,7 @@ proptest! {
     }
 
     #[test]
-    fn a_card_number_between_marks_never_comes_out(stem in "(4|51|2221|37)[0-9]{10,14}", before in "[^\\p{Nd}a-zA-Z -]{1,5}", after in "[^\\p{Nd}a-zA-Z -]{1,5}") {
+    fn pan_between_delimiters_is_always_scrubbed(stem in "(4|51|2221|37)[0-9]{10,14}", before in "[^\\p{Nd}a-zA-Z -]{1,5}", after in "[^\\p{Nd}a-zA-Z -]{1,5}") {
         let number = with_check_digit(&stem);
         prop_assume!(pan(&number).brand() != tally_domain::token::Brand::Unknown);
         let out = scrubbed(&format!("{before}{number}{after}"));

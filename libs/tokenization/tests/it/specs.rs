@@ -25,7 +25,7 @@ fn refused(spec: DomainSpec) -> BadSpec {
 }
 
 #[test]
-fn bytes_read_back() {
+fn spec_encoding_round_trips() {
     let bare = DomainSpec { life_s: None, brands: [].into(), ..spec() };
     let strict = DomainSpec { keeping: Keeping::Reversible { mode: Mode::Strict, uses: None }, ..spec() };
     let one_way = DomainSpec { keeping: Keeping::OneWay, reuse: Reuse::PerSubject, ..spec() };
@@ -36,7 +36,7 @@ fn bytes_read_back() {
 
 /// This encoding must never change, because existing domains must stay readable.
 #[test]
-fn a_domain_that_was_made_stays_readable() {
+fn existing_domain_encoding_stays_readable() {
     assert_eq!(
         hex::encode(spec().to_bytes()),
         "0a0461636d65120563617264731a066e6f64652d3120012801300238034080a3054a020102"
@@ -44,7 +44,7 @@ fn a_domain_that_was_made_stays_readable() {
 }
 
 #[test]
-fn every_other_encoding_is_refused() {
+fn non_canonical_encodings_are_rejected() {
     let good = spec().to_bytes();
     let not_canonical = |bytes: &[u8]| {
         let error = DomainSpec::from_bytes(bytes).unwrap_err();
@@ -75,7 +75,7 @@ fn every_other_encoding_is_refused() {
 }
 
 #[test]
-fn a_format_too_small_for_a_demanded_brand_is_refused_with_the_arithmetic() {
+fn format_too_small_for_a_required_brand_is_rejected_with_the_calculation() {
     let of = |format, brands: &[Brand]| DomainSpec { format, brands: brands.iter().copied().collect(), ..spec() };
     let said = refused(of(Format::Bin6Last4LuhnInvalid, &[Brand::Visa, Brand::Amex])).to_string();
     assert!(said.starts_with("amex: ") && said.contains("10^5 - 10^4 = 90000 tokens"), "{said}");
@@ -105,7 +105,7 @@ fn a_domain_says_which_card_numbers_are_too_short_for_its_format_and_why() {
 }
 
 #[test]
-fn lives_and_uses_have_limits() {
+fn token_lifetimes_and_use_counts_are_bounded() {
     let life = |s| DomainSpec { life_s: NonZeroU32::new(s), ..spec() };
     assert_eq!(refused(life(LIFE_MIN_S - 1)), BadSpec::Life);
     assert_eq!(refused(life(LIFE_MAX_S + 1)), BadSpec::Life);
@@ -121,7 +121,7 @@ fn lives_and_uses_have_limits() {
 }
 
 #[test]
-fn a_checked_domain_says_what_its_tokens_are_like() {
+fn validated_domain_describes_its_tokens() {
     let checked = spec().check().unwrap();
     assert!(checked.takes(Brand::Visa) && !checked.takes(Brand::Amex) && !checked.takes(Brand::Unknown));
     assert_eq!(checked.expiry(UnixMillis(5)), Some(UnixMillis(86_400_005)));

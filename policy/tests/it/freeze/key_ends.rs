@@ -22,7 +22,7 @@ fn decide(files: &Files, end: KeyEnd) -> Decision {
 }
 
 #[test]
-fn only_a_rule_that_names_the_step_permits_it_and_only_from_edition_2_on() {
+fn retirement_and_destruction_need_an_explicit_rule_and_edition_2() {
     assert_eq!(decide(&second_edition(RETIRE), KeyEnd::Retire), permit("retire"));
     denied(decide(&second_edition(RETIRE), KeyEnd::Destroy));
     denied(decide(&example(), KeyEnd::Retire));
@@ -46,7 +46,7 @@ fn a_forbid_that_lists_all_other_actions_still_loads_and_denies() {
 }
 
 #[test]
-fn cases_ask_for_both_steps() {
+fn cases_can_test_retirement_and_destruction() {
     let case = |step, purpose| {
         format!(
             "[[case]]\nname = \"{step} {purpose}\"\nclient = \"operator\"\nkey = \"jwt\"\nat = 2026-11-21T12:00:00Z\nexpect = \"permit\"\n\

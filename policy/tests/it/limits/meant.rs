@@ -44,7 +44,7 @@ const DOOR: &str = "0x3600000000000000000000000000000000000000";
 
 /// Arc's USDC is a native coin with 18 decimals that an ERC-20 contract with 6 decimals can also move.
 #[test]
-fn a_coin_with_two_doors_is_counted_in_one_unit() {
+fn native_coin_with_an_erc20_interface_is_counted_in_one_unit() {
     let row = |rest: &str| format!("\n[[asset]]\nsymbol = \"USDC\"\nchain = \"eip155:5042\"\ndecimals = 18\n{rest}\n");
     let twice = row("").replace("decimals = 18", &format!("decimals = 6\ncontract = \"{DOOR}\""));
     let with_assets = |rows: &str| {

@@ -22,7 +22,7 @@ fn refused_vendors(text: &str) -> String {
 }
 
 #[test]
-fn a_checksum_that_does_not_fit_is_a_typing_error_wherever_an_address_is_typed() {
+fn bad_address_checksum_is_reported_as_a_typo_everywhere() {
     let swapped = CHECKSUMMED.replace("7099", "7909");
     let e = refused_vendors(&format!("# whom we pay\n{CHECKSUMMED}\n  {swapped} # paper\n"));
     assert!(e.starts_with("lists/vendors.txt:3:3: ") && e.contains("has a typing error"), "{e}");
@@ -48,7 +48,7 @@ fn a_checksum_that_does_not_fit_is_a_typing_error_wherever_an_address_is_typed()
 
 /// The request decoder and the bundle loader accept the same address strings.
 #[test]
-fn lists_and_requests_agree_on_what_is_mistyped() {
+fn lists_and_requests_accept_the_same_addresses() {
     for at in (2..CHECKSUMMED.len()).filter(|at| CHECKSUMMED.as_bytes()[*at].is_ascii_alphabetic()) {
         let mut other = CHECKSUMMED.as_bytes().to_vec();
         other[at] ^= 0x20;
@@ -60,7 +60,7 @@ fn lists_and_requests_agree_on_what_is_mistyped() {
 
 /// EIP-1191's own test vectors for chains 30 and 31.
 #[test]
-fn checksums_with_a_chain_are_read() {
+fn eip1191_chain_checksums_are_accepted() {
     vendors("0x5aaEB6053f3e94c9b9a09f33669435E7ef1bEAeD\n0x5aAeb6053F3e94c9b9A09F33669435E7EF1BEaEd\n");
     assert!(refused_vendors("0x5aaeB6053f3e94c9b9a09f33669435E7ef1bEAeD").contains("typing error"));
 }
@@ -91,7 +91,7 @@ fn names_are_data_and_comments_are_not() {
 }
 
 #[test]
-fn a_payee_has_one_name_and_it_does_not_change_at_once() {
+fn payee_has_one_name_and_renaming_is_a_permissive_change() {
     let e = refused_vendors(&format!("{VENDOR} = Acme\n{CHECKSUMMED} = Ink & Co\n"));
     assert!(
         e.starts_with("lists/vendors.txt:2:46: ") && e.contains("is called `Ink & Co` here and `Acme` elsewhere"),
@@ -109,7 +109,7 @@ fn a_payee_has_one_name_and_it_does_not_change_at_once() {
 }
 
 #[test]
-fn exports_of_spreadsheets_are_read_as_what_they_say() {
+fn spreadsheet_exports_are_parsed_correctly() {
     let clean = vendors(&format!("{VENDOR} = Acme, Ltd\n{IBAN} = Ink\n"));
     for table in [
         format!("Address,Payee\r\n{CHECKSUMMED},\"Acme, Ltd\"\r\n{IBAN},Ink\r\n,\r\n"),
@@ -137,7 +137,7 @@ fn exports_of_spreadsheets_are_read_as_what_they_say() {
 
 /// If a second account were read as the first one's name, it would be missing from a block list.
 #[test]
-fn a_second_account_is_never_a_name() {
+fn second_account_is_never_parsed_as_a_name() {
     let (other, address) = ("NL91ABNA0417164300", "0x3C44CdDdB6a900fa2b585dd299e03d12FA4293BC");
     let wrong = other.replace("4300", "4301");
     let grouped = "NL91 ABNA 0417 1643 00";
@@ -176,7 +176,7 @@ fn a_second_account_is_never_a_name() {
 }
 
 #[test]
-fn names_may_have_what_separates_and_tables_what_spreadsheets_add() {
+fn names_may_contain_separators_and_tables_may_contain_spreadsheet_artifacts() {
     let clean = vendors(&format!("{VENDOR} = Acme, Ltd\n{IBAN} = Ink\n"));
     for table in [
         format!("Acme, Ltd;{VENDOR}\nInk;{IBAN}\n"),
@@ -196,7 +196,7 @@ fn names_may_have_what_separates_and_tables_what_spreadsheets_add() {
 }
 
 #[test]
-fn what_is_wrong_with_an_entry_is_said_of_the_entry() {
+fn list_error_identifies_the_invalid_entry() {
     for (line, says) in [
         ("Ink;DE89370400440532013001", ":1:5: `DE89370400440532013001` is not a valid IBAN: its check digits"),
         ("Ink;DE8937040044053201300", ":1:5: `DE8937040044053201300` is not a valid IBAN: an IBAN of DE has 22"),
@@ -211,7 +211,7 @@ fn what_is_wrong_with_an_entry_is_said_of_the_entry() {
 }
 
 #[test]
-fn a_point_between_thousands_is_warned_of() {
+fn dot_as_thousands_separator_causes_a_warning() {
     let doubts = |max: &str| {
         let limit = format!("[[limit]]\nid = \"l\"\nasset = \"USDC\"\nmax = \"{max}\"\nper = \"1d\"\n");
         let doubts =
@@ -227,7 +227,7 @@ fn a_point_between_thousands_is_warned_of() {
 }
 
 #[test]
-fn leftovers_of_programs_are_told_from_files_of_a_wrong_name() {
+fn tool_leftovers_are_distinguished_from_misnamed_files() {
     for path in [".DS_Store", "lists/.DS_Store", "policy.cedar~", ".policy.cedar.swp", "Thumbs.db", "#policy.cedar#"] {
         let e = refused(&with(path, ""));
         assert_eq!((e.file.as_str(), e.problem), (path, Problem::Leftover));

@@ -31,7 +31,7 @@ fn assert_refused(action: &str, condition: &str, literal: &str, says: &str) {
 }
 
 #[test]
-fn text_that_facts_write_otherwise_is_refused_with_their_spelling() {
+fn non_canonical_literal_is_rejected_with_the_canonical_form() {
     let payee = format!("context.typed.fields.contains(\"payee={CHECKSUMMED}\")");
     let e = refused_from_edition_two("sign_typed_data", &payee);
     let start = format!(
@@ -111,7 +111,7 @@ fn a_method_belongs_to_one_action() {
 
 /// Common idioms load without warnings.
 #[test]
-fn what_can_hold_is_taken() {
+fn common_idioms_load_without_warnings() {
     for (action, condition) in [
         ("sign", "context.now.hour >= 22 && context.now.hour < 24 || context.now.hour >= 0 && context.now.hour < 6"),
         ("sign", "context.now.weekday > 5 || context.now.weekday == 7"),
@@ -131,7 +131,7 @@ fn what_can_hold_is_taken() {
 
 /// A value that could become valid only causes a warning. ISO 20022 gains new codes, and typed data can name any chain.
 #[test]
-fn what_is_only_unlikely_is_told_and_taken() {
+fn unlikely_values_load_with_a_warning() {
     for (action, condition, says) in [
         (
             "sign_payment",
@@ -181,7 +181,7 @@ fn what_is_only_unlikely_is_told_and_taken() {
 }
 
 #[test]
-fn a_key_has_one_spelling() {
+fn key_names_must_be_valid_and_consistently_cased() {
     let forbid = |id: &str, key: &str| {
         format!("@id(\"{id}\") forbid (principal, action == Action::\"sign\", resource == Key::\"{key}\");\n")
     };
@@ -195,7 +195,7 @@ fn a_key_has_one_spelling() {
 }
 
 #[test]
-fn a_field_that_would_have_to_be_two_things_is_told() {
+fn contradictory_conditions_on_a_field_cause_a_warning() {
     let doubts = |condition: &str| {
         let bundle = bundle(&of_edition_two(&rule("sign", condition)));
         bundle.doubts().iter().map(ToString::to_string).collect::<Vec<_>>()
@@ -218,7 +218,7 @@ fn a_field_that_would_have_to_be_two_things_is_told() {
 
 /// Keys need not exist yet, so this is a warning.
 #[test]
-fn a_key_that_is_nearly_another_is_told() {
+fn nearly_identical_key_names_cause_a_warning() {
     let permit = |id: &str, key: &str| {
         format!("@id(\"{id}\") permit (principal, action == Action::\"sign_message\", resource == Key::\"{key}\");\n")
     };
@@ -244,7 +244,7 @@ fn a_key_that_is_nearly_another_is_told() {
 
 /// Word processors insert these characters, and Cedar and TOML do not recognise them.
 #[test]
-fn characters_that_look_like_others_are_named() {
+fn lookalike_characters_are_reported() {
     for (policy, says) in [
         (
             rule("sign", "context.tx.asset == \u{201c}USDC\u{201d}"),

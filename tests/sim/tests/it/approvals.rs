@@ -136,17 +136,17 @@ fn play_all(genesis: &Genesis, runs: u64, too_late: u64) {
 }
 
 #[test]
-fn s_2_2_13_two_of_three_sign_what_enough_persons_approved_and_nothing_else() {
+fn s_2_2_13_two_of_three_sign_only_requests_with_enough_approvals() {
     play_all(&TWO_OF_THREE, 60, 6);
 }
 
 #[test]
-fn s_2_2_13_three_of_five_sign_what_enough_persons_approved_and_nothing_else() {
+fn s_2_2_13_three_of_five_sign_only_requests_with_enough_approvals() {
     play_all(&THREE_OF_FIVE, 16, 1);
 }
 
 #[test]
-fn s_2_2_13_voters_outside_the_signers_hold_persons_against_their_own_disks_too() {
+fn s_2_2_13_non_signing_voters_also_check_approvals_against_their_own_stores() {
     play_all(&WITNESSED, 16, 0);
 }
 
@@ -232,7 +232,7 @@ fn lies(genesis: &Genesis, run: &Liar<'_>) -> Vec<(&'static str, Vec<Envelope>, 
 }
 
 #[test]
-fn s_2_2_13_a_leader_that_forges_replays_or_keeps_back_approvals_gets_no_signature() {
+fn s_2_2_13_leader_that_forges_replays_or_withholds_approvals_gets_no_signature() {
     for genesis in [&*TWO_OF_THREE, &*WITNESSED] {
         for seed in seeds(2) {
             for nth in 0..lies(genesis, &Liar::new(genesis, seed)).len() {
@@ -254,7 +254,7 @@ fn s_2_2_13_a_leader_that_forges_replays_or_keeps_back_approvals_gets_no_signatu
 }
 
 #[test]
-fn s_2_2_13_a_leader_with_true_approvals_signs_only_where_nobody_knows_of_a_rejection() {
+fn s_2_2_13_leader_with_valid_approvals_signs_only_with_nodes_unaware_of_a_rejection() {
     for seed in seeds(6) {
         let genesis = &*TWO_OF_THREE;
         let mut run = Liar::new(genesis, seed);
@@ -276,7 +276,7 @@ fn s_2_2_13_a_leader_with_true_approvals_signs_only_where_nobody_knows_of_a_reje
 }
 
 #[test]
-fn a_node_that_keeps_approvals_to_itself_stops_nobody_who_asks_elsewhere() {
+fn node_that_withholds_approvals_cannot_block_requests_to_other_nodes() {
     for seed in seeds(6) {
         let genesis = &*TWO_OF_THREE;
         let mut run = Liar::new(genesis, seed);

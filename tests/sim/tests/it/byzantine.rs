@@ -134,7 +134,7 @@ fn behaviours() -> Vec<(Behaviour, Blame, &'static str)> {
 }
 
 #[test]
-fn a_cheat_among_two_signers_breaks_nothing_and_is_named_where_it_can_be() {
+fn malicious_signer_of_two_breaks_no_invariant_and_is_identified_where_possible() {
     for (behaviour, blame, says) in behaviours() {
         for seed in 0..runs(5) {
             Run::new(&TWO_OF_THREE, behaviour, seed).judge(blame, says);
@@ -143,7 +143,7 @@ fn a_cheat_among_two_signers_breaks_nothing_and_is_named_where_it_can_be() {
 }
 
 #[test]
-fn a_cheat_among_three_signers_breaks_nothing_and_is_named_where_it_can_be() {
+fn malicious_signer_of_three_breaks_no_invariant_and_is_identified_where_possible() {
     for (behaviour, blame, says) in behaviours() {
         // The malicious node leads with the last seed.
         for seed in 3..3 + runs(2) {
@@ -153,7 +153,7 @@ fn a_cheat_among_three_signers_breaks_nothing_and_is_named_where_it_can_be() {
 }
 
 #[test]
-fn a_cheat_with_ecdsa_breaks_nothing_and_is_named_where_it_can_be() {
+fn malicious_ecdsa_signer_breaks_no_invariant_and_is_identified_where_possible() {
     // A flipped bit in an OT message is a failed check, not a parse error. A bad partial signature cannot be attributed
     // to a signer.
     let of_ecdsa = |(behaviour, blame, says)| match behaviour {
@@ -167,7 +167,7 @@ fn a_cheat_with_ecdsa_breaks_nothing_and_is_named_where_it_can_be() {
 }
 
 #[test]
-fn a_cheat_with_taproot_breaks_nothing_and_is_named_where_it_can_be() {
+fn malicious_taproot_signer_breaks_no_invariant_and_is_identified_where_possible() {
     for (behaviour, blame, says) in behaviours() {
         Run::new(&TAPROOT, behaviour, 0).judge(blame, says);
     }
@@ -193,7 +193,7 @@ fn cheat_in_all_at_once(seed: u64, lax_bans: bool) -> (usize, Vec<String>) {
 }
 
 #[test]
-fn s_3_15_a_ban_ends_every_open_session_and_without_that_the_fault_is_found() {
+fn s_3_15_ban_aborts_every_open_session_and_disabling_that_is_detected() {
     let (mut ended, mut found) = (0, 0);
     for seed in 0..runs(5) {
         let (sessions, broken) = cheat_in_all_at_once(seed, false);
@@ -207,7 +207,7 @@ fn s_3_15_a_ban_ends_every_open_session_and_without_that_the_fault_is_found() {
 
 /// G4: only a promise to abandon an attempt ends it, whatever a leader says.
 #[test]
-fn a_leader_that_starts_anew_without_a_promise_gets_no_second_partial() {
+fn leader_that_retries_without_an_abandonment_gets_no_second_partial() {
     let genesis = &*TWO_OF_THREE;
     let [cheat, second, third] = genesis.world.names.as_slice() else { panic!("three nodes") };
     let mut hung = 0;

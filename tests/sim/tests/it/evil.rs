@@ -380,21 +380,21 @@ fn tell_all(genesis: &Genesis, runs: u64) {
 }
 
 #[test]
-fn s_2_1_a_lying_leader_of_an_unlimited_key_breaks_nothing_and_is_named_where_it_can_be() {
+fn s_2_1_malicious_leader_of_an_unlimited_key_does_no_harm_and_is_named_where_possible() {
     tell_all(&FREE, 1);
 }
 
 #[test]
-fn i4_i5_a_lying_leader_of_three_voters_breaks_no_limit() {
+fn i4_i5_limit_holds_with_a_malicious_leader_among_three_voters() {
     tell_all(&PLAIN, 1);
 }
 
 #[test]
-fn i4_i5_a_lying_leader_and_a_witness_that_forgets_break_no_limit() {
+fn i4_i5_limit_holds_with_a_malicious_leader_and_a_witness_that_loses_state() {
     tell_all(&WITNESSED, 1);
 }
 
 #[test]
-fn i4_i5_a_lying_leader_a_friend_and_a_witness_that_forgets_break_no_limit() {
+fn i4_i5_limit_holds_with_a_malicious_leader_an_accomplice_and_a_witness_that_loses_state() {
     tell_all(&LEAGUE, 1);
 }

@@ -88,19 +88,19 @@ fn play_all(genesis: &Genesis, runs: u64) {
 }
 
 #[test]
-fn s_2_16_nothing_is_released_by_two_of_three_once_they_know_a_freeze() {
+fn s_2_16_two_of_three_release_nothing_after_receiving_a_freeze() {
     play_all(&TWO_OF_THREE, 120);
 }
 
 #[test]
-fn s_2_16_nothing_is_released_by_three_of_five_once_they_know_a_freeze() {
+fn s_2_16_three_of_five_release_nothing_after_receiving_a_freeze() {
     play_all(&THREE_OF_FIVE, 40);
 }
 
 /// Whenever a freeze arrives during signing, the node that imposed it releases nothing afterwards. Some schedules place
 /// the freeze between its vote and its release.
 #[test]
-fn a_freeze_in_the_middle_of_a_signature_stops_it_there() {
+fn freeze_during_signing_stops_any_further_release() {
     let genesis = &*TWO_OF_THREE;
     let [one, two, three] = genesis.world.names.as_slice() else { panic!("three nodes") };
     let (note, mut between) = (genesis.world.note(1, "late"), 0);
@@ -136,7 +136,7 @@ fn a_freeze_in_the_middle_of_a_signature_stops_it_there() {
 }
 
 #[test]
-fn one_node_of_three_lifts_nothing() {
+fn one_node_of_three_cannot_unfreeze() {
     let genesis = &*TWO_OF_THREE;
     let mut cluster = Cluster::new(genesis, 5, Faults::NONE);
     let names: Vec<NodeName> = genesis.world.names.clone();

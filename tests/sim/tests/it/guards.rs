@@ -38,7 +38,7 @@ fn race(cluster: &mut Cluster, genesis: &Genesis, requests: u8) {
 }
 
 #[test]
-fn without_the_claim_check_a_unit_is_certified_twice_and_the_limit_is_exceeded() {
+fn without_the_reservation_check_a_unit_is_certified_twice_and_the_limit_is_exceeded() {
     let genesis = Genesis::of(World::new(3, 0, Some(Limit { max: 18, window_ms: 60_000 })), Scheme::Ed25519, 2, 7);
     let faults = Faults { slow_write: 0.5, ..Faults::NONE };
     is_needed(Guard::ClaimCheck, &["I4:", "I5:"], &genesis, faults, |cluster| race(cluster, &genesis, 4));
@@ -67,13 +67,13 @@ fn without_the_ban_a_peer_whose_check_has_failed_gets_further_messages() {
 }
 
 #[test]
-fn without_the_single_vote_an_attempt_gets_a_second_partial() {
+fn without_the_single_vote_guard_an_attempt_gets_a_second_partial() {
     let faults = Faults { drop_partial: 0.7, ..Faults::NONE };
     is_needed(Guard::SingleVote, &["I2:"], &TWO_OF_THREE, faults, |cluster| race(cluster, &TWO_OF_THREE, 2));
 }
 
 #[test]
-fn without_the_single_use_one_nonce_gives_two_partials() {
+fn without_the_single_use_guard_one_nonce_gives_two_partials() {
     is_needed(Guard::SingleUse, &["I3:"], &TWO_OF_THREE, Faults::NONE, |cluster| race(cluster, &TWO_OF_THREE, 2));
 }
 
@@ -89,12 +89,12 @@ fn one_after_the_other(cluster: &mut Cluster) {
 }
 
 #[test]
-fn without_the_single_use_of_a_presignature_it_gives_two_partials() {
+fn without_the_single_use_guard_one_presignature_gives_two_partials() {
     is_needed(Guard::SingleUseOfPresignature, &["I3:"], &TWO_OF_THREE, Faults::NONE, one_after_the_other);
 }
 
 #[test]
-fn the_disk_alone_keeps_a_presignature_from_a_second_vote() {
+fn stored_state_alone_prevents_a_second_vote_with_one_presignature() {
     let mut refused = 0;
     for seed in 0..10 {
         let mut cluster = Cluster::new(&TWO_OF_THREE, seed, Faults::NONE);

@@ -43,7 +43,7 @@ fn s_3_16_two_nodes_sign_together_below_the_bound_and_not_at_it() {
 }
 
 #[test]
-fn s_3_16_the_key_signs_with_the_third_node_whoever_leads() {
+fn s_3_16_key_signs_with_the_third_node_under_any_leader() {
     let names = &ECDSA.world.names;
     for seed in 0..4 {
         let mut cluster = interrupted(INTERRUPTIONS_MAX, seed);

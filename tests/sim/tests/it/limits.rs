@@ -150,13 +150,13 @@ fn i4_i5_three_leaders_share_a_limit_with_two_witnesses() {
 }
 
 #[test]
-fn i4_i5_a_signer_that_lies_and_a_witness_that_forgets_do_not_break_the_limit() {
+fn i4_i5_limit_holds_with_a_malicious_signer_and_a_witness_that_loses_state() {
     play_all(&WITNESSED, Bad::SignerAndWitness, 24);
 }
 
 /// The limit still works with one of five voters unreachable. With two it does not, and the error says so.
 #[test]
-fn a_quorum_does_without_one_witness_and_not_without_two() {
+fn quorum_tolerates_one_unreachable_witness_but_not_two() {
     let genesis = &WITNESSED;
     let mut cluster = Cluster::new(genesis, 1, Faults::NONE);
     let names = &genesis.world.names;

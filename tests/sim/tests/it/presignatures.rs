@@ -28,7 +28,7 @@ fn ask(cluster: &mut Cluster, genesis: &Genesis, leader: &NodeName, id: u8) -> (
 }
 
 #[test]
-fn two_signers_take_one_call_and_more_signers_or_a_limit_a_session_without_offline_rounds() {
+fn two_signers_need_one_call_and_more_signers_or_a_limit_need_only_the_online_rounds() {
     let limited = Genesis::of(World::new(3, 0, Some(Limit { max: 99, window_ms: 60_000 })), Scheme::Ed25519, 2, 7);
     let cases = [(&*TWO_OF_THREE, 1, 0), (&*ECDSA, 1, 0), (&*TAPROOT, 1, 0), (&*THREE_OF_FIVE, 0, 3), (&limited, 0, 2)];
     for (genesis, replies, members) in cases {
@@ -86,7 +86,7 @@ fn a_leader_that_missed_a_result_and_voted_for_other_content_still_gives_the_res
 }
 
 #[test]
-fn what_is_too_old_is_not_used() {
+fn expired_presignature_is_not_used() {
     let (genesis, leader) = (&*TWO_OF_THREE, &TWO_OF_THREE.world.names[0]);
     let mut cluster = stocked(genesis, 1);
     cluster.skip_to(cluster.now().plus(20_000));
@@ -97,7 +97,7 @@ fn what_is_too_old_is_not_used() {
 
 /// The malicious node is in every signer set that the first node presigns with. In half of the runs it leads.
 #[test]
-fn a_cheat_gets_no_signature_of_its_choice_and_no_second_use() {
+fn malicious_node_cannot_get_a_chosen_signature_or_reuse_a_presignature() {
     use Behaviour::*;
     let lies = [WrongSeed, SamePresignature, FlipPartial, VoteDigest, VoteNonce, VoteAttempt, VoteForgedBoot];
     for genesis in [&*TWO_OF_THREE, &*THREE_OF_FIVE, &*ECDSA] {
@@ -128,7 +128,7 @@ fn a_cheat_gets_no_signature_of_its_choice_and_no_second_use() {
 }
 
 #[test]
-fn s_3_15_a_check_that_fails_in_an_order_bans_and_empties_the_shelves_of_that_peer() {
+fn s_3_15_failed_check_during_refill_bans_the_peer_and_discards_its_presignatures() {
     let (first, cheat) = (&ECDSA.world.names[0], &ECDSA.world.names[1]);
     let mut cluster = Cluster::new(&ECDSA, 1, Faults::NONE);
     cluster.corrupt(cheat);
@@ -143,7 +143,7 @@ fn s_3_15_a_check_that_fails_in_an_order_bans_and_empties_the_shelves_of_that_pe
 }
 
 #[test]
-fn s_3_15_the_ban_for_a_false_partial_in_one_call_reaches_a_disk_that_fails_at_first() {
+fn s_3_15_ban_for_an_invalid_single_call_partial_is_stored_despite_an_initial_disk_error() {
     let (genesis, mut banned) = (&*TWO_OF_THREE, 0);
     let (first, cheat) = (&genesis.world.names[0], &genesis.world.names[1]);
     for seed in 0..24 {

@@ -71,7 +71,7 @@ fn lost_second(seed: u64, checks: bool) -> Cluster {
 }
 
 #[test]
-fn a_restored_node_stops_when_it_meets_one_that_knew_more_however_long_its_log_is() {
+fn restored_node_of_any_log_length_stops_on_meeting_a_peer_that_saw_later_state() {
     for schedule in [outgrown, lost_second] {
         for seed in 0..RUNS {
             let cluster = schedule(seed, true);
@@ -83,7 +83,7 @@ fn a_restored_node_stops_when_it_meets_one_that_knew_more_however_long_its_log_i
 }
 
 #[test]
-fn without_what_peers_keep_one_request_is_signed_twice() {
+fn without_rollback_evidence_at_peers_one_request_is_signed_twice() {
     for schedule in [outgrown, lost_second] {
         assert!((0..RUNS).any(|seed| signed_twice(schedule(seed, false))));
     }

@@ -129,11 +129,11 @@ fn i4_i5_witnesses_join_and_leave_around_a_replacement() {
 }
 
 #[test]
-fn i4_i5_five_nodes_replace_two_beside_a_liar_and_a_restored_disk() {
+fn i4_i5_five_nodes_replace_two_despite_a_malicious_node_and_a_restored_disk() {
     play(&limited(2, 70), &[Change::Seat(3), Change::Seat(4)], Some(5));
 }
 
 #[test]
-fn i4_i5_five_nodes_replace_a_signer_beside_a_liar_and_a_restored_signer() {
+fn i4_i5_five_nodes_replace_a_signer_despite_a_malicious_node_and_a_restored_signer() {
     play(&limited(2, 70), &[Change::Seat(3)], Some(2));
 }

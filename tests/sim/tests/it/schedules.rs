@@ -18,7 +18,7 @@ use tally_sim::{Cluster, Faults, Genesis};
 /// forged (RUSTSEC-2025-0127). The runs differ only in the digest, not in randomness, so entropy that was fixed in
 /// advance would be equal in both.
 #[test]
-fn what_re_randomises_a_signature_is_fixed_only_after_its_digest() {
+fn rerandomisation_entropy_is_fixed_only_after_the_digest() {
     let genesis = &*TWO_OF_THREE;
     let first = &genesis.world.names[0];
     let signed = |text: &str| {
@@ -165,7 +165,7 @@ fn without_faults_every_call_is_answered_with_one_attempt_for_each_request() {
 }
 
 #[test]
-fn members_whose_clocks_find_different_rules_do_not_sign_together() {
+fn members_that_match_different_rules_due_to_clock_skew_do_not_sign_together() {
     let genesis = &*TWO_OF_THREE;
     let mut cluster = Cluster::new(genesis, 3, Faults::NONE);
     cluster.skip_to(NIGHT.minus(400));
@@ -188,7 +188,7 @@ fn members_whose_clocks_find_different_rules_do_not_sign_together() {
 /// crashes before voting. Node 3 then signs with node 2, and both partials are lost. Node 1's abandonment must not end
 /// their attempt.
 #[test]
-fn a_vote_that_came_to_nothing_does_not_stand_in_the_way() {
+fn vote_of_a_failed_attempt_does_not_block_the_request() {
     let genesis = &*TWO_OF_THREE;
     let [one, two, three] = genesis.world.names.as_slice() else { panic!("three nodes") };
     let key = (Tenant::parse("acme").unwrap(), RequestId([1; 16]));

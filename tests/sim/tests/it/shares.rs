@@ -12,7 +12,7 @@ fn genesis(signers: u8, witnesses: u8, scheme: Scheme) -> Genesis {
 }
 
 #[test]
-fn the_latest_epoch_always_has_its_shares_and_a_healed_cluster_goes_on() {
+fn latest_epoch_always_has_its_shares_and_a_healed_cluster_resumes() {
     let clusters = [genesis(3, 0, Scheme::Taproot), genesis(3, 2, Scheme::Ed25519), genesis(5, 0, Scheme::Taproot)];
     let (mut runs, mut certified) = (0, 0);
     for seed in seeds(15) {
@@ -24,7 +24,7 @@ fn the_latest_epoch_always_has_its_shares_and_a_healed_cluster_goes_on() {
 }
 
 #[test]
-fn the_same_holds_for_ecdsa() {
+fn latest_ecdsa_epoch_always_has_its_shares_and_a_healed_cluster_resumes() {
     // One seed: each change sets up all oblivious transfers anew.
     let mut changes = Changes::new(&genesis(3, 0, Scheme::EcdsaSecp256k1), 0);
     assert_eq!(changes.run(EVENTS), Ok(()));

@@ -36,7 +36,7 @@ fn silence_in_making(scheme: Scheme, round: Option<u8>, stage: &str, seed: u64) 
 }
 
 #[test]
-fn a_node_that_falls_silent_while_a_key_is_made_is_named_and_the_key_is_made_when_it_is_back() {
+fn node_that_stalls_in_key_generation_is_reported_and_the_key_is_created_on_its_return() {
     for (scheme, rounds) in MAKING {
         silence_in_making(scheme, Some(0), "hello", 0);
         for round in 1..=rounds {
@@ -100,7 +100,7 @@ fn silence_in_signing(genesis: &Genesis, behaviour: Behaviour, stage: &str, id: 
 }
 
 #[test]
-fn a_signer_that_falls_silent_is_named_and_others_sign() {
+fn unresponsive_signer_is_reported_and_others_sign() {
     for (scheme, rounds) in OFFLINE {
         let genesis = Genesis::new(scheme, 2, 3, 9);
         // The key itself, and a child of it.

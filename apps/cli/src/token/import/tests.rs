@@ -61,7 +61,7 @@ fn files() -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn any_file_is_read_as_it_was_surveyed_or_refused() {
+fn any_file_is_read_consistently_with_its_initial_scan_or_rejected() {
     let words = &[
         "4111111111111111",
         ",",
@@ -110,7 +110,7 @@ fn visa(file: &[u8]) -> Vec<Option<String>> {
 }
 
 #[test]
-fn a_card_is_read_however_programs_write_it() {
+fn cards_are_read_in_common_export_formats() {
     for text in [
         "4111 1111 1111 1111",
         "4111\u{a0}1111\u{a0}1111\u{a0}1111\n",
@@ -139,7 +139,7 @@ fn a_card_is_read_however_programs_write_it() {
 }
 
 #[test]
-fn headings_decide_what_a_column_is() {
+fn headings_determine_column_roles() {
     for text in [
         "pan,subject\n4111111111111111,c-1\n",
         "pan;subject\n4111111111111111;c-1\n",
@@ -168,7 +168,7 @@ fn headings_decide_what_a_column_is() {
 }
 
 #[test]
-fn what_nobody_may_keep_is_refused_whatever_is_said() {
+fn data_that_must_not_be_stored_is_rejected_regardless_of_options() {
     for name in [
         "cvv",
         "CVV2",
@@ -206,7 +206,7 @@ fn what_nobody_may_keep_is_refused_whatever_is_said() {
 }
 
 #[test]
-fn what_is_not_known_is_left_out_only_when_that_is_said() {
+fn unknown_columns_are_ignored_only_on_request() {
     for (text, ignored) in [
         (format!("pan,expiry,name\n{VISA},12/27,Ann Doe\n"), vec!["expiry", "name"]),
         (format!("Card brand;PAN;valid thru\nVISA;{VISA};12/27\n"), vec!["card_brand", "3"]),
@@ -245,7 +245,7 @@ fn columns_can_be_named() {
 }
 
 #[test]
-fn a_column_called_card_is_that_of_card_numbers_if_it_has_them() {
+fn column_named_card_is_the_pan_column_if_it_contains_pans() {
     for (subject, card) in [("Kunde", "Karte"), ("Client", "Carte"), ("Cliente", "Tarjeta"), ("Klant", "Kaart")] {
         let text = format!("Export\n{subject};{card}\nc-1;{VISA}\n{subject};{card}\nc-1;{VISA}\n");
         assert_eq!(visa(text.as_bytes()), [Some("c-1".to_owned()), Some("c-1".to_owned())], "{text}");
@@ -257,7 +257,7 @@ fn a_column_called_card_is_that_of_card_numbers_if_it_has_them() {
 }
 
 #[test]
-fn headings_that_are_not_known_are_told_of_with_their_line_and_the_column_that_has_the_cards() {
+fn unknown_headings_are_reported_with_their_line_and_the_pan_column() {
     let why =
         read_as(format!("Export\nKunde;Konto 1\nc-1;{VISA}\n").as_bytes(), &ColumnOptions::default()).unwrap_err();
     let wanted = "line 2: no heading is one known for card numbers, but column 2 (`Konto 1`) holds them: name it with \
@@ -266,7 +266,7 @@ fn headings_that_are_not_known_are_told_of_with_their_line_and_the_column_that_h
 }
 
 #[test]
-fn a_second_column_without_a_name_is_no_customers_number_when_it_looks_like_something_else() {
+fn unnamed_second_column_is_not_a_customer_id_if_it_looks_like_other_data() {
     let lines = |second: [&str; 3]| second.map(|second| format!("{VISA},{second}\n")).concat();
     for (second, word) in [
         (["408", "42", "1234"], "verification codes"),
@@ -287,7 +287,7 @@ fn a_second_column_without_a_name_is_no_customers_number_when_it_looks_like_some
 }
 
 #[test]
-fn a_file_with_codes_behind_the_numbers_is_refused() {
+fn file_with_security_codes_after_the_pans_is_rejected() {
     for text in [
         format!("pan\n{OTHER}\n{VISA} 003\n"),
         format!("{VISA} 003\n"),
@@ -301,7 +301,7 @@ fn a_file_with_codes_behind_the_numbers_is_refused() {
 }
 
 #[test]
-fn many_peoples_no_customer_is_no_customer() {
+fn null_placeholders_are_rejected_as_customer_ids() {
     for nobody in ["NULL", "N/A", "-", "none", "TRUE", "#N/A", "undefined", "\\N", "NaN"] {
         let text = format!("pan,subject\n{VISA},c-1\n{VISA},{nobody}\n{OTHER},{nobody}\n");
         let why = read_as(text.as_bytes(), &ColumnOptions::default()).unwrap_err();
@@ -313,7 +313,7 @@ fn many_peoples_no_customer_is_no_customer() {
 }
 
 #[test]
-fn customers_numbers_that_were_cut_are_told_of_once() {
+fn truncated_customer_ids_are_reported_once() {
     for [a, b] in [
         ["123456789012345000", "123456789012346000"],
         ["1.23E+17", "1.24E+17"],
@@ -331,7 +331,7 @@ fn customers_numbers_that_were_cut_are_told_of_once() {
 }
 
 #[test]
-fn headings_that_may_mean_names_are_decided_by_what_is_below() {
+fn headings_that_may_mean_names_are_resolved_by_column_content() {
     for text in [
         format!("Customer,Card\nc-1,{VISA}\n"),
         format!("Payment Card;Kunde\n{VISA};c-1\n"),
@@ -347,7 +347,7 @@ fn headings_that_may_mean_names_are_decided_by_what_is_below() {
 }
 
 #[test]
-fn digits_that_a_spreadsheet_has_cut_are_told_of_once() {
+fn digits_truncated_by_a_spreadsheet_are_reported_once() {
     for text in [
         "4111111111111110\n5555555555554440\n4000000073124560\n",
         "pan\n4.11111E+15\n5,55556E+15\n",
@@ -365,7 +365,7 @@ fn digits_that_a_spreadsheet_has_cut_are_told_of_once() {
 }
 
 #[test]
-fn a_file_of_which_nothing_is_read_is_refused_with_the_cause() {
+fn file_with_no_readable_cards_is_rejected_with_the_cause() {
     for (text, why) in [
         (&b""[..], "no card number"),
         (b"pan,subject\n", "no card number"),
@@ -400,7 +400,7 @@ fn a_file_of_which_nothing_is_read_is_refused_with_the_cause() {
 }
 
 #[test]
-fn a_damaged_first_card_is_no_title() {
+fn malformed_first_card_is_not_mistaken_for_a_title() {
     for (text, wrong) in [("4111 1111\n", 1), ("41x1y11z11w111\n", 1), ("{\"pan\":\n", 1), ("Cards\n", 0)] {
         let (cards, bad) = read_as(format!("{text}{VISA}\n").as_bytes(), &ColumnOptions::default()).unwrap();
         assert_eq!((cards.len(), bad.len()), (1, wrong), "{text}");
@@ -408,7 +408,7 @@ fn a_damaged_first_card_is_no_title() {
 }
 
 #[test]
-fn a_line_that_is_no_card_stops_no_other() {
+fn invalid_line_does_not_stop_other_lines() {
     let text = format!(
         "pan,subject\n\"{VISA},c-1\n{VISA}\",c-1\n\"4111\" \"1111\",\n{VISA},c-1,c-2\n{VISA},\"c 1\"\nnothing\n{OTHER},c-1\npan,subject\n{VISA}\n"
     );
@@ -421,7 +421,7 @@ fn a_line_that_is_no_card_stops_no_other() {
 }
 
 #[test]
-fn a_cell_in_quotes_may_have_several_lines_and_a_quote_too_many_takes_no_card_along() {
+fn quoted_cell_may_span_lines_and_stray_quote_swallows_no_card() {
     let said = of_names(None, None, &["address"]);
     let text = format!("address,pan\n\"1 Main St\nSpringfield\",{VISA}\n\"2 Main St\",{OTHER}\n");
     let (cards, bad) = read_as(text.as_bytes(), &said).unwrap();
@@ -432,13 +432,13 @@ fn a_cell_in_quotes_may_have_several_lines_and_a_quote_too_many_takes_no_card_al
 }
 
 #[test]
-fn what_is_written_is_text_in_a_spreadsheet() {
+fn spreadsheets_read_output_cells_as_text() {
     assert_eq!(quoted("=cmd|' /C calc'!A0"), "\"'=cmd|' /C calc'!A0\"");
     assert_eq!(quoted("a \"b\",\nc"), "\"a \"\"b\"\", c\"");
 }
 
 #[test]
-fn an_import_of_which_nothing_was_answered_may_begin_otherwise() {
+fn different_import_may_reuse_an_output_file_that_has_no_results() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("out.csv");
     let (first, second) = ("import,0a\n", "import,0b\n");

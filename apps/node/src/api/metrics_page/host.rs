@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_addresses_and_names_of_the_node_are_answered() {
+    fn host_header_must_be_an_address_or_a_name_of_the_node() {
         let names = ["node-1".to_owned(), "node-1.internal".to_owned()];
         let asked = |host: &str| is_ours(&Request::get("/metrics").header("host", host).body(()).unwrap(), &names);
         for ours in ["127.0.0.1:9464", "10.0.0.1", "[::1]:9464", "LocalHost:9464", "node-1", "Node-1.internal.:9464"] {

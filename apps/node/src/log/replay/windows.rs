@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn what_happens_once_is_taken_once_at_its_largest() {
+    fn mutually_exclusive_requests_are_charged_once_at_the_largest_amount() {
         let (mut windows, at) = (Windows::default(), UnixMillis(1_795_298_460_000));
         for amount in [60, 90, 10] {
             assert_eq!(windows.usage(&[charge(1, amount)], &by(1), at)[0].room_at, None);
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_is_filled_to_its_last_unit_and_is_free_after_its_window() {
+    fn limit_bucket_can_be_fully_used_and_is_freed_after_its_window() {
         let mut windows = Windows::default();
         let start = UnixMillis(1_795_298_460_000);
         for (n, amount) in [(0, 60), (1, 39)] {
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_charged_on_two_lines_needs_room_on_both() {
+    fn charge_on_two_limit_buckets_needs_budget_in_both() {
         let (mut windows, at) = (Windows::default(), UnixMillis(1_795_298_460_000));
         windows.take(&[charge(1, 100)], &by(1), at);
         let usage = windows.usage(&[charge(1, 1), charge(2, 1)], &by(2), at);

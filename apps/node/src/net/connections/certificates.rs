@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_certificate_counts_while_it_is_in_use_or_was_the_last_one_shown() {
+    fn certificate_is_tracked_while_in_use_or_most_recently_presented() {
         let seen = Certificates::default();
         let until = |ends| Caller::for_tests("key", false).until(UnixMillis(ends));
         let ends = || seen.first_ends(|_| Some(())).into_iter().map(|((), ends)| ends.0).collect::<Vec<_>>();

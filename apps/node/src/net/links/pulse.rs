@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_answers_slowly_is_waited_for_longer_and_that_is_forgotten() {
+    fn timeout_grows_with_peer_latency_and_decays() {
         let now = Instant::now();
         let patience = |slowest, age| Heard { last: Some(now), slowest, asked: None }.patience(now + age);
         assert_eq!(patience(Duration::from_millis(20), Duration::ZERO), timings().liveness_min);

@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn it_falls_while_processors_are_wanting_and_never_to_nothing() {
+    fn concurrency_limit_falls_under_cpu_pressure_but_not_below_the_minimum() {
         let mut pace = Pace::new(WAIT_MAX);
         assert_eq!(pace.limit(), WORK_MAX);
         looks(&mut pace, LONG, WORK_MAX, 1);
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn it_grows_by_one_where_there_are_processors_and_more_to_do_and_not_without_end() {
+    fn concurrency_limit_grows_by_one_with_spare_cpu_and_demand_up_to_the_maximum() {
         let mut pace = Pace::new(WAIT_MAX);
         looks(&mut pace, LONG, WORK_MAX, 100);
         looks(&mut pace, SHORT, WORK_MIN - 1, 10);
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn work_that_takes_no_turns_is_not_held_back_for_what_went_before() {
+    fn concurrency_limit_recovers_when_work_does_not_queue_for_cpu() {
         let (mut pace, start) = (Pace::new(WAIT_MAX), Instant::now());
         looks(&mut pace, LONG, WORK_MAX, 100);
         pace.asked(start);

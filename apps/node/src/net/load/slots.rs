@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_has_least_is_next() {
+    async fn client_with_fewest_slots_is_served_next() {
         let slots = Arc::new(Slots::default());
         let mut hogs: Vec<_> = (0..8).map(|_| slots.try_take("hog").expect("there is room")).collect();
         overload(&slots);
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_client_that_is_alone_has_all_there_is() {
+    async fn sole_client_can_use_all_slots() {
         let slots = Arc::new(Slots::default());
         overload(&slots);
         let _some: Vec<_> = (0..8).map(|_| slots.try_take("one").expect("alone there is room")).collect();
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn those_who_have_gone_neither_pile_up_nor_stand_in_the_way() {
+    async fn cancelled_waiters_neither_accumulate_nor_block_others() {
         let slots = Arc::new(Slots::default());
         overload(&slots);
         let one = slots.try_take("one").expect("there is room");

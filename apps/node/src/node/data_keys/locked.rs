@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_locked_key_is_the_key_and_has_its_length() {
+    fn locked_key_preserves_its_bytes_and_length() {
         let key = LockedKey::new(&[7; KEY_BYTES]).unwrap();
         assert_eq!(key.expose(), [7; KEY_BYTES]);
         for bad in [0, 16, 31, 33] {

@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_stands_by_how_many_can_sign_and_what_is_not_known_is_not_lost() {
+    fn key_health_counts_usable_signers_and_unknown_shares_are_not_treated_as_lost() {
         let (good, lost) = (("opens", ""), ("unsealable", ""));
         assert_eq!(health(2, &[good, good, ("", "")]), KeyHealth::All);
         assert_eq!(health(2, &[good, good, lost]), KeyHealth::Last);

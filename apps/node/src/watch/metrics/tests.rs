@@ -21,7 +21,7 @@ fn exists(name: &str) -> bool {
 }
 
 #[test]
-fn dashboard_and_alerts_name_only_what_a_node_exports() {
+fn dashboard_and_alerts_use_only_exported_metrics() {
     for (file, text) in [("deploy/grafana/tally.json", DASHBOARD), ("deploy/alerts.yml", ALERTS)] {
         let named = names(text);
         assert!(named.len() > 10, "{file} names {named:?}");
@@ -34,7 +34,7 @@ fn dashboard_and_alerts_name_only_what_a_node_exports() {
 
 /// Signing by JSON-RPC must be watched as signing by gRPC is.
 #[test]
-fn whatever_counts_signing_counts_it_by_each_door() {
+fn signing_queries_cover_both_grpc_and_json_rpc() {
     for (file, text, wanted) in [("deploy/grafana/tally.json", DASHBOARD, 2), ("deploy/alerts.yml", ALERTS, 2)] {
         let text = text.replace("\\\"", "\"");
         let selected: Vec<_> = text.split("method=~\"").skip(1).filter_map(|rest| rest.split('"').next()).collect();
@@ -47,7 +47,7 @@ fn whatever_counts_signing_counts_it_by_each_door() {
 }
 
 #[test]
-fn what_a_node_exports_is_on_the_dashboard_or_in_the_guide() {
+fn every_exported_metric_is_on_the_dashboard_or_in_the_guide() {
     let shown: BTreeSet<_> = names(DASHBOARD).union(&names(ALERTS)).copied().collect();
     for metric in TABLE {
         // A gauge that only grows has a counter beside it, for rates: one of them is enough.
@@ -62,7 +62,7 @@ fn what_a_node_exports_is_on_the_dashboard_or_in_the_guide() {
 }
 
 #[test]
-fn the_dashboard_is_json_and_each_panel_asks_for_something() {
+fn dashboard_is_valid_json_and_each_panel_has_a_query() {
     let dashboard: serde_json::Value = serde_json::from_str(DASHBOARD).unwrap();
     let panels = dashboard["panels"].as_array().unwrap();
     let asking: Vec<_> = panels.iter().filter(|panel| panel["type"] != "row").collect();
@@ -78,7 +78,7 @@ fn the_dashboard_is_json_and_each_panel_asks_for_something() {
 }
 
 #[test]
-fn what_an_expression_filters_and_groups_by_is_a_label() {
+fn expressions_filter_and_group_only_by_existing_labels() {
     let mut known: BTreeSet<&str> = TABLE.iter().flat_map(|metric| metric.labels.iter().copied()).collect();
     known.extend(["instance", "le", "job"]);
     let alerts = ALERTS.lines().filter_map(|line| line.trim().strip_prefix("expr: ")).map(str::to_owned);
@@ -99,7 +99,7 @@ fn what_an_expression_filters_and_groups_by_is_a_label() {
 }
 
 #[test]
-fn each_name_is_well_formed_and_there_once() {
+fn metric_names_are_well_formed_and_unique() {
     let mut seen = std::collections::BTreeSet::new();
     for metric in TABLE {
         assert!(seen.insert(metric.name), "{} is there twice", metric.name);
@@ -117,7 +117,7 @@ fn each_name_is_well_formed_and_there_once() {
 }
 
 #[test]
-fn what_is_counted_is_shown_and_labels_do_not_grow_without_bound() {
+fn recorded_metrics_are_exported_and_label_cardinality_is_bounded() {
     let metrics = Metrics::default();
     metrics.count(&names::REFUSALS, &["POLICY_DENIED", "no-\"vendors\"", "client"]);
     metrics.took(&names::CALL_SECONDS, &["Sign"], Duration::from_millis(3));

@@ -59,7 +59,7 @@ fn each_step_needs_the_one_before() {
 }
 
 #[test]
-fn a_log_that_leaves_the_retirement_out_is_held_against_the_others() {
+fn log_that_omits_the_retirement_is_checked_against_the_other_logs() {
     let w = &World::new();
     let events = w.events(0, [start(w), signs(w, 1, HOT)].concat()).into_iter();
     let later = w.seal(0, events.map(|e| Event { time: e.time.plus(2 * CLOCK_SLACK_MS), ..e }.to_leaf()).collect());

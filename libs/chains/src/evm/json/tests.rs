@@ -41,7 +41,7 @@ fn payload(text: &str) -> String {
 }
 
 #[test]
-fn what_libraries_send_is_read_with_its_sender() {
+fn library_json_is_parsed_with_its_sender() {
     let request = read(value()).unwrap();
     assert_eq!(request.from, Some(parse_evm_address(TO).unwrap()));
     assert_eq!(hex::encode(evm_unsigned(&request.fields)), UNSIGNED);
@@ -102,13 +102,13 @@ fn each_library_s_json_gives_the_same_transaction() {
 }
 
 #[test]
-fn a_number_without_quotes_is_exact_however_large() {
+fn large_unquoted_numbers_are_parsed_exactly() {
     let text = |value: &str| value_text("value", value);
     assert_eq!(payload(&text("20000000000000000001")), payload(&text("\"0x1158e460913d00001\"")));
 }
 
 #[test]
-fn a_whole_number_may_have_a_point_as_far_as_it_is_exact() {
+fn integer_in_float_notation_is_accepted_only_if_exact() {
     assert_eq!(with("gas", 21_000.0.into()), read(value()));
     for given in [21_000.5, 1e-7, -1.0, -1e20] {
         assert!(matches!(with("gas", given.into()), Err(Bad::Number { .. })), "{given}");
@@ -143,7 +143,7 @@ fn value_text(name: &str, given: &str) -> String {
 }
 
 #[test]
-fn one_field_may_have_two_names_and_has_one_value() {
+fn field_aliases_must_have_the_same_value() {
     let mut tx = value();
     tx["data"] = "0xA9".into();
     assert_eq!(read(tx.clone()).unwrap().fields.input, [0xa9]);
@@ -159,7 +159,7 @@ fn one_field_may_have_two_names_and_has_one_value() {
 }
 
 #[test]
-fn bytes_may_be_a_buffer_of_node_js() {
+fn node_js_buffer_is_accepted_as_bytes() {
     let buffer = |data: Value| with("data", json!({ "type": "Buffer", "data": data }));
     assert_eq!(buffer(json!([169, 5, 0])).unwrap().fields.input, [0xa9, 5, 0]);
     for data in [json!([256]), json!([-1]), json!(["1"]), json!("0x01")] {
@@ -168,7 +168,7 @@ fn bytes_may_be_a_buffer_of_node_js() {
 }
 
 #[test]
-fn a_chain_s_name_is_read_where_it_is_known_and_never_passed_over() {
+fn chain_name_is_parsed_if_known_and_never_ignored() {
     let named = |name: &str, id: Value| {
         let mut tx = value();
         (tx["chain"], tx["chainId"]) = (name.into(), id);
@@ -191,7 +191,7 @@ fn a_chain_s_name_is_read_where_it_is_known_and_never_passed_over() {
 }
 
 #[test]
-fn another_kind_of_document_is_named_with_who_signs_it() {
+fn error_for_another_document_kind_names_it_and_how_to_sign_it() {
     let safe = json!({
         "to": TO, "value": "0", "data": "0x", "operation": 0, "safeTxGas": "0", "baseGas": "0", "gasPrice": "0", "gasToken": TO,
         "refundReceiver": TO, "nonce": 3,
@@ -220,7 +220,7 @@ fn another_kind_of_document_is_named_with_who_signs_it() {
 }
 
 #[test]
-fn the_chain_that_is_meant_stands_in_for_one_that_is_not_named_and_for_no_other() {
+fn expected_chain_is_used_only_when_the_json_names_none() {
     assert_eq!(with("chainId", Value::Null), Err(missing(&["chainId"])));
     let mut tx = value();
     tx.as_object_mut().unwrap().remove("chainId");
@@ -230,7 +230,7 @@ fn the_chain_that_is_meant_stands_in_for_one_that_is_not_named_and_for_no_other(
 }
 
 #[test]
-fn all_that_is_missing_or_wrong_is_named_at_once() {
+fn all_missing_and_invalid_fields_are_reported_together() {
     for (name, field) in [("nonce", "nonce"), ("gas", "gasLimit"), ("maxPriorityFeePerGas", "maxPriorityFeePerGas")] {
         assert_eq!(with(name, Value::Null), Err(missing(&[field])));
     }
@@ -257,7 +257,7 @@ fn all_that_is_missing_or_wrong_is_named_at_once() {
 }
 
 #[test]
-fn a_number_that_no_field_holds_is_too_large_and_not_no_number() {
+fn oversized_number_is_reported_as_too_large_rather_than_malformed() {
     let (hex, decimal) = (format!("0x1{}", "0".repeat(64)), U256::MAX.to_string() + "0");
     for given in [hex, decimal] {
         assert_eq!(with("value", given.into()), Err(Bad::TooLarge { field: "value".into() }));
@@ -270,7 +270,7 @@ fn a_number_that_no_field_holds_is_too_large_and_not_no_number() {
 }
 
 #[test]
-fn a_contract_is_created_with_code_alone() {
+fn contract_creation_requires_code() {
     let mut tx = value();
     tx["data"] = "0x6080".into();
     for to in [Value::Null, "".into(), "0x".into()] {
@@ -281,7 +281,7 @@ fn a_contract_is_created_with_code_alone() {
 }
 
 #[test]
-fn fees_of_two_types_are_refused_and_an_empty_list_says_nothing() {
+fn mixed_fee_types_are_rejected_and_an_empty_list_is_ignored() {
     assert_eq!(with("gasPrice", 1.into()), Err(Bad::Fees { field: "gasPrice".into() }));
     assert_eq!(with("type", 0.into()), Err(Bad::Fees { field: "maxPriorityFeePerGas".into() }));
     let legacy = |list: Value| {
@@ -299,7 +299,7 @@ fn fees_of_two_types_are_refused_and_an_empty_list_says_nothing() {
 }
 
 #[test]
-fn what_is_signed_is_not_signed_again_without_a_word() {
+fn already_signed_transaction_is_rejected() {
     let signature = json!({ "r": "0x01", "s": "0x02", "yParity": "0x0", "networkV": null });
     assert_eq!(with("signature", signature), Err(Bad::Signed { field: "signature".into() }));
     assert_eq!(with("r", "0x01".into()), Err(Bad::Signed { field: "r".into() }));
@@ -310,7 +310,7 @@ fn what_is_signed_is_not_signed_again_without_a_word() {
 
 /// The checksums of EIP-1191's own test cases.
 #[test]
-fn the_checksum_of_the_transaction_s_chain_is_read() {
+fn chain_specific_eip_1191_checksum_is_accepted() {
     let (rootstock, ethereum) =
         ("0x5aaEB6053f3e94c9b9a09f33669435E7ef1bEAeD", "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed");
     let on = |chain: u64, to: &str| {
@@ -327,7 +327,7 @@ fn the_checksum_of_the_transaction_s_chain_is_read() {
 }
 
 #[test]
-fn blobs_and_delegations_are_refused_with_what_to_do_instead() {
+fn blobs_and_delegations_are_rejected_with_a_hint() {
     for kind in [json!("0x3"), json!(4), json!("eip7702")] {
         assert_eq!(with("type", kind), Err(Bad::Type));
     }

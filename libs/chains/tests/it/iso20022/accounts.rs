@@ -27,7 +27,7 @@ fn number(id: &str) -> String {
 }
 
 #[test]
-fn one_account_has_one_name_however_the_file_names_it() {
+fn account_spellings_normalise_to_one_identifier() {
     let bic = |bic: &str| format!("<BICFI>{bic}</BICFI>");
     let german = "DE89370400440532013000";
     assert_eq!(creditor(&bic("COBADEFF"), &format!("<IBAN>{german}</IBAN>")), german);
@@ -66,7 +66,7 @@ fn bankgiro_numbers_need_no_bank() {
 }
 
 #[test]
-fn ibans_are_those_of_the_registry_and_the_fault_is_named() {
+fn ibans_are_checked_against_the_registry_with_specific_errors() {
     let why = |iban: &str| match fault(&with(V3, "NL91ABNA0417164300", iban)) {
         Fault::Iban { why, .. } => why,
         other => panic!("{other:?}"),
@@ -86,7 +86,7 @@ fn ibans_are_those_of_the_registry_and_the_fault_is_named() {
 
 /// Edition 1 uses account identifiers as written and does not check IBAN lengths.
 #[test]
-fn edition_1_reads_accounts_as_the_release_did() {
+fn edition_1_keeps_account_identifiers_as_written() {
     let read = |edition, file: &str| {
         let decoded = decode_as(edition, PayloadKind::Iso20022, Scheme::Ed25519, "", file.as_bytes());
         let Facts::Payment(payment) = decoded?.facts else { panic!("no payment") };

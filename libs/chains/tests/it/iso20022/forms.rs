@@ -18,7 +18,7 @@ fn prefixed(file: &str, prefix: &str) -> String {
 }
 
 #[test]
-fn markup_that_every_reader_takes_alike_changes_nothing() {
+fn unambiguous_markup_variants_parse_identically() {
     for file in [V3, V9, V11] {
         let before = facts(file);
         assert_eq!(facts(&prefixed(file, "ns0")), before);
@@ -45,7 +45,7 @@ fn markup_that_every_reader_takes_alike_changes_nothing() {
 }
 
 #[test]
-fn the_encoding_is_that_which_the_file_marks_and_its_own_bytes_are_signed() {
+fn declared_encoding_is_used_and_the_original_bytes_are_signed() {
     let before = facts(V3);
     let declared = |name: &str| with(V3, "UTF-8", name);
     let latin = |name: &str| declared(name).chars().map(|c| u8::try_from(u32::from(c)).unwrap()).collect::<Vec<u8>>();
@@ -86,7 +86,7 @@ fn the_encoding_is_that_which_the_file_marks_and_its_own_bytes_are_signed() {
 
 /// XML Schema has several ways to write a number or a date.
 #[test]
-fn numbers_and_dates_have_every_form_of_their_type() {
+fn all_xml_schema_forms_of_numbers_and_dates_are_accepted() {
     let before = facts(V3);
     for to in ["500.10", "+500.1", "0500.1", " 500.1\n", "500.100"] {
         assert_eq!(facts(&with(V3, "500.1<", &format!("{to}<"))), before, "{to}");

@@ -22,7 +22,7 @@ fn verdict(owner: &Owner, psbt: &bitcoin::Psbt) -> String {
 }
 
 #[test]
-fn an_output_is_change_only_if_we_derive_its_script_where_the_wallet_looks() {
+fn output_is_change_only_if_its_script_derives_from_a_path_the_wallet_scans() {
     use AddressType::*;
     for kind in [P2wpkh, P2tr] {
         let (owner, thief) = (Owner::of(kind), Owner::seeded(9));
@@ -69,7 +69,7 @@ fn change_of_another_type_or_account_does_not_pass_for_change() {
 }
 
 #[test]
-fn multisig_change_is_of_the_very_wallet_of_all_inputs_or_else_a_payment() {
+fn multisig_output_is_change_only_if_it_matches_the_wallet_of_all_inputs() {
     let signers = [1, 2, 3].map(Owner::seeded);
     let thieves = [1, 8, 9].map(Owner::seeded);
     let honest = shared_payment(&signers, Wrap::P2wsh);

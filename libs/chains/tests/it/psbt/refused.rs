@@ -28,7 +28,7 @@ fn refused(change: impl FnOnce(&mut Psbt), fault: F, reason: Reason) {
 }
 
 #[test]
-fn what_a_coin_is_worth_is_proven() {
+fn input_amounts_must_be_proven() {
     let more = Amount::from_sat(2 * COIN);
     refused(|p| p.inputs[1].non_witness_utxo.as_mut().unwrap().output[1].value = more, F::UntruePrevious, TxUnproven);
     refused(|p| p.inputs[1].witness_utxo.as_mut().unwrap().value = more, F::TwoPrevious, TxUnproven);
@@ -52,7 +52,7 @@ fn what_a_coin_is_worth_is_proven() {
 }
 
 #[test]
-fn what_could_lose_money_is_refused() {
+fn psbts_that_could_lose_funds_are_rejected() {
     for kind in [2, 3, 0x81, 0x82, 0x83, 0x41, 0x101] {
         refused(|p| p.inputs[1].sighash_type = Some(PsbtSighashType::from_u32(kind)), F::Sighash { kind }, TxUnsafe);
     }
@@ -73,7 +73,7 @@ fn what_could_lose_money_is_refused() {
 }
 
 #[test]
-fn what_no_node_would_relay_is_refused_in_both_versions() {
+fn unrelayable_transactions_are_rejected_in_both_psbt_versions() {
     refused(|p| p.unsigned_tx.version = transaction::Version(4), F::TransactionVersion { version: 4 }, TxType);
     refused(|p| p.unsigned_tx.version = transaction::Version(0), F::TransactionVersion { version: 0 }, TxType);
     refused(|p| p.inputs[0].final_script_witness = Some(Witness::from_slice(&[[1]])), F::Final, TxType);
@@ -85,7 +85,7 @@ fn what_no_node_would_relay_is_refused_in_both_versions() {
 }
 
 #[test]
-fn a_file_is_read_to_its_last_byte_and_no_further() {
+fn truncated_files_and_trailing_bytes_are_rejected() {
     let (owner, psbt) = two_coins();
     for bytes in [psbt.serialize(), version_two(&psbt, 0)] {
         assert_eq!(owner.fault(&[&bytes[..], &[0]].concat()), F::TrailingBytes { count: 1 });

@@ -31,7 +31,7 @@ fn single(scheme: Scheme, public_key: Vec<u8>) -> Wallet {
 }
 
 #[test]
-fn files_of_bip_174_and_bip_371_are_read_or_refused_as_they_say() {
+fn bip_174_and_bip_371_vectors_are_accepted_or_rejected_as_specified() {
     let vectors = vectors();
     for (bip, counts) in [("bip174", [5, 5]), ("bip371", [10, 6])] {
         let [invalid, valid] = ["invalid", "valid"].map(|which| vectors[bip][which].as_array().unwrap());
@@ -49,7 +49,7 @@ fn files_of_bip_174_and_bip_371_are_read_or_refused_as_they_say() {
 }
 
 #[test]
-fn the_signed_file_of_bip_371_is_what_its_signature_makes_of_the_unsigned_one() {
+fn assembling_the_bip_371_signature_gives_the_published_signed_psbt() {
     let valid = &vectors()["bip371"]["valid"];
     let (unsigned, signed) = (of_base64(&valid[0]), Psbt::deserialize(&of_base64(&valid[1])).unwrap());
     let Input { tap_internal_key, tap_key_sig, witness_utxo, .. } = signed.inputs[0].clone();
@@ -67,7 +67,7 @@ fn the_signed_file_of_bip_371_is_what_its_signature_makes_of_the_unsigned_one() 
 }
 
 #[test]
-fn lock_times_are_those_of_bip_370() {
+fn lock_times_match_bip_370() {
     let owner = Owner::of(AddressType::P2wpkh);
     let mut psbt = owner.payment(&[AddressType::P2wpkh; 2]);
     psbt.unsigned_tx.input[0].sequence = bitcoin::Sequence::ZERO;
@@ -92,7 +92,7 @@ fn lock_times_are_those_of_bip_370() {
 }
 
 #[test]
-fn outputs_and_digests_are_those_of_bip_341() {
+fn outputs_and_digests_match_bip_341() {
     let vectors = &vectors()["bip341"];
     for output in vectors["outputs"].as_array().unwrap() {
         let root = (!output["merkle_root"].is_null())
@@ -129,7 +129,7 @@ fn outputs_and_digests_are_those_of_bip_341() {
 }
 
 #[test]
-fn the_signatures_of_bip_322_are_over_our_digest_and_others_verify_ours() {
+fn bip_322_signatures_interoperate_with_other_implementations() {
     for (address, message, signature) in [
         (
             "bc1q9vza2e8x573nczrlzms0wvx3gsqjx7vavgkx0l",
@@ -171,7 +171,7 @@ fn the_signatures_of_bip_322_are_over_our_digest_and_others_verify_ours() {
 }
 
 #[test]
-fn addresses_are_those_of_bip_84_and_bip_86() {
+fn addresses_match_bip_84_and_bip_86() {
     // The accounts of the mnemonic "abandon ... about".
     let secp = bitcoin::key::Secp256k1::new();
     let seed = "5eb00bbddcf069084889a8ab9155568165f5c453ccb85e70811aaed6f6da5fc19a5ac40b389cd370d086206dec8aa6c43daea6690f20ad3d8d48b2d2ce9e38e4";

@@ -52,7 +52,7 @@ fn state(s: &dyn Store, n: u64) -> RequestState {
 }
 
 #[test]
-fn a_request_waits_with_what_is_shown_last_until_it_is_done_or_forgotten() {
+fn pending_request_keeps_its_latest_approval_text_until_it_completes_or_ends() {
     for mut engine in engines() {
         let s = engine.store();
         clashes(s, wait_for(1, 1), Conflict::NoRequest);
@@ -87,7 +87,7 @@ fn end(n: u64, at: u64) -> Write {
 }
 
 #[test]
-fn of_requests_whose_time_is_over_the_last_thousand_are_kept() {
+fn last_thousand_expired_requests_are_retained() {
     for engine in engines() {
         let s = engine.store();
         let last = u64::from(ENDED_MAX) + 1;
@@ -108,7 +108,7 @@ fn of_requests_whose_time_is_over_the_last_thousand_are_kept() {
 }
 
 #[test]
-fn a_rejection_is_final_and_stops_what_would_be_signed() {
+fn rejection_is_final_and_blocks_signing() {
     for engine in engines() {
         let s = engine.store();
         clashes(s, say(1, "alice", Verdict::Approve, b"a"), Conflict::NoRequest);
@@ -148,7 +148,7 @@ fn a_rejection_is_final_and_stops_what_would_be_signed() {
 }
 
 #[test]
-fn an_id_that_is_given_back_waits_no_longer() {
+fn released_request_id_is_no_longer_pending_approval() {
     for engine in engines() {
         let s = engine.store();
         fits(s, claim(1));
@@ -164,7 +164,7 @@ fn cancel(n: u64, envelope: &[u8]) -> Write {
 }
 
 #[test]
-fn a_cancellation_is_final_and_stops_what_would_be_signed() {
+fn cancellation_is_final_and_blocks_signing() {
     for mut engine in engines() {
         let s = engine.store();
         clashes(s, cancel(1, b"c"), Conflict::NoRequest);

@@ -46,7 +46,7 @@ fn still(bundle: BundleName) -> Write {
 }
 
 #[test]
-fn s_2_4_what_was_signed_once_is_not_begun_again_with_anything_else() {
+fn s_2_4_signed_initial_bundle_cannot_be_replaced_by_reinitialising() {
     for mut engine in engines() {
         let s = engine.store();
         let (first, other) = (name(1, "first"), name(1, "other"));
@@ -65,7 +65,7 @@ fn s_2_4_what_was_signed_once_is_not_begun_again_with_anything_else() {
 }
 
 #[test]
-fn s_2_3_a_bundle_follows_the_active_one_with_a_higher_number() {
+fn s_2_3_next_bundle_must_follow_the_active_one_and_have_a_higher_number() {
     for engine in engines() {
         let s = engine.store();
         let (first, second, third) = (name(1, "first"), name(2, "second"), name(3, "third"));
@@ -86,7 +86,7 @@ fn s_2_3_a_bundle_follows_the_active_one_with_a_higher_number() {
 }
 
 #[test]
-fn a_quorum_knows_better_which_of_two_forks_it_is() {
+fn certified_bundle_overrides_a_competing_proposal() {
     for engine in engines() {
         let s = engine.store();
         let (first, seen, voted) = (name(1, "first"), name(2, "seen"), name(2, "voted"));
@@ -99,7 +99,7 @@ fn a_quorum_knows_better_which_of_two_forks_it_is() {
 }
 
 #[test]
-fn s_2_3_one_vote_for_what_follows_a_bundle_and_none_for_what_is_vetoed() {
+fn s_2_3_node_votes_for_one_successor_bundle_and_never_for_a_vetoed_one() {
     for engine in engines() {
         let s = engine.store();
         let (first, second, third) = (name(1, "first"), name(2, "second"), name(3, "third"));
@@ -125,7 +125,7 @@ fn s_2_3_one_vote_for_what_follows_a_bundle_and_none_for_what_is_vetoed() {
 }
 
 #[test]
-fn nothing_of_a_step_is_kept_when_another_bundle_is_active() {
+fn write_batch_rolls_back_when_another_bundle_is_active() {
     for engine in engines() {
         let s = engine.store();
         let (first, second) = (name(1, "first"), name(2, "second"));

@@ -6,7 +6,7 @@ use tally_domain::ports::store::{BanRow, InterruptedCheck, PendingCheck, Write};
 use tally_domain::{Digest, Epoch, UnixMillis};
 
 #[test]
-fn a_ban_stays_with_what_it_was_first_given_for() {
+fn ban_keeps_its_original_cause() {
     for engine in engines() {
         let s = engine.store();
         let ban = |what: &str| Write::Ban { key: key("hot"), epoch: Epoch(1), peer: node("n2"), what: what.into() };
@@ -18,7 +18,7 @@ fn a_ban_stays_with_what_it_was_first_given_for() {
 }
 
 #[test]
-fn a_lifted_ban_is_gone_for_that_key_and_peer_whatever_its_epoch() {
+fn lifting_a_ban_clears_it_for_the_key_and_peer_in_any_epoch() {
     for engine in engines() {
         let s = engine.store();
         let ban =

@@ -53,7 +53,7 @@ fn of_limit(max: u128, from: u128, to: u128) -> LineClaim {
 }
 
 #[test]
-fn i5_a_lowered_limit_counts_what_was_taken_beyond_its_end() {
+fn i5_lowered_limit_counts_reservations_beyond_the_new_maximum() {
     for engine in engines() {
         let s = engine.store();
         let take = |n, claim| {
@@ -72,7 +72,7 @@ fn i5_a_lowered_limit_counts_what_was_taken_beyond_its_end() {
 
 /// Two intents under one id, signed with the help of a voter that was made to forget the first, would take the limit twice.
 #[test]
-fn a_request_id_stays_taken_after_a_vote_outside_an_attempt_also_when_the_claim_is_forgotten() {
+fn vote_outside_an_attempt_binds_the_request_id_even_after_its_reservation_is_pruned() {
     for engine in engines() {
         let s = engine.store();
         let unclaim = || Write::Unclaim { tenant: tenant(), request: request(1) };
@@ -89,7 +89,7 @@ fn a_request_id_stays_taken_after_a_vote_outside_an_attempt_also_when_the_claim_
 }
 
 #[test]
-fn what_happens_once_is_claimed_again_by_another_request_and_not_with_another_intent() {
+fn single_use_reservation_is_shared_with_another_request_but_not_with_a_conflicting_intent() {
     for engine in engines() {
         let s = engine.store();
         let write = |by, pieces: &[(u128, u128)]| {
@@ -108,7 +108,7 @@ fn what_happens_once_is_claimed_again_by_another_request_and_not_with_another_in
 }
 
 #[test]
-fn i4_two_votes_at_once_for_one_unit_cannot_both_be_written() {
+fn i4_concurrent_votes_for_one_unit_cannot_both_commit() {
     for engine in engines() {
         let s = engine.store();
         for round in 0..50 {
@@ -132,7 +132,7 @@ fn i4_two_votes_at_once_for_one_unit_cannot_both_be_written() {
 }
 
 #[test]
-fn a_claim_is_kept_on_all_its_lines_or_on_none() {
+fn reservation_is_atomic_across_its_limit_buckets() {
     for engine in engines() {
         let s = engine.store();
         fits(s, claims(1, NOW, vec![of_line(2, &[(0, 10)])]));
@@ -144,7 +144,7 @@ fn a_claim_is_kept_on_all_its_lines_or_on_none() {
 }
 
 #[test]
-fn s_3_4_what_was_voted_for_is_known_after_a_restart() {
+fn s_3_4_reservations_survive_a_restart() {
     for mut engine in engines() {
         let s = engine.store();
         fits(s, claims(1, NOW, vec![of_line(1, &[(0, 10), (20, 30)])]));
@@ -157,7 +157,7 @@ fn s_3_4_what_was_voted_for_is_known_after_a_restart() {
 }
 
 #[test]
-fn the_longest_piece_is_seen_from_its_last_unit() {
+fn overlap_with_the_last_unit_of_the_longest_range_is_detected() {
     for engine in engines() {
         let s = engine.store();
         fits(s, claims(1, NOW, vec![of_line(1, &[(0, u128::MAX - 1)])]));
@@ -167,7 +167,7 @@ fn the_longest_piece_is_seen_from_its_last_unit() {
 }
 
 #[test]
-fn old_claims_leave_the_table() {
+fn old_reservations_are_pruned() {
     for engine in engines() {
         let s = engine.store();
         for round in 0..20 {
@@ -198,7 +198,7 @@ const SCHEMA_10: [&str; 10] = [
 ];
 
 #[test]
-fn s_3_4_claims_of_an_older_program_are_in_the_way_and_counted() {
+fn s_3_4_reservations_from_an_older_version_conflict_and_are_counted() {
     let dir = tempfile::tempdir().unwrap();
     let file = rusqlite::Connection::open(dir.path().join("node.db")).unwrap();
     SCHEMA_10.iter().for_each(|script| file.execute_batch(script).unwrap());
@@ -242,7 +242,7 @@ fn s_3_4_claims_of_an_older_program_are_in_the_way_and_counted() {
 
 /// Overlaps are detected for range lengths from one unit to nearly the maximum, whichever is stored first.
 #[test]
-fn pieces_of_all_lengths_meet_pieces_of_all_lengths() {
+fn overlaps_are_detected_between_ranges_of_all_lengths() {
     let lengths: Vec<u128> = (0..128).step_by(3).map(|bits| 1 << bits).collect();
     for (n, first) in (0_u64..).zip(&lengths) {
         for engine in engines() {
@@ -272,7 +272,7 @@ proptest! {
 
     /// The store accepts, refuses and records exactly as the proven in-memory rule does.
     #[test]
-    fn the_store_decides_as_the_rule_does(
+    fn store_matches_the_in_memory_reservation_rule(
         asked in proptest::collection::vec(
             (prop_oneof![0u64..9_000, 0u64..60_000], 0u64..5_000, 0u64..20, proptest::collection::vec((0u128..12, prop_oneof![1u128..5, 14u128..20]), 1..4)), 1..60,
         ),

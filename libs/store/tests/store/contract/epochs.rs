@@ -90,7 +90,7 @@ fn a_share_with_a_vote_stays_until_its_epoch_or_a_later_one_is_certified() {
 }
 
 #[test]
-fn a_key_that_is_learnt_takes_no_share_away_and_a_backup_must_be_of_its_epoch() {
+fn syncing_a_key_preserves_its_share_and_a_backup_must_match_its_epoch() {
     for engine in engines() {
         let s = engine.store();
         commit(s, vec![put(&record(2, "b"), b""), put(&record(2, "b"), b"restored"), put(&record(2, "b"), b"")])

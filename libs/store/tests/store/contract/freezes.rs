@@ -33,7 +33,7 @@ fn frozen(name: &FreezeName, scope: &Scope) -> Conflict {
 }
 
 #[test]
-fn a_frozen_key_stops_its_own_steps_and_leaves_those_of_others() {
+fn key_freeze_blocks_only_write_batches_for_that_key() {
     for engine in engines() {
         let s = engine.store();
         fits(s, unfrozen("hot"));
@@ -46,7 +46,7 @@ fn a_frozen_key_stops_its_own_steps_and_leaves_those_of_others() {
 }
 
 #[test]
-fn nothing_of_a_step_is_kept_when_its_key_is_frozen() {
+fn write_batch_rolls_back_when_its_key_is_frozen() {
     for engine in engines() {
         let s = engine.store();
         fits(s, claim(1));
@@ -64,7 +64,7 @@ fn nothing_of_a_step_is_kept_when_its_key_is_frozen() {
 
 /// Write batches that are queued together share a transaction, but still apply in order.
 #[test]
-fn of_steps_in_one_transaction_those_after_the_freeze_are_refused() {
+fn batches_after_a_freeze_in_the_same_transaction_are_rejected() {
     for engine in engines() {
         let s = engine.store();
         (0..60).for_each(|n| fits(s, claim(n)));
@@ -84,7 +84,7 @@ fn of_steps_in_one_transaction_those_after_the_freeze_are_refused() {
 }
 
 #[test]
-fn a_lifted_freeze_never_freezes_again_and_a_later_one_does() {
+fn lifted_freeze_cannot_be_replayed_but_a_new_freeze_applies() {
     for mut engine in engines() {
         let s = engine.store();
         let (first, second) = (name("node-1", 1), name("node-1", 2));
@@ -106,7 +106,7 @@ fn a_lifted_freeze_never_freezes_again_and_a_later_one_does() {
 }
 
 #[test]
-fn a_lift_that_comes_before_its_freeze_holds() {
+fn unfreeze_received_before_its_freeze_still_applies() {
     for engine in engines() {
         let s = engine.store();
         let unheard = name("node-3", 9);
@@ -118,7 +118,7 @@ fn a_lift_that_comes_before_its_freeze_holds() {
 }
 
 #[test]
-fn rows_read_back_and_the_first_certificate_stays() {
+fn rows_round_trip_and_the_first_certificate_is_retained() {
     for engine in engines() {
         let s = engine.store();
         let (hot, all) = (name("node-1", 1), name("node-2", 1));

@@ -56,7 +56,7 @@ fn named(name: &str, teller: &str, record: &[u8]) -> HandOverWrite {
 }
 
 #[test]
-fn a_new_machine_binds_itself_only_after_enough_have_told_all() {
+fn new_machine_makes_binding_writes_only_after_enough_sync_sources_finish() {
     let (usable, unit) = (Write::Freeze(FreezeWrite::Unfrozen { key: key("hot") }), take(LINE, 9, voted(1, &[(0, 1)])));
     let binding = [claim(1), vote(1, b"yes"), abandon(1, b"never"), unit, in_hsm("jwt", b"a"), share("hot"), usable];
     for mut engine in engines() {
@@ -81,7 +81,7 @@ fn a_new_machine_binds_itself_only_after_enough_have_told_all() {
 }
 
 #[test]
-fn told_ids_attempts_and_objections_bind_for_ever() {
+fn synced_request_ids_attempts_and_objections_are_permanent() {
     let alice = PersonName::parse("alice").unwrap();
     let objection = |rejected_by| Some(Objection { rejected_by, envelope: vec![1] });
     let first = [
@@ -113,7 +113,7 @@ fn told_ids_attempts_and_objections_bind_for_ever() {
 }
 
 #[test]
-fn told_claims_exclude_as_own_ones_do_and_count_once() {
+fn synced_reservations_conflict_like_local_ones_and_count_once() {
     let (closed, later) = (LineId(Digest([2; 32])), Voted { last: NOW.plus(5), ..voted(1, &[(90, 95)]) });
     let told = [later.clone(), voted(1, &[(90, 95)]), voted(1, &[(0, 5)]), voted(2, &[(3, 6)])];
     for engine in engines() {
@@ -134,7 +134,7 @@ fn told_claims_exclude_as_own_ones_do_and_count_once() {
 }
 
 #[test]
-fn a_told_name_goes_to_no_other_key_and_a_restored_key_keeps_its_own() {
+fn synced_key_name_cannot_be_reused_and_a_restored_key_keeps_its_name() {
     for engine in engines() {
         let s = engine.store();
         learn(s, [named("jwt", "n1", b"a"), named("kek", "n1", b"a"), named("kek", "n2", b"b")]);
@@ -163,7 +163,7 @@ fn paged<T: PartialEq + std::fmt::Debug>(list: impl Fn(Option<&T>, u32) -> Resul
 }
 
 #[test]
-fn pages_give_each_row_once_and_whole() {
+fn pagination_returns_each_row_once_and_complete() {
     let [sqlite, journal] = engines().map(|engine| {
         let s = engine.store();
         learn(s, (10..15).map(|n| Request(bound(n, b"told"))).chain([named("b", "n1", b"a"), named("d", "n1", b"a")]));

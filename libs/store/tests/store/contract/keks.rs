@@ -40,7 +40,7 @@ fn state(s: &dyn Store) -> KekState {
 }
 
 #[test]
-fn versions_are_dense_and_a_key_is_one_versions() {
+fn kek_versions_are_consecutive_and_never_share_a_key() {
     for engine in engines() {
         let s = engine.store();
         name_keks(s);
@@ -66,7 +66,7 @@ fn versions_are_dense_and_a_key_is_one_versions() {
 }
 
 #[test]
-fn a_change_needs_the_state_that_it_was_decided_on() {
+fn state_change_requires_the_expected_previous_state() {
     for engine in engines() {
         let s = engine.store();
         name_keks(s);
@@ -85,7 +85,7 @@ fn a_change_needs_the_state_that_it_was_decided_on() {
 }
 
 #[test]
-fn nothing_leads_back_from_a_destruction_whoever_writes() {
+fn no_write_can_undo_a_destruction() {
     for engine in engines() {
         let s = engine.store();
         name_keks(s);

@@ -24,7 +24,7 @@ fn share(name: &str) -> Write {
 }
 
 #[test]
-fn a_retired_key_is_used_in_no_step_and_gets_no_share() {
+fn retired_key_cannot_be_used_or_receive_a_share() {
     for mut engine in engines() {
         let usable = |name| Write::Freeze(FreezeWrite::Unfrozen { key: key(name) });
         commit(engine.store(), vec![usable("hot"), vote(1, b"yes"), certified(KeyEnd::Retire, b"votes")]).unwrap();
@@ -36,7 +36,7 @@ fn a_retired_key_is_used_in_no_step_and_gets_no_share() {
 }
 
 #[test]
-fn a_share_is_erased_under_a_certificate_and_not_while_frozen() {
+fn erasing_a_share_requires_a_certificate_and_no_freeze() {
     for engine in engines() {
         let s = engine.store();
         commit(s, vec![share("cold"), share("hot")]).unwrap();

@@ -25,7 +25,7 @@ const NODES: [&str; 2] = ["n2", "n3"];
 const CONFLICTS: usize = 22;
 
 #[test]
-fn the_same_steps_give_the_same_verdicts_and_rows() {
+fn both_engines_give_the_same_results_and_rows_for_random_write_batches() {
     let mut met = HashSet::new();
     for seed in 0..SEEDS {
         let both = engines();

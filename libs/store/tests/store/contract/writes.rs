@@ -19,7 +19,7 @@ fn attempt_row(s: &dyn Store, n: u64) -> AttemptRow {
 }
 
 #[test]
-fn s_6_1_a_request_id_names_one_digest_for_ever() {
+fn s_6_1_request_id_is_permanently_bound_to_one_digest() {
     for engine in engines() {
         let s = engine.store();
         fits(s, claim(1));
@@ -39,7 +39,7 @@ fn s_6_1_a_request_id_names_one_digest_for_ever() {
 }
 
 #[test]
-fn s_6_1_an_id_whose_intent_only_lived_too_long_goes_to_another_of_the_same_client() {
+fn s_6_1_same_client_can_reuse_a_request_id_after_validity_too_long() {
     for engine in engines() {
         let s = engine.store();
         let other = |n| Write::ReserveId(ReserveId { at: UnixMillis(6_000), ..claim_of(n, b"shorter") });
@@ -73,7 +73,7 @@ fn s_6_1_an_id_whose_intent_only_lived_too_long_goes_to_another_of_the_same_clie
 }
 
 #[test]
-fn what_was_refused_and_is_asked_for_again_is_open() {
+fn retry_reopens_a_refused_request() {
     for engine in engines() {
         let s = engine.store();
         fits(s, claim(1));
@@ -115,7 +115,7 @@ fn a_request_has_one_result() {
 }
 
 #[test]
-fn requests_come_newest_first_and_only_of_the_tenant() {
+fn requests_are_listed_newest_first_and_per_tenant() {
     for engine in engines() {
         let s = engine.store();
         for n in [3, 1, 2] {
@@ -172,7 +172,7 @@ fn a_release_needs_the_vote_and_happens_once() {
 }
 
 #[test]
-fn released_and_abandoned_exclude_each_other_for_ever() {
+fn released_and_abandoned_are_final_and_mutually_exclusive() {
     for engine in engines() {
         let s = engine.store();
         fits(s, vote(1, b"yes"));
@@ -209,7 +209,7 @@ fn activate(record: &[u8]) -> Write {
 }
 
 #[test]
-fn a_key_is_pending_from_one_request_and_active_with_one_record() {
+fn pending_key_belongs_to_one_request_and_activates_only_with_its_record() {
     for engine in engines() {
         let s = engine.store();
         clashes(s, activate(b"record"), Conflict::NoKey);
@@ -278,7 +278,7 @@ fn a_name_belongs_to_one_hsm_key_or_one_threshold_key() {
 }
 
 #[test]
-fn incarnations_never_go_back() {
+fn incarnations_never_decrease() {
     for engine in engines() {
         let s = engine.store();
         assert_eq!(s.incarnation().unwrap(), Incarnation(0));
@@ -302,7 +302,7 @@ fn incarnations_never_go_back() {
 }
 
 #[test]
-fn a_request_id_is_given_back_only_before_a_vote_and_a_result() {
+fn request_id_can_be_released_only_before_any_vote_or_result() {
     for engine in engines() {
         let s = engine.store();
         let unclaim = |n| Write::Unclaim { tenant: tenant(), request: request(n) };
@@ -318,7 +318,7 @@ fn a_request_id_is_given_back_only_before_a_vote_and_a_result() {
 }
 
 #[test]
-fn what_a_peer_has_shown_never_shrinks_and_a_fence_stays_until_an_operator_lifts_it() {
+fn peer_log_head_never_shrinks_and_fencing_lasts_until_an_operator_lifts_it() {
     for engine in engines() {
         let s = engine.store();
         let head = |size, root| Write::PeerHead { node: node("n2"), size, root: Digest([root; 32]) };
@@ -346,7 +346,7 @@ fn what_a_peer_has_shown_never_shrinks_and_a_fence_stays_until_an_operator_lifts
 }
 
 #[test]
-fn checkpoints_never_cover_less() {
+fn checkpoint_size_never_decreases() {
     for engine in engines() {
         let s = engine.store();
         let checkpoint = |size, note: &str| Write::Checkpoint { size, note: note.into(), frontier: vec![1, 2] };
@@ -360,7 +360,7 @@ fn checkpoints_never_cover_less() {
 }
 
 #[test]
-fn a_step_is_kept_whole_or_not_at_all() {
+fn write_batch_is_atomic() {
     for engine in engines() {
         let s = engine.store();
         let leaves = || vec![b"one".to_vec(), vec![], b"three".to_vec()];

@@ -119,7 +119,7 @@ impl Medium {
 }
 
 #[test]
-fn a_backup_gives_the_vault_as_it_was_and_never_an_outdated_row() {
+fn backup_restores_the_vault_exactly_with_no_stale_rows() {
     let ((_dir, s), mut medium, d) = (replay::store(), Medium::default(), random());
     fill(&s);
     backup(&s, BackupWrite::Tend(name()));
@@ -149,7 +149,7 @@ fn a_backup_gives_the_vault_as_it_was_and_never_an_outdated_row() {
 }
 
 #[test]
-fn a_change_costs_a_page_and_what_is_deleted_leaves_the_files() {
+fn change_rewrites_one_page_and_deleted_data_is_purged_from_the_backup() {
     let ((_dir, s), mut medium, d) = (replay::store(), Medium::default(), random());
     fill(&s);
     medium.settle(&s);

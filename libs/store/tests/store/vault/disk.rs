@@ -25,7 +25,7 @@ fn secrets(numbers: impl Iterator<Item = u64>) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn what_was_shredded_is_in_no_file() {
+fn shredded_data_remains_in_no_file() {
     let (dir, s) = file_with_domains();
     let of = |n: u64| NewToken { subject: Some(subject(&format!("customer-number-{n:06}"))), ..new_token(n, n) };
     // Use many write batches and unordered card tokens, so that pages split and rows move.
@@ -68,7 +68,7 @@ fn old_ciphertexts_and_destroyed_keys_are_in_no_file() {
 const TOKEN_BYTES_MAX: u64 = 400;
 
 #[test]
-fn a_token_takes_little_room() {
+fn card_token_uses_little_disk_space() {
     for (tokens, customers, what) in [(20_000_u64, None, "without subjects"), (50_000, Some(25_000), "with subjects")] {
         let (_dir, path) = database();
         let s = SqliteStore::open(&path).unwrap();

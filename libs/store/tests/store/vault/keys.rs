@@ -101,7 +101,7 @@ fn moved(s: &SqliteStore) -> u64 {
 }
 
 #[test]
-fn a_row_that_changed_meanwhile_is_left_as_it_is() {
+fn concurrently_modified_row_is_not_overwritten() {
     let (_dir, s) = with_domains();
     fits(&s, put(&random(), vec![under(1, 1), under(2, 1)]));
     fits(&s, add_data_key(2));
@@ -120,7 +120,7 @@ fn a_row_that_changed_meanwhile_is_left_as_it_is() {
 }
 
 #[test]
-fn a_rotation_waits_goes_on_and_excludes_another() {
+fn rotation_pauses_resumes_and_blocks_a_second_rotation() {
     let (_dir, s) = with_domains();
     fits(&s, put(&random(), (0..5).map(|n| under(n, 1)).collect()));
     let set = |state| cursor(CursorWrite::SetRotation { domain: random(), what: Rotated::DataKey, state, at: AT });
@@ -148,7 +148,7 @@ fn a_rotation_waits_goes_on_and_excludes_another() {
 }
 
 #[test]
-fn a_kek_goes_only_when_no_data_key_is_under_it_and_its_key_is_then_the_tokens_to_destroy() {
+fn kek_retires_only_when_it_wraps_no_data_key_and_then_awaits_destruction_in_the_hsm() {
     let (_dir, s) = with_domains();
     let first = s.domain_keks(&random()).unwrap().remove(0).kek;
     let newer = |n| WrappedKey { kek_version: KekNumber(2), ..wrapped(n) };
@@ -183,7 +183,7 @@ fn a_kek_goes_only_when_no_data_key_is_under_it_and_its_key_is_then_the_tokens_t
 }
 
 #[test]
-fn a_data_key_that_is_spent_encrypts_nothing_more() {
+fn exhausted_data_key_cannot_encrypt() {
     let (dir, s) = file_with_domains();
     let raw = Connection::open(dir.path().join("node.db")).unwrap();
     raw.execute("UPDATE data_key SET sealed = 2147483648 - 2", []).unwrap();
@@ -199,7 +199,7 @@ fn a_data_key_that_is_spent_encrypts_nothing_more() {
 }
 
 #[test]
-fn an_index_key_is_filled_before_it_is_used_and_emptied_before_it_goes() {
+fn index_key_is_backfilled_before_use_and_cleared_before_removal() {
     let (_dir, s) = with_domains();
     fits(&s, put(&reusing(), (0..10).map(|n| new_token(n, n)).collect()));
     fits(&s, shred(&reusing(), &[9]));
@@ -251,7 +251,7 @@ fn an_index_key_is_filled_before_it_is_used_and_emptied_before_it_goes() {
 }
 
 #[test]
-fn a_domain_that_keeps_no_card_numbers_has_keys_that_cannot_be_rotated() {
+fn keys_of_a_domain_that_stores_no_card_numbers_cannot_be_rotated() {
     let (_dir, s) = store();
     let one_way = NewDomain { data_key: None, ..new_domain(random(), Reuse::PerDomain) };
     fits(&s, VaultWrite::PutDomain(one_way));
@@ -262,7 +262,7 @@ fn a_domain_that_keeps_no_card_numbers_has_keys_that_cannot_be_rotated() {
 }
 
 #[test]
-fn a_deleted_domain_loses_its_keys_at_once_and_its_rows_in_pages() {
+fn deleting_a_domain_removes_keys_immediately_and_rows_in_pages() {
     let (_dir, s) = with_domains();
     let of = |n| NewToken { subject: Some(subject("ann")), bucket: Some(("b".into(), 9)), ..new_token(n, n) };
     fits(&s, put(&random(), (0..5).map(of).collect()));
@@ -286,7 +286,7 @@ fn a_deleted_domain_loses_its_keys_at_once_and_its_rows_in_pages() {
 }
 
 #[test]
-fn an_import_goes_forward_in_its_own_file() {
+fn import_cursor_only_advances_and_is_bound_to_its_source_file() {
     let (_dir, s) = with_domains();
     let at = |lines, rejected| ImportRow {
         domain: random(),

@@ -25,7 +25,7 @@ fn row(s: &SqliteStore, domain: &TokenDomain, n: u64) -> TokenRow {
 }
 
 #[test]
-fn a_domain_is_what_it_was_made_and_its_name_is_taken_for_ever() {
+fn domain_settings_are_immutable_and_its_name_is_never_reused() {
     let (_dir, s) = store();
     let new = || new_domain(random(), Reuse::Random);
     fits(&s, VaultWrite::PutDomain(new()));
@@ -48,7 +48,7 @@ fn a_domain_is_what_it_was_made_and_its_name_is_taken_for_ever() {
 }
 
 #[test]
-fn a_token_reads_back_as_it_was_put() {
+fn card_token_round_trips() {
     let (_dir, s) = with_domains();
     let new = NewToken {
         subject: Some(subject("customer-7")),
@@ -79,7 +79,7 @@ fn a_token_reads_back_as_it_was_put() {
 }
 
 #[test]
-fn all_new_tokens_or_none_and_each_that_does_not_fit_is_named() {
+fn card_token_insert_is_atomic_and_reports_each_conflict() {
     let (_dir, s) = with_domains();
     fits(&s, put(&reusing(), vec![new_token(1, 1)]));
     let batch = vec![new_token(2, 2), new_token(1, 3), new_token(4, 1), new_token(5, 5), new_token(6, 5)];
@@ -97,7 +97,7 @@ fn all_new_tokens_or_none_and_each_that_does_not_fit_is_named() {
 }
 
 #[test]
-fn of_many_who_bring_one_card_one_wins_and_the_others_get_its_token() {
+fn concurrent_inserts_of_one_card_all_get_the_same_token() {
     let (_dir, s) = with_domains();
     let threads = 16_u64;
     let got: Vec<BTreeMap<u64, Token>> = std::thread::scope(|scope| {
@@ -127,7 +127,7 @@ fn of_many_who_bring_one_card_one_wins_and_the_others_get_its_token() {
 }
 
 #[test]
-fn where_tokens_are_reused_for_a_subject_another_subject_gets_its_own() {
+fn per_subject_reuse_gives_each_subject_its_own_card_token() {
     let (_dir, s) = store();
     fits(&s, VaultWrite::PutDomain(new_domain(reusing(), Reuse::PerSubject)));
     let of = |n, who: Option<&str>| NewToken { subject: who.map(subject), ..new_token(n, 1) };
@@ -141,7 +141,7 @@ fn where_tokens_are_reused_for_a_subject_another_subject_gets_its_own() {
 }
 
 #[test]
-fn where_every_token_is_new_a_card_has_many() {
+fn card_has_many_tokens_when_reuse_is_off() {
     let (_dir, s) = with_domains();
     fits(&s, put(&random(), (0..50).map(|n| new_token(n, 1)).collect()));
     fits(&s, put(&random(), (50..60).map(|n| new_token(n, 1)).collect()));
@@ -152,7 +152,7 @@ fn where_every_token_is_new_a_card_has_many() {
 }
 
 #[test]
-fn a_token_that_has_expired_gives_its_place_up_but_stays() {
+fn expired_card_token_is_replaced_for_reuse_but_stays_stored() {
     let (_dir, s) = with_domains();
     let expires = UnixMillis(AT.0 + 10);
     fits(&s, put(&reusing(), vec![NewToken { expires_at: Some(expires), ..new_token(1, 1) }]));
@@ -165,7 +165,7 @@ fn a_token_that_has_expired_gives_its_place_up_but_stays() {
 }
 
 #[test]
-fn uses_are_counted_even_when_many_use_at_once() {
+fn concurrent_uses_are_all_counted() {
     let (_dir, s) = with_domains();
     fits(&s, put(&random(), vec![NewToken { uses_left: Some(3), ..new_token(1, 1) }, new_token(2, 2)]));
     let (used, refused) = (AtomicU32::new(0), AtomicU32::new(0));
@@ -186,7 +186,7 @@ fn uses_are_counted_even_when_many_use_at_once() {
 }
 
 #[test]
-fn a_token_is_used_only_in_the_state_for_it() {
+fn card_token_is_usable_only_in_the_required_state() {
     let (_dir, s) = with_domains();
     let mortal = NewToken { expires_at: Some(UnixMillis(AT.0 + 1)), ..new_token(2, 2) };
     fits(&s, put(&random(), vec![new_token(1, 1), mortal, new_token(3, 3)]));
@@ -207,7 +207,7 @@ fn a_token_is_used_only_in_the_state_for_it() {
 }
 
 #[test]
-fn a_suspended_domain_issues_and_uses_nothing_but_shreds() {
+fn suspended_domain_blocks_issue_and_use_but_allows_shredding() {
     let (_dir, s) = with_domains();
     fits(&s, put(&random(), vec![new_token(1, 1)]));
     let set = |state| VaultWrite::SetDomainState { domain: random(), state, at: AT };
@@ -221,7 +221,7 @@ fn a_suspended_domain_issues_and_uses_nothing_but_shreds() {
 }
 
 #[test]
-fn of_a_shredded_token_only_its_name_is_left() {
+fn shredding_erases_the_card_data_and_leaves_only_the_token() {
     let (_dir, s) = with_domains();
     let of = |n, who: &str| NewToken { subject: Some(subject(who)), ..new_token(n, n) };
     fits(&s, put(&reusing(), vec![of(1, "ann"), of(2, "ann"), of(3, "bob")]));
@@ -251,7 +251,7 @@ fn of_a_shredded_token_only_its_name_is_left() {
 }
 
 #[test]
-fn a_bucket_is_never_filled_beyond_its_limit_and_counts_what_was_shredded() {
+fn bucket_never_exceeds_its_limit_and_counts_shredded_tokens() {
     let (_dir, s) = with_domains();
     let of = |n, bucket: &str| NewToken { bucket: Some((bucket.into(), 2)), ..new_token(n, n) };
     fits(&s, put(&random(), vec![of(1, "a"), of(2, "b"), of(3, "a")]));
@@ -262,7 +262,7 @@ fn a_bucket_is_never_filled_beyond_its_limit_and_counts_what_was_shredded() {
 }
 
 #[test]
-fn new_tokens_are_under_the_current_keys_all_of_them_and_no_others() {
+fn new_tokens_must_use_exactly_the_current_keys() {
     let (_dir, s) = with_domains();
     let print = |key| (IndexKeyNumber(key), fingerprint(1));
     for wrong in [
@@ -284,7 +284,7 @@ fn new_tokens_are_under_the_current_keys_all_of_them_and_no_others() {
 
 /// The caller supplies the AAD, so a row that was moved to another card token, domain or key version fails to decrypt.
 #[test]
-fn swapped_rows_do_not_open() {
+fn swapped_rows_fail_to_decrypt() {
     let (dir, s) = file_with_domains();
     let cipher = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &[7; 32]).unwrap());
     let seal = |n: u64, pan: &[u8]| {
@@ -321,7 +321,7 @@ fn swapped_rows_do_not_open() {
 
 /// The schema itself rejects these changes, from any writer.
 #[test]
-fn the_tables_guard_themselves() {
+fn schema_rejects_invalid_changes_from_any_writer() {
     let (dir, s) = file_with_domains();
     fits(&s, put(&reusing(), vec![new_token(1, 1), new_token(2, 2)]));
     fits(&s, shred(&reusing(), &[2]));

@@ -31,7 +31,7 @@ fn is_needed(guard: Guard, witnesses: u8, play: impl Fn(&mut Cluster, &Genesis, 
 
 /// The witness misses A. Node 3 is replaced while node 2, the only honest node that knows of A, is unreachable.
 #[test]
-fn a_machine_that_votes_at_once_or_hears_one_teller_too_few_spends_a_unit_twice() {
+fn skipping_state_sync_or_using_too_few_sources_spends_a_unit_twice() {
     for guard in [Guard::Learning, Guard::EveryTeller] {
         is_needed(guard, 1, |cluster, genesis, [a, b]| {
             ask(cluster, &[2, 1, 3], a).unwrap();
@@ -50,7 +50,7 @@ fn a_machine_that_votes_at_once_or_hears_one_teller_too_few_spends_a_unit_twice(
 
 /// The second new machine does sync state, but the first has nothing to pass on.
 #[test]
-fn among_three_a_machine_that_votes_at_once_breaks_the_next_replacement() {
+fn skipping_state_sync_among_three_nodes_breaks_the_next_replacement() {
     is_needed(Guard::Learning, 0, |cluster, genesis, [a, b]| {
         ask(cluster, &[2, 1, 3], a).unwrap();
         replace(cluster, 2);
@@ -64,7 +64,7 @@ fn among_three_a_machine_that_votes_at_once_breaks_the_next_replacement() {
 
 /// Node 2 reports no commitments in state sync, and then votes together with the supposedly lost machine.
 #[test]
-fn a_node_that_tells_under_the_old_bundle_spends_a_unit_twice() {
+fn serving_state_sync_under_the_old_bundle_spends_a_unit_twice() {
     is_needed(Guard::TellAfterChange, 1, |cluster, genesis, [a, b]| {
         cluster.seat(&n(3)).unwrap();
         only(cluster, &[2, 3]);
@@ -80,7 +80,7 @@ fn a_node_that_tells_under_the_old_bundle_spends_a_unit_twice() {
 
 /// No guard can help, because with three nodes no honest one is left that knows of A.
 #[test]
-fn a_rollback_beside_a_loss_and_a_liar_breaks_three_nodes_and_not_five() {
+fn rollback_with_a_lost_node_and_a_malicious_node_breaks_three_nodes_but_not_five() {
     let play = |cluster: &mut Cluster, genesis: &Genesis, [a, b]: &[Envelope; 2]| {
         let copy = cluster.copy_of(&n(2));
         ask(cluster, &[2, 1, 3, 4], a).unwrap();
@@ -119,7 +119,7 @@ fn two_nodes_replace_each_other_unless_there_is_a_witness() {
 
 /// The witness misses A, node 3 leaves, and node 2 is lost.
 #[test]
-fn a_roster_that_has_shrunk_must_not_lose_the_last_node_that_knows() {
+fn shrunken_roster_must_not_lose_the_last_node_that_knows_a_request() {
     is_needed(Guard::MayFollow, 1, |cluster, genesis, [a, b]| {
         ask(cluster, &[2, 1, 3], a).unwrap();
         cluster.unseat(&n(3)).unwrap();
@@ -152,7 +152,7 @@ fn signed_by_the_lost(request: &Envelope, has_result: bool, off: Option<Guard>) 
 }
 
 #[test]
-fn a_promise_for_the_lost_machine_gives_a_second_signature() {
+fn abandoning_on_behalf_of_the_lost_machine_allows_a_second_signature() {
     let request = TWO_OF_THREE.world.note(1, "once");
     let (mut with, _) = signed_by_the_lost(&request, false, None);
     for up in [&[1, 2, 3][..], &[3, 1, 2], &[2, 3], &[3, 2]] {
@@ -165,7 +165,7 @@ fn a_promise_for_the_lost_machine_gives_a_second_signature() {
 }
 
 #[test]
-fn a_machine_that_overlooks_a_result_signs_again_with_the_node_that_missed_it() {
+fn new_machine_that_ignores_a_result_signs_again_with_the_node_that_missed_it() {
     let request = TWO_OF_THREE.world.note(1, "once");
     let (mut with, first) = signed_by_the_lost(&request, true, None);
     assert_eq!(ask(&mut with, &[3, 2], &TWO_OF_THREE.world.note(1, "other")), Err(Reason::RequestIdConflict));

@@ -42,7 +42,7 @@ fn believed(genesis: &Genesis, told: &[(u8, Option<&Name>)]) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn a_liar_with_the_lost_token_plants_no_record_and_hides_none() {
+fn malicious_node_with_the_lost_hsm_cannot_plant_or_hide_a_key_record() {
     let record = &TWO_OF_THREE.created.record;
     let forged = KeyRecord {
         epoch: Epoch(9),
@@ -61,7 +61,7 @@ fn a_liar_with_the_lost_token_plants_no_record_and_hides_none() {
 }
 
 #[test]
-fn a_record_of_an_older_epoch_is_not_believed() {
+fn key_record_of_an_older_epoch_is_rejected() {
     let next = |genesis: &Genesis| certified(&KeyRecord { epoch: Epoch(2), ..genesis.created.record.clone() });
     let new = next(&THREE_OF_FIVE);
     assert_eq!(believed(&THREE_OF_FIVE, &[2, 4, 5].map(|teller| (teller, Some(&new)))), [new.record]);
@@ -69,7 +69,7 @@ fn a_record_of_an_older_epoch_is_not_believed() {
 }
 
 #[test]
-fn a_liar_closes_a_limit_for_one_window_at_most() {
+fn malicious_sync_source_blocks_a_limit_for_at_most_one_window() {
     let genesis = limited(0, 18);
     let mut cluster = Cluster::new(&genesis, 1, Faults::NONE);
     ask(&mut cluster, &[2, 1, 3], &genesis.world.note(1, "nine byte")).unwrap();
@@ -85,7 +85,7 @@ fn a_liar_closes_a_limit_for_one_window_at_most() {
 }
 
 #[test]
-fn rejections_and_freezes_outlive_all_machines_that_saw_them_and_a_forged_rejection_names_nobody() {
+fn rejections_and_freezes_survive_replacements_and_a_forged_rejection_names_no_approver() {
     let (world, mut cluster) = (&TWO_OF_THREE.world, Cluster::new(&TWO_OF_THREE, 1, Faults::NONE));
     let (request, tenant) = (world.asked(1, "pay"), Tenant::parse("acme").unwrap());
     assert_eq!(ask(&mut cluster, &[2], &request), Err(Reason::ApprovalsRequired));
@@ -107,7 +107,7 @@ fn rejections_and_freezes_outlive_all_machines_that_saw_them_and_a_forged_reject
 }
 
 #[test]
-fn a_machine_that_learns_tells_nobody_and_a_wrong_clock_holds_it_up() {
+fn syncing_node_is_not_a_sync_source_and_clock_skew_delays_state_sync() {
     let mut cluster = Cluster::new(&TWO_OF_THREE, 1, Faults::NONE);
     [4, 5].into_iter().for_each(|joiner| cluster.seat(&n(joiner)).unwrap());
     activate(&mut cluster);
@@ -128,7 +128,7 @@ fn a_machine_that_learns_tells_nobody_and_a_wrong_clock_holds_it_up() {
 }
 
 #[test]
-fn pages_with_changed_bytes_take_back_nothing_that_an_honest_teller_says() {
+fn corrupted_sync_pages_cannot_undo_data_from_an_honest_source() {
     let genesis = limited(0, 18);
     let mut cluster = Cluster::new(&genesis, 1, Faults::NONE);
     let requests = [1, 2].map(|id| genesis.world.note(id, "nine byte"));
