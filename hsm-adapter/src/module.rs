@@ -164,8 +164,8 @@ impl Drop for Starting {
 pub fn not_initialised(operation: &'static str) -> HsmError {
     match &*STARTING.lock().unwrap_or_else(PoisonError::into_inner) {
         Some(path) => configuration(format!(
-            "the PKCS#11 module `{}` did not initialise: it does not come back from C_Initialize; check its \
-             configuration, and whether what it talks to is there",
+            "the PKCS#11 module `{}` did not initialise: C_Initialize has not returned; check the module's \
+             configuration, and that the device or service it connects to is there",
             path.display()
         )),
         None => HsmError::Deadline { operation, started: true },

@@ -103,19 +103,19 @@ impl Profile {
     /// # Errors
     /// [`HsmError::Configuration`] with the line.
     pub fn parse(text: &str) -> Result<Self, HsmError> {
-        toml::from_str(text).map_err(|e| configuration(format!("the token's capability file does not read: {e}")))
+        toml::from_str(text).map_err(|e| configuration(format!("cannot parse the token's capability file: {e}")))
     }
 
     /// The built-in profile for a manufacturer and model.
     pub fn of(manufacturer: &str, model: &str) -> Result<Self, HsmError> {
         for text in PROFILES {
-            let profile: Self =
-                toml::from_str(text).map_err(|e| configuration(format!("a token's profile does not read: {e}")))?;
+            let profile: Self = toml::from_str(text)
+                .map_err(|e| configuration(format!("cannot parse a built-in PKCS#11 token profile: {e}")))?;
             if manufacturer.starts_with(&profile.manufacturer) && model.starts_with(&profile.model) {
                 return Ok(profile);
             }
         }
-        Err(configuration("there is no profile for any token".into()))
+        Err(configuration("no built-in profile matches this PKCS#11 token".into()))
     }
 }
 

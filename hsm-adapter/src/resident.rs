@@ -155,7 +155,7 @@ pub fn public_half(session: &Session, id: ObjectId, scheme: HsmScheme) -> Result
         _ => None,
     };
     let key = bytes.and_then(|bytes| PublicKey::from_key(scheme, &bytes).ok());
-    key.ok_or_else(|| configuration(format!("the token's {} is no {scheme} key", name())).into())
+    key.ok_or_else(|| configuration(format!("{} in the token (HSM) is not a valid {scheme} key", name())).into())
 }
 
 /// Finds the HSM's public keys with this ID.

@@ -30,7 +30,8 @@ pub fn says_so(manufacturer: &str, description: &str) -> bool {
 /// The error for such a module.
 pub fn refused(path: &Path) -> HsmError {
     configuration(format!(
-        "the module `{}` writes down what passes through it, the PIN too: it is refused in production mode",
+        "the module `{}` logs the data that passes through it, including the PIN, so it is refused in production \
+         mode",
         path.display()
     ))
 }

@@ -34,7 +34,7 @@ pub type Frame = Zeroizing<Vec<u8>>;
 
 /// The other side broke the protocol.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a frame that does not read")]
+#[error("malformed frame")]
 pub struct Malformed;
 
 /// Bytes inside of a message. Borrowed, so that a secret is in the frame and nowhere else.

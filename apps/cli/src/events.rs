@@ -92,7 +92,7 @@ fn print(events: &[String], out: Out) -> anyhow::Result<()> {
     for event in events {
         // Parse and re-serialize, so that a node cannot inject a line between two events or move a cursor.
         let event: serde_json::Value =
-            serde_json::from_str(event).context("the node has sent an event that is no JSON")?;
+            serde_json::from_str(event).context("the node sent an event that is not valid JSON")?;
         let line = if out.is_json() { event.to_string() } else { notice::line(&event).replace(char::is_control, " ") };
         text.extend([line.as_str(), "\n"]);
     }

@@ -32,7 +32,8 @@ pub fn verify(intent: &Intent, signed: &Signed) -> anyhow::Result<Verified> {
     }
     let in_shares = |scheme| decode(kind, scheme, &intent.chain, &intent.content);
     let secp256k1_key = if signed.home.is_some() {
-        let key = PublicKey::from_spki(&signed.public_key).context("the answer's public key does not read")?;
+        let key =
+            PublicKey::from_spki(&signed.public_key).context("cannot parse the public key in the node's answer")?;
         let decoded = decode_hsm(kind, key.scheme(), &intent.chain, &intent.content)?;
         verify_each(intent, decoded, signed, |what, one| resident(&key, what, one))?;
         key.secp256k1_compressed()
@@ -45,7 +46,7 @@ pub fn verify(intent: &Intent, signed: &Signed) -> anyhow::Result<Verified> {
         if !in_shares(Scheme::Ed25519).is_ok_and(|decoded| verify_each(intent, decoded, signed, plain).is_ok()) {
             let schnorr = |what: &ToSign, one: &ListedSignature| bip340(&one.public_key, what, &one.signature);
             verify_each(intent, in_shares(Scheme::Taproot)?, signed, schnorr)
-                .context("nor does AWS-LC as one of Ed25519")?;
+                .context("the signature fails verification both as Ed25519 (AWS-LC) and as BIP-340")?;
         }
         None
     };
@@ -79,7 +80,7 @@ fn verify_assembled(kind: WalletKind, intent: &Intent, signed: &Signed) -> anyho
                 let signature = secp256k1::ecdsa::Signature::from_compact(one.signature)?;
                 let verified =
                     signature.verify(Message::from_digest(digest.0), &secp256k1::PublicKey::from_slice(&key)?);
-                verified.context("libsecp256k1 does not verify the signature")?;
+                verified.context("the signature does not verify with libsecp256k1")?;
             }
             (WalletKind::Psbt | WalletKind::BitcoinMessage, Some(digest)) => {
                 bip340(&key, &ToSign::Digest(digest), one.signature)?
@@ -90,7 +91,10 @@ fn verify_assembled(kind: WalletKind, intent: &Intent, signed: &Signed) -> anyho
     let Assembled { payload, transaction, transaction_id } = assemble(kind, &intent.content, &made)?;
     let is_the_same = (payload, transaction) == (signed.signed_payload.clone(), signed.final_transaction.clone());
     let has_its_id = transaction_id == signed.transaction_id.clone().unwrap_or_default();
-    ensure!(is_the_same && has_its_id, "the answer is not what was asked for with these signatures in it");
+    ensure!(
+        is_the_same && has_its_id,
+        "the node's answer does not match the content that was asked for, combined with the returned signatures"
+    );
     Ok(())
 }
 
@@ -105,7 +109,10 @@ fn verify_each(
     let Signed { signature, recovery_id, public_key, signed_bytes, mut signatures, .. } = signed.clone();
     let first = ListedSignature { path: jobs.first().path.clone(), signature, recovery_id, public_key, signed_bytes };
     match signatures.first() {
-        Some(listed) => ensure!(*listed == first, "the answer's signature is not the first of its list"),
+        Some(listed) => ensure!(
+            *listed == first,
+            "the main signature in the node's answer does not match the first entry of its signature list"
+        ),
         None => signatures.push(first),
     }
     let has_all = jobs.iter().map(|job| &job.path).eq(signatures.iter().map(|one| &one.path));
@@ -115,19 +122,22 @@ fn verify_each(
 
 /// Verifies with libsecp256k1, which must recover this compressed key.
 fn ecdsa(key: &[u8], what: &ToSign, one: &ListedSignature) -> anyhow::Result<()> {
-    let ToSign::Digest(digest) = what else { bail!("the key's scheme does not sign that") };
+    let ToSign::Digest(digest) = what else { bail!("the key's scheme cannot sign this type of content") };
     let signer = recover(digest.0, &one.signature, one.recovery_id)?;
-    ensure!(signer == key, "the signature is by another key than the answer says");
+    ensure!(signer == key, "the signature was made by another key, not the one named in the node's answer");
     Ok(())
 }
 
 /// Verifies with libsecp256k1, under the output key.
 fn bip340(output_key: &[u8], what: &ToSign, signature: &[u8]) -> anyhow::Result<()> {
-    let (ToSign::Digest(digest) | ToSign::Output { digest, .. }) = what else { bail!("it is no digest") };
+    let (ToSign::Digest(digest) | ToSign::Output { digest, .. }) = what else {
+        bail!("BIP-340 verification requires a digest, but the signed content is not a digest")
+    };
     let key = XOnlyPublicKey::from_byte_array(output_key.try_into().context("the public key is not 32 bytes")?);
     let signature = schnorr::Signature::from_byte_array(signature.try_into().context("the signature is not 64 bytes")?);
-    let verified = signature.verify(&digest.0, &key.context("no point has the x of the public key")?);
-    verified.context("libsecp256k1 does not verify the signature as one of BIP-340")
+    let verified = signature
+        .verify(&digest.0, &key.context("the public key is invalid: no curve point has the given x coordinate")?);
+    verified.context("the BIP-340 signature does not verify with libsecp256k1")
 }
 
 /// Returns whether this kind of payload identifies its signer by an EVM address.
@@ -137,7 +147,7 @@ fn is_for_evm(kind: PayloadKind) -> bool {
 
 /// Verifies a signature made by an HSM key.
 fn resident(key: &PublicKey, what: &ToSign, one: &ListedSignature) -> anyhow::Result<()> {
-    ensure!(one.public_key == key.to_spki(), "the answer names two keys of an HSM");
+    ensure!(one.public_key == key.to_spki(), "the node's answer names two different HSM keys");
     if let Some(compressed) = key.secp256k1_compressed() {
         return ecdsa(&compressed, what, one);
     }
@@ -150,7 +160,7 @@ fn resident(key: &PublicKey, what: &ToSign, one: &ListedSignature) -> anyhow::Re
             by_aws_lc(&RSA_PSS_2048_8192_SHA256, key, *digest, &one.signature)
         }
         (ToSign::Message(message), Parts::Ed25519(key)) => ed25519(&key, message, &one.signature),
-        _ => bail!("the key's scheme does not sign that"),
+        _ => bail!("the key's scheme cannot sign this type of content"),
     }
 }
 
@@ -165,13 +175,14 @@ fn by_aws_lc(
 ) -> anyhow::Result<()> {
     let digest = aws_lc_rs::digest::Digest::import_less_safe(&digest.0, &SHA256).context("the digest is too short")?;
     let verified = UnparsedPublicKey::new(algorithm, key).verify_digest(&digest, signature);
-    verified.ok().context("AWS-LC does not verify the signature")
+    verified.ok().context("the signature does not verify with AWS-LC")
 }
 
 /// The compressed public key that libsecp256k1 recovers.
 pub fn recover(digest: [u8; 32], signature: &[u8], recovery_id: u8) -> anyhow::Result<Vec<u8>> {
     let id = RecoveryId::try_from(i32::from(recovery_id)).context("the recovery id is out of range")?;
-    let signature = RecoverableSignature::from_compact(signature, id).context("libsecp256k1 refuses the signature")?;
+    let signature =
+        RecoverableSignature::from_compact(signature, id).context("libsecp256k1 cannot parse the signature")?;
     let key = SECP256K1.recover_ecdsa(Message::from_digest(digest), &signature);
     Ok(key.context("libsecp256k1 recovers no key from the signature")?.serialize().to_vec())
 }
@@ -180,7 +191,7 @@ pub fn recover(digest: [u8; 32], signature: &[u8], recovery_id: u8) -> anyhow::R
 pub fn ed25519(public_key: &[u8], message: &[u8], signature: &[u8]) -> anyhow::Result<()> {
     let key = aws_lc_rs::signature::UnparsedPublicKey::new(&aws_lc_rs::signature::ED25519, public_key);
     if key.verify(message, signature).is_err() {
-        bail!("AWS-LC does not verify the Ed25519 signature");
+        bail!("the Ed25519 signature does not verify with AWS-LC");
     }
     Ok(())
 }
@@ -206,7 +217,7 @@ pub fn joined(first: &[u8], second: &[u8]) -> anyhow::Result<Vec<u8>> {
 /// The compressed public key that the `bip32` crate derives from an extended public key.
 pub fn bip32_child(xpub: &str, steps: &[u32]) -> anyhow::Result<Vec<u8>> {
     use bip32::{ChildNumber, ExtendedPublicKey, secp256k1::ecdsa::VerifyingKey};
-    let mut key: ExtendedPublicKey<VerifyingKey> = xpub.parse().context("the bip32 crate refuses the xpub")?;
+    let mut key: ExtendedPublicKey<VerifyingKey> = xpub.parse().context("the bip32 crate cannot parse the xpub")?;
     for step in steps {
         key = key.derive_child(ChildNumber::new(*step, false)?)?;
     }
@@ -232,7 +243,7 @@ pub fn ed25519_child(public_key: &[u8], chain_code: [u8; 32], steps: &[u32]) -> 
         let mac = aws_lc_rs::hmac::sign(&aws_lc_rs::hmac::Key::new(aws_lc_rs::hmac::HMAC_SHA512, &chain_code), &data);
         let (left, right) = mac.as_ref().split_first_chunk::<32>().context("the HMAC is too short")?;
         let tweak = EdwardsPoint::mul_base(&curve25519_dalek::Scalar::from_bytes_mod_order(*left));
-        key = (key.decompress().context("the public key is no point")? + tweak).compress();
+        key = (key.decompress().context("the public key is not a valid curve point")? + tweak).compress();
         chain_code = right.try_into().context("the HMAC is too short")?;
     }
     Ok(key.as_bytes().to_vec())

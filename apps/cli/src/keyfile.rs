@@ -82,7 +82,7 @@ pub fn read(path: &Path) -> Result<SigningKey, Usage> {
 /// Generates a key and writes it to a new file.
 pub fn create(path: &Path, scheme: Scheme) -> anyhow::Result<SigningKey> {
     let (mut secret, mut digits) = (Zeroizing::new([0; 32]), Zeroizing::new([0; 64]));
-    getrandom::fill(secret.as_mut_slice()).context("the operating system gives no randomness")?;
+    getrandom::fill(secret.as_mut_slice()).context("cannot get random bytes from the operating system")?;
     hex::encode_to_slice(secret.as_slice(), digits.as_mut_slice())?;
     let kind = match scheme {
         Scheme::Ed25519 => "ed25519:",
@@ -90,7 +90,8 @@ pub fn create(path: &Path, scheme: Scheme) -> anyhow::Result<SigningKey> {
     };
     let line = Zeroizing::new([kind.as_bytes(), digits.as_slice(), b"\n"].concat());
     // One number in 2^32 is too large for P-256.
-    let key = SigningKey::from_line(&line).context("the random number is no key; run the command again")?;
+    let key = SigningKey::from_line(&line)
+        .context("no key was created because the random number is out of range; run the command again")?;
     disk::create(path, line.as_slice(), Mode::Secret)?;
     Ok(key)
 }

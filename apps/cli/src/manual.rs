@@ -50,7 +50,7 @@ fn write_pages(command: &Command, dir: &Path, pages: &mut Vec<String>) -> anyhow
     let file = format!("{}.1", command.get_display_name().unwrap_or(command.get_name()));
     let path = dir.join(&file);
     let mut page = Vec::new();
-    clap_mangen::Man::new(command.clone()).render(&mut page).context("cannot write a page")?;
+    clap_mangen::Man::new(command.clone()).render(&mut page).context("cannot write a manual page")?;
     std::fs::write(&path, page).with_context(|| format!("cannot write {}", path.display()))?;
     pages.push(file);
     let mut commands = command.get_subcommands().filter(|sub| sub.get_name() != "help" && !sub.is_hide_set());

@@ -9,7 +9,7 @@ pub fn find(name: &str, option: &str, given: Option<&Path>) -> anyhow::Result<Pa
     if let Some(path) = given {
         let found = path.is_file().then(|| std::path::absolute(path));
         let found = found.ok_or_else(|| Usage(format!("{} is no file", path.display())))?;
-        return found.context("cannot tell the current directory");
+        return found.context("cannot determine the current directory");
     }
     let beside = std::env::current_exe().ok().and_then(|me| Some(me.parent()?.join(name)));
     let path = std::env::var_os("PATH").unwrap_or_default();

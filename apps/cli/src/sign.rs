@@ -185,7 +185,8 @@ impl Sign {
         let verified = foreign::verify(intent.intent(), &signed)?;
         if let Some(out) = &self.out {
             let saved = disk::create(out, encoding.write(&signed.signed_payload), disk::Mode::Public);
-            saved.with_context(|| format!("it is signed: ask again with --request-id {}", intent.request_id()))?;
+            saved.with_context(|| format!("cannot save the payload, but it is signed; to retrieve it, run the command again with --request-id \
+                 {}", intent.request_id()))?;
         }
         notes.extend(unseen(intent.intent().kind, &intent.intent().content).into_iter().map(String::from));
         if intent.intent().kind == ContentKind::BitcoinMessage

@@ -47,16 +47,20 @@ impl Sources {
 fn ask(command: &str, request: &[u8]) -> anyhow::Result<Vec<u8>> {
     let shell = Command::new("sh").args(["-c", command]).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
     let mut child = shell.context("cannot run sh")?;
-    let (mut input, output) = child.stdin.take().zip(child.stdout.take()).context("sh has no pipes")?;
+    let (mut input, output) = child
+        .stdin
+        .take()
+        .zip(child.stdout.take())
+        .context("the sh process has no pipe for standard input or output")?;
     let mut answer = Vec::new();
     let read = std::thread::scope(|scope| {
         // Ignore write errors. A command that exits without reading reports the cause through its exit code.
         scope.spawn(move || drop(input.write_all(request)));
         output.take(STATEMENTS_MAX_BYTES as u64).read_to_end(&mut answer)
     });
-    let status = child.wait().context("cannot wait for sh")?;
-    ensure!(status.success(), "the command ended with {status}");
-    read.context("cannot read what the command prints")?;
+    let status = child.wait().context("cannot wait for sh to exit")?;
+    ensure!(status.success(), "the command failed with {status}");
+    read.context("cannot read the command's output")?;
     Ok(answer)
 }
 

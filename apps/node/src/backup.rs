@@ -53,7 +53,10 @@ pub async fn on_medium<T: Send + 'static>(
     node: &Arc<Node>,
     work: impl FnOnce(&Node, &Target) -> anyhow::Result<T> + Send + 'static,
 ) -> anyhow::Result<T> {
-    let (target, node) = (node.backups.target().context("the node has no [recovery]")?.clone(), node.clone());
+    let (target, node) = (
+        node.backups.target().context("the node has no [recovery] section in its configuration")?.clone(),
+        node.clone(),
+    );
     let done = async {
         let busy = node.backups.busy.clone().lock_owned().await;
         tokio::task::spawn_blocking(move || {

@@ -113,7 +113,7 @@ pub async fn boot(config: Config, owned: Option<Writable>) -> anyhow::Result<(Ar
     let metrics = Arc::new(Metrics::default());
     let hsm: Arc<dyn Hsm> = Arc::new(Metered::new(writable.token(&config)?, metrics.clone()));
     if hsm.identity() != own.identity {
-        bail!("the token's identity key is not the one that the roster names for `{}`", config.name);
+        bail!("the token's identity key in the HSM is not the one that the roster names for `{}`", config.name);
     }
     let unread = log_check::begin(&*store, &config, &hsm.identity())?;
     let (boot, earlier_starts) = incarnate(&config, &*store, &*hsm, &bundle, begin).await?;
@@ -124,8 +124,8 @@ pub async fn boot(config: Config, owned: Option<Writable>) -> anyhow::Result<(Ar
     let parts =
         Parts { store, replication, hsm, tls: tls.clone(), bundle, boot, earlier_starts, peers, backups, metrics };
     let node = load(config, parts)?;
-    checkpoint::note(&node).await.context("cannot sign a checkpoint of the log")?;
-    node.peers.load_fences(&*node.store).context("cannot read what peers have shown")?;
+    checkpoint::note(&node).await.context("cannot sign a checkpoint of the audit log")?;
+    node.peers.load_fences(&*node.store).context("cannot read the stored fencing state of peers")?;
     Ok((Arc::new(node), tls, unread))
 }
 
@@ -176,8 +176,9 @@ fn load(config: Config, parts: Parts) -> anyhow::Result<Node> {
     let hsm_keys = HsmKeys::load(&*store)?;
     let keks = Keks::load(&*store)?;
     let (freezes, key_ends) = (Freezes::load(&*store)?, KeyEnds::load(&*store)?);
-    let last_signed = LastSigned::load(&*store).context("cannot read the end of the log")?;
-    let fences = Fences::load(&*store, &config.name, bundle.roster()).context("cannot read what peers have signed")?;
+    let last_signed = LastSigned::load(&*store).context("cannot read the end of the audit log")?;
+    let fences = Fences::load(&*store, &config.name, bundle.roster())
+        .context("cannot read the stored audit log positions that peers have signed")?;
     let recovering = AtomicBool::new(!fences.may_resume());
     Ok(Node {
         pool: Arc::new(Pool::new(config.name.clone(), config.signing.presignatures.into())),
@@ -251,7 +252,10 @@ async fn incarnate(
 ) -> anyhow::Result<(BootIdentity, Vec<Start>)> {
     let incarnation = Incarnation(store.incarnation()?.0 + 1);
     let uncertified = uncertified(config, incarnation);
-    let signature = hsm.sign_identity(uncertified.to_sign()).await.context("the token cannot sign as this node")?;
+    let signature = hsm
+        .sign_identity(uncertified.to_sign())
+        .await
+        .context("the token in the HSM cannot sign with this node's identity key")?;
     let boot = uncertified.certified(hsm.identity().to_string(), signature);
     let leaf = boot.leaf(
         now(),

@@ -270,18 +270,20 @@ impl Hsm {
     fn check(&self) -> anyhow::Result<()> {
         let pin = self.pin()?;
         if !(1..=WORKERS_MAX).contains(&self.workers) {
-            bail!("[hsm] `workers` is {}: a token is given 1 to {WORKERS_MAX} workers", self.workers);
+            bail!("[hsm] `workers` is {}, but must be between 1 and {WORKERS_MAX}", self.workers);
         }
         let Some(standby) = &self.standby else { return Ok(()) };
         if standby.pin()? == pin && matches!(pin, PinSource::Descriptor(_)) {
             bail!(
-                "[hsm] and [hsm.standby] have one `pin_fd`: a descriptor can be read once, so that each needs its own"
+                "[hsm] and [hsm.standby] have the same `pin_fd`: a file descriptor can only be read once, so each \
+                 needs its own"
             );
         }
         if self.isolation == Isolation::Thread && standby.env.as_ref().is_some_and(|env| *env != self.env) {
             bail!(
-                "[hsm.standby] has an `env` of its own, and `isolation` is \"thread\": both modules are in the node's one \
-                 process, which has one environment. Set `isolation = \"process\"`, or leave out `env` under [hsm.standby]"
+                "[hsm.standby] sets a different `env`, but `isolation` is \"thread\", so both PKCS#11 modules share \
+                 the environment of the node's process. Set `isolation = \"process\"`, or remove `env` from \
+                 [hsm.standby]"
             );
         }
         Ok(())
@@ -351,7 +353,7 @@ impl Log {
         // cryptoki logs an error for each mechanism that it has no name for. The client of NATS would log its login,
         // and that of PostgreSQL every value.
         EnvFilter::try_new(format!("{level},cryptoki=off,async_nats=off,tokio_postgres=off,{TRACE}=off"))
-            .context("`log.level` is not a filter")
+            .context("`log.level` is not a valid log filter")
     }
 }
 
@@ -394,7 +396,7 @@ impl Config {
         let mut config: Self = toml::from_str(text)
             .map_err(|error| fault::of(text, &error))
             .with_context(|| format!("the configuration {} is not valid", file.display()))?;
-        let absolute = std::path::absolute(file).context("cannot tell the current directory")?;
+        let absolute = std::path::absolute(file).context("cannot determine the current directory")?;
         let base = absolute.parent().unwrap_or(Path::new("/"));
         let paths = [
             &mut config.data_dir,

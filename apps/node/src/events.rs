@@ -55,7 +55,9 @@ async fn prepare(node: &Arc<Node>, sinks: Vec<Sink>) -> anyhow::Result<Vec<(Sett
         let place = place(&node, &settings).map_err(words);
         Ok((settings, place))
     };
-    tokio::task::spawn_blocking(move || sinks.iter().map(one).collect()).await.context("reading the sinks crashed")?
+    tokio::task::spawn_blocking(move || sinks.iter().map(one).collect())
+        .await
+        .context("the task that reads the sink settings crashed")?
 }
 
 fn place(node: &Node, settings: &Settings) -> Result<Option<Position>, Refusal> {

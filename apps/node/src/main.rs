@@ -157,7 +157,7 @@ fn start(args: &Args) -> anyhow::Result<()> {
         rustix::process::Resource::Core,
         rustix::process::Rlimit { current: Some(0), maximum: Some(0) },
     )
-    .context("cannot switch core dumps off")?;
+    .context("cannot disable core dumps")?;
     rustix::process::set_dumpable_behavior(rustix::process::DumpableBehavior::NotDumpable)
         .context("cannot refuse debuggers")?;
     allow_descriptors();
@@ -229,7 +229,8 @@ async fn with_secrets(args: &Args, config: Config) -> anyhow::Result<()> {
     let failed = restored.failed.join("\n- ");
     anyhow::ensure!(
         failed.is_empty(),
-        "not all is restored; what is back stays, and the request is still open:\n- {failed}"
+        "the restore is incomplete; the restored items are kept, and the restore request is still open. \
+         Failures:\n- {failed}"
     );
     Ok(())
 }
@@ -239,7 +240,7 @@ fn described(args: &Args) -> anyhow::Result<()> {
     let mut text = Vec::new();
     match args.completion {
         Some(shell) => clap_complete::generate(shell, &mut Args::command(), "tallyd", &mut text),
-        None => clap_mangen::Man::new(Args::command()).render(&mut text).context("cannot write the page")?,
+        None => clap_mangen::Man::new(Args::command()).render(&mut text).context("cannot write the man page")?,
     }
     print_line(&String::from_utf8_lossy(&text))
 }
@@ -304,9 +305,9 @@ fn with_module_environment(config: &Config) -> anyhow::Result<()> {
     if !missing || config.hsm.isolation == Isolation::Process {
         return Ok(());
     }
-    let program = std::env::current_exe().context("cannot tell the path of this program")?;
+    let program = std::env::current_exe().context("cannot determine the path of this program")?;
     let error = std::process::Command::new(program).args(std::env::args_os().skip(1)).envs(&config.hsm.env).exec();
-    Err(error).context("cannot start again with the module's environment")
+    Err(error).context("cannot start this program again with the environment for the PKCS#11 module")
 }
 
 fn start_log(config: &Config, traces: Option<&Exporter>) -> anyhow::Result<()> {

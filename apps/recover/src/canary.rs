@@ -31,7 +31,7 @@ pub fn rehearse(scheme: Scheme, sandbox: &Medium, key: &RecoveryKey, opener: &dy
     let id = session(Protocol::Reshare, &record);
     let start = |me| {
         let (machine, first) = Reshare::start(plan.clone(), me, restored.get(&me), id, &mut rand::rng())?;
-        Ok((machine.context("a party gets no share")?, first))
+        Ok((machine.context("a party receives no share in the canary reshare")?, first))
     };
     let shares = run(record.threshold.parties(), start, |machine, from, bytes| machine.message(from, bytes))?;
     sign(&record, &shares)?;
@@ -86,10 +86,13 @@ fn sign(record: &KeyRecord, shares: &BTreeMap<PartyIndex, KeygenOutput>) -> anyh
         partials.push((me, tally_mpc::partial(presignature, share(me)?, &record.chain_code, &input)?));
     }
     let ((_, (mut combiner, _)), (other, (_, partial))) =
-        partials.pop().zip(partials.pop()).context("a party is silent")?;
-    let signature = combiner.add(other, &partial)?.context("the partials make no signature")?;
+        partials.pop().zip(partials.pop()).context("a party produced no partial signature")?;
+    let signature = combiner.add(other, &partial)?.context("combining the partial signatures produced no signature")?;
     let child = tally_mpc::derive(record.scheme, &record.public_key, &record.chain_code, &input.path)?;
-    ensure!(tally_mpc::verify(record.scheme, &child.public_key, &input.message, &signature), "the signature is wrong");
+    ensure!(
+        tally_mpc::verify(record.scheme, &child.public_key, &input.message, &signature),
+        "the signature fails verification"
+    );
     Ok(())
 }
 
@@ -106,13 +109,14 @@ fn run<M, O>(
         queue.extend(first.into_iter().map(|message| (party, message)));
     }
     while let Some((from, Outgoing { to, bytes })) = queue.pop_front() {
-        let more = match step(machines.get_mut(&to).context("a message is for no party")?, from, &bytes)? {
-            Progress::Wait(more) => more,
-            Progress::Done(more, output) => {
-                outputs.insert(to, output);
-                more
-            }
-        };
+        let more =
+            match step(machines.get_mut(&to).context("a message is addressed to an unknown party")?, from, &bytes)? {
+                Progress::Wait(more) => more,
+                Progress::Done(more, output) => {
+                    outputs.insert(to, output);
+                    more
+                }
+            };
         queue.extend(more.into_iter().map(|message| (to, message)));
     }
     Ok(outputs)

@@ -48,7 +48,7 @@ impl Tokens {
     /// Logs in to each HSM.
     pub fn connect(&self) -> anyhow::Result<Vec<Rc<OfflineToken>>> {
         let even = self.module.len() == self.token.len() && self.token.len() == self.pin_file.len();
-        ensure!(even, "give --module, --token and --pin-file once for each token");
+        ensure!(even, "specify --module, --token and --pin-file once for each HSM");
         let each = self.module.iter().zip(&self.token).zip(&self.pin_file);
         each.map(|((module, label), pin)| Ok(Rc::new(OfflineToken::connect(module, label, read_pin_file(pin)?)?)))
             .collect()
@@ -73,7 +73,7 @@ impl Custody {
     pub fn key(&self, id: Digest, medium: &Medium) -> anyhow::Result<RecoveryKey> {
         let given = self.recovery_key.iter().map(|file| tally_medium::read_key(file)).collect::<Result<Vec<_>, _>>()?;
         let key = given.into_iter().find(|key| key.id() == id).map_or_else(|| medium.recovery_key(id), Ok);
-        let key = key.with_context(|| format!("give the file of recovery key {id} with --recovery-key"))?;
+        let key = key.with_context(|| format!("specify the public file of recovery key {id} with --recovery-key"))?;
         ensure!(key.id() == id, RecoveryError::OtherKey { needed: id, given: key.id() });
         Ok(key)
     }
@@ -115,7 +115,7 @@ fn unlock(
         }
     }
     let Some(needed) = key.parts_needed() else {
-        bail!("it is in none of the given tokens: name its token with --module, --token and --pin-file");
+        bail!("the key is not in any of the specified HSMs: specify its HSM with --module, --token and --pin-file");
     };
     while parts.len() < needed.into() && std::io::stdin().is_terminal() {
         let prompt = format!("Custodian {} of {needed} for {node}", parts.len() + 1);
@@ -128,7 +128,10 @@ fn unlock(
 /// Reads a recovery share from a file.
 pub fn read_part(file: &Path) -> anyhow::Result<Part> {
     let is_part = Part::parse(file.as_os_str().as_encoded_bytes()).err() != Some(RecoveryError::NotAPart);
-    ensure!(!is_part || file.exists(), "give a file, never the part itself; remove it from the shell's history");
+    ensure!(
+        !is_part || file.exists(),
+        "specify a file name, never the recovery share itself; remove the share from the shell history"
+    );
     let bytes = Zeroizing::new(tally_medium::read(file, PART_FILE_MAX_BYTES)?);
     Part::parse(&bytes).with_context(|| file.display().to_string())
 }
@@ -137,7 +140,8 @@ pub fn read_part(file: &Path) -> anyhow::Result<Part> {
 pub fn ask(whom: &str, key: &RecoveryKey, earlier: &[Part]) -> anyhow::Result<Option<Part>> {
     // Avoid standard input, whose buffer would retain the recovery share.
     let terminal = OpenOptions::new().read(true).write(true).open("/dev/tty");
-    let mut terminal = terminal.context("there is no terminal to type at: give the part in a file")?;
+    let mut terminal =
+        terminal.context("no terminal is available for entering the recovery share: pass it in a file with --part")?;
     loop {
         write!(terminal, "{whom}, type your part on one line (nothing to give up):\n> ")?;
         let mut room = Zeroizing::new(vec![0; PART_FILE_MAX_BYTES]);

@@ -154,8 +154,10 @@ fn files(
     let (certified, ended) = (check::latest(medium, Kind::Certificate)?, check::latest(medium, Kind::End)?);
     for record in certified.values().filter(|record| !ended.contains_key(&record.public_key)) {
         if record.party(&owner.node).is_some() && !opened.contains(&share::label(Kind::Share, record, &owner.node)) {
-            let missing =
-                anyhow!("the medium has no share of its epoch {}: see `tally recovery status`", record.epoch.0);
+            let missing = anyhow!(
+                "the backup directory has no share for epoch {} of this key: see `tally recovery status`",
+                record.epoch.0
+            );
             report.add(&format!("key {}", record.name), None, Err(missing));
         }
     }
@@ -165,7 +167,8 @@ fn files(
         check::latest(medium, Kind::Share)?.values().map(|record| &record.name).filter(|name| !known.contains(name))
     {
         let missing = anyhow!(
-            "a restore needs its certificate, which is not here; if it never became active, add --abandoned {name}"
+            "the key's quorum certificate is required for a restore but is not here; if the key never became \
+             active, add --abandoned {name}"
         );
         report.add(&format!("key {name}"), None, Err(missing));
     }
@@ -187,7 +190,7 @@ fn homes(medium: &Medium, owner: &Label, opener: &dyn Opener, report: &mut Repor
 }
 
 fn canaries(key: &RecoveryKey, opener: &dyn Opener, report: &mut Report) -> anyhow::Result<()> {
-    let sandbox = tempfile::tempdir().context("cannot make a folder for the canaries")?;
+    let sandbox = tempfile::tempdir().context("cannot make a directory for the canary keys")?;
     for scheme in [Scheme::EcdsaSecp256k1, Scheme::Ed25519, Scheme::Taproot] {
         progress(&format!("canary of {scheme}"));
         let signed = canary::rehearse(scheme, &Medium::at(sandbox.path()), key, opener);

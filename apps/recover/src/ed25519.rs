@@ -29,7 +29,8 @@ pub struct Sign {
 impl Sign {
     /// Signs according to RFC 8032, 5.1.6.
     pub fn run(&self) -> anyhow::Result<Answer> {
-        let scalar = self.scalar().with_context(|| format!("{} is no exported Ed25519 key", self.key.display()))?;
+        let scalar =
+            self.scalar().with_context(|| format!("{} is not a valid exported Ed25519 key", self.key.display()))?;
         let (public_key, message) = (public(&scalar), tally_medium::read(&self.message, FILE_MAX_BYTES)?);
         // The tag and the scalar replace the prefix, which the RFC derives from the seed.
         let nonce = hash(&[b"tally/v1/exported-ed25519-nonce", scalar.as_bytes(), &message]);
@@ -54,7 +55,7 @@ impl Sign {
         };
         let (root, chain_code) = (first("scalar")?, Digest(*first("chain-code")?));
         let fits = public(&*child(&*root, &chain_code, &DerivationPath::default())?) == *first("public-key")?;
-        ensure!(fits, "its scalar is not that of its public key");
+        ensure!(fits, "the scalar in the file does not match the public key");
         child(&*root, &chain_code, &self.path)
     }
 }

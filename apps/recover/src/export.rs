@@ -114,12 +114,13 @@ impl Export {
             let one_key = enough.iter().all(|other| other.record.public_key == latest.record.public_key);
             ensure!(
                 one_key,
-                "several keys were made under the name `{}`: give the files whose `about-public-key` is that of its certificate",
+                "several keys were created with the name `{}`: specify the backup files whose `about-public-key` \
+                 matches the key's quorum certificate",
                 self.key
             );
             return Ok(latest);
         }
-        let (key, Found { record, shares }) = (self.key.clone(), few.last().context("there is no backup")?);
+        let (key, Found { record, shares }) = (self.key.clone(), few.last().context("no backup was found")?);
         let older = few.iter().filter(|f| f.record.public_key == record.public_key && f.record.epoch < record.epoch);
         for found in older.rev() {
             if let Some(node) = found.shares.keys().find(|node| !shares.contains_key(node)) {
@@ -137,8 +138,10 @@ impl Export {
         }
         let openers = self.custody.open_all(&keys.into_values().collect::<Vec<_>>())?;
         let opened = shares.values().map(|(backup, _)| {
-            let opener =
-                openers.iter().find(|opener| opener.id() == backup.recovery_key).context("a key is not open")?;
+            let opener = openers
+                .iter()
+                .find(|opener| opener.id() == backup.recovery_key)
+                .context("a key needed to decrypt a backup is not loaded")?;
             check::open_share(backup, &**opener).with_context(|| backup.file_name())
         });
         Ok(tally_mpc::join(record, &opened.collect::<Result<Vec<_>, _>>()?)?)

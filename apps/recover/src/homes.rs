@@ -94,7 +94,7 @@ pub fn verify(backup: &Backup, medium: &Medium, opener: &dyn Opener) -> anyhow::
         if !all && !shown.files.contains(&backup.digest()) {
             bail!(RecoveryError::NoManifest { key: name });
         }
-        ensure!(shown.whole, "{}. `tally recovery status` says what mends it", shown.text);
+        ensure!(shown.whole, "{}. Run `tally recovery status` to see how to fix this", shown.text);
         lines.push(shown.text);
     }
     Ok(lines.join("\n     "))

@@ -40,7 +40,10 @@ impl Keygen {
     /// Runs the ceremony. The key's file is written last, so that no node can use a key whose ceremony was interrupted.
     pub fn run(&self) -> anyhow::Result<Answer> {
         let files: BTreeSet<_> = self.part.iter().chain([&self.out]).collect();
-        ensure!(files.len() == self.part.len() + 1, "one file is named twice: give each part its own");
+        ensure!(
+            files.len() == self.part.len() + 1,
+            "the same file is specified twice: use a different file for each --part and for --out"
+        );
         files.into_iter().try_for_each(|file| check_new(file))?;
         let bits = if self.development { KeyBits::Development } else { KeyBits::Production };
         progress("looking for primes; this takes some seconds, and on a token minutes");
@@ -77,14 +80,17 @@ impl Keygen {
     fn in_token(&self, bits: KeyBits) -> anyhow::Result<RecoveryKey> {
         let Ok([token]) = <[_; 1]>::try_from(self.tokens.connect()?) else { bail!("give one token") };
         let key = RecoveryKey::from_numbers(&token.generate(bits as u64)?, &OfflineToken::EXPONENT)?;
-        try_out(&key, &InToken(token, key.clone())).context("the token must do RSA-OAEP with SHA-1")?;
+        try_out(&key, &InToken(token, key.clone())).context("the token (HSM) must support RSA-OAEP with SHA-1")?;
         Ok(key)
     }
 }
 
 fn try_out(key: &RecoveryKey, opener: &dyn Opener) -> anyhow::Result<()> {
     let sample: [u8; 32] = rand::random();
-    ensure!(opener.decrypt(&key.encrypt(&sample)?)?.expose() == sample, "the new key does not decrypt");
+    ensure!(
+        opener.decrypt(&key.encrypt(&sample)?)?.expose() == sample,
+        "the new recovery key failed a test decryption"
+    );
     Ok(())
 }
 
@@ -105,7 +111,7 @@ impl CheckPart {
         let key = read_key(&self.recovery_key)?;
         let part = match &self.part {
             Some(file) => read_part(file)?,
-            None => ask("Custodian", &key, &[])?.context("no part was typed")?,
+            None => ask("Custodian", &key, &[])?.context("no recovery share was entered")?,
         };
         key.check_part(&part, &[])?;
         let text = format!("yes: it is part {} of recovery key {}", part.number(), key.id());

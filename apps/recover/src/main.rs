@@ -71,7 +71,7 @@ fn main() -> ExitCode {
 
 fn run(command: Command) -> anyhow::Result<Answer> {
     // A core dump would hold keys, and a debugger of the same user could read them (S-3.1).
-    setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) }).context("cannot switch core dumps off")?;
+    setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) }).context("cannot disable core dumps")?;
     set_dumpable_behavior(DumpableBehavior::NotDumpable).context("cannot refuse debuggers")?;
     match command {
         Command::Keygen(keygen) => keygen.run(),
@@ -83,7 +83,7 @@ fn run(command: Command) -> anyhow::Result<Answer> {
         Command::Sign(sign) => sign.run(),
         Command::Man { dir } => {
             let written = std::fs::create_dir_all(&dir).and_then(|()| clap_mangen::generate_to(Args::command(), &dir));
-            written.with_context(|| format!("cannot write pages into {}", dir.display()))?;
+            written.with_context(|| format!("cannot write man pages to {}", dir.display()))?;
             Ok(Answer {
                 good: true,
                 text: format!("the pages are in {}", dir.display()),

@@ -28,7 +28,7 @@ impl Verify {
     }
 
     fn check(&self) -> anyhow::Result<Answer> {
-        ensure!(!self.file.is_dir(), "{} is a folder: name one file, or run a drill", self.file.display());
+        ensure!(!self.file.is_dir(), "{} is a directory: specify a single file, or run a drill", self.file.display());
         let (backup, medium) = (tally_medium::read_backup(&self.file)?, Medium::at(folder_of(&self.file)));
         let Label { kind, cluster, node, name, version, .. } = &backup.label;
         let record = (*kind == Kind::Share).then(|| share::record(&backup)).transpose()?;

@@ -43,7 +43,7 @@ impl Text {
     /// An output with no scripts (BIP-386), at steps such as `/0/7` below an extended key.
     fn descriptor(&mut self, name: &str, xprv: &str, steps: &str) -> anyhow::Result<()> {
         let body = Zeroizing::new(["tr(", xprv, steps, ")"].concat());
-        let checksum = checksum(&body).context("a descriptor has a foreign character")?;
+        let checksum = checksum(&body).context("a wallet descriptor contains an invalid character")?;
         self.0.extend([name, ": ", &body, "#", &checksum, "\n"]);
         Ok(())
     }
@@ -109,7 +109,10 @@ fn secp256k1(
     let child = path.steps().iter().try_fold(root, |key, step| key.derive_child(ChildNumber(*step))).map_err(failed)?;
     // Cross-check two implementations: the library derives private keys, and the nodes derive public ones.
     let expected = tally_mpc::derive(Scheme::EcdsaSecp256k1, &record.public_key, &record.chain_code, path)?;
-    ensure!(child.public_key().to_bytes()[..] == expected.public_key, "the child at {path} is not the nodes' own");
+    ensure!(
+        child.public_key().to_bytes()[..] == expected.public_key,
+        "the child key at {path} does not match the key that the nodes derive"
+    );
     let private = Zeroizing::new(child.to_bytes());
     text.hex("private-key", &*private);
     // The last byte says that the public key is compressed.

@@ -152,7 +152,10 @@ pub enum ClientError {
     #[error("{}: {}", .0.exact_reason(), .0.sentence())]
     Refused(Box<Refused>),
     /// A node answered with a reason that this version does not know.
-    #[error("{endpoint} answered {code:?} for a reason that this version does not know (`{word}`); update the client")]
+    #[error(
+        "{endpoint} answered {code:?} with an error reason that this version does not recognise (`{word}`); update \
+         the client"
+    )]
     UnknownReason {
         /// The node's endpoint.
         endpoint: String,
@@ -163,7 +166,8 @@ pub enum ClientError {
     },
     /// The connection could not be established, or was lost.
     #[error(
-        "{endpoint} cannot be reached ({what}); check that the node runs and that the profile's certificates are the cluster's"
+        "{endpoint} cannot be reached ({what}); check that the node is running and that the profile's certificates \
+         belong to the cluster"
     )]
     Unreachable {
         /// The node's endpoint.
@@ -172,7 +176,7 @@ pub enum ClientError {
         what: String,
     },
     /// The call timed out.
-    #[error("{endpoint} did not answer in time; ask for the request's state, or retry with the same request id")]
+    #[error("{endpoint} did not answer in time; query the request's state, or retry with the same request ID")]
     Deadline {
         /// The node's endpoint.
         endpoint: String,
@@ -188,7 +192,10 @@ pub enum ClientError {
         message: String,
     },
     /// The response violates the API contract.
-    #[error("{endpoint} sent an answer with an invalid `{field}`; its version may be another, or it is faulty")]
+    #[error(
+        "{endpoint} sent an answer with an invalid `{field}`; the node may be running another version, or may be \
+         faulty"
+    )]
     Answer {
         /// The node's endpoint.
         endpoint: String,
@@ -196,7 +203,7 @@ pub enum ClientError {
         field: &'static str,
     },
     /// The operating system's random number generator failed.
-    #[error("the operating system gives no randomness, so no request id can be drawn")]
+    #[error("cannot generate a request ID: the operating system's random number generator failed")]
     Randomness,
     /// Called outside a Tokio runtime.
     #[error("the client needs a Tokio runtime; create it inside one")]

@@ -65,7 +65,7 @@ pub enum ProfileError {
         mode: u32,
     },
     /// Not TOML, or a field that is unknown, missing or not valid.
-    #[error("`{}` is not a profile: {message}", .path.display())]
+    #[error("`{}` is not a valid profile: {message}", .path.display())]
     Toml {
         /// The file's path.
         path: PathBuf,
@@ -85,7 +85,7 @@ pub enum ProfileError {
         path: PathBuf,
     },
     /// The certificates and key do not form a valid TLS identity.
-    #[error("the profile's `ca`, `cert` and `key` do not make a TLS identity: {what}")]
+    #[error("the profile's `ca`, `cert` and `key` do not form a valid TLS identity: {what}")]
     Tls {
         /// A description of the problem.
         what: String,

@@ -22,15 +22,16 @@ const ENDING_TICK: Duration = Duration::from_millis(2);
 /// # Errors
 /// [`HsmError::Configuration`] that says where it should be.
 pub fn beside_this_program() -> Result<PathBuf, HsmError> {
-    let here = std::env::current_exe().map_err(|e| configuration(format!("cannot tell where this program is: {e}")))?;
+    let here = std::env::current_exe()
+        .map_err(|e| configuration(format!("cannot determine the path of this program: {e}")))?;
     let program = here.with_file_name(PROGRAM);
     if program.is_file() {
         return Ok(program);
     }
     let shown = program.display();
     Err(configuration(format!(
-        "there is no program `{shown}`, which the PKCS#11 module runs in: install `{PROGRAM}` beside `{}` (cargo's \
-         package hsmd), or set `isolation = \"thread\"` under [hsm]",
+        "cannot find `{shown}`, the program that hosts the PKCS#11 module: install `{PROGRAM}` (Cargo package hsmd) \
+         in the same directory as `{}`, or set `isolation = \"thread\"` under [hsm]",
         here.display()
     )))
 }

@@ -75,7 +75,10 @@ impl WorkerSession {
     /// Runs `work` under the exclusive object lock, and destroys its temporary objects whatever the outcome.
     fn with_passing<T>(&self, key: Key, work: impl FnOnce(&mut Passing) -> Result<T, Fault>) -> Result<T, Fault> {
         if self.role() == Role::Standby || !self.rules().recoverable {
-            return Err(configuration("only the primary token of a node with `[recovery]` has backups".into()).into());
+            return Err(configuration(
+                "HSM key backups are available only on the primary token of a node with `[recovery]` configured".into(),
+            )
+            .into());
         }
         if let Key::Signing(_, scheme) = key {
             self.must_offer(scheme)?;

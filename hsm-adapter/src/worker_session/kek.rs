@@ -16,7 +16,7 @@ impl WorkerSession {
         match self.role() {
             Role::Only => self.make(key, attempt)?,
             Role::Primary => self.make_to_be_shared(key, transfer)?,
-            Role::Standby => return Err(configuration("a standby token makes no KEKs".into()).into()),
+            Role::Standby => return Err(configuration("a standby token (HSM) cannot generate KEKs".into()).into()),
         }
         Ok(KekMade { check_value: seal::check_value(self, key)?, transfer: transfer.get().cloned() })
     }

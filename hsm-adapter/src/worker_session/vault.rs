@@ -58,7 +58,9 @@ impl WorkerSession {
         match self.role() {
             Role::Only => self.make(Key::Vault(key), attempt)?,
             Role::Primary => self.make_to_be_shared(Key::Vault(key), transfer)?,
-            Role::Standby => return Err(configuration("a standby token makes no keys of domains".into()).into()),
+            Role::Standby => {
+                return Err(configuration("a standby HSM generates no keys for token domains".into()).into());
+            }
         }
         Ok(transfer.get().cloned())
     }

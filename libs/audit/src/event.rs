@@ -340,16 +340,16 @@ pub enum Verdict {
 #[non_exhaustive]
 pub enum BadLeaf {
     /// Larger than [`LEAF_MAX_BYTES`].
-    #[error("the leaf is larger than {} bytes", LEAF_MAX_BYTES)]
+    #[error("the audit log entry is larger than {} bytes", LEAF_MAX_BYTES)]
     Oversized,
     /// Not protobuf, or not the canonical encoding. Unknown fields count as non-canonical.
-    #[error("the leaf is not canonical protobuf of the known fields")]
+    #[error("the audit log entry is not canonical protobuf, or has unknown fields")]
     NotCanonical,
     /// Written in a format that this version does not read.
-    #[error("the leaf has format version {0}; this program reads version {LEAF_VERSION}")]
+    #[error("the audit log entry has format version {0}; this program reads version {LEAF_VERSION}")]
     Version(u32),
     /// A field is missing or its value is not allowed.
-    #[error("the leaf's field `{0}` is not valid")]
+    #[error("the field `{0}` of the audit log entry is not valid")]
     Field(&'static str),
 }
 

@@ -13,13 +13,16 @@ pub const CHECKPOINT_FILE: &str = "checkpoint.txt";
 #[non_exhaustive]
 pub enum BadEntries {
     /// The file ends inside an entry.
-    #[error("the file ends inside the entry that starts at byte {offset}; it was cut off")]
+    #[error("the file is truncated: it ends inside the entry that starts at byte {offset}")]
     Truncated {
         /// Where the entry starts.
         offset: usize,
     },
     /// An entry says that it is larger than [`LEAF_MAX_BYTES`].
-    #[error("the entry at byte {offset} says it has {length} bytes; a leaf has at most {}", LEAF_MAX_BYTES)]
+    #[error(
+        "the entry at byte {offset} declares that it has {length} bytes; the maximum for an audit log entry is {}",
+        LEAF_MAX_BYTES
+    )]
     Oversized {
         /// Where the entry starts.
         offset: usize,
@@ -30,7 +33,7 @@ pub enum BadEntries {
 
 /// An entry is larger than [`LEAF_MAX_BYTES`] and cannot be exported.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("a leaf of {length} bytes is larger than {} bytes", LEAF_MAX_BYTES)]
+#[error("an audit log entry of {length} bytes exceeds the limit of {} bytes", LEAF_MAX_BYTES)]
 pub struct LeafTooLarge {
     /// Its size.
     pub length: usize,

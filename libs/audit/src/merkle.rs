@@ -34,7 +34,7 @@ pub struct Frontier {
 
 /// Stored bytes are not a frontier.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the bytes are not the frontier of a log")]
+#[error("the stored bytes are not a valid Merkle tree frontier")]
 pub struct BadFrontier;
 
 impl Frontier {
@@ -128,7 +128,7 @@ pub fn root(leaf_hashes: &[Digest]) -> Digest {
 
 /// A proof was asked for a leaf or a size that the log does not have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("there is no leaf or size {asked} in a log of {size} leaves")]
+#[error("leaf index or tree size {asked} is out of range for a log of {size} leaves")]
 pub struct OutOfRange {
     /// The requested leaf index or size.
     pub asked: u64,

@@ -27,19 +27,22 @@ pub enum BadNote {
     #[error("the note is larger than {} bytes", NOTE_MAX_BYTES)]
     Oversized,
     /// Not text, an empty line and exactly one signature line.
-    #[error("the note is not text, an empty line and one signature line `— NAME BASE64`")]
+    #[error("the note is malformed: expected text, an empty line and one signature line `— NAME BASE64`")]
     Form,
     /// Signed under another name or with another key.
-    #[error("the note is signed with another key than the expected one")]
+    #[error("the note is signed with another key instead of the expected one")]
     OtherKey,
     /// The signature does not verify.
     #[error("the note's signature does not verify")]
     Signature,
     /// The text is not the canonical form of origin, size and root.
-    #[error("the note's text is not a checkpoint: origin, size in decimal, root in base64, one a line")]
+    #[error(
+        "the note's text is not a valid checkpoint: expected the origin, the size in decimal and the root in \
+         base64, one per line"
+    )]
     Checkpoint,
     /// The checkpoint of another log.
-    #[error("the checkpoint is of another log than the expected one")]
+    #[error("the checkpoint belongs to another log, not the expected one")]
     OtherLog,
 }
 

@@ -11,49 +11,60 @@ pub enum RecoveryError {
     NotText(#[from] NotText),
     #[error("it is larger than {most} bytes")]
     TooLarge { most: usize },
-    #[error("it is no recovery key: expected a PEM `PUBLIC KEY` of RSA, as `tally-recover keygen` writes it")]
+    #[error(
+        "it is not a valid recovery key: expected an RSA `PUBLIC KEY` in PEM format, as written by `tally-recover \
+         keygen`"
+    )]
     NotAKey,
-    #[error("it holds an unencrypted private key, which must stay offline: give the public half alone")]
+    #[error("it contains an unencrypted private key, which must stay offline: supply only the public key")]
     PrivateInPublic,
-    #[error("the locked private half in the recovery key's file is damaged: use another copy of the file")]
+    #[error("the locked private key in the recovery key file is damaged: use another copy of the file")]
     LockDamaged,
     #[error(
         "the parts open nothing without the recovery key's file, and the folder has no whole one: copy it there as {file}"
     )]
     KeyNotBeside { file: String },
-    #[error("this recovery key was not split among custodians: open it with its token")]
+    #[error("this recovery key was not split among custodians: decrypt with its HSM instead")]
     NotSplit,
-    #[error("{needed} of {parts} is no split: need at least 2 parts, at most all, and make at most {most}", most = crate::PARTS_MAX)]
+    #[error("{needed} of {parts} is not a valid split: the threshold must be between 2 and the number of recovery \
+         shares, and there can be at most {most} shares", most = crate::PARTS_MAX)]
     BadSplit { needed: u8, parts: u8 },
-    #[error("it is no custodian's part: a part begins with `tallypart1`")]
+    #[error("it is not a valid recovery share: a recovery share begins with `tallypart1`")]
     NotAPart,
-    #[error("the part has {found} characters after `tallypart1`, not {expected}: compare it with the paper")]
+    #[error(
+        "the recovery share has {found} characters after `tallypart1`, not {expected}: compare it with the paper \
+         copy"
+    )]
     PartLength { found: usize, expected: usize },
     #[error("the part is mistyped{}: compare it with the paper", group.map(|g| format!(" in group {g}")).unwrap_or_default())]
     PartMistyped { group: Option<usize> },
     #[error(
-        "part {number} is of recovery key {theirs:08x}, not of {ours:08x}: parts of two nodes or two ceremonies do not mix"
+        "recovery share {number} belongs to recovery key {theirs:08x}, not to {ours:08x}: shares from different \
+         nodes or ceremonies cannot be combined"
     )]
     PartOfOtherKey { number: u8, theirs: u32, ours: u32 },
     #[error("part {number} is not the one that its custodian was given: ask another custodian")]
     PartForged { number: u8 },
     #[error("part {number} was given twice: ask another custodian")]
     PartTwice { number: u8 },
-    #[error("too few parts: {given} given, {needed} needed")]
+    #[error("too few recovery shares: {given} given, {needed} needed")]
     TooFewParts { given: usize, needed: u8 },
-    #[error("it is no backup: a backup begins with `tally-backup: 1`")]
+    #[error("it is not a valid backup: a backup begins with `tally-backup: 1`")]
     NotABackup,
-    #[error("the backup has format {version}, and this program reads 1: use a newer program")]
+    #[error("the backup has format version {version}, but this program reads only version 1: upgrade the program")]
     Version { version: u64 },
     #[error("the backup is damaged (`{field}` is missing or wrong): use another copy")]
     Damaged { field: &'static str },
     #[error("the backup is encrypted to recovery key {needed}, not to {given}")]
     OtherKey { needed: Digest, given: Digest },
-    #[error("the backup does not open: it was changed after it was written; use another copy")]
+    #[error("the backup cannot be decrypted: it was modified after it was written; use another copy")]
     DoesNotOpen,
-    #[error("the token does not decrypt: {why}")]
+    #[error("the token (HSM) failed to decrypt: {why}")]
     Token { why: String },
-    #[error("the grant does not cover this file: run `tally-recover grant` again, on the medium as it is now")]
+    #[error(
+        "the grant does not cover this file: run `tally-recover grant` again on the current contents of the backup \
+         directory"
+    )]
     NotGranted,
     #[error("the share in the backup is not the one that the record of `{key}` names for {node}")]
     WrongShare { key: KeyName, node: NodeName },
@@ -63,16 +74,22 @@ pub enum RecoveryError {
     OlderEpoch { key: KeyName, found: u32, current: u32 },
     #[error("too few shares of `{key}`: {given} of one epoch given, {needed} needed; fewer tell nothing of the key")]
     TooFewShares { key: KeyName, given: usize, needed: u8 },
-    #[error("the manifest is not signed by the machine that it names: it is forged; use another copy of the medium")]
+    #[error(
+        "the manifest is forged: it is not signed by the machine that it names; use another copy of the backup \
+         directory"
+    )]
     ForgedManifest,
     #[error(
-        "no signed manifest (`home.*`) leads to a file of `{key}`: the file is outdated or forged, or the manifest is missing"
+        "no signed manifest (`home.*`) refers to a file of `{key}`: the file is outdated or forged, or the manifest \
+         is missing"
     )]
     NoManifest { key: KeyName },
     #[error("{} of `{key}` is missing, or not the one that the manifest has signed: use another copy of the medium", page.map_or("the file".into(), |page| format!("page {page}")))]
     FileMissing { key: KeyName, page: Option<u32> },
     #[error(
-        "some of its keys open only with the former recovery key {needed}: keep that key, and run `tallyd --restore` with a grant of it; if it is lost, do what `tally recovery status` says"
+        "some of its keys can be decrypted only with the former recovery key {needed}: keep that key, and run \
+         `tallyd --restore` with a grant made with it; if it is lost, follow the instructions from `tally recovery \
+         status`"
     )]
     FormerKey { needed: Digest },
     #[error("the cryptographic library has failed")]

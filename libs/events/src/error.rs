@@ -17,8 +17,8 @@ pub enum EventsError {
     Tenant(#[from] tally_domain::ids::BadName),
     /// A start position is invalid.
     #[error(
-        "`{given}` is no place in a log: give `beginning`, a moment in UTC such as 2026-12-01 or 2026-12-01T08:00:00Z, or \
-         an event's cursor such as node-1/42.1"
+        "`{given}` is not a valid log position: use `beginning`, a moment in UTC such as 2026-12-01 or \
+         2026-12-01T08:00:00Z, or an event's cursor such as node-1/42.1"
     )]
     Since {
         /// The text.
@@ -26,8 +26,8 @@ pub enum EventsError {
     },
     /// A webhook secret is invalid.
     #[error(
-        "it needs one or two lines, each `whsec_` and the Base64 of 24 to 64 bytes; make one with: \
-         echo \"whsec_$(openssl rand -base64 32)\""
+        "the webhook secret must have one or two lines, each `whsec_` followed by 24 to 64 bytes in Base64; \
+         generate one with: echo \"whsec_$(openssl rand -base64 32)\""
     )]
     Secret,
 }

@@ -6,10 +6,10 @@ use tally_domain::{Reason, Refusal};
 #[derive(Debug, thiserror::Error)]
 pub enum ActivityError {
     /// The index database failed.
-    #[error("the index of the log: {0}")]
+    #[error("the search index database failed: {0}")]
     Database(#[from] rusqlite::Error),
     /// The index file could not be accessed.
-    #[error("the file of the log's index: {0}")]
+    #[error("cannot access the search index file: {0}")]
     File(#[from] std::io::Error),
     /// The audit log could not be read.
     #[error("the log: {0}")]

@@ -10,60 +10,62 @@ use tally_domain::ports::store::StoreError;
 pub enum ReplicaError {
     // The parser's own message may quote a part of the password.
     #[error(
-        "it is no address of a database: expected postgresql://USER:PASSWORD@HOST:PORT/DATABASE, with special characters \
-         written as %XX. `sslrootcert` and `sslmode=verify-full` do not belong in it: `ca` under [store] does both"
+        "it is not a valid database URL: expected postgresql://USER:PASSWORD@HOST:PORT/DATABASE, with special \
+         characters encoded as %XX. Omit `sslrootcert` and `sslmode=verify-full`: `ca` under [store] replaces both"
     )]
     Url,
     #[error(
-        "the database is on another machine, or asks for TLS: name its authority's certificate as `ca` under [store]"
+        "the database is on another machine or requires TLS: set `ca` under [store] to the certificate of its \
+         certificate authority"
     )]
     NeedsTls,
     #[error("PostgreSQL does not answer: {cause}")]
     Unreachable { cause: String },
     #[error("PostgreSQL cannot be used: {cause}; check the database, and `url_file` and `ca` under [store]")]
     Refused { cause: String },
-    #[error("PostgreSQL could lose what this node has signed: {0}")]
+    #[error("PostgreSQL could lose data that this node has signed: {0}")]
     Weak(Weakness),
     #[error("the database has no store; at one replica run: tallyd --config node.toml --store-to postgres")]
     NoJournal,
-    #[error("the store's move to this database was cut off; at {by} run `tallyd --store-to postgres` again")]
+    #[error("the move of the store to this database was interrupted; run `tallyd --store-to postgres` again on {by}")]
     Moving { by: String },
     #[error(
-        "the store has moved out of this database, and is now the one in `data_dir` of {to}; this replica's copy is outdated"
+        "the store was moved out of this database, so this replica's copy is outdated; the current store is the one \
+         in `data_dir` of {to}"
     )]
     MovedOut { to: String },
     #[error(
-        "the store has moved out of the database, into this `data_dir`: remove [store] from the configuration. If that move was \
-         cut off, run `tallyd --store-to sqlite` again first"
+        "the store was moved from the database into this `data_dir`: remove [store] from the configuration. If the \
+         move was interrupted, first run `tallyd --store-to sqlite` again"
     )]
     MovedHere,
-    #[error("the database has this node's store already; start the node, or name another database")]
+    #[error("the database already contains this node's store; start the node, or specify another database")]
     MovedIn,
     #[error("the database belongs to {node}; each node needs one of its own")]
     OtherNode { node: String },
-    #[error("the database's tables have layout {layout}, which this program does not know; run a newer one")]
+    #[error("the database has schema version {layout}, which this program does not support; upgrade the program")]
     Layout { layout: i32 },
-    #[error("a newer program has migrated the store; update this replica")]
+    #[error("a newer version of this program has migrated the store; upgrade this replica")]
     TooOld,
-    #[error("the journal was made anew, with another key; start this replica again")]
+    #[error("the journal was recreated with another key; start this replica again")]
     OtherKey,
     #[error(
-        "`data_dir` has a store of its own. Move it with `tallyd --store-to postgres`; if the node's store is in the database \
-         already, give this replica an empty `data_dir`"
+        "`data_dir` contains a standalone store. Move it with `tallyd --store-to postgres`; if the node's store is \
+         already in the database, give this replica an empty `data_dir`"
     )]
     OwnStore,
-    #[error("`data_dir` has a store of its own, which is in no database; remove [store] from the configuration")]
+    #[error("`data_dir` contains a standalone store that is not in PostgreSQL; remove [store] from the configuration")]
     NotMoved,
     #[error(
-        "this replica's copy has entry {seq}, and the database has gone on without it: there are two histories. Keep this data \
-         directory, and read \"Two histories\" in docs/operate/replicas.md"
+        "this replica and the database have diverged: the replica has journal entry {seq}, but the database has \
+         gone ahead without it. Keep this data directory, and read \"Two histories\" in docs/operate/replicas.md"
     )]
     TwoHistories { seq: u64 },
-    #[error("{holder} is the node's owner; stop all replicas first")]
+    #[error("replica {holder} is currently the node's owner; stop all replicas first")]
     Held { holder: String },
-    #[error("the database has lost entries that {replica} has; start that replica, which gives them back")]
+    #[error("the database has lost journal entries that {replica} still has; start that replica to restore them")]
     Longer { replica: String },
-    #[error("the database lacks {what}, or somebody has changed it")]
+    #[error("the database is damaged: {what} is missing or was modified")]
     Damaged { what: String },
     #[error("table {table} is not the same after the move; the store stays where it was")]
     Differs { table: String },

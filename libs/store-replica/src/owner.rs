@@ -28,10 +28,10 @@ pub enum Loss {
     #[error("another replica has taken over")]
     Replaced,
     /// The database has failed over to a copy that lacks commits.
-    #[error("the database has lost entries that it had confirmed")]
+    #[error("the database has lost committed journal entries")]
     CommitsLost,
     /// The lease has run out. Another replica may have it, and callers must find that one.
-    #[error("it has written nothing to the database for as long as a lease lasts")]
+    #[error("its lease expired because it has not written to the database for too long")]
     Expired,
     /// This replica released the lease.
     #[error("it stops")]

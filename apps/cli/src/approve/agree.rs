@@ -70,7 +70,10 @@ fn agree(answers: Vec<Answer>) -> anyhow::Result<Agreed> {
         match answer {
             // No node's text may send control characters to the terminal.
             Ok(pending) if pending.summary.chars().any(|c| c.is_control() && c != '\n') => {
-                bail!("{endpoint} shows a text with control characters; do not approve, and tell its operator")
+                bail!(
+                    "{endpoint} shows a request summary with control characters; do not approve the request, and \
+                     notify that node's operator"
+                )
             }
             Ok(pending) => {
                 shown.push(pending);

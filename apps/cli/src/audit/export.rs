@@ -54,7 +54,7 @@ pub async fn export(client: &Client, out: &Path) -> anyhow::Result<Vec<Exported>
     logs.extend(others.into_iter().map(|(node, address)| Exported {
         endpoint: address,
         node: Some(node),
-        outcome: Err(anyhow!("no endpoint of the profile that answers is this node's")),
+        outcome: Err(anyhow!("this node did not answer at any endpoint in the profile")),
     }));
     Ok(logs)
 }
@@ -94,7 +94,7 @@ async fn write(answered: &Answered, out: &Path) -> anyhow::Result<u64> {
     too_large?;
     let dir = out.join(info.node.as_str());
     private_dir(&dir, false)?;
-    private_file(&dir.join(ENTRIES_FILE), &entries).context("cannot write the log")?;
+    private_file(&dir.join(ENTRIES_FILE), &entries).context("cannot write the exported audit log")?;
     private_file(&dir.join(CHECKPOINT_FILE), checkpoint.note.as_bytes()).context("cannot write the checkpoint")?;
     Ok(checkpoint.size)
 }

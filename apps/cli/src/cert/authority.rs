@@ -73,7 +73,7 @@ impl Authority {
         disk::make_dir(dir)?;
         let key = pem::create_key(&dir.join(KEY))?;
         let cert = dated(own_params(cluster, &key), after(days))?.self_signed(&key);
-        disk::create(&dir.join(CERT), cert.context("cannot make the authority")?.pem(), Mode::Public)?;
+        disk::create(&dir.join(CERT), cert.context("cannot make the certificate authority")?.pem(), Mode::Public)?;
         Self::open(dir)
     }
 
@@ -95,7 +95,12 @@ impl Authority {
 
     /// Issues a certificate as PEM. It expires no later than the CA.
     pub fn certify(&self, subject: &Subject, key: &impl PublicKeyData, days: u32) -> anyhow::Result<String> {
-        anyhow::ensure!(now() < self.not_after, "the authority has ended at {}; make a new one", self.not_after);
+        anyhow::ensure!(
+            now() < self.not_after,
+            "the certificate authority's validity has ended at {}; create a new authority with `tally cert \
+             authority`",
+            self.not_after
+        );
         let mut params = dated(subject.params(&self.cluster)?, after(days).min(self.not_after))?;
         params.use_authority_key_identifier_extension = true;
         Ok(params.signed_by(key, &self.issuer).context("cannot sign the certificate")?.pem())
@@ -125,7 +130,7 @@ fn dated(mut params: CertificateParams, not_after: UnixMillis) -> anyhow::Result
     (params.not_before, params.not_after) = (date(now().minus(BACKDATED_MS)), date(not_after));
     // `rcgen` would derive the serial number from the key, but a renewal needs a unique one (RFC 5280, 4.1.2.2).
     let mut serial = vec![0; 16];
-    getrandom::fill(&mut serial).context("the operating system gives no randomness")?;
+    getrandom::fill(&mut serial).context("cannot get random bytes from the operating system")?;
     params.serial_number = Some(serial.into());
     Ok(params)
 }

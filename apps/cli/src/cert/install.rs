@@ -130,15 +130,21 @@ fn take_next_key(holder: &Holder, hash: &str) -> anyhow::Result<Option<PathBuf>>
 /// Verifies the chain with the verifiers that nodes use: as a TLS client and, for a node, also as a TLS server.
 fn check(holder: &Holder, chain: &Chain, authorities: &Chain) -> anyhow::Result<()> {
     let uri = holder.subject.uri(&holder.cluster);
-    anyhow::ensure!(chain.first.uris == [uri.as_str()], "it needs exactly one URI among its alternative names, {uri}");
+    anyhow::ensure!(
+        chain.first.uris == [uri.as_str()],
+        "the certificate needs exactly one URI among its subject alternative names, and it must be {uri}"
+    );
     let mut roots = RootCertStore::empty();
     authorities.all.iter().try_for_each(|one| roots.add(one.clone()))?;
     let (roots, provider) = (Arc::new(roots), Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
-    let (own, between) = chain.all.split_first().context("it holds no certificate")?;
+    let (own, between) = chain.all.split_first().context("the chain holds no certificate")?;
     let as_caller = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone()).build()?;
     as_caller.verify_client_cert(own, between, UnixTime::now()).map_err(|error| match error {
         rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature) => {
-            anyhow::anyhow!("no trusted authority has signed it; append the intermediate certificates, or give --ca")
+            anyhow::anyhow!(
+                "no trusted authority has signed the certificate; append the intermediate certificates, or specify \
+                 the authority with --ca"
+            )
         }
         other => other.into(),
     })?;

@@ -59,7 +59,7 @@ impl Cluster {
 
     /// Opens a cluster of `size` nodes, whether or not their directories exist.
     pub fn of_size(dir: &Path, tallyd: Option<&Path>, size: usize) -> anyhow::Result<Self> {
-        let dir = std::path::absolute(dir).context("cannot tell the current directory")?;
+        let dir = std::path::absolute(dir).context("cannot determine the current directory")?;
         let names = (1..=size).map(|i| format!("node-{i}"));
         let nodes: Vec<_> = names.map(|name| Node { name, state: State::Stopped }).collect();
         if nodes.is_empty() {
@@ -98,7 +98,10 @@ impl Cluster {
             .arg("--config")
             .arg(dir.join("node.toml"))
             .stdin(Stdio::null())
-            .stdout(log.try_clone().context("cannot share the log")?)
+            .stdout(
+                log.try_clone()
+                    .context("cannot share the node's log file between standard output and standard error")?,
+            )
             .stderr(log)
             // Only this program should receive Ctrl-C. It then stops its nodes in order.
             .process_group(0)
@@ -111,7 +114,7 @@ impl Cluster {
     /// Makes a node reload its certificates and sinks.
     pub fn reload(&self, index: usize) -> anyhow::Result<()> {
         let Some(State::Running(child)) = self.nodes.get(index).map(|node| &node.state) else {
-            anyhow::bail!("the node does not run")
+            anyhow::bail!("the node is not running")
         };
         kill_process(Pid::from_child(child), Signal::HUP).context("cannot signal a node")
     }
@@ -123,7 +126,7 @@ impl Cluster {
         // Fails only if the process has already exited.
         let _ = kill_process(Pid::from_child(child), Signal::TERM);
         let began = Instant::now();
-        while child.try_wait().context("cannot wait for a node")?.is_none() {
+        while child.try_wait().context("cannot wait for a node to exit")?.is_none() {
             if began.elapsed() > STOP_TIMEOUT {
                 child.kill().context("cannot kill a node")?;
             }
@@ -184,7 +187,7 @@ impl Cluster {
         let mut exited = Vec::new();
         for node in &mut self.nodes {
             if let State::Running(child) = &mut node.state
-                && let Some(status) = child.try_wait().context("cannot look at a node")?
+                && let Some(status) = child.try_wait().context("cannot look at a node's process status")?
             {
                 exited.push((node.name.clone(), status));
                 node.state = State::Stopped;

@@ -121,7 +121,7 @@ impl Init {
 
 /// Creates the directory if needed, checks that it is empty, and returns its absolute path.
 fn new_dir(dir: &Path) -> anyhow::Result<PathBuf> {
-    let dir = std::path::absolute(dir).context("cannot tell the current directory")?;
+    let dir = std::path::absolute(dir).context("cannot determine the current directory")?;
     make_dir(&dir)?;
     let mut entries = std::fs::read_dir(&dir).with_context(|| format!("cannot read {}", dir.display()))?;
     if entries.next().is_some() {

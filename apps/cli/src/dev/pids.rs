@@ -76,7 +76,7 @@ struct Running {
 
 /// The nodes of the directory that run.
 fn running(dir: &Path) -> anyhow::Result<Vec<Running>> {
-    let dir = std::path::absolute(dir).context("cannot tell the current directory")?;
+    let dir = std::path::absolute(dir).context("cannot determine the current directory")?;
     let text = match std::fs::read_to_string(dir.join(FILE)) {
         Ok(text) => text,
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),

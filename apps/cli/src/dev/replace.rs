@@ -89,19 +89,24 @@ impl Replacement {
             let status = one.once().node().await;
             let status =
                 status.with_context(|| format!("all other nodes must run: tally dev up --dir {}", quoted(dir)))?;
-            ensure!(status.learning.is_none(), "{} is new and has not learnt yet", status.node);
+            ensure!(
+                status.learning.is_none(),
+                "{} is new and has not finished state sync; retry when it has finished",
+                status.node
+            );
             others.push((status.node, one));
         }
         let (_, first) = others.first().context("there is no other node")?;
         let active = first.signed_policy().await?.context("the cluster's policy is not signed")?;
         let active = policy::of_bytes(&active, "the active bundle")?;
         let old = active.bundle.roster().node(node).ok_or_else(unknown)?.clone();
-        ensure!(survives_a_loss(active.bundle.roster()), "too few nodes would stay to replace one");
+        ensure!(survives_a_loss(active.bundle.roster()), "cannot replace the node: too few nodes would remain");
         let history = first.policy_history().await?;
         if let Some(ready) = history.iter().find(|known| known.state == "ready" && known.tightens) {
             let version = ready.name.version;
             bail!(
-                "bundle {version} waits for votes; at each other node run: tallyd --config node.toml --accept-node {node}=none"
+                "bundle {version} is waiting for votes; on each of the other nodes, run: tallyd --config node.toml \
+                 --accept-node {node}=none"
             );
         }
         let version = history.iter().map(|known| known.name.version).max().unwrap_or(0) + 1;
@@ -110,7 +115,9 @@ impl Replacement {
         let (admins, authority, module) =
             (admins.collect::<Result<_, _>>()?, Authority::open(dir)?, softhsm::module()?);
         let this = Self { index, old, others, active, version, admins, authority, module };
-        this.sign(&this.old)?.signers(this.active.bundle.admins()).context("the cluster has other admins by now")?;
+        this.sign(&this.old)?
+            .signers(this.active.bundle.admins())
+            .context("the cluster now requires signatures by admins other than those in client/admins")?;
         Ok(this)
     }
 
@@ -156,9 +163,14 @@ impl Replacement {
     pub async fn start(&self, cluster: &mut Cluster, client: &Client) -> anyhow::Result<()> {
         cluster.start(self.index)?;
         cluster.ready(client).await?;
-        let (new, end) = (client.only(self.index).context("the profile lacks the node")?, Instant::now() + WAIT_MAX);
+        let (new, end) =
+            (client.only(self.index).context("the profile has no endpoint for the node")?, Instant::now() + WAIT_MAX);
         while new.node().await?.learning.is_some() {
-            ensure!(Instant::now() < end, "the new {} does not finish learning; see its tallyd.log", self.old.name);
+            ensure!(
+                Instant::now() < end,
+                "the new {} did not finish state sync in time; see its tallyd.log",
+                self.old.name
+            );
             tokio::time::sleep(TICK).await;
         }
         Ok(())

@@ -75,7 +75,9 @@ pub fn psbt(wallet: &Wallet, number: u64, coins: u32, paid: [u64; 2], change: Ch
         (AddressType::usual(wallet.scheme), Account::new(wallet, Network::Bitcoin)?.fingerprint().parse()?);
     let own = |steps: [u32; 2]| -> anyhow::Result<(PublicKey, KeySource, ScriptBuf)> {
         let steps = if wallet.chain_code.is_some() { steps.to_vec() } else { Vec::new() };
-        let key = wallet.key_at(&DerivationPath::new(steps.clone())?).context("the key has no such child")?;
+        let key = wallet
+            .key_at(&DerivationPath::new(steps.clone())?)
+            .context("the key has no child key at this derivation path")?;
         let origin = (fingerprint, steps.into_iter().map(ChildNumber::from).collect());
         Ok((PublicKey::from_slice(&key)?, origin, script(&address(&key, kind, Network::Bitcoin)?)?))
     };
@@ -126,7 +128,7 @@ pub fn psbt(wallet: &Wallet, number: u64, coins: u32, paid: [u64; 2], change: Ch
 pub fn usdc_transfer(wallet: &Wallet, whole: u64) -> anyhow::Result<Vec<u8>> {
     let own: [u8; 32] = wallet.public_key.as_slice().try_into()?;
     let (vendor, mint) = (solana::parse_address(SOLANA_VENDOR)?, solana::parse_address(USDC_MINT)?);
-    let tokens_of = |owner| solana::token_account(owner, &mint).context("there is no such token account");
+    let tokens_of = |owner| solana::token_account(owner, &mint).context("cannot derive the Solana token account");
     let nonce = Digest::of(&whole.to_le_bytes()).0;
     let mut accounts = vec![own, Digest::of(&own).0, tokens_of(&own)?, tokens_of(&vendor)?, vendor, mint];
     for program in [

@@ -58,7 +58,7 @@ pub fn init_token(conf: &Path, label: &str) -> anyhow::Result<Token> {
 
 fn random_pin() -> anyhow::Result<Zeroizing<String>> {
     let mut bytes = Zeroizing::new([0_u8; PIN_BYTES]);
-    getrandom::fill(bytes.as_mut_slice()).context("the operating system gives no randomness")?;
+    getrandom::fill(bytes.as_mut_slice()).context("cannot get random bytes from the operating system")?;
     Ok(Zeroizing::new(hex::encode(bytes.as_slice())))
 }
 

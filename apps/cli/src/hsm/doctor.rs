@@ -76,7 +76,7 @@ impl Doctor {
     pub async fn run(self) -> anyhow::Result<Shown> {
         let program = programs::find("hsmd", "--hsmd", self.hsmd.as_deref())?;
         let order = json!({
-            "module": std::path::absolute(&self.module).context("cannot tell the current directory")?,
+            "module": std::path::absolute(&self.module).context("cannot determine the current directory")?,
             "label": self.token, "serial": self.serial, "pin_file": self.pin_file,
             "write_token_objects": self.write_token_objects, "dry_run": self.dry_run, "patience_s": self.patience,
         });

@@ -159,7 +159,7 @@ pub fn wallet(key: &KeyInfo, account: &DerivationPath) -> anyhow::Result<Wallet>
         || Usage(format!("key {} has no address: no chain here has its scheme, {}", key.name, key.backing.scheme()));
     let (scheme, public_key, chain_code) = match &key.backing {
         KeyBacking::Threshold { scheme, xpub: Some(xpub), .. } => {
-            let root: bip32::XPub = xpub.parse().context("the node's xpub does not read")?;
+            let root: bip32::XPub = xpub.parse().context("cannot parse the xpub that the node returned")?;
             (*scheme, root.to_bytes().to_vec(), Some(Digest(root.attrs().chain_code)))
         }
         KeyBacking::Threshold { scheme, chain_code, .. } => (*scheme, key.public_key.clone(), *chain_code),
@@ -204,7 +204,7 @@ pub async fn one(
     }
     let wallet = wallet(&key, path)?;
     let form = Form::of(&key, wallet.scheme, chain.network(), kind)?;
-    let address = form.address(&wallet.key_at(path).context("the key has no such child")?)?;
+    let address = form.address(&wallet.key_at(path).context("the key has no child key at this derivation path")?)?;
     warn(&key, form, out);
     let is_watched = matches!(path.steps(), [.., 0 | 1, _]) || wallet.chain_code.is_none();
     if form.kind().is_some() && key.purpose == Purpose::Transaction && !is_watched {
@@ -229,7 +229,8 @@ impl Addresses {
         for index in self.from..self.from.saturating_add(self.count).max(self.from) {
             let path = DerivationPath::new([account.steps(), &[self.change.into(), index]].concat());
             let path = path.map_err(|e| Usage(e.to_string()))?;
-            let address = form.address(&wallet.key_at(&path).context("the key has no such child")?)?;
+            let address =
+                form.address(&wallet.key_at(&path).context("the key has no child key at this derivation path")?)?;
             lines.push(format!("{path:<12} {address}", path = path.to_string()));
             listed.push(json!({ "path": path.to_string(), "address": address }));
         }
@@ -248,7 +249,7 @@ impl OfAccount {
         let wallet = wallet(&key, &self.path)?;
         let Form::Bitcoin(network, kind) = Form::of(&key, wallet.scheme, Some(key.network_of(Network::Bitcoin)), kind)?
         else {
-            anyhow::bail!("the key has no addresses of Bitcoin");
+            anyhow::bail!("the key has no Bitcoin addresses");
         };
         if self.path.steps().len() + 2 > DerivationPath::MAX_DEPTH {
             return Err(Usage("an account has at most 3 steps: branch and index are the last two of 5".into()).into());

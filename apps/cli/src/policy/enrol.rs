@@ -134,7 +134,8 @@ impl Enrol {
                 "added"
             }
             Entry::Node(_) => anyhow::bail!(
-                "`tally policy nodes` changes the nodes of a cluster that runs; before its first start, remove the old entry"
+                "cannot enrol this node: use `tally policy nodes` for changes to the nodes of a running cluster; \
+                 before the cluster's first start, remove the old roster entry instead"
             ),
             Entry::Client(client) => match roster.client(&client.id) {
                 None => {
@@ -143,12 +144,12 @@ impl Enrol {
                 }
                 Some(old) if (&old.tenant, &old.intent_key) != (&client.tenant, &client.intent_key) => {
                     anyhow::bail!(
-                        "the roster has `{}` with another tenant or intent key; remove that entry first",
+                        "the roster already lists `{}` with another tenant or intent key; remove that entry first",
                         old.id
                     )
                 }
                 Some(old) if !self.groups.iter().all(|group| old.groups.contains(group)) => {
-                    anyhow::bail!("--group is for new clients; change the groups of `{}` in {ROSTER}", old.id)
+                    anyhow::bail!("--group applies only to new clients; change the groups of `{}` in {ROSTER}", old.id)
                 }
                 Some(old) if client.tls_spki_sha256.iter().all(|key| old.tls_spki_sha256.contains(key)) => "unchanged",
                 Some(_) => {

@@ -40,7 +40,8 @@ pub async fn run(dir: &Path, against: Option<&Path>) -> anyhow::Result<Shown> {
     let progress = Progress::start("proving", None);
     if old.as_ref().is_some_and(|old| old.schema() != draft.schema()) {
         bail!(
-            "the functions of contracts.toml or what sources.toml lets rules read have changed, so that rules of the two bundles cannot be compared; leave out --against"
+            "cannot compare the rules of the two bundles, because the functions in contracts.toml or the fields \
+             that sources.toml exposes to rules have changed; omit --against"
         );
     }
     let mut prover = Prover::new(&draft)?;
@@ -56,7 +57,11 @@ pub async fn run(dir: &Path, against: Option<&Path>) -> anyhow::Result<Shown> {
     for rule in old.iter().flat_map(Bundle::rules_in_full) {
         // A rule that fails denies the request, but the solver would count that request as permitted.
         if prover.fails(&policy(rule)?).await?.is_some() {
-            bail!("rule `{}` of the old bundle can fail, so that nothing can be proven against it", rule.id);
+            bail!(
+                "rule `{}` of the old bundle can fail during evaluation, so nothing can be proven against that \
+                 bundle",
+                rule.id
+            );
         }
     }
     for rule in draft.rules_in_full().iter().filter(|rule| rule.effect == Effect::Permit) {
@@ -111,9 +116,10 @@ fn asks_no_more(easy: &[Quorum], hard: &[Quorum]) -> bool {
 }
 
 fn set<'a>(rules: impl Iterator<Item = &'a Rule>) -> anyhow::Result<PolicySet> {
-    let mut set = PolicySet::from_str(IMPOSSIBLE).context("the facts of this world are no policy")?;
+    let mut set = PolicySet::from_str(IMPOSSIBLE)
+        .context("cannot parse the built-in policy that excludes impossible requests")?;
     for rule in rules {
-        set.add(policy(rule)?).context("two rules have one name")?;
+        set.add(policy(rule)?).context("two rules have the same name")?;
     }
     Ok(set)
 }
@@ -121,7 +127,7 @@ fn set<'a>(rules: impl Iterator<Item = &'a Rule>) -> anyhow::Result<PolicySet> {
 fn policy(rule: &Rule) -> anyhow::Result<Policy> {
     // A name that none of the policies of `IMPOSSIBLE` has.
     let id = PolicyId::new(format!("rule {}", rule.id));
-    Policy::from_json(Some(id), rule.meaning.clone()).context("a rule is not what Cedar wrote")
+    Policy::from_json(Some(id), rule.meaning.clone()).context("cannot load a rule from its Cedar JSON form")
 }
 
 fn shown(draft: &Bundle, old: Option<&Bundle>, findings: &[Finding]) -> Shown {

@@ -35,7 +35,8 @@ impl Prune {
         let mut told = status::ask(client).await.into_iter().filter_map(|(_, answer)| answer.ok());
         let backups = told.find(|backups| backups.node == *node).with_context(|| {
             format!(
-                "no node `{node}` answers at the profile's endpoints, and only it can say which of its files may go"
+                "node `{node}` does not answer at any endpoint in the profile, and only that node can determine \
+                 which of its backup files may be destroyed"
             )
         })?;
         let (mut doomed, mut kept, mut lines) = (Vec::new(), Vec::new(), Vec::new());
@@ -59,7 +60,10 @@ impl Prune {
                 // rewritten.
                 let backup = medium.read(&old.file)?;
                 let is_it = backup.label.node == *node && backup.file_name() == old.file;
-                ensure!(is_it, "{path} is not the backup that {node} means; nothing was destroyed");
+                ensure!(
+                    is_it,
+                    "the contents of {path} do not match the backup that {node} listed; nothing was destroyed"
+                );
                 let replaced = match backup.label.kind {
                     Kind::Share => is_replaced(client, &backups, &medium, listed.keys(), &backup).await?,
                     _ => homes.replace(client, &backup).await,

@@ -174,8 +174,11 @@ pub fn identity(tallyd: &Path, config: &Path) -> anyhow::Result<VerifyingKey> {
 }
 
 fn absolute(path: &Path) -> anyhow::Result<toml::Value> {
-    let whole = std::path::absolute(path).context("cannot tell the current directory")?;
-    Ok(whole.to_str().with_context(|| format!("{} is not UTF-8, which TOML needs", whole.display()))?.into())
+    let whole = std::path::absolute(path).context("cannot determine the current directory")?;
+    Ok(whole
+        .to_str()
+        .with_context(|| format!("the path {} is not valid UTF-8, which TOML requires", whole.display()))?
+        .into())
 }
 
 fn variable(text: &str) -> Result<(String, String), &'static str> {

@@ -144,7 +144,9 @@ impl Import {
         {
             return Err(Usage(why.clone()).into());
         }
-        out.sync_all().and_then(|()| rejects.sync_all()).context("cannot write what was answered")?;
+        out.sync_all()
+            .and_then(|()| rejects.sync_all())
+            .context("cannot write the node's answers to the --out and --rejects files")?;
         outcome.context("the import stopped; the same command goes on where it was")?;
         let rejected = tally.rejected + rejected_before;
         let exit = if rejected == 0 { Exit::Done } else { Exit::Other };
@@ -306,7 +308,7 @@ async fn all(
         rejects.write_all(bad.as_bytes()).and_then(|()| out.write_all(good.as_bytes()))?;
     }
     if whole && lines.digest() != survey.digest {
-        anyhow::bail!("the file was changed while it was read; import it anew, with new --out and --rejects");
+        anyhow::bail!("the file changed while it was read; import it again with new --out and --rejects files");
     }
     Ok(())
 }
@@ -344,7 +346,7 @@ fn import_id(domain: &KeyName, source: &tally_domain::Digest, said: &ColumnOptio
     for (of, name) in said.all() {
         hash = hash.field(of.as_bytes()).field(name.as_bytes());
     }
-    hash.finish().0.get(..16).and_then(RequestId::from_slice).context("no id for the import")
+    hash.finish().0.get(..16).and_then(RequestId::from_slice).context("cannot derive the import ID")
 }
 
 #[cfg(test)]

@@ -23,7 +23,7 @@ pub fn load_bundle(dir: &Path) -> anyhow::Result<Bundle> {
 
 fn read_files(root: &Path, dir: &Path, files: &mut BTreeMap<String, Vec<u8>>) -> anyhow::Result<()> {
     let entries = std::fs::read_dir(dir).with_context(|| {
-        format!("cannot read the policy bundle {}; name the directory that has bundle.toml", dir.display())
+        format!("cannot read the policy bundle {}; name the directory that contains bundle.toml", dir.display())
     })?;
     for entry in entries {
         let path = entry.context("cannot read the policy bundle")?.path();

@@ -52,12 +52,14 @@ fn data_dir(dir: &Path) -> anyhow::Result<()> {
     let (shown, there_shown) = (dir.display(), there.display());
     ensure!(
         there.is_dir(),
-        "`data_dir` {shown} cannot be made, because {there_shown} is no directory: name another directory"
+        "cannot create `data_dir` {shown}, because there is a file and no directory at {there_shown}: name another \
+         directory"
     );
     let writable = rustix::fs::access(there, rustix::fs::Access::WRITE_OK);
     writable.with_context(|| {
         format!(
-            "`data_dir` {shown}: this user cannot write in {there_shown}; make the directory, and give it to this user"
+            "`data_dir` {shown}: this user cannot write in {there_shown}; create the directory and make this user \
+             its owner"
         )
     })
 }
@@ -163,7 +165,7 @@ fn pin(section: &str, source: &anyhow::Result<PinSource>) -> anyhow::Result<()> 
     let Ok(source @ PinSource::File(_)) = source else { return Ok(()) };
     let read = source.read().map(drop);
     read.map_err(|error| {
-        anyhow!("{section}: {error}; `pin_file` is a file with one line, the PIN, that only its owner can read")
+        anyhow!("{section}: {error}; `pin_file` must name a file with one line, the PIN, that only its owner can read")
     })
 }
 

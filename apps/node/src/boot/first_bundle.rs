@@ -31,8 +31,8 @@ pub fn find(config: &Config, store: &dyn Store) -> anyhow::Result<First> {
     match (&config.policy, &config.bundle_dir) {
         (Some(policy), None) => match kept.iter().find(|row| row.previous.is_none()) {
             Some(first) if first.bundle.digest != policy.pinned.0 => bail!(
-                "[policy] pins bundle {}, but this node began with {}: a node never changes its first bundle. Put the \
-                     old pin back",
+                "[policy] pins bundle {}, but this node was initialized with {}, and a node never changes its first \
+                 bundle. Restore the previous value of `pinned`",
                 policy.pinned.0,
                 first.bundle.digest
             ),
@@ -44,7 +44,10 @@ pub fn find(config: &Config, store: &dyn Store) -> anyhow::Result<First> {
             None => pinned(policy),
         },
         (None, Some(_)) if !kept.is_empty() => {
-            bail!("this node has had signed policy bundles and does not go back to a directory: use [policy]")
+            bail!(
+                "this node already uses signed policy bundles and does not go back to a directory: replace \
+                 `bundle_dir` with [policy]"
+            )
         }
         (None, Some(dir)) => {
             let bundle = load_bundle(dir)?;
@@ -131,8 +134,8 @@ fn check_words(config: &Config) -> anyhow::Result<()> {
 
 /// Loads the bundle that was active when the node stopped. Its signatures were verified when it was received.
 fn reopened(store: &dyn Store) -> anyhow::Result<First> {
-    let active = store.active_bundle()?.context("the store has policy bundles, and none is active")?;
-    let bytes = store.bundle(&active.digest)?.context("the store does not have the active policy bundle")?;
+    let active = store.active_bundle()?.context("the store contains policy bundles, but none is active")?;
+    let bytes = store.bundle(&active.digest)?.context("the active policy bundle is missing from the store")?;
     let signed = SignedBundle::from_bytes(&bytes).context("the active policy bundle in the store is damaged")?;
     let opened = signed.open(Trust::Reopened(active.digest), now());
     let bundle = opened.context("the active policy bundle in the store is damaged")?;

@@ -92,7 +92,7 @@ pub async fn until_owner(
                 Ok(()) => tracing::info!("reloaded: new connections use the new certificates"),
                 Err(fault) => tracing::error!(fault = format!("{fault:#}"), "reload refused: what was there before stays in use"),
             },
-            owned = &mut owned => break owned.context("the thread that follows has crashed")??,
+            owned = &mut owned => break owned.context("the follower thread crashed")??,
         }
     };
     // Release the listeners, because the node will bind the same addresses.

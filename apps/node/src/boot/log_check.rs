@@ -56,7 +56,7 @@ pub fn begin(store: &dyn Store, config: &Config, identity: &VerifyingKey) -> any
         };
     };
     let signed = Checkpoint::open(&row.note, &origin, &origin, identity)
-        .context("the log's checkpoint is not signed by this node's token")?;
+        .context("the audit log checkpoint was not signed by this node's HSM")?;
     if size < signed.size {
         bail!("the log has {size} leaves, and {} were signed: leaves were removed", signed.size);
     }
@@ -85,13 +85,13 @@ pub fn begin(store: &dyn Store, config: &Config, identity: &VerifyingKey) -> any
 pub fn whole(store: &dyn Store, config: &Config, identity: &VerifyingKey) -> anyhow::Result<(u64, Digest)> {
     let (origin, size) = (origin(&config.cluster, &config.name), store.log_size()?);
     let signed = store.checkpoint()?.map(|row| Checkpoint::open(&row.note, &origin, &origin, identity)).transpose();
-    let signed = signed.context("the log's checkpoint is not signed by this node's token")?;
+    let signed = signed.context("the audit log checkpoint was not signed by this node's HSM")?;
     let mut read = Frontier::default();
     let mut read_to = |end: u64| {
         while read.size() < end {
             let leaves =
                 store.leaves(read.size(), u32::try_from(end - read.size()).unwrap_or(READ_BATCH).min(READ_BATCH))?;
-            anyhow::ensure!(!leaves.is_empty(), "the log ends before leaf {end}: leaves were removed");
+            anyhow::ensure!(!leaves.is_empty(), "the audit log ends before leaf {end}: leaves were removed");
             leaves.iter().for_each(|leaf| read.append(leaf_hash(leaf)));
         }
         Ok(read.root())

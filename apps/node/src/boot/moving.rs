@@ -34,10 +34,9 @@ pub struct Moved {
 /// # Errors
 /// An error message for the operator.
 pub async fn move_store(config: &Config, to: Destination, dry_run: bool) -> anyhow::Result<Moved> {
-    let section = config
-        .store
-        .as_ref()
-        .context("the configuration has no [store], which names the database (docs/operate/replicas.md)")?;
+    let section = config.store.as_ref().context(
+        "the configuration has no [store] section: add one that names the database (docs/operate/replicas.md)",
+    )?;
     let (settings, hsm) = (store::settings(config, section)?, token::connect(config).context("cannot use the token")?);
     let (own, identity) = (config.clone(), hsm.identity());
     let check = move |copy: &SqliteStore| log_check::whole(copy, &own, &identity);
@@ -52,7 +51,10 @@ pub async fn move_store(config: &Config, to: Destination, dry_run: bool) -> anyh
             Some(blocking(move || tally_replica::move_in(&Replica { settings, store, key }, check)).await??)
         }
         Destination::Sqlite => {
-            ensure!(!dry_run || first_bundle::has_run(config), "`data_dir` has no copy yet; a dry run makes none");
+            ensure!(
+                !dry_run || first_bundle::has_run(config),
+                "`data_dir` has no copy of the store yet, and a dry run does not create one"
+            );
             let replica: Arc<Replica> = store::replica(settings, store::file(config)?, &*hsm).await?;
             tracing::info!("waits for the lease, and builds the store anew from the database");
             blocking(move || tally_replica::move_out(&replica, dry_run, check)).await??

@@ -32,12 +32,14 @@ pub async fn on_hangup(node: Arc<Node>, tls: Tls) {
 
 async fn reload_sinks(node: &Arc<Node>) -> anyhow::Result<()> {
     let file = node.config.file.clone();
-    let config = tokio::task::spawn_blocking(move || Config::load(&file)).await.context("reading the file crashed")?;
+    let config = tokio::task::spawn_blocking(move || Config::load(&file))
+        .await
+        .context("the task that reads the configuration file crashed")?;
     events::reload(node, config?.sinks).await
 }
 
 fn reload(node: &Node, tls: &Tls, sinks: anyhow::Result<()>) {
-    let sinks = sinks.context("the certificates are in use, but the sinks are not reloaded");
+    let sinks = sinks.context("the certificates were reloaded, but the event sinks were not");
     let outcome = reload_tls(node, tls).and_then(|()| same_directory(node)).and(sinks);
     let fault = outcome.err().map(|error| format!("{error:#}"));
     match &fault {
@@ -65,8 +67,9 @@ fn same_directory(node: &Node) -> anyhow::Result<()> {
     let Some(dir) = &node.config.bundle_dir else { return Ok(()) };
     if load_bundle(dir)?.digest() != node.bundle().digest() {
         anyhow::bail!(
-            "the certificates are in use, but {} has changed and is not: a directory is read at the start only. Signed \
-             bundles change clients, persons and rules while nodes run (`tally policy propose`)",
+            "the certificates were reloaded, but the changes in {} were not: a policy directory is read only at \
+             startup. Signed bundles can change clients, approvers and rules while nodes are running (`tally policy \
+             propose`)",
             dir.display()
         );
     }

@@ -75,7 +75,9 @@ pub async fn request_restore(config: &Config, out: &Path) -> anyhow::Result<Dige
 /// An error message for the operator.
 pub async fn restore(config: Config, grant: &Path, from: Option<&Path>, older: bool) -> anyhow::Result<Restored> {
     let from = from.or(config.recovery.as_ref().map(|recovery| recovery.medium.as_path()));
-    let medium = Medium::at(from.context("the configuration has no [recovery]: name the medium with --restore-from")?);
+    let medium = Medium::at(
+        from.context("the configuration has no [recovery] section: name the backup directory with --restore-from")?,
+    );
     let (grant, names) = (tally_medium::read_backup(grant)?, medium.list()?);
     let Label { cluster, node: owner, .. } = &grant.label;
     ensure!(
@@ -84,11 +86,13 @@ pub async fn restore(config: Config, grant: &Path, from: Option<&Path>, older: b
     );
     ensure!(
         config.data_dir.join(REQUEST_FILE).exists(),
-        "this node has no open request: its restore is finished, or `--restore-request` must come first"
+        "this node has no open request for a restore: either the restore has finished, or you must run `tallyd \
+         --restore-request` first"
     );
     let (node, ..) = boot(config, None).await?;
     let key = request_key(&node.config, &*node.hsm).await?;
-    let grant = Grant::open(&grant, &key).context("the file is no grant for this node's open request")?;
+    let grant =
+        Grant::open(&grant, &key).context("the file is not a valid grant for this node's open restore request")?;
     let (mut files, mut restored) = (Vec::new(), Restored::default());
     for file in names.into_keys() {
         match medium.read(&file) {
@@ -103,7 +107,7 @@ pub async fn restore(config: Config, grant: &Path, from: Option<&Path>, older: b
     shares::restore(&restoring, &mut restored).await;
     restore_homes(&restoring, older, &mut restored).await;
     let node = restoring.node;
-    checkpoint::note(&node).await.context("cannot sign a checkpoint of the log")?;
+    checkpoint::note(&node).await.context("cannot sign an audit log checkpoint")?;
     if restored.failed.is_empty() {
         Medium::at(&node.config.data_dir).destroy(REQUEST_FILE)?;
         node.hsm.destroy_sealing_key(SEALING_KEY).await?;

@@ -135,9 +135,9 @@ async fn serve(config: Config, owned: Option<Writable>, stop: BoxFuture<'static,
             .register_encoded_file_descriptor_set(tally_proto::FILE_DESCRIPTOR_SET)
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
     };
-    let reflection = described().build_v1().context("the contract's descriptors do not load")?;
+    let reflection = described().build_v1().context("cannot load the gRPC API descriptors")?;
     // Older tools know only the alpha of the same protocol.
-    let reflection_alpha = described().build_v1alpha().context("the contract's descriptors do not load")?;
+    let reflection_alpha = described().build_v1alpha().context("cannot load the gRPC API descriptors")?;
     let limit = PEER_MESSAGE_MAX_BYTES;
     let (open, gate) = watch::channel(false);
     let server = bounded()
@@ -198,7 +198,7 @@ async fn serve(config: Config, owned: Option<Writable>, stop: BoxFuture<'static,
         tracing::warn!(%refusal, "no last checkpoint");
     }
     tracing::info!("stopped");
-    if log.is_finished() { log.await.context("the check of the log crashed")? } else { Ok(()) }
+    if log.is_finished() { log.await.context("the audit log verification task crashed")? } else { Ok(()) }
 }
 
 /// Runs a new machine's state sync, then marks the services that depend on it as serving.

@@ -88,8 +88,8 @@ pub fn settings(config: &Config, section: &config::Store) -> anyhow::Result<Sett
 pub async fn replica(settings: Settings, store: Arc<SqliteStore>, hsm: &dyn Hsm) -> anyhow::Result<Arc<Replica>> {
     let (sealed, settings) = blocking(move || settings.sealed_key().map(|sealed| (sealed, settings))).await??;
     let key = hsm.open(SEALING_KEY, settings.node.clone().into_bytes(), sealed.clone()).await.context(
-        "the token does not open the journal's key: every replica needs the node's own token, or a copy that was made after \
-         `--store-to postgres`",
+        "the token (HSM) cannot decrypt the journal key: every replica needs the node's own HSM, or a copy of it \
+         made after `--store-to postgres`",
     )?;
     Ok(Arc::new(Replica { settings, store, key: Arc::new(JournalKey::new(&key, sealed)) }))
 }
@@ -104,7 +104,7 @@ pub async fn new_key(settings: &Settings, hsm: &dyn Hsm) -> anyhow::Result<Arc<J
 
 /// Runs database work on a blocking thread.
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> anyhow::Result<T> {
-    tokio::task::spawn_blocking(work).await.context("the work on the database has crashed")
+    tokio::task::spawn_blocking(work).await.context("the database task crashed")
 }
 
 /// Whether a restart fixes the error that stopped the node. The restarted replica follows the current owner.

@@ -57,7 +57,10 @@ pub fn accept_change(config: &Config, what: &Consent, even_if_alive: bool) -> an
 pub fn withdraw_change(config: &Config, what: &Consent) -> anyhow::Result<String> {
     let (subject, _) = subject_and_text(what);
     consent::withdraw(config, &displaced(&subject))?;
-    anyhow::ensure!(consent::withdraw(config, &subject)?, "nothing is accepted for {subject}, or a bundle has used it");
+    anyhow::ensure!(
+        consent::withdraw(config, &subject)?,
+        "there is no consent to withdraw for {subject}: either none was given, or a bundle has used it"
+    );
     Ok(format!("withdrawn for {subject}; a vote that the node has already given stays"))
 }
 

@@ -29,7 +29,7 @@ impl Console {
         let is_local = self.listen.ip().is_loopback();
         ensure!(
             self.listen != own || own.port() == 0,
-            "[console] `listen` is the node's own address; give the page a port of its own"
+            "[console] `listen` is the same as the node's address; give the console a port of its own"
         );
         ensure!(self.cert.is_some() == self.key.is_some(), "[console] needs both `cert` and `key`, or neither");
         ensure!(self.cert.is_some() || is_local, "[console] needs `cert` and `key`, unless it listens on 127.0.0.1");

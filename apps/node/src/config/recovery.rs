@@ -27,11 +27,12 @@ impl Recovery {
         let (bits, needed) = (key.bits(), KeyBits::Production as usize);
         ensure!(
             mode == Mode::Development || bits >= needed,
-            "[recovery] `key` has {bits} bits, and production takes {needed}: make one with `tally-recover keygen`"
+            "[recovery] `key` has {bits} bits, but production mode requires at least {needed}: generate a new key \
+             with `tally-recover keygen`"
         );
         ensure!(
             key.exponent() == [1, 0, 1],
-            "[recovery] `key` must have the public exponent 65537, to which tokens wrap"
+            "[recovery] `key` must have the public exponent 65537, which HSMs use for key wrapping"
         );
         Ok(key)
     }
@@ -42,13 +43,17 @@ impl Recovery {
     /// A sentence for the operator.
     pub fn check_medium(&self, config: &Config) -> anyhow::Result<()> {
         let what = format!("[recovery] `medium` {}", self.medium.display());
-        ensure!(self.medium.is_dir(), "{what} is no directory: mount the medium, and make the directory on it");
+        ensure!(
+            self.medium.is_dir(),
+            "{what}: no directory exists at this path; mount the medium and create the backup directory on it"
+        );
         rustix::fs::access(&self.medium, rustix::fs::Access::WRITE_OK)
             .with_context(|| format!("{what}: this user cannot write there"))?;
         let data = config.data_dir.ancestors().find_map(|dir| dir.metadata().ok()).map(|data| data.dev());
         ensure!(
             config.mode == Mode::Development || data != Some(self.medium.metadata()?.dev()),
-            "{what} is on the same file system as `data_dir`, and would be lost with it: mount another medium there"
+            "{what} is on the same file system as `data_dir` and would be lost with it: mount another volume for \
+             the backup directory"
         );
         Ok(())
     }

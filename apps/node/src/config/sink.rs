@@ -102,12 +102,18 @@ impl Sink {
 
     fn check(&self) -> anyhow::Result<()> {
         let (kind, is_nats) = (self.kind, self.kind == SinkKind::Nats);
-        ensure!(!(kind.is_chat() && self.url.is_some()), "the URL of a chat is a secret: put it into a `url_file`");
-        ensure!(self.url.is_some() != self.url_file.is_some(), "it needs exactly one of `url` and `url_file`");
-        ensure!(!self.tenants.is_empty(), "`tenants` is empty: name those whose events it gets, or [\"*\"] for all");
+        ensure!(
+            !(kind.is_chat() && self.url.is_some()),
+            "a chat webhook URL is a secret: store it in a file, and set `url_file` instead of `url`"
+        );
+        ensure!(self.url.is_some() != self.url_file.is_some(), "the sink needs exactly one of `url` and `url_file`");
+        ensure!(
+            !self.tenants.is_empty(),
+            "`tenants` is empty: name the tenants whose events the sink receives, or use [\"*\"] for all"
+        );
         ensure!(
             self.events.as_ref().is_none_or(|all| !all.is_empty()),
-            "`events` is empty: name some, or leave it out"
+            "`events` is empty: name at least one event type, or remove the setting"
         );
         let unused = [
             ("secret_file", self.secret_file.is_some() && kind != SinkKind::Webhook),
@@ -118,10 +124,13 @@ impl Sink {
             ("user", self.user.is_some() && !is_nats),
         ];
         if let Some((field, _)) = unused.into_iter().find(|(_, is_unused)| *is_unused) {
-            bail!("a sink of kind `{}` has no `{field}`", kind.as_str());
+            bail!("a sink of kind `{}` has no `{field}` setting: remove it", kind.as_str());
         }
-        ensure!(self.user.is_some() == self.password_file.is_some(), "`user` and `password_file` go together");
-        ensure!(self.user.is_none() || self.credentials_file.is_none(), "give `user` or `credentials_file`, not both");
+        ensure!(self.user.is_some() == self.password_file.is_some(), "`user` and `password_file` must be set together");
+        ensure!(
+            self.user.is_none() || self.credentials_file.is_none(),
+            "set either `user` or `credentials_file`, not both"
+        );
         Ok(())
     }
 }
@@ -131,7 +140,7 @@ pub(super) fn check(sinks: &[Sink]) -> anyhow::Result<()> {
     ensure!(sinks.len() <= SINKS_MAX, "there are more than {SINKS_MAX} of [[sink]]");
     let mut names = BTreeSet::new();
     for sink in sinks {
-        ensure!(names.insert(&sink.name), "two of [[sink]] have the name `{}`", sink.name);
+        ensure!(names.insert(&sink.name), "two [[sink]] sections have the name `{}`: rename one of them", sink.name);
         sink.check().with_context(|| format!("[[sink]] `{}`", sink.name))?;
     }
     Ok(())

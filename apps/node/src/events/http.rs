@@ -68,11 +68,17 @@ impl HttpSink {
         let (uri, authority) = uri
             .and_then(|uri| Some((uri.clone(), uri.authority()?.clone())))
             .context("the URL is not of the form https://host/path, on one line and without quotes")?;
-        ensure!(!authority.as_str().contains('@'), "the URL has a user; a receiver knows the node by its signature");
+        ensure!(
+            !authority.as_str().contains('@'),
+            "the URL must not contain a user name; the receiver authenticates the node by its signature"
+        );
         let has_tls = uri.scheme_str() == Some("https");
         let host = authority.host().trim_matches(['[', ']']).to_owned();
         let has_port = authority.as_str().len() > authority.host().len();
-        ensure!(has_port == authority.port_u16().is_some(), "the port of the URL is no number up to 65535");
+        ensure!(
+            has_port == authority.port_u16().is_some(),
+            "the port in the URL must be a number no greater than 65535"
+        );
         let reach = Reach::new(&sink.allow, has_tls)?;
         host.parse::<IpAddr>().map_or(Ok(()), |address| reach.check(address))?;
         let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();

@@ -44,18 +44,23 @@ pub(super) struct NatsLink<'a> {
 
 impl NatsSink {
     pub(super) fn new(sink: &Sink, urls: &str) -> anyhow::Result<Self> {
-        ensure!(!urls.contains('@'), "the URL has a user; give `user` and `password_file`, or `credentials_file`");
+        ensure!(
+            !urls.contains('@'),
+            "the URL must not contain a user name; set `user` and `password_file`, or `credentials_file`"
+        );
         let all = || urls.split(',').map(str::trim);
         let has_tls = all().all(|url| url.starts_with("tls://"));
         let servers = all().map(|url| url.parse().ok().filter(|_| has_tls || url.starts_with("nats://")));
         let servers = servers.collect::<Option<_>>();
-        let servers =
-            servers.context("the URL is tls://host:port or nats://host:port; several of one sort have `,` between")?;
-        ensure!(has_tls || sink.ca.is_none(), "`ca` is for a URL that begins with tls://");
+        let servers = servers.context(
+            "the URL must be tls://host:port or nats://host:port; to list several servers, use the same scheme \
+                 for all and separate them with `,`",
+        )?;
+        ensure!(has_tls || sink.ca.is_none(), "`ca` requires a URL that begins with tls://");
         let subject = sink.subject.clone().unwrap_or_else(|| SUBJECT.into());
         let is_word =
             |word: &str| !word.is_empty() && word.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c));
-        ensure!(subject.split('.').all(is_word), "`subject` is words with `.` between, such as {SUBJECT}");
+        ensure!(subject.split('.').all(is_word), "`subject` must consist of words separated by `.`, such as {SUBJECT}");
         let login = match (&sink.credentials_file, sink.user.clone().zip(sink.password_file.as_ref())) {
             (Some(file), _) => Login::Credentials(secret(file, "credentials_file")?),
             (None, Some((user, file))) => Login::Password(user, secret(file, "password_file")?),
@@ -75,7 +80,7 @@ impl NatsSink {
             // The library's error may quote the file.
             Login::Credentials(text) => options
                 .credentials(&format!("{}\n", text.as_str()))
-                .map_err(|_| anyhow!("`credentials_file` is no .creds file of NATS"))?,
+                .map_err(|_| anyhow!("`credentials_file` is not a valid NATS .creds file"))?,
             Login::Password(user, password) => options.user_and_password(user.clone(), password.to_string()),
         })
     }
@@ -141,7 +146,10 @@ impl NatsLink<'_> {
                 anyhow!("no stream takes {subject}: make one with the subjects `{all}.>`")
             }
             PublishErrorKind::TimedOut => {
-                anyhow!("no acknowledgement for {subject}: is the server there, and may the user publish it?")
+                anyhow!(
+                    "no acknowledgement for {subject}: check that the NATS server is reachable and that the user \
+                     may publish to this subject"
+                )
             }
             _ => anyhow!("NATS has not stored {subject}: {}", error.to_string().escape_debug()),
         }

@@ -61,7 +61,7 @@ impl From<anyhow::Error> for Failure {
 
 impl From<Refusal> for Failure {
     fn from(refusal: Refusal) -> Self {
-        anyhow::anyhow!("cannot read the log: {refusal}").into()
+        anyhow::anyhow!("cannot read the audit log: {refusal}").into()
     }
 }
 

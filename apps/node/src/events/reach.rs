@@ -53,9 +53,12 @@ impl Reach {
     pub(super) fn new(allow: &[String], has_tls: bool) -> anyhow::Result<Self> {
         let network = |text: &String| {
             let read = text.parse().ok().or_else(|| text.parse::<IpAddr>().ok().map(IpNet::from));
-            read.with_context(|| format!("`allow`: `{text}` is no address, and no network such as 10.1.2.0/24"))
+            read.with_context(|| format!("`allow`: `{text}` is not a valid IP address or network, such as 10.1.2.0/24"))
         };
-        ensure!(has_tls || !allow.is_empty(), "use https://; http:// is only for the networks that `allow` names");
+        ensure!(
+            has_tls || !allow.is_empty(),
+            "use https://; http:// is permitted only for the networks named in `allow`"
+        );
         Ok(Self { allowed: allow.iter().map(network).collect::<Result<_, _>>()?, has_tls })
     }
 

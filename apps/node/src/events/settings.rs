@@ -76,7 +76,8 @@ fn target(sink: &Sink) -> anyhow::Result<Target> {
         SinkKind::Slack => Format::Slack { details: sink.details },
         SinkKind::Teams => Format::Teams { details: sink.details },
         SinkKind::Webhook => {
-            let missing = || anyhow!(tally_events::EventsError::Secret).context("there is no `secret_file`");
+            let missing =
+                || anyhow!(tally_events::EventsError::Secret).context("a webhook sink requires `secret_file`");
             let file = sink.secret_file.as_ref().ok_or_else(missing)?;
             let secrets = Secrets::parse(&secret(file, "secret_file")?);
             Format::Webhook(secrets.with_context(|| format!("`secret_file` {}", file.display()))?)
@@ -121,9 +122,9 @@ pub fn trusting(ca: Option<&Path>) -> anyhow::Result<ClientConfig> {
     roots.add_parsable_certificates(authorities);
     ensure!(
         !roots.is_empty(),
-        "no authority to trust: name a PEM file as `ca`, or install the package ca-certificates"
+        "no trusted certificate authority was found: name a PEM file in `ca`, or install the ca-certificates package"
     );
     let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
-    let builder = builder.with_safe_default_protocol_versions().context("no version of TLS")?;
+    let builder = builder.with_safe_default_protocol_versions().context("no supported TLS version is available")?;
     Ok(builder.with_root_certificates(roots).with_no_client_auth())
 }

@@ -155,8 +155,8 @@ impl Keeper {
         }
         ensure!(
             generation <= self.node.vaults.store.backup_generation()?,
-            "the backup is newer than this node's database, and is left as it is: restore it on a new machine, or give \
-             this node an empty medium to do without the later changes"
+            "the backup is newer than this node's database and was left unchanged: restore it on a new machine, or \
+             give this node an empty backup directory to continue without the later changes"
         );
         Ok(())
     }

@@ -91,15 +91,15 @@ pub async fn all(
     for (name, source) in sources(node, medium, files, seen)? {
         let outcome = match (source, begun.get(&name)) {
             (_, Some(row)) if row.done && row.seen < seen => Err(anyhow!(
-                "it was restored from an older backup than this one, and two do not merge: restore this one on another \
-                 new machine, from a copy without this machine's files"
+                "the key was already restored from an older backup, and two backups cannot be merged: restore this \
+                 backup on another new machine, from a copy that excludes this machine's files"
             )),
             (_, Some(row)) if row.done => rekey(node, opener, &name, "restored before").await,
             (Source::Own, _) => rekey(node, opener, &name, "its newest backup is this machine's own").await,
             (Source::Unsigned, _) => Err(RecoveryError::NoManifest { key: name.clone() }.into()),
-            (Source::Skipping(_), None) if !older => {
-                Err(anyhow!("a later machine than this backup's has left none: {OLDER}"))
-            }
+            (Source::Skipping(_), None) if !older => Err(anyhow!(
+                "this backup may be outdated, because a later machine of this node left no backup: {OLDER}"
+            )),
             (Source::Former(from) | Source::Skipping(from), row) => {
                 one(node, &reader, &name, from, row.map(|row| row.file)).await
             }
@@ -180,15 +180,18 @@ async fn one(
     begun: Option<Digest>,
 ) -> anyhow::Result<String> {
     let Former { file, made, .. } = from;
-    ensure!(begun.is_none_or(|begun| begun == file), "its restore began from another backup: finish it with that one");
+    ensure!(
+        begun.is_none_or(|begun| begun == file),
+        "the restore of this key was started from another backup: use that backup to finish it"
+    );
     let key = reader.key(name, file)?;
     if begun.is_none() {
         if key.image.ended || node.key_ends.get(name).is_some() {
             return Ok("not restored: it is retired".into());
         }
         let step = name_step(node, &key)?.context(
-            "its creation had not finished. If `tally key list` shows it as active, start this node once, and restore \
-             again; if not, nothing depends on it",
+            "the creation of this key had not finished. If `tally key list` shows it as active, start this node \
+             once and restore again; otherwise, nothing depends on the key",
         )?;
         reader.pages(&key).try_for_each(|page| page.map(drop))?;
         begin(node, reader.opener, &key, from, step).await?;
@@ -209,17 +212,20 @@ async fn one(
 /// Returns the write batch that registers the key's name here, which is empty if it is already registered. Returns
 /// `None` if no quorum certificate assigns the name to this key.
 fn name_step(node: &Node, KeyFile { record, image, .. }: &KeyFile) -> anyhow::Result<Option<Step>> {
-    ensure!(record.home == *node.name(), "its home is {}", record.home);
+    ensure!(record.home == *node.name(), "the key's home node is {}, not this node", record.home);
     let known = node.hsm_keys.get(&record.name);
     if known.as_ref().is_some_and(|held| *held.record == *record && held.certificate.is_some()) {
         return Ok(Some(Step::default()));
     }
     let Some(signed) = &image.certificate else { return Ok(None) };
     let is_free = known.is_none_or(|held| *held.record == *record) && node.keys.get(&record.name).is_none();
-    ensure!(is_free, "the name is another key's at this node");
+    ensure!(is_free, "the name of this key is another key's name on this node");
     let certificate = HsmKeyCertificate::decode(signed.as_slice())?;
     let certified = node.bundle().roster().open_past(|then| certificate.open(then));
-    ensure!(certified.as_ref() == Ok(record), "its certificate does not verify under the roster or its history");
+    ensure!(
+        certified.as_ref() == Ok(record),
+        "the key's quorum certificate does not verify against the current roster or its history"
+    );
     let row =
         HsmKeyRow { record: image.record.clone(), intent: image.intent.clone(), certificate: Some(signed.clone()) };
     let writes = vec![Write::HandOver(HandOverWrite::AdoptHsmKey { name: record.name.clone(), row, at: now() })];
@@ -234,11 +240,18 @@ async fn install(
     key: &KeyFile,
     wanted: impl Fn(&KeyCopy) -> bool,
 ) -> anyhow::Result<(Box<KeyImage>, Vec<(KekId, Vec<u8>)>)> {
-    let to = &node.backups.target().context("the node needs [recovery] in its configuration to hold it")?.key;
+    let to = &node
+        .backups
+        .target()
+        .context("the node needs a [recovery] section in its configuration to restore this key")?
+        .key;
     let (mut image, mut transfers) = (Box::new(key.image.clone()), Vec::new());
     for copy in image.copies.iter_mut().filter(|copy| copy.recovery_key == opener.id().0 && wanted(copy)) {
-        let live =
-            key.live.iter().find(|live| copy.object == live.object()).context("a copy is of none of its keys")?;
+        let live = key
+            .live
+            .iter()
+            .find(|live| copy.object == live.object())
+            .context("the backup file contains a copy that matches none of its live keys")?;
         let opened = opener.decrypt(&copy.carrier)?;
         if to.id() != opener.id() {
             (copy.recovery_key, copy.carrier) = (to.id().0.to_vec(), to.encrypt(opened.expose())?);
@@ -274,7 +287,10 @@ async fn on_tokens(
     // An HSM that generates its own IVs cannot compute a check value, and returns zeros.
     let known = |value: Option<KeyCheckValue>| value.filter(|value| value.0 != [0; 3]);
     let both = known(recorded.map(|version| version.check_value)).zip(known(installed.check_value));
-    ensure!(both.is_none_or(|(recorded, here)| recorded == here), "the token's key has another check value");
+    ensure!(
+        both.is_none_or(|(recorded, here)| recorded == here),
+        "the key restored to the token (HSM) has another check value than the one recorded in the backup"
+    );
     match (key, installed.transfer) {
         (HomeKey::Kek(id), Some(transfer)) => {
             let theirs = node.hsm.replicate_kek(id, transfer.clone()).await.context(STANDBY)?;
@@ -286,7 +302,10 @@ async fn on_tokens(
             let probe = Digest::of(PROBE).0;
             let signature = node.hsm.sign(id, scheme, probe.to_vec()).await?;
             let fits = file.record.public_key().is_some_and(|public| public.verify(&probe, &signature).is_ok());
-            ensure!(fits, "the token's key does not sign for the recorded public key");
+            ensure!(
+                fits,
+                "a test signature by the key restored to the token (HSM) does not match the recorded public key"
+            );
         }
         (HomeKey::Kek(_) | HomeKey::Vault(_), None) => {}
     }

@@ -55,7 +55,7 @@ impl Tls {
     /// When peers would not accept it; the old certificates then stay in use.
     pub fn reload(&self, roster: &Roster, name: &NodeName) -> anyhow::Result<()> {
         let new = Self::load(&self.paths)?;
-        new.check(roster, roster.node(name).context("the roster does not have this node any more")?)?;
+        new.check(roster, roster.node(name).context("this node is no longer in the roster")?)?;
         *self.now.write().unwrap_or_else(PoisonError::into_inner) = new.loaded();
         Ok(())
     }
@@ -85,7 +85,7 @@ impl Tls {
                 node.name
             );
         }
-        let name = server_name(&node.address).context("the roster's address of this node is none")?;
+        let name = server_name(&node.address).context("this node's address in the roster is not valid")?;
         let reached = loaded.as_server.verify_server_cert(own, between, &name, &[], UnixTime::now());
         reached.map(drop).map_err(|error| {
             anyhow!(
@@ -117,7 +117,7 @@ impl Tls {
     pub fn spki_sha256(&self) -> anyhow::Result<String> {
         let loaded = self.loaded();
         let own = loaded.chain.first().context("the node has no certificate")?;
-        crate::net::caller::spki_sha256(own).context("the node's certificate does not read")
+        crate::net::caller::spki_sha256(own).context("cannot parse the node's certificate")
     }
 
     /// Connects to a peer at `address`, which is the roster's address or a replica's. The peer must have the name and
@@ -158,9 +158,9 @@ impl Loaded {
         let mut roots = RootCertStore::empty();
         let authorities = certificates(&paths.ca, "ca")?;
         for cert in &authorities {
-            roots
-                .add(cert.clone())
-                .with_context(|| format!("{} is not an authority's certificate", paths.ca.display()))?;
+            roots.add(cert.clone()).with_context(|| {
+                format!("{} is not a valid certificate authority (CA) certificate", paths.ca.display())
+            })?;
         }
         let roots = Arc::new(roots);
         let chain = certificates(&paths.cert, "cert")?;
@@ -172,10 +172,10 @@ impl Loaded {
         };
         let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone())
             .build()
-            .context("cannot check clients against the authority")?;
+            .context("cannot use the certificate authority to verify clients")?;
         let as_server = WebPkiServerVerifier::builder_with_provider(roots.clone(), provider.clone())
             .build()
-            .context("cannot check nodes against the authority")?;
+            .context("cannot use the certificate authority to verify nodes")?;
         let mut server = ServerConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(&[&rustls::version::TLS13])
             .context("TLS 1.3 is not available")?
@@ -262,7 +262,7 @@ pub fn certificates(path: &std::path::Path, field: &str) -> anyhow::Result<Vec<C
         format!("cannot read the certificates {shown}; put the PEM file there, or correct `{field}` under [tls]")
     })?;
     if all.is_empty() {
-        bail!("{shown} holds no certificate; `{field}` under [tls] is a PEM file with one at least");
+        bail!("{shown} holds no certificate; set `{field}` under [tls] to a PEM file with at least one certificate");
     }
     Ok(all)
 }

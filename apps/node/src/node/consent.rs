@@ -35,8 +35,12 @@ pub fn give(config: &Config, subject: &str, text: &str) -> anyhow::Result<()> {
     let dir = &config.data_dir;
     let has_run = dir.join("tally.db").try_exists();
     let has_run =
-        has_run.with_context(|| format!("cannot look into {}; run this as the node's user", dir.display()))?;
-    ensure!(has_run, "{} holds no store: run this on the machine of a node that is in the cluster", dir.display());
+        has_run.with_context(|| format!("cannot access {}; run this command as the node's user", dir.display()))?;
+    ensure!(
+        has_run,
+        "{} contains no node database: run this command on the machine of a node that is in the cluster",
+        dir.display()
+    );
     let path = path(config, subject);
     let draft = path.with_extension(format!("{}.tmp", std::process::id()));
     let write = || -> std::io::Result<()> {

@@ -42,7 +42,8 @@ pub fn prove(reader: &Reader<'_>, file: &KeyFile) -> anyhow::Result<String> {
         _ if file.live.is_empty() => Ok("it has ended, and the backup holds none of its keys".into()),
         (Material::Signing(public), _) => {
             let Some(private) = keys.values().next() else { return Ok("its record reads".into()) };
-            signs_for(private, public).context("the private key does not sign for the recorded public key")?;
+            signs_for(private, public)
+                .context("the private key does not produce valid signatures for the recorded public key")?;
             Ok("the private key signs for the recorded public key".into())
         }
         (Material::Kek { .. }, _) => {
@@ -51,7 +52,7 @@ pub fn prove(reader: &Reader<'_>, file: &KeyFile) -> anyhow::Result<String> {
                 let fits = |key| check_value(key).is_some_and(|tag| tag.starts_with(&version.check_value));
                 ensure!(
                     keys.get(&version.object).is_none_or(fits),
-                    "version {} has another check value",
+                    "version {} of the KEK does not match its recorded check value",
                     version.number
                 );
             }
@@ -59,7 +60,15 @@ pub fn prove(reader: &Reader<'_>, file: &KeyFile) -> anyhow::Result<String> {
         }
         (Material::Tokens { spec }, domain) => {
             let domain = domain.as_ref().filter(|domain| Digest::of(&domain.record) == *spec);
-            cards(reader, file, &Domain::open(domain.context("the specification is not the recorded one")?, &keys)?)
+            cards(
+                reader,
+                file,
+                &Domain::open(
+                    domain
+                        .context("the token domain's specification is missing or does not match the recorded digest")?,
+                    &keys,
+                )?,
+            )
         }
     }
 }
@@ -68,7 +77,9 @@ fn cards(reader: &Reader<'_>, file: &KeyFile, domain: &Domain) -> anyhow::Result
     let (mut rows, mut opened) = (0_u64, 0_u64);
     for page in reader.pages(file) {
         for card in page?.cards {
-            let opens = domain.opens(&card).with_context(|| format!("the card of {:?} does not check", card.token))?;
+            let opens = domain
+                .opens(&card)
+                .with_context(|| format!("the record for card token {:?} fails verification", card.token))?;
             (rows, opened) = (rows + 1, opened + u64::from(opens));
         }
     }
@@ -94,7 +105,7 @@ impl Domain {
                 unwrap(kek, wrapped).and_then(|key| cipher(key.expose()))
             } else {
                 let blob = wrapped.get(BLOB_HEADER_BYTES..).and_then(|blob| blob.split_at_checked(NONCE_LEN));
-                let (iv, sealed) = blob.context("a data key is cut short")?;
+                let (iv, sealed) = blob.context("a data key is truncated")?;
                 if has_long_iv(iv, sealed) {
                     continue;
                 }

@@ -27,7 +27,8 @@ impl fmt::Display for Warning {
 pub enum Oddity {
     /// A former machine's log is missing, or was exported before its end.
     #[error(
-        "{node}'s former machine had {seen} leaves, and {given} are given; what it did alone after them is not checked"
+        "{node}'s former machine had {seen} audit log entries, but only {given} were supplied; verification has not \
+         checked what it did on its own after those entries"
     )]
     FormerLogShort {
         /// The former machine's name.
@@ -38,7 +39,10 @@ pub enum Oddity {
         given: u64,
     },
     /// The node accepted a certificate or a freeze from an earlier roster after the roster had changed.
-    #[error("signed by earlier voters, and written down after they had changed; other logs should have it from before")]
+    #[error(
+        "the quorum certificate or freeze was signed under an earlier roster but logged after the roster changed; \
+         other logs should have recorded it before the change"
+    )]
     OfEarlierVoters,
     /// A bundle became active without a node that it still lists.
     #[error("policy bundle {version} became active without {node}, which the other operators had declared gone")]
@@ -82,7 +86,8 @@ pub enum Oddity {
     },
     /// The node voted for a request and holds its signature, but no certificate.
     #[error(
-        "the node voted for request {request}, but the certificate of its signature is not in this log; check it with the other signers' logs"
+        "the node voted for request {request}, but the quorum certificate of its signature is not in this log; \
+         verify this log together with the other signers' logs"
     )]
     CertificateElsewhere {
         /// The request.
@@ -102,7 +107,8 @@ pub enum Oddity {
     },
     /// The node did something that its log no longer has.
     #[error(
-        "{node} has forgotten its part in request {request}, attempt {}: it was restored from an older copy, which operators have accepted",
+        "{node}'s log no longer records its participation in request {request}, attempt {}: it was restored from an \
+         older copy, and operators have accepted the restore",
         .attempt.0
     )]
     Forgotten {
@@ -116,7 +122,8 @@ pub enum Oddity {
     /// The node signed a message about a freeze or a key's retirement or destruction, and lost it from its log in a
     /// restore.
     #[error(
-        "{node} has forgotten its word about freezes or a key's end: it was restored from an older copy, which operators have accepted"
+        "{node}'s log no longer has a message that it signed about a freeze or a key's retirement or destruction: \
+         it was restored from an older copy, and operators have accepted the restore"
     )]
     WordForgotten {
         /// The node.
@@ -124,7 +131,8 @@ pub enum Oddity {
     },
     /// A node took part in something at the very end of these logs, and its own log ends before that.
     #[error(
-        "{node}'s log ends just before its part in request {request}, attempt {}; no harm in exports of running nodes, export again to see it",
+        "{node}'s log ends just before it took part in request {request}, attempt {}; this is harmless if the nodes \
+         were running during the export; export again to include it",
         .attempt.0
     )]
     NotYetInOwnLog {
@@ -138,7 +146,8 @@ pub enum Oddity {
     /// A node signed a message about a freeze or a key's retirement or destruction at the very end of these logs, and
     /// its own log ends before that.
     #[error(
-        "{node}'s log ends just before its word about freezes or a key's end; no harm in exports of running nodes, export again"
+        "{node}'s log ends just before a message that it signed about a freeze or a key's retirement or \
+         destruction; this is harmless if the nodes were running during the export; export again to include it"
     )]
     WordNotYetInOwnLog {
         /// The node.
@@ -151,7 +160,7 @@ pub enum Oddity {
         version: u64,
     },
     /// The key of a signature is certified in none of the logs that were given.
-    #[error("key {key} is not certified in this log; check it with its participants' logs")]
+    #[error("key {key} is not certified in this log; verify the key with its participants' logs")]
     KeyElsewhere {
         /// The key.
         key: KeyName,

@@ -28,7 +28,7 @@ impl Prover {
             let install = "install it (Debian, Ubuntu: apt-get install cvc5), or set CVC5 to its path";
             Usage(format!("cannot run the solver cvc5: {e}; {install}"))
         })?;
-        Ok(Self { schema, compiler: CedarSymCompiler::new(solver).context("cannot talk to cvc5")? })
+        Ok(Self { schema, compiler: CedarSymCompiler::new(solver).context("cannot communicate with the cvc5 solver")? })
     }
 
     /// Finds a request for which the policy fails to evaluate.

@@ -34,10 +34,10 @@ pub struct Card {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Bad {
     /// The line exceeds the maximum length.
-    #[error("the line is too long: each has one card; `jq -c '.[]'` writes a JSON list so")]
+    #[error("the line is too long: put one card on each line; `jq -c '.[]'` converts a JSON list to this format")]
     Long,
     /// The line is not a JSON object of the expected form.
-    #[error("not a JSON object with `pan`, and perhaps a plain `subject`, as text")]
+    #[error("the line is not a JSON object with `pan` and an optional plain `subject`, both as text")]
     Json,
     /// A member is not a string. Many programs store numbers as doubles, which lose digits.
     #[error("{name} is no text: write it in quotes, as text")]
@@ -47,8 +47,8 @@ pub enum Bad {
     },
     /// Two members that are both the card number, or both the subject.
     #[error(
-        "two members are the card number, or the subject: say which is it with --number-column or --subject-column, and leave the \
-         other out with --ignore-column"
+        "two members are both named as the card number, or both as the subject: select one with --number-column or \
+         --subject-column, and skip the other with --ignore-column"
     )]
     Twice,
     /// A line with digits above a table without headings. It could be a damaged card.
@@ -58,7 +58,7 @@ pub enum Bad {
     #[error("a quote without its other one; neither column needs quotes")]
     Quote,
     /// An imported column has a character in another encoding.
-    #[error("a character is not UTF-8: save the file as UTF-8")]
+    #[error("the line is not valid UTF-8: save the file as UTF-8")]
     Encoding,
     /// The subject is not valid.
     #[error("the {} column is no subject: it has up to 64 letters, digits, `.`, `_` and `-`", ordinal(*place))]
@@ -69,33 +69,36 @@ pub enum Bad {
         look: Look,
     },
     /// The subject is a card number, which must not be stored in plaintext.
-    #[error("the subject is a card number: give a customer's number")]
+    #[error("the subject is a card number: use a customer ID instead")]
     SubjectCard,
     /// The subject was formatted as a float, so it would not match the same customer in other programs.
     #[error(
-        "the subject ends in .0, as programs write a quantity: format the column as text, or name it with --subject-column if it is so"
+        "the subject ends in .0, which suggests that it was exported as a number: format the column as text or, if \
+         the value is correct, name the column with --subject-column"
     )]
     SubjectFraction,
     /// The subject was treated as a numeric value, and digits were lost.
     #[error(
-        "the subject has lost its last digits, as a spreadsheet keeps 15: format the column as text and export it again"
+        "the subject has lost its last digits, because a spreadsheet keeps 15 digits at most: format the column as \
+         text and export it again"
     )]
     SubjectShortened,
     /// The subject is a placeholder such as `NULL`.
-    #[error("the subject says that there is no customer: leave it empty")]
+    #[error("the subject is a placeholder such as NULL: leave it empty if there is no customer")]
     Nobody,
     /// The card number is masked.
-    #[error("the card number is masked: export the whole numbers")]
+    #[error("the card number is masked: export the full card numbers")]
     Masked,
     /// There is data in a column that the table does not define.
-    #[error("there is something in column {}, which has no heading", place + 1)]
+    #[error("column {} contains some data but has no heading", place + 1)]
     Unnamed {
         /// The column index, from 0.
         place: usize,
     },
     /// The card number has lost digits.
     #[error(
-        "the card number has lost its last digits: a spreadsheet keeps 15; format the column as text and export it again"
+        "the card number has lost its last digits: a spreadsheet keeps 15 digits at most; format the column as text \
+         and export it again"
     )]
     Shortened,
 }

@@ -142,11 +142,13 @@ fn latest(
     let mut latest: Option<(KeyRecord, KeyCertificate)> = None;
     for certificate in certificates {
         let record = node.bundle().roster().open_past(|then| certificate.open(then));
-        let record = record
-            .context("the roster does not know the machines that certified it: it must keep them under [[earlier]]")?;
+        let record = record.context(
+            "the machines that signed the key's quorum certificate are not in the roster: list them under \
+                 [[earlier]]",
+        )?;
         let is_one =
             record.name == *name && latest.as_ref().is_none_or(|(other, _)| other.public_key == record.public_key);
-        ensure!(is_one, "two keys have this name: restore into a cluster that has not given it again");
+        ensure!(is_one, "two different keys have this name: restore into a cluster that has not reused the name");
         if latest.as_ref().is_none_or(|(other, _)| other.epoch < record.epoch) {
             latest = Some((record, certificate));
         }

@@ -15,7 +15,11 @@ fn subject(key: Option<&KeyName>, node: &NodeName) -> String {
 /// # Errors
 /// A message for the operator.
 pub fn accept_repair(config: &Config, key: Option<&KeyName>, node: &NodeName) -> anyhow::Result<String> {
-    anyhow::ensure!(*node != config.name, "this is {node}: the operators of the other holders agree to its repair");
+    anyhow::ensure!(
+        *node != config.name,
+        "{node} cannot consent to its own repair: the operators of the other nodes that hold shares must run this \
+         command"
+    );
     consent::give(config, &subject(key, node), "")?;
     let what = key.map_or_else(|| "every key".into(), |key| format!("key {key}, once"));
     Ok(format!("within {} days {} will help {node} to a share of {what}", consent::VALID_DAYS, config.name))

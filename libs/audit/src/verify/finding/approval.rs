@@ -17,7 +17,7 @@ pub enum ApprovalProblem {
         person: PersonName,
     },
     /// The approval refers to an intent that is not in the log.
-    #[error("{person} decided about request {request}, but the log has no such intent before")]
+    #[error("approver {person} decided on request {request}, but the log has no earlier entry for that intent")]
     WithoutIntent {
         /// The approver.
         person: PersonName,
@@ -25,13 +25,16 @@ pub enum ApprovalProblem {
         request: RequestId,
     },
     /// A vote names an approval that the log does not have.
-    #[error("the vote for request {request} names an approval that the log does not have before")]
+    #[error("the vote for request {request} refers to an approval that does not appear earlier in the log")]
     NotInLog {
         /// The request.
         request: RequestId,
     },
     /// A vote names an approval of something else, or one that was void by then.
-    #[error("the vote for request {request} names an approval by {person} that does not count for it: `{field}`")]
+    #[error(
+        "the vote for request {request} refers to an approval by {person} that is not valid for that request: \
+         `{field}`"
+    )]
     DoesNotCount {
         /// The request.
         request: RequestId,
@@ -41,7 +44,7 @@ pub enum ApprovalProblem {
         field: &'static str,
     },
     /// The node proceeded with a request that an approver had rejected.
-    #[error("the node went on with request {request} after {person} had rejected it")]
+    #[error("the node proceeded with request {request} after approver {person} had rejected it")]
     AfterRejection {
         /// The request.
         request: RequestId,
@@ -49,7 +52,7 @@ pub enum ApprovalProblem {
         person: PersonName,
     },
     /// The node proceeded with too few approvals, or with the wrong approvers.
-    #[error("rule {rule} permitted request {request}, and its approvals are not those that the rule asks for")]
+    #[error("rule {rule} permitted request {request}, but the request lacks the approvals that the rule requires")]
     NotEnough {
         /// The request.
         request: RequestId,

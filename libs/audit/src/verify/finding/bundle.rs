@@ -10,13 +10,13 @@ use tally_domain::{Digest, NodeName, RequestId};
 #[non_exhaustive]
 pub enum BundleProblem {
     /// A signed message fails verification.
-    #[error("the statement about a policy bundle is not believed: {0}")]
+    #[error("the signed message about a policy bundle fails verification: {0}")]
     Statement(BadStatement),
     /// A bundle was activated with too few votes, or with votes that disagree.
-    #[error("a policy bundle became active without the same votes of a quorum of nodes: {0}")]
+    #[error("a policy bundle became active without matching votes from a quorum of nodes: {0}")]
     NoQuorum(BadStatement),
     /// The activated bundle is not the successor of the active one.
-    #[error("policy bundle {bundle} became active after {active}, which is not the one before it")]
+    #[error("policy bundle {bundle} became active after {active}, which is not the one that precedes it")]
     BrokenChain {
         /// The activated bundle.
         bundle: BundleName,
@@ -24,7 +24,7 @@ pub enum BundleProblem {
         active: Digest,
     },
     /// The activated bundle changes the nodes in a way that is not safe.
-    #[error("policy bundle {version} became active, whose nodes may not follow those before: {why}")]
+    #[error("policy bundle {version} became active with a change of nodes that is not allowed: {why}")]
     Nodes {
         /// Its number.
         version: u64,
@@ -32,7 +32,10 @@ pub enum BundleProblem {
         why: BadChange,
     },
     /// A former machine's log is not the one that this node saw.
-    #[error("the first {size} leaves of the log of {node}'s former machine are not those that it showed this node")]
+    #[error(
+        "the first {size} audit log entries of {node}'s former machine differ from those that it presented to this \
+         node"
+    )]
     OtherFormerLog {
         /// The former machine's name.
         node: NodeName,
@@ -40,7 +43,9 @@ pub enum BundleProblem {
         size: u64,
     },
     /// The version went back.
-    #[error("policy bundle {bundle} became active after version {before}; a node never goes back")]
+    #[error(
+        "policy bundle {bundle} became active after version {before}; a node never goes back to an earlier version"
+    )]
     WentBack {
         /// The activated bundle.
         bundle: BundleName,
@@ -80,13 +85,16 @@ pub enum BundleProblem {
         active: Digest,
     },
     /// The node treated a permissive change as restrictive.
-    #[error("policy bundle {bundle} loosens, but the node took it for one that only tightens, which does not wait")]
+    #[error(
+        "policy bundle {bundle} is a permissive change, but the node treated it as a restrictive change, which does \
+         not wait for the time lock"
+    )]
     FalselyTight {
         /// The bundle.
         bundle: BundleName,
     },
     /// The node logged another node's vote as its own.
-    #[error("the vote for a policy bundle is {by}'s, not this node's")]
+    #[error("the vote for a policy bundle was signed by {by}, not by this node")]
     NotItsOwn {
         /// The node that signed the vote.
         by: NodeName,
@@ -98,10 +106,10 @@ pub enum BundleProblem {
         bundle: BundleName,
     },
     /// The node issued a veto without first permitting a matching intent.
-    #[error("the node vetoed a policy bundle without having permitted an intent that asks for just that")]
+    #[error("the node vetoed a policy bundle without first permitting a matching intent")]
     VetoNotPermitted,
     /// A node voted for two different successors of one bundle.
-    #[error("{voter} voted for two policy bundles to follow {previous}")]
+    #[error("{voter} voted for two different policy bundles as the successor of {previous}")]
     TwoVotes {
         /// The voter.
         voter: NodeName,
@@ -109,7 +117,7 @@ pub enum BundleProblem {
         previous: Digest,
     },
     /// Two different successors of one bundle became active.
-    #[error("two policy bundles became active after {previous}; see also the log of {other}")]
+    #[error("two different policy bundles became active as the successor of {previous}; see also the log of {other}")]
     TwoActive {
         /// The bundle before them.
         previous: Digest,

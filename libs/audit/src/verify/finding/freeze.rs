@@ -9,13 +9,13 @@ use tally_domain::{FreezeName, KekNumber, KeyName, NodeName, RequestId};
 #[non_exhaustive]
 pub enum FreezeProblem {
     /// A signed message fails verification.
-    #[error("the statement about freezes is not believed: {0}")]
+    #[error("the signed message about freezes fails verification: {0}")]
     Statement(BadStatement),
     /// Freezes were lifted by fewer than a majority, or by votes that disagree.
-    #[error("freezes were lifted without the same words of a majority of nodes: {0}")]
+    #[error("freezes were lifted without matching votes from a majority of nodes: {0}")]
     NoMajority(BadStatement),
     /// The node used a key after logging its freeze.
-    #[error("request {request} was served with key {key} while freeze {freeze} was in force here")]
+    #[error("key {key} was used for request {request} while freeze {freeze} was in force on this node")]
     UsedWhileFrozen {
         /// The request.
         request: RequestId,
@@ -35,7 +35,7 @@ pub enum FreezeProblem {
         freeze: FreezeName,
     },
     /// The node signed a freeze or an unfreeze vote without first permitting a matching intent.
-    #[error("this node froze, or wanted freezes lifted, without having permitted an intent that asks for just that")]
+    #[error("this node signed a freeze or an unfreeze vote without first permitting a matching intent")]
     NotPermitted,
     /// The node logged another node's unfreeze vote as its own.
     #[error("the word that freezes shall be lifted is {by}'s, not this node's")]
@@ -46,7 +46,8 @@ pub enum FreezeProblem {
     /// The node signed a message about a freeze or a key's retirement or destruction. Its own log continues past that
     /// time but lacks the message.
     #[error(
-        "{by} gave its word about freezes or a key's end, as {shown_by} shows, but its own log does not hold it; leaves were removed"
+        "{by} signed a message about a freeze or a key's retirement or destruction, as {shown_by} shows, but the \
+         message is missing from its own log; leaves were removed"
     )]
     WordRemoved {
         /// The node that signed it.
@@ -56,7 +57,8 @@ pub enum FreezeProblem {
     },
     /// The log ends before a message that its node signed, while other logs continue long after it.
     #[error(
-        "the log ends before {by}'s word about freezes or a key's end, as {shown_by} shows it; its end was cut, or it is an older export"
+        "the log ends before {by} signed the message about a freeze or a key's retirement or destruction that \
+         {shown_by} shows; the log was truncated, or is an older export"
     )]
     EndsEarly {
         /// The node that signed it.

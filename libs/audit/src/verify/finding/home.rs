@@ -7,7 +7,10 @@ use tally_domain::{NodeName, RequestId};
 #[non_exhaustive]
 pub enum HomeProblem {
     /// A certificate for another node's work.
-    #[error("the certificate for request {request} is for what {home} does alone, and stands in another node's log")]
+    #[error(
+        "the quorum certificate for request {request} covers what home node {home} performs alone, but appears in \
+         another node's log"
+    )]
     NotItsOwn {
         /// The request.
         request: RequestId,
@@ -15,21 +18,25 @@ pub enum HomeProblem {
         home: NodeName,
     },
     /// The node logged a certificate without first logging its own vote.
-    #[error(
-        "the log holds a certificate for request {request} and no vote of the node's own for the same thing before"
-    )]
+    #[error("the log contains a quorum certificate for request {request} but no earlier matching vote by this node")]
     NotVoted {
         /// The request.
         request: RequestId,
     },
     /// The operation ran without a quorum certificate.
-    #[error("request {request} takes of limits, and the node did it without a quorum's certificate before")]
+    #[error(
+        "request {request} is subject to velocity limits, but the node carried it out without first obtaining a \
+         quorum certificate"
+    )]
     Uncertified {
         /// The request.
         request: RequestId,
     },
     /// The operation differs from the certified one.
-    #[error("what the node did for request {request} is not what its certificate says")]
+    #[error(
+        "the operation that the node performed for request {request} differs from what the quorum certificate \
+         authorises"
+    )]
     OtherWork {
         /// The request.
         request: RequestId,

@@ -7,7 +7,7 @@ use tally_domain::{KekNumber, KeyName, NodeName, RequestId};
 #[non_exhaustive]
 pub enum KekProblem {
     /// The node acted on a request that it had not permitted.
-    #[error("the node acted on request {request} about KEK {kek} without having permitted that intent before")]
+    #[error("the node acted on request {request} for KEK {kek} without first permitting that intent")]
     NotPermitted {
         /// The request.
         request: RequestId,
@@ -15,7 +15,10 @@ pub enum KekProblem {
         kek: KeyName,
     },
     /// The operation differs from the intent that the client signed.
-    #[error("what the node did for request {request} with KEK {kek} is not what its intent asks for")]
+    #[error(
+        "the operation that the node performed for request {request} with KEK {kek} differs from what the intent \
+         specifies"
+    )]
     NotAsked {
         /// The request.
         request: RequestId,
@@ -29,7 +32,10 @@ pub enum KekProblem {
         request: RequestId,
     },
     /// A version that does not follow the one before.
-    #[error("version {number} of KEK {kek} does not follow the last one; a version has one key, for ever")]
+    #[error(
+        "version {number} of KEK {kek} does not follow the previous version; a version number permanently \
+         identifies one key"
+    )]
     NotNext {
         /// The KEK.
         kek: KeyName,
@@ -57,7 +63,7 @@ pub enum KekProblem {
         state: &'static str,
     },
     /// An invalid state transition.
-    #[error("version {number} of KEK {kek} was {state} and cannot then have been {event}")]
+    #[error("invalid state transition: version {number} of KEK {kek} was {event} while it was {state}")]
     Impossible {
         /// The KEK.
         kek: KeyName,
@@ -85,13 +91,13 @@ pub enum KekProblem {
         number: KekNumber,
     },
     /// No record of the KEK.
-    #[error("KEK {kek} was used, but its certificate is in no log")]
+    #[error("KEK {kek} was used, but no log contains its quorum certificate")]
     NoKek {
         /// The KEK.
         kek: KeyName,
     },
     /// The KEK was used on a node other than its home node.
-    #[error("KEK {kek} was used here, but its home is {home}")]
+    #[error("KEK {kek} was used on this node, but its home node is {home}")]
     NotHome {
         /// The KEK.
         kek: KeyName,

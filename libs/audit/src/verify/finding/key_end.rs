@@ -8,10 +8,10 @@ use tally_domain::{KeyName, RequestId};
 #[non_exhaustive]
 pub enum KeyEndProblem {
     /// The certificate has too few votes, or votes that disagree.
-    #[error("a key was retired or destroyed without the same votes of a majority of nodes: {0}")]
+    #[error("a key was retired or destroyed without matching votes from a majority of nodes: {0}")]
     NoMajority(BadStatement),
     /// The node used a key after logging its retirement.
-    #[error("request {request} was served with key {key} after the key was retired here")]
+    #[error("key {key} was used for request {request} after the key was retired on this node")]
     UsedAfterRetirement {
         /// The request.
         request: RequestId,
@@ -19,13 +19,13 @@ pub enum KeyEndProblem {
         key: KeyName,
     },
     /// The node voted for a destruction that it had to refuse.
-    #[error("the node voted to destroy key {key} while the key was frozen, or not retired, here")]
+    #[error("the node voted to destroy key {key} while the key was frozen or not retired on this node")]
     NotDestroyable {
         /// The key.
         key: KeyName,
     },
     /// The node erased a key without a quorum certificate for its destruction.
-    #[error("the node erased key {key} without a certificate for its destruction")]
+    #[error("the node erased key {key} without a quorum certificate for its destruction")]
     ErasedUncertified {
         /// The key.
         key: KeyName,

@@ -16,13 +16,16 @@ use tally_domain::{Attempt, ClientId, Digest, Incarnation, KeyName, NodeName, Re
 #[non_exhaustive]
 pub enum Problem {
     /// The node is not in the roster.
-    #[error("the node is not in the roster; check with the roster of the log's time")]
+    #[error("the node is not in the roster; verify with the roster that was active when the log was written")]
     UnknownNode,
     /// Two logs are said to be the same node's.
-    #[error("two logs are given for this node; check them one at a time, then ask which is its own")]
+    #[error(
+        "two logs were specified for this node; verify them one at a time, then find out which one belongs to the \
+         node"
+    )]
     TwoLogs,
     /// The roster names the node, but its log was not given.
-    #[error("the log is missing; export it, or say that the check is to be partial")]
+    #[error("the log is missing; export it, or pass `--partial` to verify without it")]
     LogMissing,
     /// The checkpoint fails verification.
     #[error("{0}")]
@@ -36,7 +39,9 @@ pub enum Problem {
         entries: u64,
     },
     /// The entries do not match the checkpoint's root.
-    #[error("the leaves have root {found}, the checkpoint says {checkpoint}; a leaf was changed or moved")]
+    #[error(
+        "the log entries have root hash {found}, but the checkpoint has {checkpoint}; an entry was changed or moved"
+    )]
     Root {
         /// The root in the checkpoint.
         checkpoint: Digest,
@@ -47,16 +52,16 @@ pub enum Problem {
     #[error("{0}")]
     Leaf(#[from] BadLeaf),
     /// The entry belongs to another node's log.
-    #[error("the leaf is from the log of {said}")]
+    #[error("the entry belongs to the audit log of {said}")]
     OtherNode {
         /// The node that it names.
         said: NodeName,
     },
     /// The boot certificate fails verification.
-    #[error("the boot certificate is not believed: {0}")]
+    #[error("the boot certificate fails verification: {0}")]
     BootCert(BadStatement),
     /// The boot certificate is for another node or start.
-    #[error("the boot certificate is not this node's for this start")]
+    #[error("the boot certificate is for another node or another start of this node")]
     OtherBoot,
     /// A start that is not newer than the one before.
     #[error("start {} does not follow start {}; the node was restored or cloned", .now.0, .before.0)]
@@ -67,16 +72,16 @@ pub enum Problem {
         now: Incarnation,
     },
     /// The entry's incarnation is not that of the last logged start.
-    #[error("the leaf is of start {}, which is not the last one recorded before it", .said.0)]
+    #[error("the entry belongs to node start {}, which is not the last start logged before it", .said.0)]
     NotBooted {
         /// The start that it names.
         said: Incarnation,
     },
     /// The recorded digest is not that of the envelope.
-    #[error("the recorded digest is not that of the intent")]
+    #[error("the recorded digest does not match the intent")]
     IntentDigest,
     /// An intent names detached content that the log does not have.
-    #[error("request {request} names its content by a hash, and the log has no content of that hash before")]
+    #[error("request {request} refers to its content by hash, but the log has no earlier content with that hash")]
     NoContent {
         /// The request.
         request: RequestId,
@@ -88,7 +93,7 @@ pub enum Problem {
         request: RequestId,
     },
     /// A permitted intent fails verification.
-    #[error("a permitted intent is not believed: {0}")]
+    #[error("a permitted intent fails verification: {0}")]
     Intent(#[from] BadIntent),
     /// Permitted although the client is not known.
     #[error("a permitted intent is from {client}, who is not in the roster")]
@@ -111,7 +116,7 @@ pub enum Problem {
         field: &'static str,
     },
     /// The cancellation fails verification.
-    #[error("the cancellation is not believed: {0}")]
+    #[error("the cancellation fails verification: {0}")]
     Cancellation(BadCancellation),
     /// The reported outcome fails verification.
     #[error("the outcome is not signed by a client of the request's tenant")]
@@ -123,7 +128,7 @@ pub enum Problem {
         request: RequestId,
     },
     /// The risk provider attestations in an intent contradict its permit.
-    #[error("request {request} was permitted against the statements of sources that it has: {why}")]
+    #[error("request {request} was permitted, but its risk provider attestations contradict that decision: {why}")]
     AgainstStatements {
         /// The request.
         request: RequestId,
@@ -131,10 +136,10 @@ pub enum Problem {
         why: String,
     },
     /// The vote fails verification.
-    #[error("the vote is not believed: {0}")]
+    #[error("the vote fails verification: {0}")]
     Vote(BadStatement),
     /// The vote of another node or start, recorded as its own.
-    #[error("the vote is by {voter}, not by this node in this start")]
+    #[error("the vote was signed by {voter}, not by this node since its last logged start")]
     OtherVoter {
         /// The voter.
         voter: NodeName,
@@ -156,7 +161,10 @@ pub enum Problem {
         attempt: Attempt,
     },
     /// Two requests were certified with overlapping reservations in a limit bucket.
-    #[error("requests {request} and {other} were both certified one unit of limit line {line}: the limit was exceeded")]
+    #[error(
+        "requests {request} and {other} were certified with overlapping reservations in one limit bucket (line \
+         {line}): the limit was exceeded"
+    )]
     ClaimsOverlap {
         /// The limit bucket.
         line: Digest,
@@ -167,7 +175,8 @@ pub enum Problem {
     },
     /// One node voted for overlapping reservations of two requests.
     #[error(
-        "{voter} voted for one unit of a limit for both requests {request} and {other}: it lies or was restored from an older copy; keep its votes as evidence"
+        "{voter} voted for overlapping reservations on a limit for requests {request} and {other}: it is malicious \
+         or was restored from an older copy; keep its votes as evidence"
     )]
     ClaimedTwice {
         /// The voter.
@@ -178,10 +187,10 @@ pub enum Problem {
         other: RequestId,
     },
     /// The quorum certificate fails verification.
-    #[error("the certificate is not believed: {0}")]
+    #[error("the quorum certificate fails verification: {0}")]
     Certificate(#[from] BadCertificate),
     /// The certificate is for something else.
-    #[error("the certificate is not for request {request}, attempt {}", .attempt.0)]
+    #[error("the quorum certificate is not for request {request}, attempt {}", .attempt.0)]
     OtherCertificate {
         /// The request that the entry names.
         request: RequestId,
@@ -189,10 +198,10 @@ pub enum Problem {
         attempt: Attempt,
     },
     /// A node outside the signer set S released a partial signature.
-    #[error("the node released for a certificate whose signers do not include it")]
+    #[error("the node released a partial signature, but the quorum certificate does not list it as a signer")]
     NotASigner,
     /// The node released a partial signature without first logging its own vote.
-    #[error("the node released for request {request} without a recorded vote of its own for the same thing")]
+    #[error("the node released a partial signature for request {request} without a record of its own matching vote")]
     ReleaseWithoutVote {
         /// The request.
         request: RequestId,
@@ -207,7 +216,8 @@ pub enum Problem {
     },
     /// Two different certificates use the same nonce.
     #[error(
-        "the nonce of request {request} also serves request {other}: freeze the key and move its funds to a new one; two ECDSA signatures with one nonce give the key away"
+        "the nonce of request {request} is also used by request {other}: freeze the key and move its funds to a new \
+         one; two ECDSA signatures with the same nonce reveal the private key"
     )]
     NonceReused {
         /// The request.
@@ -224,10 +234,10 @@ pub enum Problem {
         request: RequestId,
     },
     /// The promise to abandon an attempt fails verification.
-    #[error("the promise to abandon is not believed: {0}")]
+    #[error("the promise to abandon an attempt fails verification: {0}")]
     Abandonment(BadStatement),
     /// A node released a partial signature for an attempt that it had promised to abandon.
-    #[error("{node} released for request {request}, attempt {}, which it had promised to abandon", .attempt.0)]
+    #[error("{node} released a partial signature for request {request}, attempt {}, which it had promised to abandon", .attempt.0)]
     ReleasedAndAbandoned {
         /// The node.
         node: NodeName,
@@ -257,7 +267,7 @@ pub enum Problem {
         request: RequestId,
     },
     /// A key in an HSM signed what its node had not permitted.
-    #[error("the node signed request {request} with a key of its HSM without having permitted that intent before")]
+    #[error("the node signed request {request} with a key in its HSM without first permitting that intent")]
     SignatureNotPermitted {
         /// The request.
         request: RequestId,
@@ -300,10 +310,10 @@ pub enum Problem {
     #[error("{0}")]
     Restore(#[from] RestoreProblem),
     /// The key record fails verification.
-    #[error("the key record is not believed: {0}")]
+    #[error("the key record fails verification: {0}")]
     Key(BadStatement),
     /// The key record is another cluster's.
-    #[error("the record of key {key} is of another cluster")]
+    #[error("the record of key {key} belongs to another cluster")]
     OtherCluster {
         /// The key.
         key: KeyName,
@@ -347,7 +357,8 @@ pub enum Problem {
     },
     /// The node released a partial signature, and its own log continues past that time but lacks the release.
     #[error(
-        "request {request} has a signature, as {shown_by} shows, but of its attempt {} the log does not hold {signer}'s release; leaves were removed",
+        "request {request} has a signature, as {shown_by} shows, but the log does not record that {signer} released \
+         its partial signature for attempt {}; leaves were removed from the log's Merkle tree",
         .attempt.0
     )]
     ReleaseRemoved {
@@ -362,7 +373,8 @@ pub enum Problem {
     },
     /// The log ends before an action of its node, while other logs continue long after it.
     #[error(
-        "the log ends before {node}'s part in request {request}, attempt {}, as {shown_by} shows it; its end was cut, or it is an older export",
+        "the log ends before {node} took part in request {request}, attempt {}, as {shown_by} shows; the log was \
+         truncated, or it is an older export",
         .attempt.0
     )]
     EndsEarly {

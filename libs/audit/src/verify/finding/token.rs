@@ -7,9 +7,7 @@ use tally_domain::{KeyName, RequestId};
 #[non_exhaustive]
 pub enum TokenProblem {
     /// The node acted on a request that it had not permitted.
-    #[error(
-        "the node acted on request {request} about token domain {domain} without having permitted that intent before"
-    )]
+    #[error("the node acted on request {request} in token domain {domain} without first permitting that intent")]
     NotPermitted {
         /// The request.
         request: RequestId,
@@ -17,7 +15,9 @@ pub enum TokenProblem {
         domain: KeyName,
     },
     /// The operation differs from the intent that the client signed.
-    #[error("what the node did for request {request} in token domain {domain} is not what its intent asks for")]
+    #[error(
+        "the node's operation for request {request} in token domain {domain} differs from what the intent specifies"
+    )]
     NotAsked {
         /// The request.
         request: RequestId,
