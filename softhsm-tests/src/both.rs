@@ -84,7 +84,7 @@ fn import(session: &Session, value: &[u8; 32], usage: &[Attribute]) -> ObjectHan
     session.create_object(&template).unwrap()
 }
 
-pub fn what_one_module_seals_and_wraps_the_other_opens<A: Kind, B: Kind>(dir: &Path) {
+pub fn each_module_decrypts_and_unwraps_the_output_of_the_other<A: Kind, B: Kind>(dir: &Path) {
     let modules = [Module::new::<A>(dir), Module::new::<B>(dir)];
     for (from, to) in [(0, 1), (1, 0)] {
         let (from, to) = (&modules[from], &modules[to]);
@@ -104,7 +104,7 @@ pub fn what_one_module_seals_and_wraps_the_other_opens<A: Kind, B: Kind>(dir: &P
     }
 }
 
-pub fn both_serve_one_process_and_one_goes_without_the_other<A: Kind, B: Kind>(dir: &Path) {
+pub fn both_modules_work_independently_in_one_process<A: Kind, B: Kind>(dir: &Path) {
     let (first, first_token) = ready::<A>(dir);
     let (second, _) = ready::<B>(dir);
     assert_ne!(first.identity(), second.identity());
