@@ -3,8 +3,8 @@
 //! An attacker who knows R before choosing the digest or path can forge ECDSA signatures (RUSTSEC-2025-0127). To
 //! prevent this, R is shifted by a value that nobody knows until that choice is made (Groth and Shoup, ePrint
 //! 2021/1330). Each member commits to a [`Seed`] with the presignature, and reveals it only after assigning the
-//! presignature to one request. One honest seed makes the shift unpredictable, and the last member to reveal cannot
-//! influence it.
+//! presignature to one request. One honest seed makes the shift unpredictable. The last member to reveal can abort,
+//! but cannot change its seed.
 //!
 //! FROST needs no shift, because its binding factors hash the message (RFC 9591, section 4.4). It takes the same steps.
 
@@ -88,7 +88,8 @@ impl Presigned {
     /// This member's seed.
     ///
     /// # Security
-    /// The caller must have assigned this presignature to one request, and must drop it if that request fails.
+    /// The caller must have assigned this presignature to one request, and must drop it if the attempt ends without
+    /// using it, for any reason.
     pub fn opening(&self) -> Opening {
         **self.seed.0
     }

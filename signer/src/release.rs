@@ -35,7 +35,7 @@ pub struct Released {
 /// Returns the public input of each signing equation. All members derive the same inputs. The entropy comes from the
 /// session's fresh nonces and from the one-time material (S-3.11).
 ///
-/// INVARIANT: the entropy must not be computable before the digest is known, or signatures can be forged
+/// INVARIANT: the entropy must not be computable before the digest and path are fixed, or signatures can be forged
 /// (RUSTSEC-2025-0127). `tests/sim/tests/it/schedules.rs` tests this. A stored presignature is older than the digest. In that
 /// case the invariant rests only on the members' seeds, which the presignature mixes in itself.
 pub fn sign_inputs(subject: &Subject, session: &Digest, nonce_binding: &Digest) -> Vec<SignInput> {

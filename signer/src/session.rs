@@ -63,7 +63,8 @@ pub enum Action<R> {
 /// How a session ended without a result.
 #[derive(Debug)]
 pub struct Failure {
-    /// Bans, the abandonment and the audit log entry for the failure. These are committed before anything is sent.
+    /// Bans, the abandonment and the audit log entry for the failure. They are durable before anything observable
+    /// leaves the node. The only exception is the report of a full disk when the batch has just the log entry.
     pub step: Step,
     /// The error for the caller.
     pub refusal: Refusal,

@@ -38,7 +38,7 @@ impl Grant {
         let id: String = self.request_id.split_whitespace().collect();
         ensure!(
             id.eq_ignore_ascii_case(&machine.id().to_string()),
-            "{} is not the request with that ID: check --request-id and the origin of the file",
+            "{} is not the request with that ID, and may have been substituted: confirm the ID with the operator",
             self.request.display()
         );
         let (Label { cluster, node, .. }, key) = check::owner(&medium, &self.custody)?;

@@ -2,7 +2,8 @@
 //! `v' = v + tweak*phi`, `w' = m*phi + x(R')*v'`, and `s = sum(w') / sum(u')`.
 //!
 //! Without delta, presignatures allow a cube-root attack when combined with additive derivation (RUSTSEC-2025-0127),
-//! and a forgery when the digest is chosen. Reusing a presignature is never safe, even with re-randomisation.
+//! and a forgery when the digest is chosen after R is known. Reusing a presignature is never safe, even with
+//! re-randomisation.
 
 use super::Task;
 use crate::fault::{Disagreement, Fault, Misuse};

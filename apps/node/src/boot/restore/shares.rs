@@ -143,8 +143,8 @@ fn latest(
     for certificate in certificates {
         let record = node.bundle().roster().open_past(|then| certificate.open(then));
         let record = record.context(
-            "the machines that signed the key's quorum certificate are not in the roster: list them under \
-                 [[earlier]]",
+            "the key's quorum certificate does not verify against the roster or its history, and may be forged. If \
+             former machines signed it, copy them from a trusted bundle into [[earlier]]",
         )?;
         let is_one =
             record.name == *name && latest.as_ref().is_none_or(|(other, _)| other.public_key == record.public_key);
