@@ -1,5 +1,5 @@
 //! Changes to a key-encryption key (KEK). The home node admits the intent, the version changes state, and the audit log
-//! names the request. Only carrying out a scheduled destruction needs no request.
+//! names the request. The only change without a request is destroying a version whose scheduled destruction is due.
 
 use crate::admit::{Opened, check_bundle_version, check_times, expect_action};
 use crate::boot::BootIdentity;

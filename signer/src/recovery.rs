@@ -1,9 +1,10 @@
 //! Recovery of a request that earlier attempts left unfinished. At most one signature is ever returned for it.
 //!
 //! At each member, an attempt ends in one of two mutually exclusive ways. Either the member releases its partial, which
-//! is durable and can be resent byte for byte. Or it abandons the attempt with a signed promise never to release. All t
-//! partials are needed, so one promise ends an attempt and t partials complete it. While a member is unreachable and no
-//! other has promised, the attempt is in doubt and no new one may start (G3, G4 in `docs/internals/requirements.md`).
+//! is durable and can be resent byte for byte. Or it abandons the attempt with a durable, signed promise never to
+//! release. All t partials are needed, so one promise ends an attempt and t partials complete it. While a member is
+//! unreachable and no other has promised, the attempt is in doubt and no new one may start (G3, G4 in
+//! `docs/internals/requirements.md`).
 
 use crate::admit::{Opened, Subject};
 use std::collections::BTreeMap;

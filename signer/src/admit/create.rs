@@ -18,7 +18,7 @@ impl Ask for KeySpec {
 
 /// Decides whether this node takes part in creating a key. `taken` is the error to return if the name is in use. It is
 /// returned only after the policy has permitted the creation. All tenants share one namespace, and only a client that
-/// may create keys should learn that another tenant uses the name.
+/// may create keys learns that another tenant uses the name.
 ///
 /// # Errors
 /// A [`Refusal`].

@@ -124,7 +124,8 @@ pub enum Unclosed {
     /// Votes are missing.
     #[error("votes are missing")]
     Missing,
-    /// The reservations have expired. A signature now could fall in the same window as others that used the same units.
+    /// The reservations were issued too long ago. A signature now could fall in the same window as others that used the
+    /// same units.
     #[error("the claims were issued too long ago")]
     Expired,
     /// The votes are for work that one node does alone, which releases no partial signature.

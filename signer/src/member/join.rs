@@ -181,7 +181,7 @@ pub(crate) fn read_signer_set(
 }
 
 /// Checks that the proposed attempt may start. This node must not have voted in it or in a later one. Every earlier
-/// attempt that it voted in must be provably abandoned.
+/// attempt that it voted in must have been proved abandoned.
 fn check_attempt(host: &impl Host, subject: &Subject, proposal: &Proposal) -> Result<(), Refusal> {
     check_told_attempts(host, subject, proposal.attempt, &proposal.abandonments)?;
     let rows = host.attempts(subject.intent())?;

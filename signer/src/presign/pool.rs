@@ -1,4 +1,5 @@
-//! The in-memory pool of unused presignatures, and the demand tracking that decides how many to generate.
+//! The pool of unused presignatures, and the demand tracking that decides how many to generate. Presignatures exist
+//! only in memory and are never written to disk.
 
 use crate::session::Members;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

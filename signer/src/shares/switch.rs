@@ -106,9 +106,9 @@ impl Certified {
     }
 
     /// Returns the newest epoch of a key that peers can prove. Replaced machines could forge a certificate under a past
-    /// roster, and a certificate without votes proves no switch. Both kinds count if more than the tolerated number of
-    /// faulty nodes have that epoch active. One with votes also counts if this node's rows `own` show that it voted for
-    /// the epoch, because a leader may have sent the certificate to only one node.
+    /// roster, and a certificate without votes proves no switch. Such a certificate counts only if more nodes than may
+    /// be faulty have that epoch active, or if it has votes and this node's rows `own` show that this node voted for
+    /// the epoch. The second case is needed because a leader may have sent the certificate to only one node.
     pub fn newest(key: &KeyName, reports: &Reports, own: &[EpochRow], roster: &Roster) -> Option<Self> {
         let read = |certificate: &EpochCertificate| {
             let record = if certificate.votes.is_empty() {
