@@ -68,7 +68,8 @@ pub fn provision(config: Config) -> Result<VerifyingKey, HsmError> {
 }
 
 impl Pkcs11Hsm {
-    /// Finds the HSM, logs in and starts the workers. Fails if any key in the HSM has the wrong attributes. Blocks.
+    /// Finds the HSM, logs in and starts the workers. Fails if a private or secret key in the HSM is not ours or has
+    /// the wrong attributes. Blocks.
     ///
     /// This process never retries a PIN that the HSM has rejected. If the process is already logged in to the HSM, the
     /// PIN is not checked at all, because PKCS#11 has one login per process.

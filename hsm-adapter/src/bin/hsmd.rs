@@ -30,8 +30,8 @@ fn main() -> ExitCode {
 
 /// Protects this process's memory from other programs, and makes the process exit with its node.
 fn harden() -> std::io::Result<()> {
-    // A core dump would contain the PIN and the data being encrypted, and a debugger run by the same user could read
-    // them (S-3.1).
+    // A core dump would contain the PIN and the plaintext of shares and other encrypted data, and a debugger run by the
+    // same user could read them (S-3.1).
     rustix::process::setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) })?;
     rustix::process::set_dumpable_behavior(DumpableBehavior::NotDumpable)?;
     // If the system forbids locking, the node has already reported that, or has refused to start.

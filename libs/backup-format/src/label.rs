@@ -14,7 +14,7 @@ pub const FILES_MAX: usize = 1_000_000;
 pub enum Kind {
     /// A share of a threshold key, with the key's record.
     Share,
-    /// The quorum certificate of a key's record. It has no secret.
+    /// The certificate of a key's record, signed by every participant. It has no secret.
     Certificate,
     /// The quorum certificate of a key's retirement or destruction, so that a restore does not revive the key. It has
     /// no secret.

@@ -1,5 +1,5 @@
-//! The backups of a threshold key: a share with its record, the record's quorum certificate, and the key's retirement
-//! or destruction.
+//! The backups of a threshold key: a share with its record, the record's certificate, and the key's retirement or
+//! destruction.
 
 use crate::{Backup, Draft, Kind, Label, RecoveryError};
 use prost::Message;
@@ -24,7 +24,7 @@ pub fn draft(record: &KeyRecord, node: &NodeName, scalar: SecretBytes) -> Draft 
     Draft { label: label(Kind::Share, record, node), fields: fields(record, node), wrapped: Vec::new(), secret: scalar }
 }
 
-/// The backup of an encoded quorum certificate, either for the record or for the key's retirement or destruction.
+/// The backup of an encoded certificate, either for the record or for the key's retirement or destruction.
 pub fn certificate_draft(kind: Kind, record: &KeyRecord, node: &NodeName, certificate: &[u8]) -> Draft {
     let mut fields = fields(record, node);
     fields.insert("certificate".into(), hex::encode(certificate));
@@ -58,7 +58,7 @@ pub fn record(backup: &Backup) -> Result<KeyRecord, RecoveryError> {
     record.filter(agrees).ok_or(RecoveryError::Damaged { field: "record" })
 }
 
-/// Returns the quorum certificate in a backup. Its signatures are not verified, because that needs a roster.
+/// Returns the certificate in a backup. Its signatures are not verified, because that needs a roster.
 ///
 /// # Errors
 /// [`RecoveryError::Damaged`].

@@ -1,5 +1,5 @@
 //! Evidence of equivocation: a pair of votes that no correct voter would cast. Anyone with the roster can verify it.
-//! The voter is either faulty, or was restored from an older copy that lacks the first vote.
+//! The voter is faulty or malicious, or was restored from an older copy that lacks the first vote.
 
 use crate::boot::{BadStatement, Statement};
 use crate::claim::{LineClaim, horizon_ms};

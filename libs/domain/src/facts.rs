@@ -65,7 +65,7 @@ pub struct TransactionFacts {
     pub method: String,
     /// Every movement of value.
     pub movements: Vec<Movement>,
-    /// The allowances that the transaction grants.
+    /// All allowances that the transaction grants.
     pub allowances: Vec<Allowance>,
     /// The most that the transaction can cost in fees, in the chain's native smallest unit.
     pub fee_max: Amount,

@@ -7,7 +7,8 @@ use crate::time::UnixMillis;
 use prost::Message as _;
 use std::fmt;
 
-/// Minimum delay before a version is destroyed. A day leaves time to notice a mistake. Drills and tests configure less.
+/// Minimum delay before a version is destroyed. A day leaves time to notice a mistaken or malicious request. Drills and
+/// tests configure less.
 pub const DESTROY_DELAY_MIN_MS: u64 = 24 * 3_600 * 1_000;
 
 /// Longest delay, as in cloud key services: a key that nobody misses for a month is not needed.

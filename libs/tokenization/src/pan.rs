@@ -14,7 +14,8 @@ pub const DIGITS_MAX: u8 = 19;
 /// Longest input, in characters: the longest number with a separator beside every digit.
 const INPUT_MAX_CHARS: usize = 2 * DIGITS_MAX as usize + 1;
 
-/// Minimum number of digits that stay hidden in a partial form. PCI's truncation rules remove at least four of sixteen.
+/// Minimum number of digits that stay hidden even if both the BIN and the last four are shown. PCI's truncation rules
+/// remove at least four of sixteen.
 pub const HIDDEN_MIN: usize = 4;
 
 /// Length from which a BIN has eight digits (PCI SSC FAQ 1091: first eight and any other four, of sixteen or more).

@@ -108,8 +108,8 @@ impl LineMemory {
         self.forgotten
     }
 
-    /// Decides whether this node may vote for the reservation. Returns the record that must be stored before the vote
-    /// is sent.
+    /// Decides whether this node may vote for the reservation. Returns the record that must be stored before anyone can
+    /// learn of the vote.
     ///
     /// # Errors
     /// [`Excluded`].

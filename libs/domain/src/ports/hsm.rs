@@ -81,7 +81,7 @@ pub trait Hsm: VaultHsm + BackupHsm + Send + Sync {
 
     /// Signs the 32-byte digest (ECDSA and RSA) or the message (Ed25519). ECDSA returns r and s in 64 bytes, with low
     /// s. Ed25519 returns 64 bytes. RSA uses PSS with SHA-256 and a 32-byte salt. The caller verifies the signature
-    /// before releasing it.
+    /// before any further use.
     fn sign(&self, id: ObjectId, scheme: HsmScheme, to_sign: Vec<u8>) -> Pending<Result<Vec<u8>, HsmError>>;
 
     /// Creates an AES-256 KEK that never leaves the node's HSMs and is restricted to GCM. Only the primary HSM creates

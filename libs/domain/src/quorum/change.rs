@@ -120,7 +120,7 @@ fn check_counts(before: &Roster, after: &Roster) -> Result<(), BadChange> {
     if votes < needed { Err(BadChange::QuorumTooSmall { votes, needed }) } else { Ok(()) }
 }
 
-/// The minimum number of nodes that must include an honest one that knows any given quorum certificate.
+/// The smallest size at which every set of nodes includes an honest one that knows a given quorum certificate.
 fn one_knows(most_spare: usize, roster: &Roster) -> usize {
     most_spare + usize::from(roster.tolerance.faulty) + 1
 }

@@ -84,9 +84,9 @@ pub enum EpochState {
     Replaced {
         /// Whether its sealing key is destroyed.
         erased: bool,
-        /// Set if the next epoch has different signer sets, which may not intersect this epoch's. A leader then queries
-        /// this epoch's holders about requests that it first saw up to this time. The value is [`UNTIL_COPIED`] until
-        /// the node has copied their request IDs.
+        /// Set if the next epoch has different signer sets, which are not guaranteed to intersect this epoch's. A
+        /// leader then queries this epoch's holders about requests that it first saw up to this time. The value is
+        /// [`UNTIL_COPIED`] until the node has copied their request IDs.
         ask_until: Option<UnixMillis>,
     },
 }

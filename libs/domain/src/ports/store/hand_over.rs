@@ -1,5 +1,6 @@
-//! Writes and rows of state sync, in which a new machine copies the used request IDs, limit reservations and key names
-//! from its peers. In identifiers, "hand-over" is state sync and a "teller" is a sync source.
+//! Writes and rows of state sync, in which a new machine copies the used request IDs (with their attempts, rejections
+//! and cancellations), limit reservations and key names from its peers. In identifiers, "hand-over" is state sync and a
+//! "teller" is a sync source.
 
 use super::rules::{Read, RequestRef};
 use super::{HsmKeyRow, NamedLine};
@@ -93,7 +94,7 @@ pub struct ToldName {
     pub teller: NodeName,
     /// The encoded record of a threshold or HSM key. Empty if the name is disputed at the sync source.
     pub record: Vec<u8>,
-    /// The encoded quorum certificate. Empty unless the key is active at the sync source.
+    /// The encoded certificate of the record. Empty unless the key is active at the sync source.
     pub certificate: Vec<u8>,
     /// As [`HsmKeyRow::intent`]; empty for a threshold key.
     pub intent: Vec<u8>,

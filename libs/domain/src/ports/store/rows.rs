@@ -116,7 +116,7 @@ pub struct KeyRow {
     pub sealed_share: Vec<u8>,
     /// Pending or active.
     pub state: KeyState,
-    /// The encoded quorum certificate, once the key is active.
+    /// The encoded certificate, once the key is active. Every participant of the key has signed it.
     pub certificate: Option<Vec<u8>>,
     /// Last change.
     pub updated_at: UnixMillis,

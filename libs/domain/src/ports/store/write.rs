@@ -138,7 +138,7 @@ pub enum Write {
         name: KeyName,
         /// Encoded record.
         record: Vec<u8>,
-        /// Encoded quorum certificate.
+        /// Encoded certificate, signed by every participant of the key.
         certificate: Vec<u8>,
         /// Time of the write.
         at: UnixMillis,
@@ -153,7 +153,7 @@ pub enum Write {
         request: RequestId,
         /// Encoded record.
         record: Vec<u8>,
-        /// Encoded quorum certificate.
+        /// Encoded certificate, signed by every participant of the key.
         certificate: Vec<u8>,
         /// Encrypted share from a backup; empty if this node has none.
         sealed_share: Vec<u8>,
