@@ -159,7 +159,7 @@ fn each_certificate_key_and_pin_error_suggests_a_fix() {
     let pin_line = format!("pin_file = \"{pin}\"");
     let conf = node.token.env.1.display().to_string();
     desk.fault(&conf, "nope.conf", &["[hsm] `env`", "nope.conf is no file", "correct `SOFTHSM2_CONF`"]);
-    desk.fault(&pin_line, &format!("{pin_line}\nworkers = 0"), &["between 1 and 64"]);
+    desk.fault(&pin_line, &format!("{pin_line}\nworkers = 0"), &["1 to 64 workers"]);
     desk.fault(&pin_line, "pin = \"998877\"", &["unknown field `pin`", "`pin_file`"]);
 }
 

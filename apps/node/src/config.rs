@@ -270,7 +270,7 @@ impl Hsm {
     fn check(&self) -> anyhow::Result<()> {
         let pin = self.pin()?;
         if !(1..=WORKERS_MAX).contains(&self.workers) {
-            bail!("[hsm] `workers` is {}, but must be between 1 and {WORKERS_MAX}", self.workers);
+            bail!("[hsm] `workers` is {}, but an HSM must have 1 to {WORKERS_MAX} workers", self.workers);
         }
         let Some(standby) = &self.standby else { return Ok(()) };
         if standby.pin()? == pin && matches!(pin, PinSource::Descriptor(_)) {

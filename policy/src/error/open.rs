@@ -15,7 +15,7 @@ pub enum OpenError {
         limit: usize,
     },
     /// The encoding is not canonical.
-    #[error("this is not a signed bundle: it is not an envelope of that type, or is not in canonical encoding")]
+    #[error("this is not a signed bundle: not an envelope of that type, or not in its one encoding")]
     NotCanonical,
     /// A layout that this version does not know.
     #[error("the bundle has layout {found}, this version reads {known}; use a version that knows it")]
@@ -40,16 +40,13 @@ pub enum OpenError {
         need: usize,
     },
     /// Nobody may sign.
-    #[error("the roster names no admins, so nobody can sign; add `[[admin]]` and `admins_needed` to roster.toml")]
+    #[error("the roster names no admins, so that nobody can sign; add `[[admin]]` and `admins_needed` to roster.toml")]
     NoAdmins,
     /// The change of nodes from the previous bundle is not allowed.
     #[error("{0}")]
     Nodes(tally_domain::quorum::BadChange),
     /// It changes nodes and something else.
-    #[error(
-        "a bundle that changes nodes must not change anything else; leave this change to the next bundle: {file}: \
-         {words}"
-    )]
+    #[error("a bundle that changes nodes changes nothing else; leave this to the next one: {file}: {words}")]
     NodesAndMore {
         /// The file of the first other change.
         file: String,
@@ -93,7 +90,7 @@ pub enum OpenError {
         active: u64,
     },
     /// The active bundle itself.
-    #[error("this bundle is active already")]
+    #[error("this is the bundle that is active already")]
     Known,
     /// The bundle is not a valid successor of the active one.
     #[error(

@@ -12,12 +12,12 @@ pub enum Problem {
     Missing,
     /// A file that does not belong in a bundle.
     #[error(
-        "the bundle format has no file with this name; remove the file or, if it holds a list, test cases or an \
-         ABI, give it a plain name such as lists/vendors.txt, tests/payouts.case.toml or abi/vault.json"
+        "a bundle has no such file; remove it, or give a list, cases or an ABI a plain name such as lists/vendors.txt, \
+         tests/payouts.case.toml or abi/vault.json"
     )]
     UnknownFile,
     /// A stray file from an editor, a word processor or a file manager.
-    #[error("this file was left behind by another program and is not part of the bundle: delete it")]
+    #[error("a program left this file there, and it is no part of the bundle: delete it")]
     Leftover,
     /// Over a limit of size or number.
     #[error("{what} is over the limit of {limit}; make it smaller")]
@@ -124,14 +124,13 @@ pub enum Problem {
     /// Lines end in bare carriage returns, which most programs do not recognize. A comment would swallow the rest of
     /// the file.
     #[error(
-        "the file uses bare carriage returns as line endings, as on old Macs; save it with Unix or Windows line \
-         endings instead of these"
+        "the lines end with carriage returns alone, as on old Macs; save the file with the line ends of Unix or Windows"
     )]
     CarriageReturns,
     /// A mixed-case address that fails its checksum.
     #[error(
-        "`{given}` has a typing error: its capitalisation does not match the EIP-55 checksum; copy the address \
-         again, or write it in lower case if you are sure of each digit"
+        "`{given}` has a typing error: its capitals are a checksum (EIP-55), which does not fit; copy the address again, or \
+         write it in lower case if you are sure of each digit"
     )]
     Checksum {
         /// The address.
@@ -255,8 +254,7 @@ pub enum Problem {
     HashInName,
     /// A decimal point that may have been meant as a thousands separator.
     #[error(
-        "`{given}` is read as {value}, because the digits after a point are decimals: write `{thousands}` if you \
-         mean thousands, otherwise `{value}`"
+        "`{given}` is {value}, as a point stands before decimals: write `{thousands}` if you mean thousands, else `{value}`"
     )]
     Thousands {
         /// The number as written.
@@ -268,18 +266,17 @@ pub enum Problem {
     },
     /// More columns than an entry and its name.
     #[error(
-        "a line must have an address or account and at most one name; leave out the other columns, or quote names \
-         with commas"
+        "a line has an address or account and at most one name; leave the other columns out, or put names with commas into quotes"
     )]
     Columns,
     /// A second contract of a native coin, given only in part or in the wrong row.
     #[error(
-        "`also` names a contract that can also transfer a native coin; set it in the coin's own row, together with \
-         `also_decimals`, the number of decimals of that contract"
+        "`also` is the contract that moves a native coin, too, and stands in the coin's own row with `also_decimals`, the \
+         decimals of that contract"
     )]
     Also,
     /// Something that nodes of the first release do not read.
-    #[error("{what} requires edition 2 or later: write `edition = 2` in bundle.toml once every node supports it")]
+    #[error("{what} is read from edition 2 on: write `edition = 2` into bundle.toml once every node reads it")]
     LaterEdition {
         /// The feature.
         what: &'static str,
@@ -296,8 +293,7 @@ pub enum Problem {
     /// A rule that could detect whether an attestation is present.
     #[error(
         "a rule cannot ask whether a statement is there, nor use `context` as a whole: read a field such as \
-         `context.risk.score`. If the statement (the risk provider's attestation) is missing, a permit that reads \
-         it does not match, and a forbid that reads it denies the request"
+         `context.risk.score`. Without the statement such a permit does not match, and such a forbid denies"
     )]
     StatementTested,
     /// A duplicate of something that must be unique.
@@ -309,10 +305,7 @@ pub enum Problem {
         value: String,
     },
     /// A forbid with approvals. Only permits can require approval.
-    #[error(
-        "a forbid has no @approvals, because it denies the request regardless of who approves; remove the \
-         annotation, or move it to a permit"
-    )]
+    #[error("a forbid has no @approvals: it forbids whoever approves; remove them, or give them to a permit")]
     ForbidWithApprovals,
     /// A rule requires approval for an action that cannot wait for it.
     #[error(
@@ -337,8 +330,7 @@ pub enum Problem {
     },
     /// Quorums that nobody could ever meet together.
     #[error(
-        "`{approvals}` needs more persons than its groups have together: an approver in two groups counts for only \
-         one of them"
+        "`{approvals}` needs more persons than its groups have together: who is in two groups counts for one of them"
     )]
     GroupsOverlap {
         /// The annotation as written.
@@ -346,8 +338,7 @@ pub enum Problem {
     },
     /// A synced passkey where a group admits none.
     #[error(
-        "`{person}` is in `{group}`, which requires device-bound passkeys, but this passkey is synced; enrol a \
-         security key"
+        "`{person}` is in `{group}`, whose passkeys are device-bound, and this one is synced; enrol a security key"
     )]
     SyncedPasskey {
         /// The person.
@@ -374,10 +365,10 @@ pub enum Problem {
         id: String,
     },
     /// A limit with both a key and a domain, which nothing would match.
-    #[error("a limit with both `key` and `domain` matches no request: name only one of them")]
+    #[error("a limit names a `key` or a `domain`: nothing is done with both")]
     KeyAndDomain,
     /// A limit with an amount and without an asset.
-    #[error("a limit with `max` must name its `asset`: amounts of different assets cannot be added together")]
+    #[error("a limit with `max` must name its `asset`: amounts of different assets do not add up")]
     MaxWithoutAsset,
     /// A `max` that cannot be represented in accounting units.
     #[error(
@@ -395,7 +386,7 @@ pub enum Problem {
     )]
     CaseAsksOnce,
     /// A case's key has fields that do not fit its backing.
-    #[error("a key with a backing of `threshold` takes `t` and `n`; a key with a backing of `hsm` takes `home`")]
+    #[error("a key of backing `threshold` has `t` and `n`, one of backing `hsm` has `home`")]
     CaseKeySpec,
     /// The signed header disagrees with the files.
     #[error("the {what} here is not the one that the bundle was signed with; pack and sign it again")]
