@@ -28,7 +28,7 @@ pub enum BundleWrite {
         previous: Digest,
         /// Encoded signed bundle.
         envelope: Vec<u8>,
-        /// Whether it only tightens the previous bundle.
+        /// Whether all of its changes to the previous bundle are restrictive.
         tightens: bool,
         /// When this node first saw it.
         at: UnixMillis,
@@ -93,7 +93,7 @@ pub struct BundleRow {
     pub first_seen: UnixMillis,
     /// When this node votes for it, unless it is vetoed.
     pub due: UnixMillis,
-    /// Whether it only tightens the previous bundle.
+    /// Whether all of its changes to the previous bundle are restrictive.
     pub tightens: bool,
     /// Encoded vote of this node, if it has voted for it.
     pub vote: Option<Vec<u8>>,
