@@ -22,7 +22,7 @@ pub(crate) async fn upload(channel: &Timed, intent: &Intent) -> Result<(), Statu
         let request = v1::PutContentRequest { sha256: sha256.into(), size, offset, piece: piece.into() };
         let received = service.put_content(request).await.map_err(explained)?.into_inner().received;
         if received <= offset && !piece.is_empty() {
-            return Err(Status::aborted("the node has dropped the content that it was being sent"));
+            return Err(Status::aborted("the node discarded the content during the upload"));
         }
         let rest = usize::try_from(received).ok().and_then(|from| intent.content.get(from..));
         match rest.and_then(|rest| rest.chunks(UPLOAD_PIECE_BYTES).next()) {
@@ -35,7 +35,7 @@ pub(crate) async fn upload(channel: &Timed, intent: &Intent) -> Result<(), Statu
 fn explained(status: Status) -> Status {
     match status.code() {
         Code::Unimplemented => {
-            Status::unimplemented("this node takes files of up to 64 KiB; update it, or send several")
+            Status::unimplemented("this node accepts files of up to 64 KiB; update the node, or split the file")
         }
         _ => status,
     }

@@ -45,7 +45,7 @@ impl Service<Uri> for Dial {
             let before = first.checked_rem(addresses.len()).unwrap_or_default();
             addresses.rotate_left(before);
             let (last, others) =
-                addresses.split_last().ok_or_else(|| Error::new(ErrorKind::NotFound, "the name has no address"))?;
+                addresses.split_last().ok_or_else(|| Error::new(ErrorKind::NotFound, "the host name resolves to no address"))?;
             for address in others {
                 if let Ok(Ok(tcp)) = tokio::time::timeout(ONE_MAX, TcpStream::connect(address)).await {
                     return ready(tcp);

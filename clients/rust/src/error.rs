@@ -166,8 +166,7 @@ pub enum ClientError {
     },
     /// The connection could not be established, or was lost.
     #[error(
-        "{endpoint} cannot be reached ({what}); check that the node is running and that the profile's certificates \
-         belong to the cluster"
+        "{endpoint} cannot be reached ({what}); check that the node is running and that the profile's TLS certificates belong to the cluster"
     )]
     Unreachable {
         /// The node's endpoint.
@@ -193,7 +192,7 @@ pub enum ClientError {
     },
     /// The response violates the API contract.
     #[error(
-        "{endpoint} sent an answer with an invalid `{field}`; the node may be running another version, or may be \
+        "{endpoint} sent a response with an invalid `{field}`; the node may be running another version, or may be \
          faulty"
     )]
     Answer {
@@ -278,7 +277,7 @@ impl ClientError {
             Code::DeadlineExceeded | Code::Cancelled => Self::Deadline { endpoint },
             _ if broken => Self::Unreachable { endpoint, what: innermost(status) },
             Code::Unimplemented if status.message().is_empty() => {
-                Self::Status { endpoint, code, message: "the node's version lacks this call; update the node".into() }
+                Self::Status { endpoint, code, message: "the node's version does not support this call; update the node".into() }
             }
             _ => Self::Status { endpoint, code, message: status.message().to_owned() },
         }
@@ -313,7 +312,7 @@ mod tests {
         assert_eq!(denied.exit(), Exit::Denied);
         assert_eq!(denied.refused().unwrap().metadata["rule"], "r");
         let unclear = ClientError::from_status("n", &status(Code::Unavailable, "tally", "POLICY_DENIED"));
-        assert!(!unclear.is_transient(), "a denial is not tried again, whatever code is beside it");
+        assert!(!unclear.is_transient(), "a denial is never retried, whatever its gRPC code");
         let away = ClientError::from_status("n", &status(Code::Unavailable, "tally", "SIGNERS"));
         assert!(away.is_transient());
         assert_eq!(away.exit(), Exit::Unavailable);

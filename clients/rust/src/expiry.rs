@@ -29,20 +29,20 @@ fn own(pem: &[u8], now: UnixMillis) -> Option<String> {
     let (begin, end) = (moment(validity.not_before.timestamp()), moment(validity.not_after.timestamp()));
     if now < begin {
         return Some(format!(
-            "the profile's certificate is valid from {begin} on, and this machine's clock shows {now}: set the clock if it is behind"
+            "the profile's TLS certificate is not valid before {begin}, and this machine's clock shows {now}: set the clock if it is behind"
         ));
     }
-    (end < now).then(|| format!("the profile's certificate has expired at {end}: have it renewed for the same key"))
+    (end < now).then(|| format!("the profile's TLS certificate expired at {end}: renew it for the same key"))
 }
 
 /// Describes the problem if the rustls message says that the node's certificate is expired or not yet valid.
 fn nodes(said: &str, now: UnixMillis) -> Option<String> {
     let what = match said {
         _ if said.contains("certificate not valid yet") => "is not valid yet: set the clock if it is behind",
-        _ if said.contains("certificate expired") => "has expired: have it renewed, or set the clock if it is ahead",
+        _ if said.contains("certificate expired") => "has expired: ask its operator to renew it, or set the clock if it is ahead",
         _ => return None,
     };
-    Some(format!("by this machine's clock, which shows {now}, the node's certificate {what}"))
+    Some(format!("by this machine's clock, which shows {now}, the node's TLS certificate {what}"))
 }
 
 #[cfg(test)]
@@ -59,10 +59,10 @@ mod tests {
         let said = |now| own(cert.as_bytes(), now);
         let early = said(march.minus(420_000)).unwrap();
         assert!(
-            early.contains("valid from 2026-03-01T00:00:00.000Z on, and this machine's clock shows 2026-02-28T23:53")
+            early.contains("not valid before 2026-03-01T00:00:00.000Z, and this machine's clock shows 2026-02-28T23:53")
         );
         assert_eq!(said(march), None);
-        assert!(said(march.plus(40 * 86_400_000)).unwrap().contains("has expired at 2026-04-01"));
+        assert!(said(march.plus(40 * 86_400_000)).unwrap().contains("expired at 2026-04-01"));
         assert!(
             nodes("invalid peer certificate: certificate not valid yet", march).unwrap().contains("if it is behind")
         );

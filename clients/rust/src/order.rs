@@ -40,7 +40,7 @@ const EARLIER_MIN_MS: u64 = 2_000;
 const EARLIER_MAX_MS: u64 = VALIDITY_MS - CLOCK_TOLERANCE_MS;
 
 /// The error hint for a card number in text that is stored verbatim.
-pub(crate) const NO_CARD: &str = "leave out what looks like a card number; such text is kept and logged as it is";
+pub(crate) const NO_CARD: &str = "remove anything that looks like a card number, because this text is stored and logged verbatim";
 
 /// The parameters of a request, before it is signed as an intent.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -177,7 +177,7 @@ impl Order {
     /// [`ClientError::Order`] if the domain's name is not a valid key name.
     pub fn create_domain(spec: &DomainSpec) -> Result<Self, ClientError> {
         let name = KeyName::parse(spec.domain.name.as_str());
-        let name = name.map_err(|_| ClientError::Order { field: "name", want: "a name that a key could have" })?;
+        let name = name.map_err(|_| ClientError::Order { field: "name", want: "it must follow the rules for key names" })?;
         Ok(Self::new(Action::CreateDomain, name, ContentKind::DomainSpec, Purpose::Tokenize, spec.to_bytes()))
     }
 
@@ -247,7 +247,7 @@ impl Order {
     }
 
     fn about(scope: &Scope, action: Action, kind: ContentKind, content: Vec<u8>) -> Result<Self, ClientError> {
-        let key = scope.intent_key().ok_or(ClientError::Order { field: "scope", want: "a key, or everything" })?;
+        let key = scope.intent_key().ok_or(ClientError::Order { field: "scope", want: "a key, or the whole cluster" })?;
         Ok(Self::new(action, key, kind, Purpose::Message, content))
     }
 

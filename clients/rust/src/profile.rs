@@ -55,7 +55,7 @@ pub enum ProfileError {
     },
     /// A private key that others can read.
     #[error(
-        "`{}` holds a private key but has mode {mode:04o}; make it yours alone: chmod 0400 {}",
+        "`{}` holds a private key but has mode {mode:04o}; restrict it to its owner: chmod 0400 {}",
         .path.display(), .path.display()
     )]
     Exposed {
@@ -133,7 +133,7 @@ impl Profile {
     /// # Errors
     /// [`ClientError::Order`] when the profile has none.
     pub(crate) fn intent_key(&self) -> Result<&SigningKey, ClientError> {
-        let want = "`intent_key` in the profile; whoever has none can look and approve, not ask";
+        let want = "set `intent_key` in the profile; without it, a client can read and approve but cannot submit requests";
         self.intent_key.as_ref().ok_or(ClientError::Order { field: "profile", want })
     }
 }

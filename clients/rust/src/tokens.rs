@@ -120,7 +120,7 @@ impl Client {
     /// # Errors
     /// [`ClientError`].
     pub async fn tokenize(&self, intent: &SealedIntent, card: &BoundCard) -> Result<Tokenized, ClientError> {
-        // `Clone` of a wire message would copy the card number; each attempt makes its own.
+        // The wire message holds a plain copy of the card number, and is cloned for each attempt.
         let make = || v1::TokenizeRequest {
             intent: Some(intent.to_wire()),
             salt: card.salt.to_vec(),

@@ -15,10 +15,10 @@ const WITH_CHAIN_ID: [u64; 2] = [30, 31];
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BadAddress {
     /// No `0x`.
-    #[error("it begins with 0x, and 40 hex digits follow")]
+    #[error("it must be 0x followed by 40 hex digits")]
     Prefix,
     /// A character is not a hex digit.
-    #[error("its character {place} is {character:?} (U+{:04X}), which is no hex digit", u32::from(*character))]
+    #[error("its character {place} is {character:?} (U+{:04X}), which is not a hex digit", u32::from(*character))]
     Digit {
         /// The first invalid character.
         character: char,
@@ -33,7 +33,7 @@ pub enum BadAddress {
     },
     /// The mixed-case checksum does not match.
     #[error(
-        "its capital letters are the checksum (EIP-55), which does not fit: a digit may be mistyped. Copy it again; if you are \
+        "its mixed-case checksum (EIP-55) does not match: a digit may be mistyped. Copy it again; if you are \
          sure of each digit, write it in lower case"
     )]
     Checksum,

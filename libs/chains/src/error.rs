@@ -18,36 +18,32 @@ pub enum ChainError {
     Empty,
     /// A type of transaction that is not known.
     #[error(
-        "the content starts with 0x{first_byte:02x}, which is no transaction of a known type; build one of EIP-1559 (0x02), \
-         EIP-2930 (0x01) or a legacy one with EIP-155"
+        "the content starts with 0x{first_byte:02x}, which is not a known transaction type; build an EIP-1559 (0x02), EIP-2930 (0x01) or legacy EIP-155 transaction"
     )]
     TxType {
         /// First byte of the content, where EIP-2718 has the type.
         first_byte: u8,
     },
     /// A transaction with blobs.
-    #[error("transactions with blobs (EIP-4844, type 0x03) are not signed; build one of EIP-1559 (type 0x02)")]
+    #[error("transactions with blobs (EIP-4844, type 0x03) are not signed; build an EIP-1559 transaction (type 0x02)")]
     Blob,
     /// A transaction that delegates accounts.
     #[error(
-        "transactions that delegate accounts (EIP-7702, type 0x04) are not signed: the code that an account is given can \
-         move all of it; build one of EIP-1559 (type 0x02)"
+        "transactions that delegate accounts (EIP-7702, type 0x04) are not signed: the delegated code could move all of the account's assets; build an EIP-1559 transaction (type 0x02)"
     )]
     SetCode,
     /// A legacy transaction without a chain id.
     #[error(
-        "a legacy transaction without EIP-155 holds on every chain and is not signed; add the chain id, or build one of \
-         EIP-1559 (type 0x02)"
+        "a legacy transaction without EIP-155 can be replayed on every chain and is not signed; add the chain id, or build an EIP-1559 transaction (type 0x02)"
     )]
     NoReplayProtection,
     /// Not the fields of an unsigned transaction of its type.
     #[error(
-        "the content is not the RLP fields of an unsigned transaction of its type: nine of EIP-1559, eight of EIP-2930, or \
-         six, the chain id and two zeros of a legacy one; a signed one has three more"
+        "the content does not have the RLP fields of an unsigned transaction of its type: nine for EIP-1559, eight for EIP-2930, or six plus the chain id and two zeros for legacy; check that it is not already signed"
     )]
     TxFields,
     /// The transaction parses, but re-encoding it produces different bytes.
-    #[error("the transaction is not in its one canonical RLP encoding, or bytes follow it")]
+    #[error("the transaction is not in canonical RLP encoding, or has trailing bytes")]
     TxNotCanonical,
     /// The transaction or typed data is for another chain than the intent says, or for none.
     #[error("the content is for chain id {chain_id}, but the intent names chain `{intent}`")]
@@ -77,24 +73,23 @@ pub enum ChainError {
     HsmPath,
     /// A raw digest for a threshold key: no node could tell what it would sign.
     #[error(
-        "a raw digest is signed only with a key that has the purpose `raw` and lives in an HSM or is of scheme \
+        "a raw digest is signed only with a key that has the purpose `raw` and either is in an HSM or has the scheme \
          `schnorr-secp256k1-taproot`"
     )]
     RawNeedsHsm,
     /// Neither a digest nor a digest and a Merkle root.
     #[error(
-        "for a Taproot key a raw digest is 32 bytes, not all zero, and for an output with scripts their Merkle root, \
-         another 32"
+        "a raw digest for a Taproot key must be 32 bytes, not all zero, followed by the 32-byte Merkle root if the output has scripts"
     )]
     RawOutput,
     /// Not 32 bytes, or all of them zero.
-    #[error("a raw digest is 32 bytes, not all zero")]
+    #[error("a raw digest must be 32 bytes, not all zero")]
     RawDigest,
     /// The content is not a canonically encoded list of raw digests.
-    #[error("the content is no RawDigestList: {0}")]
+    #[error("the content is not a valid RawDigestList: {0}")]
     RawList(BadIntent),
     /// A digest list under an edition 1 bundle, where some nodes may not support lists.
-    #[error("several digests in one request need a policy bundle with `edition = 2`; until then send one a request")]
+    #[error("several digests in one request need a policy bundle with `edition = 2`; until then send one digest per request")]
     ListNeedsEdition,
     /// One entry of a list is refused.
     #[error("digest {number}: {why}")]
@@ -105,7 +100,7 @@ pub enum ChainError {
         why: Box<ChainError>,
     },
     /// The request exceeds the maximum number of signatures.
-    #[error("the request asks for {count} signatures, and {SIGNATURES_MAX} fit into one; send several requests")]
+    #[error("the request asks for {count} signatures, but the maximum is {SIGNATURES_MAX}; send several requests")]
     TooManySignatures {
         /// How many it asks for.
         count: usize,
@@ -123,7 +118,7 @@ pub enum ChainError {
     MessageForChain,
     /// Ed25519 would sign a transaction that nobody has decoded.
     #[error(
-        "the content is a transaction of Solana, which the signature would send: what the key's address holds would move; \
+        "the content is a Solana transaction, so the signature could move the key's funds; \
          sign it as a transaction, with a key for transactions"
     )]
     SolanaTransaction,
@@ -146,7 +141,7 @@ pub enum ChainError {
     #[error("Bitcoin and Solana need a policy bundle with `edition = 2`")]
     WalletNeedsEdition,
     /// The intent names no network of the content's family.
-    #[error("the intent's chain `{given}` is no network of {main}; that of the main network is `{}`", main.chain())]
+    #[error("the intent's chain `{given}` is not a {main} network; the main network is `{}`", main.chain())]
     Network {
         /// The intent's chain, cut to a sane length.
         given: String,
@@ -154,7 +149,7 @@ pub enum ChainError {
         main: Network,
     },
     /// The key's scheme is not that of the chain.
-    #[error("{main} takes keys of scheme {}", if *main == Network::Solana { "`ed25519`" } else { "`ecdsa-secp256k1` or `schnorr-secp256k1-taproot`" })]
+    #[error("{main} requires a key of scheme {}", if *main == Network::Solana { "`ed25519`" } else { "`ecdsa-secp256k1` or `schnorr-secp256k1-taproot`" })]
     WalletScheme {
         /// The main network of the content's family.
         main: Network,

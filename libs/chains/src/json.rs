@@ -58,12 +58,12 @@ fn not_json(text: &str, error: &serde_json::Error) -> NotJson {
     let curly = text.char_indices().find(|(_, c)| CURLY.contains(c)).filter(|(curly, _)| *curly <= at);
     let (at, what) = match (curly, text.get(at..).and_then(|rest| rest.chars().next())) {
         (Some((at, quote)), _) => (at, format!("{quote} is a curly quote; write \" in its place")),
-        _ if error.classify() == Category::Eof => (at, "the text ends too early: the end of it is missing".to_owned()),
+        _ if error.classify() == Category::Eof => (at, "the text ends too early; it may be truncated".to_owned()),
         (None, Some('\'')) => {
-            (at, "names and texts are in double quotes; from Python write it with json.dumps".to_owned())
+            (at, "keys and strings must be in double quotes; in Python, use json.dumps".to_owned())
         }
         (None, Some(c)) if !c.is_ascii() => {
-            (at, format!("there is a character that has no place here (U+{:04X})", u32::from(c)))
+            (at, format!("unexpected character (U+{:04X})", u32::from(c)))
         }
         _ => {
             let said = error.to_string();

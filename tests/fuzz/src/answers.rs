@@ -27,7 +27,7 @@ pub fn answer(bytes: &[u8]) -> Verdict {
         Answered::BadField(field) => Verdict::Refused(format!("{name} {field}")),
         Answered::Read(shown) => {
             let Answered::Read(again) = read(bytes) else { panic!("read once") };
-            assert_eq!(shown, again, "two readings");
+            assert_eq!(shown, again, "decoding is not deterministic");
             assert!(shown.len() <= (bytes.len() + 16) * SHOWN_PER_BYTE, "{} bytes of {}", shown.len(), bytes.len());
             Verdict::Read((*name).into())
         }

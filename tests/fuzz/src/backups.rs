@@ -67,7 +67,7 @@ pub fn file(bytes: &[u8]) -> Verdict {
     let body = &bytes[..bytes.windows(9).rposition(|word| word == b"checksum:").unwrap_or(bytes.len())];
     let mended = [body, format!("checksum: {}\n", Digest::of(body)).as_bytes()].concat();
     Verdict::of(Backup::parse(bytes).or_else(|_| Backup::parse(&mended)), |backup| {
-        assert_eq!(Backup::parse(backup.to_text().as_bytes()).as_ref(), Ok(backup), "it does not read back");
+        assert_eq!(Backup::parse(backup.to_text().as_bytes()).as_ref(), Ok(backup), "the round trip fails");
         assert!(!backup.file_name().contains(['/', '\0']), "a name that leaves the folder");
         let record = share::record(backup);
         if let Ok(record) = &record {
@@ -134,7 +134,7 @@ pub fn piece(bytes: &[u8]) -> Verdict {
 
 fn key(bytes: &[u8]) -> Result<String, RecoveryError> {
     let key = RecoveryKey::parse(bytes)?;
-    assert_eq!(RecoveryKey::parse(key.to_pem().as_bytes()).as_ref(), Ok(&key), "it does not read back");
+    assert_eq!(RecoveryKey::parse(key.to_pem().as_bytes()).as_ref(), Ok(&key), "the round trip fails");
     Ok(format!("{:?} {}", key.parts_needed(), key.check_part(&Part::parse(PART).unwrap(), &[]).is_ok()))
 }
 
@@ -149,7 +149,7 @@ fn lock(bytes: &[u8]) -> Result<String, RecoveryError> {
 fn part(bytes: &[u8]) -> Result<String, RecoveryError> {
     let part = Part::parse(bytes)?;
     let text = part.to_text().unwrap();
-    assert_eq!(Part::parse(text.expose()).unwrap().to_text().unwrap().expose(), text.expose(), "it does not read back");
+    assert_eq!(Part::parse(text.expose()).unwrap().to_text().unwrap().expose(), text.expose(), "the round trip fails");
     KEY.check_part(&part, &[])?;
     assert_eq!(text.expose(), PART.trim_ascii(), "a part that nobody was given");
     Ok(String::new())
@@ -163,7 +163,7 @@ fn part_value(bytes: &[u8]) -> Result<String, RecoveryError> {
 
 fn receipt(bytes: &[u8]) -> Result<String, RecoveryError> {
     let receipt = Receipt::parse(bytes)?;
-    assert_eq!(Receipt::parse(&serde_json::to_vec(&receipt).unwrap()).as_ref(), Ok(&receipt), "it does not read back");
+    assert_eq!(Receipt::parse(&serde_json::to_vec(&receipt).unwrap()).as_ref(), Ok(&receipt), "the round trip fails");
     Ok(format!("{:?} {}", receipt.outcome, receipt.vouches_for_shares()))
 }
 
@@ -197,7 +197,7 @@ fn page_image(bytes: &[u8]) -> Result<String, RecoveryError> {
         KeyImage { pages: vec![PageRef { number: 0, digest: file.digest().0.to_vec() }], ..KeyImage::default() };
     let key = KeyFile { record: bodies::hsm_record(), image, live: Vec::new() };
     let page = Reader { find: &|_| Some(file.clone()), opener: &SameDraw }.pages(&key).next().unwrap()?;
-    assert_eq!(PageImage::decode(page.encode_to_vec().as_slice()).unwrap(), page, "it does not read back");
+    assert_eq!(PageImage::decode(page.encode_to_vec().as_slice()).unwrap(), page, "the round trip fails");
     Ok(page.cards.len().min(2).to_string())
 }
 

@@ -49,10 +49,10 @@ const READERS: [(&str, Reader); 9] = [
 /// Checks that parsed reservations have disjoint ranges within their limit buckets, and sums that do not overflow.
 fn checked(claims: &Claims) -> Vec<u8> {
     for line in claims.lines() {
-        assert!(line.amount() <= line.max(), "more than the line has");
+        assert!(line.amount() <= line.max(), "the reservation exceeds the bucket's maximum");
         let pieces = line.intervals();
         assert!(pieces.iter().all(|i| i.from() < i.to() && i.to() <= line.max()));
-        assert!(pieces.windows(2).all(|w| !w[0].overlaps(w[1])), "pieces that overlap");
+        assert!(pieces.windows(2).all(|w| !w[0].overlaps(w[1])), "reserved ranges overlap");
     }
     claims.to_bytes()
 }
@@ -63,7 +63,7 @@ pub fn body(bytes: &[u8]) -> Verdict {
     let Some((name, read)) = READERS.get(usize::from(*which)) else { return Verdict::said("none of them") };
     match read(bytes) {
         Some(again) => {
-            assert_eq!(again, bytes, "{name}: another encoding");
+            assert_eq!(again, bytes, "{name}: re-encoding differs");
             Verdict::Read((*name).into())
         }
         None => Verdict::Refused((*name).into()),

@@ -58,7 +58,7 @@ fn example() -> Files {
 pub fn archive(bytes: &[u8]) -> Verdict {
     let read = SignedBundle::from_bytes(bytes);
     if let Ok(signed) = &read {
-        assert_eq!(signed.to_bytes(), bytes, "another encoding");
+        assert_eq!(signed.to_bytes(), bytes, "re-encoding differs");
         let pinned = signed.open(Trust::Pinned(ARCHIVE.digest()), NOW);
         assert!(pinned.is_err(), "nobody has signed it");
         let same = signed.digest() == ARCHIVE.digest();

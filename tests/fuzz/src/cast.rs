@@ -286,7 +286,7 @@ impl Session {
                 let done = follow(first, out, |after| match after {
                     After::Persisted(id) => session.handle(Event::Persisted(id), START_OF_TIME, rng),
                     After::Sealed(share) => Ok(session.sealed(share, START_OF_TIME)),
-                    After::Canvass(..) => panic!("making a key takes nothing of a limit"),
+                    After::Canvass(..) => panic!("key generation reserves no budget"),
                 })?;
                 Ok(done.map(|created| Done::Made(Box::new(created))))
             }
@@ -312,7 +312,7 @@ impl Session {
 
 fn greetings<R>(actions: Vec<Action<R>>) -> Vec<Vec<u8>> {
     let mut out = Out::default();
-    let done = follow(actions, &mut out, |_| panic!("a session begins with greetings"));
+    let done = follow(actions, &mut out, |_| panic!("a session begins with handshake messages"));
     assert!(matches!(done, Ok(None)));
     out.sent
 }

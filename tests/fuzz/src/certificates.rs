@@ -86,7 +86,7 @@ fn evidence(bytes: &[u8]) -> Verdict {
     let [first, second] = votes.as_slice() else { return Verdict::said("not two") };
     let proved = prove(first, second, &ROSTER);
     if let Ok((culprit, how)) = &proved {
-        assert_eq!(*culprit, world::node(1), "an honest voter is proved a liar");
+        assert_eq!(*culprit, world::node(1), "an honest voter is accused of double voting");
         let again = prove(second, first, &ROSTER);
         assert_eq!(again.as_ref().map(|(culprit, _)| culprit), Ok(culprit), "one order only: {how:?}");
     }

@@ -17,7 +17,7 @@ const TYPED: &str = include_str!("../../../libs/chains/tests/vectors/ethers/type
 pub fn understood(kind: PayloadKind, content: &[u8]) -> Result<Decoded, tally_chains::ChainError> {
     let chain = chain_of(kind, content)?;
     let decoded = decode(kind, Scheme::EcdsaSecp256k1, &chain, content)?;
-    assert_eq!(decode(kind, Scheme::EcdsaSecp256k1, &chain, content).as_ref(), Ok(&decoded), "two readings");
+    assert_eq!(decode(kind, Scheme::EcdsaSecp256k1, &chain, content).as_ref(), Ok(&decoded), "decoding is not deterministic");
     for scheme in [Scheme::Ed25519, Scheme::Taproot] {
         assert!(decode(kind, scheme, &chain, content).is_err(), "signed by a scheme that the chain has not");
     }
@@ -60,7 +60,7 @@ pub fn transaction(content: &[u8]) -> Verdict {
     let Ok(decoded) = read else { return Verdict::refused(&read) };
     // The encoding is canonical: the signed digest is the hash of exactly these bytes.
     assert_eq!(digest(&decoded), alloy_primitives::keccak256(content).0);
-    assert!(chain_of(PayloadKind::EvmTransaction, &[content, &[0]].concat()).is_err(), "more behind it");
+    assert!(chain_of(PayloadKind::EvmTransaction, &[content, &[0]].concat()).is_err(), "trailing bytes are accepted");
     let signed = signed_transaction(content, [1; 32], [2; 32], 1).unwrap();
     assert!(chain_of(PayloadKind::EvmTransaction, &signed).is_err(), "a signed transaction is signed again");
     let seen = reread(&signed);

@@ -7,7 +7,7 @@ use tally_hsm_adapter::testing::frames;
 pub fn stream(bytes: &[u8]) -> Verdict {
     let (read, whole) = frames::read_all(bytes);
     let written: Vec<u8> = read.iter().flat_map(|(id, body)| frames::written(*id, body)).collect();
-    assert!(bytes.starts_with(&written), "another encoding");
+    assert!(bytes.starts_with(&written), "re-encoding differs");
     assert_eq!(whole, written.len() == bytes.len(), "bytes that are no frame were passed over");
     if whole { Verdict::Read(format!("{} frames", read.len().min(4))) } else { Verdict::refused(&read.len().min(4)) }
 }

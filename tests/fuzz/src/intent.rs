@@ -29,16 +29,16 @@ pub fn intent(bytes: &[u8]) -> Verdict {
     let (key, other) = (world::client(), world::identity(1));
     let envelope = key.seal(PAYLOAD_TYPE, bytes.to_vec());
     let read = Intent::open(&envelope, &key.verifying_key());
-    assert_eq!(read, Intent::open(&envelope, &key.verifying_key()), "two readings");
+    assert_eq!(read, Intent::open(&envelope, &key.verifying_key()), "decoding is not deterministic");
     assert!(Intent::open(&envelope, &other.verifying_key()).is_err(), "another's key");
     if let Ok(intent) = &read {
-        assert_eq!(intent.to_bytes(), bytes, "another encoding");
+        assert_eq!(intent.to_bytes(), bytes, "re-encoding differs");
         assert_eq!(intent.digest(), content_digest(&envelope), "another digest");
         assert_eq!(Intent::claimed_client(&envelope).as_ref(), Ok(&intent.client));
         let elsewhere = key.seal("application/octet-stream", bytes.to_vec());
         assert!(Intent::open(&elsewhere, &key.verifying_key()).is_err(), "another type");
         let more = key.seal(PAYLOAD_TYPE, [bytes, &[0]].concat());
-        assert!(Intent::open(&more, &key.verifying_key()).is_err(), "more behind it");
+        assert!(Intent::open(&more, &key.verifying_key()).is_err(), "trailing bytes are accepted");
     }
     Verdict::of(read, |intent| format!("{:?} {:?}", intent.action, intent.kind))
 }
@@ -109,7 +109,7 @@ pub fn spec(bytes: &[u8]) -> Verdict {
     let Some((name, read)) = READERS.get(usize::from(*which)) else { return Verdict::said("none of them") };
     let again = read(bytes);
     if let Ok(again) = &again {
-        assert_eq!(again, bytes, "{name}: another encoding");
+        assert_eq!(again, bytes, "{name}: re-encoding differs");
     }
     match again {
         Ok(_) => Verdict::Read((*name).into()),

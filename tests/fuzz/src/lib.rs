@@ -12,7 +12,7 @@
     clippy::unwrap_used,
     clippy::panic,
     clippy::indexing_slicing,
-    reason = "a fuzz target is a test: whatever cannot be must end it loudly"
+    reason = "a fuzz target is a test: a violated property must panic"
 )]
 
 mod answers;

@@ -17,7 +17,7 @@ use tally_domain::{Attempt, ClientId, DerivationPath, Digest, Epoch, Incarnation
 pub fn leaf(bytes: &[u8]) -> Verdict {
     let read = Event::from_leaf(bytes);
     if let Ok(event) = &read {
-        assert_eq!(event.to_leaf(), bytes, "another encoding");
+        assert_eq!(event.to_leaf(), bytes, "re-encoding differs");
     }
     Verdict::of(read, |event| event.kind().to_owned())
 }
@@ -111,7 +111,7 @@ pub fn export(bytes: &[u8]) -> Verdict {
     }
     let read = parse_entries(bytes);
     if let Ok(leaves) = &read {
-        assert_eq!(encode_entries(leaves.iter().map(Vec::as_slice)).unwrap(), bytes, "another encoding");
+        assert_eq!(encode_entries(leaves.iter().map(Vec::as_slice)).unwrap(), bytes, "re-encoding differs");
     }
     Verdict::of(read, |leaves| format!("{} leaves", leaves.len().min(4)))
 }

@@ -62,7 +62,7 @@ pub fn file(content: &[u8]) -> Verdict {
         assert_eq!((decoded.facts, decoded.jobs.first().to_sign.clone()), (Facts::Payment(facts.clone()), to_sign));
     }
     // Trailing content that a bank might act on must be refused.
-    assert!(payment(&[content, b"<a/>"].concat()).is_err(), "more behind it");
+    assert!(payment(&[content, b"<a/>"].concat()).is_err(), "trailing bytes are accepted");
     assert!(decode(PayloadKind::Iso20022, Scheme::Ed25519, "eip155:1", content).is_err(), "for a chain");
     Verdict::Read(format!("{} blocks, {} transfers", facts.blocks.len().min(4), transfers.len().min(9)))
 }

@@ -112,12 +112,12 @@ pub fn kept(bytes: &[u8]) -> Verdict {
     let same = sealed == *KEPT && token == holder();
     match open_vault_row(DATA_KEY, &domain(), &token, &sealed) {
         Some(pan) => {
-            assert!(same, "a row that was not kept opens");
+            assert!(same, "a modified row decrypts");
             assert_eq!(pan.expose(), PAN.as_bytes());
             Verdict::Read("kept".into())
         }
         None => {
-            assert!(!same, "what was kept does not open");
+            assert!(!same, "the stored row does not decrypt");
             Verdict::Refused(format!("{} {}", key == KEPT.key, token == holder()))
         }
     }

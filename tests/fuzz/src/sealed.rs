@@ -11,7 +11,7 @@ use tally_mpc::KeyShare;
 pub fn wrapped_key(bytes: &[u8]) -> Verdict {
     let read = WrappedKey::from_bytes(bytes);
     if let Ok(wrapped) = &read {
-        assert_eq!(wrapped.to_bytes(), bytes, "another encoding");
+        assert_eq!(wrapped.to_bytes(), bytes, "re-encoding differs");
         let same = wrapped.label == label();
         assert_eq!(same, aad(&wrapped.label) == aad(&label()), "two labels, one binding");
     }
@@ -35,7 +35,7 @@ pub fn wrapped_keys() -> Vec<Vec<u8>> {
 pub fn share(bytes: &[u8]) -> Verdict {
     let read = KeyShare::from_bytes(&SecretBytes::new(bytes.to_vec()));
     if let Ok(share) = &read {
-        assert_eq!(share.to_bytes().unwrap().expose(), bytes, "another encoding");
+        assert_eq!(share.to_bytes().unwrap().expose(), bytes, "re-encoding differs");
     }
     Verdict::of(read, |_| bytes[1].to_string())
 }

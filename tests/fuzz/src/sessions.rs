@@ -65,7 +65,7 @@ fn finished(cast: &Cast, done: &Done) -> Verdict {
         Done::Signed(result) => {
             holds(cast, result);
             let told = check(&result.encode_to_vec(), &cast.subject(), cast.bundle.roster());
-            assert_eq!(told.as_ref(), Ok(&**result), "what this node would tell, others would not believe");
+            assert_eq!(told.as_ref(), Ok(&**result), "peers would reject this node's result");
             Verdict::Read("signed".into())
         }
         Done::Made(created) => {
@@ -185,10 +185,10 @@ pub fn audited(bytes: &[u8]) -> Verdict {
     let Ok(leaves) = parse_entries(bytes) else { return Verdict::said("no leaves") };
     let (roster, node) = (CAST.bundle.roster(), Cast::node(1));
     let honest = verify_log(roster, &node, &leaves, &LOG.1);
-    assert_eq!(honest.is_ok(), leaves == LOG.0, "leaves that the checkpoint is not over");
+    assert_eq!(honest.is_ok(), leaves == LOG.0, "the checkpoint must verify exactly the original entries");
     let checkpoint = Cast::checkpoint(&leaves);
     let read = verify_log(roster, &node, &leaves, &checkpoint);
-    assert_eq!(read, verify_log(roster, &node, &leaves, &checkpoint), "two readings");
+    assert_eq!(read, verify_log(roster, &node, &leaves, &checkpoint), "decoding is not deterministic");
     match read {
         Ok(report) => {
             assert_eq!((report.entries, &report.node), (leaves.len() as u64, &node));

@@ -69,7 +69,7 @@ pub fn statement(bytes: &[u8]) -> Verdict {
     let cert = statement.boot_cert.as_ref().map(|cert| BootCert::open(cert, roster));
     if let Some(Ok(cert)) = &cert {
         let honest = [1, 2].map(|i| world::boot_of(i).0.verifying_key());
-        assert!(honest.contains(&cert.boot_key), "a boot certificate that no token signed");
+        assert!(honest.contains(&cert.boot_key), "a boot certificate that no identity key signed");
     }
     let one = vec![statement.clone()];
     let read = [
@@ -89,7 +89,7 @@ pub fn statement(bytes: &[u8]) -> Verdict {
     assert!(kinds.len() < 2, "one statement, two meanings: {kinds:?}");
     match kinds.first() {
         Some((kind, body)) => {
-            assert_eq!(Some(*body), payload(&statement).as_ref(), "{kind}: another encoding");
+            assert_eq!(Some(*body), payload(&statement).as_ref(), "{kind}: re-encoding differs");
             assert!(BODIES.contains(*body), "{kind}: nobody signed this");
             Verdict::Read((*kind).into())
         }

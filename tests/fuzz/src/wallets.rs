@@ -30,7 +30,7 @@ pub fn psbt(content: &[u8]) -> Verdict {
     let Ok(decoded) = read else { return Verdict::refused(&read) };
     let unsigned = assemble(WalletKind::Psbt, content, &[]).unwrap();
     assert_eq!(unsigned.payload.len(), content.len(), "without signatures nothing is added or lost");
-    assert!(assemble(WalletKind::Psbt, &[content, &[0]].concat(), &[]).is_err(), "more behind it");
+    assert!(assemble(WalletKind::Psbt, &[content, &[0]].concat(), &[]).is_err(), "trailing bytes are accepted");
     let Facts::Spend(facts) = decoded.facts else { return Verdict::Read("opaque".into()) };
     // The `bitcoin` crate reads only version 0, and also validates fields that do not concern a signer.
     if let Ok(theirs) = Psbt::deserialize(content) {

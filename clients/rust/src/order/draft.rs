@@ -26,7 +26,7 @@ impl Draft {
     /// attestations.
     pub(super) fn new(mut intent: Intent) -> Result<Self, ClientError> {
         if intent.action != Action::Sign {
-            return Err(ClientError::Order { field: "action", want: "a request to sign: no other takes statements" });
+            return Err(ClientError::Order { field: "action", want: "only signing requests can carry attestations" });
         }
         let fits = intent.to_bytes().len() + STATEMENTS_MAX_BYTES + ENVELOPE_BYTES <= ENVELOPE_MAX_BYTES;
         if !fits && intent.kind.payload().is_some_and(PayloadKind::may_be_detached) {
@@ -56,14 +56,14 @@ impl Draft {
         let bad = |want| ClientError::Order { field: "statement", want };
         let read =
             Envelope::decode(answer).ok().and_then(|envelope| Some((SourceStatement::claimed(&envelope)?, envelope)));
-        let (said, envelope) = read.ok_or(bad("an Envelope in binary protobuf, around a SourceStatementBody"))?;
+        let (said, envelope) = read.ok_or(bad("it must be a binary protobuf Envelope that contains a SourceStatementBody"))?;
         if said.subject != self.intent.subject_digest() {
-            return Err(bad("one about this request: a source is asked anew for each"));
+            return Err(bad("the attestation must be about this request; query the risk provider for each request"));
         }
         if self.answers.len() >= source::SOURCES_MAX
             || self.answers.iter().any(|(other, _)| other.source == said.source)
         {
-            return Err(bad("one of each source, and at most 8"));
+            return Err(bad("at most one attestation per risk provider, and 8 in total"));
         }
         self.answers.push((said.clone(), envelope));
         Ok(said)

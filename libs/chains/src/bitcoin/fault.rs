@@ -45,28 +45,28 @@ pub enum PsbtFault {
     #[error("the content does not begin with the bytes `psbt` and 0xff; decode Base64 or hex first")]
     Magic,
     /// Larger than [`PSBT_MAX_BYTES`].
-    #[error("it is larger than {} MiB; spend fewer coins at once", PSBT_MAX_BYTES >> 20)]
+    #[error("it is larger than {} MiB; spend fewer coins per transaction", PSBT_MAX_BYTES >> 20)]
     TooLarge,
     /// More records or key paths than any wallet writes.
-    #[error("it has more records or key paths than any wallet needs; pay fewer payees at once")]
+    #[error("it has more records or key paths than any wallet needs; pay fewer payees per transaction")]
     TooManyRecords,
     /// It ends within a map, or a length is not in its shortest form.
-    #[error("it is cut off, or a length in it is wrong; export it again")]
+    #[error("it is truncated, or a length field is wrong; export it again")]
     CutOff,
     /// Something follows the last map.
-    #[error("{count} bytes follow its end; export it again, and do not save a binary file with a text editor")]
+    #[error("it has {count} trailing bytes; export it again, and do not save a binary file with a text editor")]
     TrailingBytes {
         /// Number of trailing bytes.
         count: usize,
     },
     /// One key twice in a map.
-    #[error("a field of type 0x{kind:02x} is there twice")]
+    #[error("a field of type 0x{kind:02x} appears twice")]
     Duplicate {
         /// The field's type.
         kind: u8,
     },
     /// A known field with a key or value of another form, or in the wrong version.
-    #[error("the field of type 0x{kind:02x} is not as BIP-174, BIP-370 or BIP-371 has it in this version")]
+    #[error("the field of type 0x{kind:02x} does not conform to BIP-174, BIP-370 or BIP-371 for this PSBT version")]
     Field {
         /// The field's type.
         kind: u8,
@@ -78,13 +78,13 @@ pub enum PsbtFault {
         kind: u8,
     },
     /// Neither version 0 nor 2.
-    #[error("it is of version {version}; versions 0 and 2 are read")]
+    #[error("version {version} is not supported; use version 0 or 2")]
     Version {
         /// The stated version.
         version: u32,
     },
     /// Silent payments, MuSig2, or a signed message.
-    #[error("it has fields for {what}, which are not signed here")]
+    #[error("it has fields for {what}, which are not supported")]
     Unsupported {
         /// The unsupported feature.
         what: &'static str,
@@ -93,16 +93,16 @@ pub enum PsbtFault {
     #[error("the transaction needs at least one input and one output")]
     Empty,
     /// More inputs than one request signs.
-    #[error("it has {count} inputs, and {SIGNATURES_MAX} fit into one request; make several transactions")]
+    #[error("it has {count} inputs, but the maximum per request is {SIGNATURES_MAX}; split it into several transactions")]
     TooManyInputs {
         /// Number of inputs.
         count: usize,
     },
     /// The transaction exceeds the weight that Bitcoin nodes relay.
-    #[error("signed, it would weigh more than the {WEIGHT_MAX} units that nodes relay; make several transactions")]
+    #[error("the signed transaction would exceed Bitcoin's relay limit of {WEIGHT_MAX} weight units; split it into several transactions")]
     TooHeavy,
     /// A transaction version that Bitcoin nodes do not relay.
-    #[error("the transaction has version {version}; nodes relay 1 to 3")]
+    #[error("the transaction has version {version}; Bitcoin nodes relay only versions 1 to 3")]
     TransactionVersion {
         /// The stated version.
         version: i32,
@@ -114,16 +114,16 @@ pub enum PsbtFault {
     #[error("it spends a coin that an earlier input spends")]
     SameCoin,
     /// An amount is out of range.
-    #[error("an amount is above 21 million bitcoins, or a coin is worth nothing")]
+    #[error("an amount is above 21 million bitcoins, or an input has zero value")]
     Amount,
     /// The outputs are worth more than the inputs.
     #[error("the outputs are worth more than the inputs")]
     Overspent,
     /// An input is final.
-    #[error("it is final already; send the PSBT as it was before a wallet finalised it")]
+    #[error("it is already finalised; send the PSBT as it was before a wallet finalised it")]
     Final,
     /// The input has neither the previous transaction nor its output.
-    #[error("it does not say what the coin is worth; let the wallet add the previous transaction (non_witness_utxo)")]
+    #[error("the amount of the coin is missing; let the wallet add the previous transaction (non_witness_utxo)")]
     NoPrevious,
     /// The input has only the previous output, but the whole transaction is needed to prove the amount.
     #[error(
@@ -143,13 +143,13 @@ pub enum PsbtFault {
         outputs: usize,
     },
     /// `witness_utxo` and `non_witness_utxo` disagree.
-    #[error("witness_utxo has another amount or script than the previous transaction")]
+    #[error("witness_utxo does not match the amount or script in the previous transaction")]
     TwoPrevious,
     /// A redeem or witness script is missing or does not match the output.
     #[error("its redeem script or witness script is missing, or is not the one that locks the coin")]
     OtherScript,
     /// A script that is not understood.
-    #[error("its script is none of P2WPKH, P2SH-P2WPKH, P2PKH, P2TR and plain multisig")]
+    #[error("its script is not P2WPKH, P2SH-P2WPKH, P2PKH, P2TR or plain multisig")]
     UnknownScript,
     /// A signature hash type that leaves parts of the transaction open.
     #[error(
@@ -167,8 +167,7 @@ pub enum PsbtFault {
     CosignerSignature,
     /// The coin does not belong to this key.
     #[error(
-        "the coin is not this key's: no key path of the input leads to its script, below the request's path. Build the PSBT \
-         in a wallet that has this key's descriptor, and of its coins alone"
+        "the coin does not belong to this key: none of the input's key paths below the request's path derives its script. Build the PSBT in a wallet that has this key's descriptor, and spend only this key's coins"
     )]
     Foreign,
     /// An output is marked as this key's change but is not.
@@ -176,8 +175,8 @@ pub enum PsbtFault {
     FalseChange,
     /// An output pays this key at a path that no wallet scans.
     #[error(
-        "it is this key's at {path}, where no wallet of account {account} would find it: change goes to {account}/1/i with \
-         i up to {INDEX_MAX}. If the coins are of another account, name that as the request's path"
+        "it pays this key at {path}, where no wallet of account {account} would find it: change goes to {account}/1/i with \
+         i up to {INDEX_MAX}. If the coins belong to another account, use that account as the request's path"
     )]
     LostChange {
         /// The output's path.
@@ -186,10 +185,10 @@ pub enum PsbtFault {
         account: DerivationPath,
     },
     /// Change uses an address type that the wallet of the inputs does not watch.
-    #[error("it is change in another type of address than the inputs have, where their wallet would not find it")]
+    #[error("the change address type differs from that of the inputs, so their wallet would not find it")]
     ChangeOfOtherType,
     /// An output is below the dust threshold of Bitcoin nodes.
-    #[error("{amount} satoshis are dust, which nodes do not relay; pay at least {least}")]
+    #[error("{amount} satoshis are dust, which Bitcoin nodes do not relay; pay at least {least}")]
     Dust {
         /// The amount, in satoshis.
         amount: u64,
@@ -204,8 +203,7 @@ pub enum PsbtFault {
     },
     /// A replacement that does not conflict with what it replaces.
     #[error(
-        "it does not spend the coin {coin} of the transaction that it is to replace, so that both might be mined; keep \
-         all inputs of that one"
+        "it does not spend the coin {coin} of the transaction that it replaces, so both could be mined; keep all inputs of the original transaction"
     )]
     NoReplacement {
         /// The outpoint.

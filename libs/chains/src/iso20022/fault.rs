@@ -35,25 +35,25 @@ pub enum Fault {
     #[error("the file is UTF-16 without a byte-order mark; save it as UTF-8")]
     Unmarked,
     /// A character is truncated or invalid.
-    #[error("there is a character that is no {encoding}; save the file as UTF-8")]
+    #[error("a character is not valid {encoding}; save the file as UTF-8")]
     Broken {
         /// The encoding that the byte-order mark indicates.
         encoding: &'static str,
     },
     /// The declared encoding is not supported.
-    #[error("the file declares the encoding `{declared}`, which is not read; save it as UTF-8")]
+    #[error("the file declares the encoding `{declared}`, which is not supported; save it as UTF-8")]
     Encoding {
         /// Its name.
         declared: String,
     },
     /// A declared encoding that the file does not have.
-    #[error("the file declares the encoding `{declared}`, but is saved as UTF-8; let it declare UTF-8")]
+    #[error("the file declares the encoding `{declared}`, but is saved as UTF-8; change the declaration to UTF-8")]
     Misdeclared {
         /// Its name.
         declared: String,
     },
     /// A byte is invalid or unsupported in the declared encoding.
-    #[error("the byte 0x{byte:02X} is not read as `{declared}`, which the file declares; save it as UTF-8")]
+    #[error("the byte 0x{byte:02X} is invalid or unsupported in the declared encoding `{declared}`; save it as UTF-8")]
     NotOfEncoding {
         /// Its name.
         declared: String,
@@ -70,7 +70,7 @@ pub enum Fault {
     #[error("the XML declaration must say version 1.0")]
     Declaration,
     /// The file ends before its last element does.
-    #[error("the file ends within an element, it seems to be cut off")]
+    #[error("the file ends inside an element; it may be truncated")]
     Truncated,
     /// Not well-formed XML.
     #[error("this is not well-formed XML: {message}")]
@@ -79,19 +79,19 @@ pub enum Fault {
         message: String,
     },
     /// A document type, which could define entities.
-    #[error("the file has a document type (DTD), which is not read; remove it")]
+    #[error("the file has a document type (DTD), which is not supported; remove it")]
     Doctype,
     /// An entity that XML does not predefine, or an invalid numeric character reference.
-    #[error("`&{name};` is not read; write the character itself")]
+    #[error("`&{name};` is not supported; write the character itself")]
     Entity {
         /// Its name.
         name: String,
     },
     /// A processing instruction, which programs may or may not follow.
-    #[error("the file has a processing instruction (`<?`), which is not read; remove it")]
+    #[error("the file has a processing instruction (`<?`), which is not supported; remove it")]
     Instruction,
     /// A value is split, and some parsers would see only its first part.
-    #[error("a {what} parts the text of `{within}`, and not all readers would read it alike; remove it")]
+    #[error("a {what} splits the text of `{within}`, which XML parsers handle inconsistently; remove it")]
     Parted {
         /// The construct that splits it.
         what: &'static str,
@@ -105,13 +105,13 @@ pub enum Fault {
         prefix: String,
     },
     /// An element of another standard.
-    #[error("`{element}` is of another namespace than the document; remove it")]
+    #[error("`{element}` is not in the document's namespace; remove it")]
     Foreign {
         /// The element.
         element: String,
     },
     /// More namespaces than programs ever bind.
-    #[error("the file binds too many namespaces; leave that of pain.001")]
+    #[error("the file binds too many namespaces; keep only the pain.001 namespace")]
     TooManyNamespaces,
     /// Elements are nested too deeply.
     #[error("elements are nested more than {} deep", DEPTH_MAX)]
@@ -124,21 +124,20 @@ pub enum Fault {
     TooManyTransfers,
     /// More transfers than the first edition reads.
     #[error(
-        "the file has more than {FIRST_EDITION_TRANSFERS_MAX} transfers; under a policy bundle with `edition = 2`, \
-         {TRANSFERS_MAX} fit"
+        "the file has more than {FIRST_EDITION_TRANSFERS_MAX} transfers; a policy bundle with `edition = 2` allows {TRANSFERS_MAX}"
     )]
     TransfersNeedEdition,
     /// More service levels than are read.
     #[error("`PmtTpInf` has more than {SERVICES_MAX} service levels")]
     TooManyServices,
     /// The file is not a supported version of pain.001.
-    #[error("the file is of `{found}`, but only pain.001.001.03, .09 and .11 are read")]
+    #[error("the file's format is `{found}`, but only pain.001.001.03, .09 and .11 are supported")]
     Namespace {
         /// The namespace, or what is there instead.
         found: String,
     },
     /// An element that is not on the list of those that are read here.
-    #[error("`{element}` in `{within}` is not read, and a bank could act on it; remove it")]
+    #[error("`{element}` in `{within}` is not supported, and a bank could act on it; remove it")]
     Unknown {
         /// The element.
         element: String,
@@ -163,7 +162,7 @@ pub enum Fault {
     #[error("in pain.001.001.03 `ReqdExctnDt` has the date itself; remove the element around it")]
     DateInElement,
     /// An attribute that is not read here.
-    #[error("attribute `{attribute}` of `{element}` is not read; remove it")]
+    #[error("attribute `{attribute}` of `{element}` is not supported; remove it")]
     Attribute {
         /// The attribute.
         attribute: String,
@@ -171,13 +170,13 @@ pub enum Fault {
         element: String,
     },
     /// Text beside elements.
-    #[error("`{element}` has text beside its elements; remove it")]
+    #[error("`{element}` must contain only elements; remove its text")]
     Text {
         /// The element.
         element: String,
     },
     /// An element that may be there only once.
-    #[error("`{element}` is there more than once in `{within}`; leave one")]
+    #[error("`{element}` appears more than once in `{within}`; keep only one")]
     Duplicate {
         /// The element.
         element: String,
@@ -193,7 +192,7 @@ pub enum Fault {
         within: String,
     },
     /// An element appears on both a block and one of its transfers, which is ambiguous.
-    #[error("`{element}` is there for the whole block already; say it for the block or for each transfer")]
+    #[error("`{element}` is already set for the whole block; set it either for the block or for each transfer")]
     Twice {
         /// The element.
         element: &'static str,
@@ -225,16 +224,16 @@ pub enum Fault {
         character: Hidden,
     },
     /// A non-IBAN account number lacks the bank that is needed to interpret it.
-    #[error("the account is no IBAN, so its bank must be given by BIC or by clearing system and member number")]
+    #[error("the account is not an IBAN, so its bank must be given by BIC or by clearing system and member number")]
     AccountWithoutBank,
     /// A currency of which the decimals are not known.
-    #[error("`{code}` is not the ISO 4217 code of a currency that is known here")]
+    #[error("`{code}` is not a supported ISO 4217 currency code")]
     UnknownCurrency {
         /// The code.
         code: String,
     },
     /// A second currency.
-    #[error("`{other}` beside `{first}`; a file has one currency, send one file for each")]
+    #[error("the file mixes `{other}` with `{first}`; send a separate file for each currency")]
     TwoCurrencies {
         /// The first currency in the file.
         first: &'static str,
@@ -242,7 +241,7 @@ pub enum Fault {
         other: &'static str,
     },
     /// The amount is zero or negative.
-    #[error("the amount `{given}` is not more than zero")]
+    #[error("the amount `{given}` must be greater than zero")]
     NotPositive {
         /// The amount.
         given: String,

@@ -170,7 +170,7 @@ impl Reader {
     fn block(&mut self, element: Element) -> Result<PaymentBlock, BadPayment> {
         Fields::read(element, |block| {
             let id = value::id(&block.one("PmtInfId")?)?;
-            let transfer = "only `TRF` and `TRA`, transfers, are read; cheques are not";
+            let transfer = "only transfers (`TRF` and `TRA`) are supported; cheques are not";
             value::one_of(&block.one("PmtMtd")?, &["TRF", "TRA"], transfer)?;
             let count = block.optional("NbOfTxs")?.as_ref().map(value::count).transpose()?;
             let totals = Totals::read(block, count)?;

@@ -54,7 +54,7 @@ pub(super) fn agent(edition: Edition, version: Version, element: Option<Element>
         let bic = bic.map(|e| value::value(&e, "8 or 11 characters (ISO 9362)", Agent::bic)).transpose()?;
         let clearing = institution.optional("ClrSysMmbId")?.map(|e| clearing(edition, e, bic.as_ref())).transpose()?;
         if let Some(other) = institution.optional("Othr")? {
-            let none = "only `NOTPROVIDED` is read";
+            let none = "only `NOTPROVIDED` is supported";
             Fields::read(other, |other| value::one_of(&other.one("Id")?, &["NOTPROVIDED"], none))?;
         }
         institution.inert(&["Nm", "PstlAdr", "LEI"])?;
@@ -97,8 +97,8 @@ fn other_account(edition: Edition, element: Element, bank: Option<&Agent>) -> Re
     Fields::read(element, |other| {
         let scheme = other.optional("SchmeNm")?.map(|scheme| {
             Fields::read(scheme, |scheme| match scheme.optional("Prtry")? {
-                Some(own) => value::one_of(&own, &[BANKGIRO], "only `BGNR`, a bankgiro number, is read"),
-                None => value::one_of(&scheme.one("Cd")?, &["BBAN"], "only `BBAN` is read"),
+                Some(own) => value::one_of(&own, &[BANKGIRO], "only `BGNR`, a bankgiro number, is supported"),
+                None => value::one_of(&scheme.one("Cd")?, &["BBAN"], "only `BBAN` is supported"),
             })
         });
         let id = other.one("Id")?;

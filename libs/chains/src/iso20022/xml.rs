@@ -140,7 +140,7 @@ impl Tree {
 
     fn open(&mut self, tag: &BytesStart<'_>, line: usize) -> Result<(), Fault> {
         if self.root.is_some() {
-            return Err(malformed("there is a second element after the first"));
+            return Err(malformed("there is more than one root element"));
         }
         self.count()?;
         if self.open.len() >= DEPTH_MAX {
@@ -151,7 +151,7 @@ impl Tree {
         let name = tag.name().into_inner();
         let (prefix, name) = name.split_once(':').unwrap_or(("", name));
         if name.is_empty() || !name.bytes().all(|b| b.is_ascii_alphanumeric()) {
-            return Err(malformed("an element has a name that the standard has not"));
+            return Err(malformed("an element has a name that is not in the standard"));
         }
         let namespace = self.namespace(prefix)?;
         let mut element = Element {

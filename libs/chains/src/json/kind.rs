@@ -12,13 +12,13 @@ pub enum OtherDocument {
     TypedData,
     /// A Safe transaction as exported by the Safe app and services, without the EIP-712 types that its owners sign.
     #[error(
-        "this is a transaction of a Safe, which its owners sign as typed data: give `tally sign --typed-data` the document that \
+        "this is a Safe transaction, which its owners sign as typed data: give `tally sign --typed-data` the document that \
          has it as `message`, with `types`, `domain` and the `primaryType` `SafeTx`"
     )]
     SafeTransaction,
     /// An x402 message: a server's payment requirements or a client's response.
     #[error(
-        "this is a message of x402, which is not signed itself; build the authorization that pays it (`TransferWithAuthorization` \
+        "this is an x402 message, which is not signed itself; build the authorization that pays it (`TransferWithAuthorization` \
          of EIP-3009), and give that to `tally sign --typed-data`"
     )]
     X402,

@@ -9,12 +9,12 @@ use tally_domain::{DerivationPath, Reason};
 #[non_exhaustive]
 pub enum BadSolana {
     /// Not the record that holds the transaction and its hints.
-    #[error("the content is no SolanaTransaction of the .proto file: {0}")]
+    #[error("the content is not a valid protobuf SolanaTransaction: {0}")]
     Content(BadIntent),
     /// Validators would not read it.
     #[error(
-        "this is neither a transaction nor a message, legacy or of version 0, of at most {TRANSACTION_MAX_BYTES} bytes with \
-         its signatures; it may be cut off, or bytes may follow it"
+        "the content is not a legacy or version 0 transaction or message of at most {TRANSACTION_MAX_BYTES} bytes with \
+         its signatures; it may be truncated or have trailing bytes"
     )]
     Unreadable,
     /// Version 1.
@@ -33,7 +33,7 @@ pub enum BadSolana {
         signer: String,
     },
     /// The text is not a valid address.
-    #[error("`{given}` is no address of Solana: 32 bytes in Base58, in which capitals count")]
+    #[error("`{given}` is not a valid Solana address: it must be 32 bytes in Base58, which is case-sensitive")]
     Address {
         /// The input, truncated.
         given: String,
@@ -47,13 +47,13 @@ pub enum BadSolana {
         address: String,
     },
     /// A token account that belongs to another wallet than the transaction or the request says.
-    #[error("no token account that the transaction pays or creates is the associated one of the payee {payee}")]
+    #[error("the transaction does not pay or create the associated token account of the payee {payee}")]
     NotThePayees {
         /// The wallet that was named.
         payee: String,
     },
     /// An off-chain message must be text.
-    #[error("an off-chain message is text in UTF-8 of less than 64 KiB")]
+    #[error("an off-chain message must be UTF-8 text of less than 64 KiB")]
     NoText,
 }
 

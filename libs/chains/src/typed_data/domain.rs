@@ -97,7 +97,7 @@ fn declared_as<'a>(name: &str, given: &'a str, kind: &Kind) -> Result<(&'a str, 
     let known = MEMBERS.into_iter().find(|(_, _, member)| *member == name);
     let (want, atom, member) = known.ok_or_else(|| BadTypedData::Type {
         name: format!("types.{TYPE_NAME}.{name}"),
-        why: "a domain has name, version, chainId, verifyingContract and salt, and no more",
+        why: "a domain may have only name, version, chainId, verifyingContract and salt",
     })?;
     match kind {
         Kind::Atom(Atom::Uint(bits)) if member == "chainId" => Ok((given, Atom::Uint(*bits), member)),

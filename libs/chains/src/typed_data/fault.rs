@@ -45,13 +45,13 @@ pub enum BadTypedData {
         path: String,
     },
     /// A member would not be covered by the signature, so displaying it could mislead approvers.
-    #[error("`{path}` is in no type, so that it would not be signed; leave it out")]
+    #[error("`{path}` is not declared in any type, so it would not be signed; remove it")]
     Unsigned {
         /// The member's path.
         path: String,
     },
     /// A member of the domain that its type does not have: some wallets would sign it, others not.
-    #[error("`{path}` is there, and types.EIP712Domain does not have it; add it there, or leave it out")]
+    #[error("`{path}` is not declared in types.EIP712Domain; declare it there, or remove it")]
     Undeclared {
         /// The member's path.
         path: String,
@@ -73,7 +73,7 @@ pub enum BadTypedData {
         name: String,
     },
     /// A name or a definition that no compiler takes.
-    #[error("`{name}` cannot be defined so: {why}")]
+    #[error("`{name}` is not valid in a type definition: {why}")]
     Type {
         /// Its name.
         name: String,
@@ -90,7 +90,7 @@ pub enum BadTypedData {
         candidates: String,
     },
     /// The message is there under both of its names.
-    #[error("`message` and `value` are both there; leave out the one that is not to be signed")]
+    #[error("`message` and `value` are both present; remove the one that is not to be signed")]
     TwoMessages,
     /// The document is too large to display.
     #[error("more than {limit} {what}")]

@@ -160,10 +160,10 @@ fn form(atom: Atom) -> String {
     match atom {
         Atom::Bool => "bool: true or false, without quotes".into(),
         Atom::Address => "address: 0x and 40 hex digits, with the EIP-55 checksum if both cases are used".into(),
-        Atom::Text => "string: a text in quotes".into(),
+        Atom::Text => "string: text in quotes".into(),
         Atom::Bytes => "bytes: 0x and two hex digits for each byte, in quotes".into(),
         Atom::FixedBytes(n) => format!("bytes{n}: 0x and {} hex digits, in quotes", 2 * n),
-        Atom::Uint(bits) => format!("uint{bits}: a whole number from 0 on, with all of its digits and in quotes"),
+        Atom::Uint(bits) => format!("uint{bits}: a non-negative whole number, with all of its digits and in quotes"),
         Atom::Int(bits) => format!("int{bits}: a whole number, with all of its digits and in quotes"),
     }
 }

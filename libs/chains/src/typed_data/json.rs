@@ -66,7 +66,7 @@ impl Json {
     pub(super) fn into_text(self, path: &str) -> Result<String, BadTypedData> {
         match self {
             Self::Text(text) => Ok(text),
-            other => Err(wrong(path, &other, "a text in quotes")),
+            other => Err(wrong(path, &other, "a string")),
         }
     }
 }
@@ -84,7 +84,7 @@ impl std::fmt::Display for Json {
             Self::Null => f.write_str("null"),
             Self::Bool(b) => write!(f, "{b}"),
             Self::Number(digits) => f.write_str(digits),
-            Self::Rounded => f.write_str("a number that programs round"),
+            Self::Rounded => f.write_str("a number that JSON parsers may round"),
             // `read_json` keeps such a number like this.
             Self::Map(members) if members.iter().any(|(key, _)| key == BIGINT) => Self::Rounded.fmt(f),
             Self::Text(text) => write!(f, "\"{text}\""),
@@ -145,7 +145,7 @@ impl<'de> Visitor<'de> for Strict {
         let (mut keys, mut all) = (BTreeSet::new(), Vec::new());
         while let Some((key, value)) = members.next_entry::<String, Json>()? {
             if !keys.insert(key.clone()) {
-                return Err(A::Error::custom(format!("key `{key}` is there twice")));
+                return Err(A::Error::custom(format!("key `{key}` appears twice")));
             }
             all.push((key, value));
         }

@@ -54,7 +54,7 @@ impl Types {
         let mut types = BTreeMap::new();
         for (name, members) in json.into_map("types")? {
             if !matches!(kind(&name), Some(Kind::Struct(_))) {
-                return Err(BadTypedData::Type { name, why: "it is no name of a struct" });
+                return Err(BadTypedData::Type { name, why: "it is not a valid struct name" });
             }
             let members = self::members(&name, members)?;
             types.insert(name, members);
@@ -115,7 +115,7 @@ impl Types {
         match std::iter::once(&name).chain(others).find(|name| name.contains(':')) {
             Some(marked) if !alone => {
                 let why =
-                    "wallets differ in the hash of a name with a colon that is beside other types; take another name";
+                    "wallets hash a name with a colon inconsistently when other types are present; choose another name";
                 Err(BadTypedData::Type { name: (*marked).to_owned(), why })
             }
             _ => Ok(()),
@@ -155,7 +155,7 @@ fn members(of: &str, json: Json) -> Result<Vec<Member>, BadTypedData> {
         let missing = |what: &str| BadTypedData::Missing { path: format!("{path}.{what}") };
         let (name, type_name) = (name.ok_or_else(|| missing("name"))?, type_name.ok_or_else(|| missing("type"))?);
         if !identifier(&name) || !names.insert(name.clone()) {
-            return Err(BadTypedData::Type { name, why: "it is no name of a member, or another has it" });
+            return Err(BadTypedData::Type { name, why: "the member name is invalid or duplicated" });
         }
         let Some(kind) = kind(&type_name) else {
             return Err(BadTypedData::Type { why: not_a_type(&type_name), name: type_name });
@@ -168,8 +168,8 @@ fn members(of: &str, json: Json) -> Result<Vec<Member>, BadTypedData> {
 /// Explains why `name` is not a valid type.
 fn not_a_type(name: &str) -> &'static str {
     match name.split_once('[').map_or(name, |(base, _)| base) {
-        "uint" | "int" => "wallets differ in what they make of it; write its bits, as in uint256",
-        _ => "it is no type of EIP-712",
+        "uint" | "int" => "wallets interpret it inconsistently; specify the bit width, as in uint256",
+        _ => "it is not an EIP-712 type",
     }
 }
 

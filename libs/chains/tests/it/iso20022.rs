@@ -271,6 +271,6 @@ fn maximum_transfer_count_depends_on_the_edition() {
     let (edition, kind) = (tally_domain::Edition::One, PayloadKind::Iso20022);
     let in_first = |n| tally_chains::decode_as(edition, kind, Scheme::EcdsaSecp256k1, "", of(n).as_bytes());
     assert!(in_first(256).is_ok());
-    assert!(in_first(257).unwrap_err().to_string().contains("`edition = 2`, 25000 fit"));
+    assert!(in_first(257).unwrap_err().to_string().contains("`edition = 2` allows 25000"));
     assert_eq!(decode(kind, Scheme::Ed25519, "", of(1_000).as_bytes()), Err(ChainError::TooLargeForEd25519));
 }

@@ -339,7 +339,7 @@ fn a_legacy_transaction_is_bound_to_its_chain_and_carries_no_signature() {
     }
     let unbound = evm(&payload(kind, &fields[..6])).unwrap_err();
     assert_eq!((unbound.reason(), &unbound), (Reason::TxType, &ChainError::NoReplayProtection));
-    assert!(unbound.to_string().contains("add the chain id, or build one of EIP-1559"), "{unbound}");
+    assert!(unbound.to_string().contains("add the chain id, or build an EIP-1559 transaction"), "{unbound}");
 }
 
 /// Well-formed blob and delegation transactions as alloy encodes them, both unsigned and signed.
@@ -374,7 +374,7 @@ fn blobs_and_delegations_are_rejected_with_a_hint() {
         for content in [unsigned, signed] {
             let e = evm(&content).unwrap_err();
             assert_eq!((e.reason(), &e), (Reason::TxType, &error));
-            assert!(e.to_string().contains("are not signed") && e.to_string().contains("EIP-1559 (type 0x02)"), "{e}");
+            assert!(e.to_string().contains("are not signed") && e.to_string().contains("EIP-1559 transaction (type 0x02)"), "{e}");
         }
     }
 }

@@ -101,11 +101,11 @@ fn number_is_accepted_only_if_exact_as_a_double() {
     }
     for number in ["9007199254740993", "1797923475663000000", "18446744073709551615", "100000000000000000001", "-0"] {
         let said = read("int256", number).unwrap_err().to_string();
-        assert!(said.contains("`message.price` is a number that programs round; it must be int256: "), "{said}");
+        assert!(said.contains("`message.price` is a number that JSON parsers may round; it must be int256: "), "{said}");
     }
     // As a body of JSON-RPC is read.
     let document: Value = read_json(&ticket("uint256", "100000000000000000001"), 0).unwrap();
-    assert!(refused(&document).to_string().starts_with("`message.price` is a number that programs round"));
+    assert!(refused(&document).to_string().starts_with("`message.price` is a number that JSON parsers may round"));
     // Edition 1 still accepts any number that fits in 64 bits.
     let (number, quoted) = ("1797923475663000000", "\"1797923475663000000\"");
     assert_eq!(digest(Edition::One, "uint256", number).unwrap(), read("uint256", quoted).unwrap());
@@ -159,9 +159,9 @@ fn errors_report_the_actual_and_expected_value() {
         let text = ticket(kind, value);
         decode(PayloadKind::TypedData, Scheme::EcdsaSecp256k1, "eip155:1", text.as_bytes()).unwrap_err().to_string()
     };
-    let digits = "a whole number from 0 on, with all of its digits and in quotes";
+    let digits = "a non-negative whole number, with all of its digits and in quotes";
     for number in ["115792089237316195423570985008687907853269984665640564039457584007913129639935", "1.5", "1e3"] {
-        let rounded = "typed data: `message.price` is a number that programs round; it must be uint256: ";
+        let rounded = "typed data: `message.price` is a number that JSON parsers may round; it must be uint256: ";
         assert_eq!(said("uint256", number), format!("{rounded}{digits}"));
     }
     assert_eq!(said("uint8", "256"), format!("typed data: `message.price` is 256; it must be uint8: {digits}"));
@@ -169,11 +169,11 @@ fn errors_report_the_actual_and_expected_value() {
         said("bytes2", "\"0x01\""),
         "typed data: `message.price` is \"0x01\"; it must be bytes2: 0x and 4 hex digits, in quotes"
     );
-    assert_eq!(said("string", "null"), "typed data: `message.price` is null; it must be string: a text in quotes");
+    assert_eq!(said("string", "null"), "typed data: `message.price` is null; it must be string: text in quotes");
     assert_eq!(said("bool[]", "{}"), "typed data: `message.price` is an object; it must be a list");
     assert!(
         said("uint", "1")
-            .contains("`uint` cannot be defined so: wallets differ in what they make of it; write its bits")
+            .contains("`uint` is not valid in a type definition: wallets interpret it inconsistently; specify the bit width")
     );
     // Cut in the middle, so that the place at the end is still there.
     let long = said("bool", &format!("\"{}\"", "x".repeat(50_000)));
@@ -201,14 +201,14 @@ fn domain_with_a_non_standard_type_is_rejected() {
     );
     assert_eq!(
         said(members(&[("uint256", "chainId")]), contract.clone()),
-        "`domain.verifyingContract` is there, and types.EIP712Domain does not have it; add it there, or leave it out"
+        "`domain.verifyingContract` is not declared in types.EIP712Domain; declare it there, or remove it"
     );
     assert_eq!(
         said(members(&[("uint8", "chainId")]), json!({ "chainId": 137_000 })),
-        "`domain.chainId` is 137000; it must be uint8: a whole number from 0 on, with all of its digits and in quotes"
+        "`domain.chainId` is 137000; it must be uint8: a non-negative whole number, with all of its digits and in quotes"
     );
     let more = said(members(&[("uint256", "chainId"), ("string", "url")]), json!({ "chainId": 1 }));
-    assert!(more.starts_with("`types.EIP712Domain.url` cannot be defined so"), "{more}");
+    assert!(more.starts_with("`types.EIP712Domain.url` is not valid in a type definition"), "{more}");
 }
 
 /// viem and MetaMask look for the types within a struct by the part of its name before a colon, ethers by all of it.

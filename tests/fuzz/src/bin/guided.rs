@@ -3,7 +3,7 @@
 //! by `TALLY_FUZZ_CORPUS`.
 
 #![no_main]
-#![expect(clippy::panic, reason = "what is wrong here is told whoever started it")]
+#![expect(clippy::panic, reason = "a setup error must stop the fuzzer")]
 
 use std::path::PathBuf;
 use std::sync::LazyLock;

@@ -9,31 +9,31 @@ pub enum BadTransactionRequest {
     #[error("the file is not JSON: {0}")]
     Json(#[from] NotJson),
     /// The JSON is not an object.
-    #[error("a transaction is a JSON object, such as {{\"to\": \"0x...\", \"value\": \"1\", ...}}")]
+    #[error("a transaction must be a JSON object, such as {{\"to\": \"0x...\", \"value\": \"1\", ...}}")]
     Object,
     /// A different kind of document, which is signed another way or only contains a transaction.
     #[error(transparent)]
     Other(OtherDocument),
     /// The transaction is within another object.
-    #[error("the transaction is inside `{field}`; give that object alone")]
+    #[error("the transaction is inside `{field}`; pass only that object")]
     Inside {
         /// The field that it is in.
         field: String,
     },
     /// Fields that no transaction has.
-    #[error("{} in no transaction; leave {} out", are(fields), it(fields))]
+    #[error("{} not valid in a transaction; remove {}", are(fields), it(fields))]
     Unknown {
         /// Their names.
         fields: Vec<String>,
     },
     /// Required fields are missing. They are never fetched from the chain.
-    #[error("{} missing, and no chain is asked for {}", are(fields), it(fields))]
+    #[error("{} missing; supply {}, because nothing is fetched from the chain", are(fields), it(fields))]
     Missing {
         /// Their names, and where there is a choice, what to choose from.
         fields: Vec<String>,
     },
     /// Two names of one field, with different values.
-    #[error("`{first}` and `{second}` are two names of one field, and differ")]
+    #[error("`{first}` and `{second}` are aliases of the same field, but have different values")]
     Differ {
         /// The first name.
         first: String,
@@ -41,7 +41,7 @@ pub enum BadTransactionRequest {
         second: String,
     },
     /// One field twice, with different values.
-    #[error("`{field}` is there twice, with two values; leave out the one that is not meant")]
+    #[error("`{field}` appears twice with different values; remove the wrong one")]
     Twice {
         /// The field.
         field: String,
@@ -67,7 +67,7 @@ pub enum BadTransactionRequest {
     },
     /// The number may have lost digits to floating-point rounding.
     #[error(
-        "`{field}` is {given}, a number that programs round; it must be a whole number{} with all of its digits, in quotes",
+        "`{field}` is {given}, a number that JSON parsers may round; it must be a whole number{} with all of its digits, in quotes",
         unit(field)
     )]
     Rounded {
@@ -100,7 +100,7 @@ pub enum BadTransactionRequest {
     },
     /// Not a list of accounts and storage keys.
     #[error(
-        "`{field}` is a list of {{\"address\": \"0x...\", \"storageKeys\": [\"0x...\"]}}; a storage key is 32 bytes"
+        "`{field}` must be a list of {{\"address\": \"0x...\", \"storageKeys\": [\"0x...\"]}}; a storage key is 32 bytes"
     )]
     AccessList {
         /// The field.
@@ -113,15 +113,14 @@ pub enum BadTransactionRequest {
         field: String,
     },
     /// The tip exceeds the total fee that it is part of.
-    #[error("`maxPriorityFeePerGas` is more than `maxFeePerGas`; the tip is a part of the fee, no chain takes more")]
+    #[error("`maxPriorityFeePerGas` is more than `maxFeePerGas`; the tip is part of the total fee and cannot exceed it")]
     Tip,
     /// A type that is never signed.
     #[error("`type` must be 0, 1 or 2: blobs (EIP-4844) and delegations (EIP-7702) are not signed")]
     Type,
     /// A field of a type that is never signed.
     #[error(
-        "`{field}` is of transactions with blobs (EIP-4844) or that delegate accounts (EIP-7702), which are not signed; build \
-         one of EIP-1559 (type 2) without it"
+        "`{field}` belongs to transactions with blobs (EIP-4844) or that delegate accounts (EIP-7702), which are not signed; build an EIP-1559 transaction (type 2) without it"
     )]
     OfType {
         /// The field.
@@ -129,8 +128,8 @@ pub enum BadTransactionRequest {
     },
     /// The field belongs to a different transaction type.
     #[error(
-        "`{field}` does not fit the other fees or `type`: a transaction of type 2 has `maxFeePerGas` and \
-         `maxPriorityFeePerGas`, one of types 0 and 1 `gasPrice`, and one of type 0 no `accessList`"
+        "`{field}` conflicts with the other fees or `type`: a transaction of type 2 has `maxFeePerGas` and \
+         `maxPriorityFeePerGas`, types 0 and 1 have `gasPrice`, and type 0 has no `accessList`"
     )]
     Fees {
         /// The field.

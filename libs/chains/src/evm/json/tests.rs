@@ -46,7 +46,7 @@ fn library_json_is_parsed_with_its_sender() {
     assert_eq!(request.from, Some(parse_evm_address(TO).unwrap()));
     assert_eq!(hex::encode(evm_unsigned(&request.fields)), UNSIGNED);
     for name in ["gasPrice", "accessList", "input", "data", "sig", "hash", "customData"] {
-        assert_eq!(with(name, Value::Null).unwrap(), request, "null is nothing");
+        assert_eq!(with(name, Value::Null).unwrap(), request, "null counts as absent");
     }
 }
 
@@ -131,7 +131,7 @@ fn integer_in_float_notation_is_accepted_only_if_exact() {
         assert!(matches!(wrong, Bad::Rounded { .. }) && said.contains(given) && !said.contains("bigint"), "{said}");
     }
     let said = TransactionRequest::from_json(&value_text("value", "1e23"), None).unwrap_err().to_string();
-    let why = "a number that programs round; it must be a whole number of wei with all of its digits, in quotes";
+    let why = "a number that JSON parsers may round; it must be a whole number of wei with all of its digits, in quotes";
     assert_eq!(said, format!("`value` is 1e+23, {why}"));
 }
 
@@ -155,7 +155,7 @@ fn field_aliases_must_have_the_same_value() {
     assert_eq!(with("gasLimit", 21_001.into()), Err(Bad::Differ { first: "gas".into(), second: "gasLimit".into() }));
     let twice = r#"{"value":"1","value":"2"}"#;
     let wrong = TransactionRequest::from_json(twice, None).unwrap_err().to_string();
-    assert!(wrong.contains("`value` is there twice, with two values; leave out the one that is not meant"), "{wrong}");
+    assert!(wrong.contains("`value` appears twice with different values; remove the wrong one"), "{wrong}");
 }
 
 #[test]
@@ -236,18 +236,18 @@ fn all_missing_and_invalid_fields_are_reported_together() {
     }
     let said = wrong(json!({ "to": TO, "value": "5" }));
     let all = "`chainId`, `nonce`, `gasLimit` and the fees (`maxFeePerGas` and `maxPriorityFeePerGas`, or `gasPrice`) are \
-               missing, and no chain is asked for them";
+               missing; supply them, because nothing is fetched from the chain";
     assert_eq!(said, all);
     let said = wrong(json!({ "chainId": 1, "nonce": 0, "gas": 21_000, "to": TO }));
     let fees = "the fees (`maxFeePerGas` and `maxPriorityFeePerGas`, or `gasPrice`)";
-    assert_eq!(said, format!("{fees} are missing, and no chain is asked for them"));
+    assert_eq!(said, format!("{fees} are missing; supply them, because nothing is fetched from the chain"));
     let mut tx = value();
     (tx["nonce"], tx["data"], tx["petrol"], tx["gas"]) = ("0x1 ".into(), "0xabc".into(), 1.into(), Value::Null);
     let said = wrong(tx);
     for part in [
         "`nonce` is \"0x1 \";",
         "`data` is not hex: it has 3 digits, an odd",
-        "`petrol` is in no",
+        "`petrol` is not valid in",
         "`gasLimit` is missing",
     ] {
         assert!(said.contains(part), "{part}: {said}");
@@ -333,8 +333,8 @@ fn blobs_and_delegations_are_rejected_with_a_hint() {
     }
     for field in UNSIGNED_TYPES {
         assert_eq!(with(field, json!([])), Err(Bad::OfType { field: field.into() }));
-        assert!(with(field, Value::Null).is_ok(), "null is nothing");
+        assert!(with(field, Value::Null).is_ok(), "null counts as absent");
     }
     let said = Bad::OfType { field: "authorizationList".into() }.to_string();
-    assert!(said.contains("EIP-7702") && said.contains("build one of EIP-1559"), "{said}");
+    assert!(said.contains("EIP-7702") && said.contains("build an EIP-1559 transaction"), "{said}");
 }

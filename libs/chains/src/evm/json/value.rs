@@ -119,7 +119,7 @@ pub(super) fn bytes(field: &str, value: &Value) -> Result<Vec<u8>, Bad> {
     if let Some(bytes) = buffer(value) {
         return Ok(bytes);
     }
-    let text = value.as_str().ok_or_else(|| bad(format!("{} is no string", shown(&value.to_string()))))?;
+    let text = value.as_str().ok_or_else(|| bad(format!("{} is not a string", shown(&value.to_string()))))?;
     let digits = text.strip_prefix("0x").unwrap_or(text);
     if let Some((at, c)) = digits.char_indices().find(|(_, c)| !c.is_ascii_hexdigit()) {
         let place = text.len() - digits.len() + at + 1;
