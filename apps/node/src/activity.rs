@@ -79,7 +79,7 @@ fn follow<T>(
         }
     };
     if outcome.as_ref().is_err_and(ActivityError::is_damage) {
-        tracing::warn!("the index of the log is damaged, and is made anew");
+        tracing::warn!("the search index is corrupt and will be rebuilt");
         *kept = None;
         Index::remove(&path)?;
     }

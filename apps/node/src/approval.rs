@@ -309,7 +309,7 @@ async fn learn_approval(node: &Arc<Node>, row: &WaitingRow, envelope: &Envelope)
         }
         let approval = read.question().check(&node.bundle(), envelope, &known, now())?;
         commit(node, statement_step(&approval, envelope, &node.boot, now())).await?;
-        tracing::info!(person = %approval.person, verdict = ?approval.verdict, "a person has decided");
+        tracing::info!(person = %approval.person, verdict = ?approval.verdict, "an approver's decision was recorded");
         Ok(true)
     };
     request::aside_for_row(node, row, learn).await
@@ -317,7 +317,7 @@ async fn learn_approval(node: &Arc<Node>, row: &WaitingRow, envelope: &Envelope)
 
 /// Logs why an approval or rejection was not accepted.
 async fn log_refused(node: &Arc<Node>, request: RequestId, refusal: Refusal) -> Refusal {
-    tracing::info!(reason = refusal.reason.as_str(), facts = ?refusal.to_metadata(), "an approval is refused");
+    tracing::info!(reason = refusal.reason.as_str(), facts = ?refusal.to_metadata(), "an approval was refused");
     let what = What::SessionFailed {
         request_id: Some(request),
         what: refusal.reason.as_str().into(),

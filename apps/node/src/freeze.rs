@@ -77,7 +77,7 @@ impl Work for Freeze {
         // A restored node may have forgotten the request, and must not report a lifted freeze as being in force.
         check_not_lifted(node, &frozen)?;
         running.complete(frozen.step(&node.boot, now()), frozen.statement.encode_to_vec()).await?;
-        tracing::warn!(scope = %frozen.freeze.scope, freeze = %frozen.name(), "frozen for a client");
+        tracing::warn!(scope = %frozen.freeze.scope, freeze = %frozen.name(), "frozen at a client's request");
         node.freezes.note(frozen.clone());
         Ok((frozen, rule))
     }
@@ -156,7 +156,7 @@ impl Work for Lift {
         let unfreeze = certificate.open(node.bundle().roster()).map_err(|_| Reason::Bug)?;
         let _learning = node.freezes.learning().await;
         running.complete(lift_step(&unfreeze, &certificate, &node.boot, now()), certificate.encode_to_vec()).await?;
-        tracing::warn!(scope = %started.ask().scope, freezes = unfreeze.lifts.len(), "freezes are lifted for a client");
+        tracing::warn!(scope = %started.ask().scope, freezes = unfreeze.lifts.len(), "freezes are lifted at a client's request");
         node.freezes.note_lift(&unfreeze, certificate.clone());
         Ok((certificate, started.rule().to_owned()))
     }

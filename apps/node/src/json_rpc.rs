@@ -69,7 +69,7 @@ impl Endpoint {
         let known = node.bundle().roster().client(&config.client).map(|c| c.intent_key == key.verifying_key());
         if known != Some(true) {
             // A later bundle may add the key. Until then, every call is rejected with the reason.
-            tracing::warn!(client = %config.client, "the roster does not name the key of [rpc] `intent_key` as this client's");
+            tracing::warn!(client = %config.client, "[rpc] `intent_key` is not this client's intent key in the roster");
         }
         let listener = TcpListener::bind(config.listen)
             .await

@@ -75,7 +75,7 @@ impl Work for ChangeKek {
         };
         running.record(started.step(&version, transfer.clone(), &node.boot, now())).await?;
         node.keks.put(kek, version, transfer);
-        tracing::info!(%kek, version = %version.number, state = version.state.as_str(), "the KEK is changed");
+        tracing::info!(%kek, version = %version.number, state = version.state.as_str(), "the KEK was changed");
         Ok(started.answer(&version))
     }
 }
@@ -91,11 +91,11 @@ async fn replicate(node: &Arc<Node>, kek: &KeyName, version: &KekVersion) -> Res
             Ok(())
         }
         Ok(check_value) => {
-            tracing::error!(kek = %kek, version = %version.number, %check_value, "the standby token holds another key");
+            tracing::error!(kek = %kek, version = %version.number, %check_value, "the standby HSM holds a different key under this ID");
             Err(Reason::Hsm.into())
         }
         Err(HsmError::Configuration { what }) => {
-            tracing::warn!(kek = %kek, version = %version.number, what, "the version is on one token only");
+            tracing::warn!(kek = %kek, version = %version.number, what, "the KEK version is in only one HSM");
             Err(Reason::KekNotReplicable.into())
         }
         Err(error) => Err(reply::of_hsm(&error)),

@@ -235,7 +235,7 @@ pub async fn sync_key(node: &Arc<Node>, name: &KeyName) {
         match adopt(node, name, certificate).await {
             Ok(_) => return,
             Err(refusal) => {
-                tracing::warn!(key = %name, peer = %peer, reason = refusal.reason.as_str(), pending = row.record.len(), "the peer's certificate does not fit the pending key");
+                tracing::warn!(key = %name, peer = %peer, reason = refusal.reason.as_str(), pending = row.record.len(), "the peer's quorum certificate does not match the pending key");
             }
         }
     }

@@ -60,13 +60,13 @@ pub fn shown(pan: Pan, form: Form) -> SecretBytes {
     }
 }
 
-/// Removes overwritten data from the store's write-ahead log. If a reader blocks this, the next round retries.
+/// Removes overwritten data from the store's write-ahead log. If a reader blocks this, the data can remain until a later call succeeds.
 pub async fn forget_log(node: &Arc<Node>) {
     let store = node.vaults.store.clone();
     match tokio::task::spawn_blocking(move || store.forget()).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => {
-            tracing::warn!(%error, "what was deleted is in the write-ahead log until the next round");
+            tracing::warn!(%error, "deleted data remains in the write-ahead log");
             node.vaults.work.notify_one();
         }
         Err(_) => tracing::error!("the write-ahead log was not emptied"),

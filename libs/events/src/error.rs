@@ -17,7 +17,7 @@ pub enum EventsError {
     Tenant(#[from] tally_domain::ids::BadName),
     /// A start position is invalid.
     #[error(
-        "`{given}` is not a valid log position: use `beginning`, a moment in UTC such as 2026-12-01 or \
+        "`{given}` is not a valid log position: use `beginning`, a UTC timestamp such as 2026-12-01 or \
          2026-12-01T08:00:00Z, or an event's cursor such as node-1/42.1"
     )]
     Since {

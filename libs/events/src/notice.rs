@@ -35,7 +35,7 @@ const UNSAID: [&str; 15] = [
 /// them.
 const DETAILS: [&str; 5] = ["condition", "used", "max", "decimals", "transaction_id"];
 
-const NO_APPROVAL: &str = "This notice approves nothing, and no true one has a link or asks you to sign in.";
+const NO_APPROVAL: &str = "This notice approves nothing. A genuine notice never has a link or asks you to sign in.";
 
 /// An event on one line, with its time first.
 pub fn line(event: &Value) -> String {
@@ -69,11 +69,11 @@ fn lines(event: &Value, details: bool) -> Vec<String> {
     lines.extend(movements(event).into_iter().filter(|_| details));
     if kind(event) == Some(Kind::Waiting) {
         let (client, tenant, key) = (of("/data/client"), of("/data/tenant"), of("/data/key"));
-        lines.push(format!("Client {client} of {tenant} asks: {} with {key}.", of("/data/action")));
-        lines.push(format!("It {} until {}.", needs(event).unwrap_or_else(|| "waits".into()), of("/data/until")));
+        lines.push(format!("Client {client} of {tenant} requests: {} with {key}.", of("/data/action")));
+        lines.push(format!("It {} until {}.", needs(event).unwrap_or_else(|| "is pending approval".into()), of("/data/until")));
         let sooner = Some(of("/data/statement_until")).filter(|end| !end.is_empty());
-        lines.extend(sooner.map(|end| format!("A source's statement about it expires sooner, at {end}.")));
-        lines.push(format!("See it and decide: tally approve {} --key YOUR_KEY_FILE", of("/data/request")));
+        lines.extend(sooner.map(|end| format!("A risk provider's attestation for it expires sooner, at {end}.")));
+        lines.push(format!("Review it with: tally approve {} --key YOUR_KEY_FILE", of("/data/request")));
         lines.push(NO_APPROVAL.into());
     } else {
         lines.push(format!("{}, at {}", headline(event), of("/data/node")));
@@ -86,8 +86,8 @@ fn lines(event: &Value, details: bool) -> Vec<String> {
 fn title(event: &Value) -> String {
     let pays = event.pointer("/data/movement_count").and_then(Value::as_u64).is_some_and(|count| count > 0);
     match kind(event) {
-        Some(Kind::Waiting) if pays => "A payment waits for you".into(),
-        Some(Kind::Waiting) => "A request waits for you".into(),
+        Some(Kind::Waiting) if pays => "A payment needs your approval".into(),
+        Some(Kind::Waiting) => "A request needs your approval".into(),
         other => format!("Tigertally: {}", other.map_or("event", Kind::word).replace(['.', '_'], " ")),
     }
 }

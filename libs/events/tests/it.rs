@@ -42,7 +42,7 @@ fn sink_retries_back_off_to_hourly_and_stop_after_five_days() {
     assert!(pauses.is_sorted() && (pauses[0], pauses[pauses.len() - 1]) == (1_000, 3_600_000) && pauses.len() < 200);
     assert_eq!(pauses.iter().sum::<u64>() / 3_600_000, 5 * 24);
     let longest = retry::next_try(since, since, u64::MAX, 8_639_999).unwrap();
-    assert_eq!(longest.0 - since.0, 86_400_000 + 8_639_999, "a day, and a tenth");
+    assert_eq!(longest.0 - since.0, 86_400_000 + 8_639_999, "one day plus 10% jitter");
 }
 
 #[test]
@@ -73,7 +73,7 @@ fn cursors_dates_and_event_type_filters_are_parsed() {
     assert_eq!(
         (of("kek"), of("tally.kek.*")),
         (of("kek.changed"), of("kek.changed")),
-        "what comes in bulk must be named"
+        "high-volume types must be named explicitly"
     );
     assert!(of("request.sign").is_err() && of("").is_err());
 }

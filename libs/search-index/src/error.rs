@@ -12,7 +12,7 @@ pub enum ActivityError {
     #[error("cannot access the search index file: {0}")]
     File(#[from] std::io::Error),
     /// The audit log could not be read.
-    #[error("the log: {0}")]
+    #[error("cannot read the audit log: {0}")]
     Log(Refusal),
     /// A stored payment has an amount that is not a decimal number.
     #[error(

@@ -229,40 +229,40 @@ fn tables(counts: Counts, paid: Vec<Vec<String>>, root: &Root, language: Languag
     let limits =
         limits.into_iter().map(|(id, one)| vec![id, one.highest_percent.to_string(), one.times_reached.to_string()]);
     let mut all = vec![
-        table("summary", "Summary", &["What", "Count"], totals.map(total).into(), Some(1)),
+        table("summary", "Summary", &["Item", "Count"], totals.map(total).into(), Some(1)),
         table("signatures", "Signatures by day (UTC)", &["Day", "Signatures"], days.collect(), Some(1)),
         table("payments", "Signed payments", &["Tenant", "Key", "Asset", "State", "Payments", "Amount"], paid, None),
         table("refusals", "Refusals", &["Reason", "Rule", "Meaning", "Count"], refusals.collect(), Some(3)),
-        table("approvals", "Approvals", &["Person", "Approvals", "Rejections"], approvers.collect(), Some(1)),
+        table("approvals", "Approvals", &["Approver", "Approvals", "Rejections"], approvers.collect(), Some(1)),
         table(
             "limits",
-            "Limits near their end",
-            &["Limit", "Highest use, %", "Times without room"],
+            "Limits nearly exhausted",
+            &["Limit", "Highest use, %", "Times exhausted"],
             limits.collect(),
             Some(1),
         ),
     ];
     let lists = [
-        ("rules", "Changes of rules", policy_changes),
+        ("rules", "Policy changes", policy_changes),
         ("keys", "Keys and freezes", key_changes),
         ("backups", "Backups", backups),
     ];
     for (id, title, Changes { rows, is_cut }) in lists {
-        let listed = table(id, title, &["Time (UTC)", "What", "Key", "Detail", "Leaf"], rows.into(), None);
+        let listed = table(id, title, &["Time (UTC)", "Item", "Key", "Detail", "Log entry"], rows.into(), None);
         all.push(if is_cut { Table { remark: language.say("Only the newest are listed."), ..listed } } else { listed });
     }
     let Root { node, size, root, checkpoint } = root;
     let command = format!(
         "tally audit export --out logs && tally audit verify logs --bundle FIRST.bundle --root {node}:{size}:{root}"
     );
-    let rows = [("Node", node.to_string()), ("Leaves of its log", size.to_string()), ("Root", root.to_string())];
+    let rows = [("Node", node.to_string()), ("Audit log entries", size.to_string()), ("Root", root.to_string())];
     let rows = rows.into_iter().chain([("Signed checkpoint", checkpoint.clone()), ("Command", command)]);
-    let first = language.say("The file of the cluster's first rules, whose digest the nodes have pinned.");
+    let first = language.say("The cluster's first policy bundle, whose digest the nodes have pinned.");
     let rows = rows.chain([("FIRST.bundle", first)]);
     all.push(table(
         "roots",
         "How to check this report",
-        &["What", "Detail"],
+        &["Item", "Detail"],
         rows.map(|(what, text)| vec![language.say(what), text]).collect(),
         None,
     ));

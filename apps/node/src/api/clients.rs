@@ -267,7 +267,7 @@ impl Clients {
         let mut backups = backup::status::of(&self.0, sees);
         // Fault messages contain file names, which would reveal other tenants' key names.
         if !visibility.all() && !backups.faults.is_empty() {
-            backups.faults = vec!["the medium has a fault; auditors are told which".into()];
+            backups.faults = vec!["the backup directory has a fault; only auditors can see the details".into()];
         }
         Ok(Response::new(backups))
     }

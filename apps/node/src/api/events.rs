@@ -52,7 +52,7 @@ pub fn read(node: Arc<Node>, caller: Caller, asked: &v1::ReadEventsRequest) -> R
     tokio::spawn(async move {
         let outcome = tokio::select! {
             // End with an error. A clean end would imply that the log has no more events.
-            () = stop_signal() => Err(Status::unavailable("the node stops")),
+            () = stop_signal() => Err(Status::unavailable("the node is shutting down")),
             () = out.closed() => Ok(()),
             outcome = tell(&node, &caller, filter, from, end, &out) => outcome.map_err(|refusal| status(&refusal)),
         };

@@ -61,9 +61,9 @@ pub fn reload(last: Reloaded, visibility: &Visibility) -> v1::Reload {
 }
 
 /// Replaces a text about the node's machine for clients that must not see it.
-const FOR_ITS_OPERATOR: &str = "refused; the node's own log and clients of the group `auditors` are told why";
+const FOR_ITS_OPERATOR: &str = "refused; the reason is in the node's log, and is visible to clients in the group `auditors`";
 
-/// The status of the node's HSM. Every client may see its health and latency. Only those who run the node see its
+/// The status of the node's HSM. Every client may see its health and latency. Only auditors and a sole tenant see its
 /// identity, its location on the machine and its PIN state.
 pub fn token(status: v1::HsmStatus, visibility: &Visibility) -> v1::HsmStatus {
     if visibility.all() {
@@ -71,7 +71,7 @@ pub fn token(status: v1::HsmStatus, visibility: &Visibility) -> v1::HsmStatus {
     }
     v1::HsmStatus {
         ok: status.ok,
-        error: if status.ok { String::new() } else { "the token does not work".into() },
+        error: if status.ok { String::new() } else { "the HSM is unavailable".into() },
         sessions: status.sessions,
         capabilities: status.capabilities,
         breaker: status.breaker,

@@ -186,7 +186,7 @@ mod tests {
         assert_eq!(told, [(13, id(3)), (14, id(2)), (15, id(1))]);
         for (nth, (at, _)) in told.iter().enumerate() {
             let rest = named.iter().filter(|(leaf, _)| leaf > at).copied().collect();
-            assert_eq!(last_of_each(rest), told[nth + 1..], "going on from a cursor tells the rest, and only that");
+            assert_eq!(last_of_each(rest), told[nth + 1..], "resuming from a cursor sends exactly the remaining events");
         }
     }
 }

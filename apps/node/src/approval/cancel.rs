@@ -252,7 +252,7 @@ async fn collect_answers(
             let call = node.peers.ask(&peer, |mut p| async move { p.announce_approval(request).await });
             let answer = tokio::time::timeout(timings().approval_gossip, call).await.ok()?;
             let answer = answer.inspect_err(|refusal| {
-                tracing::warn!(peer = %peer, reason = refusal.reason.as_str(), "the peer does not take a cancellation");
+                tracing::warn!(peer = %peer, reason = refusal.reason.as_str(), "the peer did not accept a cancellation");
             });
             let answer = match answer.ok()? {
                 v1::AnnounceApprovalResponse { never: true, .. } => CancelAnswer::Never,
@@ -264,7 +264,7 @@ async fn collect_answers(
     });
     let mut all: Vec<_> = join_all(asking).await.into_iter().flatten().collect();
     all.push((node.name().clone(), own));
-    tracing::debug!(request = %asked.request_id, answers = all.len(), "asked for promises never to sign");
+    tracing::debug!(request = %asked.request_id, answers = all.len(), "collected responses to a cancellation");
     all
 }
 
@@ -274,7 +274,7 @@ async fn adopt(node: &Arc<Node>, name: &RequestName, peer: NodeName, result: Vec
     let Ok(intent) = Envelope::decode(row.intent.as_slice()) else { return };
     let done = v1::CompleteRequest { intent: Some(wire::envelope_out(&intent)), result, leaf: None };
     if let Err(refusal) = request::store_result(node, peer, done).await {
-        tracing::warn!(request = %name.1, reason = refusal.reason.as_str(), "a peer's result is not taken");
+        tracing::warn!(request = %name.1, reason = refusal.reason.as_str(), "a peer's result was not accepted");
     }
 }
 

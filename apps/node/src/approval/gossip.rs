@@ -32,7 +32,7 @@ pub async fn tell_all(node: &Arc<Node>, name: &RequestName) {
     });
     // Unfinished tasks continue in the background.
     if tokio::time::timeout(timings().approval_gossip, join_all(tellings)).await.is_err() {
-        tracing::info!(request = %name.1, "not every node has heard of it yet");
+        tracing::info!(request = %name.1, "the pending request has not reached every node yet");
     }
 }
 
@@ -99,12 +99,12 @@ async fn tell(node: &Arc<Node>, peer: &NodeName) {
                 if let Err(refusal) = request::store_result(node, peer.clone(), done).await
                     && node.approvals.note_refused(&name, peer, refusal.reason.as_str())
                 {
-                    tracing::warn!(peer = %peer, request = %name.1, reason = refusal.reason.as_str(), "the peer's result is not taken");
+                    tracing::warn!(peer = %peer, request = %name.1, reason = refusal.reason.as_str(), "the peer's result was not accepted");
                 }
             }
             Err(refusal) if refusal.reason == Reason::Signers || refusal.reason == Reason::Deadline => return,
             Err(refusal) if node.approvals.note_refused(&name, peer, refusal.reason.as_str()) => {
-                tracing::warn!(peer = %peer, request = %name.1, reason = refusal.reason.as_str(), "the peer has not taken it");
+                tracing::warn!(peer = %peer, request = %name.1, reason = refusal.reason.as_str(), "the peer did not accept the pending request");
             }
             Err(_) => {}
         }
@@ -184,7 +184,7 @@ pub async fn on_announcement(
             // Only a storage error fails the call. An approval refused here may be valid at the peer, whose clock or
             // bundle may differ.
             Err(refusal) if refusal.reason == Reason::Storage => return Err(refusal),
-            Err(refusal) => tracing::debug!(reason = refusal.reason.as_str(), "a statement is not taken"),
+            Err(refusal) => tracing::debug!(reason = refusal.reason.as_str(), "an approval or rejection was not accepted"),
         }
     }
     if news {

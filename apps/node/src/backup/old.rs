@@ -33,14 +33,14 @@ fn judge(node: &Node, stored: &Stored, record: &KeyRecord, certified: bool) -> O
     };
     let Some(held) = node.keys.get(&record.name).filter(|held| held.state == KeyState::Active && is_ours(&held.record))
     else {
-        return Some(("of a key that is not active at this node", Some("it may be all that is left of a key".into())));
+        return Some(("of a key that is not active at this node", Some("it may be the only remaining copy of the share".into())));
     };
     let current = &*held.record;
     if node.key_ends.state(&record.name) == Some(EndState::Destroyed) {
         return Some(("of a destroyed key", None));
     }
     if record.epoch > current.epoch && (certified || is_open(node, record)) {
-        return Some(("of a change that is not finished here", Some("it may yet be the key's epoch".into())));
+        return Some(("of a change that is not finished here", Some("its epoch may still become active".into())));
     }
     let former_key = node.backups.key_id() != Some(stored.recovery_key);
     let why = match () {
@@ -54,7 +54,7 @@ fn judge(node: &Node, stored: &Stored, record: &KeyRecord, certified: bool) -> O
     let keep = if in_doubt {
         Some("the last drill did not pass".into())
     } else if lacking.is_empty() {
-        (former_key && !is_proven(node, current)).then(|| "no drill has opened the backup that replaces it".into())
+        (former_key && !is_proven(node, current)).then(|| "no drill has decrypted the backup that replaces it".into())
     } else {
         Some(format!("epoch {} is not backed up at {}", current.epoch.0, lacking.join(", ")))
     };

@@ -33,14 +33,14 @@ impl Scanner {
         let outcome = match tokio::time::timeout(MEDIUM_MAX, &mut task).await {
             Ok(outcome) => outcome,
             Err(_) => {
-                node.backups.known().fault = Some("the medium is slow, or does not answer".into());
+                node.backups.known().fault = Some("the backup directory is slow or not responding".into());
                 task.await
             }
         };
         let fault = outcome.unwrap_or_else(|crash| Err(crash.into())).err().map(|error| format!("{error:#}"));
         let mut known = node.backups.known();
         if fault.is_some() && known.fault != fault {
-            tracing::error!(fault, "the medium for backups does not work");
+            tracing::error!(fault, "the backup directory is unusable");
             known.files.clear();
             node.shares.changed();
         }
@@ -100,7 +100,7 @@ fn note_drill(node: &Node, medium: &Medium, all: bool) {
         Err(error) => {
             let written = stamp.and_then(|(_, at)| at.duration_since(UNIX_EPOCH).ok()).unwrap_or_default();
             let started_ms = u64::try_from(written.as_millis()).unwrap_or_default();
-            let fault = format!("{error}; the last drill counts as failed: let the node read it, or drill again");
+            let fault = format!("{error}; the last drill counts as failed: make the receipt readable by the node, or run the drill again");
             (Some(Receipt { outcome: Outcome::Failed, started_ms, ..Receipt::default() }), Some(fault))
         }
     };
@@ -112,23 +112,23 @@ fn read(node: &Node, target: &Target, file: &str) -> Result<Stored, String> {
     let backup = target.medium.read(file).map_err(|error| error.to_string())?;
     let (cluster, writer) = (&backup.label.cluster, &backup.label.node);
     if (cluster, writer) != (&node.boot.cluster, node.name()) {
-        return Err(format!("{file} is of {writer} in cluster {cluster}: give each node a medium of its own"));
+        return Err(format!("{file} belongs to {writer} in cluster {cluster}: give each node its own backup directory"));
     }
     if backup.file_name() != file {
-        return Err(format!("{file} was written as {}: give it that name, or take it away", backup.file_name()));
+        return Err(format!("{file} was written as {}: restore that name, or remove the file", backup.file_name()));
     }
     let stored = Stored::of(file.to_owned(), &backup);
     // Compare with the known digest, because anyone can create a file with a valid checksum.
     if stored.record.is_some() && node.backups.file(file).is_some_and(|known| known.digest != stored.digest) {
         tracing::error!(file, "somebody has replaced a backup");
-        return Err(format!("{file} was replaced by somebody else: find out who writes to the medium"));
+        return Err(format!("{file} was replaced by somebody else: find out who writes to the backup directory"));
     }
     let lives = |key: &Arc<KeyRecord>| {
         node.key_ends.get(&key.name).is_none()
             && node.keys.get(&key.name).is_some_and(|held| held.record.public_key == key.public_key)
     };
     if stored.label.kind == Kind::End && stored.record.as_ref().is_some_and(lives) {
-        return Err(format!("{file} ends a key that is active here: find out which is right"));
+        return Err(format!("{file} records the retirement of a key that is active on this node: find out which state is correct"));
     }
     Ok(stored)
 }

@@ -74,9 +74,9 @@ fn state(node: &Node, record: &KeyRecord) -> State {
     let why = match (share, certificate, known.failed.get(&record.name)) {
         (Some(share), Some(_), _) => return State::BackedUp { made: share.made },
         _ if node.config.recovery.is_none() => "the node has no [recovery] in its configuration",
-        _ if known.fault.is_some() => "the medium does not work",
+        _ if known.fault.is_some() => "the backup directory is unusable",
         (_, _, Some(why)) => why,
-        (Some(_), None, None) => "the share is on the medium, and its certificate follows within seconds",
+        (Some(_), None, None) => "the share is backed up, and its quorum certificate will follow within seconds",
         (None, _, None) => "the node is about to write it",
     };
     State::Missing { why: why.into() }

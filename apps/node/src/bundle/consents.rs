@@ -43,8 +43,7 @@ pub fn accept_change(config: &Config, what: &Consent, even_if_alive: bool) -> an
     }
     consent::give(config, &subject, &format!("{text}{}", if even_if_alive { EVEN_IF_ALIVE } else { "" }))?;
     Ok(format!(
-        "accepted for {} days: {text}\n{} votes for a signed bundle that says so, without a restart. The same command \
-         with --withdraw takes this back",
+        "accepted for {} days: {text}\n{} will vote for a signed bundle that makes this change; no restart is needed. To undo this, run the same command with --withdraw",
         consent::VALID_DAYS,
         config.name
     ))
@@ -61,7 +60,7 @@ pub fn withdraw_change(config: &Config, what: &Consent) -> anyhow::Result<String
         consent::withdraw(config, &subject)?,
         "there is no consent to withdraw for {subject}: either none was given, or a bundle has used it"
     );
-    Ok(format!("withdrawn for {subject}; a vote that the node has already given stays"))
+    Ok(format!("withdrawn for {subject}; a vote that the node has already cast remains valid"))
 }
 
 /// Checks that the operator has consented to every part of a change.
@@ -121,7 +120,7 @@ pub fn use_up(node: &Node, before: &Roster, after: &Roster) {
             && matches!(&what, Consent::Seat(seat) if !seat.unseats(before) && check_gone(node, before, &seat.node).is_ok());
         for used in std::iter::once(earlier).chain((!is_for_the_next).then_some(subject)) {
             if let Err(error) = consent::withdraw(&node.config, &used) {
-                tracing::warn!(error = format!("{error:#}"), "a consent stays until it expires");
+                tracing::warn!(error = format!("{error:#}"), "cannot remove a used consent; it remains valid until it expires");
             }
         }
     }

@@ -79,7 +79,7 @@ async fn tell(node: &Arc<Node>, known: &KnownBundle, peer: &NodeName, question: 
         confirming: question.stage == Stage::Confirming,
     };
     let answer = node.peers.ask(peer, |mut p| async move { p.tell_bundle(request).await }).await.inspect_err(|r| {
-        tracing::warn!(peer = %peer, bundle = %known.row.bundle, reason = r.reason.as_str(), "the peer does not take the bundle");
+        tracing::warn!(peer = %peer, bundle = %known.row.bundle, reason = r.reason.as_str(), "the peer did not accept the bundle");
     })?;
     node.bundles.note_acknowledged(known.announced_state(), peer);
     if answer.vote.is_some() || answer.willing {
@@ -220,7 +220,7 @@ pub async fn catch_up(node: &Arc<Node>, peer: &NodeName) {
             Ok(true) => return,
             Ok(false) => {}
             Err(refusal) => {
-                tracing::warn!(peer = %peer, reason = refusal.reason.as_str(), "the peer's bundles are not taken");
+                tracing::warn!(peer = %peer, reason = refusal.reason.as_str(), "cannot catch up with the peer's bundles");
                 return;
             }
         }
@@ -256,7 +256,7 @@ pub async fn catch_up_with_all(node: &Arc<Node>) {
 pub fn spread(node: &Arc<Node>) {
     let known = match bundle::all(node) {
         Ok(known) => known,
-        Err(refusal) => return tracing::warn!(%refusal, "bundles are not told"),
+        Err(refusal) => return tracing::warn!(%refusal, "cannot announce bundles to peers"),
     };
     // A veto matters only until another bundle becomes active. A machine that joined later could not verify it.
     let active = node.bundle().digest();

@@ -49,7 +49,7 @@ pub fn check(
     Peers::dial(node.name(), next.roster(), &node.tls).map_err(|error| refused(format!("an address: {error}")))?;
     let own = next.roster().node(node.name()).filter(|own| change.altered.contains(&own.name));
     if let Some(Err(fault)) = own.map(|own| node.tls.check(next.roster(), own)) {
-        tracing::warn!(fault = format!("{fault:#}"), "the certificate in use does not fit the proposed bundle");
+        tracing::warn!(fault = format!("{fault:#}"), "the TLS certificate in use does not match the proposed bundle");
         return Err(refused(format!("{} still uses a certificate for another key or address", node.name())));
     }
     let lost = lost_keys(node, active.roster(), next.roster());
@@ -90,7 +90,7 @@ fn lost_keys(node: &Node, before: &Roster, after: &Roster) -> Vec<KeyName> {
 /// `BUNDLE_ROSTER`, `STORAGE`.
 pub async fn activate(node: &Node, next: Arc<Bundle>, change: &Change, mut step: Step) -> Result<(), Refusal> {
     if change.gone.contains(node.name()) {
-        tracing::error!("this machine has lost its seat in the cluster; stop it");
+        tracing::error!("this machine has been removed from the cluster; stop it");
         return Err(refused("this machine has lost its seat"));
     }
     let active = node.bundle();
@@ -116,6 +116,6 @@ pub async fn activate(node: &Node, next: Arc<Bundle>, change: &Change, mut step:
         node.forget_machine(peer);
     }
     drop(greetings);
-    tracing::warn!(gone = ?change.gone, come = ?change.come, altered = ?change.altered, "the nodes have changed");
+    tracing::warn!(gone = ?change.gone, come = ?change.come, altered = ?change.altered, "the cluster membership has changed");
     Ok(())
 }

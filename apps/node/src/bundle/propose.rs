@@ -106,7 +106,7 @@ async fn store_proposal(node: &Arc<Node>, bytes: &[u8], proposed: bool) -> Resul
     match commit(node, Step { writes: vec![Write::Bundle(write)], leaves: vec![leaf] }).await {
         Err(forked) if forked.reason == Reason::BundleForked => Err(note_fork(node, bytes, name, forked).await),
         outcome => {
-            tracing::warn!(bundle = %name, tightens, due = due.0, "a new policy bundle is seen");
+            tracing::warn!(bundle = %name, tightens, due = due.0, "a new policy bundle was proposed");
             outcome.map(|()| name)
         }
     }
@@ -142,7 +142,7 @@ pub(super) async fn opened(
 /// Logs a fork, once, as evidence: the admins have signed two bundles with one version number.
 async fn note_fork(node: &Arc<Node>, bytes: &[u8], name: BundleName, refusal: Refusal) -> Refusal {
     if node.bundles.is_new_fork(name.digest) {
-        tracing::error!(bundle = %name, "the admins have signed another bundle of this number");
+        tracing::error!(bundle = %name, "the admins have signed two different bundles with this version");
         let leaf = node.leaf(What::Bundle(BundleEvent::Forked { envelope: bytes.to_vec() }));
         if let Err(storage) = commit(node, Step { writes: Vec::new(), leaves: vec![leaf] }).await {
             return storage;

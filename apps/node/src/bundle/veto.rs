@@ -54,7 +54,7 @@ impl Work for Veto {
         let vetoed = started.veto(&node.boot, now());
         let _learning = node.bundles.learning().await;
         running.complete(vetoed.step(&node.boot, now()), vetoed.statement.encode_to_vec()).await?;
-        tracing::warn!(bundle = %vetoed.veto.bundle, "vetoed for a client");
+        tracing::warn!(bundle = %vetoed.veto.bundle, "a client has vetoed the bundle");
         Ok((vetoed.veto.bundle, rule))
     }
 }

@@ -46,10 +46,10 @@ impl Fault {
             }
             Self::LoggedOut => (StatusCode::UNAUTHORIZED, "LOGGED_OUT", "log in first".into()),
             Self::UnknownPasskey => {
-                (StatusCode::FORBIDDEN, "UNKNOWN_PASSKEY", "the active rules have no such passkey".into())
+                (StatusCode::FORBIDDEN, "UNKNOWN_PASSKEY", "the passkey is not in the active bundle, or is not authorised for this action".into())
             }
             Self::Passkey(bad) => (StatusCode::FORBIDDEN, "PASSKEY", bad.to_string()),
-            Self::NoSuchCall => (StatusCode::NOT_FOUND, "NO_SUCH_CALL", "load the page again".into()),
+            Self::NoSuchCall => (StatusCode::NOT_FOUND, "NO_SUCH_CALL", "reload the page".into()),
         };
         (status, json!({ "reason": reason, "sentence": sentence, "facts": {} }))
     }

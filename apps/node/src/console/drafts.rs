@@ -76,7 +76,7 @@ fn kept(node: &Node, active: &Bundle) -> Vec<SignedBundle> {
         let is_valid = signed.header().validity.is_some_and(|valid| now() < valid.not_after);
         let is_live = is_valid && signed.header().version > active.version();
         if !is_live && let Err(error) = std::fs::remove_file(file.path()) {
-            tracing::warn!(%error, "an old draft stays");
+            tracing::warn!(%error, "cannot remove an obsolete draft");
         }
         (is_live && signed.header().previous == Some(active.digest()) && file.path() == path(node, signed.digest()))
             .then_some(signed)
@@ -231,7 +231,7 @@ pub async fn sign(node: &Arc<Node>, visitor: Visitor, Signing { file, touch }: S
         let proposed = propose::propose(node, &signed.to_bytes()).await?;
         members.insert("proposed".into(), json!(proposed.proposal.map(|proposal| proposal.state)));
         if let Err(error) = std::fs::remove_file(path(node, signed.digest())) {
-            tracing::warn!(%error, "a proposed draft stays");
+            tracing::warn!(%error, "cannot remove a draft that has been proposed");
         }
     }
     Ok(answer)

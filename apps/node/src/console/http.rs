@@ -70,7 +70,7 @@ pub async fn answer(console: Arc<Console>, request: Request<Incoming>) -> Reply 
     // Nodes under one domain count as one site, so a cookie's `SameSite` does not isolate their consoles.
     let is_own = field(&head, "sec-fetch-site") == "same-origin" && field(&head, "origin") == place.origin;
     if head.method != Method::POST || !is_own || field(&head, "content-type") != "application/json" {
-        return plain(StatusCode::FORBIDDEN, "only this node's own page calls here; programs use gRPC".into());
+        return plain(StatusCode::FORBIDDEN, "this endpoint serves only this node's console; programs must use gRPC".into());
     }
     let (is_secure, node) = (place.origin.starts_with("https:"), console.node.clone());
     // Browsers share cookies between the ports of a host, and not all accept `Secure` from localhost.
@@ -131,7 +131,7 @@ fn place(node: &Node, host: &str) -> Result<Place, String> {
     let rp_id = node.config.console.as_ref().and_then(|console| console.rp_id.clone()).filter(|id| is_within(id));
     let origin = format!("{}://{host}", if is_within("localhost") { "http" } else { "https" });
     rp_id.map(|rp_id| Place { origin, rp_id }).ok_or_else(|| {
-        format!("console.toml of the active bundle has no page of {}; until it has, `rp_id` under [console] lets persons make passkeys", node.name())
+        format!("console.toml of the active bundle does not list {} under [pages]; until it does, set `rp_id` under [console] so that users can create passkeys", node.name())
     })
 }
 

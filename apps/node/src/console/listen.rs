@@ -56,7 +56,7 @@ pub async fn serve(node: &Arc<Node>) -> anyhow::Result<()> {
     let mut acceptor = (tls(&config)?, Instant::now());
     let listener = TcpListener::bind(config.listen).await;
     let listener = listener.with_context(|| format!("cannot listen on {} for `[console]`", config.listen))?;
-    tracing::info!(address = %config.listen, "serves the console");
+    tracing::info!(address = %config.listen, "serving the console");
     let console = Arc::new(Console { node: node.clone(), sessions: Sessions::new() });
     tokio::spawn(async move {
         let mut open = VecDeque::<AbortHandle>::new();
@@ -67,7 +67,7 @@ pub async fn serve(node: &Arc<Node>) -> anyhow::Result<()> {
             };
             if acceptor.1.elapsed() > REREAD {
                 let new = tls(&config).inspect_err(|error| {
-                    tracing::warn!(error = format!("{error:#}"), "the console keeps its certificate")
+                    tracing::warn!(error = format!("{error:#}"), "cannot reload the console's TLS certificate; the previous one stays in use")
                 });
                 acceptor = (new.unwrap_or(acceptor.0), Instant::now());
             }

@@ -145,7 +145,7 @@ impl Sessions {
         own.sort_unstable();
         own.iter().rev().skip(SESSIONS_MAX - 1).for_each(|(_, id)| drop(state.open.remove(id)));
         let token = Zeroizing::new(text(random().as_slice()));
-        tracing::info!(%person, "a person has logged in at the console");
+        tracing::info!(%person, "a user logged in to the console");
         let session = Session { person, passkey: enrolled.passkey.key.fingerprint(), began: at, active: at };
         state.open.insert(Digest::of(token.as_bytes()), session);
         Ok(token)

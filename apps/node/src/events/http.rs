@@ -106,8 +106,8 @@ impl HttpSink {
         let tcp = first_that_answers(&addresses).await.with_context(|| format!("cannot reach {}", self.authority))?;
         tcp.set_nodelay(true).context("cannot set up the connection")?;
         let Some(tls) = &self.tls else { return speak(tcp).await };
-        let name = ServerName::try_from(host.to_owned()).with_context(|| format!("{host} is no name for TLS"))?;
-        speak(tls.connect(name, tcp).await.with_context(|| format!("no TLS with {}", self.authority))?).await
+        let name = ServerName::try_from(host.to_owned()).with_context(|| format!("{host} is not a valid TLS server name"))?;
+        speak(tls.connect(name, tcp).await.with_context(|| format!("the TLS handshake with {} failed", self.authority))?).await
     }
 
     fn request(&self, event: &CloudEvent) -> anyhow::Result<Request<Full<Bytes>>> {
@@ -125,7 +125,7 @@ impl HttpSink {
                 request = request.header(name, value);
             }
         }
-        request.body(body.into()).context("cannot make a request")
+        request.body(body.into()).context("cannot build the HTTP request")
     }
 }
 
@@ -143,7 +143,7 @@ async fn first_that_answers(addresses: &[SocketAddr]) -> std::io::Result<TcpStre
 async fn speak(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
 ) -> anyhow::Result<SendRequest<Full<Bytes>>> {
-    let (sender, connection) = handshake(TokioIo::new(stream)).await.context("no HTTP")?;
+    let (sender, connection) = handshake(TokioIo::new(stream)).await.context("the HTTP handshake failed")?;
     // Connection errors are reported through the sender.
     tokio::spawn(connection);
     Ok(sender)
@@ -161,9 +161,9 @@ impl HttpLink<'_> {
         let fault = match status {
             _ if status.is_success() => return Ok(()),
             _ if status.is_redirection() => {
-                format!("it answers {status}, and no redirect is followed: correct the URL")
+                format!("the endpoint returned {status}, and redirects are not followed: correct the URL")
             }
-            _ => format!("it answers {status}"),
+            _ => format!("the endpoint returned {status}"),
         };
         Err(Failure { fault, wait: retry_after(&headers).unwrap_or_default(), is_gone: status == StatusCode::GONE })
     }

@@ -143,7 +143,7 @@ impl NatsLink<'_> {
         let (subject, all) = (self.sink.subject_of(event), &self.sink.subject);
         match error.kind() {
             PublishErrorKind::StreamNotFound => {
-                anyhow!("no stream takes {subject}: make one with the subjects `{all}.>`")
+                anyhow!("no stream matches {subject}: create one with the subjects `{all}.>`")
             }
             PublishErrorKind::TimedOut => {
                 anyhow!(

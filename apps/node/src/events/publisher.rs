@@ -103,7 +103,7 @@ impl Publisher {
         if stored.as_ref() != Some(&row) {
             write(&node, &row).await.map_err(|refusal| anyhow::anyhow!("{refusal}"))?;
         }
-        tracing::info!(sink = %name, kind = kind.as_str(), from = next.cursor(node.name()), "sends events");
+        tracing::info!(sink = %name, kind = kind.as_str(), from = next.cursor(node.name()), "the sink has started");
         [&SINK_EVENTS, &SINK_FAILURES].into_iter().for_each(|metric| node.metrics.add(metric, &[name.as_str()], 0));
         let (progress, told) = watch::channel(Progress { name, kind, next, oldest: None, trouble: None });
         let (stop, stopped) = watch::channel(false);
@@ -119,7 +119,7 @@ impl Publisher {
         let _ = rustix::process::nice(NICER);
         while !*stopped.borrow() && stopped.has_changed().is_ok() {
             let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else {
-                tracing::error!(sink = %self.row.name, "no runtime; are all descriptors in use?");
+                tracing::error!(sink = %self.row.name, "cannot create the sink's runtime; check the file descriptor limit");
                 std::thread::sleep(SAVE_EVERY);
                 continue;
             };
@@ -223,7 +223,7 @@ impl Publisher {
 
     fn is_well(&mut self, oldest: Option<UnixMillis>) {
         if self.row.failing_since.take().is_some() {
-            tracing::info!(sink = %self.row.name, "the sink works again");
+            tracing::info!(sink = %self.row.name, "the sink has recovered");
         }
         self.progress.send_modify(|progress| (progress.trouble, progress.oldest) = (None, oldest));
     }
@@ -235,8 +235,8 @@ impl Publisher {
         let asked_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
         let next_try = retry::next_try(since, at, asked_ms, fresh_rng().next_u64()).filter(|_| !is_gone);
         match next_try {
-            Some(again) => tracing::warn!(%sink, fault, %again, "the sink fails"),
-            None => tracing::error!(%sink, fault, "the sink is paused, and loses nothing; SIGHUP tries it again"),
+            Some(again) => tracing::warn!(%sink, fault, %again, "delivery to the sink failed and will be retried"),
+            None => tracing::error!(%sink, fault, "the sink is paused; no events are lost; send SIGHUP to resume it"),
         }
         self.node.metrics.count(&SINK_FAILURES, &[sink.as_str()]);
         self.save().await;

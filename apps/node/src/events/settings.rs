@@ -51,7 +51,7 @@ impl Settings {
             let filter = Filter::new(sink.events.as_ref().unwrap_or(&usual), &sink.tenants)?;
             let since = sink.since.as_deref().map(str::parse).transpose().context("`since`")?;
             if let Some(Since::Cursor(of, _)) = &since {
-                ensure!(of == node, "`since`: the cursor is of {of}, and this is {node}; a moment works at every node");
+                ensure!(of == node, "`since`: the cursor belongs to {of}, but this node is {node}; a timestamp works on every node");
             }
             anyhow::Ok(Self {
                 name: sink.name.clone(),
@@ -100,7 +100,7 @@ pub fn secret(file: &Path, field: &str) -> anyhow::Result<Zeroizing<String>> {
     ensure!(bytes.len() <= SECRET_MAX_BYTES, "`{field}`: {shown} is too large for a secret; correct the path");
     // The original error would quote a byte of the secret.
     let text =
-        tally_domain::text::read(&bytes).map_err(|_| anyhow!("`{field}`: {shown} is no text; save it as UTF-8"))?;
+        tally_domain::text::read(&bytes).map_err(|_| anyhow!("`{field}`: {shown} is not valid text; save it as UTF-8"))?;
     ensure!(!text.trim().is_empty(), "`{field}`: {shown} is empty");
     Ok(Zeroizing::new(text.trim().to_owned()))
 }

@@ -57,7 +57,7 @@ pub async fn tell(node: &Arc<Node>, peer: &NodeName) {
         match node.peers.ask(peer, |mut p| async move { p.announce_freeze(request).await }).await {
             Ok(_) => node.freezes.note_answer(item, peer, PeerAnswer::Took),
             Err(refusal) => {
-                tracing::warn!(peer = %peer, reason = refusal.reason.as_str(), ?item, "the peer has not taken it");
+                tracing::warn!(peer = %peer, reason = refusal.reason.as_str(), ?item, "the peer did not accept the freeze or unfreeze");
                 match refusal.reason {
                     Reason::ProtocolViolation | Reason::Overloaded => {
                         node.freezes.note_answer(item, peer, PeerAnswer::Refused);
@@ -160,7 +160,7 @@ pub async fn fetch(node: &Arc<Node>, peer: &NodeName) {
         let more = pages.take(&answer.freezes);
         for statement in answer.freezes {
             if let Err(refusal) = learn(node, peer, wire::statement_in(statement)).await {
-                tracing::warn!(peer = %peer, reason = refusal.reason.as_str(), "a freeze that the peer knows is not taken");
+                tracing::warn!(peer = %peer, reason = refusal.reason.as_str(), "a freeze from the peer was not accepted");
             }
         }
         if !more {
@@ -217,7 +217,7 @@ mod tests {
                 if !pages.take(&page) {
                     break;
                 }
-                assert!(asked < 10, "{lifted:?}: it ends");
+                assert!(asked < 10, "{lifted:?}: paging must terminate");
                 if asked == 1 {
                     list.drain(lifted.clone());
                 }

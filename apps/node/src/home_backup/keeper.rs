@@ -79,7 +79,7 @@ pub async fn maintain(node: Arc<Node>) {
         let outcome = keeper.round(&mut waiting).await;
         let fault = outcome.as_ref().err().map(|error| format!("{error:#}"));
         if fault.is_some() && fault != keeper.fault {
-            tracing::error!(fault, "KEKs, token domains and keys of the token are not being backed up");
+            tracing::error!(fault, "KEKs, token domains and HSM keys are not being backed up");
         }
         keeper.fault = fault;
         status::report(&keeper);
@@ -96,7 +96,7 @@ impl Keeper {
         if node.backups.target().is_none() {
             return Ok(timings().home_backup);
         }
-        ensure!(node.backups.known().fault.is_none(), "the medium does not work");
+        ensure!(node.backups.known().fault.is_none(), "the backup directory is unusable");
         if !node.backups.known().listed {
             return Ok(WHILE_TENDING);
         }
@@ -183,7 +183,7 @@ impl Keeper {
                 image.pages.sort_by_key(|page| page.number);
                 whole = Some(self.write_key(image, changes).await?);
             } else {
-                tracing::warn!(key = %name, pages = lost.len(), "the medium lacks pages of cards; writing them again");
+                tracing::warn!(key = %name, pages = lost.len(), "the backup directory is missing pages of cards; writing them again");
                 record(&self.node, BackupWrite::Lost { name: name.clone(), pages: lost }).await?;
             }
         }

@@ -22,7 +22,7 @@ use tally_recovery::{Kind, Opener, RecoveryError};
 const PROGRESS_PAGES: usize = 100;
 
 const OLDER: &str =
-    "it may bring back what was deleted since. Use the newest medium; if there is none, add --restore-older";
+    "restoring it may bring back data that has since been deleted. Use the newest backup directory; if there is none, add --restore-older";
 
 /// Test message, signed with a restored key. No client message has this prefix.
 const PROBE: &[u8] = b"tally/v1/backup-probe";
@@ -280,7 +280,7 @@ async fn on_tokens(
     carrier: SecretBytes,
     copy: &KeyCopy,
 ) -> anyhow::Result<Option<(KekId, Vec<u8>)>> {
-    const STANDBY: &str = "the standby token does not take it";
+    const STANDBY: &str = "the standby HSM did not accept the key";
     let installed = node.hsm.restore_key(key, carrier, copy.wrapped.clone()).await?;
     let recorded =
         file.image.versions.iter().find(|version| version.object == copy.object).and_then(VersionImage::read);
@@ -289,7 +289,7 @@ async fn on_tokens(
     let both = known(recorded.map(|version| version.check_value)).zip(known(installed.check_value));
     ensure!(
         both.is_none_or(|(recorded, here)| recorded == here),
-        "the key restored to the token (HSM) has another check value than the one recorded in the backup"
+        "the key restored to the HSM has another check value than the one recorded in the backup"
     );
     match (key, installed.transfer) {
         (HomeKey::Kek(id), Some(transfer)) => {
@@ -304,7 +304,7 @@ async fn on_tokens(
             let fits = file.record.public_key().is_some_and(|public| public.verify(&probe, &signature).is_ok());
             ensure!(
                 fits,
-                "a test signature by the key restored to the token (HSM) does not match the recorded public key"
+                "a test signature by the key restored to the HSM does not match the recorded public key"
             );
         }
         (HomeKey::Kek(_) | HomeKey::Vault(_), None) => {}

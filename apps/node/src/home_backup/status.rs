@@ -15,8 +15,7 @@ use tally_recovery::{Kind, RecoveryError};
 /// The lag from which a key counts as not backed up: many rounds, so that a burst of writes raises no alarm.
 const LAG_MAX_MS: u64 = 30_000;
 
-const SUCCESSOR: &str = "create a successor (a threshold key, or one that this token wraps), move what depends on \
-                         this key there, and retire this one";
+const SUCCESSOR: &str = "create a successor (a threshold key, or one that this HSM can wrap), migrate everything that depends on this key, and retire this one";
 
 /// Publishes the backup task's current state to the node's status.
 pub(super) fn report(keeper: &Keeper) {
@@ -62,15 +61,14 @@ fn state(keeper: &Keeper, record: &HsmKeyRecord, former: &[Stored]) -> State {
                 missing("it is in the backup of a former machine: stop the node, and run `tallyd --restore`")
             }
             Kind::Resident => {
-                State::CannotLeave { why: format!("the token that made it does not give it out: {SUCCESSOR}") }
+                State::CannotLeave { why: format!("the HSM that created it cannot export it: {SUCCESSOR}") }
             }
-            _ => missing("it is not on this machine, nor in a backup on the medium"),
+            _ => missing("it is not on this machine, nor in the backup directory"),
         };
     };
     if let Err(RecoveryError::FormerKey { needed }) = &whole.opens {
         return missing(&format!(
-            "some of its keys open only with the former recovery key {needed}: run `tallyd --restore` with a grant of \
-             it. If that key is lost: {}",
+            "some of its keys can be decrypted only with the former recovery key {needed}: run `tallyd --restore` with a grant for that key. If that key is lost: {}",
             way_to_new_keys(keeper, record).1
         ));
     }
@@ -95,7 +93,7 @@ fn way_to_new_keys(keeper: &Keeper, record: &HsmKeyRecord) -> (bool, String) {
         (_, Some((_, true))) => (true, format!("`tally domain rotate {name} --shred`")),
         (_, Some((_, false))) => (
             false,
-            "a one-way domain cannot rotate; create another, and delete this one when nothing needs its tokens".into(),
+            "a one-way domain cannot rotate; create another, and delete this one when nothing needs its card tokens".into(),
         ),
         (_, None) => (false, SUCCESSOR.into()),
     }
@@ -129,7 +127,7 @@ fn old(keeper: &Keeper, former: &[Stored]) -> Vec<Old> {
         let why =
             if keeper.machine.claims(&stored.label) { "under a former recovery key" } else { "of a former machine" };
         let keep = (!may_go).then(|| {
-            "this machine has no whole backup that replaces it, or no drill has proven its new recovery key".into()
+            "this machine has no complete backup that replaces it, or no drill has verified its new recovery key".into()
         });
         Old { file: stored.file.clone(), why: why.into(), keep }
     };

@@ -98,7 +98,7 @@ fn named(endpoint: &Endpoint, address: [u8; 20]) -> Result<Account, Fault> {
     let found = accounts.into_iter().find(|account| parse_evm_address(&account.address) == Ok(address));
     found.ok_or_else(|| {
         let what = format!(
-            "This endpoint has no key of address 0x{}; `eth_accounts` lists those that it has.",
+            "This endpoint has no key for address 0x{}; `eth_accounts` lists the available addresses.",
             hex::encode(address)
         );
         Fault::params(what)

@@ -113,7 +113,7 @@ fn typed(params: Vec<Value>, chains: &[u64]) -> Result<Call, Fault> {
     };
     if by.is_array() {
         // MetaMask's `eth_signTypedData` of 2017 reverses the parameters and has no domain.
-        let what = "The first form of typed data, a list before the account, is not signed: it holds for every contract. Give the \
+        let what = "The legacy form of typed data (a list before the account) is not supported, because its signature is valid for every contract. Pass the \
                     account, and typed data with a domain (EIP-712).";
         return Err(Fault::params(what));
     }
@@ -125,7 +125,7 @@ fn typed(params: Vec<Value>, chains: &[u64]) -> Result<Call, Fault> {
             let what = "Typed data: no type has numbers with a fraction or an exponent; write whole numbers.";
             return Err(Fault::params(what));
         }
-        _ => return Err(Fault::params("Typed data is a JSON object, or a string with one in it.")),
+        _ => return Err(Fault::params("Typed data must be a JSON object, or a string that contains one.")),
     };
     let chain = chain_of(PayloadKind::TypedData, &json).map_err(|e| Fault::params(format!("Typed data: {e}.")))?;
     if !chain.is_empty() {
@@ -163,12 +163,12 @@ fn prefixed(params: Vec<Value>, chains: &[u64]) -> Result<Call, Fault> {
 fn words(by: &Value, message: &str, chains: &[u64]) -> Result<Call, Fault> {
     let by = account(by, chains)?;
     let message = message.strip_prefix("0x").and_then(|digits| hex::decode(digits).ok());
-    let message = message.ok_or_else(|| Fault::params("The message is `0x` and hex digits, two for each byte."))?;
+    let message = message.ok_or_else(|| Fault::params("The message must be `0x` followed by hex digits, two for each byte."))?;
     Ok(Call::Words { by, words: Words::Personal(message) })
 }
 
 fn account(value: &Value, chains: &[u64]) -> Result<[u8; 20], Fault> {
-    let text = value.as_str().ok_or_else(|| Fault::params("The account is an address: a string."))?;
+    let text = value.as_str().ok_or_else(|| Fault::params("The account must be an address, given as a string."))?;
     parse_evm_address_on(chains, text).map_err(|e| Fault::params(format!("The account: {e}.")))
 }
 
@@ -177,7 +177,7 @@ fn for_chain(chain: &str, chains: &[u64]) -> Result<(), Fault> {
         return Ok(());
     }
     let ids: Vec<_> = chains.iter().map(u64::to_string).collect();
-    let what = format!("This is for chain {chain}; this endpoint asks signatures for chain ids {}.", ids.join(", "));
+    let what = format!("The request is for chain {chain}, but this endpoint signs only for chain ids {}.", ids.join(", "));
     Err(Fault::params(what))
 }
 
@@ -238,7 +238,7 @@ mod tests {
             ("eth_signTypedData_v4", json!([A]), "two parameters"),
             ("eth_signTypedData_v4", json!([A, 1]), "JSON object"),
             ("eth_signTypedData_v4", json!([A, typed_data]), "fraction"),
-            ("eth_signTypedData", json!([[{ "type": "string", "name": "a", "value": "b" }], A]), "first form"),
+            ("eth_signTypedData", json!([[{ "type": "string", "name": "a", "value": "b" }], A]), "legacy form"),
             ("eth_signTypedData_v4", json!([A, "{"]), "Typed data: "),
             ("eth_signTypedData_v4", json!(["0x1", {}]), "account"),
             ("personal_sign", json!(["hello", A]), "hex"),

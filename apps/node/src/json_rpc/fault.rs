@@ -53,7 +53,7 @@ impl Fault {
         Self::malformed(
             METHOD_NOT_FOUND,
             &format!(
-                "There is no method `{shown}`: this endpoint only signs. It knows {}; ask a node of the chain for anything \
+                "There is no method `{shown}`: this endpoint only signs. It supports {}; use a blockchain node for anything \
                  else.",
                 METHODS.join(", ")
             ),

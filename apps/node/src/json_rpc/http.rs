@@ -38,7 +38,7 @@ pub async fn answer(endpoint: &Arc<Endpoint>, caller: &Caller, request: Request<
         _ => return plain(StatusCode::NOT_FOUND, "JSON-RPC is at `/`, and in geth's form at `/geth`"),
     };
     if request.method() != Method::POST {
-        let mut response = plain(StatusCode::METHOD_NOT_ALLOWED, "JSON-RPC is a POST");
+        let mut response = plain(StatusCode::METHOD_NOT_ALLOWED, "JSON-RPC requests must use POST");
         response.headers_mut().insert(ALLOW, HeaderValue::from_static("POST"));
         return response;
     }
@@ -63,10 +63,10 @@ pub async fn answer(endpoint: &Arc<Endpoint>, caller: &Caller, request: Request<
     let body = match timeout(BODY_TIMEOUT, Limited::new(request.into_body(), BODY_MAX_BYTES).collect()).await {
         Ok(Ok(body)) => body.to_bytes(),
         Ok(Err(error)) if error.is::<LengthLimitError>() => {
-            return plain(StatusCode::PAYLOAD_TOO_LARGE, "a body has at most 256 KiB");
+            return plain(StatusCode::PAYLOAD_TOO_LARGE, "the body must be at most 256 KiB");
         }
-        Ok(Err(_)) => return plain(StatusCode::BAD_REQUEST, "the body does not read"),
-        Err(_) => return plain(StatusCode::REQUEST_TIMEOUT, "the body did not come in time"),
+        Ok(Err(_)) => return plain(StatusCode::BAD_REQUEST, "the body could not be read"),
+        Err(_) => return plain(StatusCode::REQUEST_TIMEOUT, "the body did not arrive in time"),
     };
     let who = Who { caller, client: &client, until: Instant::now() + ANSWER_TIMEOUT };
     match answers(endpoint, who, form, &body).await {

@@ -63,7 +63,7 @@ impl Body {
         match read_json(&text, calls_at) {
             Err(why) => not_one(Fault::not_json(why)),
             Ok(Value::Array(calls)) if calls.is_empty() || calls.len() > BATCH_MAX => {
-                not_one(Fault::no_call(&format!("A batch has 1 to {BATCH_MAX} calls; send more in several.")))
+                not_one(Fault::no_call(&format!("A batch must have 1 to {BATCH_MAX} calls; split a larger one into several batches.")))
             }
             Ok(Value::Array(calls)) => Self::Several(calls.into_iter().map(Item::read).collect()),
             Ok(call) => Self::One(Item::read(call)),
@@ -78,7 +78,7 @@ impl Item {
 
     fn read(call: Value) -> Self {
         let Value::Object(mut call) = call else {
-            return Self::not(Value::Null, Fault::no_call("A call is a JSON object."));
+            return Self::not(Value::Null, Fault::no_call("A call must be a JSON object."));
         };
         let id = match id(&mut call) {
             Ok(id) => id,
@@ -119,7 +119,7 @@ fn id(call: &mut Map<String, Value>) -> Result<Option<Value>, Fault> {
         // Null is discouraged (JSON-RPC 2.0, 4), but does not make the call a notification.
         Some(Value::Null) => Ok(Some(Value::Null)),
         Some(_) => Err(Fault::no_call(&format!(
-            "The `id` of a call is a whole number below 2^64, or a string of at most {ID_MAX_BYTES} bytes."
+            "The `id` of a call must be a whole number below 2^64, or a string of at most {ID_MAX_BYTES} bytes."
         ))),
     }
 }
@@ -139,9 +139,9 @@ fn params(call: &mut Map<String, Value>) -> Result<Vec<Value>, Fault> {
         None => Ok(Vec::new()),
         Some(Value::Array(params)) => Ok(params),
         Some(Value::Object(_)) => {
-            Err(Fault::params("`params` is an array here: these methods take their parameters by position."))
+            Err(Fault::params("`params` must be an array: these methods take their parameters by position."))
         }
-        Some(_) => Err(Fault::no_call("`params` is an array, or left out.")),
+        Some(_) => Err(Fault::no_call("`params` must be an array, or be omitted.")),
     }
 }
 

@@ -44,13 +44,13 @@ impl KekMaintenance {
             }
             if let Err(error) = end(node, &kek, version).await {
                 if self.ends.failed(&error, Instant::now()) {
-                    tracing::error!(kek = %kek, version = %version.number, error, "a version is not destroyed yet");
+                    tracing::error!(kek = %kek, version = %version.number, error, "cannot destroy a KEK version yet; retrying");
                 }
                 return;
             }
         }
         if self.ends.worked() {
-            tracing::info!("every version whose time has come is destroyed");
+            tracing::info!("all KEK versions due for destruction have been destroyed");
         }
     }
 
@@ -60,11 +60,11 @@ impl KekMaintenance {
             let Some(transfer) = node.keks.untransferred(unfrozen) else { break };
             let (kek, version) = (transfer.kek.clone(), transfer.version.number);
             match transferred(node, transfer).await {
-                Ok(()) if self.transfers.worked() => tracing::info!("the standby token takes versions again"),
+                Ok(()) if self.transfers.worked() => tracing::info!("the standby HSM accepts KEK versions again"),
                 Ok(()) => {}
                 Err(error) => {
                     if self.transfers.failed(&error.to_string(), Instant::now()) {
-                        tracing::warn!(kek = %kek, version = %version, %error, "the standby token does not hold the version yet");
+                        tracing::warn!(kek = %kek, version = %version, %error, "cannot copy the KEK version to the standby HSM yet; retrying");
                     }
                     break;
                 }
@@ -90,7 +90,7 @@ async fn end(node: &Arc<Node>, kek: &KeyName, version: KekVersion) -> Result<(),
     node.hsm.destroy_kek(version.id).await.map_err(|e| e.to_string())?;
     node.keks.note_transferred(version.id);
     moved(node, kek, version, KekEvent::Destroyed).await.map_err(told)?;
-    tracing::info!(kek = %kek, version = %version.number, "the version is destroyed");
+    tracing::info!(kek = %kek, version = %version.number, "the KEK version was destroyed");
     Ok(())
 }
 
@@ -107,14 +107,14 @@ async fn transferred(node: &Arc<Node>, transfer: Transfer) -> Result<(), HsmErro
     let Transfer { kek, version, wrapped } = transfer;
     match node.hsm.replicate_kek(version.id, wrapped).await {
         Ok(check_value) if check_value == version.check_value => {
-            tracing::info!(kek = %kek, version = %version.number, "the standby token holds the version");
+            tracing::info!(kek = %kek, version = %version.number, "the KEK version was copied to the standby HSM");
         }
         Ok(check_value) => {
-            tracing::error!(kek = %kek, version = %version.number, %check_value, "the standby token holds another key");
+            tracing::error!(kek = %kek, version = %version.number, %check_value, "the standby HSM holds a different key under this ID");
         }
         // No suitable standby HSM is configured. Only a restart can change that.
         Err(error @ HsmError::Configuration { .. }) => {
-            tracing::warn!(kek = %kek, version = %version.number, %error, "the version is on one token only");
+            tracing::warn!(kek = %kek, version = %version.number, %error, "the KEK version is in only one HSM");
         }
         Err(error) => return Err(error),
     }

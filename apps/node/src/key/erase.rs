@@ -60,7 +60,7 @@ pub async fn erase(node: &Node, key: &KeyName) -> Result<(), Refusal> {
     let store = node.vaults.store.clone();
     tokio::task::spawn_blocking(move || store.forget()).await.map_err(|_| Reason::Bug)??;
     commit(node, step(KeyEndWrite::Erased, vec![node.leaf(What::KeyErased { key: key.clone() })])).await?;
-    tracing::warn!(%key, "this node holds nothing of the key any more");
+    tracing::warn!(%key, "this node has erased its material of the key");
     node.key_ends.put(Ended { state: EndState::Destroyed, ..Ended::clone(&ended) });
     Ok(())
 }

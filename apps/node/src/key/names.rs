@@ -80,7 +80,7 @@ async fn give_name(
         Some(held) if *held.record == *record => return Ok(held),
         None if node.keys.get(&record.name).is_none() && !other_ended => {}
         _ => {
-            tracing::warn!(key = %record.name, home = %record.home, "announced, but the name is another key's here");
+            tracing::warn!(key = %record.name, home = %record.home, "the announced key's name belongs to another key on this node");
             return Err(Reason::KeyExists.into());
         }
     }
@@ -119,7 +119,7 @@ pub async fn spread_one(node: &Arc<Node>, held: &HsmHeld) {
                 if refusal.reason == Reason::KeyExists {
                     node.hsm_keys.note_answered(name, &peer);
                 }
-                tracing::warn!(key = %name, peer = %peer, reason = refusal.reason.as_str(), "the key is not announced");
+                tracing::warn!(key = %name, peer = %peer, reason = refusal.reason.as_str(), "the peer did not accept the key's announcement");
             }
         }
     }

@@ -50,7 +50,7 @@ pub async fn collect<Asking: Future<Output = Result<Option<v1::Statement>, Refus
             Ok(_) => Reason::ProtocolViolation.into(),
             Err(refusal) => refusal,
         };
-        tracing::warn!(%peer, reason = refusal.reason.as_str(), "the peer does not sign");
+        tracing::warn!(%peer, reason = refusal.reason.as_str(), "the peer gave no valid vote");
         if refusal.reason != Reason::Signers {
             refusals.push((peer, refusal));
         }

@@ -75,7 +75,7 @@ mod tests {
             taken.push(&acme);
         }
         assert_eq!(taken.len(), 64);
-        assert_eq!(taken_by(64, &["acme"], &tenants(&["acme"])), [64], "alone it has them all");
+        assert_eq!(taken_by(64, &["acme"], &tenants(&["acme"])), [64], "a sole tenant gets all slots");
         // With more tenants than slots, it is first come, first served.
         let crowd: Vec<String> = (0..100).map(|n| format!("t{n}")).collect();
         let crowd = tenants(&crowd.iter().map(String::as_str).collect::<Vec<_>>());

@@ -20,7 +20,7 @@ pub async fn maintain_waiting(node: &Arc<Node>) {
     let rows = match node.store.all_waiting() {
         Ok(rows) => rows,
         Err(error) => {
-            return tracing::warn!(reason = Refusal::from(error).reason.as_str(), "cannot read what waits");
+            return tracing::warn!(reason = Refusal::from(error).reason.as_str(), "cannot read the requests that are pending approval");
         }
     };
     node.approvals.keep(&rows.iter().map(name).collect::<Vec<_>>());
@@ -35,7 +35,7 @@ pub async fn maintain_waiting(node: &Arc<Node>) {
         match outcome {
             Ok(()) => lead_if_approved(node, row).await,
             Err(refusal) => {
-                tracing::warn!(request = %row.request, reason = refusal.reason.as_str(), "a waiting request is not cared for");
+                tracing::warn!(request = %row.request, reason = refusal.reason.as_str(), "cannot update a pending request");
             }
         }
     }
@@ -73,7 +73,7 @@ pub async fn lead_if_approved(node: &Arc<Node>, row: &WaitingRow) {
     let (read, approved) = match aside_for_row(node, row, review).await {
         Ok(looked) => looked,
         Err(refusal) => {
-            tracing::debug!(request = %row.request, reason = refusal.reason.as_str(), "a waiting request does not read");
+            tracing::debug!(request = %row.request, reason = refusal.reason.as_str(), "cannot decode a pending request");
             return;
         }
     };
@@ -126,10 +126,10 @@ async fn lead(node: Arc<Node>, read: DecodedRequest, name: RequestName, owner: N
     match outcome {
         Ok(_) => {
             node.approvals.end_leading(&name, None);
-            tracing::info!(request = %name.1, "signed what was approved");
+            tracing::info!(request = %name.1, "signed an approved request");
         }
         Err(refusal) if node.approvals.end_leading(&name, Some(WhyNot::of(&refusal, now()))) => {
-            tracing::warn!(request = %name.1, reason = refusal.reason.as_str(), facts = ?refusal.to_metadata(), "what is approved is not signed");
+            tracing::warn!(request = %name.1, reason = refusal.reason.as_str(), facts = ?refusal.to_metadata(), "cannot sign an approved request");
         }
         Err(_) => {}
     }

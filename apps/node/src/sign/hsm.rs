@@ -58,7 +58,7 @@ impl Work for SignInHsm {
             signatures.push(signature.map_err(|e| reply::of_hsm(&e))?);
         }
         let completed = started.complete(signatures).inspect_err(|_| {
-            tracing::error!(%key, "the token's signature does not verify under the recorded key");
+            tracing::error!(%key, "the HSM's signature does not verify under the recorded key");
         })?;
         running.record(completed.step(&node.boot, now())).await?;
         node.note_signed(&key, Part::Led);

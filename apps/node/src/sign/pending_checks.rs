@@ -144,7 +144,7 @@ pub async fn settle_after(stop: impl Future<Output = ()>, node: Arc<Node>) {
     stop.await;
     let open = node.checks.stop();
     if open > 0 {
-        tracing::info!(open, "the shutdown waits for open checks");
+        tracing::info!(open, "the shutdown is waiting for open checks");
     }
     let settled = async {
         node.checks.all_closed().await;

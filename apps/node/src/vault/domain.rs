@@ -69,7 +69,7 @@ impl Work for ChangeDomain {
         node.vaults.forget(&loaded.domain);
         recorded?;
         follow_up(node, change, &loaded).await?;
-        tracing::info!(domain = %started.intent().key, change = change.as_str(), "the token domain is changed");
+        tracing::info!(domain = %started.intent().key, change = change.as_str(), "the token domain was changed");
         Ok(answer.encode_to_vec())
     }
 
@@ -155,7 +155,7 @@ async fn follow_up(node: &Arc<Node>, change: DomainChange, loaded: &Loaded) -> R
         _ => Ok(()),
     };
     if let Err(refusal) = trouble {
-        tracing::warn!(%refusal, "what the change leads to is done later");
+        tracing::warn!(%refusal, "the follow-up work of a token domain change failed and will be retried");
     }
     node.vaults.work.notify_one();
     Ok(())

@@ -42,12 +42,12 @@ pub async fn run_maintenance(node: Arc<Node>) {
         match round(&node).await {
             Ok(()) => {
                 if backoff.worked() {
-                    tracing::info!("the vault's work goes on");
+                    tracing::info!("token domain maintenance has resumed");
                 }
             }
             Err(refusal) => {
                 if backoff.failed(refusal.reason.as_str(), Instant::now()) {
-                    tracing::warn!(%refusal, "the vault's work waits");
+                    tracing::warn!(%refusal, "token domain maintenance failed and will be retried");
                 }
             }
         }
@@ -100,7 +100,7 @@ pub async fn destroy_doomed(node: &Arc<Node>) -> Result<(), Refusal> {
         };
         destroyed.map_err(|e| reply::of_hsm(&e))?;
         commit(node, vault_step(VaultWrite::Gone(key))).await?;
-        tracing::info!("a key of a token domain is destroyed");
+        tracing::info!("a key of a token domain was destroyed");
     }
     forget_log(node).await;
     Ok(())
@@ -227,7 +227,7 @@ fn readable<'a>(rows: &'a [TokenRow], opened: &'a [OpenedRow]) -> Result<Vec<(&'
         match opened {
             OpenedRow::Pan(pan) => readable.push((row, pan)),
             OpenedRow::Tampered => {
-                tracing::error!(token = %row.token, "the row does not open, and keeps its key and fingerprint")
+                tracing::error!(token = %row.token, "the card row cannot be decrypted, so it keeps its old key and fingerprint")
             }
             OpenedRow::OtherKeys => return Err(Reason::Contention.into()),
             OpenedRow::Nothing => {}
@@ -275,7 +275,7 @@ pub async fn retire_emptied(node: &Arc<Node>, domain: &TokenDomain) -> Result<()
         retired |= retire(node, &loaded, write).await?;
     }
     if retired {
-        tracing::info!(domain = %name, "what a rotation has left behind is destroyed");
+        tracing::info!(domain = %name, "destroying the key versions that a rotation has replaced");
         node.vaults.forget(domain);
         destroy_doomed(node).await?;
     }

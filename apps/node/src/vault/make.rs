@@ -114,7 +114,7 @@ impl From<Unmade> for Refusal {
             Unmade::Backup(refusal) => refusal,
             Unmade::Primary(error) => reply::of_hsm(&error),
             Unmade::Standby(error) => {
-                tracing::error!(%error, "the standby token does not take a key of a token domain");
+                tracing::error!(%error, "the standby HSM did not accept a key of a token domain");
                 Reason::HsmStandby.into()
             }
         }
@@ -148,7 +148,7 @@ async fn vault_key(node: &Node, key: VaultKey) -> Result<(), Unmade> {
 /// nothing, and its ID is not recorded anywhere.
 fn undo(destroyed: Result<(), HsmError>) {
     if let Err(error) = destroyed {
-        tracing::warn!(%error, "a key that is not used may be left on a token");
+        tracing::warn!(%error, "an unused key may remain in an HSM");
     }
 }
 

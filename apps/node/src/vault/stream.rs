@@ -219,7 +219,7 @@ impl Batch {
                 // The keys changed just now; the client can ask for this token again.
                 Some(OpenedRow::OtherKeys) => Err(Reason::Contention.into()),
                 Some(OpenedRow::Tampered | OpenedRow::Nothing) | None => {
-                    tracing::error!(token = %row.token, "the row does not open");
+                    tracing::error!(token = %row.token, "the card row cannot be decrypted");
                     Err(Reason::Tampered.into())
                 }
             }));

@@ -9,7 +9,7 @@ use std::net::IpAddr;
 
 /// The answer to requests that use another name.
 pub const NOT_OURS: &str =
-    "this node does not go by that name: ask for it by its address, or add the name to `hosts` under [metrics]\n";
+    "the host name is not one of this node's: use its IP address, or add the name to `hosts` under [metrics]\n";
 
 /// The names of a node: its name and its address's host in the roster, and those that its configuration adds.
 pub fn of(node: &Node) -> Vec<String> {

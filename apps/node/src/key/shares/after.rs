@@ -96,7 +96,7 @@ pub async fn erase_old(node: &Node, key: &KeyName) -> Result<(), Refusal> {
         // An operator's consent is for one repair.
         for holder in record.participants.iter().filter(|_| state != EpochState::Discarded) {
             if let Err(error) = repair::withdraw_repair(&node.config, Some(key), holder) {
-                tracing::warn!(%key, "a consent to a repair stays until it expires: {error:#}");
+                tracing::warn!(%key, "cannot remove a used repair consent, so it remains valid until it expires: {error:#}");
             }
         }
         let leaves = vec![node.leaf(What::EpochErased { record: record.to_bytes() })];

@@ -87,7 +87,7 @@ pub(super) async fn copy(node: Arc<Node>, former: KeyRecord) {
         && commit(&node, step(former.clone(), EpochWrite::IdsCopied { at: now() }, Vec::new())).await.is_ok()
     {
         node.epochs.changed(&former.name);
-        tracing::info!(key = %former.name, epoch = former.epoch.0, "has the request ids of the key's former holders");
+        tracing::info!(key = %former.name, epoch = former.epoch.0, "copied the request IDs from the key's former holders");
     }
 }
 

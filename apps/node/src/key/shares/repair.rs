@@ -22,7 +22,7 @@ pub fn accept_repair(config: &Config, key: Option<&KeyName>, node: &NodeName) ->
     );
     consent::give(config, &subject(key, node), "")?;
     let what = key.map_or_else(|| "every key".into(), |key| format!("key {key}, once"));
-    Ok(format!("within {} days {} will help {node} to a share of {what}", consent::VALID_DAYS, config.name))
+    Ok(format!("for the next {} days, {} will help to repair {node}'s share of {what}", consent::VALID_DAYS, config.name))
 }
 
 /// Withdraws the consent given by [`accept_repair`].

@@ -158,7 +158,7 @@ impl LeaderHost for NodeHost {
     }
 
     fn note_hopeless(&self, attempt: Attempt, refusal: &Refusal) {
-        tracing::warn!(attempt = attempt.0, %refusal, "stored partials make no signature");
+        tracing::warn!(attempt = attempt.0, %refusal, "the stored partial signatures do not combine into a valid signature");
     }
 }
 
