@@ -130,7 +130,7 @@ const CHECKS: &[Check] = &[
     check("info", NOTHING, token::info),
     extra("mechanisms", NOTHING, token::mechanisms),
     check("random numbers", NOTHING, random::numbers),
-    check("templates", "pairs of keys", attributes::templates),
+    check("templates", "key pairs", attributes::templates),
     check("AES keys", "an AES key", attributes::sealing_template),
     extra("AES defaults", "an AES key", attributes::defaults),
     check("AES-GCM IV", "an AES key", gcm::who_makes_the_iv),
@@ -143,19 +143,19 @@ const CHECKS: &[Check] = &[
     extra("AES-KW odd length", "an AES key and a secret", wrap::odd_length),
     extra("AES-KWP number", "keys with published values", wrap::kwp),
     extra("HMAC-SHA-256", "secrets with published values", hash::hmac),
-    check("identity", "pairs of keys", signing::identity),
-    extra("Ed25519", "a pair of keys", signing::ed25519),
-    extra("ECDSA P-256", "a pair of keys", signing::p256),
-    extra("ECDSA secp256k1", "a pair of keys", signing::secp256k1),
-    extra("RSA-PSS 3072", "a pair of keys", signing::rsa),
+    check("identity", "key pairs", signing::identity),
+    extra("Ed25519", "a key pair", signing::ed25519),
+    extra("ECDSA P-256", "a key pair", signing::p256),
+    extra("ECDSA secp256k1", "a key pair", signing::secp256k1),
+    extra("RSA-PSS 3072", "a key pair", signing::rsa),
     check("EXTRACTABLE", "an AES key", attributes::extractable),
     check("MODIFIABLE", "an AES key", attributes::modifiable),
     extra("mechanism kept", "an AES key", attributes::allowed_mechanisms),
     extra("equal ids", "two AES keys", attributes::equal_ids),
     check("sessions", NOTHING, limits::sessions),
     extra("handles", "two AES keys", limits::handles),
-    extra("timing", "an AES key and a pair of keys", limits::timing),
-    Check { stores: true, ..check("stored keys", "an AES key on the token", stored::keys) },
+    extra("timing", "an AES key and a key pair", limits::timing),
+    Check { stores: true, ..check("stored keys", "a persistent AES key", stored::keys) },
     extra("start anew", NOTHING, token::restart),
 ];
 
@@ -169,9 +169,9 @@ impl Check {
     fn failed(&self, fault: &Fault) -> Finding {
         let verdict = if fault.class == Class::Refused { Verdict::Refused } else { Verdict::Failed };
         let todo = match (self.needed, verdict) {
-            (true, Verdict::Refused) => "a node needs this: look for a setting or policy of the token that forbids it",
-            (true, _) => "a node needs this: look at the token's own log",
-            (false, _) => "what depends on it cannot be used with this token",
+            (true, Verdict::Refused) => "a node needs this: look for a setting or policy of the HSM that forbids it",
+            (true, _) => "a node needs this: check the HSM's own log",
+            (false, _) => "features that depend on it cannot be used with this HSM",
         };
         Finding { todo: Some(todo.into()), ..self.finding(verdict, fault.error.to_string()) }
     }

@@ -69,17 +69,17 @@ impl From<Error> for Fault {
         let (class, operation, code) = (class(function, rv), name(function), code_name(rv));
         let error = match class {
             Class::Auth if rv == RvError::PinLocked => configuration(
-                "the token (HSM) is locked after too many wrong PINs: its security officer must reset the user PIN"
+                "the HSM is locked after too many wrong PINs: its security officer must reset the user PIN"
                     .into(),
             ),
             _ if rv == RvError::PinExpired => configuration(
-                "the token (HSM) must have its PIN changed before use, as is usual for new devices: change it with \
+                "the HSM must have its PIN changed before use, as is usual for new devices: change it with \
                  the vendor's tool (Thales Luna: `role changepw` in lunacm), then store the new PIN in the \
                  configured location"
                     .into(),
             ),
             Class::Auth => HsmError::PinRefused,
-            Class::Refused => configuration(format!("the token (HSM) rejected {operation} with {code}")),
+            Class::Refused => configuration(format!("the HSM rejected {operation} with {code}")),
             Class::Input => HsmError::Integrity,
             Class::Session | Class::Device | Class::Late | Class::Doubt | Class::Unknown => {
                 HsmError::Device { operation, code }

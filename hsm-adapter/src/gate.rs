@@ -230,7 +230,7 @@ mod tests {
         let (hangs, me) = (gate.enter(soon()).unwrap(), gate.enter(soon()).unwrap());
         gate.abandon(WorkerId(1));
         assert!(me.alone(soon()).is_none());
-        assert!(gate.enter(soon()).is_some(), "who gave up keeps nobody out");
+        assert!(gate.enter(soon()).is_some(), "a waiter that timed out must not block others");
         drop(hangs);
         let alone = me.alone(soon()).unwrap();
         assert!(gate.enter(soon()).is_none());

@@ -219,7 +219,7 @@ impl Health {
         let mut state = self.state();
         state.next_check = state.next_check.min(now + CHECK_SOON);
         if state.breaker.failed(now, jitter) {
-            tracing::error!(why, "the token is down; it is tried again in the background");
+            tracing::error!(why, "the HSM is down; retrying in the background");
             (state.why, state.tries_failed) = (why, 0);
         }
     }
@@ -246,11 +246,11 @@ impl Health {
         match outcome {
             Ok(pin) => {
                 if *pin != PinState::Good && *pin != state.pin {
-                    tracing::warn!(pin = %pin, "the token warns of its PIN");
+                    tracing::warn!(pin = %pin, "the HSM reports a PIN warning");
                 }
                 (state.pin, state.proven, state.tries_failed) = (*pin, Some(now), 0);
                 if !matches!(state.breaker, Breaker::Closed { .. }) {
-                    tracing::info!("the token is back");
+                    tracing::info!("the HSM has recovered");
                     state.breaker.tried(true, now, jitter);
                 }
             }

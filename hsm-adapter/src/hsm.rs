@@ -97,9 +97,9 @@ impl Pkcs11Hsm {
         let allowed = capabilities.probed.sessions_max.map(|max| max.saturating_sub(SESSIONS_BESIDE).max(1));
         let allowed = allowed.and_then(|n| u32::try_from(n).ok()).filter(|n| *n < workers);
         if let Some(allowed) = allowed {
-            tracing::warn!(workers, allowed, "the token allows fewer sessions than workers are configured");
+            tracing::warn!(workers, allowed, "the HSM allows fewer sessions than workers are configured");
         }
-        tracing::info!(token = shared.token.label, capabilities = capabilities.summary(), "connected to the token");
+        tracing::info!(token = shared.token.label, capabilities = capabilities.summary(), "connected to the HSM");
         let identity = shared.identity.get_or_init(|| identity).clone();
         shared.capabilities.get_or_init(|| capabilities);
         let health = Arc::new(Health::new(pin));
@@ -265,7 +265,7 @@ fn callbacks(shared: &Arc<SharedState>, health: &Arc<Health>, deadline: Duration
         open: Box::new(move |id| WorkerSession::new(id, Arc::clone(&opening))),
         hung: Box::new(move |id| {
             hanging.token.module.gate.abandon(id);
-            failing.failed("a call into the PKCS#11 module does not come back".into());
+            failing.failed("a call into the PKCS#11 module is hung".into());
         }),
         tick: Box::new(move |work_queue| {
             if let Some(check) = checking.due(deadline) {

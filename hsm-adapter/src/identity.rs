@@ -32,8 +32,8 @@ pub fn scheme_for(session: &Session, templates: Templates) -> Result<HsmScheme, 
 
 fn unfit(seen: Templates) -> Fault {
     let what = format!(
-        "the token refuses {} in templates, and its profile does not say so: run `tally hsm doctor --out FILE`, and \
-         name the file as `profile` under [hsm]",
+        "the HSM refuses {} in templates, and its profile does not say so: run `tally hsm doctor --out FILE`, and \
+         set `profile` under [hsm] to that file",
         seen.refused()
     );
     configuration(what).into()
@@ -51,7 +51,7 @@ pub fn generate(session: &Session, templates: Templates) -> Result<ObjectHandle,
 pub fn public(session: &Session) -> Result<(VerifyingKey, EcPoint), Fault> {
     let found = resident::public_halves(session, ObjectId(IDENTITY_ID))?;
     let [only] = found.as_slice() else {
-        return Err(configuration(format!("the token has {} public halves of the identity key", found.len())).into());
+        return Err(configuration(format!("the HSM has {} public key objects for the identity key, instead of one", found.len())).into());
     };
     let point = session.get_attributes(*only, &[AttributeType::EcPoint])?;
     let [Attribute::EcPoint(point)] = point.as_slice() else {
@@ -73,7 +73,7 @@ pub fn sign(session: &Session, key: ObjectHandle, public: &VerifyingKey, message
         VerifyingKey::Ed25519(_) => resident::sign(session, key, HsmScheme::Ed25519, message),
         VerifyingKey::P256(_) => {
             let signature = resident::sign(session, key, HsmScheme::EcdsaP256, &Digest::of(message).0)?;
-            spki::low_s(HsmScheme::EcdsaP256, &signature).map_err(|_| Fault::broken("C_Sign", "no ECDSA signature"))
+            spki::low_s(HsmScheme::EcdsaP256, &signature).map_err(|_| Fault::broken("C_Sign", "a malformed ECDSA signature"))
         }
     }
 }

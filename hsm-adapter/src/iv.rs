@@ -67,7 +67,7 @@ impl Series {
         let prefix = if one == [0; PREFIX_BYTES] { other } else { one };
         // This happens by chance once in 2^63 draws, but always if the generator is stuck.
         if one == other || prefix == self.prefix {
-            return Err(Fault::broken("C_GenerateRandom", "the same bytes again"));
+            return Err(Fault::broken("C_GenerateRandom", "repeated random bytes"));
         }
         (self.prefix, self.left) = (prefix, Self::LENGTH);
         Ok(())

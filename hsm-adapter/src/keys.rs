@@ -134,7 +134,7 @@ pub fn find(session: &Session, key: Key, rules: Rules) -> Result<Option<ObjectHa
     match found.as_slice() {
         [] => Ok(None),
         [only] => check(session, key, *only, rules).map(|()| Some(*only)),
-        _ => Err(configuration(format!("the token has more than one {}: remove what is not ours", key.name())).into()),
+        _ => Err(configuration(format!("the HSM has more than one {}: remove the one that this node did not create", key.name())).into()),
     }
 }
 
@@ -191,7 +191,7 @@ pub fn until_found<T>(mut look: impl FnMut() -> Result<Option<T>, Fault>) -> Res
 pub fn keep(session: &Session, key: Key, made: ObjectHandle, rules: Rules) -> Result<(), Fault> {
     match until_found(|| find(session, key, rules)) {
         Ok(Some(_)) => Ok(()),
-        Ok(None) => Err(Fault::broken("C_GenerateKey", "a key that is not found")),
+        Ok(None) => Err(Fault::broken("C_GenerateKey", "a new key that cannot be found")),
         Err(fault) => {
             // Check class and id before destroying: the handle alone might mean another key.
             let (class, id) = (Attribute::Class(key.class()), key.id());
@@ -219,7 +219,7 @@ pub fn inspect(session: &Session, rules: Rules) -> Result<(), Fault> {
                 _ => None,
             };
             let Some(key) = key else {
-                let what = format!("the token has a key that is not ours ({named:?}): remove it, or use another token");
+                let what = format!("the HSM has a key that this node did not create ({named:?}): remove it, or use another HSM");
                 return Err(configuration(what).into());
             };
             check(session, key, handle, rules)?;
@@ -261,7 +261,7 @@ fn check(session: &Session, key: Key, handle: ObjectHandle, rules: Rules) -> Res
         None => Ok(()),
         Some(missing) if may_be_shared && born_here.contains(missing) => {
             let what = format!(
-                "the token shares its {} with another token, but none is configured beside it: add `[hsm.standby]`, \
+                "the HSM shares its {} with another HSM, but no second HSM is configured: add `[hsm.standby]`, \
                  or `[recovery]` if the key was made with a backup",
                 key.name()
             );
@@ -269,8 +269,8 @@ fn check(session: &Session, key: Key, handle: ObjectHandle, rules: Rules) -> Res
         }
         Some(missing) => {
             let is_unwrapped = may_have_copy && born_here.contains(missing);
-            let hint = if is_unwrapped { "; if it was made with a backup, put `[recovery]` back" } else { "" };
-            let what = format!("the token's {} is not as it must be: it should have {missing:?}{hint}", key.name());
+            let hint = if is_unwrapped { "; if it was made with a backup, restore the `[recovery]` section" } else { "" };
+            let what = format!("the HSM's {} has the wrong attributes: it should have {missing:?}{hint}", key.name());
             Err(HsmError::Configuration { what }.into())
         }
     }

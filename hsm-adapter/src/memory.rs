@@ -30,7 +30,7 @@ pub fn is_locked() -> bool {
 }
 
 /// Whether this process may map more locked memory than its `limit`, as one with `CAP_IPC_LOCK` may.
-#[expect(unsafe_code, reason = "a mapping that nobody uses is made and taken away again")]
+#[expect(unsafe_code, reason = "creates and removes an unused mapping")]
 fn takes_more_than(limit: u64) -> bool {
     let Ok(length) = usize::try_from(limit.saturating_add(1)) else { return false };
     // SAFETY: the kernel chooses the address, so no existing memory is affected, and no other code knows of the

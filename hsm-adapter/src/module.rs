@@ -103,7 +103,7 @@ impl Module {
         let Some(_alone) = (self.users.load(Ordering::SeqCst) == 1).then(|| inside.alone(turn.due)).flatten() else {
             return Ok(false);
         };
-        tracing::warn!(module = %self.path.display(), "starting the PKCS#11 module anew");
+        tracing::warn!(module = %self.path.display(), "reinitializing the PKCS#11 module");
         self.starts.fetch_add(1, Ordering::SeqCst);
         match self.context.clone().finalize() {
             Ok(()) | Err(Error::Pkcs11(RvError::CryptokiNotInitialized, _)) => {}
@@ -113,7 +113,7 @@ impl Module {
         let _locked = self.directory.read();
         let mut slots = self.context.get_slots_with_token()?.into_iter();
         let slot = slots.find(|slot| self.context.get_token_info(*slot).is_ok_and(|info| token.is(&info)));
-        token.moved_to(slot.ok_or_else(|| Fault::broken("C_GetSlotList", "no such token"))?);
+        token.moved_to(slot.ok_or_else(|| Fault::broken("C_GetSlotList", "no such HSM"))?);
         Ok(true)
     }
 
@@ -165,7 +165,7 @@ pub fn not_initialised(operation: &'static str) -> HsmError {
     match &*STARTING.lock().unwrap_or_else(PoisonError::into_inner) {
         Some(path) => configuration(format!(
             "the PKCS#11 module `{}` did not initialise: C_Initialize has not returned; check the module's \
-             configuration, and that the device or service it connects to is there",
+             configuration, and that the device or service it connects to is reachable",
             path.display()
         )),
         None => HsmError::Deadline { operation, started: true },
@@ -180,13 +180,13 @@ fn not_one<'a>(config: &Config, several: bool, seen: impl Iterator<Item = &'a To
     if several {
         let serials: Vec<_> = seen.filter(|i| i.label() == label).map(|i| format!("`{}`", i.serial_number())).collect();
         return configuration(format!(
-            "more than one token has {wanted}: give the serial too, which is one of {}",
+            "more than one HSM has {wanted}: also specify the serial number, one of {}",
             serials.join(", ")
         ));
     }
     let others: Vec<_> = seen.map(|i| format!("`{}` (serial `{}`)", i.label(), i.serial_number())).collect();
-    let others = if others.is_empty() { "no token that is initialized".into() } else { others.join(", ") };
-    configuration(format!("there is no token with {wanted}; there is {others}"))
+    let others = if others.is_empty() { "no initialized HSM".into() } else { others.join(", ") };
+    configuration(format!("there is no HSM with {wanted}; found {others}"))
 }
 
 /// Without OS locking SoftHSM turns all its mutexes off and crashes under threads.
@@ -203,10 +203,10 @@ fn not_ready(path: &Path, e: &Error) -> HsmError {
             format!("something else in this process already uses the PKCS#11 module `{shown}`")
         }
         Error::Pkcs11(rv, _) => format!(
-            "the PKCS#11 module `{shown}` does not start ({}): check its configuration and the storage that is named in \
+            "the PKCS#11 module `{shown}` failed to initialize ({}): check its configuration and the storage that is named in \
              it (SoftHSM: SOFTHSM2_CONF; Kryoptic: KRYOPTIC_CONF)",
             code_name(*rv)
         ),
-        other => format!("the PKCS#11 module `{shown}` does not start: {other}"),
+        other => format!("the PKCS#11 module `{shown}` failed to initialize: {other}"),
     })
 }

@@ -96,7 +96,7 @@ impl OfflineToken {
     /// If the HSM has no such key, or rejects the ciphertext.
     pub fn decrypt(&self, modulus: &[u8], ciphertext: &[u8]) -> Result<SecretBytes, HsmError> {
         let key =
-            self.find(modulus)?.ok_or_else(|| configuration("the token (HSM) does not contain the key".into()))?;
+            self.find(modulus)?.ok_or_else(|| configuration("the HSM does not contain the key".into()))?;
         self.session.decrypt(&Mechanism::RsaPkcsOaep(oaep()), key, ciphertext).map(SecretBytes::new).map_err(error)
     }
 

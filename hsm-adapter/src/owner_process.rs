@@ -24,7 +24,7 @@ impl OwnerProcess {
         if self.is_current() {
             Ok(())
         } else {
-            Err(HsmError::Down { why: "it was connected to before this process was forked".into() })
+            Err(HsmError::Down { why: "the connection was opened before this process was forked".into() })
         }
     }
 }

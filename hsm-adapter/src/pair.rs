@@ -81,7 +81,7 @@ impl TokenPair {
         match standby {
             Ok(standby) => Self::new(primary, standby),
             Err(error) => {
-                tracing::error!(token = away.label, %error, "the standby token is not used until the node starts again");
+                tracing::error!(token = away.label, %error, "the standby HSM will not be used until the node restarts");
                 Self::of(primary, Standby::Away(Box::new(away), error))
             }
         }
@@ -116,7 +116,7 @@ impl TokenPair {
                 Err(error) if does_not_work(&error) => error,
                 answer => {
                     if answer.is_ok() && failed_over.swap(false, Ordering::Relaxed) {
-                        tracing::info!("the primary token works again");
+                        tracing::info!("the primary HSM has recovered");
                     }
                     return answer;
                 }
@@ -125,7 +125,7 @@ impl TokenPair {
             match ask(&*standby).await {
                 Ok(done) => {
                     if !failed_over.swap(true, Ordering::Relaxed) {
-                        tracing::warn!(%error, "the standby token works in place of the primary");
+                        tracing::warn!(%error, "failed over to the standby HSM");
                     }
                     Ok(done)
                 }

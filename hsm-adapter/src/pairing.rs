@@ -23,7 +23,7 @@ pub use local::LocalPartner;
 pub const PAIR_MAX: Duration = Duration::from_secs(60);
 
 /// The name of the operation, for errors.
-pub const PAIRING: &str = "pairing two tokens";
+pub const PAIRING: &str = "pairing two HSMs";
 
 /// The description of an HSM that is being paired.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -99,7 +99,7 @@ pub fn join<P: Partner>(primary: (&mut P, &Met), standby: (&mut P, &Met)) -> Res
 /// Fails unless both HSMs have the same transfer key. Blocks.
 pub fn must_be_a_pair(primary: &Arc<SharedState>, standby: &Arc<SharedState>) -> Result<(), HsmError> {
     let (primary, standby) = (Arc::clone(primary), Arc::clone(standby));
-    within(CONNECT_MAX, "comparing two tokens", move |turn| {
+    within(CONNECT_MAX, "comparing two HSMs", move |turn| {
         Ok(compare(&mut LocalPartner::at(primary, *turn), &mut LocalPartner::at(standby, *turn))?)
     })
 }
@@ -137,8 +137,8 @@ pub fn compare<P: Partner>(primary: &mut P, standby: &mut P) -> Result<(), HsmEr
 fn half(with: &Met) -> HsmError {
     let label = &with.label;
     let what = format!(
-        "only the token `{label}` has a transfer key: it was paired with another token, or pairing was cut short. Remove \
-         its key `tally-transfer` and pair again; KEKs that were not given to a standby by then cannot be any more"
+        "only the HSM `{label}` has a transfer key: it was paired with another HSM, or pairing was interrupted. Remove \
+         its key `tally-transfer` and pair again; KEKs that have not been replicated to a standby by then can no longer be replicated"
     );
     configuration(what)
 }

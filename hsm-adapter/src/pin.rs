@@ -64,8 +64,7 @@ impl PinSource {
         }
         Err(refuse(
             &what,
-            "is no file, and can be read once only: a module in a process of its own needs a file, because the process may \
-             have to be started again (or set `isolation = \"thread\"` under [hsm])",
+            "is not a regular file, so it can be read only once: use a file, because the module's process reads the PIN again when it restarts (or set `isolation = \"thread\"` under [hsm])",
         ))
     }
 }
@@ -82,7 +81,7 @@ pub fn read_pin_file(path: &Path) -> Result<SecretBytes, HsmError> {
 fn descriptor(number: u32) -> Result<SecretBytes, HsmError> {
     let what = format!("the PIN's descriptor {number}");
     if number < DESCRIPTOR_MIN {
-        return Err(refuse(&what, "is standard input, output or error: give another"));
+        return Err(refuse(&what, "is standard input, output or error: use another descriptor"));
     }
     let file = File::open(format!("/proc/self/fd/{number}")).map_err(|e| unreadable(&what, &e))?;
     line(file, &what)
@@ -95,7 +94,7 @@ fn credential(directory: Option<PathBuf>, name: &str) -> Result<SecretBytes, Hsm
         return Err(refuse(&what, "is not the name of a credential"));
     }
     let Some(directory) = directory.filter(|d| d.is_absolute()) else {
-        return Err(refuse(&what, "cannot be found: CREDENTIALS_DIRECTORY is not set, as systemd sets it"));
+        return Err(refuse(&what, "cannot be found: CREDENTIALS_DIRECTORY is not set (systemd sets it for units that load credentials)"));
     };
     private_line(&directory.join(name), &what, &CREDENTIAL)
 }

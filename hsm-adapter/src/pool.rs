@@ -179,7 +179,7 @@ impl<D> WorkQueue<D> {
     fn down(&self, state: &State<D>) -> Option<HsmError> {
         let hung = state.hung();
         (hung >= self.workers * THREADS_PER_WORKER)
-            .then(|| HsmError::Down { why: format!("{hung} calls into the PKCS#11 module do not come back") })
+            .then(|| HsmError::Down { why: format!("{hung} calls into the PKCS#11 module are hung") })
     }
 
     /// Starts a worker.
@@ -258,7 +258,7 @@ impl<D> WorkQueue<D> {
         for (id, busy) in state.busy.iter_mut().filter(|(_, b)| !b.hung && now >= b.answer.due()) {
             busy.answer.late(true);
             busy.hung = true;
-            tracing::warn!(desk = id.0, "a call into the PKCS#11 module does not come back");
+            tracing::warn!(desk = id.0, "a call into the PKCS#11 module is hung");
             // Call this under the lock, so that a worker that returns just now is not treated as hung in its next
             // operation.
             (self.callbacks.hung)(*id);
@@ -321,13 +321,13 @@ impl<D> Drop for Pool<D> {
         }
         drop(state);
         if self.watchdog.take().is_some_and(|w| w.join().is_err()) {
-            tracing::error!("the watchdog of the HSM had died");
+            tracing::error!("the HSM watchdog thread panicked");
         }
         // The remaining callers are waiting for a hung worker, or are queued behind one. A full deadline has passed, so
         // time them all out.
         self.work_queue.expire(until + self.work_queue.deadline);
         if !self.work_queue.state().threads.is_empty() {
-            tracing::warn!("a worker hangs in the PKCS#11 module and is left behind");
+            tracing::warn!("a worker is hung in the PKCS#11 module and was abandoned");
         }
     }
 }

@@ -103,19 +103,19 @@ impl Profile {
     /// # Errors
     /// [`HsmError::Configuration`] with the line.
     pub fn parse(text: &str) -> Result<Self, HsmError> {
-        toml::from_str(text).map_err(|e| configuration(format!("cannot parse the token's capability file: {e}")))
+        toml::from_str(text).map_err(|e| configuration(format!("cannot parse the HSM's capability file: {e}")))
     }
 
     /// The built-in profile for a manufacturer and model.
     pub fn of(manufacturer: &str, model: &str) -> Result<Self, HsmError> {
         for text in PROFILES {
             let profile: Self = toml::from_str(text)
-                .map_err(|e| configuration(format!("cannot parse a built-in PKCS#11 token profile: {e}")))?;
+                .map_err(|e| configuration(format!("cannot parse a built-in HSM profile: {e}")))?;
             if manufacturer.starts_with(&profile.manufacturer) && model.starts_with(&profile.model) {
                 return Ok(profile);
             }
         }
-        Err(configuration("no built-in profile matches this PKCS#11 token".into()))
+        Err(configuration("no built-in profile matches this HSM".into()))
     }
 }
 
@@ -151,10 +151,10 @@ impl Capabilities {
         let said = (profile.gcm_iv, profile.ec_point, profile.unwrap_value_len);
         let seen = (probed.gcm_iv, probed.ec_point, probed.unwrap_value_len);
         if said != seen {
-            tracing::warn!(profile = profile.name, ?said, ?seen, "the token is not as its profile says");
+            tracing::warn!(profile = profile.name, ?said, ?seen, "the HSM does not match its profile");
         }
         if !profile.run {
-            tracing::warn!(profile = profile.name, "our test suite has not been run against this kind of token");
+            tracing::warn!(profile = profile.name, "our test suite has not been run against this kind of HSM");
         }
         Self { profile, probed }
     }

@@ -202,5 +202,5 @@ impl Hsm for RemoteHsm {
 
 /// The error for a request that is too long for a frame.
 fn too_long() -> HsmError {
-    configuration(format!("a request to the token (HSM) cannot exceed {} bytes", crate::wire::FRAME_MAX_BYTES))
+    configuration(format!("a request to the HSM cannot exceed {} bytes", crate::wire::FRAME_MAX_BYTES))
 }

@@ -135,7 +135,7 @@ pub fn public_half(session: &Session, id: ObjectId, scheme: HsmScheme) -> Result
     let name = || Key::Signing(id, scheme).name();
     let found = public_halves(session, id)?;
     let [only] = found.as_slice() else {
-        return Err(configuration(format!("the token has {} public halves of {}", found.len(), name())).into());
+        return Err(configuration(format!("the HSM has {} public key objects for {}, instead of one", found.len(), name())).into());
     };
     let types = match scheme {
         HsmScheme::Rsa3072 => vec![AttributeType::Modulus, AttributeType::PublicExponent],
@@ -155,7 +155,7 @@ pub fn public_half(session: &Session, id: ObjectId, scheme: HsmScheme) -> Result
         _ => None,
     };
     let key = bytes.and_then(|bytes| PublicKey::from_key(scheme, &bytes).ok());
-    key.ok_or_else(|| configuration(format!("{} in the token (HSM) is not a valid {scheme} key", name())).into())
+    key.ok_or_else(|| configuration(format!("{} in the HSM is not a valid {scheme} key", name())).into())
 }
 
 /// Finds the HSM's public keys with this ID.

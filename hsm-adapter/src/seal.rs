@@ -65,8 +65,8 @@ fn seal_in_token(worker: &WorkerSession, key: Key, aad: &[u8], plaintext: &[u8])
         let sealed = sealed(worker, session, handle, key, aad, plaintext)?;
         match opened(session, handle, key, aad, &sealed) {
             Ok(back) if back.expose() == plaintext => Ok(sealed),
-            Ok(_) => Err(Fault::broken("C_Encrypt", "another ciphertext than asked for")),
-            Err(e) if e.class == Class::Input => Err(Fault::broken("C_Encrypt", "a ciphertext that does not open")),
+            Ok(_) => Err(Fault::broken("C_Encrypt", "a ciphertext that decrypts to the wrong plaintext")),
+            Err(e) if e.class == Class::Input => Err(Fault::broken("C_Encrypt", "a ciphertext that does not decrypt")),
             Err(e) => Err(e),
         }
     })
@@ -115,12 +115,12 @@ pub fn check_value(worker: &WorkerSession, key: Key) -> Result<KeyCheckValue, Fa
         let tag = encrypt(session, handle, GcmIv::Caller, &mut [0; IV_BYTES], CHECK_VALUE, &[])?;
         // The check value is stored for the lifetime of the key, so the HSM verifies the tag first.
         decrypt(session, handle, [0; IV_BYTES], CHECK_VALUE, &tag).map_err(|fault| match fault.class {
-            Class::Input | Class::Doubt => Fault::broken("C_Encrypt", "a tag that does not check"),
+            Class::Input | Class::Doubt => Fault::broken("C_Encrypt", "a tag that does not verify"),
             _ => fault,
         })?;
         match (tag.len(), tag.first_chunk()) {
             (TAG_BYTES, Some(first)) => Ok(KeyCheckValue(*first)),
-            _ => Err(Fault::broken("C_Encrypt", "another length than asked for")),
+            _ => Err(Fault::broken("C_Encrypt", "an unexpected output length")),
         }
     })
 }
@@ -141,7 +141,7 @@ fn sealed(
     // An HSM that generates the IV must have overwritten ours. Any other HSM must leave ours unchanged.
     let as_asked = (used == iv) == (who == GcmIv::Caller);
     if !as_asked || encrypted.len() != framed.len() + added_bytes(who) {
-        return Err(Fault::broken("C_Encrypt", "another IV or length than asked for"));
+        return Err(Fault::broken("C_Encrypt", "an unexpected IV or output length"));
     }
     Ok([header(key).as_slice(), &used, &encrypted].concat())
 }
@@ -156,7 +156,7 @@ fn opened(session: &Session, handle: ObjectHandle, key: Key, aad: &[u8], sealed:
     let framed = decrypt(session, handle, iv, aad, encrypted)?;
     match framed.expose().split_first_chunk::<DIGEST_BYTES>() {
         Some((said, plaintext)) if *said == digest(key, aad, plaintext) => Ok(SecretBytes::new(plaintext.to_vec())),
-        _ => Err(Fault::broken("C_Decrypt", "another plaintext than sealed")),
+        _ => Err(Fault::broken("C_Decrypt", "a plaintext that does not match its digest")),
     }
 }
 
@@ -194,7 +194,7 @@ pub fn who_makes_the_iv(session: &Session, key: ObjectHandle) -> Result<GcmIv, F
         Ok(sealed) if sealed.len() == PROBE.len() + TAG_BYTES => {
             return Ok(if iv == [0; IV_BYTES] { GcmIv::Caller } else { GcmIv::Token });
         }
-        Ok(_) => Fault::broken("C_Encrypt", "another length than asked for"),
+        Ok(_) => Fault::broken("C_Encrypt", "an unexpected output length"),
         Err(fault) if matches!(fault.class, Class::Refused | Class::Unknown) => fault,
         Err(fault) => return Err(fault),
     };
@@ -228,7 +228,7 @@ pub fn encrypt(
     }
     // An HSM whose mode was changed may have encrypted with the all-zero or empty IV.
     if who != GcmIv::Caller && *iv == [0; IV_BYTES] {
-        return Err(Fault::broken("C_Encrypt", "no IV of its own"));
+        return Err(Fault::broken("C_Encrypt", "no HSM-generated IV"));
     }
     Ok(encrypted)
 }

@@ -66,7 +66,7 @@ pub fn run(session: &Session, gcm_iv: GcmIv, value_len: UnwrapValueLen) -> Resul
         bench.key_wrap()
     })?;
     if how == SelfTest::RoundTrip {
-        tracing::warn!("the token imports no keys: it was tested without vectors, by undoing what it did");
+        tracing::warn!("the HSM does not import keys, so it was tested with a round trip instead of test vectors");
     }
     Ok(how)
 }
@@ -237,5 +237,5 @@ pub fn understood<T>(mechanism: &str, outcome: Result<T, Fault>) -> Result<T, Fa
 }
 
 fn wrong(mechanism: &str) -> Fault {
-    configuration(format!("the token fails the self-test of {mechanism}: it does not give the right answer")).into()
+    configuration(format!("the HSM fails the self-test of {mechanism}: it returned an incorrect result")).into()
 }

@@ -72,7 +72,7 @@ fn current(theirs: &str) -> Result<(), HsmError> {
     if theirs == ours {
         return Ok(());
     }
-    let what = format!("this `hsmd` is of version {ours} and the node of {theirs}: install both together");
+    let what = format!("this `hsmd` is version {ours}, but the node is version {theirs}: install both together");
     Err(configuration(what))
 }
 
@@ -188,7 +188,7 @@ impl Out {
         if let Some(frame) = frame
             && let Err(e) = socket.write_all(&frame)
         {
-            tracing::debug!(error = %e, "the node does not take an answer");
+            tracing::debug!(error = %e, "cannot send a response to the node");
         }
     }
 }
@@ -196,7 +196,7 @@ impl Out {
 /// Encodes a response frame, or an error frame if the response is too long.
 fn framed(id: u64, answer: &(impl Serialize + ?Sized)) -> Option<Frame> {
     wire::frame(id, &answer).or_else(|| {
-        let code = "an answer that is too long".into();
+        let code = "a response that is too long".into();
         wire::frame(id, &Answer::Failed(WireError::Device { operation: "an operation".into(), code }))
     })
 }

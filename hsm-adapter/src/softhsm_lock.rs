@@ -63,7 +63,7 @@ impl TokenDirectory {
                 Ok(()) => return Some(Locked(directory)),
                 Err(TryLockError::WouldBlock) if Instant::now() < end => std::thread::sleep(POLL),
                 Err(error) => {
-                    tracing::warn!(%error, "cannot lock SoftHSM's token directory; going on without the lock");
+                    tracing::warn!(%error, "cannot lock SoftHSM's token directory; continuing without the lock");
                     return None;
                 }
             }

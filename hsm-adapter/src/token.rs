@@ -80,7 +80,7 @@ impl Drop for LoggedIn {
         let turn = Turn::new("logging out", LOG_OUT_MAX);
         self.0.module.leave();
         let (Some(_inside), Some(mut taken)) = (self.0.module.gate.enter(turn.due), self.0.take_keeper(&turn)) else {
-            tracing::warn!("the token stays logged in: a call into the module does not come back");
+            tracing::warn!("the HSM stays logged in: a call into the module is hung");
             return;
         };
         let (Keeper::In { users, .. } | Keeper::Refused { users }) = &mut taken.keeper else { return };
@@ -105,7 +105,7 @@ impl Opened {
         if self.get(module).is_some_and(|session| session.get_session_info().is_ok())
             && let Err(e) = self.session.close()
         {
-            tracing::warn!(error = %e, "a session of the token stays open");
+            tracing::warn!(error = %e, "cannot close an HSM session");
         }
     }
 }
@@ -271,7 +271,7 @@ impl Token {
 
 fn latch(keeper: &mut Keeper, users: u32, fault: &Fault) {
     if fault.class == Class::Auth {
-        tracing::error!("the token refused the PIN; it is not tried again");
+        tracing::error!("the HSM refused the PIN; it will not be retried");
         *keeper = Keeper::Refused { users };
     }
 }

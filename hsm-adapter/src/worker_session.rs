@@ -321,10 +321,10 @@ impl WorkerSession {
         let proven = proven.and_then(|session| {
             let _changing = self.changing()?;
             let found = keys::until_found(|| keys::find(session, key, self.rules()))?
-                .ok_or_else(|| Fault::broken("C_GenerateKey", "a key that is not found"))?;
+                .ok_or_else(|| Fault::broken("C_GenerateKey", "a new key that cannot be found"))?;
             match key {
                 Key::Sealing(_) | Key::Kek(_) if !seal::probe(self, session, found, key)? => {
-                    Err(Fault::broken("C_GenerateKey", "a key that does not open what it sealed"))
+                    Err(Fault::broken("C_GenerateKey", "a key that cannot decrypt its own ciphertext"))
                 }
                 // Key pairs need no test here. The code that creates them verifies a signature with the public key
                 // afterwards.
@@ -385,7 +385,7 @@ fn no_session() -> Fault {
 }
 
 fn empty() -> Fault {
-    Fault::broken("C_FindObjects", "an empty token")
+    Fault::broken("C_FindObjects", "an HSM without this node's identity key")
 }
 
 /// Reclassifies a session error or ambiguous error as a device fault once all retries have failed to get a session that

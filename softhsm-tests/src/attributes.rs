@@ -60,7 +60,7 @@ fn unwraps(session: &Session, key: ObjectHandle, blob: &[u8]) -> bool {
     session.unwrap_key(&Mechanism::AesKeyWrap, key, blob, &template).is_ok()
 }
 
-pub fn s_4_4_what_protects_a_key_is_never_taken_back<K: Kind>(dir: &Path) {
+pub fn s_4_4_key_protection_attributes_cannot_be_weakened<K: Kind>(dir: &Path) {
     let session = Token::create::<K>(dir).alone();
     let key = made(&session, &[Attribute::Encrypt(true)]);
     for downgrade in [Attribute::Sensitive(false), Attribute::Extractable(true)] {
@@ -85,7 +85,7 @@ pub fn s_4_4_what_protects_a_key_is_never_taken_back<K: Kind>(dir: &Path) {
     }
 }
 
-pub fn s_4_4_the_value_of_a_key_is_given_to_nobody<K: Kind>(dir: &Path) {
+pub fn s_4_4_key_value_cannot_be_read<K: Kind>(dir: &Path) {
     let session = Token::create::<K>(dir).alone();
     let wrapping = made(&session, &[Attribute::Wrap(true)]);
     for (sensitive, extractable) in [(true, false), (true, true), (false, false)] {
@@ -97,7 +97,7 @@ pub fn s_4_4_the_value_of_a_key_is_given_to_nobody<K: Kind>(dir: &Path) {
     }
 }
 
-pub fn s_4_4_a_key_does_what_its_usage_says_and_nothing_else<K: Kind>(dir: &Path) {
+pub fn s_4_4_key_usage_attributes_are_enforced<K: Kind>(dir: &Path) {
     let session = Token::create::<K>(dir).alone();
     let able = made(&session, &[Attribute::Wrap(true), Attribute::Unwrap(true)]);
     let wrapped = made(&session, &[Attribute::Extractable(true)]);
@@ -114,7 +114,7 @@ pub fn s_4_4_a_key_does_what_its_usage_says_and_nothing_else<K: Kind>(dir: &Path
     assert!(wraps(&session, wraps_only) && !unwraps(&session, wraps_only, &blob));
 }
 
-pub fn s_4_4_a_key_is_used_by_the_mechanisms_it_allows_only<K: Kind>(dir: &Path) {
+pub fn s_4_4_allowed_mechanisms_are_enforced<K: Kind>(dir: &Path) {
     let session = Token::create::<K>(dir).alone();
     let able = |allowed| {
         let all = [
@@ -138,7 +138,7 @@ pub fn s_4_4_a_key_is_used_by_the_mechanisms_it_allows_only<K: Kind>(dir: &Path)
     assert!(unwraps(&session, kek, &blob) && !unwraps(&session, seals, &blob));
 }
 
-pub fn what_was_changed_does_not_unwrap_nor_does_nothing_at_all<K: Kind>(dir: &Path) {
+pub fn modified_or_truncated_blob_does_not_unwrap<K: Kind>(dir: &Path) {
     let session = Token::create::<K>(dir).alone();
     let key = made(&session, &[Attribute::Wrap(true), Attribute::Unwrap(true)]);
     let wrapped = made(&session, &[Attribute::Extractable(true)]);

@@ -61,7 +61,7 @@ fn nothing_can_leave(token: &Token) {
     assert_eq!(token.beside().find_objects(&[Attribute::Extractable(true)]).unwrap(), []);
 }
 
-pub fn secret_keys_come_back_from_their_copies_on_both_tokens<K: Kind>(dir: &Path) {
+pub fn secret_keys_are_restored_from_backups_on_both_hsms<K: Kind>(dir: &Path) {
     let (first, second, recovery) = (Token::create::<K>(dir), another::<K>(dir), Recovery::new());
     provision_pair(first.config(), second.config()).unwrap();
     let pair = TokenPair::connect(config(&first), config(&second)).unwrap();
@@ -98,7 +98,7 @@ pub fn secret_keys_come_back_from_their_copies_on_both_tokens<K: Kind>(dir: &Pat
     }
 }
 
-pub fn a_signing_key_signs_on_another_token_or_says_that_it_cannot_leave<K: Kind>(dir: &Path) {
+pub fn signing_key_is_restored_on_another_hsm_or_reported_as_not_exportable<K: Kind>(dir: &Path) {
     let (first, second, recovery) = (Token::create::<K>(dir), another::<K>(dir), Recovery::new());
     let (old, new) = (ready(&first), ready(&second));
     for (n, &scheme) in (1..).zip(K::SCHEMES) {
@@ -124,7 +124,7 @@ pub fn a_signing_key_signs_on_another_token_or_says_that_it_cannot_leave<K: Kind
     assert!(matches!(&refused, Err(HsmError::Configuration { what }) if what.contains("[recovery]")), "{refused:?}");
 }
 
-pub fn a_creation_that_fails_leaves_no_key_that_could_be_extracted<K: Kind>(dir: &Path) {
+pub fn failed_creation_leaves_no_extractable_key<K: Kind>(dir: &Path) {
     let ((token, faults), recovery) = (Faults::token::<K>(dir), Recovery::new());
     faults.end();
     let hsm = ready(&token);
@@ -138,7 +138,7 @@ pub fn a_creation_that_fails_leaves_no_key_that_could_be_extracted<K: Kind>(dir:
     recovery.make(&hsm, HomeKey::Kek(kek(1))).unwrap();
 }
 
-pub fn a_luna_in_fips_mode_gives_a_kek_a_copy_and_takes_it_back<K: Kind>(dir: &Path) {
+pub fn luna_in_fips_mode_backs_up_and_restores_a_kek<K: Kind>(dir: &Path) {
     let ((token, faults), recovery) = (Faults::token::<K>(dir), Recovery::new());
     faults.order("device luna-7-fips");
     let (hsm, under) = (ready(&token), Seal { kek: kek(1), aad: vec![1] });

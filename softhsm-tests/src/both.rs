@@ -144,7 +144,7 @@ fn serves(hsm: &Pkcs11Hsm) {
     hsm.identity().verify(b"vote", &signature).unwrap();
 }
 
-pub fn a_standby_of_another_make_opens_what_the_primary_wrapped<A: Kind, B: Kind>(dir: &Path) {
+pub fn standby_from_another_vendor_unwraps_the_output_of_the_primary<A: Kind, B: Kind>(dir: &Path) {
     let (primary, faults) = Faults::token::<A>(dir);
     faults.end();
     let standby = Token::create::<B>(dir);

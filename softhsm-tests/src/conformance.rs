@@ -39,7 +39,7 @@ fn refused(config: Config) -> String {
     }
 }
 
-pub fn s_4_1_what_is_sealed_opens_again<K: Kind>(dir: &Path) {
+pub fn s_4_1_sealed_data_round_trips<K: Kind>(dir: &Path) {
     let (_token, hsm) = Token::ready::<K>(dir);
     wait(hsm.create_sealing_key(id(1))).unwrap();
     for length in [0, 1, 32, 4_096] {
@@ -49,20 +49,20 @@ pub fn s_4_1_what_is_sealed_opens_again<K: Kind>(dir: &Path) {
             assert_eq!((sealed[0], sealed.len()), (2, 1 + 12 + 32 + plain.len() + 16));
             assert_eq!(opened(&hsm, 1, aad, &sealed).unwrap(), plain);
             let again = wait(hsm.seal(id(1), aad.to_vec(), secret(&plain))).unwrap();
-            assert_ne!(sealed[1..13], again[1..13], "an IV came twice");
+            assert_ne!(sealed[1..13], again[1..13], "an IV was repeated");
         }
     }
     hsm.shutdown();
 }
 
-pub fn a_large_share_is_sealed_under_a_data_key_and_one_sealed_whole_still_opens<K: Kind>(dir: &Path) {
+pub fn large_share_uses_a_data_key_and_the_old_format_still_decrypts<K: Kind>(dir: &Path) {
     let (token, hsm) = Token::ready::<K>(dir);
     wait(hsm.create_sealing_key(id(1))).unwrap();
     let plain = vec![7; 210_000];
     let [sealed, again] = [(); 2].map(|()| wait(hsm.seal(id(1), b"aad".to_vec(), secret(&plain))).unwrap());
     let body = 3 + (1 + 12 + 32 + 32 + 16);
     assert_eq!((sealed[0], sealed.len()), (4, body + plain.len() + 16));
-    assert_ne!(sealed[body..][..32], again[body..][..32], "a data key came twice");
+    assert_ne!(sealed[body..][..32], again[body..][..32], "a data key was repeated");
     assert_eq!(opened(&hsm, 1, b"aad", &sealed).unwrap(), plain);
     assert_eq!(opened(&hsm, 1, b"axd", &sealed), Err(HsmError::Integrity));
     // The encrypted data key alone, and that key followed by another blob's encrypted share.
@@ -88,7 +88,7 @@ pub fn a_large_share_is_sealed_under_a_data_key_and_one_sealed_whole_still_opens
     assert!(matches!(opened(&hsm, 1, b"aad", &sealed), Err(HsmError::KeyNotFound { .. })));
 }
 
-pub fn s_4_2_what_was_changed_or_belongs_elsewhere_is_integrity_and_the_token_stays_in_use<K: Kind>(dir: &Path) {
+pub fn s_4_2_modified_or_foreign_ciphertext_is_an_integrity_error<K: Kind>(dir: &Path) {
     let (_token, hsm) = Token::ready::<K>(dir);
     for n in [1, 2] {
         wait(hsm.create_sealing_key(id(n))).unwrap();
@@ -109,7 +109,7 @@ pub fn s_4_2_what_was_changed_or_belongs_elsewhere_is_integrity_and_the_token_st
     assert_eq!(opened(&hsm, 1, b"aad", &sealed).unwrap(), [7; 32]);
 }
 
-pub fn sealing_keys_are_made_once_and_destroyed_for_good<K: Kind>(dir: &Path) {
+pub fn sealing_keys_are_created_once_and_destroyed_permanently<K: Kind>(dir: &Path) {
     let (_token, hsm) = Token::ready::<K>(dir);
     let not_found = |r: Result<(), HsmError>| assert!(matches!(r, Err(HsmError::KeyNotFound { .. })), "{r:?}");
     not_found(wait(hsm.seal(id(1), vec![], secret(b"x"))).map(|_| ()));
@@ -126,7 +126,7 @@ pub fn sealing_keys_are_made_once_and_destroyed_for_good<K: Kind>(dir: &Path) {
     assert_eq!(opened(&hsm, 1, b"", &sealed), Err(HsmError::Integrity));
 }
 
-pub fn the_identity_is_made_once_and_its_signatures_verify<K: Kind>(dir: &Path) {
+pub fn identity_key_is_created_once_and_its_signatures_verify<K: Kind>(dir: &Path) {
     let token = Token::create::<K>(dir);
     let without = Pkcs11Hsm::connect(token.config()).err();
     assert!(matches!(&without, Some(HsmError::KeyNotFound { what }) if what.contains("tally-identity")), "{without:?}");
@@ -151,7 +151,7 @@ pub fn the_identity_is_made_once_and_its_signatures_verify<K: Kind>(dir: &Path) 
     assert!(of("sealing").is_none() && status.proven_ms_ago.is_some());
 }
 
-pub fn the_token_is_as_its_profile_says<K: Kind>(dir: &Path) {
+pub fn hsm_capabilities_match_its_profile<K: Kind>(dir: &Path) {
     let (token, hsm) = Token::ready::<K>(dir);
     let profile: toml::Table = toml::from_str(K::PROFILE).unwrap();
     let said = |key: &str| profile[key].as_str().unwrap();
@@ -171,7 +171,7 @@ pub fn the_token_is_as_its_profile_says<K: Kind>(dir: &Path) {
     assert_eq!(padded.is_ok(), profile["kwp_mechanism"].as_integer() == Some(0x210A), "{padded:?}");
 }
 
-pub fn s_4_4_keys_have_one_use_and_never_leave_the_token<K: Kind>(dir: &Path) {
+pub fn s_4_4_keys_are_single_purpose_and_not_extractable<K: Kind>(dir: &Path) {
     let (token, hsm) = Token::ready::<K>(dir);
     wait(hsm.create_sealing_key(id(1))).unwrap();
     let session = token.beside();
@@ -209,7 +209,7 @@ pub fn s_4_4_keys_have_one_use_and_never_leave_the_token<K: Kind>(dir: &Path) {
     assert!(session.wrap_key(&Mechanism::AesKeyWrap, sealing_key, sealing_key).is_err());
 }
 
-pub fn s_4_4_a_key_that_is_not_as_we_make_them_is_refused<K: Kind>(dir: &Path) {
+pub fn s_4_4_key_with_wrong_attributes_is_rejected<K: Kind>(dir: &Path) {
     let (token, hsm) = Token::ready::<K>(dir);
     let session = token.beside();
     let made = |id: &[u8], label: &str, more: &[Attribute]| {
@@ -238,7 +238,7 @@ pub fn s_4_4_a_key_that_is_not_as_we_make_them_is_refused<K: Kind>(dir: &Path) {
         (&[1; 16], ours, [kept.clone(), Attribute::Modifiable(true), one_job.clone()], "Modifiable(false)"),
         (&[1; 16], ours, [kept.clone(), fixed.clone(), Attribute::Wrap(true)], "Wrap(false)"),
         (&[1; 16], "theirs", [kept.clone(), fixed.clone(), one_job.clone()], "Label"),
-        (&[1; 3], "theirs", [kept, fixed, one_job], "not ours"),
+        (&[1; 3], "theirs", [kept, fixed, one_job], "this node did not create"),
     ];
     for (id_bytes, label, attributes, why) in bad {
         let key = made(id_bytes, label, &attributes);
@@ -262,7 +262,7 @@ pub fn s_4_5_a_wrong_pin_is_tried_once<K: Kind>(dir: &Path) {
     assert_eq!(provision(token.config()).err(), Some(HsmError::PinRefused));
 }
 
-pub fn a_lost_login_is_renewed_without_anybody_noticing<K: Kind>(dir: &Path) {
+pub fn lost_login_is_renewed_transparently<K: Kind>(dir: &Path) {
     let (token, hsm) = Token::ready::<K>(dir);
     wait(hsm.create_sealing_key(id(1))).unwrap();
     let sealed = wait(hsm.seal(id(1), vec![], secret(b"x"))).unwrap();
@@ -281,11 +281,11 @@ pub fn a_lost_login_is_renewed_without_anybody_noticing<K: Kind>(dir: &Path) {
     }
 }
 
-pub fn of_two_tokens_with_one_label_the_serial_decides<K: Kind>(dir: &Path) {
+pub fn serial_number_selects_between_hsms_with_the_same_label<K: Kind>(dir: &Path) {
     let (first, second) = (Token::create::<K>(dir), Token::create::<K>(dir));
     assert_ne!(first.serial, second.serial);
     let without = Config { token_serial: None, ..first.config() };
-    assert!(refused(without).contains("more than one token has label `node-1`"));
+    assert!(refused(without).contains("more than one HSM has label `node-1`"));
     let one = provision(first.config()).unwrap();
     let two = provision(second.config()).unwrap();
     assert_ne!(one, two);
@@ -293,12 +293,12 @@ pub fn of_two_tokens_with_one_label_the_serial_decides<K: Kind>(dir: &Path) {
     assert_eq!(Pkcs11Hsm::connect(second.config()).unwrap().identity(), two);
 
     let elsewhere = Config { token_label: "node-2".into(), ..first.config() };
-    assert!(refused(elsewhere).contains("no token with label `node-2`"));
+    assert!(refused(elsewhere).contains("no HSM with label `node-2`"));
     let swapped = Config { token_serial: Some("0000".into()), ..first.config() };
     assert!(refused(swapped).contains("serial `0000`"));
 }
 
-pub fn what_is_no_module_is_named<K: Kind>(dir: &Path) {
+pub fn invalid_module_or_settings_are_named_in_the_error<K: Kind>(dir: &Path) {
     let token = Token::create::<K>(dir);
     let text = dir.join("text.so");
     std::fs::write(&text, "not a library").unwrap();
@@ -319,7 +319,7 @@ pub fn what_is_no_module_is_named<K: Kind>(dir: &Path) {
     assert!(what.contains(K::ENV) && what.contains("CKR_"), "{what}");
 }
 
-pub fn s_4_5_a_module_that_writes_the_pin_down_is_refused_in_production<K: Kind>(dir: &Path) {
+pub fn s_4_5_spy_module_is_rejected_in_production<K: Kind>(dir: &Path) {
     let token = Token::create::<K>(dir);
     let copy = |name: &str, inside: &[u8]| {
         let path = dir.join(name);
@@ -340,7 +340,7 @@ pub fn s_4_5_a_module_that_writes_the_pin_down_is_refused_in_production<K: Kind>
     provision(looked_into).unwrap();
 }
 
-pub fn a_deadline_too_short_for_the_token_is_said_to_have_passed<K: Kind>(dir: &Path) {
+pub fn expired_deadline_is_reported_as_not_started<K: Kind>(dir: &Path) {
     let token = Token::create::<K>(dir);
     provision(token.config()).unwrap();
     let hurried = Config { deadline: Duration::from_nanos(1), ..token.config() };
@@ -348,7 +348,7 @@ pub fn a_deadline_too_short_for_the_token_is_said_to_have_passed<K: Kind>(dir: &
     assert_eq!(wait(hsm.sign_identity(vec![])), Err(HsmError::Deadline { operation: "signing", started: false }));
 }
 
-pub fn sixteen_threads_seal_and_open_while_keys_come_and_go<K: Kind>(dir: &Path) {
+pub fn concurrent_encryption_works_while_keys_are_created_and_destroyed<K: Kind>(dir: &Path) {
     let (_token, hsm) = Token::ready::<K>(dir);
     wait(hsm.create_sealing_key(id(0xff))).unwrap();
     /// Enough for the threads to overlap in every combination of calls, on any machine.
@@ -376,7 +376,7 @@ pub fn sixteen_threads_seal_and_open_while_keys_come_and_go<K: Kind>(dir: &Path)
     });
 }
 
-pub fn keys_outlive_a_shutdown<K: Kind>(dir: &Path) {
+pub fn keys_persist_across_a_shutdown<K: Kind>(dir: &Path) {
     let (token, hsm) = Token::ready::<K>(dir);
     wait(hsm.create_sealing_key(id(1))).unwrap();
     let sealed = wait(hsm.seal(id(1), vec![], secret(b"x"))).unwrap();

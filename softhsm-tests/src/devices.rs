@@ -22,7 +22,7 @@ const CLOUDHSM: &str = "device cloudhsm-5";
 /// The number of sealing keys, which each worker encounters in a different order.
 const KEYS: u8 = 6;
 
-pub fn a_luna_in_fips_mode_holds_all_that_a_node_has<K: Kind>(dir: &Path) {
+pub fn luna_in_fips_mode_supports_all_node_keys<K: Kind>(dir: &Path) {
     let (token, faults) = Faults::token::<K>(dir);
     faults.order(LUNA);
     let (hsm, wrapped) = holds_a_node(&token, "profile luna-7 (not tested), GCM IV by token (appended),");
@@ -51,7 +51,7 @@ pub fn a_luna_in_fips_mode_holds_all_that_a_node_has<K: Kind>(dir: &Path) {
     only_the_first_opens(&hsm);
 }
 
-pub fn a_cloudhsm_holds_all_but_what_needs_aes_kw<K: Kind>(dir: &Path) {
+pub fn cloudhsm_supports_all_node_keys_that_need_no_aes_kw<K: Kind>(dir: &Path) {
     let (token, faults) = Faults::token::<K>(dir);
     faults.order(CLOUDHSM);
     let unknown = Config { profile: Some(Profile::of("ACME", "").unwrap()), ..token.config() };
@@ -65,7 +65,7 @@ pub fn a_cloudhsm_holds_all_but_what_needs_aes_kw<K: Kind>(dir: &Path) {
     assert!(matches!(strict, Err(HsmError::NotOffered { .. })), "{strict:?}");
 }
 
-pub fn tokens_without_check_values_stand_by_for_each_other_and_for_no_other<K: Kind>(dir: &Path) {
+pub fn hsms_without_check_values_pair_only_with_each_other<K: Kind>(dir: &Path) {
     let [(first, faults), (second, _), (third, _)] = [(); 3].map(|()| Faults::token::<K>(dir));
     let usual = another::<K>(dir);
     faults.order(LUNA);

@@ -37,7 +37,7 @@ fn not_found<T>(outcome: Result<T, HsmError>) {
     assert!(matches!(&error, Some(HsmError::KeyNotFound { what }) if what.starts_with("KEK 0")), "{error:?}");
 }
 
-pub fn what_a_kek_wraps_it_unwraps_and_another_rewraps<K: Kind>(dir: &Path) {
+pub fn kek_wrap_unwrap_and_rewrap_round_trip<K: Kind>(dir: &Path) {
     let (_token, hsm) = Token::ready::<K>(dir);
     let first = wait(hsm.create_kek(kek(1))).unwrap();
     let second = wait(hsm.create_kek(kek(2))).unwrap();
@@ -58,7 +58,7 @@ pub fn what_a_kek_wraps_it_unwraps_and_another_rewraps<K: Kind>(dir: &Path) {
     }
 }
 
-pub fn data_keys_are_drawn_in_the_token_and_come_sealed<K: Kind>(dir: &Path) {
+pub fn data_keys_are_generated_in_the_hsm_and_returned_wrapped<K: Kind>(dir: &Path) {
     let (_token, hsm) = Token::ready::<K>(dir);
     wait(hsm.create_kek(kek(1))).unwrap();
     let mut all = Vec::new();
@@ -72,10 +72,10 @@ pub fn data_keys_are_drawn_in_the_token_and_come_sealed<K: Kind>(dir: &Path) {
     }
     all.sort_unstable();
     all.dedup();
-    assert_eq!(all.len(), 16, "a data key came twice");
+    assert_eq!(all.len(), 16, "a data key was repeated");
 }
 
-pub fn s_4_2_a_changed_blob_is_integrity_and_the_token_stays_in_use<K: Kind>(dir: &Path) {
+pub fn s_4_2_modified_blob_is_an_integrity_error_and_not_an_hsm_fault<K: Kind>(dir: &Path) {
     let (_token, hsm) = Token::ready::<K>(dir);
     for n in [1, 2] {
         wait(hsm.create_kek(kek(n))).unwrap();
@@ -104,7 +104,7 @@ pub fn s_4_2_a_changed_blob_is_integrity_and_the_token_stays_in_use<K: Kind>(dir
     assert_eq!(unwrapped(&hsm, under(1, b"aad"), &sealed).unwrap(), [7; 32]);
 }
 
-pub fn a_kek_that_is_not_there_is_not_found_and_one_that_is_destroyed_is_gone<K: Kind>(dir: &Path) {
+pub fn missing_or_destroyed_kek_is_reported_as_not_found<K: Kind>(dir: &Path) {
     let (_token, hsm) = Token::ready::<K>(dir);
     let all_not_found = |hsm: &Pkcs11Hsm, blob: &[u8]| {
         not_found(unwrapped(hsm, under(1, b""), blob));
@@ -127,7 +127,7 @@ pub fn a_kek_that_is_not_there_is_not_found_and_one_that_is_destroyed_is_gone<K:
     assert_eq!(unwrapped(&hsm, under(1, b""), &sealed), Err(HsmError::Integrity));
 }
 
-pub fn keks_and_sealing_keys_are_told_apart<K: Kind>(dir: &Path) {
+pub fn keks_and_sealing_keys_are_not_interchangeable<K: Kind>(dir: &Path) {
     let (token, hsm) = Token::ready::<K>(dir);
     wait(hsm.create_kek(kek(1))).unwrap();
     wait(hsm.create_sealing_key(SealingKeyId([2; 16]))).unwrap();
@@ -145,7 +145,7 @@ pub fn keks_and_sealing_keys_are_told_apart<K: Kind>(dir: &Path) {
     wait(hsm.seal(SealingKeyId([2; 16]), vec![], secret(b"x"))).unwrap();
 }
 
-pub fn s_4_3_no_two_blobs_have_one_iv_whoever_sealed_them_and_however_often_the_adapter_starts<K: Kind>(dir: &Path) {
+pub fn s_4_3_ivs_are_unique_across_keys_and_restarts<K: Kind>(dir: &Path) {
     let (token, hsm) = Token::ready::<K>(dir);
     wait(hsm.create_kek(kek(1))).unwrap();
     wait(hsm.create_sealing_key(SealingKeyId([2; 16]))).unwrap();
@@ -157,7 +157,7 @@ pub fn s_4_3_no_two_blobs_have_one_iv_whoever_sealed_them_and_however_often_the_
             let wrapped = wait(hsm.wrap(under(1, b""), secret(b"x"))).unwrap();
             let sealed = wait(hsm.seal(SealingKeyId([2; 16]), vec![], secret(b"x"))).unwrap();
             for iv in [&wrapped[HEADER..HEADER + 12], &sealed[1..13]] {
-                assert!(ivs.insert(iv.to_vec()), "an IV came twice");
+                assert!(ivs.insert(iv.to_vec()), "an IV was repeated");
                 prefixes.insert(iv[..8].to_vec());
             }
         }
@@ -166,7 +166,7 @@ pub fn s_4_3_no_two_blobs_have_one_iv_whoever_sealed_them_and_however_often_the_
     assert!(!prefixes.contains(&vec![0; 8]));
 }
 
-pub fn s_4_4_a_kek_encrypts_and_decrypts_and_never_leaves_the_token<K: Kind>(dir: &Path) {
+pub fn s_4_4_keks_are_single_purpose_and_not_extractable<K: Kind>(dir: &Path) {
     let (token, hsm) = Token::ready::<K>(dir);
     wait(hsm.create_kek(kek(1))).unwrap();
     let session = token.beside();

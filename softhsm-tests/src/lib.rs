@@ -49,110 +49,110 @@ pub use kind::{Kind, Kryoptic, SoftHsm};
 macro_rules! suite {
     ($kind:ty) => {
         $crate::suite!($kind, conformance:
-            s_4_1_what_is_sealed_opens_again
-            a_large_share_is_sealed_under_a_data_key_and_one_sealed_whole_still_opens
-            s_4_2_what_was_changed_or_belongs_elsewhere_is_integrity_and_the_token_stays_in_use
-            sealing_keys_are_made_once_and_destroyed_for_good
-            the_identity_is_made_once_and_its_signatures_verify
-            the_token_is_as_its_profile_says
-            s_4_4_keys_have_one_use_and_never_leave_the_token
-            s_4_4_a_key_that_is_not_as_we_make_them_is_refused
+            s_4_1_sealed_data_round_trips
+            large_share_uses_a_data_key_and_the_old_format_still_decrypts
+            s_4_2_modified_or_foreign_ciphertext_is_an_integrity_error
+            sealing_keys_are_created_once_and_destroyed_permanently
+            identity_key_is_created_once_and_its_signatures_verify
+            hsm_capabilities_match_its_profile
+            s_4_4_keys_are_single_purpose_and_not_extractable
+            s_4_4_key_with_wrong_attributes_is_rejected
             s_4_5_a_wrong_pin_is_tried_once
-            a_lost_login_is_renewed_without_anybody_noticing
-            of_two_tokens_with_one_label_the_serial_decides
-            what_is_no_module_is_named
-            s_4_5_a_module_that_writes_the_pin_down_is_refused_in_production
-            a_deadline_too_short_for_the_token_is_said_to_have_passed
-            sixteen_threads_seal_and_open_while_keys_come_and_go
-            keys_outlive_a_shutdown
+            lost_login_is_renewed_transparently
+            serial_number_selects_between_hsms_with_the_same_label
+            invalid_module_or_settings_are_named_in_the_error
+            s_4_5_spy_module_is_rejected_in_production
+            expired_deadline_is_reported_as_not_started
+            concurrent_encryption_works_while_keys_are_created_and_destroyed
+            keys_persist_across_a_shutdown
         );
         $crate::suite!($kind, resident:
             every_scheme_signs_and_other_libraries_verify
-            a_creation_that_is_tried_again_finds_its_own_key_and_no_other
-            what_the_token_does_not_offer_is_said_to_be_so
-            what_the_token_does_not_have_is_not_found
-            a_destroyed_signing_key_leaves_no_half_and_takes_no_other_key
-            s_4_4_signing_keys_have_one_use_and_never_leave_the_token
-            s_4_4_a_signing_key_that_is_not_as_we_make_them_is_refused
+            retried_creation_returns_the_same_key_and_rejects_another_scheme
+            unsupported_scheme_is_reported_as_not_offered
+            missing_signing_key_is_reported_as_not_found
+            destroying_a_signing_key_removes_only_its_key_pair
+            s_4_4_signing_keys_are_single_purpose_and_not_extractable
+            s_4_4_signing_key_with_wrong_attributes_is_rejected
         );
         $crate::suite!($kind, keks:
-            what_a_kek_wraps_it_unwraps_and_another_rewraps
-            data_keys_are_drawn_in_the_token_and_come_sealed
-            s_4_2_a_changed_blob_is_integrity_and_the_token_stays_in_use
-            a_kek_that_is_not_there_is_not_found_and_one_that_is_destroyed_is_gone
-            keks_and_sealing_keys_are_told_apart
-            s_4_3_no_two_blobs_have_one_iv_whoever_sealed_them_and_however_often_the_adapter_starts
-            s_4_4_a_kek_encrypts_and_decrypts_and_never_leaves_the_token
+            kek_wrap_unwrap_and_rewrap_round_trip
+            data_keys_are_generated_in_the_hsm_and_returned_wrapped
+            s_4_2_modified_blob_is_an_integrity_error_and_not_an_hsm_fault
+            missing_or_destroyed_kek_is_reported_as_not_found
+            keks_and_sealing_keys_are_not_interchangeable
+            s_4_3_ivs_are_unique_across_keys_and_restarts
+            s_4_4_keks_are_single_purpose_and_not_extractable
         );
         $crate::suite!($kind, vaults:
-            fingerprints_tell_inputs_and_keys_apart_and_nothing_else
-            rows_open_under_their_own_key_and_place_only
-            what_is_destroyed_or_forgotten_is_in_no_session
-            s_4_4_keys_of_token_domains_have_one_use_and_never_leave_the_token
+            fingerprints_depend_only_on_input_and_key
+            rows_decrypt_only_with_their_own_key_and_aad
+            destroyed_or_discarded_data_keys_are_removed_from_all_sessions
+            s_4_4_token_domain_keys_are_single_purpose_and_not_extractable
         );
-        $crate::suite!($kind, vectors: gcm_of_the_token_gives_the_vectors_of_its_authors);
+        $crate::suite!($kind, vectors: gcm_matches_the_mcgrew_viega_vectors);
         $crate::suite!($kind, wycheproof:
-            gcm_gives_wycheproofs_verdicts
-            aes_kw_gives_wycheproofs_verdicts
-            hmac_gives_wycheproofs_verdicts
-            cmac_gives_wycheproofs_verdicts
-            ecdsa_p256_gives_wycheproofs_verdicts
-            ecdsa_secp256k1_gives_wycheproofs_verdicts
-            ed25519_gives_wycheproofs_verdicts
-            rsa_pss_gives_wycheproofs_verdicts
+            gcm_matches_wycheproof_vectors
+            aes_kw_matches_wycheproof_vectors
+            hmac_matches_wycheproof_vectors
+            cmac_matches_wycheproof_vectors
+            ecdsa_p256_matches_wycheproof_vectors
+            ecdsa_secp256k1_matches_wycheproof_vectors
+            ed25519_matches_wycheproof_vectors
+            rsa_pss_matches_wycheproof_vectors
         );
         $crate::suite!($kind, outages:
-            a_call_that_hangs_gives_its_caller_back_and_others_are_served
-            sessions_that_end_under_the_calls_of_many_threads_are_opened_again
-            when_all_workers_hang_the_answer_is_down_at_once
-            the_breaker_keeps_callers_from_a_broken_token_and_lets_them_back
-            s_4_5_a_pin_that_is_refused_later_is_tried_once
-            s_4_5_a_pin_changed_elsewhere_does_not_disturb_a_login_and_refuses_the_next
-            s_4_6_a_token_that_was_away_is_found_again
-            a_token_that_was_re_initialised_is_not_ours
-            connecting_fails_with_a_reason_and_works_afterwards
+            hung_call_times_out_and_other_calls_are_served
+            sessions_closed_under_concurrent_calls_are_reopened
+            calls_fail_immediately_when_all_workers_hang
+            breaker_opens_on_hsm_failure_and_closes_on_recovery
+            s_4_5_pin_rejected_at_a_later_login_is_not_retried
+            s_4_5_external_pin_change_affects_only_new_logins
+            s_4_6_adapter_reconnects_after_an_hsm_outage
+            reinitialised_hsm_is_rejected
+            connection_faults_are_reported_and_a_retry_succeeds
         );
         $crate::suite!($kind, attributes:
-            s_4_4_what_protects_a_key_is_never_taken_back
-            s_4_4_the_value_of_a_key_is_given_to_nobody
-            s_4_4_a_key_does_what_its_usage_says_and_nothing_else
-            s_4_4_a_key_is_used_by_the_mechanisms_it_allows_only
-            what_was_changed_does_not_unwrap_nor_does_nothing_at_all
+            s_4_4_key_protection_attributes_cannot_be_weakened
+            s_4_4_key_value_cannot_be_read
+            s_4_4_key_usage_attributes_are_enforced
+            s_4_4_allowed_mechanisms_are_enforced
+            modified_or_truncated_blob_does_not_unwrap
         );
         $crate::suite!($kind, others:
-            keys_that_another_process_deleted_are_not_found_and_the_token_stays_in_use
-            an_identity_that_another_process_deleted_is_another_token
-            s_4_5_a_pin_that_others_have_locked_does_not_disturb_a_login_and_is_tried_once
-            s_4_5_a_pin_changed_elsewhere_is_tried_once_when_the_login_is_lost
-            a_forked_child_is_refused_and_does_not_disturb_its_parent
+            externally_deleted_keys_are_not_found_and_the_hsm_stays_usable
+            externally_deleted_identity_key_makes_the_hsm_unusable
+            s_4_5_externally_locked_pin_keeps_the_login_and_is_tried_once
+            s_4_5_externally_changed_pin_is_tried_once_after_a_lost_login
+            forked_child_is_rejected_and_its_parent_is_unaffected
         );
         $crate::suite!($kind, pair:
-            a_kek_of_the_primary_is_given_to_the_standby_and_both_open_what_either_sealed
-            s_4_4_what_two_tokens_share_never_leaves_them
-            a_check_value_is_the_one_that_its_definition_gives
-            s_4_2_a_changed_transfer_is_integrity_and_the_token_stays_in_use
-            tokens_that_are_no_pair_are_refused_with_a_reason
-            a_node_starts_without_its_standby_and_says_so
-            a_primary_that_breaks_under_load_loses_no_call_that_had_not_started
+            replicated_kek_works_on_both_hsms
+            s_4_4_replicated_keys_are_not_extractable
+            key_check_value_matches_a_known_answer
+            s_4_2_modified_transfer_is_an_integrity_error_and_not_an_hsm_fault
+            unpaired_hsms_are_rejected_with_a_reason
+            node_starts_without_its_standby_and_reports_it
+            failover_under_load_loses_only_calls_that_had_started
             creation_and_signing_never_fail_over
-            a_kek_is_destroyed_on_both_tokens_or_not_destroyed
+            kek_destruction_succeeds_only_when_both_hsms_confirm
         );
         $crate::suite!($kind, pair_vaults:
-            keys_of_token_domains_are_on_both_tokens_and_either_does_the_work
-            s_4_4_keys_of_token_domains_that_two_tokens_share_never_leave_them
-            a_changed_key_of_a_domain_is_not_taken_and_one_is_destroyed_on_both_tokens_or_not_at_all
+            replicated_token_domain_keys_work_on_both_hsms
+            s_4_4_replicated_token_domain_keys_are_not_extractable
+            modified_domain_key_is_rejected_and_destruction_needs_both_hsms
         );
         $crate::suite!($kind, backups:
-            secret_keys_come_back_from_their_copies_on_both_tokens
-            a_signing_key_signs_on_another_token_or_says_that_it_cannot_leave
-            a_creation_that_fails_leaves_no_key_that_could_be_extracted
+            secret_keys_are_restored_from_backups_on_both_hsms
+            signing_key_is_restored_on_another_hsm_or_reported_as_not_exportable
+            failed_creation_leaves_no_extractable_key
         );
         $crate::suite!($kind, pair_faults:
-            every_fault_of_a_transfer_has_a_typed_answer_and_an_end
-            pairing_that_is_disturbed_can_be_done_again
+            every_transfer_fault_gives_a_typed_error_and_recovers
+            interrupted_pairing_can_be_retried
         );
-        $crate::suite!($kind, matrix: every_fault_of_every_call_has_a_typed_answer_and_an_end);
-        $crate::suite!($kind, signing_faults: every_fault_of_making_and_using_a_signing_key_has_a_typed_answer_and_an_end);
+        $crate::suite!($kind, matrix: every_call_fault_gives_a_typed_error_and_recovers);
+        $crate::suite!($kind, signing_faults: every_signing_key_fault_gives_a_typed_error_and_recovers);
     };
     ($kind:ty, $module:ident: $($name:ident)*) => {
         $(

@@ -87,8 +87,8 @@ struct Lasting {
     wrapped: Vec<u8>,
 }
 
-pub fn every_fault_of_every_call_has_a_typed_answer_and_an_end<K: Kind>(dir: &Path) {
-    let Some(call) = case::<K>("every_fault_of_every_call_has_a_typed_answer_and_an_end", &CALLS) else { return };
+pub fn every_call_fault_gives_a_typed_error_and_recovers<K: Kind>(dir: &Path) {
+    let Some(call) = case::<K>("every_call_fault_gives_a_typed_error_and_recovers", &CALLS) else { return };
     let (token, faults) = Faults::token::<K>(dir);
     faults.end();
     provision(token.config()).unwrap();
@@ -112,11 +112,11 @@ pub fn every_fault_of_every_call_has_a_typed_answer_and_an_end<K: Kind>(dir: &Pa
         faults.order(&format!("{first}{call} {fault}\n"));
         let asked = ask(&hsm, &fresh, &lasting);
         wait(hsm.status());
-        assert!(faults.count(&call) > 0, "{what}: was not met");
+        assert!(faults.count(&call) > 0, "{what}: the fault was not triggered");
         let wrong_tag = fault.contains("rv=0x40") || fault.contains("rv=0x42");
         check(&asked, &what, call == "C_Decrypt" && wrong_tag);
         if call == "C_Decrypt" && wrong_tag {
-            assert_eq!(asked.opened, Err(HsmError::Integrity), "{what}: data that was changed is no broken token");
+            assert_eq!(asked.opened, Err(HsmError::Integrity), "{what}: modified data is not an HSM fault");
         }
         if fault == LOST {
             reconciled(&asked, &call);
@@ -245,7 +245,7 @@ fn recovered(hsm: &Pkcs11Hsm, lasting: &Lasting, what: &str) {
 fn settled(hsm: &Pkcs11Hsm, fresh: SealingKeyId, asked: &Asked, what: &str) {
     if let Ok(sealed) = &asked.sealed {
         let opened = wait(hsm.open(LASTING, b"aad".to_vec(), sealed.clone()));
-        assert!(opened.is_ok(), "{what}: what was sealed does not open: {:?}", opened.err());
+        assert!(opened.is_ok(), "{what}: the ciphertext does not decrypt: {:?}", opened.err());
     }
     let there = match wait(hsm.seal(fresh, vec![], secret())) {
         Ok(_) => true,

@@ -12,8 +12,8 @@ fn secret() -> SecretBytes {
     SecretBytes::new(b"a share".to_vec())
 }
 
-pub fn keys_that_another_process_deleted_are_not_found_and_the_token_stays_in_use<K: Kind>(dir: &Path) {
-    const NAME: &str = "keys_that_another_process_deleted_are_not_found_and_the_token_stays_in_use";
+pub fn externally_deleted_keys_are_not_found_and_the_hsm_stays_usable<K: Kind>(dir: &Path) {
+    const NAME: &str = "externally_deleted_keys_are_not_found_and_the_hsm_stays_usable";
     let (token, hsm) = Token::ready::<K>(dir);
     let under = || Seal { kek: KekId([2; 16]), aad: vec![] };
     let (sealing, signing) = (SealingKeyId([1; 16]), ObjectId([3; 16]));
@@ -45,8 +45,8 @@ pub fn keys_that_another_process_deleted_are_not_found_and_the_token_stays_in_us
     assert_eq!(wait(hsm.open(sealing, vec![], sealed)).map(drop), Err(HsmError::Integrity));
 }
 
-pub fn an_identity_that_another_process_deleted_is_another_token<K: Kind>(dir: &Path) {
-    const NAME: &str = "an_identity_that_another_process_deleted_is_another_token";
+pub fn externally_deleted_identity_key_makes_the_hsm_unusable<K: Kind>(dir: &Path) {
+    const NAME: &str = "externally_deleted_identity_key_makes_the_hsm_unusable";
     let (token, hsm) = Token::ready::<K>(dir);
     wait(hsm.sign_identity(b"vote".to_vec())).unwrap();
     in_another_process::<K>(NAME, dir, &token, "delete-all");
@@ -59,8 +59,8 @@ pub fn an_identity_that_another_process_deleted_is_another_token<K: Kind>(dir: &
     }
 }
 
-pub fn s_4_5_a_pin_that_others_have_locked_does_not_disturb_a_login_and_is_tried_once<K: Kind>(dir: &Path) {
-    const NAME: &str = "s_4_5_a_pin_that_others_have_locked_does_not_disturb_a_login_and_is_tried_once";
+pub fn s_4_5_externally_locked_pin_keeps_the_login_and_is_tried_once<K: Kind>(dir: &Path) {
+    const NAME: &str = "s_4_5_externally_locked_pin_keeps_the_login_and_is_tried_once";
     let (token, faults) = Faults::token::<K>(dir);
     // A zero delay only counts the calls.
     faults.order("C_Login delay_ms=0");
@@ -85,8 +85,8 @@ pub fn s_4_5_a_pin_that_others_have_locked_does_not_disturb_a_login_and_is_tried
     in_another_process::<K>(NAME, dir, &token, "sign");
 }
 
-pub fn s_4_5_a_pin_changed_elsewhere_is_tried_once_when_the_login_is_lost<K: Kind>(dir: &Path) {
-    const NAME: &str = "s_4_5_a_pin_changed_elsewhere_is_tried_once_when_the_login_is_lost";
+pub fn s_4_5_externally_changed_pin_is_tried_once_after_a_lost_login<K: Kind>(dir: &Path) {
+    const NAME: &str = "s_4_5_externally_changed_pin_is_tried_once_after_a_lost_login";
     let (token, faults) = Faults::token::<K>(dir);
     faults.end();
     provision(token.config()).unwrap();
@@ -106,7 +106,7 @@ pub fn s_4_5_a_pin_changed_elsewhere_is_tried_once_when_the_login_is_lost<K: Kin
     assert_eq!((status.pin, status.fault), (PinState::Refused, Some(HsmError::PinRefused)));
 }
 
-pub fn a_forked_child_is_refused_and_does_not_disturb_its_parent<K: Kind>(dir: &Path) {
+pub fn forked_child_is_rejected_and_its_parent_is_unaffected<K: Kind>(dir: &Path) {
     let (token, hsm) = Token::ready::<K>(dir);
     wait(hsm.create_sealing_key(SealingKeyId([1; 16]))).unwrap();
     let sealed = wait(hsm.seal(SealingKeyId([1; 16]), vec![], secret())).unwrap();

@@ -39,7 +39,7 @@ fn signs(hsm: &Pkcs11Hsm) -> bool {
     wait(hsm.sign_identity(b"vote".to_vec())).is_ok()
 }
 
-pub fn a_call_that_hangs_gives_its_caller_back_and_others_are_served<K: Kind>(dir: &Path) {
+pub fn hung_call_times_out_and_other_calls_are_served<K: Kind>(dir: &Path) {
     let (_token, faults, hsm, blob) = ready::<K>(dir, Duration::from_secs(4));
     // Hang one call that uses keys and one that changes them.
     for (call, hung) in [("C_Decrypt", "opening"), ("C_GenerateKey", "making a key")] {
@@ -63,7 +63,7 @@ pub fn a_call_that_hangs_gives_its_caller_back_and_others_are_served<K: Kind>(di
     assert!(matches!(wait(hsm.create_sealing_key(SealingKeyId([2; 16]))), Err(HsmError::KeyExists { .. })));
 }
 
-pub fn sessions_that_end_under_the_calls_of_many_threads_are_opened_again<K: Kind>(dir: &Path) {
+pub fn sessions_closed_under_concurrent_calls_are_reopened<K: Kind>(dir: &Path) {
     let (token, faults, hsm, blob) = ready::<K>(dir, LONG);
     let (slot, end) = (token.raw().1.id(), Instant::now() + Duration::from_secs(2));
     faults.order(&format!("C_Sign close_all={slot}"));
@@ -86,7 +86,7 @@ pub fn sessions_that_end_under_the_calls_of_many_threads_are_opened_again<K: Kin
     until("the token to be in use again", || signs(&hsm) && opened(&hsm, &blob).is_ok());
 }
 
-pub fn when_all_workers_hang_the_answer_is_down_at_once<K: Kind>(dir: &Path) {
+pub fn calls_fail_immediately_when_all_workers_hang<K: Kind>(dir: &Path) {
     let (_token, faults, hsm, blob) = ready::<K>(dir, Duration::from_millis(500));
     faults.order("C_Decrypt hang");
     let calls: Vec<_> = (0..64).map(|_| hsm.open(KEY, vec![], blob.clone())).collect();
@@ -103,7 +103,7 @@ pub fn when_all_workers_hang_the_answer_is_down_at_once<K: Kind>(dir: &Path) {
     for _ in 0..1_000 {
         assert!(matches!(opened(&hsm, &blob), Err(HsmError::Down { .. })));
     }
-    assert_eq!(faults.count("C_Decrypt"), before, "a token that is down is asked");
+    assert_eq!(faults.count("C_Decrypt"), before, "an HSM that is down was called");
     let status = wait(hsm.status());
     assert!(matches!(status.fault, Some(HsmError::Down { .. })) && status.hung > 0, "{status:?}");
     faults.end();
@@ -112,7 +112,7 @@ pub fn when_all_workers_hang_the_answer_is_down_at_once<K: Kind>(dir: &Path) {
     assert_eq!(wait(hsm.status()).sessions, WORKERS);
 }
 
-pub fn the_breaker_keeps_callers_from_a_broken_token_and_lets_them_back<K: Kind>(dir: &Path) {
+pub fn breaker_opens_on_hsm_failure_and_closes_on_recovery<K: Kind>(dir: &Path) {
     let (_token, faults, hsm, blob) = ready::<K>(dir, LONG);
     // Bad data never counts as an HSM fault.
     let mut bad = blob.clone();
@@ -139,7 +139,7 @@ pub fn the_breaker_keeps_callers_from_a_broken_token_and_lets_them_back<K: Kind>
     opened(&hsm, &blob).unwrap();
 }
 
-pub fn s_4_5_a_pin_that_is_refused_later_is_tried_once<K: Kind>(dir: &Path) {
+pub fn s_4_5_pin_rejected_at_a_later_login_is_not_retried<K: Kind>(dir: &Path) {
     let (token, faults, hsm, blob) = ready::<K>(dir, LONG);
     let slot = token.raw().1.id();
     faults.order(&format!("C_SignInit close_all={slot} count=1\nC_Login rv=0xa0\n"));
@@ -157,8 +157,8 @@ pub fn s_4_5_a_pin_that_is_refused_later_is_tried_once<K: Kind>(dir: &Path) {
     assert_eq!(Pkcs11Hsm::connect(token.config()).err(), Some(HsmError::PinRefused));
 }
 
-pub fn s_4_5_a_pin_changed_elsewhere_does_not_disturb_a_login_and_refuses_the_next<K: Kind>(dir: &Path) {
-    const NAME: &str = "s_4_5_a_pin_changed_elsewhere_does_not_disturb_a_login_and_refuses_the_next";
+pub fn s_4_5_external_pin_change_affects_only_new_logins<K: Kind>(dir: &Path) {
+    const NAME: &str = "s_4_5_external_pin_change_affects_only_new_logins";
     let (token, _faults, hsm, blob) = ready::<K>(dir, LONG);
     in_another_process::<K>(NAME, dir, &token, "wrong-pin");
     let warned = if K::TELLS_WRONG_PINS { PinState::CountLow } else { PinState::Good };
@@ -169,7 +169,7 @@ pub fn s_4_5_a_pin_changed_elsewhere_does_not_disturb_a_login_and_refuses_the_ne
     in_another_process::<K>(NAME, dir, &token, "be-refused");
 }
 
-pub fn s_4_6_a_token_that_was_away_is_found_again<K: Kind>(dir: &Path) {
+pub fn s_4_6_adapter_reconnects_after_an_hsm_outage<K: Kind>(dir: &Path) {
     let (_token, _faults, hsm, blob) = ready::<K>(dir, LONG);
     let (here, away) = (K::storage(dir), dir.join("away"));
     std::fs::rename(&here, &away).unwrap();
@@ -193,9 +193,9 @@ pub fn s_4_6_a_token_that_was_away_is_found_again<K: Kind>(dir: &Path) {
     wait(hsm.create_sealing_key(SealingKeyId([9; 16]))).unwrap();
 }
 
-pub fn a_token_that_was_re_initialised_is_not_ours<K: Kind>(dir: &Path) {
+pub fn reinitialised_hsm_is_rejected<K: Kind>(dir: &Path) {
     let (token, _faults, hsm, blob) = ready::<K>(dir, LONG);
-    in_another_process::<K>("a_token_that_was_re_initialised_is_not_ours", dir, &token, "re-initialise");
+    in_another_process::<K>("reinitialised_hsm_is_rejected", dir, &token, "re-initialise");
     for n in 0..10 {
         // The label, the PIN and, as this process sees it, the serial number are unchanged. A key created here would be
         // lost.
@@ -210,13 +210,13 @@ pub fn a_token_that_was_re_initialised_is_not_ours<K: Kind>(dir: &Path) {
     let connected = Pkcs11Hsm::connect(token.config()).err();
     match &connected {
         Some(HsmError::KeyNotFound { .. } | HsmError::Device { .. }) => {}
-        Some(HsmError::Configuration { what }) if what.contains("there is no token with label `node-1` and serial") => {
+        Some(HsmError::Configuration { what }) if what.contains("there is no HSM with label `node-1` and serial") => {
         }
         other => panic!("{other:?}"),
     }
 }
 
-pub fn connecting_fails_with_a_reason_and_works_afterwards<K: Kind>(dir: &Path) {
+pub fn connection_faults_are_reported_and_a_retry_succeeds<K: Kind>(dir: &Path) {
     let (token, faults) = Faults::token::<K>(dir);
     faults.end();
     provision(token.config()).unwrap();

@@ -35,7 +35,7 @@ fn two<K: Kind>(dir: &Path) -> (Token, Token, Faults) {
     faults.end();
     let second = another::<K>(dir);
     let identity = provision_pair(first.config(), second.config()).unwrap();
-    assert_eq!(provision_pair(first.config(), second.config()).unwrap(), identity, "a pair stays one");
+    assert_eq!(provision_pair(first.config(), second.config()).unwrap(), identity, "pairing is idempotent");
     assert_eq!(provision(first.config()).unwrap(), identity, "the node is the primary's identity");
     (first, second, faults)
 }
@@ -80,12 +80,12 @@ fn labelled(session: &Session, label: &str) -> ObjectHandle {
     found[0]
 }
 
-pub fn a_kek_of_the_primary_is_given_to_the_standby_and_both_open_what_either_sealed<K: Kind>(dir: &Path) {
+pub fn replicated_kek_works_on_both_hsms<K: Kind>(dir: &Path) {
     let (first, second, _faults, pair) = ready::<K>(dir);
     let made = shared(&pair, 1);
     let transfer = made.transfer.unwrap();
     assert_eq!(transfer.len(), 40, "a 256-bit key under AES-KW");
-    assert_eq!(wait(pair.replicate_kek(kek(1), transfer.clone())).unwrap(), made.check_value, "again changes nothing");
+    assert_eq!(wait(pair.replicate_kek(kek(1), transfer.clone())).unwrap(), made.check_value, "replication is idempotent");
     let other = shared(&pair, 2);
     assert_ne!(other.check_value, made.check_value);
     let drawn = wait(pair.generate_data_key(32, under(1))).unwrap();
@@ -112,7 +112,7 @@ pub fn a_kek_of_the_primary_is_given_to_the_standby_and_both_open_what_either_se
     assert!(matches!(wait(primary.create_kek(kek(1))), Err(HsmError::KeyExists { .. })));
 }
 
-pub fn s_4_4_what_two_tokens_share_never_leaves_them<K: Kind>(dir: &Path) {
+pub fn s_4_4_replicated_keys_are_not_extractable<K: Kind>(dir: &Path) {
     let (first, second, _faults, pair) = ready::<K>(dir);
     shared(&pair, 1);
     let kept = [
@@ -164,7 +164,7 @@ pub fn s_4_4_what_two_tokens_share_never_leaves_them<K: Kind>(dir: &Path) {
 }
 
 /// The key 00 01 .. 1f, whose check value was computed with OpenSSL.
-pub fn a_check_value_is_the_one_that_its_definition_gives<K: Kind>(dir: &Path) {
+pub fn key_check_value_matches_a_known_answer<K: Kind>(dir: &Path) {
     let (_first, second, _faults, pair) = ready::<K>(dir);
     let session = second.beside();
     let known = [
@@ -192,7 +192,7 @@ pub fn a_check_value_is_the_one_that_its_definition_gives<K: Kind>(dir: &Path) {
     assert_eq!(value.to_string(), "FB7C3C");
 }
 
-pub fn s_4_2_a_changed_transfer_is_integrity_and_the_token_stays_in_use<K: Kind>(dir: &Path) {
+pub fn s_4_2_modified_transfer_is_an_integrity_error_and_not_an_hsm_fault<K: Kind>(dir: &Path) {
     let (_first, _second, _faults, pair) = ready::<K>(dir);
     let made = wait(pair.create_kek(kek(1))).unwrap();
     let transfer = made.transfer.unwrap();
@@ -210,7 +210,7 @@ pub fn s_4_2_a_changed_transfer_is_integrity_and_the_token_stays_in_use<K: Kind>
     assert_eq!(wait(pair.replicate_kek(kek(1), transfer)).unwrap(), made.check_value);
 }
 
-pub fn tokens_that_are_no_pair_are_refused_with_a_reason<K: Kind>(dir: &Path) {
+pub fn unpaired_hsms_are_rejected_with_a_reason<K: Kind>(dir: &Path) {
     let refused = |outcome: Result<(), HsmError>, why: &str| {
         assert!(matches!(&outcome, Err(HsmError::Configuration { what }) if what.contains(why)), "{outcome:?}");
     };
@@ -227,10 +227,10 @@ pub fn tokens_that_are_no_pair_are_refused_with_a_reason<K: Kind>(dir: &Path) {
     let pair = TokenPair::connect(one.config(), two.config()).unwrap();
     shared(&pair, 1);
     drop(pair);
-    refused(one_as(&one, Role::Only).map(drop), "with another token, but none");
+    refused(one_as(&one, Role::Only).map(drop), "with another HSM, but no second HSM");
     // Half of one pair, and half of another.
-    refused(provision_pair(one.config(), three.config()).map(drop), "only the token");
-    refused(provision_pair(three.config(), two.config()).map(drop), "only the token");
+    refused(provision_pair(one.config(), three.config()).map(drop), "only the HSM");
+    refused(provision_pair(three.config(), two.config()).map(drop), "only the HSM");
     provision_pair(three.config(), four.config()).unwrap();
     refused(provision_pair(one.config(), four.config()).map(drop), "not a pair");
     let mixed = TokenPair::connect(one.config(), four.config()).unwrap();
@@ -240,7 +240,7 @@ pub fn tokens_that_are_no_pair_are_refused_with_a_reason<K: Kind>(dir: &Path) {
     unwraps(&mixed, 1, &sealed).unwrap();
 }
 
-pub fn a_node_starts_without_its_standby_and_says_so<K: Kind>(dir: &Path) {
+pub fn node_starts_without_its_standby_and_reports_it<K: Kind>(dir: &Path) {
     let (first, second, faults, pair) = ready::<K>(dir);
     let made = shared(&pair, 1);
     drop(pair);
@@ -265,7 +265,7 @@ pub fn a_node_starts_without_its_standby_and_says_so<K: Kind>(dir: &Path) {
     );
 }
 
-pub fn a_primary_that_breaks_under_load_loses_no_call_that_had_not_started<K: Kind>(dir: &Path) {
+pub fn failover_under_load_loses_only_calls_that_had_started<K: Kind>(dir: &Path) {
     let (first, second, faults) = two::<K>(dir);
     let config = |token: &Token| Config { workers: 2, deadline: DEADLINE, ..token.config() };
     let patient = Config { workers: 2, ..second.config() };
@@ -348,7 +348,7 @@ pub fn creation_and_signing_never_fail_over<K: Kind>(dir: &Path) {
     assert!(matches!(missing, Err(HsmError::KeyNotFound { .. })), "{missing:?}");
 }
 
-pub fn a_kek_is_destroyed_on_both_tokens_or_not_destroyed<K: Kind>(dir: &Path) {
+pub fn kek_destruction_succeeds_only_when_both_hsms_confirm<K: Kind>(dir: &Path) {
     let (first, second, faults, pair) = ready::<K>(dir);
     shared(&pair, 1);
     let sealed = wait(pair.wrap(under(1), secret())).unwrap();

@@ -30,8 +30,8 @@ const CALLS: [&str; 9] = [
 const PAIRING: [&str; 6] =
     ["C_GenerateKeyPair", "C_CreateObject", "C_WrapKey", "C_UnwrapKey", "C_DestroyObject", "C_FindObjects"];
 
-pub fn every_fault_of_a_transfer_has_a_typed_answer_and_an_end<K: Kind>(dir: &Path) {
-    let Some(case) = case::<K>("every_fault_of_a_transfer_has_a_typed_answer_and_an_end", &CALLS) else { return };
+pub fn every_transfer_fault_gives_a_typed_error_and_recovers<K: Kind>(dir: &Path) {
+    let Some(case) = case::<K>("every_transfer_fault_gives_a_typed_error_and_recovers", &CALLS) else { return };
     let (end, call) = case.split_once(' ').unwrap();
     let (faulted, faults) = Faults::token::<K>(dir);
     faults.end();
@@ -59,7 +59,7 @@ pub fn every_fault_of_a_transfer_has_a_typed_answer_and_an_end<K: Kind>(dir: &Pa
             assert!(taken.as_ref().err().is_none_or(excused), "{what}: taking: {:?}", taken.err());
             taken
         });
-        assert!(faults.count(call) > 0, "{what}: was not met");
+        assert!(faults.count(call) > 0, "{what}: the fault was not triggered");
         faults.end();
         until(&format!("{what}: no recovery"), || {
             let status = wait(pair.status());
@@ -81,8 +81,8 @@ pub fn every_fault_of_a_transfer_has_a_typed_answer_and_an_end<K: Kind>(dir: &Pa
     }
 }
 
-pub fn pairing_that_is_disturbed_can_be_done_again<K: Kind>(dir: &Path) {
-    let Some(call) = case::<K>("pairing_that_is_disturbed_can_be_done_again", &PAIRING) else { return };
+pub fn interrupted_pairing_can_be_retried<K: Kind>(dir: &Path) {
+    let Some(call) = case::<K>("interrupted_pairing_can_be_retried", &PAIRING) else { return };
     // Each case needs two HSMs with RSA keys, so only some faults are tested.
     let cases =
         [("primary", "rv=0x30 after count=1"), ("standby", "rv=0x30 after count=1"), ("primary", "flip count=1")];

@@ -56,7 +56,7 @@ fn one_as(token: &Token, role: Role) -> Result<Pkcs11Hsm, HsmError> {
     Pkcs11Hsm::connect(Config { role, ..token.config() })
 }
 
-pub fn keys_of_token_domains_are_on_both_tokens_and_either_does_the_work<K: Kind>(dir: &Path) {
+pub fn replicated_token_domain_keys_work_on_both_hsms<K: Kind>(dir: &Path) {
     let (first, second, faults, pair) = ready::<K>(dir);
     let transfer = shared(&pair, INDEX);
     assert_eq!(transfer.len(), 40, "a 256-bit key under AES-KW");
@@ -97,10 +97,10 @@ pub fn keys_of_token_domains_are_on_both_tokens_and_either_does_the_work<K: Kind
     // An HSM that shares a key with another cannot be used standalone.
     drop((primary, standby));
     let alone = one_as(&first, Role::Only).map(drop);
-    assert!(matches!(&alone, Err(HsmError::Configuration { what }) if what.contains("another token")), "{alone:?}");
+    assert!(matches!(&alone, Err(HsmError::Configuration { what }) if what.contains("another HSM")), "{alone:?}");
 }
 
-pub fn s_4_4_keys_of_token_domains_that_two_tokens_share_never_leave_them<K: Kind>(dir: &Path) {
+pub fn s_4_4_replicated_token_domain_keys_are_not_extractable<K: Kind>(dir: &Path) {
     let (first, second, _faults, pair) = ready::<K>(dir);
     shared(&pair, INDEX);
     shared(&pair, VaultKey::Wrapping(kek(1)));
@@ -138,7 +138,7 @@ pub fn s_4_4_keys_of_token_domains_that_two_tokens_share_never_leave_them<K: Kin
     }
 }
 
-pub fn a_changed_key_of_a_domain_is_not_taken_and_one_is_destroyed_on_both_tokens_or_not_at_all<K: Kind>(dir: &Path) {
+pub fn modified_domain_key_is_rejected_and_destruction_needs_both_hsms<K: Kind>(dir: &Path) {
     let (first, second, faults, pair) = ready::<K>(dir);
     let transfer = wait(pair.create_vault_key(INDEX)).unwrap().unwrap();
     for at in [0, 7, 39] {

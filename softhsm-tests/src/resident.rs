@@ -75,7 +75,7 @@ pub fn every_scheme_signs_and_other_libraries_verify<K: Kind>(dir: &Path) {
     }
 }
 
-pub fn a_creation_that_is_tried_again_finds_its_own_key_and_no_other<K: Kind>(dir: &Path) {
+pub fn retried_creation_returns_the_same_key_and_rejects_another_scheme<K: Kind>(dir: &Path) {
     let (token, hsm) = Token::ready::<K>(dir);
     for (n, scheme) in offered::<K>() {
         let first = wait(hsm.create_signing_key(id(n), scheme)).unwrap();
@@ -103,7 +103,7 @@ pub fn a_creation_that_is_tried_again_finds_its_own_key_and_no_other<K: Kind>(di
     }
 }
 
-pub fn what_the_token_does_not_offer_is_said_to_be_so<K: Kind>(dir: &Path) {
+pub fn unsupported_scheme_is_reported_as_not_offered<K: Kind>(dir: &Path) {
     let (_token, hsm) = Token::ready::<K>(dir);
     let capabilities = wait(hsm.status()).capabilities;
     let shown = capabilities.split_once(", keys ").unwrap().1.split(' ').collect::<Vec<_>>();
@@ -118,7 +118,7 @@ pub fn what_the_token_does_not_offer_is_said_to_be_so<K: Kind>(dir: &Path) {
     assert_eq!(wait(hsm.status()).breaker, BreakerState::Closed);
 }
 
-pub fn what_the_token_does_not_have_is_not_found<K: Kind>(dir: &Path) {
+pub fn missing_signing_key_is_reported_as_not_found<K: Kind>(dir: &Path) {
     let (_token, hsm) = Token::ready::<K>(dir);
     for scheme in ALL {
         let missing = wait(hsm.sign(id(9), scheme, vec![1; 32]));
@@ -126,7 +126,7 @@ pub fn what_the_token_does_not_have_is_not_found<K: Kind>(dir: &Path) {
     }
 }
 
-pub fn a_destroyed_signing_key_leaves_no_half_and_takes_no_other_key<K: Kind>(dir: &Path) {
+pub fn destroying_a_signing_key_removes_only_its_key_pair<K: Kind>(dir: &Path) {
     let (_token, hsm) = Token::ready::<K>(dir);
     let scheme = HsmScheme::EcdsaP256;
     let [first, other] = [1, 2].map(|n| wait(hsm.create_signing_key(id(n), scheme)).unwrap());
@@ -140,7 +140,7 @@ pub fn a_destroyed_signing_key_leaves_no_half_and_takes_no_other_key<K: Kind>(di
     assert_ne!(wait(hsm.create_signing_key(id(1), scheme)).unwrap(), first);
 }
 
-pub fn s_4_4_signing_keys_have_one_use_and_never_leave_the_token<K: Kind>(dir: &Path) {
+pub fn s_4_4_signing_keys_are_single_purpose_and_not_extractable<K: Kind>(dir: &Path) {
     let (token, hsm) = Token::ready::<K>(dir);
     let session = token.beside();
     for (n, scheme) in offered::<K>() {
@@ -187,7 +187,7 @@ pub fn s_4_4_signing_keys_have_one_use_and_never_leave_the_token<K: Kind>(dir: &
     }
 }
 
-pub fn s_4_4_a_signing_key_that_is_not_as_we_make_them_is_refused<K: Kind>(dir: &Path) {
+pub fn s_4_4_signing_key_with_wrong_attributes_is_rejected<K: Kind>(dir: &Path) {
     let (token, hsm) = Token::ready::<K>(dir);
     let session = token.beside();
     let p256 = [0x06, 0x08, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 0x07];

@@ -32,8 +32,8 @@ fn sign(hsm: &Pkcs11Hsm, id: ObjectId) -> Result<Vec<u8>, HsmError> {
     wait(hsm.sign(id, SCHEME, DIGEST.to_vec()))
 }
 
-pub fn every_fault_of_making_and_using_a_signing_key_has_a_typed_answer_and_an_end<K: Kind>(dir: &Path) {
-    const NAME: &str = "every_fault_of_making_and_using_a_signing_key_has_a_typed_answer_and_an_end";
+pub fn every_signing_key_fault_gives_a_typed_error_and_recovers<K: Kind>(dir: &Path) {
+    const NAME: &str = "every_signing_key_fault_gives_a_typed_error_and_recovers";
     let Some(call) = case::<K>(NAME, &CALLS) else { return };
     let (token, faults) = Faults::token::<K>(dir);
     faults.end();
@@ -52,7 +52,7 @@ pub fn every_fault_of_making_and_using_a_signing_key_has_a_typed_answer_and_an_e
         };
         faults.order(&format!("{lost}{call} {fault}\n"));
         let (signed, made) = (sign(&hsm, LASTING), make(&hsm, fresh));
-        assert!(faults.count(&call) > 0, "{what}: was not met");
+        assert!(faults.count(&call) > 0, "{what}: the fault was not triggered");
         for error in [signed.as_ref().err(), made.as_ref().err()] {
             assert!(error.is_none_or(excused), "{what}: {error:?}");
         }

@@ -50,7 +50,7 @@ fn secret_keys(session: &Session, token: bool) -> Vec<ObjectHandle> {
     session.find_objects(&[Attribute::Class(ObjectClass::SECRET_KEY), Attribute::Token(token)]).unwrap()
 }
 
-pub fn fingerprints_tell_inputs_and_keys_apart_and_nothing_else<K: Kind>(dir: &Path) {
+pub fn fingerprints_depend_only_on_input_and_key<K: Kind>(dir: &Path) {
     let keys = [VaultKey::Index(index(1)), VaultKey::Index(index(2))];
     let (_token, hsm) = made::<K>(dir, &keys);
     let of = |key, inputs: &[&[u8]]| {
@@ -74,7 +74,7 @@ pub fn fingerprints_tell_inputs_and_keys_apart_and_nothing_else<K: Kind>(dir: &P
     }
 }
 
-pub fn rows_open_under_their_own_key_and_place_only<K: Kind>(dir: &Path) {
+pub fn rows_decrypt_only_with_their_own_key_and_aad<K: Kind>(dir: &Path) {
     let keys = [VaultKey::Wrapping(kek(1)), VaultKey::Wrapping(kek(2))];
     let (token, hsm) = made::<K>(dir, &keys);
     let (key, other, elsewhere) = (strict(&hsm, 1), strict(&hsm, 1), strict(&hsm, 2));
@@ -114,7 +114,7 @@ pub fn rows_open_under_their_own_key_and_place_only<K: Kind>(dir: &Path) {
     }
 }
 
-pub fn what_is_destroyed_or_forgotten_is_in_no_session<K: Kind>(dir: &Path) {
+pub fn destroyed_or_discarded_data_keys_are_removed_from_all_sessions<K: Kind>(dir: &Path) {
     let (token, hsm) = made::<K>(dir, &[VaultKey::Wrapping(kek(1)), VaultKey::Wrapping(kek(2))]);
     let (key, stays) = (strict(&hsm, 1), strict(&hsm, 2));
     let seals = sealed(&hsm, &key, &[(b"a", b"x")]);
@@ -146,7 +146,7 @@ pub fn what_is_destroyed_or_forgotten_is_in_no_session<K: Kind>(dir: &Path) {
     }
 }
 
-pub fn s_4_4_keys_of_token_domains_have_one_use_and_never_leave_the_token<K: Kind>(dir: &Path) {
+pub fn s_4_4_token_domain_keys_are_single_purpose_and_not_extractable<K: Kind>(dir: &Path) {
     let (token, hsm) = made::<K>(dir, &[VaultKey::Wrapping(kek(1)), VaultKey::Index(index(2))]);
     let key = strict(&hsm, 1);
     sealed(&hsm, &key, &[(b"a", b"x")]);

@@ -54,7 +54,7 @@ fn cases() -> [Case; 4] {
     ]
 }
 
-pub fn gcm_of_the_token_gives_the_vectors_of_its_authors<K: Kind>(dir: &Path) {
+pub fn gcm_matches_the_mcgrew_viega_vectors<K: Kind>(dir: &Path) {
     let token = Token::create::<K>(dir);
     let context = cryptoki::context::Pkcs11::new(&token.real).unwrap();
     context.initialize(CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK)).unwrap();

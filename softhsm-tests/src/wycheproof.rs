@@ -7,12 +7,12 @@ mod keywrap;
 mod mac;
 mod signature;
 
-pub use aead::gcm_gives_wycheproofs_verdicts;
-pub use keywrap::aes_kw_gives_wycheproofs_verdicts;
-pub use mac::{cmac_gives_wycheproofs_verdicts, hmac_gives_wycheproofs_verdicts};
+pub use aead::gcm_matches_wycheproof_vectors;
+pub use keywrap::aes_kw_matches_wycheproof_vectors;
+pub use mac::{cmac_matches_wycheproof_vectors, hmac_matches_wycheproof_vectors};
 pub use signature::{
-    ecdsa_p256_gives_wycheproofs_verdicts, ecdsa_secp256k1_gives_wycheproofs_verdicts,
-    ed25519_gives_wycheproofs_verdicts, rsa_pss_gives_wycheproofs_verdicts,
+    ecdsa_p256_matches_wycheproof_vectors, ecdsa_secp256k1_matches_wycheproof_vectors,
+    ed25519_matches_wycheproof_vectors, rsa_pss_matches_wycheproof_vectors,
 };
 
 use crate::kind::Kind;

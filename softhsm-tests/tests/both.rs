@@ -23,7 +23,7 @@ fn both_modules_work_independently_in_one_process() {
 fn kryoptic_works_as_standby_for_softhsm() {
     process::alone::<SoftHsm>(
         "kryoptic_works_as_standby_for_softhsm",
-        both::a_standby_of_another_make_opens_what_the_primary_wrapped::<SoftHsm, Kryoptic>,
+        both::standby_from_another_vendor_unwraps_the_output_of_the_primary::<SoftHsm, Kryoptic>,
     );
 }
 
@@ -31,6 +31,6 @@ fn kryoptic_works_as_standby_for_softhsm() {
 fn softhsm_works_as_standby_for_kryoptic() {
     process::alone::<Kryoptic>(
         "softhsm_works_as_standby_for_kryoptic",
-        both::a_standby_of_another_make_opens_what_the_primary_wrapped::<Kryoptic, SoftHsm>,
+        both::standby_from_another_vendor_unwraps_the_output_of_the_primary::<Kryoptic, SoftHsm>,
     );
 }

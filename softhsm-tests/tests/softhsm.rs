@@ -4,8 +4,8 @@
 tally_softhsm_tests::suite!(tally_softhsm_tests::SoftHsm);
 
 tally_softhsm_tests::suite!(tally_softhsm_tests::SoftHsm, devices:
-    a_luna_in_fips_mode_holds_all_that_a_node_has
-    a_cloudhsm_holds_all_but_what_needs_aes_kw
-    tokens_without_check_values_stand_by_for_each_other_and_for_no_other
+    luna_in_fips_mode_supports_all_node_keys
+    cloudhsm_supports_all_node_keys_that_need_no_aes_kw
+    hsms_without_check_values_pair_only_with_each_other
 );
-tally_softhsm_tests::suite!(tally_softhsm_tests::SoftHsm, backups: a_luna_in_fips_mode_gives_a_kek_a_copy_and_takes_it_back);
+tally_softhsm_tests::suite!(tally_softhsm_tests::SoftHsm, backups: luna_in_fips_mode_backs_up_and_restores_a_kek);

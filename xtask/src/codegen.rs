@@ -59,7 +59,7 @@ pub fn check(root: &Path) -> anyhow::Result<()> {
     let names = different(&wanted, &found);
     ensure!(
         names.is_empty(),
-        "{GENERATED_DIR}: not what the contract generates: {}; run `cargo xtask codegen` and commit the result",
+        "{GENERATED_DIR}: out of date with the .proto files: {}; run `cargo xtask codegen` and commit the result",
         names.join(", ")
     );
     Ok(())

@@ -32,7 +32,7 @@ pub fn run(root: &Path) -> anyhow::Result<()> {
     let version = env!("CARGO_PKG_VERSION");
     add_folder(root, version, &git(root, &["rev-parse", "HEAD"])?)?;
     released::programs(root)?;
-    gate(root, "programs of today", linting_cargo().args(["build", "--locked", "--workspace", "--all-targets"]))?;
+    gate(root, "current programs", linting_cargo().args(["build", "--locked", "--workspace", "--all-targets"]))?;
     for arguments in RECORDERS {
         // With the whole workspace cargo selects the same features as in the gate, and compiles nothing again.
         let mut test = linting_cargo();

@@ -24,7 +24,7 @@ pub fn commit(root: &Path) -> anyhow::Result<String> {
     let commit = text.trim().to_owned();
     ensure!(
         commit.len() == 40 && commit.bytes().all(|b| b.is_ascii_hexdigit()),
-        "{COMMIT_FILE}: not a whole commit id"
+        "{COMMIT_FILE}: not a full commit ID"
     );
     Ok(commit)
 }
@@ -103,7 +103,7 @@ pub fn optimised(root: &Path) -> anyhow::Result<(PathBuf, PathBuf)> {
         fs::create_dir_all(&home).with_context(|| format!("cannot create {}", home.display()))?;
         exchange(&target.join("release"), &home)?;
     }
-    gate(root, "optimised programs of today", &mut cargo())?;
+    gate(root, "optimised current programs", &mut cargo())?;
     Ok((home, target.join("release")))
 }
 

@@ -28,9 +28,9 @@ pub fn file(backup: &Backup, opener: &dyn Opener) -> anyhow::Result<String> {
         let (record, KeyCertificate { statements }) = (share::record(backup)?, share::certificate(backup)?);
         let signed = statements.iter().flat_map(|s| &s.signed).filter(|signed| signed.payload == record.to_bytes());
         ensure!(signed.count() == record.participants.len(), RecoveryError::Damaged { field: "certificate" });
-        return Ok(format!("the certificate of `{name}`, epoch {version}, is about its record"));
+        return Ok(format!("the quorum certificate of `{name}`, epoch {version}, matches its key record"));
     }
-    Ok(format!("the {} file of `{name}` opens", kind.as_str()))
+    Ok(format!("the {} file of `{name}` decrypts", kind.as_str()))
 }
 
 /// Returns the readable backups of one kind.
@@ -56,7 +56,7 @@ pub fn owner(medium: &Medium, custody: &Custody) -> anyhow::Result<(Label, Recov
     let is_own = |backup: &Backup| !matches!(backup.label.kind, Kind::Certificate | Kind::End);
     let newest = backups.filter(fits).max_by_key(|backup| (is_own(backup), backup.made)).with_context(|| {
         let under = if given.is_some() { " under that recovery key" } else { "" };
-        format!("{} has no backup{under}: name the folder that one node has as `medium`", medium.dir().display())
+        format!("{} has no backup{under}: specify one node's backup directory (`medium` in its configuration)", medium.dir().display())
     })?;
     Ok((newest.label, custody.key(newest.recovery_key, medium)?))
 }

@@ -80,7 +80,7 @@ impl Custody {
 
     /// The private half of one node's key.
     pub fn open(&self, node: &NodeName, key: &RecoveryKey) -> anyhow::Result<Box<dyn Opener>> {
-        self.open_all(&[(node.clone(), key.clone())])?.pop().context("no key was opened")
+        self.open_all(&[(node.clone(), key.clone())])?.pop().context("no recovery key was unlocked")
     }
 
     /// Returns the private halves of several nodes' keys, in order. Each recovery share identifies the key that it
@@ -91,7 +91,7 @@ impl Custody {
             let part = read_part(file)?;
             // A recovery share that matches no key is checked against the first key, which produces the error.
             let at = keys.iter().position(|(_, key)| part.is_of(key.id())).unwrap_or(0);
-            let ((_, key), parts) = keys.get(at).zip(sorted.get_mut(at)).context("there is no key to open")?;
+            let ((_, key), parts) = keys.get(at).zip(sorted.get_mut(at)).context("there is no recovery key to unlock")?;
             key.check_part(&part, parts).with_context(|| file.display().to_string())?;
             parts.push(part);
         }
@@ -143,7 +143,7 @@ pub fn ask(whom: &str, key: &RecoveryKey, earlier: &[Part]) -> anyhow::Result<Op
     let mut terminal =
         terminal.context("no terminal is available for entering the recovery share: pass it in a file with --part")?;
     loop {
-        write!(terminal, "{whom}, type your part on one line (nothing to give up):\n> ")?;
+        write!(terminal, "{whom}, type your recovery share on one line (or an empty line to cancel):\n> ")?;
         let mut room = Zeroizing::new(vec![0; PART_FILE_MAX_BYTES]);
         let length = terminal.read(&mut room)?;
         let line = room.get(..length).unwrap_or_default().trim_ascii();

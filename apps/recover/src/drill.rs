@@ -75,11 +75,11 @@ impl Drill {
         let stopped = earlier.as_ref().filter(|last| last.outcome == Outcome::Unfinished).map(|last| last.started_ms);
         report.lines.push(format!("drill of {} in cluster {}, recovery key {}", owner.node, owner.cluster, key.id()));
         report.lines.extend(
-            stopped.map(|ms| format!("the drill of {} was stopped half-way and proves nothing", UnixMillis(ms))),
+            stopped.map(|ms| format!("the drill of {} was interrupted and does not count", UnixMillis(ms))),
         );
         report
             .lines
-            .extend(unread.map(|error| format!("the last drill's receipt does not read, and is replaced: {error}")));
+            .extend(unread.map(|error| format!("the last drill's receipt cannot be read and will be replaced: {error}")));
         let earlier = earlier.unwrap_or_default();
         let mut receipt =
             Receipt { outcome: Outcome::Unfinished, started_ms: now().0, only_former_key: false, ..earlier };
@@ -102,7 +102,7 @@ impl Drill {
         }
         let Report { mut lines, checks, faults, former_key, proven } = report;
         if faults == 0 {
-            lines.push(format!("passed: {} files opened, and a canary of each scheme has signed", proven.len()));
+            lines.push(format!("passed: {} files decrypted, and a canary key of each scheme has signed", proven.len()));
             let recovery_key = key.id().to_string();
             receipt =
                 Receipt { outcome: Outcome::Passed, passed_ms: receipt.started_ms, recovery_key, proven, ..receipt };
@@ -110,7 +110,7 @@ impl Drill {
             lines.push(format!("FAILED: {faults} of {} checks", checks.len()));
             receipt.outcome = Outcome::Failed;
             if faults == former_key {
-                lines.push("The shares are in order, and their old backups may be pruned.".into());
+                lines.push("The share backups are valid, and their old backups may be pruned.".into());
                 (receipt.only_former_key, receipt.proven) = (true, proven);
             }
         }
@@ -120,7 +120,7 @@ impl Drill {
             "stopped_drill_ms": stopped, "receipt_written": left.is_ok(),
         });
         lines.extend(
-            left.err().map(|e| format!("{e}; to tell the node, copy the --report to its medium as {RECEIPT_FILE}")),
+            left.err().map(|e| format!("{e}; to report the result to the node, copy the --report file to its backup directory as {RECEIPT_FILE}")),
         );
         let json = merged(serde_json::to_value(&receipt)?, more);
         self.report.iter().try_for_each(|file| tally_medium::write_new(file, format!("{json:#}\n").as_bytes()))?;
@@ -140,9 +140,9 @@ fn files(
     for (done, file) in names.keys().enumerate() {
         progress(&format!("{} of {}: {file}", done + 1, names.len()));
         match medium.read(file) {
-            Ok(backup) if backup.label.node != owner.node => report.skip(file, backup.digest(), "it is another node's"),
+            Ok(backup) if backup.label.node != owner.node => report.skip(file, backup.digest(), "the file belongs to another node"),
             Ok(backup) if backup.recovery_key != opener.id() => {
-                report.skip(file, backup.digest(), "it is under another recovery key");
+                report.skip(file, backup.digest(), "the file is encrypted to another recovery key");
             }
             Ok(backup) => {
                 report.add(file, Some(backup.digest()), check::file(&backup, opener));

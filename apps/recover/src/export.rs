@@ -73,7 +73,7 @@ impl Export {
                     out.display()
                 )
             }
-            None => "nothing has been opened".into(),
+            None => "dry run: nothing was decrypted".into(),
         });
         let json = json!({
             "ok": true, "key": record.name, "scheme": record.scheme.as_str(), "epoch": record.epoch.0,
@@ -92,7 +92,7 @@ impl Export {
             } else {
                 Some(tally_medium::read_backup(path)?).into_iter().filter(is_wanted).collect()
             };
-            ensure!(!here.is_empty(), "{} has no share of `{}` that reads", path.display(), self.key);
+            ensure!(!here.is_empty(), "{} has no readable share of `{}`", path.display(), self.key);
             backups.extend(here.into_iter().map(|backup| (backup, medium.clone())));
         }
         backups.sort_by_key(|(backup, _)| backup.made);

@@ -70,7 +70,7 @@ impl Grant {
         let out = self.out.display();
         let mut lines: Vec<_> = faults.iter().map(|fault| format!("FAILED {fault}")).collect();
         lines.push(format!(
-            "{out} opens {} files of {node}. On the new machine: tallyd --config FILE --restore {out}",
+            "{out} decrypts {} files of {node}. On the new machine: tallyd --config FILE --restore {out}",
             files.len()
         ));
         let json = json!({ "ok": faults.is_empty(), "node": node, "files": files, "faults": faults });

@@ -46,16 +46,16 @@ impl Keygen {
         );
         files.into_iter().try_for_each(|file| check_new(file))?;
         let bits = if self.development { KeyBits::Development } else { KeyBits::Production };
-        progress("looking for primes; this takes some seconds, and on a token minutes");
+        progress("generating the RSA key; this takes a few seconds, or minutes on an HSM");
         let (key, kept) = match self.needed {
-            Some(needed) => (self.split(bits, needed)?, format!("any {needed} of {} parts open it", self.part.len())),
-            None => (self.in_token(bits)?, "the token opens it".into()),
+            Some(needed) => (self.split(bits, needed)?, format!("any {needed} of {} recovery shares unlock it", self.part.len())),
+            None => (self.in_token(bits)?, "the HSM holds its private key".into()),
         };
         write_new(&self.out, key.to_pem().as_bytes())?;
-        ensure!(read_key(&self.out)? == key, "{} does not read back", self.out.display());
+        ensure!(read_key(&self.out)? == key, "{} differs from the data that was written: check the storage device", self.out.display());
         let (node, id, out) = (&self.node, key.id(), self.out.display());
         let text = format!(
-            "recovery key {id} of {node}: RSA-{}; {kept}, which has been tried\n\
+            "recovery key {id} of {node}: RSA-{}; {kept}; a test decryption succeeded\n\
              Give {out} to {node} as `key` under [recovery], and check that `tally recovery status` shows this id.",
             key.bits()
         );
@@ -69,7 +69,7 @@ impl Keygen {
         for (part, file) in parts.iter().zip(&self.part) {
             let (number, node, id) = (part.number(), &self.node, key.id());
             let title =
-                format!("# Part {number} of {count} for {node}; any {needed} open its backups.\n# Recovery key {id}\n");
+                format!("# Recovery share {number} of {count} for {node}; any {needed} decrypt its backups.\n# Recovery key {id}\n");
             write_new(file, &Zeroizing::new([title.as_bytes(), part.to_text()?.expose(), b"\n"].concat()))?;
         }
         let parts = self.part.iter().map(|file| read_part(file)).collect::<Result<Vec<_>, _>>()?;
@@ -78,9 +78,9 @@ impl Keygen {
     }
 
     fn in_token(&self, bits: KeyBits) -> anyhow::Result<RecoveryKey> {
-        let Ok([token]) = <[_; 1]>::try_from(self.tokens.connect()?) else { bail!("give one token") };
+        let Ok([token]) = <[_; 1]>::try_from(self.tokens.connect()?) else { bail!("specify exactly one HSM") };
         let key = RecoveryKey::from_numbers(&token.generate(bits as u64)?, &OfflineToken::EXPONENT)?;
-        try_out(&key, &InToken(token, key.clone())).context("the token (HSM) must support RSA-OAEP with SHA-1")?;
+        try_out(&key, &InToken(token, key.clone())).context("the HSM must support RSA-OAEP with SHA-1")?;
         Ok(key)
     }
 }
@@ -114,7 +114,7 @@ impl CheckPart {
             None => ask("Custodian", &key, &[])?.context("no recovery share was entered")?,
         };
         key.check_part(&part, &[])?;
-        let text = format!("yes: it is part {} of recovery key {}", part.number(), key.id());
+        let text = format!("yes: this is recovery share {} of recovery key {}", part.number(), key.id());
         Ok(Answer {
             good: true,
             text,

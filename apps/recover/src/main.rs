@@ -72,7 +72,7 @@ fn main() -> ExitCode {
 fn run(command: Command) -> anyhow::Result<Answer> {
     // A core dump would hold keys, and a debugger of the same user could read them (S-3.1).
     setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) }).context("cannot disable core dumps")?;
-    set_dumpable_behavior(DumpableBehavior::NotDumpable).context("cannot refuse debuggers")?;
+    set_dumpable_behavior(DumpableBehavior::NotDumpable).context("cannot prevent debuggers from attaching")?;
     match command {
         Command::Keygen(keygen) => keygen.run(),
         Command::CheckPart(check) => check.run(),
@@ -86,7 +86,7 @@ fn run(command: Command) -> anyhow::Result<Answer> {
             written.with_context(|| format!("cannot write man pages to {}", dir.display()))?;
             Ok(Answer {
                 good: true,
-                text: format!("the pages are in {}", dir.display()),
+                text: format!("the man pages are in {}", dir.display()),
                 json: serde_json::json!({ "dir": dir }),
             })
         }

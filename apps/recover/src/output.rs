@@ -59,7 +59,7 @@ pub fn progress(line: &str) {
 
 /// Refuses a file that could not be written, before custodians have typed anything.
 pub fn check_new(path: &Path) -> anyhow::Result<()> {
-    ensure!(path.symlink_metadata().is_err(), "{} is there already, and is not overwritten", path.display());
+    ensure!(path.symlink_metadata().is_err(), "{} already exists and will not be overwritten", path.display());
     ensure!(folder_of(path).is_dir(), "there is no directory {}: create it first", folder_of(path).display());
     Ok(())
 }

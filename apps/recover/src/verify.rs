@@ -46,7 +46,7 @@ impl Verify {
         lines.extend(public_key.iter().map(|key| format!("  public key  {key}")));
         lines.extend(address.iter().map(|address| format!("  address     {address}")));
         if certified == Some(false) {
-            lines.push("No certificate lies beside it: compare its epoch with `tally key show`.".into());
+            lines.push("The directory has no quorum certificate for this share: compare its epoch with `tally key show`.".into());
         }
         let json = json!({
             "ok": true, "kind": kind.as_str(), "cluster": cluster, "node": node, "name": name, "version": version,

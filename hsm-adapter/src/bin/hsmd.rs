@@ -84,7 +84,7 @@ fn no_use() -> std::io::Error {
 fn start_log(level: &str, json: bool) -> Result<(), String> {
     use tracing_subscriber::EnvFilter;
     // cryptoki logs an error for each mechanism that it has no name for.
-    let filter = EnvFilter::try_new(format!("{level},cryptoki=off")).map_err(|e| format!("the log's filter: {e}"))?;
+    let filter = EnvFilter::try_new(format!("{level},cryptoki=off")).map_err(|e| format!("invalid log filter: {e}"))?;
     let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
     if json {
         builder.json().init()

@@ -33,15 +33,15 @@ pub fn not_as_asked(patient: &Patient<'_>, key: ObjectHandle, template: &[Attrib
 
 pub fn templates(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
     Ok(vec![match patient.call("C_GenerateKeyPair", Templates::probe)? {
-        None => found(Verdict::Refused, "the token makes no pair on P-256 or Ed25519, by any template")
-            .so("a node needs one: look for a setting or policy of the token that forbids it"),
-        Some(Templates::STANDARD) => found(Verdict::Ok, "the token takes every attribute that a node asks for"),
+        None => found(Verdict::Refused, "the HSM cannot generate a P-256 or Ed25519 key pair with any template")
+            .so("a node needs one: look for a setting or policy of the HSM that forbids it"),
+        Some(Templates::STANDARD) => found(Verdict::Ok, "the HSM accepts every attribute that a node uses"),
         Some(seen) => {
             if let Ok(table) = toml::Value::try_from(seen) {
                 patient.note("templates", table);
             }
-            found(Verdict::Differs, format!("the token refuses {}", seen.refused()))
-                .so("name the file of --out as `profile` under [hsm]: the node then does without")
+            found(Verdict::Differs, format!("the HSM refuses {}", seen.refused()))
+                .so("set `profile` under [hsm] to the --out file, so that the node omits these attributes")
         }
     }])
 }
@@ -52,10 +52,10 @@ pub fn sealing_template(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
     template.extend([Attribute::Local(true), Attribute::AlwaysSensitive(true), Attribute::NeverExtractable(true)]);
     let wrong = not_as_asked(patient, key, &template)?;
     Ok(vec![if wrong.is_empty() {
-        found(Verdict::Ok, "a key has the attributes that it was asked for")
+        found(Verdict::Ok, "a new key has the requested attributes")
     } else {
-        found(Verdict::Wrong, format!("a key has not what it was asked for: {}", wrong.join(", ")))
-            .so("a node refuses such keys: look for a policy of the token that overrides them")
+        found(Verdict::Wrong, format!("a new key lacks requested attributes: {}", wrong.join(", ")))
+            .so("a node refuses such keys: look for a policy of the HSM that overrides them")
     }])
 }
 
@@ -69,12 +69,12 @@ pub fn defaults(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
         AttributeType::Wrap,
     ];
     let given = patient.call("C_GetAttributeValue", |s| s.get_attributes(key, &types))?;
-    let what = format!("where nothing is asked for: {given:?}");
+    let what = format!("default attributes: {given:?}");
     let safe = [Attribute::Sensitive(true), Attribute::Extractable(false)].iter().all(|a| given.contains(a));
     Ok(vec![if safe {
         found(Verdict::Ok, what)
     } else {
-        found(Verdict::Differs, what).so("nothing for a node, which asks for everything; other programs may not")
+        found(Verdict::Differs, what).so("nothing: a node sets every attribute explicitly, but other programs may not")
     }])
 }
 
@@ -85,15 +85,15 @@ fn usual(patient: &Patient<'_>, more: &[Attribute]) -> Result<ObjectHandle, Faul
 
 /// The finding for a request that the HSM should have rejected.
 fn accepted(what: &str) -> Finding {
-    found(Verdict::Wrong, what).so("do not use this token: its keys are not what they say")
+    found(Verdict::Wrong, what).so("do not use this HSM: it does not enforce key attributes")
 }
 
 pub fn extractable(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
     let key = usual(patient, &[Attribute::Modifiable(true)])?;
     let mut findings = Vec::new();
     for (weaker, what) in [
-        (Attribute::Extractable(true), "a key that could not be extracted can be now"),
-        (Attribute::Sensitive(false), "a key that was sensitive is no more"),
+        (Attribute::Extractable(true), "a non-extractable key can be made extractable"),
+        (Attribute::Sensitive(false), "a sensitive key can be made non-sensitive"),
     ] {
         let changed = patient.ask("C_SetAttributeValue", |s| s.update_attributes(key, std::slice::from_ref(&weaker)));
         let copied = patient.ask("C_CopyObject", |s| s.copy_object(key, std::slice::from_ref(&weaker)));
@@ -111,7 +111,7 @@ pub fn extractable(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
         findings.push(accepted("the value of a sensitive key can be read"));
     }
     if findings.is_empty() {
-        findings.push(found(Verdict::Ok, "neither changing nor copying makes a key weaker"));
+        findings.push(found(Verdict::Ok, "a key's protection cannot be weakened by modifying or copying it"));
     }
     Ok(findings)
 }
@@ -121,9 +121,9 @@ pub fn modifiable(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
     let change = [Attribute::Decrypt(true)];
     let changed = patient.ask("C_SetAttributeValue", |s| s.update_attributes(key, &change));
     Ok(vec![if changed.is_ok() && not_as_asked(patient, key, &change)?.is_empty() {
-        accepted("a key that was not modifiable has got another use")
+        accepted("a usage can be added to a non-modifiable key")
     } else {
-        found(Verdict::Ok, "a key that is not modifiable stays as it is")
+        found(Verdict::Ok, "a non-modifiable key cannot be changed")
     }])
 }
 
@@ -131,10 +131,10 @@ pub fn allowed_mechanisms(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> 
     let key = patient.generated(&sealing(patient, false))?;
     let other = patient.ask("C_Encrypt", |s| s.encrypt(&Mechanism::AesEcb, key, &[0; 16]));
     Ok(vec![if other.is_ok() {
-        found(Verdict::Differs, "a key for AES-GCM encrypts by AES-ECB too")
-            .so("keep other programs away from this token: a mechanism is not what stops them")
+        found(Verdict::Differs, "a key restricted to AES-GCM also encrypts with AES-ECB")
+            .so("do not let other programs use this HSM: it does not enforce a key's allowed mechanisms")
     } else {
-        found(Verdict::Ok, "a key works with its own mechanism and no other")
+        found(Verdict::Ok, "a key works only with its allowed mechanism")
     }])
 }
 
@@ -148,8 +148,8 @@ pub fn equal_ids(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
     patient.generated(&template(32))?;
     let second = patient.generated(&template(32));
     Ok(vec![match second {
-        Ok(_) => found(Verdict::Differs, "two keys can have one label and id")
-            .so("nothing: a node looks before it makes a key, and refuses to choose between two"),
+        Ok(_) => found(Verdict::Differs, "two keys can have the same label and ID")
+            .so("nothing: a node checks for an existing key before it creates one, and rejects duplicates"),
         Err(refused) => found(Verdict::Ok, format!("a second key with the same id is refused ({})", refused.error)),
     }])
 }

@@ -10,7 +10,7 @@ pub fn file(seen: &BTreeMap<String, String>) -> Option<String> {
     let (manufacturer, model) = (seen.get("manufacturer")?, seen.get("model")?);
     let known = Profile::of(manufacturer, model).ok()?;
     let mut text =
-        String::from("# Written by `tally hsm doctor`: what a token was seen to do. For [hsm] profile = \"FILE\".\n");
+        String::from("# Written by `tally hsm doctor`: the observed capabilities of an HSM. For [hsm] profile = \"FILE\".\n");
     let string = |text: &str| toml::Value::from(text).to_string();
     let mut line = |key: &str, value: &str, note: &str| {
         let note = if note.is_empty() { String::new() } else { format!("   # {note}") };
@@ -18,14 +18,14 @@ pub fn file(seen: &BTreeMap<String, String>) -> Option<String> {
         let _written = writeln!(text, "{key} = {value}{note}");
     };
     line("name", &string(&format!("{manufacturer} {model}")), "");
-    line("run", "false", "the checks of the doctor were run, not the suite");
+    line("run", "false", "only the doctor's checks were run, not the full test suite");
     line("manufacturer", &string(manufacturer), "");
     line("model", &string(model), "");
     let words = toml::Value::try_from(&known).ok()?;
     for key in ["gcm_iv", "ec_point", "unwrap_value_len"] {
         match seen.get(key) {
             Some(word) => line(key, &string(word), ""),
-            None => line(key, &words.get(key)?.to_string(), "not seen: as known of this kind"),
+            None => line(key, &words.get(key)?.to_string(), "not observed: taken from the built-in profile"),
         }
     }
     if let Some(number) = seen.get("kwp_mechanism").and_then(|number| number.parse::<u64>().ok()) {
@@ -33,7 +33,7 @@ pub fn file(seen: &BTreeMap<String, String>) -> Option<String> {
     }
     match seen.get("restart") {
         Some(word) => line("restart", word, ""),
-        None => line("restart", "false", "not seen"),
+        None => line("restart", "false", "not observed"),
     }
     if let Some(table) = seen.get("templates") {
         line("templates", table, "");

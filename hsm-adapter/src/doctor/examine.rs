@@ -71,14 +71,14 @@ pub fn attend(from: impl Read, to: impl Write) -> std::io::Result<()> {
     if let Err(fault) = attended(&job, &tell) {
         let todo = match &fault.error {
             HsmError::PinRefused => "check the PIN file; it was tried once",
-            _ => "nothing else can be checked before this is mended",
+            _ => "fix this first; no other check can run until then",
         };
         let finding = Finding {
             check: CONNECTING.into(),
             verdict: Verdict::Failed,
             needed: true,
             what: match &fault.error {
-                HsmError::PinRefused => "the token refused the PIN".into(),
+                HsmError::PinRefused => "the HSM refused the PIN".into(),
                 other => other.to_string(),
             },
             todo: Some(todo.into()),
@@ -147,7 +147,7 @@ impl Seen<'_> {
 
     fn examined(&self, check: &Check, order: &Order) -> Vec<Finding> {
         if check.stores && !order.write_token_objects {
-            let what = format!("not done, because it makes {}: --write-token-objects does it", check.makes);
+            let what = format!("skipped, because it creates {}: pass --write-token-objects to run it", check.makes);
             return vec![check.finding(Verdict::Planned, what)];
         }
         let patient = match self.patient() {
@@ -162,8 +162,8 @@ impl Seen<'_> {
             Err(fault) => vec![check.failed(&fault)],
         };
         if let Err(fault) = patient.clear() {
-            let todo = format!("look for objects with the label `{}` on the token, and remove them", self.label);
-            let what = format!("what was made cannot be removed: {}", fault.error);
+            let todo = format!("look for objects with the label `{}` on the HSM, and remove them", self.label);
+            let what = format!("the test objects cannot be removed: {}", fault.error);
             findings.push(Finding { todo: Some(todo), ..check.finding(Verdict::Failed, what) });
         }
         findings
@@ -195,10 +195,10 @@ pub fn examine(order: &Order, program: &Path) -> std::io::Result<Report> {
 fn planned(order: &Order) -> Report {
     let plan = |check: &Check| {
         let what = match (check.stores, order.write_token_objects) {
-            (true, false) => "not done without --write-token-objects".into(),
-            (true, true) => format!("makes {}, stored under a label of its own, and removes it", check.makes),
-            (false, _) if check.makes == super::NOTHING => "makes nothing".into(),
-            (false, _) => format!("makes {} in a session, and removes it", check.makes),
+            (true, false) => "skipped without --write-token-objects".into(),
+            (true, true) => format!("creates {}, stored under a dedicated label, and removes it", check.makes),
+            (false, _) if check.makes == super::NOTHING => "creates nothing".into(),
+            (false, _) => format!("creates {} in a session, and removes it", check.makes),
         };
         check.finding(Verdict::Planned, what)
     };
@@ -240,7 +240,7 @@ impl Visit<'_> {
                 Ok(Event::Seen(key, value)) => drop(self.seen.insert(key, value)),
                 Ok(Event::Found(finding)) => self.findings.push(finding),
                 Err(RecvTimeoutError::Timeout) => {
-                    let what = format!("{} does not come back", self.calling);
+                    let what = format!("{} did not return in time", self.calling);
                     break Some((Verdict::Hangs, what));
                 }
                 Err(RecvTimeoutError::Disconnected) => {

@@ -24,13 +24,13 @@ fn usage() -> [Attribute; 4] {
 pub fn who_makes_the_iv(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
     let who = patient.call("C_Encrypt", probe::gcm_iv)?;
     let (word, verdict, what) = match who {
-        GcmIv::Caller => ("caller", Verdict::Ok, "the caller makes it"),
-        GcmIv::Token => ("token", Verdict::Differs, "the token writes its own in place of the caller's"),
-        GcmIv::Appended => ("appended", Verdict::Differs, "the token appends its own, of 16 bytes"),
+        GcmIv::Caller => ("caller", Verdict::Ok, "the caller supplies the IV"),
+        GcmIv::Token => ("token", Verdict::Differs, "the HSM writes its own IV in place of the caller's"),
+        GcmIv::Appended => ("appended", Verdict::Differs, "the HSM appends its own 16-byte IV"),
     };
     patient.note("gcm_iv", word);
     let finding = found(verdict, what);
-    Ok(vec![if who == GcmIv::Caller { finding } else { finding.so("nothing: but KEKs have no check values here") }])
+    Ok(vec![if who == GcmIv::Caller { finding } else { finding.so("nothing, but KEKs on this HSM have no check values") }])
 }
 
 pub fn size(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
@@ -41,7 +41,7 @@ pub fn size(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
     Ok(vec![match whole {
         Ok(_) => found(Verdict::Ok, format!("{SHARE_BYTES} bytes in one call")),
         Err(_) => found(Verdict::Differs, format!("{IN_TOKEN_MAX_BYTES} bytes in one call, but not {SHARE_BYTES}"))
-            .so("nothing: a node seals larger shares under a data key"),
+            .so("nothing: a node encrypts larger shares under a data key"),
     }])
 }
 
@@ -66,15 +66,15 @@ pub fn wrong_tag(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
         s.decrypt(&Mechanism::AesGcm(params), key, &sealed)
     });
     Ok(vec![match refused {
-        Ok(_) => found(Verdict::Wrong, "it was accepted").so("do not use this token: it does not check what it opens"),
+        Ok(_) => found(Verdict::Wrong, "a wrong tag was accepted").so("do not use this HSM: it does not authenticate the data that it decrypts"),
         Err(e) => {
             let said = if let Error::Pkcs11(rv, _) = &e { crate::fault::code_name(*rv) } else { e.to_string() };
             match Fault::from(e).class {
                 Class::Input => found(Verdict::Ok, format!("refused with {said}")),
-                Class::Doubt => found(Verdict::Differs, format!("refused with {said}, as a broken token would"))
-                    .so("nothing: after such an answer the same key is tried on good data"),
+                Class::Doubt => found(Verdict::Differs, format!("refused with {said}, which can also mean an HSM failure"))
+                    .so("nothing: after this error, a node tests the same key on valid data"),
                 _ => found(Verdict::Differs, format!("refused with {said}"))
-                    .so("report this code: until it is known, bad data counts against the token"),
+                    .so("report this code: until it is recognized, invalid data counts as an HSM failure"),
             }
             .optional()
         }
@@ -83,7 +83,7 @@ pub fn wrong_tag(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
 
 pub fn empty_iv(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
     if patient.call("C_Encrypt", probe::gcm_iv)? == GcmIv::Appended {
-        return Ok(vec![found(Verdict::Ok, "an IV of no bytes asks the token for its own")]);
+        return Ok(vec![found(Verdict::Ok, "an empty IV makes the HSM generate one")]);
     }
     let key = patient.aes(&usage())?;
     let accepted = patient.ask("C_Encrypt", |s| {
@@ -91,8 +91,8 @@ pub fn empty_iv(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
         s.encrypt(&Mechanism::AesGcm(params), key, &[1; 32])
     });
     Ok(vec![match accepted {
-        Err(_) => found(Verdict::Ok, "an IV of no bytes is refused"),
-        Ok(_) => found(Verdict::Differs, "an IV of no bytes is accepted")
-            .so("nothing for a node, which always gives 12 bytes; other programs on this token may not"),
+        Err(_) => found(Verdict::Ok, "an empty IV is refused"),
+        Ok(_) => found(Verdict::Differs, "an empty IV is accepted")
+            .so("nothing: a node always supplies 12 bytes, but other programs on this HSM may not"),
     }])
 }

@@ -22,7 +22,7 @@ pub fn hmac(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
     let key = patient.imported(KeyType::GENERIC_SECRET, &KEY, &usage)?;
     let mac = patient.call("C_Sign", |s| s.sign(&Mechanism::Sha256Hmac, key, DATA))?;
     if mac != MAC {
-        return Ok(vec![found(Verdict::Wrong, "not the answer of RFC 4231, test case 6")]);
+        return Ok(vec![found(Verdict::Wrong, "the result does not match RFC 4231, test case 6")]);
     }
     let short = patient
         .imported(KeyType::GENERIC_SECRET, SHORT_KEY, &usage)

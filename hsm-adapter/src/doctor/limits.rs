@@ -30,11 +30,11 @@ pub fn sessions(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
         patient.ask("C_CloseSession", |_| session.close())?;
     }
     let said = said.map_or_else(|| "no limit".into(), |n| format!("a limit of {n}"));
-    let what = format!("{count} at the same time; the token says {said}");
+    let what = format!("{count} concurrent sessions; the HSM reports {said}");
     Ok(vec![if count < SESSIONS_MIN {
-        found(Verdict::Failed, what).so("a node needs three at least: close what else uses the token")
+        found(Verdict::Failed, what).so("a node needs at least three: stop other programs that use the HSM")
     } else if count <= most {
-        found(Verdict::Differs, what).so("set `workers` to two less than this at most")
+        found(Verdict::Differs, what).so("set `workers` to at most this number minus two")
     } else {
         found(Verdict::Ok, what)
     }])
@@ -52,7 +52,7 @@ pub fn handles(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
     Ok(vec![if there == [here] {
         found(Verdict::Ok, "a key has the same handle in two sessions")
     } else {
-        found(Verdict::Differs, "a handle holds in its own session only").so("nothing: each session finds its own")
+        found(Verdict::Differs, "a handle is valid only in its own session").so("nothing: each session looks up its own handles")
     }])
 }
 
@@ -69,6 +69,6 @@ pub fn timing(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
         resident::sign(s, signing, HsmScheme::EcdsaP256, &[7; 32]).map_err(|_| cryptoki::error::Error::InvalidValue)
     })?;
     let [find, seal, sign] = [find, seal, sign].map(|took| took.as_micros());
-    let what = format!("find {find} us, AES-GCM of 32 bytes {seal} us, ECDSA P-256 {sign} us (the half is faster)");
+    let what = format!("find {find} us, AES-GCM of 32 bytes {seal} us, ECDSA P-256 {sign} us (medians)");
     Ok(vec![found(Verdict::Ok, what)])
 }

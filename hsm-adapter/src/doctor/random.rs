@@ -23,9 +23,9 @@ pub fn numbers(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
     let ones: u32 = first.iter().map(|byte| byte.count_ones()).sum();
     let share = f64::from(ones) / (BYTES * 8) as f64;
     Ok(vec![if first == second || !ONES.contains(&share) {
-        found(Verdict::Wrong, format!("the same bytes twice, or {share:.3} of the bits are ones"))
-            .so("do not use this token: its keys can be guessed")
+        found(Verdict::Wrong, format!("the output repeats or is biased ({share:.3} of the bits are ones)"))
+            .so("do not use this HSM: its keys can be guessed")
     } else {
-        found(Verdict::Ok, format!("{BYTES} bytes, twice"))
+        found(Verdict::Ok, format!("two samples of {BYTES} bytes"))
     }])
 }

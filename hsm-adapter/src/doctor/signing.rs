@@ -23,7 +23,7 @@ pub fn identity(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
     findings.retain(|finding| finding.verdict.is_bad());
     findings.push(match scheme {
         HsmScheme::Ed25519 => found(Verdict::Ok, "a new node gets an Ed25519 key"),
-        _ => found(Verdict::Differs, "the token has no Ed25519: a new node gets a P-256 key")
+        _ => found(Verdict::Differs, "the HSM has no Ed25519: a new node gets a P-256 key")
             .so("nothing: nodes of both kinds work together"),
     });
     if let [only] = found_ones.as_slice() {
@@ -32,7 +32,7 @@ pub fn identity(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
         patient.note("ec_point", if raw { "raw" } else { "der" });
         findings.push(match raw {
             false => found(Verdict::Ok, "CKA_EC_POINT is an octet string in DER"),
-            true => found(Verdict::Differs, "CKA_EC_POINT is the bare point").so("nothing: both are read"),
+            true => found(Verdict::Differs, "CKA_EC_POINT is a raw point").so("nothing: a node accepts both encodings"),
         });
     }
     Ok(findings)
@@ -90,7 +90,7 @@ fn signs(patient: &Patient<'_>, key: ObjectHandle, id: ObjectId, scheme: HsmSche
         };
         let Some(low) = low.filter(|low| public.verify(&digest, low).is_ok()) else {
             return Ok(vec![
-                found(Verdict::Wrong, "a signature that does not verify").so("do not use this token to sign"),
+                found(Verdict::Wrong, "a signature does not verify").so("do not use this HSM to sign"),
             ]);
         };
         high += u8::from(low != signature);
@@ -98,12 +98,12 @@ fn signs(patient: &Patient<'_>, key: ObjectHandle, id: ObjectId, scheme: HsmSche
     let mut findings = vec![found(Verdict::Ok, format!("{SIGNATURES} signatures verify"))];
     if high > 0 {
         let what = format!("{high} of {SIGNATURES} signatures have a high s");
-        findings.push(found(Verdict::Differs, what).so("nothing: the lower one leaves the node"));
+        findings.push(found(Verdict::Differs, what).so("nothing: a node normalizes signatures to low s"));
     }
     let other = patient.ask("C_Sign", |s| s.sign(&Mechanism::RsaPkcs, key, &[1; 32]));
     if scheme == HsmScheme::Rsa3072 && other.is_ok() {
-        let what = "a key for RSA-PSS signs by PKCS#1 v1.5 too";
-        findings.push(found(Verdict::Differs, what).so("keep other programs away from this token"));
+        let what = "a key restricted to RSA-PSS also signs with PKCS#1 v1.5";
+        findings.push(found(Verdict::Differs, what).so("do not let other programs use this HSM"));
     }
     Ok(findings)
 }

@@ -17,10 +17,10 @@ pub fn keys(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
     let left = patient.call("C_FindObjects", |_| elsewhere.find_objects(&label))?;
     patient.call("C_CloseSession", |_| elsewhere.close())?;
     Ok(vec![if seen.len() != 1 || !wrong.is_empty() {
-        found(Verdict::Wrong, format!("another session sees {} of one key; not as asked: {wrong:?}", seen.len()))
-            .so("do not use this token: keys are not what they were made as")
+        found(Verdict::Wrong, format!("another session finds {} keys where one is expected; mismatched attributes: {wrong:?}", seen.len()))
+            .so("do not use this HSM: it does not store keys as they were created")
     } else if !left.is_empty() {
-        found(Verdict::Wrong, "a key that was destroyed is still found").so("do not use this token: it shreds nothing")
+        found(Verdict::Wrong, "a key that was destroyed is still found").so("do not use this HSM: it does not destroy keys")
     } else {
         found(Verdict::Ok, "a stored key is found by other sessions, has its attributes, and can be destroyed")
     }])

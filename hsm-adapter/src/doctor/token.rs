@@ -9,19 +9,19 @@ use cryptoki::mechanism::MechanismType;
 
 /// Mechanisms, and what a node uses each of them for.
 const MECHANISMS: [(MechanismType, &str); 13] = [
-    (MechanismType::AES_KEY_GEN, "everything that is sealed"),
-    (MechanismType::AES_GCM, "everything that is sealed"),
-    (MechanismType::AES_KEY_WRAP, "a second token with the same KEKs"),
-    (MechanismType::AES_KEY_WRAP_PAD, "nothing of ours"),
-    (MechanismType::SHA256_HMAC, "nothing of ours yet"),
-    (MechanismType::ECC_EDWARDS_KEY_PAIR_GEN, "Ed25519 keys in the token"),
-    (MechanismType::EDDSA, "Ed25519 keys in the token"),
+    (MechanismType::AES_KEY_GEN, "all encryption"),
+    (MechanismType::AES_GCM, "all encryption"),
+    (MechanismType::AES_KEY_WRAP, "KEK replication to a standby HSM"),
+    (MechanismType::AES_KEY_WRAP_PAD, "backups of HSM signing keys, if the profile uses it for AES-KWP"),
+    (MechanismType::SHA256_HMAC, "card fingerprints in token domains"),
+    (MechanismType::ECC_EDWARDS_KEY_PAIR_GEN, "Ed25519 keys in the HSM"),
+    (MechanismType::EDDSA, "Ed25519 keys in the HSM"),
     (MechanismType::ECC_KEY_PAIR_GEN, "ECDSA keys"),
     (MechanismType::ECDSA, "ECDSA keys"),
-    (MechanismType::RSA_PKCS_KEY_PAIR_GEN, "RSA keys, and a second token with the same KEKs"),
+    (MechanismType::RSA_PKCS_KEY_PAIR_GEN, "RSA keys, and KEK replication to a standby HSM"),
     (MechanismType::RSA_PKCS_PSS, "RSA keys"),
-    (MechanismType::RSA_PKCS_OAEP, "a second token with the same KEKs"),
-    (MechanismType::SHA256, "nothing: digests are made in the node"),
+    (MechanismType::RSA_PKCS_OAEP, "KEK replication to a standby HSM"),
+    (MechanismType::SHA256, "nothing: the node computes digests itself"),
 ];
 
 pub fn info(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
@@ -32,7 +32,7 @@ pub fn info(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
     patient.note("model", info.model());
     patient.note("known as", &profile.name);
     let what = format!(
-        "{} {}, serial {}, hardware {}, firmware {}; {} {}, PKCS#11 {}; known as {}",
+        "{} {}, serial {}, hardware {}, firmware {}; {} {}, PKCS#11 {}; built-in profile {}",
         info.manufacturer_id(),
         info.model(),
         info.serial_number(),
@@ -45,25 +45,25 @@ pub fn info(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
     );
     let mut findings = vec![found(Verdict::Ok, what)];
     let problems = [
-        (info.write_protected(), "the token is write protected", "a node makes keys: lift the protection"),
+        (info.write_protected(), "the HSM is write protected", "remove the write protection, because a node creates keys"),
         (
             !info.rng(),
-            "the token says that it has no random numbers",
-            "use another token: IVs and keys come from there",
+            "the HSM reports that it has no random number generator",
+            "use another HSM: a node needs it to generate IVs and keys",
         ),
-        (info.user_pin_final_try(), "one more wrong PIN locks the token", "log in with the right PIN elsewhere first"),
+        (info.user_pin_final_try(), "one more wrong PIN locks the HSM", "log in with the right PIN elsewhere first"),
         (
             info.protected_authentication_path(),
-            "the PIN is entered at the token",
-            "a node cannot enter it: switch it off",
+            "the PIN must be entered on the HSM itself",
+            "disable the protected authentication path, which a node cannot use",
         ),
     ];
     findings.extend(
         problems.into_iter().filter(|(is, ..)| *is).map(|(_, what, todo)| found(Verdict::Failed, what).so(todo)),
     );
     if !info.login_required() {
-        let what = "the token asks for no PIN";
-        findings.push(found(Verdict::Differs, what).so("whoever reaches the module uses its keys: set a PIN"));
+        let what = "the HSM does not require a PIN";
+        findings.push(found(Verdict::Differs, what).so("set a PIN: without one, anyone with access to the module can use its keys"));
     }
     Ok(findings)
 }
@@ -75,10 +75,10 @@ pub fn mechanisms(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
         match asked {
             Ok(info) => offered.push(format!("{mechanism} {}-{}", info.min_key_size(), info.max_key_size())),
             Err(_) => missing
-                .push(found(Verdict::NotOffered, format!("{mechanism}")).so(&format!("without it: {of}")).optional()),
+                .push(found(Verdict::NotOffered, format!("{mechanism}")).so(&format!("needed for: {of}")).optional()),
         }
     }
-    let what = format!("of {} that were asked for: {}", MECHANISMS.len(), offered.join(", "));
+    let what = format!("supported, out of {} queried: {}", MECHANISMS.len(), offered.join(", "));
     Ok(std::iter::once(found(Verdict::Ok, what)).chain(missing).collect())
 }
 
@@ -94,9 +94,9 @@ pub fn restart(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
     });
     patient.note("restart", there);
     Ok(vec![if there {
-        found(Verdict::Ok, "the module finds its token again after C_Finalize and C_Initialize")
+        found(Verdict::Ok, "the module finds its HSM again after C_Finalize and C_Initialize")
     } else {
-        found(Verdict::Differs, "the module does not find its token again after C_Finalize and C_Initialize")
+        found(Verdict::Differs, "the module does not find its HSM again after C_Finalize and C_Initialize")
             .so("nothing: a node with `isolation = \"process\"` starts another process instead")
     }])
 }

@@ -42,8 +42,8 @@ pub fn value_len(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
         }
         UnwrapValueLen::Unavailable => (
             "unavailable",
-            found(Verdict::NotOffered, "the token does not wrap keys as RFC 3394 says")
-                .so("the node's KEKs cannot be given to or taken from another token"),
+            found(Verdict::NotOffered, "the HSM does not support RFC 3394 key wrapping")
+                .so("the node's KEKs cannot be replicated to or from another HSM"),
         ),
     };
     patient.note("unwrap_value_len", word);
@@ -64,7 +64,7 @@ pub fn vector(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
 pub fn tested(vector: &str, how: SelfTest) -> Finding {
     match how {
         SelfTest::Vectors => found(Verdict::Ok, vector),
-        SelfTest::RoundTrip => found(Verdict::Differs, "the token imports no keys: tested by undoing what it did"),
+        SelfTest::RoundTrip => found(Verdict::Differs, "the HSM does not import keys, so it was tested with a round trip"),
     }
 }
 
@@ -84,8 +84,8 @@ pub fn odd_length(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
     let wrapped = patient.ask("C_WrapKey", |s| s.wrap_key(&Mechanism::AesKeyWrap, key, data));
     Ok(vec![match wrapped {
         Err(e) => found(Verdict::Ok, format!("20 bytes are refused ({})", Fault::from(e).error)),
-        Ok(bytes) => found(Verdict::Differs, format!("20 bytes become {}: zeros are added in silence", bytes.len()))
-            .so("nothing for a node, which wraps 32 bytes only; a key of another length comes back longer"),
+        Ok(bytes) => found(Verdict::Differs, format!("20 bytes become {}: the key is silently padded with zeros", bytes.len()))
+            .so("nothing: a node wraps only 32-byte keys this way; a padded key is longer after unwrapping"),
     }])
 }
 
@@ -107,7 +107,7 @@ fn kwp_finding(number: u64, answer: Result<Vec<u8>, Error>) -> Finding {
     match answer {
         Ok(bytes) if bytes == KWP_WRAPPED => found(Verdict::Ok, format!("{number:#06x}: RFC 5649, section 6")),
         Ok(bytes) => {
-            let what = format!("{number:#06x} gives other bytes than RFC 5649 ({} of them)", bytes.len());
+            let what = format!("{number:#06x} does not match the RFC 5649 test vector ({} bytes of output)", bytes.len());
             found(Verdict::Differs, what).so("nothing for a node: it does not use KWP for keys of odd length")
         }
         Err(e) => found(Verdict::NotOffered, format!("{number:#06x}: {}", Fault::from(e).error)),

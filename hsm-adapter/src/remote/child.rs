@@ -76,7 +76,7 @@ impl Process {
         // SIGKILL also works on a stopped process and cannot be ignored, so the wait is short.
         match self.0.kill().and_then(|()| self.0.wait()) {
             Ok(status) => status.to_string(),
-            Err(e) => format!("cannot be ended: {e}"),
+            Err(e) => format!("cannot be killed: {e}"),
         }
     }
 

@@ -107,7 +107,7 @@ impl Drop for Keeper {
     fn drop(&mut self) {
         self.process_state.dismiss();
         if self.thread.take().is_some_and(|t| t.join().is_err()) {
-            tracing::error!("the keeper of the PKCS#11 module's process had died");
+            tracing::error!("the supervisor thread of the PKCS#11 module's process panicked");
         }
     }
 }
@@ -134,18 +134,18 @@ fn keep(config: &RemoteConfig, process_state: &ProcessState, connected: &SyncSen
             }
             short_lived += 1;
             process_state.note_restart();
-            tracing::warn!(why, "starting the PKCS#11 module's process again");
+            tracing::warn!(why, "restarting the PKCS#11 module's process");
             match start(config, process_state, Some(&identity)) {
                 Ok((another, _)) => break another,
                 Err(HsmError::PinRefused) => return process_state.note_pin_refused(),
                 Err(e) => {
-                    tracing::error!(error = %e, "the PKCS#11 module's process does not connect");
+                    tracing::error!(error = %e, "the PKCS#11 module's process failed to connect");
                     process_state.note_down(e.to_string());
                 }
             }
         };
         process_state.note_serving(&running.link, running.process.id());
-        tracing::info!("the token is back");
+        tracing::info!("the HSM has recovered");
     }
 }
 
@@ -199,16 +199,16 @@ fn watch(link: &Arc<Link>, process_state: &ProcessState) -> End {
             return End::Dismissed;
         }
         match pulse.as_mut().map(poll_once) {
-            None if Instant::now() >= next => pulse = Some(link.call("a sign of life", PULSE_MAX, &Ask::Pulse)),
+            None if Instant::now() >= next => pulse = Some(link.call("a liveness probe", PULSE_MAX, &Ask::Pulse)),
             Some(Poll::Ready(Ok(Pulse { stuck: false, .. }))) => {
                 (pulse, next) = (None, Instant::now() + PULSE_EVERY);
             }
             Some(Poll::Ready(Ok(Pulse { stuck: true, .. }))) => {
-                return End::Useless("its calls into the PKCS#11 module do not come back");
+                return End::Useless("its calls into the PKCS#11 module are hung");
             }
             // The process may be too busy to accept the probe. That is not a fault, so probe again later.
             Some(Poll::Ready(Err(HsmError::Busy))) => (pulse, next) = (None, Instant::now() + PULSE_EVERY),
-            Some(Poll::Ready(Err(_))) => return End::Useless("it gives no sign of life"),
+            Some(Poll::Ready(Err(_))) => return End::Useless("the module does not respond to liveness probes"),
             None | Some(Poll::Pending) => {}
         }
     }
@@ -226,9 +226,9 @@ fn start(
     let hello = link.call("connecting", CONNECT_MAX + GRACE, &config.hello(Opening::Serve(config.chosen(config.role))));
     let connected = attend(&link, hello, dismissed).and_then(|identity: VerifyingKey| {
         if expected.is_some_and(|expected| *expected != identity) {
-            return Err(HsmError::Down { why: "the token has another identity key than before".into() });
+            return Err(HsmError::Down { why: "the HSM's identity key has changed".into() });
         }
-        let status: HsmStatus = attend(&link, link.call("a status", config.deadline + GRACE, &Ask::Status), dismissed)?;
+        let status: HsmStatus = attend(&link, link.call("a status request", config.deadline + GRACE, &Ask::Status), dismissed)?;
         Ok((identity, status))
     });
     match connected {
@@ -246,7 +246,7 @@ pub fn blamed(e: HsmError, config: &RemoteConfig, mut process: Process, link: &L
         HsmError::Device { .. } | HsmError::Down { .. } if link.rest(Duration::ZERO) && !link.has_answered() => {
             let (module, how) = (config.module.display(), process.end());
             let why = format!(
-                "the PKCS#11 module `{module}` did not initialise, or did not get as far as its token: its process has \
+                "the PKCS#11 module `{module}` did not initialise, or did not reach its HSM: its process has \
                  ended ({how}); check its configuration, and try it with `tally hsm doctor`"
             );
             HsmError::Down { why }

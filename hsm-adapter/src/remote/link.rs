@@ -106,7 +106,7 @@ impl Link {
         if let Err((call, why)) = self.begin(id, call, ask) {
             let _answered = (call.answer)(Reply::Error(why));
         }
-        let lost = move |_| Err(broken(operation, "nobody is left to answer".into()));
+        let lost = move |_| Err(broken(operation, "a closed connection".into()));
         Box::pin(async move { later.await.unwrap_or_else(lost) })
     }
 
@@ -186,13 +186,13 @@ impl Link {
                     // A late response has no matching call, because the caller has already received a timeout.
                     let call = self.calls().open.remove(&id);
                     if call.is_some_and(|call| (call.answer)(Reply::Body(&body)).is_err()) {
-                        tracing::error!("the PKCS#11 module's process does not keep to the protocol");
+                        tracing::error!("the PKCS#11 module's process violated the protocol");
                         break;
                     }
                 }
                 Ok(None) => break,
                 Err(e) => {
-                    tracing::error!(error = %e, "the PKCS#11 module's process cannot be read from");
+                    tracing::error!(error = %e, "cannot read from the PKCS#11 module's process");
                     break;
                 }
             }

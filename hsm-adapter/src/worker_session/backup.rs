@@ -47,7 +47,7 @@ impl WorkerSession {
                 Installed { check_value: None, transfer: self.for_standby(passing, key, carrier, &wrapped)? };
             let made = Recoverable { installed, public_key, carrier: self.wrapped_for(modulus, carrier)?, wrapped };
             if made.carrier.len() != modulus.len() {
-                return Err(Fault::broken("C_WrapKey", "another length"));
+                return Err(Fault::broken("C_WrapKey", "an unexpected output length"));
             }
             kept.replace(Some(made.clone()));
             self.install(key, carrier, &made.wrapped).map(|()| made)
@@ -76,7 +76,7 @@ impl WorkerSession {
     fn with_passing<T>(&self, key: Key, work: impl FnOnce(&mut Passing) -> Result<T, Fault>) -> Result<T, Fault> {
         if self.role() == Role::Standby || !self.rules().recoverable {
             return Err(configuration(
-                "HSM key backups are available only on the primary token of a node with `[recovery]` configured".into(),
+                "HSM key backups are available only on the primary HSM of a node with `[recovery]` configured".into(),
             )
             .into());
         }

@@ -16,7 +16,7 @@ impl WorkerSession {
         match self.role() {
             Role::Only => self.make(key, attempt)?,
             Role::Primary => self.make_to_be_shared(key, transfer)?,
-            Role::Standby => return Err(configuration("a standby token (HSM) cannot generate KEKs".into()).into()),
+            Role::Standby => return Err(configuration("a standby HSM cannot generate KEKs".into()).into()),
         }
         Ok(KekMade { check_value: seal::check_value(self, key)?, transfer: transfer.get().cloned() })
     }
@@ -54,7 +54,7 @@ impl WorkerSession {
     /// Imports a key that the primary created, unless this HSM already has it.
     pub(super) fn take(&self, key: Key, transfer: &[u8]) -> Result<(), Fault> {
         if self.role() != Role::Standby {
-            let what = "no key can be given to this token: it is not the standby of a node with two".into();
+            let what = "keys cannot be replicated to this HSM: it is not configured as a standby".into();
             return Err(configuration(what).into());
         }
         {

@@ -51,7 +51,7 @@ impl WorkerSession {
         }
         let label = &self.token().label;
         Err(configuration(format!(
-            "the token `{label}` has no transfer key: pair the node's two tokens first, with `tallyd --init`"
+            "the HSM `{label}` has no transfer key: pair the node's two HSMs first, with `tallyd --init`"
         ))
         .into())
     }
@@ -135,8 +135,8 @@ impl WorkerSession {
     pub fn must_open(&self, proof: &Proof) -> Result<(), Fault> {
         // A proof has an all-zero IV if and only if its HSM uses caller-supplied IVs.
         if (proof.iv == [0; IV_BYTES]) != (self.gcm_iv() == GcmIv::Caller) {
-            let what = "only one of the node's two tokens makes the IVs of AES-GCM by itself, so that their KEKs cannot be \
-                        compared: use two tokens in the same mode";
+            let what = "only one of the node's two HSMs generates its own AES-GCM IVs, so their KEKs cannot be \
+                        compared: use two HSMs in the same mode";
             return Err(configuration(what.into()).into());
         }
         let _changing = self.changing()?;
@@ -149,7 +149,7 @@ impl WorkerSession {
             Ok(opened) if opened.expose() == PROOF => Ok(()),
             Err(fault) if !matches!(fault.class, Class::Input | Class::Doubt) => Err(fault),
             Ok(_) | Err(_) => {
-                let what = "the node's two tokens do not have the same transfer key: they are not a pair";
+                let what = "the node's two HSMs do not have the same transfer key: they are not a pair";
                 Err(configuration(what.into()).into())
             }
         }
@@ -213,7 +213,7 @@ impl WorkerSession {
 
     pub(super) fn wrapped_under_transfer(&self, key: ObjectHandle) -> Result<Vec<u8>, Fault> {
         let wrapped = self.session()?.wrap_key(&Mechanism::AesKeyWrap, self.transfer_key()?, key)?;
-        if wrapped.len() == WRAPPED_BYTES { Ok(wrapped) } else { Err(Fault::broken("C_WrapKey", "another length")) }
+        if wrapped.len() == WRAPPED_BYTES { Ok(wrapped) } else { Err(Fault::broken("C_WrapKey", "an unexpected output length")) }
     }
 
     /// Wraps `key` under the RSA key with this modulus.

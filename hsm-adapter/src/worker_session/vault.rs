@@ -134,7 +134,7 @@ impl WorkerSession {
         match key {
             VaultKey::Index(_) => {
                 let (one, again) = (authenticated(session, handle, PROBE)?, authenticated(session, handle, PROBE)?);
-                if one == again { Ok(()) } else { Err(Fault::broken("C_Sign", "another HMAC of the same")) }
+                if one == again { Ok(()) } else { Err(Fault::broken("C_Sign", "different HMACs for the same input")) }
             }
             VaultKey::Wrapping(_) => self.prove_wrapping(session, handle),
         }
@@ -222,7 +222,7 @@ impl WorkerSession {
         session.destroy_object(key)?;
         match wrapped? {
             wrapped if wrapped.len() == WRAPPED_BYTES => Ok(wrapped),
-            _ => Err(Fault::broken("C_WrapKey", "another length")),
+            _ => Err(Fault::broken("C_WrapKey", "an unexpected output length")),
         }
     }
 
@@ -250,9 +250,9 @@ impl WorkerSession {
         let ciphertext = seal::encrypt(session, handle, self.gcm_iv(), &mut iv, aad, plaintext)?;
         match seal::decrypt(session, handle, iv, aad, &ciphertext) {
             Ok(back) if back.expose() == plaintext => Ok(RowSeal { iv, ciphertext }),
-            Ok(_) => Err(Fault::broken("C_Encrypt", "another ciphertext than asked for")),
+            Ok(_) => Err(Fault::broken("C_Encrypt", "a ciphertext that decrypts to the wrong plaintext")),
             Err(e) if matches!(e.class, Class::Input | Class::Doubt) => {
-                Err(Fault::broken("C_Encrypt", "a ciphertext that does not open"))
+                Err(Fault::broken("C_Encrypt", "a ciphertext that does not decrypt"))
             }
             Err(e) => Err(e),
         }
@@ -285,7 +285,7 @@ impl WorkerSession {
 
 fn authenticated(session: &Session, key: ObjectHandle, input: &[u8]) -> Result<Fingerprint, Fault> {
     let mac = session.sign(&Mechanism::Sha256Hmac, key, input)?;
-    let mac = mac.try_into().map_err(|_| Fault::broken("C_Sign", "another length than asked for"))?;
+    let mac = mac.try_into().map_err(|_| Fault::broken("C_Sign", "an unexpected output length"))?;
     Ok(Fingerprint(mac))
 }
 
@@ -327,6 +327,6 @@ fn must_fit(rows: usize) -> Result<(), Fault> {
     if rows <= ROWS_MAX {
         return Ok(());
     }
-    let what = format!("{rows} rows at once are more than the {ROWS_MAX} that a token is given");
+    let what = format!("{rows} rows exceed the limit of {ROWS_MAX} per HSM call");
     Err(HsmError::Configuration { what }.into())
 }

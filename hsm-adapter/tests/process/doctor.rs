@@ -72,7 +72,7 @@ fn healthy_hsm_passes_with_its_keys_untouched_and_a_usable_capability_file() {
     let before = stored(&world);
     let report = examined(&world, &order(&world));
     assert_eq!(report.usable, Some(true), "{:#?}", report.findings);
-    assert!(stored(&world) == before && before.len() == 3, "the token is not as it was");
+    assert!(stored(&world) == before && before.len() == 3, "the HSM's objects have changed");
 
     // The known quirks of SoftHSM 2.6 (its issues 305, 690, 726) are detected.
     for (check, verdict, words) in [
@@ -114,7 +114,7 @@ fn healthy_hsm_passes_with_its_keys_untouched_and_a_usable_capability_file() {
 #[test]
 fn vendor_quirks_are_detected_and_the_capability_file_lets_a_node_use_the_hsm() {
     let both = [("identity", "P-256"), ("handles", "its own session")];
-    let luna = [("AES-GCM IV", "appends"), ("AES-KW lengths", "must have"), ("AES-GCM vector", "imports no keys")];
+    let luna = [("AES-GCM IV", "appends"), ("AES-KW lengths", "must have"), ("AES-GCM vector", "does not import keys")];
     let refused = "CKA_PRIVATE = false and CKA_SIGN_RECOVER and CKA_ALLOWED_MECHANISMS";
     let cloud = [("AES-GCM IV", "in place"), ("AES-GCM size", "but not 100000"), ("templates", refused)];
     for (device, own) in [("luna-7-fips", luna), ("cloudhsm-5", cloud)] {
@@ -144,7 +144,7 @@ fn a_module_that_crashes_is_a_finding_and_the_other_checks_are_made() {
     assert_eq!(of(&report, "stored keys")[0].verdict, Verdict::Ok);
     assert_eq!(report.usable, Some(false));
     // A capability that was not observed takes the known value for this kind of HSM, and is marked as such.
-    assert!(report.capability.unwrap().contains("gcm_iv = \"caller\"   # not seen"));
+    assert!(report.capability.unwrap().contains("gcm_iv = \"caller\"   # not observed"));
 }
 
 #[test]
@@ -165,7 +165,7 @@ fn a_module_that_hangs_is_a_finding_and_the_other_checks_are_made() {
     world.order("C_GenerateRandom hang");
     let report = examined(&world, &Order { patience_s: 5, ..order(&world) });
     let random = of(&report, "random numbers")[0];
-    assert_eq!((random.verdict, random.what.as_str()), (Verdict::Hangs, "C_GenerateRandom does not come back"));
+    assert_eq!((random.verdict, random.what.as_str()), (Verdict::Hangs, "C_GenerateRandom did not return in time"));
     assert_eq!(of(&report, "AES keys")[0].verdict, Verdict::Ok);
     assert_eq!(report.usable, Some(false));
 }
@@ -185,7 +185,7 @@ fn wrong_results_and_errors_are_distinguished_from_refusals() {
         let report = examined(&world, &order(&world));
         let finding = of(&report, check)[0];
         assert!(finding.verdict == verdict && finding.what.contains(words), "{fault}: {finding:?}");
-        assert!(finding.todo.is_some(), "{fault}: nothing to do");
+        assert!(finding.todo.is_some(), "{fault}: the finding has no advice");
         assert_eq!(report.usable, Some(!finding.needed), "{fault}: {finding:?}");
         // The next run removes only its own objects. Any that this run left behind need manual removal.
         world.order("");
@@ -199,7 +199,7 @@ fn s_4_5_a_wrong_pin_is_tried_once() {
     world.write_pin("not the pin");
     let report = examined(&world, &order(&world));
     let [only] = report.findings.as_slice() else { panic!("{:?}", report.findings) };
-    assert_eq!((only.verdict, only.what.as_str()), (Verdict::Failed, "the token refused the PIN"));
+    assert_eq!((only.verdict, only.what.as_str()), (Verdict::Failed, "the HSM refused the PIN"));
     assert_eq!(world.count("C_Login"), 1);
 }
 
@@ -219,8 +219,8 @@ fn invalid_module_or_unknown_hsm_is_reported() {
         (Order { module: absent, ..base() }, vec!["absent.so"]),
         (Order { module: text, ..base() }, vec!["text.so", "cannot be loaded as a PKCS#11 module"]),
         (Order { module: library.into(), ..base() }, vec!["cannot be loaded as a PKCS#11 module", "C_GetFunctionList"]),
-        (Order { label: "nobody".into(), ..base() }, vec!["no token with label `nobody`", "`node-1`", "`twin`"]),
-        (Order { label: "twin".into(), ..base() }, vec!["give the serial too", &twins[0], &twins[1]]),
+        (Order { label: "nobody".into(), ..base() }, vec!["no HSM with label `nobody`", "`node-1`", "`twin`"]),
+        (Order { label: "twin".into(), ..base() }, vec!["also specify the serial number", &twins[0], &twins[1]]),
         (Order { pin_file: world.dir.path().join("no-pin"), ..base() }, vec!["no-pin", "cannot be read"]),
     ] {
         let report = examined(&world, &order);

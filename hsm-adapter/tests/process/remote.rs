@@ -231,7 +231,7 @@ fn hsm_process_reports_configuration_errors() {
     for (config, words) in [
         (RemoteConfig { module: absent.clone(), ..config() }, "the PKCS#11 module"),
         (RemoteConfig { pin: PinSource::File(absent.clone()), ..config() }, "cannot be read"),
-        (RemoteConfig { token_label: "other".into(), ..config() }, "no token"),
+        (RemoteConfig { token_label: "other".into(), ..config() }, "no HSM"),
         (RemoteConfig { workers: 0, ..config() }, "workers"),
         (RemoteConfig { log_level: "a=b=c".into(), ..config() }, "filter"),
         (RemoteConfig { program: absent, ..config() }, "cannot start"),

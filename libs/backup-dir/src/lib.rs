@@ -22,7 +22,7 @@ pub enum MediumError {
     Io { doing: &'static str, path: PathBuf, error: io::Error },
     #[error("{}: {error}", path.display())]
     Content { path: PathBuf, error: RecoveryError },
-    #[error("{} does not read back as it was written: replace the medium", path.display())]
+    #[error("{} differs from the data that was written: replace the backup storage", path.display())]
     ReadBack { path: PathBuf },
     #[error("{} has more than {FILES_MAX} backups", path.display())]
     TooMany { path: PathBuf },

@@ -21,7 +21,7 @@ pub enum RecoveryError {
     #[error("the locked private key in the recovery key file is damaged: use another copy of the file")]
     LockDamaged,
     #[error(
-        "the parts open nothing without the recovery key's file, and the folder has no whole one: copy it there as {file}"
+        "the recovery shares work only with the recovery key's file, and the backup directory has no intact copy: copy it there as {file}"
     )]
     KeyNotBeside { file: String },
     #[error("this recovery key was not split among custodians: decrypt with its HSM instead")]
@@ -36,16 +36,16 @@ pub enum RecoveryError {
          copy"
     )]
     PartLength { found: usize, expected: usize },
-    #[error("the part is mistyped{}: compare it with the paper", group.map(|g| format!(" in group {g}")).unwrap_or_default())]
+    #[error("the recovery share is mistyped{}: compare it with the paper copy", group.map(|g| format!(" in group {g}")).unwrap_or_default())]
     PartMistyped { group: Option<usize> },
     #[error(
         "recovery share {number} belongs to recovery key {theirs:08x}, not to {ours:08x}: shares from different \
          nodes or ceremonies cannot be combined"
     )]
     PartOfOtherKey { number: u8, theirs: u32, ours: u32 },
-    #[error("part {number} is not the one that its custodian was given: ask another custodian")]
+    #[error("recovery share {number} is not the one that its custodian was given: ask another custodian")]
     PartForged { number: u8 },
-    #[error("part {number} was given twice: ask another custodian")]
+    #[error("recovery share {number} was given twice: ask another custodian")]
     PartTwice { number: u8 },
     #[error("too few recovery shares: {given} given, {needed} needed")]
     TooFewParts { given: usize, needed: u8 },
@@ -59,20 +59,20 @@ pub enum RecoveryError {
     OtherKey { needed: Digest, given: Digest },
     #[error("the backup cannot be decrypted: it was modified after it was written; use another copy")]
     DoesNotOpen,
-    #[error("the token (HSM) failed to decrypt: {why}")]
+    #[error("the HSM failed to decrypt: {why}")]
     Token { why: String },
     #[error(
         "the grant does not cover this file: run `tally-recover grant` again on the current contents of the backup \
          directory"
     )]
     NotGranted,
-    #[error("the share in the backup is not the one that the record of `{key}` names for {node}")]
+    #[error("the share in the backup does not match the public share of {node} in the record of `{key}`")]
     WrongShare { key: KeyName, node: NodeName },
     #[error(
         "the backup of `{key}` is of epoch {found}, and the key has reached epoch {current}: use the later backup, or `tally key repair`"
     )]
     OlderEpoch { key: KeyName, found: u32, current: u32 },
-    #[error("too few shares of `{key}`: {given} of one epoch given, {needed} needed; fewer tell nothing of the key")]
+    #[error("too few shares of `{key}`: {given} of one epoch given, {needed} needed; fewer reveal nothing about the key")]
     TooFewShares { key: KeyName, given: usize, needed: u8 },
     #[error(
         "the manifest is forged: it is not signed by the machine that it names; use another copy of the backup \
@@ -84,7 +84,7 @@ pub enum RecoveryError {
          is missing"
     )]
     NoManifest { key: KeyName },
-    #[error("{} of `{key}` is missing, or not the one that the manifest has signed: use another copy of the medium", page.map_or("the file".into(), |page| format!("page {page}")))]
+    #[error("{} of `{key}` is missing or does not match the signed manifest: use another copy of the backup directory", page.map_or("the file".into(), |page| format!("page {page}")))]
     FileMissing { key: KeyName, page: Option<u32> },
     #[error(
         "some of its keys can be decrypted only with the former recovery key {needed}: keep that key, and run \

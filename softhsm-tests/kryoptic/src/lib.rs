@@ -1,4 +1,4 @@
-//! The three doors of a PKCS#11 module, each leading into Kryoptic.
+//! The three entry points of a PKCS#11 module, each forwarded to Kryoptic.
 //!
 //! The published crate `kryoptic` links the system's OpenSSL only, which is too old on long-lived distributions; this one
 //! links an OpenSSL of its own.

@@ -18,7 +18,7 @@ const P256: &[u8] = &[0x06, 0x08, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 0x07
 const SECP256K1: &[u8] = &[0x06, 0x05, 0x2b, 0x81, 0x04, 0x00, 0x0a];
 const ED25519: &[u8] = &[0x06, 0x03, 0x2b, 0x65, 0x70];
 
-pub fn ecdsa_p256_gives_wycheproofs_verdicts<K: Kind>(dir: &Path) {
+pub fn ecdsa_p256_matches_wycheproof_vectors<K: Kind>(dir: &Path) {
     ecdsa_verdicts::<K>(
         dir,
         HsmScheme::EcdsaP256,
@@ -28,7 +28,7 @@ pub fn ecdsa_p256_gives_wycheproofs_verdicts<K: Kind>(dir: &Path) {
     );
 }
 
-pub fn ecdsa_secp256k1_gives_wycheproofs_verdicts<K: Kind>(dir: &Path) {
+pub fn ecdsa_secp256k1_matches_wycheproof_vectors<K: Kind>(dir: &Path) {
     ecdsa_verdicts::<K>(
         dir,
         HsmScheme::EcdsaSecp256k1,
@@ -38,7 +38,7 @@ pub fn ecdsa_secp256k1_gives_wycheproofs_verdicts<K: Kind>(dir: &Path) {
     );
 }
 
-pub fn ed25519_gives_wycheproofs_verdicts<K: Kind>(dir: &Path) {
+pub fn ed25519_matches_wycheproof_vectors<K: Kind>(dir: &Path) {
     let session = Token::create::<K>(dir).alone();
     let mechanism = Mechanism::Eddsa(EddsaParams::new(EddsaSignatureScheme::Pure));
     let mut verdicts = Verdicts::on("ed25519");
@@ -52,7 +52,7 @@ pub fn ed25519_gives_wycheproofs_verdicts<K: Kind>(dir: &Path) {
     verdicts.finish::<K>();
 }
 
-pub fn rsa_pss_gives_wycheproofs_verdicts<K: Kind>(dir: &Path) {
+pub fn rsa_pss_matches_wycheproof_vectors<K: Kind>(dir: &Path) {
     let session = Token::create::<K>(dir).alone();
     let mechanism = Mechanism::RsaPkcsPss(PkcsPssParams {
         hash_alg: MechanismType::SHA256,

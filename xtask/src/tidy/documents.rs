@@ -26,7 +26,7 @@ pub fn check_paths(root: &Path) -> anyhow::Result<Vec<Finding>> {
                 path: path.clone(),
                 line: index + 1,
                 rule: "documents",
-                advice: format!("`{name}` does not exist: name it as it is, from the root"),
+                advice: format!("`{name}` does not exist: use the current path, relative to the repository root"),
             }));
         }
     }

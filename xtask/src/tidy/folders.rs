@@ -77,7 +77,7 @@ pub fn check(file: &SourceFile) -> Vec<Finding> {
         }
         if folder != WRITER && writes(rest) {
             let advice =
-                format!("steps reach the store through `{WRITER}.rs` alone, where they are counted and tested");
+                format!("write batches must reach the store through `{WRITER}.rs`, where they are counted and tested");
             findings.push(finding(token.line, "door", advice));
         }
     }

@@ -28,7 +28,7 @@ pub fn check(file: &SourceFile) -> Vec<Finding> {
     for line in examples(&file.lexed.comments) {
         findings.push(finding(
             line,
-            "examples in the documentation are not run: write a test, or ```text for what is no code",
+            "examples in the documentation are not run: write a test, or ```text for a block that is not code",
         ));
     }
     if file.inner.file_name().is_some_and(|name| name == "mod.rs") {

@@ -168,7 +168,7 @@ fn foreign(from: &str, dependency: &Dependency) -> Option<String> {
         return None;
     }
     if name == FUTURES || IMPURE.iter().any(|family| is_of(name, family)) {
-        return Some(format!("`{name}` does input or output and `{from}` is pure: take what it gives as an argument"));
+        return Some(format!("`{name}` performs I/O, but `{from}` is a pure crate: pass the data in as an argument"));
     }
     os_randomness(dependency)
 }
@@ -184,7 +184,7 @@ fn os_randomness(dependency: &Dependency) -> Option<String> {
         format!("feature `{}`", dependency.features.iter().find(|f| OS_RANDOMNESS.contains(&f.as_str()))?)
     };
     Some(format!(
-        "{what} of `{name}` reaches for the system's randomness: leave it out and take the generator as an argument"
+        "{what} of `{name}` uses the system's randomness: leave it out and take the generator as an argument"
     ))
 }
 

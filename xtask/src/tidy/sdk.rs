@@ -48,7 +48,7 @@ pub fn check(released: &BTreeSet<String>, file: &SourceFile) -> Vec<Finding> {
             line: token.line,
             rule: "sdk",
             advice: format!(
-                "`{name}` could never grow after its release: {advice} (docs/reference/sdk-compatibility.md)"
+                "`{name}` could not be extended after its release: {advice} (docs/reference/sdk-compatibility.md)"
             ),
         }));
     }

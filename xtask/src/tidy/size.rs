@@ -47,7 +47,7 @@ impl Sizes {
         for function in functions(&file.lexed.tokens) {
             let Function { name, line, lines } = &function;
             if *lines > FUNCTION_LIMIT {
-                let advice = format!("`{name}` has {lines} lines; the limit is {FUNCTION_LIMIT}: give its steps names");
+                let advice = format!("`{name}` has {lines} lines; the limit is {FUNCTION_LIMIT}: split it into smaller functions");
                 findings.push(finding(*line, advice));
             } else if *lines > FUNCTION_AIM {
                 self.long_functions.push((file.path.clone(), function));

@@ -36,12 +36,12 @@ pub fn prove(reader: &Reader<'_>, file: &KeyFile) -> anyhow::Result<String> {
     let mut keys = Keys::new();
     for copy in file.live.iter().filter_map(|key| file.image.copy_of(*key)) {
         let opened = unwrap(&reader.opener.decrypt(&copy.carrier)?, &copy.wrapped);
-        keys.insert(copy.object.clone(), opened.context("a key does not unwrap")?);
+        keys.insert(copy.object.clone(), opened.context("a key cannot be unwrapped")?);
     }
     match (&file.record.material, &file.image.domain) {
-        _ if file.live.is_empty() => Ok("it has ended, and the backup holds none of its keys".into()),
+        _ if file.live.is_empty() => Ok("the key is retired or destroyed, and the backup holds no key material".into()),
         (Material::Signing(public), _) => {
-            let Some(private) = keys.values().next() else { return Ok("its record reads".into()) };
+            let Some(private) = keys.values().next() else { return Ok("the key record is readable".into()) };
             signs_for(private, public)
                 .context("the private key does not produce valid signatures for the recorded public key")?;
             Ok("the private key signs for the recorded public key".into())
@@ -56,7 +56,7 @@ pub fn prove(reader: &Reader<'_>, file: &KeyFile) -> anyhow::Result<String> {
                     version.number
                 );
             }
-            Ok(format!("versions that open with their check values: {}", keys.len()))
+            Ok(format!("versions that decrypt and match their check values: {}", keys.len()))
         }
         (Material::Tokens { spec }, domain) => {
             let domain = domain.as_ref().filter(|domain| Digest::of(&domain.record) == *spec);
@@ -83,7 +83,7 @@ fn cards(reader: &Reader<'_>, file: &KeyFile, domain: &Domain) -> anyhow::Result
             (rows, opened) = (rows + 1, opened + u64::from(opens));
         }
     }
-    Ok(format!("rows: {rows}, with a card number that opens and has its fingerprints: {opened}"))
+    Ok(format!("rows: {rows}, with a card number that decrypts and matches its fingerprints: {opened}"))
 }
 
 /// The keys of a token domain, by version.
@@ -113,7 +113,7 @@ impl Domain {
                 let framed = cipher(kek.expose()).and_then(|kek| decrypt(&kek, iv, aad, sealed));
                 framed.and_then(|framed| cipher(framed.expose().get(BLOB_DIGEST_BYTES..)?))
             };
-            data_keys.insert(key.number, opened.with_context(|| format!("data key {} does not open", key.number))?);
+            data_keys.insert(key.number, opened.with_context(|| format!("data key {} cannot be decrypted", key.number))?);
         }
         let index_keys = image.index_keys.iter().filter_map(|key| Some((key.number, keys.get(&key.object)?)));
         let index_keys = index_keys.map(|(number, key)| (number, hmac::Key::new(hmac::HMAC_SHA256, key.expose())));

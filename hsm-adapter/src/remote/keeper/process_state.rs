@@ -75,7 +75,7 @@ impl ProcessState {
 
     /// Records that the HSM rejected the PIN, so that no further process is started.
     pub fn note_pin_refused(&self) {
-        tracing::error!("the token refused the PIN; no process tries it again");
+        tracing::error!("the HSM refused the PIN; it will not be retried");
         self.state().availability = Availability::Refused;
     }
 

@@ -139,7 +139,7 @@ mod tests {
         // More than a socket holds.
         assert!(outgoing.send(1, frame(1, FRAME_MAX_BYTES)));
         assert!(outgoing.send(2, frame(2, 10)) && outgoing.send(3, frame(3, 10)));
-        assert!(!outgoing.send(4, frame(4, BACKLOG_MAX_BYTES - FRAME_MAX_BYTES)), "there is no end to what waits");
+        assert!(!outgoing.send(4, frame(4, BACKLOG_MAX_BYTES - FRAME_MAX_BYTES)), "the backlog must be bounded");
         assert!(!outgoing.cancel(1), "it is half sent");
         assert!(outgoing.cancel(2) && !outgoing.cancel(2));
         let flushing = Arc::clone(&outgoing);
