@@ -74,7 +74,7 @@ impl Seen {
         let ([p50, p99], [floor50, floor99]) = (Self::quantiles(&mut self.signing), Self::quantiles(&mut self.floor));
         let (count, failed, mib) = (self.signing.len(), self.failed, self.memory / 1024);
         println!(
-            "{what:<8} {count:>5} signed, {failed} not; p50 {p50:.1} ms, p99 {p99:.1} ms; floor p50 {floor50:.2} ms, p99 {floor99:.2} ms; memory {mib} MiB"
+            "{what:<8} {count:>5} signed, {failed} failed; p50 {p50:.1} ms, p99 {p99:.1} ms; baseline p50 {floor50:.2} ms, p99 {floor99:.2} ms; memory {mib} MiB"
         );
         p99
     }
@@ -169,7 +169,7 @@ fn runtime(idle: bool) -> Runtime {
             let thread = std::fs::read_link("/proc/thread-self").unwrap();
             let thread = thread.file_name().unwrap().to_owned();
             let done = Command::new("chrt").args(["--idle", "--pid", "0"]).arg(thread).status();
-            assert!(done.is_ok_and(|status| status.success()), "`chrt` is of the package util-linux");
+            assert!(done.is_ok_and(|status| status.success()), "`chrt` failed; install the package util-linux");
         }
     });
     builder.build().unwrap()
@@ -214,7 +214,7 @@ fn main() {
 
     let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
     println!(
-        "asked {offered:.0} a second, {:.1} times what they can do: {} signed, {} shed, {} otherwise or not answered yet",
+        "offered {offered:.0} requests a second, {:.1} times the capacity: {} signed, {} shed, {} failed or still pending",
         offered / rate,
         count(&counts.signed),
         count(&counts.shed),
@@ -223,6 +223,6 @@ fn main() {
     let quiet = before.show("before");
     let busy = under.show("under");
     after.show("after");
-    println!("p99 under load is {:.1} times what it was (the aim is at most 3)", busy / quiet);
-    println!("memory is {:.2} times what it was (the aim is at most 1.5)", under.memory as f64 / before.memory as f64);
+    println!("p99 under load is {:.1} times its earlier value (the target is at most 3)", busy / quiet);
+    println!("memory is {:.2} times its earlier value (the target is at most 1.5)", under.memory as f64 / before.memory as f64);
 }

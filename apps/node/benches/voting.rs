@@ -92,7 +92,7 @@ async fn measure() {
         let mut answers: FuturesUnordered<_> = askers.iter().map(|asker| asker.ask(request.clone())).collect();
         let mut votes = Vec::new();
         while let Some(answer) = answers.next().await {
-            let vote = answer.unwrap().vote.expect("the line is free");
+            let vote = answer.unwrap().vote.expect("the limit bucket has budget");
             verify(&askers[0], &vote);
             votes.push(vote);
             // Like the leader, stop the clock at the last required vote, and receive the others later.
@@ -131,7 +131,7 @@ async fn measure() {
     let waves = VOTERS.len() as f64 / cores as f64;
     let floor = echo + fsync + waves * admission + NEEDED as f64 * verification;
     let round = p50("the round");
-    println!("floor {floor:.3} ms on {cores} cores; the round is {:.2} times that", round / floor);
+    println!("baseline {floor:.3} ms on {cores} cores; the round is {:.2} times that", round / floor);
     let each = floor + (VOTERS.len() - NEEDED) as f64 * verification;
     println!("with the verification of every voter's vote {each:.3} ms, {:.2} times that", round / each);
 }

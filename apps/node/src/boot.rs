@@ -113,7 +113,7 @@ pub async fn boot(config: Config, owned: Option<Writable>) -> anyhow::Result<(Ar
     let metrics = Arc::new(Metrics::default());
     let hsm: Arc<dyn Hsm> = Arc::new(Metered::new(writable.token(&config)?, metrics.clone()));
     if hsm.identity() != own.identity {
-        bail!("the token's identity key in the HSM is not the one that the roster names for `{}`", config.name);
+        bail!("the identity key in the HSM is not the one that the roster names for `{}`", config.name);
     }
     let unread = log_check::begin(&*store, &config, &hsm.identity())?;
     let (boot, earlier_starts) = incarnate(&config, &*store, &*hsm, &bundle, begin).await?;
@@ -238,7 +238,7 @@ fn uncertified(config: &Config, incarnation: Incarnation) -> Uncertified {
 /// The stored boot history and signed messages of a node.
 fn kept(store: &dyn Store, node: &NodeName) -> anyhow::Result<Kept> {
     let kept = store.peer_kept(node)?.map_or(Ok(Kept::default()), |bytes| Kept::decode(bytes.as_slice()));
-    kept.with_context(|| format!("what is kept of {node} does not read: the store is damaged"))
+    kept.with_context(|| format!("cannot decode the stored record of {node}: the store is damaged"))
 }
 
 /// Starts this node's next incarnation, with a fresh boot key certified by its identity key. Also returns the most
@@ -255,7 +255,7 @@ async fn incarnate(
     let signature = hsm
         .sign_identity(uncertified.to_sign())
         .await
-        .context("the token in the HSM cannot sign with this node's identity key")?;
+        .context("the HSM cannot sign with this node's identity key")?;
     let boot = uncertified.certified(hsm.identity().to_string(), signature);
     let leaf = boot.leaf(
         now(),

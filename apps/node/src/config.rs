@@ -126,7 +126,7 @@ impl TryFrom<String> for DelayMin {
 
     fn try_from(text: String) -> Result<Self, Self::Error> {
         let ms = parse_span(&text).map(|seconds| u64::from(seconds) * 1_000).filter(|ms| *ms <= DESTROY_DELAY_MAX_MS);
-        ms.map(|ms| Self { ms }).ok_or("`destroy_delay_min` is a span of at most 30 days, such as \"24h\" or \"7d\"")
+        ms.map(|ms| Self { ms }).ok_or("`destroy_delay_min` must be a duration of at most 30 days, such as \"24h\" or \"7d\"")
     }
 }
 
@@ -214,7 +214,7 @@ impl TryFrom<String> for Timeout {
         let seconds = parse_span(&text).filter(|seconds| (1..=60).contains(seconds));
         seconds
             .map(|s| Self(std::time::Duration::from_secs(s.into())))
-            .ok_or("`timeout` under [hsm] is \"1s\" to \"60s\"")
+            .ok_or("`timeout` under [hsm] must be from \"1s\" to \"60s\"")
     }
 }
 

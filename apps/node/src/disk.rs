@@ -1,4 +1,4 @@
-//! The only path for writing to the store. Every write batch (`Step`) passes through here, so that metrics, caches and
+//! The only path for writing to the store. Every write batch passes through here, so that metrics, caches and
 //! fault injection see all of them.
 
 pub mod failpoint;
@@ -34,8 +34,8 @@ impl From<CommitError> for Refusal {
             CommitError::Store(error) => {
                 let refusal = Self::from(error.clone());
                 match refusal.reason {
-                    Reason::Storage | Reason::Tampered => tracing::error!(%error, "the store does not write"),
-                    Reason::Bug => tracing::error!(%error, "a step does not fit the store"),
+                    Reason::Storage | Reason::Tampered => tracing::error!(%error, "cannot write to the store"),
+                    Reason::Bug => tracing::error!(%error, "a write batch is inconsistent with the store's state"),
                     _ => {}
                 }
                 refusal

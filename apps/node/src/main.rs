@@ -159,7 +159,7 @@ fn start(args: &Args) -> anyhow::Result<()> {
     )
     .context("cannot disable core dumps")?;
     rustix::process::set_dumpable_behavior(rustix::process::DumpableBehavior::NotDumpable)
-        .context("cannot refuse debuggers")?;
+        .context("cannot prevent debuggers from attaching")?;
     allow_descriptors();
     // Log only the location of a panic. Its message may contain the data that was being processed.
     std::panic::set_hook(Box::new(|info| {
@@ -187,9 +187,9 @@ fn start(args: &Args) -> anyhow::Result<()> {
         && tally_node::must_start_again(error)
     {
         // The sessions, caches and boot key date from an earlier term as owner. Re-executing discards them all.
-        tracing::warn!(%error, "starts again, as a follower");
+        tracing::warn!(%error, "restarting as a follower");
         let error = std::process::Command::new(program).args(std::env::args_os().skip(1)).exec();
-        return Err(error).context("cannot start again");
+        return Err(error).context("cannot restart");
     }
     if let Some(traces) = traces {
         traces.shut_down();
@@ -248,11 +248,11 @@ fn described(args: &Args) -> anyhow::Result<()> {
 fn checked(file: &std::path::Path) -> anyhow::Result<()> {
     let (faults, shown) = (tally_node::faults(file), file.display());
     if faults.is_empty() {
-        print_line(&format!("{shown} is good; the token has not been tried (`tally hsm doctor` does)"))?;
+        print_line(&format!("{shown} is valid; the HSM was not tested (run `tally hsm doctor` to test it)"))?;
         // Only a note, because it concerns this shell and not the configuration. A service may have other resource
         // limits.
         let here = tally_node::would_be_swapped()
-            .map(|why| format!("started from here it would not run in production: {why}"));
+            .map(|why| format!("a node started from this shell would not run in production: {why}"));
         return here.map_or(Ok(()), |note| print_line(&note));
     }
     let lines: Vec<_> = faults.iter().map(|fault| format!("\n- {fault}")).collect();
@@ -276,18 +276,18 @@ fn at_rest(args: &Args, config: &Config) -> anyhow::Result<()> {
         let (key, peer) = (key_name(key)?, node_name(peer)?);
         tally_node::lift_ban(config, &key, &peer)?;
         return print_line(&format!(
-            "{peer} is no longer banned for key {key} at this node. If it did cheat, it can go on from where it was: freeze the key before this node starts, and run `tally key refresh {key}` before it signs again"
+            "{peer} is no longer banned for key {key} at this node. If it did cheat, it can resume its attack: freeze the key before this node starts, and run `tally key refresh {key}` before it signs again"
         ));
     }
     Ok(())
 }
 
 fn key_name(name: &str) -> anyhow::Result<KeyName> {
-    KeyName::parse(name).with_context(|| format!("`{name}` is no name of a key"))
+    KeyName::parse(name).with_context(|| format!("`{name}` is not a valid key name"))
 }
 
 fn node_name(name: &str) -> anyhow::Result<NodeName> {
-    NodeName::parse(name).with_context(|| format!("`{name}` is no name of a node"))
+    NodeName::parse(name).with_context(|| format!("`{name}` is not a valid node name"))
 }
 
 /// Raises the file descriptor limit to the hard limit, because a node under attack has many connections.

@@ -76,7 +76,7 @@ pub async fn greet(node: &Arc<Node>, peer: &NodeName) {
             Ok(FollowUp::GreetAgain) => {}
             Ok(FollowUp::None) => return,
             Err(refusal) => {
-                tracing::warn!(peer = %peer, %refusal, "greeting the peer has failed");
+                tracing::warn!(peer = %peer, %refusal, "the heartbeat to the peer failed");
                 return;
             }
         }
@@ -108,9 +108,9 @@ async fn exchange(node: &Arc<Node>, peer: &NodeName) -> Result<FollowUp, Refusal
                 node.fences.with_peer(peer, |known| known.refuses = true);
                 settle(node, &format!("{peer} has fenced it"));
             } else if refusal.reason == Reason::RolledBack {
-                tracing::error!(peer = %peer, "the peer has fenced this node and shows no signature of it that this node lacks; its operator can accept it");
+                tracing::error!(peer = %peer, "the peer has fenced this node without proof of a rollback; the peer's operator can accept this node with `tallyd --accept-restore`");
             } else if refusal.reason == Reason::UnknownNode {
-                tracing::warn!(peer = %peer, "the peer does not know this machine's keys: the bundle that lists it is not active there yet, or its seat was given to another machine");
+                tracing::warn!(peer = %peer, "the peer does not know this machine's keys: the bundle that lists it is not active there yet, or another machine has replaced it");
             }
             return Ok(FollowUp::None);
         }
@@ -125,12 +125,12 @@ async fn exchange(node: &Arc<Node>, peer: &NodeName) -> Result<FollowUp, Refusal
         known.refuses = false;
         known.lacks.is_some_and(|digest| digest.0[..] != lacks[..])
     });
-    settle(node, &format!("{peer} has shown more than it has"));
+    settle(node, &format!("{peer} holds this node's signature over state that this node has lost"));
     if answer.refusal.is_empty() {
         check_greeting(node, peer, answer.greeting).await?;
         key_ends::heard(node, peer, &answer.key_ends).await;
     } else if node.check_not_fenced().is_ok() {
-        tracing::warn!(peer = %peer, reason = answer.refusal, "the peer refuses this node, which has all that it has signed; its operator can accept it");
+        tracing::warn!(peer = %peer, reason = answer.refusal, "the peer refuses this node, although this node has lost no signed state; the peer's operator can accept it");
     }
     Ok(if lacks_more || asks.is_some_and(|size| size != seen && seen == 0) {
         FollowUp::GreetAgain
@@ -168,7 +168,7 @@ pub async fn answer(
     let seen = request.signed.as_ref().map(|signed| signed.size);
     if let Some(signed) = request.signed {
         given::check_own_signatures(node, peer, signed).await?;
-        settle(node, &format!("{peer} has shown more than it has"));
+        settle(node, &format!("{peer} holds this node's signature over state that this node has lost"));
     }
     given::fence_if_lacking(node, peer, &request.lacks).await?;
     given::forget_acceptance(node, peer, &request.heard);

@@ -15,7 +15,7 @@ pub fn fresh_rng() -> StdRng {
     StdRng::try_from_rng(&mut SysRng).expect("randomness of the operating system")
 }
 
-/// Prepares the randomness of one turn of a session. Reseeds this thread's generator, which libraries such as
+/// Prepares the randomness of one round of a session. Reseeds this thread's generator, which libraries such as
 /// `dkls23-core` draw from, and discards what it had buffered. Returns a second fresh generator for functions that take
 /// one as an argument.
 ///
@@ -23,7 +23,7 @@ pub fn fresh_rng() -> StdRng {
 /// `BUG` when the operating system provides no randomness. The caller must not compute anything.
 pub fn for_this_turn() -> Result<StdRng, Refusal> {
     let seeded = rand::rng().reseed().and_then(|()| StdRng::try_from_rng(&mut SysRng));
-    seeded.map_err(|_| Refusal::new(Reason::Bug).with("detail", "the operating system gives no randomness"))
+    seeded.map_err(|_| Refusal::new(Reason::Bug).with("detail", "the operating system cannot provide random bytes"))
 }
 
 #[cfg(test)]

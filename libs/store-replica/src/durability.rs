@@ -68,7 +68,7 @@ impl fmt::Display for Weakness {
         match self {
             Self::Off(setting) => write!(f, "`{setting}` is off; set it to on"),
             Self::Commit { is, wanted } => {
-                write!(f, "`synchronous_commit` is {}; set it to {}, as [store] asks", is.as_str(), wanted.as_str())
+                write!(f, "`synchronous_commit` is {}; set it to {}, as [store] requires", is.as_str(), wanted.as_str())
             }
             Self::NoStandby => f.write_str(
                 "`synchronous_standby_names` is empty; name a standby there. If the database has none that could take over, \

@@ -73,7 +73,7 @@ pub enum ReplicaError {
     Lost(Loss),
     #[error("{}: {source}", path.display())]
     File { path: PathBuf, source: std::io::Error },
-    #[error("the system gives no {what}")]
+    #[error("a system resource is unavailable: {what}")]
     System { what: &'static str },
     #[error(transparent)]
     Store(#[from] StoreError),

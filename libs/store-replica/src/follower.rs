@@ -129,7 +129,7 @@ impl Follower {
             tracing::error!(
                 from = head.seq + 1,
                 to = own.seq,
-                "the database has lost entries; this replica gives them back"
+                "the database has lost entries; this replica is restoring them"
             );
             snapshot::make(session, replica, term, &|| ownership.check())?;
         }
@@ -199,7 +199,7 @@ fn take_snapshot(
     let newest = snapshot::newest(session)?.filter(|newest| own.is_none_or(|own| newest.seq > own.seq));
     let lacks = || own.map_or_else(|| "its snapshot".into(), |own| format!("entry {}", own.seq + 1));
     let newest = newest.ok_or_else(|| ReplicaError::Damaged { what: lacks() })?;
-    tracing::info!(entry = newest.seq, "fetches a snapshot of the store");
+    tracing::info!(entry = newest.seq, "fetching a snapshot of the store");
     let scratch = Scratch::new(replica, "snapshot-in")?;
     snapshot::fetch(session, replica, &newest, &scratch)?;
     if let Some(own) = own

@@ -34,7 +34,7 @@ pub enum Loss {
     #[error("its lease expired because it has not written to the database for too long")]
     Expired,
     /// This replica released the lease.
-    #[error("it stops")]
+    #[error("it is shutting down")]
     Released,
 }
 
@@ -132,7 +132,7 @@ impl Ownership {
             // Use a separate thread, because the caller's may belong to an asynchronous runtime.
             let release = || lease::release(&mut self.replica.settings.database.session(), self.held.term);
             if let Ok(Err(error)) = std::thread::scope(|scope| scope.spawn(release).join()) {
-                tracing::warn!(%error, "the lease is not given back; another replica takes over when it has run out");
+                tracing::warn!(%error, "cannot release the lease; another replica takes over when it expires");
             }
         }
     }
@@ -144,7 +144,7 @@ impl Drop for Ownership {
         if let Some(keeper) = self.keeper.take() {
             keeper.thread().unpark();
             if keeper.join().is_err() {
-                tracing::error!("the thread that keeps the lease had died");
+                tracing::error!("the lease keeper thread panicked");
             }
         }
     }
@@ -158,7 +158,7 @@ fn keep(held: &Held, replica: &Replica) {
         while held.check().is_ok() {
             let outcome = look_after(&mut session, held, replica);
             if let (Err(error), false, None) = (&outcome, failing, held.lost.get()) {
-                tracing::warn!(%error, "the state of the replicas is not known");
+                tracing::warn!(%error, "cannot read the status of the replicas");
             }
             failing = outcome.is_err();
             if !held.starting.load(Ordering::Relaxed) {
@@ -194,7 +194,7 @@ fn make_snapshots(held: &Held, replica: &Replica) {
             && let Err(error) = snapshot::make(&mut session, replica, held.term, &|| held.check())
             && held.check().is_ok()
         {
-            tracing::warn!(%error, "no snapshot is made; the journal grows until one is");
+            tracing::warn!(%error, "cannot create a snapshot; the journal grows until a snapshot succeeds");
             pause = SNAPSHOT_RETRY;
         }
         std::thread::park_timeout(pause);
@@ -224,7 +224,7 @@ impl Appender {
                 }
                 Ok(false) => {}
                 Err(error @ ReplicaError::Lost(_)) => return Err(error),
-                Err(error) if tries == 1 => tracing::warn!(%error, "an append is tried again"),
+                Err(error) if tries == 1 => tracing::warn!(%error, "retrying a journal append"),
                 Err(_) => {}
             }
             tries += 1;
@@ -233,7 +233,7 @@ impl Appender {
             }
         }
         if began.elapsed() > SLOW {
-            tracing::warn!(ms = began.elapsed().as_millis(), "an append was slow");
+            tracing::warn!(ms = began.elapsed().as_millis(), "a journal append was slow");
         }
         Ok(())
     }

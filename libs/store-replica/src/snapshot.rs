@@ -63,7 +63,7 @@ impl Scratch {
 impl Drop for Scratch {
     fn drop(&mut self) {
         if let Err(error) = std::fs::remove_dir_all(&self.0) {
-            tracing::warn!(%error, dir = %self.0.display(), "a copy of the store is left; delete it");
+            tracing::warn!(%error, dir = %self.0.display(), "cannot remove a temporary copy of the store; delete it manually");
         }
     }
 }
@@ -162,5 +162,5 @@ fn piece(session: &mut Session, replica: &Replica, snapshot: &Snapshot, number: 
     let row =
         row.ok_or_else(|| ReplicaError::Unreachable { cause: "a snapshot was replaced while it was read".into() })?;
     let plain = replica.key.open(&snapshot.context(number), row.try_get(0)?);
-    plain.ok_or_else(|| ReplicaError::Damaged { what: format!("piece {number} of the snapshot") })
+    plain.ok_or_else(|| ReplicaError::Damaged { what: format!("chunk {number} of the snapshot") })
 }

@@ -173,7 +173,7 @@ impl Postgres {
     pub fn until(&self, database: &str, sql: &str) {
         let end = Instant::now() + WAIT_MAX;
         while self.sql(database, sql) != "t" {
-            assert!(Instant::now() < end, "never: {sql}");
+            assert!(Instant::now() < end, "timed out waiting for: {sql}");
             std::thread::sleep(Duration::from_millis(50));
         }
     }

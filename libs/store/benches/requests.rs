@@ -231,7 +231,7 @@ fn main() {
     let value = |name: &str| args.iter().position(|arg| arg == name).and_then(|at| args.get(at + 1));
     let count = value("--count").map(|n| n.parse::<u64>().unwrap());
     if let Some(file) = value("--into") {
-        assert!(Path::new(file).exists(), "{file} is no node's store");
+        assert!(Path::new(file).exists(), "{file} does not exist");
         return fill(Path::new(file), count.unwrap());
     }
     let sizes = SIZES.into_iter().filter(|size| count.is_none_or(|count| *size <= count));

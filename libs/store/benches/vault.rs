@@ -56,7 +56,7 @@ fn filled(tokens: u64) -> Filled {
     let last = steps.split_off(steps.len() - steps.len().min(200));
     let step = p50(last);
     println!(
-        "{tokens} tokens; a step of {GROUP} at its end, p50: {:.2} ms, {:.0} tokens/s",
+        "{tokens} tokens; a write batch of {GROUP} at its end, p50: {:.2} ms, {:.0} tokens/s",
         step.as_secs_f64() * 1e3,
         GROUP as f64 / step.as_secs_f64()
     );

@@ -88,7 +88,7 @@ pub fn objections(c: &Connection, tenant: &Tenant, request: &RequestId) -> Resul
         let person: Option<String> = column(row, 0)?;
         Ok(Objections { rejected_by: person.as_deref().map(parse).transpose()?, cancelled: column(row, 1)? })
     })?;
-    found.ok_or_else(|| damaged("table approval gives no answer"))
+    found.ok_or_else(|| damaged("table approval: the query returned no row"))
 }
 
 /// The client's signed cancellation of a request, if any.

@@ -81,10 +81,10 @@ impl Checkpointer {
     }
 
     fn stop_with(&self, connection: &Connection, why: StoreError) {
-        tracing::error!(error = %why, "the store writes no more");
+        tracing::error!(error = %why, "the store has stopped accepting writes");
         self.stopped.get_or_init(|| why);
         if let Err(error) = connection.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true) {
-            tracing::error!(%error, "the write-ahead log is not kept; do not trust this disk");
+            tracing::error!(%error, "cannot preserve the write-ahead log; do not trust this disk");
         }
     }
 
@@ -104,7 +104,7 @@ impl Checkpointer {
             Ok(()) => self.failing.store(false, Ordering::Relaxed),
             Err(error) if is_failed_fsync(&error) => self.stop_with(connection, failed_fsync(&error)),
             Err(error) if !self.failing.swap(true, Ordering::Relaxed) => {
-                tracing::error!(%error, "the database's write-ahead log cannot be written into the database; look for faults of the disk");
+                tracing::error!(%error, "the database's write-ahead log cannot be written into the database; check the disk for faults");
             }
             Err(_) => {}
         }
@@ -134,7 +134,7 @@ impl Checkpointer {
 
 /// The error of every write after a failed fsync.
 pub fn failed_fsync(error: &impl std::fmt::Display) -> StoreError {
-    let what = format!("fsync failed ({error}); restart the node to learn which of its last steps are on the disk");
+    let what = format!("fsync failed ({error}); restart the node to learn which of its last write batches are on the disk");
     StoreError::Unavailable { what }
 }
 
@@ -171,7 +171,7 @@ impl Drop for Background {
     fn drop(&mut self) {
         drop(self.wake.take());
         if self.thread.take().is_some_and(|thread| thread.join().is_err()) {
-            tracing::error!("the store's thread for checkpoints had died");
+            tracing::error!("the store's checkpoint thread panicked");
         }
     }
 }

@@ -230,7 +230,7 @@ fn piece(row: &Row<'_>) -> Result<Piece, StoreError> {
     Ok(Piece {
         by: claimant(row)?,
         nth: column(row, 2)?,
-        interval: Interval::new(from, to).ok_or_else(|| damaged("table claim: an empty piece"))?,
+        interval: Interval::new(from, to).ok_or_else(|| damaged("table claim: an empty range"))?,
         first: time(row, 5)?,
         last: time(row, 6)?,
     })

@@ -80,7 +80,7 @@ pub fn told_name(c: &Connection, key: &KeyName) -> Read<Vec<ToldName>> {
 }
 
 fn bound_row(row: &Row<'_>) -> Read<BoundRequest> {
-    BoundRequest::from_bytes(&column::<Vec<u8>>(row, 0)?).ok_or_else(|| damaged("table bound_request: a body"))
+    BoundRequest::from_bytes(&column::<Vec<u8>>(row, 0)?).ok_or_else(|| damaged("table bound_request: invalid body"))
 }
 
 /// The query parameters for a page of requests. No tenant has an empty name, so that sorts before all rows.
@@ -117,7 +117,7 @@ impl HandOvers for SqliteStore {
                 completed: column(row, 3)?,
                 voted: column(row, 4)?,
                 refused: column(row, 5)?,
-                action: Action::from_number(column(row, 6)?).ok_or_else(|| damaged("table request: an action"))?,
+                action: Action::from_number(column(row, 6)?).ok_or_else(|| damaged("table request: invalid action"))?,
             })
         })
     }

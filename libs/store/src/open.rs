@@ -120,7 +120,7 @@ fn lock(path: &Path, is_replica: bool) -> Result<File, StoreError> {
         Ok(()) => Ok(file),
         Err(TryLockError::WouldBlock) if is_replica => Err(StoreError::Unavailable {
             what: format!(
-                "`{}` is open in a replica that runs; for a command, stop all replicas first",
+                "`{}` is open in a running replica; to run this command, stop all replicas first",
                 path.display()
             ),
         }),
@@ -155,7 +155,7 @@ fn settle_writer(c: &Connection) -> Result<(), StoreError> {
         Ok(())
     } else {
         Err(StoreError::Unavailable {
-            what: format!("no durable mode here (journal {mode}, sync {synchronous}, overwriting {overwrites})"),
+            what: format!("SQLite cannot enable durable writes for this file (journal {mode}, sync {synchronous}, overwriting {overwrites})"),
         })
     }
 }
@@ -177,8 +177,7 @@ fn settle_log(c: &Connection) -> Result<(), StoreError> {
     empty_log(c).unwrap_or_else(|e| Err(engine(e))).map_err(|e| match e {
         StoreError::Unavailable { what } => StoreError::Unavailable {
             what: format!(
-                "what was written last cannot be put on the disk ({what}); end other programs that read this file, look \
-                 for faults of the disk and start again"
+                "the last writes cannot be made durable ({what}); stop other programs that read this file, check the disk for faults and start again"
             ),
         },
         other => other,

@@ -108,7 +108,7 @@ pub fn leaves(c: &Connection, from: u64, limit: u32) -> Result<Vec<Vec<u8>>, Sto
             Ok((number(row, 0)?, column::<Vec<u8>>(row, 1)?))
         })?;
     let dense = (from..).zip(rows).map(|(expected, (index, leaf))| {
-        if index == expected { Ok(leaf) } else { Err(damaged(format!("table log lacks leaf {expected}"))) }
+        if index == expected { Ok(leaf) } else { Err(damaged(format!("table log lacks entry {expected}"))) }
     });
     dense.collect()
 }
@@ -151,7 +151,7 @@ pub fn attempt_row(row: &Row<'_>) -> Result<AttemptRow, StoreError> {
         (Some(statement), None, None, _) => AttemptState::Abandoned(statement),
         (None, Some(partial), Some(certificate), Some(_)) => AttemptState::Released { partial, certificate },
         (None, None, None, Some(statement)) => AttemptState::Voted(statement),
-        _ => return Err(damaged(format!("table attempt: attempt {} is in no state", attempt.0))),
+        _ => return Err(damaged(format!("table attempt: attempt {} has an invalid state", attempt.0))),
     };
     Ok(AttemptRow { attempt, vote_body: column(row, 2)?, state })
 }
@@ -190,5 +190,5 @@ pub fn name<T: FromStr>(row: &Row<'_>, index: usize) -> Result<T, StoreError> {
 }
 
 pub fn parse<T: FromStr>(text: &str) -> Result<T, StoreError> {
-    text.parse().map_err(|_| damaged(format!("`{text}` is not a name")))
+    text.parse().map_err(|_| damaged(format!("`{text}` is not a valid name")))
 }

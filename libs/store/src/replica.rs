@@ -142,7 +142,7 @@ impl SqliteStore {
         pen.transact(|c| {
             entries.iter().try_for_each(|entry| {
                 if history::standing(c)? != Standing::Replica(entry.after) {
-                    return Err(damaged(format!("entry {} is not the next of this copy", entry.position().seq)));
+                    return Err(damaged(format!("entry {} does not follow this copy's last entry", entry.position().seq)));
                 }
                 Changes::read(&entry.changes)?.run(c)?;
                 history::advance(c, entry.position())
@@ -164,7 +164,7 @@ impl SqliteStore {
     pub(crate) fn own_with(&self, term: Term, journal: Box<dyn Journal>, scripts: &[&str]) -> Result<(), StoreError> {
         let mut pen = self.writer.pen();
         let Standing::Replica(head) = history::standing(&pen.connection)? else {
-            return Err(StoreError::Unavailable { what: "the file is no replica's copy".into() });
+            return Err(StoreError::Unavailable { what: "the file is not a replica's copy".into() });
         };
         let mut owner = Owner { journal, term, head };
         for (schema, script) in migrate::missing(&pen.connection, scripts)? {

@@ -62,8 +62,8 @@ pub fn empty_log(c: &Connection) -> Result<Result<(), StoreError>, Error> {
     if busy == 0 {
         return Ok(Ok(()));
     }
-    tracing::warn!("the write-ahead log is in use, and is not emptied");
-    Ok(Err(StoreError::Unavailable { what: "the write-ahead log is in use; ask again".into() }))
+    tracing::warn!("the write-ahead log is in use and cannot be truncated");
+    Ok(Err(StoreError::Unavailable { what: "the write-ahead log is in use; try again".into() }))
 }
 
 /// Checkpoints as much of the write-ahead log as readers allow, without blocking.
@@ -79,7 +79,7 @@ pub fn is_failed_fsync(e: &Error) -> bool {
 /// Classifies an SQLite error as a full disk, a damaged file, or another disk or engine failure.
 pub fn engine(e: Error) -> StoreError {
     // Callers get only an error code, so log the text for the operator.
-    tracing::error!(error = %e, "the database fails");
+    tracing::error!(error = %e, "a database operation failed");
     match &e {
         Error::SqliteFailure(f, _) if f.code == ErrorCode::DiskFull => {
             StoreError::Unavailable { what: format!("full: {e}; make room on the disk or raise the quota") }

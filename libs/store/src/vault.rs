@@ -148,7 +148,7 @@ impl Vault for SqliteStore {
     fn forget(&self) -> Result<(), StoreError> {
         // The checkpoint would block all writes while it waits for the copy, and then fail.
         if matches!(self.copying.try_lock(), Err(std::sync::TryLockError::WouldBlock)) {
-            return Err(StoreError::Unavailable { what: "the file is being copied; ask again".into() });
+            return Err(StoreError::Unavailable { what: "the file is being copied; try again".into() });
         }
         self.checkpointer.empty()
     }

@@ -85,7 +85,7 @@ pub struct Writer {
 impl Writer {
     /// Starts the thread with its connection.
     pub fn start(connection: Connection, role: Role, checkpointer: Arc<Checkpointer>) -> Result<Self, StoreError> {
-        let no_thread = |e| StoreError::Unavailable { what: format!("no thread: {e}") };
+        let no_thread = |e| StoreError::Unavailable { what: format!("cannot start a thread: {e}") };
         let (queue, jobs) = sync_channel(QUEUE_MAX);
         let background = Background::start(checkpointer.clone()).map_err(no_thread)?;
         let pen = Arc::new(Mutex::new(Pen { background, connection, role }));
@@ -108,7 +108,7 @@ impl Writer {
         let (answer, later) = oneshot::channel();
         let sent = match &self.queue {
             Some(queue) => queue.try_send(Job { step, answer }).map_err(|e| match e {
-                TrySendError::Full(_) => "too many steps wait for the disk",
+                TrySendError::Full(_) => "too many write batches are waiting for the disk",
                 TrySendError::Disconnected(_) => GONE,
             }),
             None => Err(GONE),
@@ -126,7 +126,7 @@ impl Drop for Writer {
         if let Some(thread) = self.thread.take()
             && thread.join().is_err()
         {
-            tracing::error!("the store's writing thread had died");
+            tracing::error!("the store's writer thread panicked");
         }
     }
 }
@@ -143,7 +143,7 @@ fn write(pen: &Mutex<Pen>, jobs: &Receiver<Job>, checkpointer: &Checkpointer) {
             None => write_group(&mut pen, &steps),
         };
         let results = outcome.unwrap_or_else(|failure| {
-            tracing::error!(error = %failure.error, steps = steps.len(), "a group of steps was not written");
+            tracing::error!(error = %failure.error, steps = steps.len(), "a group of write batches was not written");
             if failure.fatal {
                 checkpointer.stop(failure.error.clone());
             }

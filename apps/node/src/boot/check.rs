@@ -122,7 +122,7 @@ fn tokens(config: &Config) -> Vec<anyhow::Result<()>> {
     if hsm.isolation == Isolation::Process {
         outcomes.push(tally_hsm_adapter::beside_this_program().map_err(anyhow::Error::from).and_then(|program| {
             let todo = "install `hsmd` beside `tallyd`, or set `isolation = \"thread\"` under [hsm]";
-            file_is_there("the module's own process", &program, todo)
+            file_is_there("the HSM host program", &program, todo)
         }));
     }
     if let Some(standby) = &hsm.standby {
@@ -144,7 +144,7 @@ fn module(what: &str, path: &Path) -> anyhow::Result<()> {
     let named = library.windows(ENTRY.len()).any(|at| at == ENTRY);
     ensure!(
         named,
-        "{what}: {shown} is no PKCS#11 module, because it has no function C_GetFunctionList: correct the path"
+        "{what}: {shown} is not a PKCS#11 module, because it has no function C_GetFunctionList: correct the path"
     );
     Ok(())
 }
@@ -187,6 +187,6 @@ fn endpoint(config: &Config, rpc: &config::Rpc, bundle: Option<&Bundle>) -> anyh
 }
 
 fn file_is_there(what: &str, path: &Path, todo: &str) -> anyhow::Result<()> {
-    ensure!(path.is_file(), "{what}: {} is no file: {todo}", path.display());
+    ensure!(path.is_file(), "{what}: {} is not a file: {todo}", path.display());
     Ok(())
 }

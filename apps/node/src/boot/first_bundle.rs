@@ -113,7 +113,7 @@ pub fn same_cluster(config: &Config, bundle: &Bundle) -> anyhow::Result<()> {
     Ok(())
 }
 
-const NEEDS_ONE: &str = "the configuration needs one of [policy] and, in development, `bundle_dir`";
+const NEEDS_ONE: &str = "the configuration needs either [policy] or, in development, `bundle_dir`";
 
 /// Refuses settings in production that are for development only.
 fn check_words(config: &Config) -> anyhow::Result<()> {
@@ -125,7 +125,7 @@ fn check_words(config: &Config) -> anyhow::Result<()> {
     }
     if config.policy.is_none() && config.bundle_dir.is_some() {
         bail!(
-            "`bundle_dir` is a policy that nobody has signed: that is for `mode = \"development\"` only. Sign it with `tally \
+            "`bundle_dir` names an unsigned policy, which is for `mode = \"development\"` only. Sign it with `tally \
              policy sign` and name the file and its digest under [policy]"
         );
     }
@@ -174,7 +174,7 @@ fn read_signed(policy: &Policy) -> anyhow::Result<(SignedBundle, Vec<u8>)> {
     if envelope.len() > BUNDLE_MAX_BYTES {
         bail!("the policy bundle {path} is larger than {BUNDLE_MAX_BYTES} bytes");
     }
-    let signed = SignedBundle::from_bytes(&envelope).with_context(|| format!("{path} is no signed policy bundle"))?;
+    let signed = SignedBundle::from_bytes(&envelope).with_context(|| format!("{path} is not a signed policy bundle"))?;
     Ok((signed, envelope))
 }
 

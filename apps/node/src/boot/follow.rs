@@ -65,13 +65,13 @@ pub async fn until_owner(
     let mut hangups = signal(SignalKind::hangup()).context("cannot listen for SIGHUP")?;
     // Reap exited HSM processes left from before this program re-executed itself.
     while let Ok(Some(_)) = rustix::process::wait(rustix::process::WaitOptions::NOHANG) {}
-    let (tls, hsm) = (Tls::load(&config.tls)?, token::connect(config).context("cannot use the token")?);
+    let (tls, hsm) = (Tls::load(&config.tls)?, token::connect(config).context("cannot use the HSM")?);
     let replica = tokio::select! {
         replica = reach(config, section, &*hsm) => replica?,
         () = &mut *stop => return Ok(None),
     };
     let own = Listeners::of(config, section);
-    let follower = Follower::new(replica.clone(), serde_json::to_vec(&own).context("cannot write the addresses")?);
+    let follower = Follower::new(replica.clone(), serde_json::to_vec(&own).context("cannot encode the listener addresses")?);
     // Bind before the first round, because a replica that cannot listen must not become the owner.
     let (grpc, direct) = (bind(config.listen).await?, bind_if(section.direct_listen).await?);
     let rpc = bind_if(config.rpc.as_ref().map(|rpc| rpc.listen)).await?;
@@ -90,7 +90,7 @@ pub async fn until_owner(
             () = &mut *stop => return Ok(None),
             _ = hangups.recv() => match reload(config, &replica, &tls) {
                 Ok(()) => tracing::info!("reloaded: new connections use the new certificates"),
-                Err(fault) => tracing::error!(fault = format!("{fault:#}"), "reload refused: what was there before stays in use"),
+                Err(fault) => tracing::error!(fault = format!("{fault:#}"), "reload refused: the previous settings stay in use"),
             },
             owned = &mut owned => break owned.context("the follower thread crashed")??,
         }
@@ -108,7 +108,7 @@ async fn reach(config: &Config, section: &config::Store, hsm: &dyn Hsm) -> anyho
         match store::replica(store::settings(config, section)?, file.clone(), hsm).await {
             Err(error) if matches!(error.downcast_ref(), Some(ReplicaError::Unreachable { .. })) => {
                 if std::mem::replace(&mut said, error.to_string()) != said {
-                    tracing::warn!(%error, "waits for the database");
+                    tracing::warn!(%error, "waiting for the database");
                 }
                 tokio::time::sleep(ASK_AGAIN).await;
             }

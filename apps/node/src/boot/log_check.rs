@@ -52,13 +52,13 @@ pub fn begin(store: &dyn Store, config: &Config, identity: &VerifyingKey) -> any
         // checkpoint.
         return match store.leaves(0, READ_BATCH)?.iter().all(|l| is_of_start(l)) && size <= u64::from(READ_BATCH) {
             true => Ok(Unread { signed: 0, mark, subtrees: Vec::new() }),
-            false => bail!("the log has {size} leaves but no checkpoint: somebody has removed it"),
+            false => bail!("the audit log has {size} entries but no checkpoint: the checkpoint was removed"),
         };
     };
     let signed = Checkpoint::open(&row.note, &origin, &origin, identity)
         .context("the audit log checkpoint was not signed by this node's HSM")?;
     if size < signed.size {
-        bail!("the log has {size} leaves, and {} were signed: leaves were removed", signed.size);
+        bail!("the audit log has {size} entries, but {} were signed: entries were removed", signed.size);
     }
     let frontier = Frontier::from_bytes(&row.frontier).ok();
     let frontier = frontier.filter(|f| f.size() == signed.size && f.root() == signed.root);
@@ -91,7 +91,7 @@ pub fn whole(store: &dyn Store, config: &Config, identity: &VerifyingKey) -> any
         while read.size() < end {
             let leaves =
                 store.leaves(read.size(), u32::try_from(end - read.size()).unwrap_or(READ_BATCH).min(READ_BATCH))?;
-            anyhow::ensure!(!leaves.is_empty(), "the audit log ends before leaf {end}: leaves were removed");
+            anyhow::ensure!(!leaves.is_empty(), "the audit log ends before entry {end}: entries were removed");
             leaves.iter().for_each(|leaf| read.append(leaf_hash(leaf)));
         }
         Ok(read.root())
@@ -99,7 +99,7 @@ pub fn whole(store: &dyn Store, config: &Config, identity: &VerifyingKey) -> any
     match signed {
         Some(signed) if read_to(signed.size)? != signed.root => bail!(changed(signed.size)),
         None if size > u64::from(READ_BATCH) => {
-            bail!("the log has {size} leaves but no checkpoint: somebody has removed it")
+            bail!("the audit log has {size} entries but no checkpoint: the checkpoint was removed")
         }
         _ => Ok((size, read_to(size)?)),
     }
@@ -121,7 +121,7 @@ impl Unread {
                 let holds = match node.store.leaves(from, limit) {
                     Ok(leaves) => reading.take(&leaves),
                     Err(StoreError::Unavailable { what }) => {
-                        tracing::warn!(what, "the log cannot be read");
+                        tracing::warn!(what, "cannot read the audit log");
                         tokio::time::sleep(AGAIN).await;
                         continue;
                     }
@@ -136,13 +136,13 @@ impl Unread {
                 tokio::time::sleep(began.elapsed() * REST).await;
             }
         }
-        tracing::info!(leaves = self.signed, "the whole log is what was signed");
+        tracing::info!(leaves = self.signed, "the whole audit log matches its signed checkpoint");
         Ok(())
     }
 }
 
 fn changed(signed: u64) -> String {
-    format!("the first {signed} leaves of the log are not those that were signed: somebody has changed them")
+    format!("the first {signed} entries of the audit log do not match its signed checkpoint: they were modified")
 }
 
 /// Whether this entry is written at startup: a boot event, or the pinned bundle at the first start.

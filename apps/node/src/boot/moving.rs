@@ -37,7 +37,7 @@ pub async fn move_store(config: &Config, to: Destination, dry_run: bool) -> anyh
     let section = config.store.as_ref().context(
         "the configuration has no [store] section: add one that names the database (docs/operate/replicas.md)",
     )?;
-    let (settings, hsm) = (store::settings(config, section)?, token::connect(config).context("cannot use the token")?);
+    let (settings, hsm) = (store::settings(config, section)?, token::connect(config).context("cannot use the HSM")?);
     let (own, identity) = (config.clone(), hsm.identity());
     let check = move |copy: &SqliteStore| log_check::whole(copy, &own, &identity);
     let proof = match to {
@@ -47,7 +47,7 @@ pub async fn move_store(config: &Config, to: Destination, dry_run: bool) -> anyh
                 return Ok(Moved { to, dry_run, proof: None });
             }
             let (store, key) = (store::file(config)?, store::new_key(&settings, &*hsm).await?);
-            tracing::info!("copies the store to the database, and reads it back");
+            tracing::info!("copying the store to the database and reading it back");
             Some(blocking(move || tally_replica::move_in(&Replica { settings, store, key }, check)).await??)
         }
         Destination::Sqlite => {
@@ -56,7 +56,7 @@ pub async fn move_store(config: &Config, to: Destination, dry_run: bool) -> anyh
                 "`data_dir` has no copy of the store yet, and a dry run does not create one"
             );
             let replica: Arc<Replica> = store::replica(settings, store::file(config)?, &*hsm).await?;
-            tracing::info!("waits for the lease, and builds the store anew from the database");
+            tracing::info!("waiting for the lease, then rebuilding the store from the database");
             blocking(move || tally_replica::move_out(&replica, dry_run, check)).await??
         }
     };
@@ -75,7 +75,7 @@ impl Moved {
             let _ = writeln!(text, "All {} tables are the same in the file and in the database.", tables.len());
             let _ = writeln!(
                 text,
-                "The log has {leaves} leaves and the root {root}; it agrees with its signed checkpoint."
+                "The audit log has {leaves} entries and the root {root}; it agrees with its signed checkpoint."
             );
         }
         text + match (self.to, self.dry_run) {

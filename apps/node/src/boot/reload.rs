@@ -18,7 +18,7 @@ use tokio::signal::unix::{SignalKind, signal};
 pub async fn on_hangup(node: Arc<Node>, tls: Tls) {
     let mut told = match signal(SignalKind::hangup()) {
         Ok(told) => told,
-        Err(error) => return tracing::warn!(%error, "SIGHUP will end this process: it cannot be listened for"),
+        Err(error) => return tracing::warn!(%error, "cannot install a SIGHUP handler, so SIGHUP will terminate this process"),
     };
     while told.recv().await.is_some() {
         let sinks = reload_sinks(&node).await;
@@ -44,7 +44,7 @@ fn reload(node: &Node, tls: &Tls, sinks: anyhow::Result<()>) {
     let fault = outcome.err().map(|error| format!("{error:#}"));
     match &fault {
         None => tracing::info!("reloaded: new connections use the new certificates"),
-        Some(fault) => tracing::error!(fault, "reload refused: what was there before stays in use"),
+        Some(fault) => tracing::error!(fault, "reload refused: the previous settings stay in use"),
     }
     node.metrics.set(&RELOAD_FAILED, &[], f64::from(u8::from(fault.is_some())));
     node.reload.note(Reloaded { at: now(), fault });

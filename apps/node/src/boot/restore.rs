@@ -102,7 +102,7 @@ pub async fn restore(config: Config, grant: &Path, from: Option<&Path>, older: b
         }
     }
     let has_own = files.iter().any(|stored| stored.label.node == *owner);
-    ensure!(has_own, "{} has no backup of {owner}: name its medium with --restore-from", medium.dir().display());
+    ensure!(has_own, "{} has no backup of {owner}: name that node's backup directory with --restore-from", medium.dir().display());
     let restoring = Restoring { node, medium, files, grant };
     shares::restore(&restoring, &mut restored).await;
     restore_homes(&restoring, older, &mut restored).await;
@@ -132,6 +132,6 @@ async fn restore_homes(Restoring { node, medium, files, grant }: &Restoring, old
 async fn request_key(config: &Config, hsm: &dyn Hsm) -> anyhow::Result<PrivateKey> {
     let path = config.data_dir.join(REQUEST_FILE);
     let opened = hsm.open(SEALING_KEY, REQUEST_FILE.into(), tally_medium::read(&path, KEY_FILE_MAX_BYTES)?).await;
-    let advice = || format!("the token does not open {}; without that file a new request can be made", path.display());
+    let advice = || format!("the HSM cannot decrypt {}; remove that file and create a new restore request", path.display());
     Ok(PrivateKey::from_pkcs8(&opened.with_context(advice)?)?)
 }

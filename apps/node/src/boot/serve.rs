@@ -195,7 +195,7 @@ async fn serve(config: Config, owned: Option<Writable>, stop: BoxFuture<'static,
     }
     events::stop(&node).await;
     if let Err(refusal) = checkpoint::note(&node).await {
-        tracing::warn!(%refusal, "no last checkpoint");
+        tracing::warn!(%refusal, "cannot sign the final audit log checkpoint");
     }
     tracing::info!("stopped");
     if log.is_finished() { log.await.context("the audit log verification task crashed")? } else { Ok(()) }
@@ -211,7 +211,7 @@ async fn learn(node: Arc<Node>, health: tonic_health::server::HealthReporter) {
 async fn read_log(node: Arc<Node>, unread: Unread) -> anyhow::Result<()> {
     let read = unread.read(node).await;
     if let Err(error) = &read {
-        tracing::error!(%error, "stops");
+        tracing::error!(%error, "stopping the node");
         use rustix::process::{Signal, getpid, kill_process};
         kill_process(getpid(), Signal::TERM).context("cannot stop")?;
     }
@@ -275,7 +275,7 @@ async fn keep_house(node: Arc<Node>) {
         bundle::gossip::spread(&node);
         kek_maintenance.round(&node).await;
         if let Err(refusal) = checkpoint::note(&node).await {
-            tracing::warn!(%refusal, "no checkpoint");
+            tracing::warn!(%refusal, "cannot sign an audit log checkpoint");
         }
         node.metrics.round_done(Task::Housekeeping);
     }

@@ -36,7 +36,7 @@ impl Writable {
         let Some(section) = &config.store else {
             return Ok(Self { store: file(config)?, ownership: None, hsm: None });
         };
-        let (store, hsm) = (file(config)?, token::connect(config).context("cannot use the token")?);
+        let (store, hsm) = (file(config)?, token::connect(config).context("cannot use the HSM")?);
         let replica = replica(settings(config, section)?, store, &*hsm).await?;
         Ok(Self::owned(blocking(move || Follower::new(replica, Vec::new()).take_over()).await??, hsm))
     }
@@ -51,7 +51,7 @@ impl Writable {
     /// # Errors
     /// An error message for the operator.
     pub fn token(&self, config: &Config) -> anyhow::Result<Arc<dyn Hsm>> {
-        self.hsm.clone().map_or_else(|| token::connect(config).context("cannot use the token"), Ok)
+        self.hsm.clone().map_or_else(|| token::connect(config).context("cannot use the HSM"), Ok)
     }
 }
 
@@ -61,7 +61,7 @@ pub fn file(config: &Config) -> anyhow::Result<Arc<SqliteStore>> {
         .recursive(true)
         .mode(0o700)
         .create(&config.data_dir)
-        .with_context(|| format!("cannot make the data directory {}", config.data_dir.display()))?;
+        .with_context(|| format!("cannot create the data directory {}", config.data_dir.display()))?;
     let (path, options) =
         (config.data_dir.join("tally.db"), Options { replica: config.store.is_some(), ..Options::default() });
     let store =
@@ -88,7 +88,7 @@ pub fn settings(config: &Config, section: &config::Store) -> anyhow::Result<Sett
 pub async fn replica(settings: Settings, store: Arc<SqliteStore>, hsm: &dyn Hsm) -> anyhow::Result<Arc<Replica>> {
     let (sealed, settings) = blocking(move || settings.sealed_key().map(|sealed| (sealed, settings))).await??;
     let key = hsm.open(SEALING_KEY, settings.node.clone().into_bytes(), sealed.clone()).await.context(
-        "the token (HSM) cannot decrypt the journal key: every replica needs the node's own HSM, or a copy of it \
+        "the HSM cannot decrypt the journal key: every replica needs the node's own HSM, or a copy of it \
          made after `--store-to postgres`",
     )?;
     Ok(Arc::new(Replica { settings, store, key: Arc::new(JournalKey::new(&key, sealed)) }))

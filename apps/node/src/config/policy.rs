@@ -30,7 +30,7 @@ impl TryFrom<String> for Pinned {
     fn try_from(text: String) -> Result<Self, Self::Error> {
         let bytes = text.strip_prefix("sha256:").and_then(|digits| hex::decode(digits).ok());
         let digest = bytes.and_then(|bytes| Digest::from_slice(&bytes));
-        digest.map(Self).ok_or("`pinned` is `sha256:` and the 64 hex digits that `tally policy show` prints")
+        digest.map(Self).ok_or("`pinned` must be `sha256:` followed by the 64 hex digits that `tally policy show` prints")
     }
 }
 
@@ -47,7 +47,7 @@ impl TryFrom<String> for Span {
 
     fn try_from(text: String) -> Result<Self, Self::Error> {
         let seconds =
-            parse_span(&text).ok_or("a span is a number of seconds, minutes, hours or days, such as \"24h\"")?;
+            parse_span(&text).ok_or("a duration must be a number of seconds, minutes, hours or days, such as \"24h\"")?;
         Ok(Self { ms: u64::from(seconds) * 1_000 })
     }
 }

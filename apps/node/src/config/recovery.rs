@@ -45,7 +45,7 @@ impl Recovery {
         let what = format!("[recovery] `medium` {}", self.medium.display());
         ensure!(
             self.medium.is_dir(),
-            "{what}: no directory exists at this path; mount the medium and create the backup directory on it"
+            "{what}: no directory exists at this path; mount the backup volume and create the backup directory on it"
         );
         rustix::fs::access(&self.medium, rustix::fs::Access::WRITE_OK)
             .with_context(|| format!("{what}: this user cannot write there"))?;

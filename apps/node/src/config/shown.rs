@@ -25,7 +25,7 @@ fn hosts<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
     match hosts.iter().find(|host| !is_name(host)) {
         None => Ok(hosts),
         Some(bad) => Err(D::Error::custom(format!(
-            "`{bad}` is no name of a machine: `hosts` under [metrics] are names without scheme and port, such as \"node-1.internal\""
+            "`{bad}` is not a valid host name: `hosts` under [metrics] must be names without scheme and port, such as \"node-1.internal\""
         ))),
     }
 }
@@ -54,7 +54,7 @@ impl TryFrom<String> for Endpoint {
     fn try_from(text: String) -> Result<Self, Self::Error> {
         let uri = text.parse::<http::Uri>().ok();
         let is_endpoint = uri.is_some_and(|uri| uri.scheme_str() == Some("http") && uri.port().is_some());
-        if is_endpoint { Ok(Self(text)) } else { Err("`traces.endpoint` is `http://` and host:port of a collector") }
+        if is_endpoint { Ok(Self(text)) } else { Err("`traces.endpoint` must be a collector's address, as `http://host:port`") }
     }
 }
 
@@ -73,6 +73,6 @@ impl TryFrom<f64> for Share {
     type Error = &'static str;
 
     fn try_from(share: f64) -> Result<Self, Self::Error> {
-        if (0.0..=1.0).contains(&share) { Ok(Self(share)) } else { Err("`traces.share` is a number from 0 to 1") }
+        if (0.0..=1.0).contains(&share) { Ok(Self(share)) } else { Err("`traces.share` must be a number from 0 to 1") }
     }
 }

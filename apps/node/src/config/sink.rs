@@ -1,4 +1,4 @@
-//! `[[sink]]`: where the node sends events. Its operator says so, not the bundle: the admins of a cluster must not be
+//! `[[sink]]`: where the node sends events. The operator sets this, not the bundle: the admins of a cluster must not be
 //! able to send one operator's data elsewhere.
 
 use anyhow::{Context as _, bail, ensure};
@@ -59,7 +59,7 @@ fn text_or_time<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Option<Stri
     match toml::Value::deserialize(from)? {
         toml::Value::String(text) => Ok(Some(text)),
         toml::Value::Datetime(time) => Ok(Some(time.to_string())),
-        _ => Err(serde::de::Error::custom("`since` is a day, a moment, \"beginning\" or a cursor in quotes")),
+        _ => Err(serde::de::Error::custom("`since` must be a date, a timestamp, \"beginning\" or a cursor in quotes")),
     }
 }
 
@@ -137,7 +137,7 @@ impl Sink {
 
 /// Runs the checks that do not need to read other files.
 pub(super) fn check(sinks: &[Sink]) -> anyhow::Result<()> {
-    ensure!(sinks.len() <= SINKS_MAX, "there are more than {SINKS_MAX} of [[sink]]");
+    ensure!(sinks.len() <= SINKS_MAX, "there are more than {SINKS_MAX} [[sink]] sections");
     let mut names = BTreeSet::new();
     for sink in sinks {
         ensure!(names.insert(&sink.name), "two [[sink]] sections have the name `{}`: rename one of them", sink.name);

@@ -55,7 +55,7 @@ fn address<'de, D: Deserializer<'de>>(from: D) -> Result<Option<SocketAddr>, D::
 fn commit<'de, D: Deserializer<'de>>(from: D) -> Result<SynchronousCommit, D::Error> {
     let read = SynchronousCommit::parse(&String::deserialize(from)?).filter(|read| *read != SynchronousCommit::Off);
     read.ok_or_else(|| {
-        D::Error::custom("`synchronous_commit` is \"local\", \"remote_write\", \"on\" or \"remote_apply\"")
+        D::Error::custom("`synchronous_commit` must be \"local\", \"remote_write\", \"on\" or \"remote_apply\"")
     })
 }
 
@@ -70,13 +70,13 @@ impl Store {
         let file = self.url_file.to_string_lossy();
         ensure!(
             !file.contains("://") && !file.contains("password="),
-            "[store] `url_file` names a file with the URL, not the URL itself"
+            "[store] `url_file` must name a file with the URL, not the URL itself"
         );
         let parsed = self.advertise.parse::<http::uri::Authority>().ok().filter(|_| !self.advertise.contains('@'));
         ensure!(
             parsed.is_some_and(|parsed| parsed.port_u16().is_some_and(|port| port != 0))
                 && !["", "0.0.0.0", "[::]"].contains(&self.host()),
-            "[store] `advertise` is the host and port of this very replica, such as \"10.0.0.11:7101\""
+            "[store] `advertise` must be this replica's own host and port, such as \"10.0.0.11:7101\""
         );
         ensure!(
             self.direct_listen != Some(own),

@@ -174,7 +174,7 @@ fn metrics_hosts_must_be_plain_host_names() {
     let load = |hosts: &str| load(&format!("[metrics]\nlisten = \"127.0.0.1:0\"\nhosts = {hosts}\n"), "pin_fd = 7");
     assert_eq!(load("[\"node-1.internal\"]").unwrap().metrics.unwrap().hosts, ["node-1.internal"]);
     for bad in ["[\"node-1:9464\"]", "[\"http://node-1\"]", "[\"*\"]", "[\"\"]"] {
-        assert!(load(bad).unwrap_err().contains("`hosts` under [metrics] are names"), "{bad}");
+        assert!(load(bad).unwrap_err().contains("`hosts` under [metrics] must be names"), "{bad}");
     }
 }
 
@@ -184,7 +184,7 @@ fn console_trial_keys_are_rejected_in_production_and_on_non_loopback_addresses()
         |mode: &str, section: &str| load(mode, &format!("pin_fd = 7\n[console]\n{section}")).err().unwrap_or_default();
     let (development, trial) = ("mode = \"development\"", "listen = \"127.0.0.1:2\"\ntrial_keys = \"k\"");
     assert_eq!(console(development, trial), "");
-    assert!(console("", trial).contains("`trial_keys` lets anybody who opens the page approve"));
+    assert!(console("", trial).contains("`trial_keys` lets anybody who opens the console approve"));
     let open = "listen = \"0.0.0.0:2\"\ncert = \"c\"\nkey = \"k\"";
     assert_eq!(console("", open), "");
     assert!(console(development, &format!("{open}\ntrial_keys = \"k\"")).contains("trial_keys"));

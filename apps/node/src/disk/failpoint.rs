@@ -39,7 +39,7 @@ impl Failpoint {
         })
     }
 
-    /// The name of a step: `vote`, `concur`, `release`, `complete`, `name`, `activate`, `wrap`, `rotate`, `destroying`,
+    /// The failpoint of a write batch: `vote`, `concur`, `release`, `complete`, `name`, `activate`, `wrap`, `rotate`, `destroying`,
     /// `destroyed`, `freeze`, `lift`, `await`, `said`, `bundle-seen`, `bundle-vote`, `bundle-veto`, `bundle-active`, `keep`,
     /// `shred`, `page`, `turn`, `turned`, `retire`, `gone`, `promise`, `share`, `ban`, `start`, `key-end`, `erase`,
     /// `erased`, `told`, `adopt`, `learnt`, `restore`, `manifest`, `restore-key`, `restore-page`, or none of them.
@@ -130,7 +130,7 @@ impl Failpoint {
     #[cfg(debug_assertions)]
     pub fn check_disk_space(self) -> Result<(), StoreError> {
         if words("TALLY_DISK_FULL").iter().any(|word| word == "*" || (!self.0.is_empty() && word == self.0)) {
-            return Err(StoreError::Unavailable { what: format!("full: a test says so of {}", self.0) });
+            return Err(StoreError::Unavailable { what: format!("full: simulated at failpoint {}", self.0) });
         }
         Ok(())
     }

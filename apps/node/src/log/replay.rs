@@ -26,13 +26,11 @@ use windows::Windows;
 
 /// The assumptions of a replay, which are shown with its result.
 const ASSUMES: [&str; 5] = [
-    "Each request is decided once, at the time and with the intent of the decision that counted in this node's log.",
-    "Limits of the draft are filled in the order of the log, with what was signed before the time asked for, too: each \
-     request that the draft permits takes its charge if it was signed then, or was not permitted then.",
-    "What a request takes is free again after the window and as long as a claim is held beyond it; attempts that failed \
-     took pieces of lines, and take nothing here.",
-    "Whoever approved a request then would approve it under the draft, and whoever rejected it would reject it.",
-    "Requests that this node has not heard of, and what KEKs wrap, are not in it.",
+    "Each request is decided once, at the time and with the intent of its effective decision in this node's audit log.",
+    "The draft's limits are charged in log order, including requests signed before the start time. A request that the draft permits is charged if it was originally signed or was originally not permitted.",
+    "A charge is released after the limit's window plus the time that a reservation outlasts it. Failed attempts reserved budget at the time, but are not charged in the replay.",
+    "Each approver would approve or reject the same requests under the draft.",
+    "The replay excludes requests that this node never received, and key wrapping with KEKs.",
 ];
 
 /// The draft's decision on a request.

@@ -108,7 +108,7 @@ impl Caller {
             return reason.into();
         }
         let detail = format!(
-            "the certificate of this connection expired at {}: have it renewed for the same key, and connect with the new one",
+            "the TLS certificate of this connection expired at {}: have it renewed for the same key, and connect with the new one",
             self.ends
         );
         Refusal::new(reason).with("detail", detail)

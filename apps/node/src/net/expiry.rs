@@ -144,7 +144,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Ending<S> {
 impl<S: AsyncWrite + Unpin> AsyncWrite for Ending<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<std::io::Result<usize>> {
         if self.is_over() {
-            return Poll::Ready(Err(std::io::Error::other("a certificate of this connection has expired")));
+            return Poll::Ready(Err(std::io::Error::other("a TLS certificate of this connection has expired")));
         }
         Pin::new(&mut self.inner).poll_write(cx, buf)
     }

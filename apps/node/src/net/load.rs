@@ -111,7 +111,7 @@ impl Load {
         (calls, self.queued.load(Ordering::Relaxed))
     }
 
-    /// Records the timing of a session's turn on the CPU, which drives the concurrency limit.
+    /// Records the timing of a session's CPU burst, which drives the concurrency limit.
     pub fn turn_took(&self, took: Took) {
         self.work.turn_took(took);
     }

@@ -1,4 +1,4 @@
-//! A follower's link to the owner replica. It carries the write batches (`Step`) that the follower has prepared, and
+//! A follower's link to the owner replica. It carries the write batches that the follower has prepared, and
 //! the calls that it forwards.
 //!
 //! Both ends present the node's TLS key, but that is not sufficient: a stolen TLS key must not allow writing to the

@@ -37,7 +37,7 @@ pub async fn relay<T: Send + Sync + 'static>(
         passing.spawn(async move {
             tokio::select! {
                 _ = owner.changed() => {}
-                ended = pass(caller, &address) => drop(ended.inspect_err(|error| tracing::debug!(%error, "a connection ends"))),
+                ended = pass(caller, &address) => drop(ended.inspect_err(|error| tracing::debug!(%error, "a relayed connection failed"))),
             }
             drop(place);
         });

@@ -80,7 +80,7 @@ impl Tls {
         if Caller::of(own).node(roster).is_none_or(|named| named.name != node.name) {
             bail!(
                 "{shown} does not name this node: it needs exactly one URI among its alternative names, \
-                 spiffe://{}/node/{}; have it issued anew for the same key",
+                 spiffe://{}/node/{}; have it reissued for the same key",
                 roster.cluster,
                 node.name
             );
@@ -89,7 +89,7 @@ impl Tls {
         let reached = loaded.as_server.verify_server_cert(own, between, &name, &[], UnixTime::now());
         reached.map(drop).map_err(|error| {
             anyhow!(
-                "{shown} is not for {}, where the roster says that this node is: have it issued anew for the same key, with \
+                "{shown} is not for {}, this node's address in the roster: have it reissued for the same key, with \
                  that host among its alternative names ({error})",
                 node.address
             )
@@ -116,8 +116,8 @@ impl Tls {
     /// When the certificate cannot be parsed.
     pub fn spki_sha256(&self) -> anyhow::Result<String> {
         let loaded = self.loaded();
-        let own = loaded.chain.first().context("the node has no certificate")?;
-        crate::net::caller::spki_sha256(own).context("cannot parse the node's certificate")
+        let own = loaded.chain.first().context("the node has no TLS certificate")?;
+        crate::net::caller::spki_sha256(own).context("cannot parse the node's TLS certificate")
     }
 
     /// Connects to a peer at `address`, which is the roster's address or a replica's. The peer must have the name and
@@ -139,7 +139,7 @@ impl Tls {
         let called = certificate.map_or_else(Caller::unknown, |c| Caller::of(c));
         match called.node(roster) {
             Some(node) if node.name == *peer => Ok(Ending::new(stream, called, loaded.ends.own, self.clone())),
-            _ => Err(std::io::Error::other("the node at that address is not the one of the roster")),
+            _ => Err(std::io::Error::other("the node at that address does not match the roster")),
         }
     }
 }
@@ -207,7 +207,7 @@ impl Loaded {
 }
 
 const NO_PAIR: &str =
-    "the node's certificate and its key do not fit: `cert` and `key` under [tls] must belong together";
+    "the node's TLS certificate and private key do not match: `cert` and `key` under [tls] must belong together";
 
 /// Returns advice for the operator about a certificate that peers would reject.
 fn todo(error: &rustls::Error) -> &'static str {
@@ -217,7 +217,7 @@ fn todo(error: &rustls::Error) -> &'static str {
             "it has expired, so have it renewed for the same key"
         }
         Error::InvalidCertificate(Bad::NotValidYet | Bad::NotValidYetContext { .. }) => {
-            "its time has not come, so look at this machine's clock"
+            "it is not valid yet, so check this machine's clock"
         }
         Error::InvalidCertificate(Bad::UnknownIssuer | Bad::BadSignature) => {
             "another authority has signed it, so have it signed by that one, or add the other to the file"
@@ -225,7 +225,7 @@ fn todo(error: &rustls::Error) -> &'static str {
         Error::InvalidCertificate(Bad::InvalidPurpose | Bad::InvalidPurposeContext { .. }) => {
             "a node is server and client, so have it issued for both (serverAuth, clientAuth)"
         }
-        _ => "have it issued anew",
+        _ => "have it reissued",
     }
 }
 

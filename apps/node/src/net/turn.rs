@@ -1,19 +1,19 @@
-//! Measures the CPU time and the wait time of a turn, which is one stretch of a session's computation. The wait time
-//! covers the time until a thread picks the turn up, and any time during which that thread is descheduled.
+//! Measures the CPU time and the wait time of a CPU burst, which is one stretch of a session's computation. The wait time
+//! covers the time until a thread picks the burst up, and any time during which that thread is descheduled.
 
 use rustix::time::{ClockId, clock_gettime};
 use std::time::{Duration, Instant};
 
-/// A turn that is queued and has not started.
+/// A burst that is queued and has not started.
 pub struct Turn(Instant);
 
-/// A turn that has begun, on the thread that began it.
+/// A burst that has begun, on the thread that began it.
 pub struct Running {
     asked: Instant,
     spent_before: Duration,
 }
 
-/// How long turns took.
+/// How long bursts took.
 #[derive(Debug, Default, Clone, Copy)]
 pub struct Took {
     /// Time on a processor.
@@ -23,19 +23,19 @@ pub struct Took {
 }
 
 impl Turn {
-    /// Marks a turn as queued now.
+    /// Marks a burst as queued now.
     pub fn begin() -> Self {
         Self(Instant::now())
     }
 
-    /// Begins the turn on this thread.
+    /// Begins the burst on this thread.
     pub fn runs(self) -> Running {
         Running { asked: self.0, spent_before: spent() }
     }
 }
 
 impl Running {
-    /// Ends the turn.
+    /// Ends the burst.
     pub fn ends(self) -> Took {
         let ran = spent().saturating_sub(self.spent_before);
         Took { ran, waited: self.asked.elapsed().saturating_sub(ran) }

@@ -8,7 +8,7 @@ use tally_domain::detached::{CONTENT_MAX_BYTES, ContentId, ContentRef, UPLOAD_PI
 use tally_domain::{ClientId, NodeName, Reason, Refusal};
 use tokio::sync::{OwnedMutexGuard, Semaphore};
 
-/// How long an upload is kept after its last piece: longer than a client tries to send one request.
+/// How long an upload is kept after its last chunk: longer than a client tries to send one request.
 const UPLOAD_LIFE: Duration = Duration::from_secs(60);
 
 /// Memory for all uploads, and for those of one client, so that one client leaves room for others.
@@ -50,18 +50,18 @@ struct Upload {
     used: bool,
 }
 
-/// A piece of a client's upload.
+/// A chunk of a client's upload.
 pub struct Piece<'a> {
     /// The whole content.
     pub of: ContentRef,
-    /// Where the piece begins.
+    /// Where the chunk begins.
     pub offset: u64,
     /// Its bytes.
     pub bytes: &'a [u8],
 }
 
 impl Contents {
-    /// Appends a piece if it is the next one. Returns the number of bytes received so far.
+    /// Appends a chunk if it is the next one. Returns the number of bytes received so far.
     ///
     /// # Errors
     /// `OVERLOADED` when a new upload does not fit. `MALFORMED` when the complete content has the wrong size or hash,
@@ -75,7 +75,7 @@ impl Contents {
         if piece.offset == bytes.len() as u64 && !piece.bytes.is_empty() {
             bytes.extend_from_slice(piece.bytes);
             if bytes.len() >= size && !piece.of.matches(&bytes) {
-                let detail = "the pieces together have another size or SHA-256; send the content again from offset 0";
+                let detail = "the uploaded chunks do not match the declared size or SHA-256; send the content again from offset 0";
                 return Err(Refusal::malformed("sha256").with("detail", detail));
             }
         }
@@ -125,7 +125,7 @@ fn make_room(uploads: &mut HashMap<ContentId, Upload>, client: &ClientId, size: 
     if !fits(uploads) {
         uploads.retain(|_, upload| !upload.used);
     }
-    let detail = "too much uploaded content waits for its requests; send those first, or wait a minute";
+    let detail = "too much uploaded content is still unused; send the requests that refer to it, or wait a minute";
     fits(uploads)
         .then(|| Vec::with_capacity(size))
         .ok_or_else(|| Refusal::new(Reason::Overloaded).with("detail", detail))

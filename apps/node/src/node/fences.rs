@@ -45,7 +45,7 @@ impl Fences {
         let known = |peer: &NodeName| -> Result<PeerMemory, StoreError> {
             let kept = store.peer_kept(peer)?.map_or(Ok(Kept::default()), |bytes| Kept::decode(bytes.as_slice()));
             let kept =
-                kept.map_err(|_| StoreError::Damaged { what: format!("what is kept of {peer} does not read") })?;
+                kept.map_err(|_| StoreError::Damaged { what: format!("cannot decode the stored record of {peer}") })?;
             Ok(PeerMemory { kept, ..PeerMemory::default() })
         };
         let others = roster.nodes.iter().map(|n| &n.name).filter(|name| *name != me);

@@ -114,9 +114,9 @@ impl Shares {
         self.list.fetch_add(1, Ordering::Relaxed);
         match state {
             Some(lost) if lost.is_lost() => {
-                tracing::error!(key = %key, "this node {}: see `tally key show {key}` for who can still sign, and `tally key repair`", lost.words());
+                tracing::error!(key = %key, "this node {}: see `tally key show {key}` for the nodes that can still sign, and run `tally key repair`", lost.words());
             }
-            Some(_) if before.is_some() => tracing::info!(key = %key, "this node's share opens again"),
+            Some(_) if before.is_some() => tracing::info!(key = %key, "this node's share can be decrypted again"),
             _ => {}
         }
     }

@@ -167,7 +167,7 @@ impl Vaults {
     pub fn ask(&self, client: &ClientId, pan: &Pan) -> Result<(), Refusal> {
         let mut guard = self.guard.lock().unwrap_or_else(PoisonError::into_inner);
         guard.ask(client, pan, now()).map_err(|guarded| {
-            tracing::warn!(client = %client, "the enumeration guard refuses");
+            tracing::warn!(client = %client, "the enumeration guard rejected a card number query");
             Refusal::new(Reason::EnumerationGuard).with("retry_at_ms", guarded.retry_at.0.to_string())
         })
     }

@@ -37,7 +37,7 @@ pub async fn write(node: Arc<Node>, ban: BanRow, check: Option<Digest>) {
         match commit(&node, step).await {
             Ok(_) => return,
             Err(refusal) => {
-                tracing::error!(key = %ban.key, peer = %ban.peer, %refusal, "the ban holds, but it is not on the disk yet");
+                tracing::error!(key = %ban.key, peer = %ban.peer, %refusal, "the ban is in force, but it is not on the disk yet");
             }
         }
         tokio::time::sleep(WRITE_PAUSE).await;

@@ -1,4 +1,4 @@
-//! Learns the certified epochs of keys' shares, and switches to them.
+//! Fetches the certified epochs of keys' shares, and switches to them.
 
 use crate::disk::commit;
 use crate::node::{Node, now};
@@ -64,7 +64,7 @@ pub async fn follow(node: &Arc<Node>, reports: &Reports, key: &KeyName) -> usize
         }
     };
     if let Err(refusal) = following.await {
-        tracing::warn!(%key, %refusal, "cannot go over to the key's new shares");
+        tracing::warn!(%key, %refusal, "cannot switch to the key's new shares");
     }
     let own = node.keys.get(key).map_or(0, |held| held.record.epoch.0);
     reports.values().filter(|report| report.last <= own).count()

@@ -49,7 +49,7 @@ pub async fn check_own_signatures(node: &Node, peer: &NodeName, signed: v1::Sign
     match lacks {
         Some(lack) => {
             if node.fences.with_peer(peer, |known| known.lacks.is_none()) {
-                tracing::error!(peer = %peer, %lack, "a peer shows what this node has signed and does not have");
+                tracing::error!(peer = %peer, %lack, "a peer holds this node's signature over state that this node has lost");
             }
             node.fences.found_ahead(peer, &signed);
         }
@@ -70,7 +70,7 @@ pub async fn fence_if_lacking(node: &Node, peer: &NodeName, lacks: &[u8]) -> Res
     if is_fenced || given.is_none() || Digest::from_slice(lacks) != given {
         return Ok(());
     }
-    fence(node, peer, "it does not have all that it has signed").await?;
+    fence(node, peer, "it has lost state that it had signed").await?;
     node.peers.note(peer, |seen| seen.fenced = true);
     Ok(())
 }
@@ -99,7 +99,7 @@ pub async fn log_acceptance(node: &Arc<Node>, peer: &NodeName, said: Option<v1::
     let Some(statement) = said.map(wire::statement_in) else { return Ok(()) };
     let opened = Acceptance::open(&statement, node.bundle().roster());
     let Some((_, acceptance)) = opened.ok().filter(|(by, what)| by == peer && what.node == *node.name()) else {
-        tracing::warn!(peer = %peer, "the peer's word that its operator accepts this node is not believed");
+        tracing::warn!(peer = %peer, "the peer's signed acceptance of this node fails verification");
         return Ok(());
     };
     let digest = Digest::of(&acceptance.to_bytes()).0.to_vec();

@@ -34,7 +34,7 @@ pub async fn learn(node: Arc<Node>) {
     if !node.learning.goes_on() {
         return;
     }
-    tracing::info!("this machine is new: it votes once the nodes that stayed have told it what binds them");
+    tracing::info!("this machine is new: it votes after it has copied the used request IDs, limit reservations and key names from its peers");
     tokio::spawn(report_dead_end(node.clone()));
     let host = Learner(&node);
     loop {
@@ -46,16 +46,16 @@ pub async fn learn(node: Arc<Node>) {
         match finished {
             Ok(true) => break,
             Ok(false) => {}
-            Err(refusal) => tracing::error!(%refusal, "cannot finish the hand-over"),
+            Err(refusal) => tracing::error!(%refusal, "cannot finish state sync"),
         }
         tokio::time::sleep(RETRY_PAUSE).await;
     }
     node.lines.clear();
     node.learning.note_over();
     for row in node.store.tellers().unwrap_or_default() {
-        tracing::info!(teller = %row.teller, row.ids, row.claims, row.names, all = row.is_done(), "has told");
+        tracing::info!(teller = %row.teller, row.ids, row.claims, row.names, all = row.is_done(), "synced from this source");
     }
-    tracing::info!("the hand-over is finished; this node votes now");
+    tracing::info!("state sync is finished; this node votes now");
     join_all(node.peers.by_reachability().iter().map(|peer| greet(&node, peer))).await;
 }
 
@@ -69,7 +69,7 @@ async fn report_dead_end(node: Arc<Node>) {
             return tracing::error!(
                 left,
                 needed,
-                "too few tellers are left: this machine can never learn, and must be replaced (docs/operate/state-sync.md)"
+                "too few sync sources are left: this machine cannot finish state sync, and must be replaced (docs/operate/state-sync.md)"
             );
         }
         tokio::time::sleep(RETRY_PAUSE).await;
@@ -84,7 +84,7 @@ async fn hear(host: &Learner<'_>, teller: &NodeName) {
         match learnt {
             Ok(true) => continue,
             Ok(false) => return,
-            Err(refusal) if is_news => tracing::warn!(%teller, %refusal, "the hand-over waits for this node"),
+            Err(refusal) if is_news => tracing::warn!(%teller, %refusal, "state sync is waiting for this sync source"),
             Err(_) => {}
         }
         tokio::time::sleep(RETRY_PAUSE).await;
@@ -168,6 +168,6 @@ impl LearnerHost for Learner<'_> {
     }
 
     fn note_disputed(&self, key: &KeyName) {
-        tracing::error!(%key, "too few tellers agree on this key's record, so only its name is kept; compare `tally key show` at each");
+        tracing::error!(%key, "too few sync sources agree on this key's record, so only its name is stored; compare `tally key show` on each node");
     }
 }

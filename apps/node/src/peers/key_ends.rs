@@ -67,7 +67,7 @@ async fn store(node: &Arc<Node>, vote: KeyEndVote, certificate: KeyEndCertificat
     }
     let leaves = vec![node.leaf(What::KeyEndCertified { certificate: certificate.clone() })];
     commit(node, Step { writes, leaves }).await?;
-    tracing::warn!(%key, state = end.certified().as_str(), "a key has come to its end");
+    tracing::warn!(%key, state = end.certified().as_str(), "a key's retirement or destruction was certified");
     node.freezes.note_retired(key.clone());
     node.keys.close(&key);
     node.key_ends.put(Ended { state: end.certified(), vote, certificate });
@@ -86,7 +86,7 @@ pub fn own_record(node: &Node, vote: &KeyEndVote) -> Result<Option<Vec<u8>>, Ref
     let record = stored.or_else(|| Some(node.keys.get(key)?.record.to_bytes()));
     if record.as_ref().is_some_and(|own| key_digest(own) != vote.record) || node.key_ends.is_of_other(key, vote.record)
     {
-        tracing::warn!(%key, "a certificate ends another key of this name; this node's key stays");
+        tracing::warn!(%key, "a quorum certificate retires a different key with this name; this node's key is unaffected");
         return Err(Reason::KeyExists.into());
     }
     Ok(record)
@@ -99,7 +99,7 @@ pub async fn heard(node: &Arc<Node>, peer: &NodeName, digest: &[u8]) {
     };
     match fetch(node, peer).await {
         Ok(()) => node.key_ends.note_fetched(peer, digest),
-        Err(refusal) => tracing::warn!(%peer, %refusal, "cannot learn the peer's retired keys"),
+        Err(refusal) => tracing::warn!(%peer, %refusal, "cannot fetch the peer's retired keys"),
     }
 }
 

@@ -79,7 +79,7 @@ pub async fn heard(node: &Arc<Node>, peer: &NodeName, list: u64) {
         Ok(Some(reported)) => node.shares.note_reported(peer, reported),
         // The list changed while it was read. The next heartbeat triggers a retry.
         Ok(None) => {}
-        Err(refusal) => tracing::debug!(peer = %peer, %refusal, "the peer does not tell of its shares"),
+        Err(refusal) => tracing::debug!(peer = %peer, %refusal, "cannot fetch the peer's list of shares"),
     }
 }
 

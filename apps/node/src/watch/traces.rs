@@ -48,7 +48,7 @@ impl Exporter {
             .with_endpoint(&config.endpoint.0)
             .with_timeout(EXPORT_TIMEOUT)
             .build()
-            .context("cannot make the trace exporter")?;
+            .context("cannot create the trace exporter")?;
         let resource = Resource::builder_empty()
             .with_service_name("tallyd")
             .with_attribute(KeyValue::new("service.instance.id", node.to_string()))

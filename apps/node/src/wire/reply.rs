@@ -17,7 +17,7 @@ pub fn status(refusal: &Refusal) -> Status {
     let mut metadata: HashMap<String, String> = refusal.to_metadata().into_iter().collect();
     if refusal.reason == Reason::Bug {
         let id = format!("{:016x}", rand::random::<u64>());
-        tracing::error!(id, facts = ?refusal.metadata, "an error of this node's own");
+        tracing::error!(id, facts = ?refusal.metadata, "internal error in this node");
         metadata.insert("id".into(), id);
     }
     let mut details = ErrorDetails::with_error_info(refusal.reason.as_str(), ERROR_DOMAIN, metadata);
@@ -63,7 +63,7 @@ fn code(class: Class) -> Code {
 
 /// Maps an HSM error to the error that the caller receives.
 pub fn of_hsm(error: &HsmError) -> Refusal {
-    tracing::error!(%error, "the token refuses");
+    tracing::error!(%error, "an HSM operation failed");
     match error {
         HsmError::Integrity => Reason::Tampered.into(),
         HsmError::NotOffered { .. } => Reason::HsmNotOffered.into(),

@@ -28,7 +28,7 @@ fn commits_missing_on_a_promoted_standby_are_restored_from_the_longest_copy() {
         DB,
         "DELETE FROM tally_replica WHERE address = 'a'; UPDATE tally_owner SET server = 'the old one', until = now()",
     );
-    assert_eq!(following(&short.0), Following::Vacant, "nobody takes over before all that live could report");
+    assert_eq!(following(&short.0), Following::Vacant, "no takeover before every live replica could report");
     assert_eq!(standby.sql(DB, "SELECT until > now() FROM tally_owner"), "t");
     following(&long.0);
     expire(&standby);

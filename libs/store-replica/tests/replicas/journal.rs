@@ -30,7 +30,7 @@ fn an_owner_that_was_replaced_writes_nothing_and_confirms_nothing() {
     let (old, follower) = (a.own(), b.open());
     old.serves();
     append(&old, 0..3);
-    assert!(commit(&follower.store, vec![leaf(3)]).is_err(), "a follower takes no step");
+    assert!(commit(&follower.store, vec![leaf(3)]).is_err(), "a follower accepts no write batch");
     let new = take(&server, &follower);
     new.serves();
     assert!(commit(&old.replica().store, vec![leaf(99)]).is_err());
@@ -45,7 +45,7 @@ fn an_owner_that_was_replaced_writes_nothing_and_confirms_nothing() {
     assert!(commit(&new.replica().store, Vec::new()).is_err());
     assert_has(third.replica(), 5);
     drop((third, new, follower));
-    assert!(matches!(follow(&b.open()), Ok(Turn::Owns(_))), "a lease that is given back is free at once");
+    assert!(matches!(follow(&b.open()), Ok(Turn::Owns(_))), "a released lease is free immediately");
 }
 
 #[test]
@@ -88,7 +88,7 @@ fn tampering_by_the_database_administrator_is_rejected() {
         ("UPDATE tally_journal SET sealed = (SELECT sealed FROM journal WHERE seq = 1) WHERE seq = 2", "entry 2"),
         ("UPDATE tally_journal SET sealed = '' WHERE seq = 3", "entry 3"),
         ("DELETE FROM tally_journal WHERE seq = 2", "entry 2"),
-        ("UPDATE tally_piece SET sealed = substr(sealed, 2)", "piece 0 of the snapshot"),
+        ("UPDATE tally_piece SET sealed = substr(sealed, 2)", "chunk 0 of the snapshot"),
     ] {
         server.sql(DB, change);
         let b = Machine::new("b", &[server.port]);
@@ -159,7 +159,7 @@ fn a_store_moves_out_and_in_again_and_never_runs_in_two_places() {
 
     commit(&alone(&b).unwrap(), vec![leaf(4)]).unwrap();
     assert!(move_in(&b.open(), |_| Err::<(), _>(ReplicaError::OtherKey)).is_err());
-    assert_eq!(alone(&b).unwrap().standing(), Ok(Standing::Alone), "a move whose proof fails is none");
+    assert_eq!(alone(&b).unwrap().standing(), Ok(Standing::Alone), "a move that fails verification is undone");
     assert!(matches!(fault(follow(&a.open())), ReplicaError::Moving { .. }));
     assert_eq!(move_in(&b.open(), size).unwrap().checked, 5);
     assert_has(a.own().replica(), 5);

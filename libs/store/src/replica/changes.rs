@@ -65,7 +65,7 @@ impl Value {
         let value = match &value {
             ToSqlOutput::Borrowed(value) => *value,
             ToSqlOutput::Owned(value) => value.into(),
-            _ => return Err(StoreError::Unavailable { what: "a value is of no kind that a journal holds".into() }),
+            _ => return Err(StoreError::Unavailable { what: "the journal does not support the type of an SQL value".into() }),
         };
         let kind = match value {
             ValueRef::Null => None,
@@ -111,7 +111,7 @@ pub fn note(sql: &str, values: &[&dyn ToSql], changed: usize) -> Result<(), Stor
 }
 
 impl Changes {
-    /// Runs `step` and records its changes. If it fails, nothing is recorded and the caller rolls it back.
+    /// Runs the closure and records its changes. If it fails, nothing is recorded and the caller rolls it back.
     pub fn record<T>(&mut self, step: impl FnOnce() -> Result<T, StoreError>) -> Result<T, StoreError> {
         let before = self.runs.len();
         RECORDING.set(Some(std::mem::take(self)));
@@ -138,7 +138,7 @@ impl Changes {
     /// Decodes an entry. Rejects unknown fields from a later release, which would otherwise be missing from the copy.
     pub fn read(bytes: &[u8]) -> Result<Self, StoreError> {
         let read = Self::decode(bytes).ok().filter(|read| read.encoded_len() == bytes.len());
-        read.ok_or_else(|| damaged("an entry of the journal does not read; run a newer program"))
+        read.ok_or_else(|| damaged("cannot decode a journal entry; run a newer program"))
     }
 
     /// Makes the changes, inside the caller's transaction.
@@ -151,7 +151,7 @@ impl Changes {
             let sql = sql.ok_or_else(|| damaged("an entry of the journal lacks a statement"))?;
             let changed = c.prepare_cached(sql).and_then(|mut ready| ready.execute(params_from_iter(&run.values)));
             if changed.map_err(engine)? as u64 != run.changed {
-                return Err(damaged(format!("this copy differs from the owner's: other rows are changed by `{sql}`")));
+                return Err(damaged(format!("this copy differs from the owner's: `{sql}` changed a different number of rows")));
             }
         }
         Ok(())

@@ -190,7 +190,7 @@ fn sealed(row: &Row<'_>) -> Result<Option<Sealed>, StoreError> {
     match (column::<Option<u32>>(row, 2)?, column::<Option<[u8; 12]>>(row, 3)?, column::<Option<Vec<u8>>>(row, 4)?) {
         (Some(key), Some(iv), Some(ciphertext)) => Ok(Some(Sealed { key: DataKeyNumber(key), iv, ciphertext })),
         (None, None, None) => Ok(None),
-        _ => Err(damaged("table token: sealed in part")),
+        _ => Err(damaged("table token: incomplete ciphertext columns")),
     }
 }
 
@@ -206,5 +206,5 @@ fn about(row: &Row<'_>) -> Result<Option<CardFacts>, StoreError> {
 }
 
 fn parsed<T>(text: &str, read: Option<T>) -> Result<T, StoreError> {
-    read.ok_or_else(|| damaged(format!("`{text}` is not what its column holds")))
+    read.ok_or_else(|| damaged(format!("`{text}` is not a valid value for its column")))
 }

@@ -260,7 +260,7 @@ fn full_disk_fails_the_batch_and_the_store_remains_usable() {
     let mut n = 10;
     while wait(s.commit(step(n))).is_ok() {
         n += 1;
-        assert!(n < 10_000, "the quota never bites");
+        assert!(n < 10_000, "the quota was never reached");
     }
     assert_eq!(s.request(&tenant(), &request(n)).unwrap(), None);
     let size = s.log_size().unwrap();
@@ -363,7 +363,7 @@ fn wal_of_a_killed_process_is_checkpointed_before_further_use() {
     let reader = Connection::open(&copy).unwrap();
     reader.execute_batch("BEGIN; SELECT COUNT(*) FROM request").unwrap();
     let what = unavailable(SqliteStore::open(&copy));
-    assert!(what.contains("end other programs that read this file"), "{what}");
+    assert!(what.contains("stop other programs that read this file"), "{what}");
     drop(reader);
     SqliteStore::open(&copy).unwrap();
 }

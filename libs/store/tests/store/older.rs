@@ -63,13 +63,13 @@ fn migrated_reservations_conflict_with_all_requests_and_their_ids_stay_bound() {
     let memory = s.line(&LineId(Digest([0; 32]))).unwrap();
     let same = Claimant::of_intent(&tenant(), request(1), &Digest([0; 32]));
     let at = UnixMillis(1_000_000);
-    assert_eq!((memory.len(), memory.held(&same, at, 60_000)), (3, 8), "of each request its largest claim");
+    assert_eq!((memory.len(), memory.held(&same, at, 60_000)), (3, 8), "each request counts with its largest reservation");
     assert_eq!(memory.others(Interval::new(0, 10).unwrap(), &same, at, 60_000).count(), 3);
     for n in [1, 2] {
         fits(&s, Write::Unclaim { tenant: tenant(), request: request(n) });
         assert!(
             s.request(&tenant(), &request(n)).unwrap().is_some(),
-            "whether it was voted for is not known of the second"
+            "a migrated request may have been voted for"
         );
         fits(&s, refuse(n, "VALIDITY_TOO_LONG"));
         clashes(&s, Write::ReserveId(claim_of(n, b"shorter")), Conflict::RequestDigest);

@@ -131,7 +131,7 @@ fn look(parts: &Parts, term: Term, address: &str, before: Option<Arc<View>>) -> 
     }
     // Discard cached data keys, because a token domain may have been suspended.
     if let Err(error) = tokio::runtime::Handle::current().block_on(hsm.forget_strict_keys()) {
-        tracing::warn!(%error, "the token's sessions may still hold data keys");
+        tracing::warn!(%error, "the HSM's sessions may still hold data keys");
     }
     let bundle = Arc::new(first_bundle::find(config, &*replica.store)?.bundle);
     let (own, roster) = (first_bundle::own(config, &bundle)?, Arc::new(bundle.roster().clone()));
@@ -158,7 +158,7 @@ async fn answer(
     call: Request<Body>,
 ) -> Result<Response<Body>, Refusal> {
     let no_owner = || {
-        Refusal::new(Reason::Storage).with("detail", "this replica reaches no owner of the node just now; ask again")
+        Refusal::new(Reason::Storage).with("detail", "this replica cannot reach the node's owner replica; retry the request")
     };
     let view = view.ok_or_else(no_owner)?;
     let caller = call.extensions().get::<Caller>().cloned().unwrap_or_else(Caller::unknown);

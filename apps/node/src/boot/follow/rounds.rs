@@ -70,7 +70,7 @@ fn follow(
             // Keep relaying to the last known owner, because only this replica may have lost the database.
             Err(error) if error.is_of_database() => {
                 if std::mem::replace(&mut said, error.to_string()) != said {
-                    tracing::warn!(%error, "does not follow");
+                    tracing::warn!(%error, "cannot follow the journal");
                 }
                 drop(reads);
                 std::thread::sleep(PAUSE);
@@ -90,7 +90,7 @@ fn follow(
                 continue;
             }
             Following::Level(holder) if holder.address == own => {
-                "waits until the lease of its own last start runs out".into()
+                "waiting for the lease from this replica's previous run to expire".into()
             }
             Following::Level(holder) => format!("follows {}", holder.address),
             Following::Vacant => "there is no owner".into(),

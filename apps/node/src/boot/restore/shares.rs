@@ -83,8 +83,7 @@ async fn one(restoring: &Restoring, name: &KeyName, files: &Files<'_>) -> anyhow
 
 const ENDED: &str = "it was retired or destroyed, and is not restored";
 
-const NO_CERTIFICATE: &str = "no certificate lies beside its share. Copy `certificate.*` from another node's medium; if \
-    none has one, the key never became active: take the share's file away";
+const NO_CERTIFICATE: &str = "the backup directory has its share but no quorum certificate. Copy `certificate.*` from another node's backup directory. If no node has one, the key never became active: remove the share's file";
 
 /// Verifies the quorum certificate of each retirement or destruction. Otherwise a forged file could prevent a key from
 /// being restored.
@@ -94,7 +93,7 @@ fn check_ends(Restoring { node, medium, .. }: &Restoring, files: &Files<'_>) -> 
         let vote = node.bundle().roster().open_past(|then| certificate.open(then));
         ensure!(
             vote.is_ok_and(|vote| vote.record == record.identity()),
-            "the roster does not vouch for {file}: take it away, and make the grant again"
+            "cannot verify {file} against the roster: remove it, and create the grant again"
         );
     }
     Ok(())
@@ -109,7 +108,7 @@ async fn leave_older(node: &Node, record: &KeyRecord, holders: &KeyCertificate) 
     let present = node.keys.unseal(&older.record, node.name(), &*node.store, &*node.hsm).await;
     ensure!(
         matches!(present, Err(NoShare::Hollow | NoShare::Missing)),
-        "this node has a share of epoch {}: start it, so that it learns the later epoch from its peers, and restore then",
+        "this node has a share of epoch {}: start it, so that it fetches the later epoch from its peers, then restore again",
         older.record.epoch.0
     );
     let certificate = EpochCertificate { holders: holders.clone(), votes: Vec::new() }.encode_to_vec();
@@ -166,7 +165,7 @@ fn open(restoring: &Restoring, files: &Files<'_>, record: &KeyRecord) -> anyhow:
     let Some((stored, _)) = fitting else {
         match own().map(|(_, of)| of.epoch).filter(|epoch| *epoch < record.epoch).max() {
             Some(found) => bail!(RecoveryError::OlderEpoch { key, found: found.0, current: record.epoch.0 }),
-            None => bail!("the medium has no share of epoch {}: use `tally key repair`", record.epoch.0),
+            None => bail!("the backup directory has no share of epoch {}: use `tally key repair`", record.epoch.0),
         }
     };
     let share = BareShare::new(record, party, &medium.read(&stored.file)?.open(grant)?);

@@ -110,10 +110,10 @@ mod tests {
         let at = start.plus(2_000);
         let [one, two] = [1, 2].map(|amount| windows.usage(&[charge(1, amount)], &by(9), at)[0].clone());
         assert_eq!((one.taken, one.room_at), (99, None));
-        assert_eq!(two.room_at, Some(start.plus(horizon_ms(HOUR_MS))), "when the first piece comes free");
+        assert_eq!(two.room_at, Some(start.plus(horizon_ms(HOUR_MS))), "when the first charge is released");
         let most = windows.usage(&[charge(1, 90)], &by(9), at)[0].room_at;
         assert_eq!(most, Some(start.plus(1_000).plus(horizon_ms(HOUR_MS))), "when both are");
-        assert_eq!(windows.usage(&[charge(2, 100)], &by(9), at)[0].taken, 0, "another line");
+        assert_eq!(windows.usage(&[charge(2, 100)], &by(9), at)[0].taken, 0, "another bucket");
         let later = windows.usage(&[charge(1, 61)], &by(9), start.plus(horizon_ms(HOUR_MS)))[0].clone();
         assert_eq!((later.taken, later.room_at), (39, None));
     }

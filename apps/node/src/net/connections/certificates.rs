@@ -73,13 +73,13 @@ mod tests {
         seen.begins(&until(10));
         seen.begins(&until(10));
         seen.begins(&until(90));
-        assert_eq!(ends(), [10], "two programs have not taken the new one yet");
+        assert_eq!(ends(), [10], "two connections still use the old certificate");
         seen.ends(&until(10));
         assert_eq!(ends(), [10]);
         seen.ends(&until(10));
         assert_eq!(ends(), [90]);
         seen.ends(&until(90));
-        assert_eq!(ends(), [90], "a client without a connection will come again with it");
+        assert_eq!(ends(), [90], "a disconnected client will reconnect with its last certificate");
         seen.begins(&until(95));
         assert_eq!(ends(), [95]);
         assert!(seen.first_ends(|_| None::<()>).is_empty());

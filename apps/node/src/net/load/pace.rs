@@ -1,7 +1,7 @@
 //! An adaptive concurrency limit that admits just enough calls to keep the processors busy. More calls would raise the
 //! latency of every signature without raising throughput.
 //!
-//! A turn is one stretch of computation of a session. The load signal is the time that turns wait for a processor,
+//! A CPU burst is one stretch of computation of a session. The load signal is the time that bursts wait for a processor,
 //! relative to the time that they run. For any kind of key, it depends only on CPU load, and not on slow peers or
 //! disks. As in congestion control (RFC 5681), the limit grows by one while there is spare capacity and otherwise
 //! shrinks by a fraction.
@@ -16,16 +16,16 @@ pub const WORK_MAX: usize = super::SESSIONS_MAX / 2;
 /// Lower bound of the concurrency limit.
 const WORK_MIN: usize = 1;
 
-/// Turns between two adjustments of the limit, which is about eight signatures.
+/// CPU bursts between two adjustments of the limit, which is about eight signatures.
 const TURNS: u32 = 64;
 
-/// The limit grows after this long without an adjustment, because the node is nearly idle or its work has no turns.
+/// The limit grows after this long without an adjustment, because the node is nearly idle or its work has no CPU bursts.
 const LOOK_MAX: Duration = Duration::from_millis(500);
 
 /// The concurrency limit and the measurements that determine it.
 #[derive(Debug)]
 pub struct Pace {
-    /// The wait time of turns, as a percentage of their run time, above which the processors are overloaded.
+    /// The wait time of bursts, as a percentage of their run time, above which the processors are overloaded.
     wait_max: u32,
     limit: usize,
     turns: u32,
@@ -34,7 +34,7 @@ pub struct Pace {
 }
 
 impl Pace {
-    /// Starts with the highest limit. `wait_max` is the allowed wait time of turns, as a percentage of their run time.
+    /// Starts with the highest limit. `wait_max` is the allowed wait time of bursts, as a percentage of their run time.
     pub fn new(wait_max: u32) -> Self {
         Self { wait_max, limit: WORK_MAX, turns: 0, took: Took::default(), looked: None }
     }
@@ -44,7 +44,7 @@ impl Pace {
         self.limit
     }
 
-    /// Adds a turn's times, and after enough turns adjusts the limit; `working` calls are being worked on.
+    /// Adds a burst's times, and after enough bursts adjusts the limit; `working` calls are being worked on.
     pub fn turn(&mut self, took: Took, working: usize, now: Instant) {
         self.turns += 1;
         self.took.ran += took.ran;
@@ -86,7 +86,7 @@ mod tests {
     const LONG: Duration = Duration::from_millis(3);
     const WAIT_MAX: u32 = 50;
 
-    /// Runs `count` adjustment periods in which every turn waits for `waited`.
+    /// Runs `count` adjustment periods in which every burst waits for `waited`.
     fn looks(pace: &mut Pace, waited: Duration, working: usize, count: usize) {
         for _ in 0..count * TURNS as usize {
             pace.turn(Took { ran: RAN, waited }, working, Instant::now());
@@ -110,7 +110,7 @@ mod tests {
         let mut pace = Pace::new(WAIT_MAX);
         looks(&mut pace, LONG, WORK_MAX, 100);
         looks(&mut pace, SHORT, WORK_MIN - 1, 10);
-        assert_eq!(pace.limit(), WORK_MIN, "what there is was not even used");
+        assert_eq!(pace.limit(), WORK_MIN, "the limit does not grow unless it is reached");
         looks(&mut pace, SHORT, WORK_MIN, 1);
         assert_eq!(pace.limit(), WORK_MIN + 1);
         looks(&mut pace, SHORT, WORK_MAX, 1_000);

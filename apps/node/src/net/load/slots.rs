@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 /// Clients that call within this time of each other count as sharing the node.
 const SHARED_FOR: Duration = Duration::from_secs(1);
 
-/// Allowed wait time of turns, as a percentage of their run time, while clients share the node. It is 10% with one
+/// Allowed wait time of bursts, as a percentage of their run time, while clients share the node. It is 10% with one
 /// signature at a time. It is 50% with three concurrent signatures per processor, which keeps the processors 90% busy.
 const SHARED_WAIT_MAX: u32 = 50;
 
@@ -81,7 +81,7 @@ impl Slots {
         receiver.await.ok()
     }
 
-    /// Notes how long a session's turn took.
+    /// Notes how long a session's CPU burst took.
     pub fn turn_took(self: &Arc<Self>, took: Took) {
         self.change(|state| state.pace.turn(took, state.working, Instant::now()));
     }
@@ -199,7 +199,7 @@ mod tests {
     use super::*;
     use futures_util::FutureExt as _;
 
-    /// Reports many turns that each waited for `waited` percent of their run time.
+    /// Reports many CPU bursts that each waited for `waited` percent of their run time.
     fn turns(slots: &Arc<Slots>, waited: u32) {
         let took = Took { ran: Duration::from_millis(100), waited: Duration::from_millis(u64::from(waited)) };
         (0..10_000).for_each(|_| slots.turn_took(took));
@@ -216,9 +216,9 @@ mod tests {
         let mut hogs: Vec<_> = (0..8).map(|_| slots.try_take("hog").expect("there is room")).collect();
         overload(&slots);
         // The honest client waits for neither the hog's running calls nor its queued ones.
-        let first = slots.try_take("honest").expect("who has nothing does not wait");
+        let first = slots.try_take("honest").expect("a client without slots does not wait");
         assert!(slots.try_take("honest").is_none(), "the second one is for later");
-        assert!(slots.try_take("hog").is_none(), "there is room for one at once");
+        assert!(slots.try_take("hog").is_none(), "the limit is one concurrent call");
         let (mut waits, mut second) = (Box::pin(slots.take("hog")), Box::pin(slots.take("honest")));
         assert!(waits.as_mut().now_or_never().is_none() && second.as_mut().now_or_never().is_none());
         hogs.truncate(1);
@@ -257,7 +257,7 @@ mod tests {
         drop(full);
         assert!(!slots.state().clients.contains_key("gone"));
         drop(one);
-        drop(stays.as_mut().now_or_never().expect("the place is free").expect("places do not end"));
+        drop(stays.as_mut().now_or_never().expect("the slot is free").expect("the queue stays open"));
         assert!(slots.state().clients.is_empty());
         assert_eq!(slots.state().working, 0);
     }

@@ -92,7 +92,7 @@ fn expressions_filter_and_group_only_by_existing_labels() {
         let matched = matchers.flat_map(|list| list.split(',')).filter_map(|one| one.split(['=', '!']).next());
         for label in by.chain(matched) {
             seen += 1;
-            assert!(known.contains(label), "{expr}: `{label}` is no label");
+            assert!(known.contains(label), "{expr}: `{label}` is not a known label");
         }
     }
     assert!(seen > 40);

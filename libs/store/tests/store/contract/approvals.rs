@@ -62,7 +62,7 @@ fn pending_request_keeps_its_latest_approval_text_until_it_completes_or_ends() {
         }
         fits(s, refuse(1, "POLICY_DENIED"));
         fits(s, wait_for(1, 2));
-        assert_eq!(state(s, 1), RequestState::Received, "whatever was said of it before, it waits");
+        assert_eq!(state(s, 1), RequestState::Received, "a pending request loses its earlier denial");
         let s = engine.restart();
         assert_eq!(s.waiting(&tenant(), &request(1)).unwrap(), Some(waiting(1, 2)));
         assert_eq!(

@@ -82,7 +82,7 @@ fn vote_outside_an_attempt_binds_the_request_id_even_after_its_reservation_is_pr
         clashes(s, Write::ReserveId(claim_of(1, b"another")), Conflict::RequestDigest);
         let late = NOW.plus(3 * horizon_ms(WINDOW));
         fits(s, claims(2, late, vec![of_line(1, &[(0, 10)])]));
-        assert_eq!(s.line(&line(1)).unwrap().len(), 1, "the first claim is forgotten");
+        assert_eq!(s.line(&line(1)).unwrap().len(), 1, "the first reservation is pruned");
         fits(s, unclaim());
         clashes(s, Write::ReserveId(claim_of(1, b"another")), Conflict::RequestDigest);
     }
@@ -126,7 +126,7 @@ fn i4_concurrent_votes_for_one_unit_cannot_both_commit() {
             assert_eq!(outcomes.iter().filter(|o| o.is_ok()).count(), 1, "{outcomes:?}");
             assert!(outcomes.iter().any(|o| matches!(o, Err(StoreError::Conflict(Conflict::Claim { .. })))));
             let votes = [2 * round, 2 * round + 1].map(|n| s.attempts(&tenant(), &request(n)).unwrap().len());
-            assert_eq!(votes.iter().sum::<usize>(), 1, "a vote is written with its claim or not at all");
+            assert_eq!(votes.iter().sum::<usize>(), 1, "a vote is written with its reservation or not at all");
         }
     }
 }
